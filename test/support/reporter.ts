@@ -19,6 +19,10 @@ class PlainTotals extends Mocha.reporters.Spec {
     };
     runner.on("test end", add);
     runner.on("hook end", add);
+    // The end of a run is half an hour away, and one that is cut off has none.
+    runner.on("fail", (_test, error: Error) => {
+      Mocha.reporters.Base.consoleLog("%s", `FAILED: ${error.stack ?? error.message}`);
+    });
   }
 
   override epilogue(): void {
