@@ -332,6 +332,7 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
   const timers = [
     setInterval(() => voice.beat(), beatMs),
     setInterval(() => void custody.lookForShares(), beatMs),
+    setInterval(() => custody.endOverdue(), beatMs),
     setInterval(() => void redeals.tick(), beatMs),
     setInterval(() => refreshes.tick(), beatMs),
     setInterval(() => checkpoints.tick(), beatMs),
@@ -339,7 +340,6 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
     setInterval(() => {
       answers.forgetExpired(now());
       rounds.forgetExpired();
-      custody.endOverdue();
     }, forgetMs),
     // Not an error while the broker is away: then nothing is signed either.
     setInterval(() => void parts.requireHistory().catch(() => undefined), compareMs),
