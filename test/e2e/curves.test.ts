@@ -210,7 +210,7 @@ describe("elliptic keys on a cluster", function () {
       await signMeanwhile(key, async () => {
         for (let epoch = 1; epoch <= 3; epoch++) {
           const [result] = await client.refreshKeys({ keyIds: [key.keyId] });
-          expect(result).to.deep.equal({ keyId: key.keyId, epoch, pending: [] });
+          expect(result).to.deep.equal({ keyId: key.keyId, epoch, pending: [], unconfirmed: [] });
         }
       });
     });

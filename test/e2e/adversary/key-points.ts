@@ -56,7 +56,7 @@ export function redealPoints(parties: number, threshold: number): Point[] {
     ["test share", threshold, "redeal", ["sent"]],
     ["redealt-activated", 1, "redeal", ["stored", "sent"]],
     ["redealt-confirmed", parties, "redeal", ["stored", "sent"]],
-    ["redealt-erased", parties, "redeal", ["stored", "sent"]],
+    ["erased", parties, "redeal", ["stored", "sent"]],
   ]);
 }
 
@@ -72,7 +72,7 @@ export function refreshPoints(parties: number, threshold: number): Point[] {
     ["test share", threshold, "refresh", ["sent"]],
     ["refreshed-activated", 1, "refresh", ["stored", "sent"]],
     ["refreshed-confirmed", parties, "refresh", ["stored", "sent"]],
-    ["refreshed-erased", parties, "refresh", ["stored", "sent"]],
+    ["erased", parties, "refresh", ["stored", "sent"]],
   ]);
 }
 
@@ -93,7 +93,11 @@ export function sightOf(subject: string, payload: Uint8Array): Sight | undefined
   if (kind !== "key" && kind !== "req" && kind !== "share") return undefined;
   const body = JSON.parse(Buffer.from(payload).toString("utf8")) as Record<string, string>;
   const key = body["key"] ?? "";
-  if (kind === "key") return { event: body["type"] ?? "", stage, key };
+  if (kind === "key") {
+    // A receipt is named by the shares that go as well as by those that come: so by what the key went through before.
+    const event = (body["type"] ?? "").replace(/^re(dealt|freshed)-erased$/, "erased");
+    return { event, stage, key };
+  }
   if (kind === "share") return { event: "test share", stage, key };
   return body["kind"] === "test" ? { event: "test request", stage, key } : undefined;
 }

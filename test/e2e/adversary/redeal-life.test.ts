@@ -8,13 +8,14 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import { toBase64url } from "../../../src/identity/encoding.js";
+import { dealersOf } from "../../support/dealing-processes.js";
 import { Chance, seed } from "../../support/random.js";
 import { auditOf } from "../history.js";
 import { approveAll } from "../new-nodes.js";
 import { until } from "../until.js";
 import type { FromDealer, ToDealer } from "./dealer.js";
 import { redealPoints, refreshPoints, someCrashes, type Crash, type Point } from "./key-points.js";
-import { Stage, type Struck } from "./stage.js";
+import { Stage } from "./stage.js";
 
 const isSlow = process.env["SLOW"] !== undefined;
 const chance = new Chance("a key's next life");
@@ -31,14 +32,18 @@ const chosen = [redealPoints, refreshPoints].flatMap((pointsOf) => {
   );
   return isSlow ? chance.shuffled(crashes) : someCrashes(crashes, chance).slice(0, few);
 });
-/** When a node's folder is copied: once at each step that the stream has. */
-const copied = [redealPoints, refreshPoints].flatMap((pointsOf) => {
-  const steps = pointsOf(nodes.length, threshold).filter(
-    ({ count, stage }) => count === 1 && stage === "stored",
-  );
-  const all = steps.map((point): Crash => ({ ...point, victim: chance.pick(nodes) }));
-  return isSlow ? all : chance.shuffled(all).slice(0, 1);
-});
+/** Once each step that the stream has. */
+const stepsOf = (pointsOf: typeof redealPoints): Point[] =>
+  pointsOf(nodes.length, threshold).filter(({ count, stage }) => count === 1 && stage === "stored");
+const oneOrAll = <T>(all: T[]): T[] => (isSlow ? all : [chance.pick(all)]);
+/** When a node's folder is copied. */
+const copied = [redealPoints, refreshPoints].flatMap((pointsOf) =>
+  oneOrAll(stepsOf(pointsOf).map((point): Crash => ({ ...point, victim: chance.pick(nodes) }))),
+);
+/** While the dealer has child processes, which alone see shares and the key. */
+const inDealing = oneOrAll(
+  stepsOf(redealPoints).filter(({ event }) => !/test|activated|confirmed|erased/.test(event)),
+);
 
 describe(`other shares for a key, with a death at ${isSlow ? "each" : "some"} of its steps (seed ${seed})`, function () {
   this.timeout(300_000);
@@ -82,19 +87,15 @@ describe(`other shares for a key, with a death at ${isSlow ? "each" : "some"} of
   const orderOf = ({ phase }: Point): ToDealer =>
     phase === "refresh" ? { op: phase, key } : { op: "redeal", key, nodes };
 
-  /** Begins, and returns when the point has come. */
+  /** Begins, and returns when the point has come: one that never comes would test nothing. */
   async function begin(
     point: Crash,
     strike?: (pid: number) => void,
-  ): Promise<{ so: Struck; asked: Promise<FromDealer | undefined> }> {
+  ): Promise<{ asked: Promise<FromDealer | undefined> }> {
     const so = await stage.arm(point, key, strike);
-    let isOver = false;
-    const asked = stage.ask(orderOf(point)).then((answer) => {
-      isOver = true;
-      return answer;
-    });
-    await until(`${point.event} ${point.count}`, () => so.isDead || isOver);
-    return { so, asked };
+    const asked = stage.ask(orderOf(point));
+    await until(`${point.event} ${point.count}`, () => so.isDead);
+    return { asked };
   }
 
   async function expectNext(point: Point): Promise<void> {
@@ -111,8 +112,8 @@ describe(`other shares for a key, with a death at ${isSlow ? "each" : "some"} of
   }
 
   for (const crash of chosen) {
-    const { victim, event, count, stage: when } = crash;
-    it(`${victim} dies when ${event} ${count} is ${when}`, async () => {
+    const { victim, event, count, stage: when, phase } = crash;
+    it(`${phase}: ${victim} dies when ${event} ${count} is ${when}`, async () => {
       const { asked } = await begin(crash);
       await stage.revive(victim);
       await expectSigns();
@@ -121,20 +122,34 @@ describe(`other shares for a key, with a death at ${isSlow ? "each" : "some"} of
     });
   }
 
+  for (const point of inDealing) {
+    it(`redeal: the processes with the key die when the first ${point.event} is stored`, async () => {
+      let killed = 0;
+      const { asked } = await begin({ ...point, victim: "dealer" }, (pid) => {
+        // It must not end them itself meanwhile.
+        process.kill(pid, "SIGSTOP");
+        killed = dealersOf(pid).map((child) => process.kill(child, "SIGKILL")).length;
+        process.kill(pid, "SIGCONT");
+      });
+      expect(killed).to.be.above(0);
+      await expectSigns();
+      await asked;
+      await expectNext(point);
+    });
+  }
+
   for (const point of copied) {
-    const { victim, event } = point;
-    it(`${victim} gets its folder back as it was when the first ${event} was stored`, async () => {
+    const { victim, event, phase } = point;
+    it(`${phase}: ${victim} gets its folder back as it was when the first ${event} was stored`, async () => {
       const { cluster } = stage;
       const folder = join(cluster.dir, "nodes", victim);
       const [data, copy, present] = ["data", "copy", "present"].map((name) => join(folder, name));
       if (data === undefined || copy === undefined || present === undefined) throw new TypeError();
-      const { so, asked } = await begin(point, (pid) => {
+      const { asked } = await begin(point, (pid) => {
         process.kill(pid, "SIGSTOP");
         cpSync(data, copy, { recursive: true });
         process.kill(pid, "SIGCONT");
       });
-      // Nodes erase old shares when the client has its result.
-      await until(`${event} is stored`, () => so.isDead);
       expect((await asked)?.error).to.equal(undefined);
       await cluster.kill(victim);
       renameSync(data, present);

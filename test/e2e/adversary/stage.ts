@@ -36,6 +36,10 @@ export class Stage {
   readonly #members: Cluster;
   /** An auditor's connection, which sees sealed shares too. */
   readonly auditor: NatsConnection;
+  readonly #reader: StreamReader;
+  /** THSM_KEY up to this number. */
+  #lives: KeyLives;
+  #applied = 0;
   #dealer: ChildProcess | undefined;
   /** Another process of the same client, which signs meanwhile. */
   #signer: ChildProcess | undefined;
@@ -46,6 +50,8 @@ export class Stage {
     this.cluster = cluster;
     this.#members = members;
     this.auditor = auditor;
+    this.#reader = new StreamReader(auditor);
+    this.#lives = new KeyLives(members);
   }
 
   static async set(options: ClusterOptions): Promise<Stage> {
@@ -134,6 +140,8 @@ export class Stage {
     const { victim } = crash;
     const pid = victim === "dealer" ? this.#dealer?.pid : await this.cluster.processes.find(victim);
     if (pid === undefined) throw new Error(`${victim} does not run`);
+    // What is still on its way to the watcher belongs to the time before.
+    await this.#reader.state(streamNames.keys);
     const so: Struck = known === undefined ? { isDead: false } : { isDead: false, key: known };
     let count = 0;
     this.#onSight = (subject, payload) => {
@@ -155,6 +163,9 @@ export class Stage {
     else if (victim === "nats") {
       await this.cluster.kill("nats");
       await this.cluster.up();
+      // A server that was killed may have lost its newest messages.
+      this.#lives = new KeyLives(this.#members);
+      this.#applied = 0;
     } else {
       await this.cluster.kill(victim);
       await this.cluster.startNode(victim);
@@ -162,13 +173,12 @@ export class Stage {
   }
 
   async recordOf(key: string): Promise<KeyRecord | undefined> {
-    const lives = new KeyLives(this.#members);
-    const reader = new StreamReader(this.auditor);
-    const last = await reader.lastSeq(streamNames.keys, allKeys);
-    for await (const entry of reader.replay(streamNames.keys, 1, last)) {
-      if ("message" in entry && entry.message.subject.endsWith(key)) lives.apply(entry.message);
+    const last = await this.#reader.lastSeq(streamNames.keys, allKeys);
+    for await (const entry of this.#reader.replay(streamNames.keys, this.#applied + 1, last)) {
+      this.#applied = entry.seq;
+      if ("message" in entry) this.#lives.apply(entry.message);
     }
-    return lives.get(key);
+    return this.#lives.get(key);
   }
 
   /** Whatever a node has in its data directory. */
