@@ -1,3 +1,4 @@
+import { getPriority } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import type { Dealer } from "../../src/client/keygen/dealer.js";
@@ -66,6 +67,12 @@ describe("prepared dealers", () => {
     taken = dealers.take(1024);
     await eventually("the primes", () => taken?.isSearching === false);
     expect(searching()).to.deep.equal([found]);
+  });
+
+  it("do not wait for a busy host with a whole key in memory", async () => {
+    taken = dealers.take(1024);
+    await eventually("the primes", () => taken?.isSearching === false);
+    expect(searching().map((pid) => getPriority(pid))).to.deep.equal([getPriority()]);
   });
 
   it("do not keep the next key in memory for long", async () => {

@@ -2,8 +2,8 @@
  * @module The dealing process: it deals, then it exits and its memory is gone. It finds the primes of a new key, reads a
  * key file, or puts a key together out of k old shares or a backup's parts, seals each new share to its party's one-time
  * key, and the whole key to custodians if it has any. Its parent ends it when the key is active or abandoned, or by dying.
+ * It keeps its parent's priority: at a lower one it would hold a whole key, and keep nodes waiting, while its host is busy.
  */
-import { constants, setPriority } from "node:os";
 import { concealProcess } from "../../conceal.js";
 import { readBackup, sealBackup } from "../../custodians/backup.js";
 import { asHsmError, describeError, HsmError } from "../../errors.js";
@@ -25,8 +25,6 @@ let keyFile: Promise<Uint8Array> | undefined;
 const gathered = new Map<string, GatheredKey>();
 
 concealProcess();
-// Searching for primes takes both processors for seconds: signing goes first.
-setPriority(constants.priority.PRIORITY_LOW);
 // process.exit would wait for a prime to be found.
 process.on("disconnect", () => process.kill(process.pid, "SIGKILL"));
 // Ctrl-C reaches the whole group; the parent decides what becomes of the key.

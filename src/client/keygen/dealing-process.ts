@@ -1,14 +1,16 @@
 /** @module A dealing child as its parent sees it: starts it, asks it, ends it. */
 import { fork, type ChildProcess } from "node:child_process";
-import { fileURLToPath } from "node:url";
+import { join } from "node:path";
 import type { BackupSubject } from "../../custodians/backup.js";
 import { HsmError } from "../../errors.js";
 import type { Guard } from "../../keys/backups.js";
+import { packageFolder } from "../../package.js";
 import type { SealedShare } from "../../streams/deals.js";
 import type { Addressee } from "../../streams/sealing.js";
 import type { FromDealer, ToDealer } from "./dealer-protocol.js";
 
-const childFile = fileURLToPath(new URL("./dealer-child.js", import.meta.url));
+/** The program in one file, for the library too: file by file, its start takes ten times as long. */
+const childFile = join(packageFolder, "dist/programs/dealer-child.js");
 
 export class DealingProcess {
   readonly #child: ChildProcess;

@@ -1,5 +1,5 @@
 /**
- * @module Dealing processes that look for safe primes before anybody wants a key. Even at the lowest priority they cost
+ * @module Dealing processes that look for safe primes before anybody wants a key. They cost
  * whoever signs on the same machine a quarter of his signatures, so they search while nobody signs. Nothing is lost by
  * starting over: a search for primes has no memory. What they found is the next key, whole: it is kept for who makes
  * several keys in a row, and not until the next rollover.
