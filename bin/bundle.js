@@ -60,7 +60,7 @@ await copyFile("dist/src/kernel.node", `${outdir}/kernel.node`);
 // libsodium's machine code, for the machines that most clusters run on; others have it as WebAssembly.
 const native = "node_modules/sodium-native";
 for (const machine of ["linux-x64", "linux-arm64"]) {
-  for (const folder of ["dist/src/scheme", outdir]) {
+  for (const folder of ["dist/src", outdir]) {
     const file = `${folder}/sodium-${machine}.node`;
     await copyFile(`${native}/prebuilds/${machine}/sodium-native.node`, file);
   }

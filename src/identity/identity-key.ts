@@ -11,10 +11,12 @@ import {
   type KeyObject,
 } from "node:crypto";
 import { HsmError } from "../errors.js";
+import { sodiumFunction } from "../libsodium.js";
 import { toBase64url } from "./encoding.js";
 
 export const seedLength = 32;
 const publicKeyLength = 32;
+const signatureLength = 64;
 // RFC 8410: the fixed DER that stands before a raw Ed25519 key.
 const pkcs8Prefix = Buffer.from("302e020100300506032b657004220420", "hex");
 const spkiPrefix = Buffer.from("302a300506032b6570032100", "hex");
@@ -25,6 +27,7 @@ export class IdentityPublicKey {
   readonly text: string;
   /** The first 16 hex digits of SHA-256 of the 32 bytes: names the key in message headers. */
   readonly keyId: string;
+  readonly #bytes: Uint8Array;
   readonly #key: KeyObject;
 
   /** @throws HsmError `ERR_INVALID_ARGUMENT` unless `bytes` are a 32-byte Ed25519 key. */
@@ -35,6 +38,7 @@ export class IdentityPublicKey {
         `identity key: expected ${publicKeyLength} bytes, got ${bytes.length}`,
       );
     }
+    this.#bytes = Uint8Array.from(bytes);
     this.text = toBase64url(bytes);
     this.keyId = createHash("sha256").update(bytes).digest("hex").slice(0, 16);
     this.#key = createPublicKey({
@@ -44,8 +48,23 @@ export class IdentityPublicKey {
     });
   }
 
+  /**
+   * All members and outside verifiers must agree on every signature, also on one that its signer has made odd on purpose.
+   * libsodium takes half the time, by the same equation, and refuses a few more: so OpenSSL has the last word.
+   */
   verify(message: Uint8Array, signature: Uint8Array): boolean {
-    return verify(null, message, this.#key, signature);
+    return this.#isPlainlySigned(message, signature) || verify(null, message, this.#key, signature);
+  }
+
+  #isPlainlySigned(message: Uint8Array, signature: Uint8Array): boolean {
+    const parts = [signature, message, this.#bytes];
+    // The machine code ends the process over other lengths, and over other kinds of memory.
+    const isPlain = parts.every(
+      ({ buffer, length }) => buffer instanceof ArrayBuffer && length > 0,
+    );
+    if (!isPlain || signature.length !== signatureLength) return false;
+    const places = parts.flatMap(({ buffer, byteOffset, length }) => [buffer, byteOffset, length]);
+    return sodiumFunction("crypto_sign_verify_detached")?.(...places) === true;
   }
 }
 

@@ -2,6 +2,7 @@
  * @module The curve of Ed25519 for secrets: libsodium, constant in time. Its WebAssembly has all that is needed and runs
  * everywhere; its machine code computes with points in a third of the time, and is taken where it can be loaded.
  */
+import { sodiumFunction } from "../libsodium.js";
 import { elementLength, publicPoints, type Points } from "./edwards.js";
 
 export interface Curve extends Points {
@@ -18,20 +19,17 @@ type Primitive = (out: Uint8Array, ...inputs: readonly Uint8Array[]) => unknown;
 type Finder<T> = (name: string) => T;
 
 let loading: Promise<Curve> | undefined;
-let present: Finder<Primitive | undefined> | undefined;
 let loaded: Points | undefined;
 
 /** Takes a tenth of a second and some memory, once in each thread that needs it. */
 export function loadCurve(): Promise<Curve> {
-  present ??= machineCode();
-  loading ??= openCurve(present);
+  loading ??= openCurve(sodiumFunction);
   return loading;
 }
 
 /** For public numbers, at once. Slow only where there is no machine code, and until the WebAssembly is loaded. */
 export function pointsNow(): Points {
-  present ??= machineCode();
-  loaded ??= pointsOf(present);
+  loaded ??= pointsOf(sodiumFunction);
   if (loaded !== undefined) return loaded;
   loadCurve().then(
     (curve) => (loaded = curve),
@@ -123,16 +121,4 @@ async function webAssembly(): Promise<(name: string) => Primitive> {
       return status;
     };
   };
-}
-
-/** Nothing on a machine that it was not made for: another C library than glibc, say. */
-function machineCode(): Finder<Primitive | undefined> {
-  const module: { exports: Readonly<Record<string, Primitive>> } = { exports: {} };
-  const file = `${import.meta.dirname}/sodium-${process.platform}-${process.arch}.node`;
-  try {
-    process.dlopen(module, file);
-  } catch {
-    return () => undefined;
-  }
-  return (name) => module.exports[name];
 }
