@@ -331,10 +331,9 @@ export function takeOver(
   next: DealingRecord,
   lost: readonly string[] = [],
 ): KeyRecord {
-  const others = [...before.others, before.dealing].map((one): DealingRecord => ({
-    ...one,
-    lost: [...new Set([...one.lost, ...lost])],
-  }));
+  const others = [...before.others, before.dealing].map((one): DealingRecord =>
+    lost.length === 0 ? one : { ...one, lost: [...new Set([...one.lost, ...lost])] },
+  );
   const dealing: DealingRecord = {
     ...next,
     state: "active",

@@ -50,7 +50,7 @@ export type NodeStage = "sign" | "journal" | "publish";
 export interface NodeParts {
   readonly node: string;
   readonly connection: NatsConnection;
-  readonly directory: Pick<KeyDirectory, "activeCount" | "entries">;
+  readonly directory: Pick<KeyDirectory, "active">;
   readonly guard: Pick<HistoryGuard, "breach" | "rooms" | "isWriteOnce">;
   readonly pool: Pick<SigningPool, "waiting" | "signed" | "signing">;
   readonly journal: Pick<Journal, "last">;
@@ -61,6 +61,7 @@ export interface NodeParts {
 
 export function figuresOf(parts: NodeParts): NodeFigures {
   const { node, connection, directory, guard, pool, journal, outbox, handler, ignored } = parts;
+  const { active } = directory;
   return {
     node,
     software: softwareVersion,
@@ -69,8 +70,8 @@ export function figuresOf(parts: NodeParts): NodeFigures {
     halted: guard.breach?.message,
     queued: pool.waiting,
     signed: pool.signed,
-    activeKeys: directory.activeCount,
-    epochs: epochsOf(directory.entries),
+    activeKeys: active.length,
+    epochs: epochsOf(active),
     answers: handler.answers.all,
     ignored: ignored.total.all,
     unpublished: (journal.last?.n ?? 0) - outbox.published,
@@ -80,11 +81,10 @@ export function figuresOf(parts: NodeParts): NodeFigures {
   };
 }
 
-function epochsOf(entries: KeyDirectory["entries"]): Map<number, number> {
+function epochsOf(keys: KeyDirectory["active"]): Map<number, number> {
   const epochs = new Map<number, number>();
-  for (const { state, party, record } of entries) {
-    if (state !== "active" || party === 0) continue;
-    const { epoch } = record.dealing;
+  for (const { dealing } of keys) {
+    const { epoch } = dealing;
     epochs.set(epoch, (epochs.get(epoch) ?? 0) + 1);
   }
   return epochs;

@@ -4,7 +4,7 @@
  */
 import { HsmError, type HsmErrorCode } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
-import { wordOf, type Word } from "../keys/dealing.js";
+import { wordOf, type DealingRecord, type Word } from "../keys/dealing.js";
 import { thresholdKeyOf } from "../keys/group-key.js";
 import { dealingsOf, isDead, recordIn, type KeyRecord, type KeyState } from "../keys/key-life.js";
 import { KeyLives } from "../keys/key-lives.js";
@@ -19,10 +19,15 @@ import { parseJson } from "../validate.js";
 import type { IgnoredMessages } from "./ignored.js";
 import type { ShareBinding } from "./key-store.js";
 
+/** A key as it is now, one for all of its entries: after years of refreshes they are too many to be told of each event. */
+interface Life {
+  record: KeyRecord;
+}
+
 /** One dealing of a key as its events tell, and as this node has a part in it. */
 export class KeyEntry {
-  /** The key as this dealing's parties see it. */
-  record: KeyRecord;
+  readonly life: Life;
+  dealing: DealingRecord;
   /** Which party this node is, 1…parties; 0 when it is none. */
   readonly party: number;
   /** What this node has said about it: on record, or journaled and on its way there. */
@@ -31,9 +36,15 @@ export class KeyEntry {
   askedMs: number = -Infinity;
   #key: ThresholdKey | undefined;
 
-  constructor(record: KeyRecord, node: string) {
-    this.record = record;
-    this.party = record.dealing.parties.indexOf(node) + 1;
+  constructor(life: Life, dealing: DealingRecord, node: string) {
+    this.life = life;
+    this.dealing = dealing;
+    this.party = dealing.parties.indexOf(node) + 1;
+  }
+
+  /** The key as this dealing's parties see it. */
+  get record(): KeyRecord {
+    return recordIn(this.life.record, this.dealing);
   }
 
   get state(): KeyState {
@@ -55,12 +66,12 @@ export class KeyEntry {
 
   /** The key signs with the shares of a later dealing. */
   get isRetired(): boolean {
-    return this.record.dealing.state === "retired";
+    return this.dealing.state === "retired";
   }
 
   /** It is on record that this node takes no part: no activation can count on its share any more. */
   get isWithdrawn(): boolean {
-    return this.record.dealing.rejected.has(this.party);
+    return this.dealing.rejected.has(this.party);
   }
 
   /** What this node's share is bound to, on its disk and on its way there. */
@@ -146,11 +157,12 @@ export class KeyDirectory {
     return this.#last;
   }
 
-  get activeCount(): number {
+  /** Keys that sign, and in whose present dealing this node has a part. */
+  get active(): KeyRecord[] {
     const { node } = this.#options;
     return [...this.#lives.all()].filter(
       ({ state, dealing }) => state === "active" && dealing.parties.includes(node),
-    ).length;
+    );
   }
 
   /** Takes in the next message of THSM_KEY. Never throws for what stands in it. */
@@ -210,23 +222,26 @@ export class KeyDirectory {
 
   /** Returns the entries whose shares serve something else now. */
   #update(record: KeyRecord): KeyEntry[] {
-    return dealingsOf(record).flatMap((dealing) => {
-      const here = recordIn(record, dealing);
+    const life = this.#entries.get(record.hash)?.life ?? { record };
+    life.record = record;
+    const changed: KeyEntry[] = [];
+    for (const dealing of dealingsOf(record)) {
       const known = this.#entries.get(dealing.hash);
-      if (known === undefined) {
-        const entry = new KeyEntry(here, this.#options.node);
-        this.#entries.set(dealing.hash, entry);
-        return [entry];
-      }
-      const before = known.record;
-      known.record = here;
-      const isSame = before.state === here.state && before.dealing.state === here.dealing.state;
-      return isSame ? [] : [known];
-    });
+      if (known?.dealing === dealing) continue;
+      const entry = known ?? new KeyEntry(life, dealing, this.#options.node);
+      if (known?.dealing.state !== dealing.state) changed.push(entry);
+      entry.dealing = dealing;
+      this.#entries.set(dealing.hash, entry);
+    }
+    return changed;
   }
 
+  /** But for those that this node is done with: a later dealing has taken their place, and it has said that they are erased. */
   #entriesOf(record: KeyRecord): KeyEntry[] {
-    return dealingsOf(record).flatMap(({ hash }) => this.#entries.get(hash) ?? []);
+    return dealingsOf(record)
+      .map(({ hash }) => this.#entries.get(hash))
+      .filter((entry) => entry !== undefined)
+      .filter((entry) => isDead(record) || !entry.isRetired || !entry.said.has("erased"));
   }
 
   #ignore(code: HsmErrorCode, why: string): void {

@@ -357,7 +357,7 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
     },
   );
   voice.beat();
-  log.info({ keys: directory.activeCount }, "serving");
+  log.info({ keys: directory.active.length }, "serving");
 
   return {
     figures,

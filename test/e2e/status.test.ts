@@ -15,6 +15,8 @@ describe("thsm status", function () {
   this.timeout(120_000);
   let cluster: TestCluster;
   let key: KeyInfo;
+  /** Of n1's metrics. */
+  let port: number | undefined;
 
   before(async () => {
     cluster = await TestCluster.start({ parties: 3, threshold: 2 });
@@ -45,7 +47,7 @@ describe("thsm status", function () {
   });
 
   it("says the numbers of a node's metrics, and leaves its own in a file", async () => {
-    const [port] = await freePorts(1);
+    [port] = await freePorts(1);
     await appendFile(join(cluster.dir, "nodes/n1/node.toml"), `\nmetrics = "${port}"\n`);
     await cluster.processes.stop("n1");
     await cluster.startNode("n1");
@@ -67,6 +69,13 @@ describe("thsm status", function () {
     expect(text).to.include(`thsm_node_queued_inputs ${queued}\n`);
     expect(text).to.match(/thsm_stream_size_bytes\{stream="THSM_REQ"\} \d+\n/);
     expect(await readFile(file, "utf8")).to.match(/^thsm_cluster_signing 1$/m);
+  });
+
+  it("counts a key at its present epoch alone", async () => {
+    const refreshed = await cluster.thsm("key", "refresh", "--all");
+    expect(refreshed.code, refreshed.text).to.equal(0);
+    const text = await (await fetch(`http://127.0.0.1:${port}/metrics`)).text();
+    expect(text.match(/^thsm_node_keys\{.*/gm)).to.deep.equal(['thsm_node_keys{epoch="1"} 1']);
   });
 
   it("ends with 3 when a node is not heard, and says which", async () => {

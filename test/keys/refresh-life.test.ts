@@ -6,6 +6,9 @@ import { nodesWithShare } from "../../src/keys/dealing.js";
 import type { KeyRecord } from "../../src/keys/key-life.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
 import { refreshCount } from "../../src/keys/refresh-life.js";
+import { silentLogger } from "../../src/log.js";
+import { IgnoredMessages } from "../../src/node/ignored.js";
+import { KeyDirectory } from "../../src/node/key-directory.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import { failure } from "../support/errors.js";
 import { examples } from "../streams/examples.js";
@@ -104,6 +107,26 @@ describe("a key whose shares are refreshed", () => {
     expect(old).to.include({ state: "retired", retiredBy: "refreshed" });
     const [gone] = recordAfter(...next.whole, ...next.confirmed, ...erased).others;
     expect(gone === undefined ? ["?"] : nodesWithShare(gone)).to.deep.equal([]);
+  });
+
+  it("gives a node no more to do at its fiftieth refresh than at its second", () => {
+    let steps = 0;
+    const ignored = new IgnoredMessages(silentLogger);
+    const directory = new KeyDirectory({ cluster, node: "n1", ignored, onChange: () => steps++ });
+    for (const message of made) directory.apply(message);
+    const stepsOf = (epoch: number): number => {
+      const base = directory.find(keyId)?.record.dealing.hash ?? "";
+      const { whole, confirmed } = course(base, epoch);
+      const gone = nodes.map((node, i) => byNode("refreshed-erased", node, base, { party: i + 1 }));
+      steps = 0;
+      for (const message of [...whole, ...confirmed, ...gone]) directory.apply(message);
+      return steps;
+    };
+    const all = Array.from({ length: 50 }, (_, i) => stepsOf(i + 1));
+    expect(directory.find(keyId)?.record.dealing.epoch).to.equal(50);
+    expect(all.at(-1)).to.equal(all[1]);
+    directory.apply(byClient("destroyed", first.hash));
+    expect(directory.find(keyId, 1)?.state).to.equal("destroyed");
   });
 
   it("takes each step when those before it are on record, by who may take it", async () => {

@@ -34,7 +34,8 @@ type Activation = Read<KeyActivated | RedealtActivated | RefreshedActivated>;
 /** A key of the history in one of its dealings, and of that what an audit has to know beside the record. */
 export interface AuditedKey {
   /** As the dealing's parties see it. */
-  record: KeyRecord;
+  readonly record: KeyRecord;
+  dealing: DealingRecord;
   /** Undefined for a key of a later version's scheme: its life can be judged, its signatures cannot. */
   readonly key: ThresholdKey | undefined;
   activation: Activation | undefined;
@@ -125,7 +126,7 @@ export class KeyHistory {
     this.#records.set(body.key, after);
     for (const dealing of dealingsOf(after)) {
       const known = this.#dealings.get(dealing.hash);
-      if (known !== undefined) known.record = recordIn(after, dealing);
+      if (known !== undefined) known.dealing = dealing;
     }
     if (before === undefined) return this.#register(after);
     if (isDealing(body) && after !== before) {
@@ -137,7 +138,7 @@ export class KeyHistory {
 
   /** Returns what is wrong with a proposal though it has the right shape. */
   #register(record: KeyRecord): string | undefined {
-    const { proposal, dealing, isAuthorised } = record;
+    const { keyId, proposal, dealing, isAuthorised } = record;
     const isKnown = isKnownScheme(proposal);
     const key = isKnown ? keyOf(proposal) : undefined;
     if (isKnown && key === undefined) return "its numbers are out of range";
@@ -147,7 +148,16 @@ export class KeyHistory {
       erasedAt: new Map(),
       zoneKnownAt: new Map(),
     };
-    this.#dealings.set(dealing.hash, { record, key, ...nothing });
+    const records = this.#records;
+    this.#dealings.set(dealing.hash, {
+      dealing,
+      key,
+      ...nothing,
+      // Made when asked for: a key that is refreshed for years has too many dealings to do so at each event.
+      get record() {
+        return recordIn(records.get(keyId) ?? record, this.dealing);
+      },
+    });
     return isAuthorised ? undefined : `it has no right to token ${proposal.token}`;
   }
 
