@@ -39,6 +39,7 @@ import type { ReadyClientConfig } from "./config.js";
 import { destroyKey } from "./destroy.js";
 import { signingFigures, type ClientFigures } from "./figures.js";
 import { EndingKeys } from "./ending-keys.js";
+import { Following } from "./following.js";
 import type { IdentityLock } from "./identity-lock.js";
 import { importKey, type ImportContext } from "./import/import-key.js";
 import { boundBy, decideAll, relabelling } from "./key-care.js";
@@ -51,9 +52,7 @@ import { PreparedDealers } from "./keygen/prepared-dealers.js";
 import { redealKeys, type RedealContext } from "./redeal/redeal.js";
 import type { RestoreContext } from "./redeal/bring-back.js";
 import { restoreKeys } from "./redeal/restore.js";
-import { RedealWatch } from "./redeal/watch.js";
 import { refreshKeys } from "./refresh/refresh.js";
-import { RefreshWatch } from "./refresh/watch.js";
 import { Session } from "./session.js";
 import { track } from "./signing/session-record.js";
 import { objectOf, relabelObject, removeObject, storeObject } from "./token-objects.js";
@@ -79,8 +78,7 @@ export class Client implements HsmClient {
   #obstacle: string | undefined;
   #overdue: OverdueKeys | undefined;
   #ending: EndingKeys | undefined;
-  #redeals: RedealWatch | undefined;
-  #refreshes: RefreshWatch | undefined;
+  #following: Following | undefined;
   /** Re-deals and refreshes under way in this process. */
   readonly #redealing = new Set<Promise<unknown>>();
   readonly #closing = new AbortController();
@@ -420,8 +418,7 @@ export class Client implements HsmClient {
     await Promise.race([ended, delay(abandonMs, undefined, { ref: false })]);
     this.#overdue?.close();
     this.#ending?.close();
-    this.#redeals?.close();
-    this.#refreshes?.close();
+    this.#following?.close();
     await this.#opening.then(
       (bus) => bus.close(),
       () => undefined,
@@ -473,8 +470,7 @@ export class Client implements HsmClient {
       isOurs: (keyId) => this.#maker.isMaking(keyId),
     });
     this.#ending = new EndingKeys(bus, this.name, this.tokens);
-    this.#redeals = new RedealWatch(bus, this.name, this.tokens);
-    this.#refreshes = new RefreshWatch(bus, this.name, this.tokens);
+    this.#following = new Following(bus, this.name, this.tokens);
     this.#bus = bus;
     bus.leftBehind.takeOver();
     return bus;

@@ -1,16 +1,17 @@
 /**
- * @module What a client does when another one deals a key of its tokens anew: says that it will follow, and ends what
- * nobody has finished in time.
+ * @module What a client does when another one deals a key of its tokens anew, or has its shares refreshed: says that it
+ * will follow, and ends a re-deal that nobody has finished in time.
  */
-import { describeError } from "../../errors.js";
-import type { KeyRecord, RedealRecord } from "../../keys/key-life.js";
-import { isOverdue } from "../../keys/redeal-life.js";
-import type { Bus } from "../bus.js";
-import { decide, type Decision } from "../keygen/key-decisions.js";
+import { describeError } from "../errors.js";
+import type { KeyRecord, RedealRecord } from "../keys/key-life.js";
+import { isOverdue } from "../keys/redeal-life.js";
+import { openRefreshes } from "../keys/refresh-life.js";
+import type { Bus } from "./bus.js";
+import { decide, type Decision } from "./keygen/key-decisions.js";
 
 const lookMs = 1000;
 
-export class RedealWatch {
+export class Following {
   readonly #bus: Bus;
   readonly #client: string;
   readonly #tokens: readonly string[];
@@ -33,11 +34,14 @@ export class RedealWatch {
   async #look(): Promise<void> {
     if (!this.#bus.identity.isOpen) return;
     for (const record of this.#bus.keys.all()) {
-      if (record.redeals.length === 0 || !this.#tokens.includes(record.proposal.token)) continue;
+      if (!this.#tokens.includes(record.proposal.token)) continue;
       for (const redeal of record.redeals) {
         const decision = this.#answerTo(record, redeal);
-        if (decision !== undefined) await this.#say(record, redeal, decision);
+        if (decision !== undefined) await this.#say(record, redeal.hash, decision);
       }
+      // Said once, it holds for all later ones.
+      const [refresh] = record.followers.has(this.#client) ? [] : openRefreshes(record);
+      if (refresh !== undefined) await this.#say(record, refresh.hash, { type: "refresh-known" });
     }
   }
 
@@ -51,14 +55,16 @@ export class RedealWatch {
     return isKnown ? undefined : { type: "redeal-known" };
   }
 
-  async #say({ keyId }: KeyRecord, { hash }: RedealRecord, decision: Decision): Promise<void> {
+  async #say({ keyId }: KeyRecord, hash: string, decision: Decision): Promise<void> {
     const name = `${hash} ${decision.type}`;
     if (this.#said.has(name)) return;
     this.#said.add(name);
     try {
       await decide(this.#bus, this.#client, { keyId, hash }, decision);
     } catch (error) {
-      this.#bus.log.warn({ key: keyId, error: describeError(error) }, "cannot answer a re-deal");
+      const facts = { key: keyId, error: describeError(error) };
+      if (decision.type === "refresh-known") this.#bus.log.warn(facts, "cannot answer a refresh");
+      else this.#bus.log.warn(facts, "cannot answer a re-deal");
     }
   }
 }
