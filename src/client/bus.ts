@@ -4,12 +4,14 @@ import type { NatsConnection } from "nats";
 import type { Cluster } from "../identity/cluster.js";
 import { machineTag } from "../identity/process-file.js";
 import type { Logger } from "../log.js";
+import type { ThresholdKey } from "../scheme/index.js";
 import { connectBus, isConnected } from "../streams/connection.js";
 import { Publisher } from "../streams/publish.js";
 import { StreamReader } from "../streams/read.js";
 import { BlameBook } from "./blame/blame-book.js";
 import { ChainWatch } from "./blame/chain-watch.js";
 import { StoredCheck } from "./blame/stored-check.js";
+import type { Backlog } from "./signing/backlog.js";
 import { CallMeasures } from "./signing/calls.js";
 import { Collector } from "./signing/collector.js";
 import type { ReadyClientConfig } from "./config.js";
@@ -31,6 +33,7 @@ export interface Bus {
   readonly collector: Collector;
   readonly health: NodeHealth;
   readonly calls: CallMeasures;
+  readonly backlogs: WeakMap<ThresholdKey, Backlog>;
   readonly book: BlameBook;
   readonly storedCheck: StoredCheck;
   readonly identity: IdentityLock;
@@ -103,6 +106,7 @@ export async function openBus(
     collector,
     health,
     calls: new CallMeasures(),
+    backlogs: new WeakMap(),
     book,
     storedCheck,
     identity,

@@ -2,7 +2,6 @@
  * @module The state of a cluster, as far as the asking member may see it: whether it signs, who is alive, who is
  * blamed, what room the streams have. Reads only, and has an answer also while everything is away.
  */
-import { setTimeout as delay } from "node:timers/promises";
 import {
   jetstreamManager,
   JetStreamApiCodes,
@@ -34,6 +33,7 @@ import {
 } from "./standing.js";
 import { custodyOf, type KeyCustody, type KeyGuard } from "./status-backups.js";
 import { notesOf, warningsOf } from "./status-warnings.js";
+import { atMost } from "./within.js";
 
 export interface NodeStatus {
   readonly node: string;
@@ -183,7 +183,7 @@ async function look(member: OpenMember, greeted: readonly Greeting[]): Promise<C
     unlessAway(keysOf(member, reader)),
     role === "client" ? undefined : infosOf(member),
     endingsOf(member),
-    Promise.race([settled, delay(listenMs)]),
+    atMost(listenMs, [settled]),
   ]);
   const nodes = await nodesOf(member, beats, lives === undefined ? undefined : reader);
   const standing = standingOf({

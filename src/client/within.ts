@@ -37,3 +37,13 @@ export function within<T>(work: Promise<T>, { deadlineMs, signal, late }: Limits
     else signal?.addEventListener("abort", abort, { once: true });
   });
 }
+
+/** Resolves when all have settled, or the time is over. No timer is left to keep a command from ending. */
+export async function atMost(timeMs: number, promises: Iterable<Promise<unknown>>): Promise<void> {
+  let timer;
+  const late = new Promise<void>((resolve) => {
+    timer = setTimeout(resolve, timeMs);
+  });
+  await Promise.race([Promise.allSettled(promises), late]);
+  clearTimeout(timer);
+}

@@ -135,8 +135,8 @@ export class P256Key implements ThresholdKey {
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
 
-  requireSignable(message: Uint8Array): void {
-    numberOfMessage(message);
+  requireSignable(...messages: readonly Uint8Array[]): void {
+    for (const message of messages) numberOfMessage(message);
   }
 
   verify(message: Uint8Array, signature: Uint8Array): boolean {

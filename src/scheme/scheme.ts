@@ -101,8 +101,11 @@ export interface ThresholdKey extends Omit<PublicRecord, "numbers"> {
   isSound(): boolean;
   /** What is signed of an input. @throws HsmError `ERR_UNSUPPORTED_MECHANISM`, `ERR_INVALID_ARGUMENT` */
   encode(input: SigningInput): Uint8Array;
-  /** @throws HsmError `ERR_INVALID_ARGUMENT` for a message that has no signature, or no right shares */
-  requireSignable(message: Uint8Array): void;
+  /**
+   * Several together may cost little more than one.
+   * @throws HsmError `ERR_INVALID_ARGUMENT` for a message that has no signature, or no right shares
+   */
+  requireSignable(...messages: readonly Uint8Array[]): void;
   /** Whether the signature is the message's. Takes any bytes. */
   verify(message: Uint8Array, signature: Uint8Array): boolean;
 

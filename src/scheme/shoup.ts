@@ -20,7 +20,7 @@ import type {
   SigningInput,
   ThresholdKey,
 } from "./scheme.js";
-import { messageRepresentative, parseSignatureShare } from "./share.js";
+import { messageRepresentatives, parseSignatureShare } from "./share.js";
 import { provesByOthers } from "./sharing.js";
 import { refreshOf } from "./shoup-refresh.js";
 import { ShareSigner } from "./signer.js";
@@ -159,8 +159,8 @@ export class ShoupKey implements ThresholdKey {
     });
   }
 
-  requireSignable(message: Uint8Array): void {
-    messageRepresentative(this.group, message);
+  requireSignable(...messages: readonly Uint8Array[]): void {
+    messageRepresentatives(this.group, messages);
   }
 
   verify(message: Uint8Array, signature: Uint8Array): boolean {

@@ -176,6 +176,20 @@ describe("the batcher", () => {
     expect(inTime).to.be.above(0.7 * requests * inRequest);
   });
 
+  it("fails an item that has no signature alone", async () => {
+    const batcher = new Batcher({
+      batchBytes: 1000,
+      window: 1,
+      batch: 4,
+      gatherMs: () => 1,
+      require: (items) => expect(items.map(({ data }) => data[0])).not.to.include(2),
+      sign: (items) => Promise.resolve(items.map(({ data }) => data)),
+    });
+    for (const n of [1, 2, 3]) batcher.add(item(n));
+    await eventually("all", () => done.length === 3);
+    expect(done).to.deep.equal([-2, 1, 3]);
+  });
+
   it("fails the items of a request that fails, and goes on", async () => {
     let calls = 0;
     const batcher = new Batcher({

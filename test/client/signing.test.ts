@@ -310,6 +310,23 @@ describe("signing through five nodes, three of which are enough", () => {
     expect(listeners).to.be.at.most(1);
   });
 
+  it("asks for no more at once by twenty sessions than by one, of nodes that are stuck", async () => {
+    for (const node of nodes) node.behaviour = "silent";
+    const sessions = await Promise.all(
+      Array.from({ length: 20 }, () => client.openSession("zones", "many")),
+    );
+    const calls = sessions.flatMap((one) => Array.from({ length: 64 }, () => one.sign(input())));
+    const ended = Promise.allSettled(calls);
+    const again = (): boolean =>
+      nodes.some(({ asked }) => asked.some(({ attempt }) => attempt > 1));
+    await eventually("other nodes are asked", again);
+    const first = nodes.flatMap(({ asked }) => asked).filter(({ attempt }) => attempt === 1);
+    expect(new Set(first.map(({ rid }) => rid)).size).to.equal(4);
+    await client.close();
+    const codes = (await ended).map((one) => one.status === "rejected" && one.reason.code);
+    expect([...new Set(codes)]).to.deep.equal(["ERR_ABORTED"]);
+  });
+
   it("keeps a short deadline although the call travels with a patient one", async () => {
     for (const node of nodes) node.behaviour = "silent";
     const narrow = await connect({ configFile: await cluster.clientConfig("bob", "window = 1") });

@@ -13,6 +13,7 @@ import {
   type Stored,
 } from "../../streams/publish.js";
 import type { StreamName } from "../../streams/subjects.js";
+import { atMost } from "../within.js";
 import { forgottenLine, headLine, messageLine, type SessionHead } from "./lines.js";
 import { OutboxFile } from "./outbox-file.js";
 
@@ -85,7 +86,7 @@ export class ClientOutbox {
   async say(message: SignedMessage): Promise<void> {
     const kept = this.#keep(message);
     this.#deliver(message).catch((error: unknown) => this.#lost(message, error));
-    await soon(kept);
+    await atMost(diskMs, [kept]);
   }
 
   /** Resolves once the stream has the message, however long that takes. @throws HsmError when it is always refused */
@@ -141,7 +142,7 @@ export class ClientOutbox {
   /** As `hold`, for what stands in no event of this process. Resolves once it outlasts it. */
   async note(session: string, head: SessionHead): Promise<void> {
     this.hold(session, head);
-    await soon(this.#file.add(headLine(head)));
+    await atMost(diskMs, [this.#file.add(headLine(head))]);
   }
 
   /** The session's end is said. */
@@ -260,13 +261,4 @@ export class ClientOutbox {
       sent.reject(error);
     }
   }
-}
-
-async function soon(kept: Promise<void>): Promise<void> {
-  let timer;
-  const late = new Promise<void>((resolve) => {
-    timer = setTimeout(resolve, diskMs);
-  });
-  await Promise.race([kept, late]);
-  clearTimeout(timer);
 }

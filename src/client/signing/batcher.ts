@@ -5,6 +5,7 @@
  * under way, each request waits a moment until it carries its share of them: callers come back for more one after another.
  */
 import { HsmError } from "../../errors.js";
+import { Backlog } from "./backlog.js";
 
 export interface Item {
   readonly data: Uint8Array;
@@ -18,8 +19,10 @@ export interface Item {
 }
 
 const fewestInputs = 4;
+/** About so many requests say what the next one will take. */
+const remembered = 8;
 /** Who has less time left than so many requests take may well be late. */
-const timeFactor = 2;
+const timeFactor = 3;
 
 export interface BatcherOptions {
   /** Most requests under way at once. */
@@ -35,23 +38,30 @@ export interface BatcherOptions {
   readonly batchBytes: number;
   /** How long a request waits for its share of the callers, when requests take `meanMs`. */
   readonly gatherMs: (meanMs: number) => number;
+  /** What it shares with other batchers of its key. */
+  readonly backlog?: Backlog;
+  /** Throws when one of the items cannot be signed. Asked when their turn has come: who is never served costs nothing. */
+  readonly require?: (items: readonly Item[]) => void;
   /** Signs the items together; one signature an item. */
   readonly sign: (items: readonly Item[]) => Promise<readonly Uint8Array[]>;
 }
 
 export class Batcher {
   readonly #options: BatcherOptions;
+  readonly #backlog: Backlog;
   #waiting: Item[] = [];
   #underWay = 0;
   /** Inputs of the requests under way. */
   #inputs = 0;
   /** What a request takes, exponentially weighted. */
   #meanMs = 0;
+  #requests = 0;
   #isScheduled = false;
   #gathering: NodeJS.Timeout | undefined;
 
   constructor(options: BatcherOptions) {
     this.#options = options;
+    this.#backlog = options.backlog ?? new Backlog(Infinity);
   }
 
   get isIdle(): boolean {
@@ -73,23 +83,47 @@ export class Batcher {
     });
   }
 
-  /** With `isLate`, what waits has waited long enough. */
-  #send(isLate = false): void {
+  /** With `isLate`, what waits has waited long enough. No more than `most` requests go out. */
+  #send(isLate = false, most = Infinity): void {
     const { window, batch, fewest = fewestInputs } = this.#options;
+    if (this.#underWay >= window || this.#backlog.isWaiting(this.#turn)) return;
     this.#waiting = this.#waiting.filter(({ call }) => !call.isOver);
     const callers = this.#inputs + this.#waiting.length;
     const requests = Math.min(window, Math.max(2, Math.ceil(callers / fewest)));
     const wanted = Math.min(batch, Math.ceil(callers / requests));
-    while (this.#waiting.length > 0 && this.#underWay < requests) {
+    const allowed = Math.min(requests, this.#underWay + most);
+    while (this.#waiting.length > 0 && this.#underWay < allowed) {
+      if (!this.#backlog.hasRoom) {
+        this.#backlog.wait(this.#turn);
+        break;
+      }
       if (this.#waiting.length < wanted && !isLate) {
         this.#gather();
         return;
       }
       const from = this.#first(wanted);
-      void this.#run(this.#waiting.splice(from, this.#fitting(from, wanted)));
+      const items = this.#signable(this.#waiting.splice(from, this.#fitting(from, wanted)));
+      if (items.length > 0) void this.#run(items);
     }
     clearTimeout(this.#gathering);
     this.#gathering = undefined;
+  }
+
+  readonly #turn = (): void => {
+    this.#send(true, 1);
+    this.#schedule();
+  };
+
+  /** Nodes refuse a request as a whole: an input that has no signature fails here, and alone. */
+  #signable(items: readonly Item[]): readonly Item[] {
+    try {
+      this.#options.require?.(items);
+      return items;
+    } catch (error) {
+      if (items.length > 1) return items.flatMap((item) => this.#signable([item]));
+      fail(items, error);
+      return [];
+    }
   }
 
   /**
@@ -122,20 +156,25 @@ export class Batcher {
     this.#inputs += items.length;
     const startedMs = performance.now();
     try {
-      const signatures = await this.#options.sign(items);
+      const signatures = await this.#backlog.during(items.length, this.#options.sign(items));
       for (const [index, item] of items.entries()) {
         const signature = signatures[index];
         if (signature === undefined) item.reject(new HsmError("ERR_INTERNAL", "signature missing"));
         else item.resolve(signature);
       }
     } catch (error) {
-      const failure = error instanceof Error ? error : new Error(String(error));
-      for (const item of items) item.reject(failure);
+      fail(items, error);
     } finally {
       this.#underWay -= 1;
       this.#inputs -= items.length;
-      this.#meanMs += (performance.now() - startedMs - this.#meanMs) / 8;
+      const tookMs = performance.now() - startedMs;
+      this.#meanMs += (tookMs - this.#meanMs) / Math.min(++this.#requests, remembered);
       this.#schedule();
     }
   }
+}
+
+function fail(items: readonly Item[], error: unknown): void {
+  const failure = error instanceof Error ? error : new Error(String(error));
+  for (const item of items) item.reject(failure);
 }

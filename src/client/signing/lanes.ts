@@ -10,8 +10,10 @@ import type { SigningInput, ThresholdKey } from "../../scheme/index.js";
 import type { RequestKind } from "../../streams/requests.js";
 import { inquire, type Trouble } from "../blame/inquiry.js";
 import type { Bus } from "../bus.js";
+import { atMost } from "../within.js";
+import { Backlog } from "./backlog.js";
 import { Batcher, type Item } from "./batcher.js";
-import { atMost, track, type PublishedRequest, type SessionRecord } from "./session-record.js";
+import { track, type PublishedRequest, type SessionRecord } from "./session-record.js";
 import { SigningRun } from "./signing-run.js";
 import type { Outcome, RunContext, Work } from "./work.js";
 
@@ -74,10 +76,15 @@ export class Lanes {
     if (known !== undefined) return known;
     // A lane is made again when it is needed: keys come and go.
     for (const [name, one] of this.#batchers) if (one.isIdle) this.#batchers.delete(name);
-    const { window, batch } = this.#context;
+    const { bus, window, batch } = this.#context;
+    const most = key.needsRound ? roundFactor * batch : batch;
+    const backlog = bus.backlogs.get(key) ?? new Backlog(window * most);
+    bus.backlogs.set(key, backlog);
     const batcher = new Batcher({
       window,
-      batch: Math.min(key.needsRound ? roundFactor * batch : batch, record.proposal.maxInputs),
+      batch: Math.min(most, record.proposal.maxInputs),
+      backlog,
+      require: (items) => key.requireSignable(...items.map(({ encoded }) => encoded)),
       ...(key.needsRound ? { fewest: fewestOfRound } : {}),
       batchBytes,
       gatherMs: (meanMs) => Math.min(mostGatherMs, meanMs / 10),

@@ -10,7 +10,7 @@ import type { Bus } from "../bus.js";
 import type { Unsaid } from "../outbox/lines.js";
 import { Seats, type Seat } from "./seats.js";
 import { SessionChain } from "./session-chain.js";
-import { within } from "../within.js";
+import { atMost, within } from "../within.js";
 import type { RequestFields } from "./work.js";
 
 export interface PublishedRequest {
@@ -246,13 +246,4 @@ export function track(set: Set<Promise<unknown>>, promise: Promise<unknown>): vo
   set.add(promise);
   const leave = (): void => void set.delete(promise);
   promise.then(leave, leave);
-}
-
-export async function atMost(timeMs: number, promises: Iterable<Promise<unknown>>): Promise<void> {
-  let timer;
-  const late = new Promise<void>((resolve) => {
-    timer = setTimeout(resolve, timeMs);
-  });
-  await Promise.race([Promise.allSettled(promises), late]);
-  clearTimeout(timer);
 }
