@@ -52,7 +52,10 @@ export interface Load {
 /** What is begun before a measurement, so that the queues are as full as they will be. */
 export const warmUpSeconds = 5;
 
-/** Keeps `inFlight` signatures under way for `seconds`, after a warm-up. */
+/**
+ * Keeps `inFlight` signatures under way for `seconds`, after a warm-up. One at the edge counts by the part of its time that
+ * lies within: left out, `inFlight` of them would be missing, which is half of all with 4096 bits.
+ */
 export async function load(
   session: SigningSession,
   key: KeyInfo,
@@ -61,23 +64,29 @@ export async function load(
   before: number = warmUpSeconds,
 ): Promise<Load> {
   const latencies: number[] = [];
-  let all = 0;
+  let [all, counted, counting] = [0, 0, 0];
   const begin = performance.now() + before * 1000;
   const end = begin + seconds * 1000;
   const worker = async (): Promise<void> => {
     for (;;) {
       const start = performance.now();
-      if (start >= end) return;
-      await session.sign({ keyId: key.keyId, ...inputFor(key) });
+      // The last ones that count must not have the nodes to themselves.
+      if (start >= end && counting === 0) return;
+      if (start < end) counting += 1;
+      try {
+        await session.sign({ keyId: key.keyId, ...inputFor(key) });
+      } finally {
+        if (start < end) counting -= 1;
+      }
       const now = performance.now();
       all += 1;
-      // Only what both began and ended while we count.
+      counted += Math.max(0, Math.min(now, end) - Math.max(start, begin)) / (now - start);
       if (start >= begin && now <= end) latencies.push(now - start);
     }
   };
   await Promise.all(Array.from({ length: inFlight }, worker));
   latencies.sort((a, b) => a - b);
-  return { rate: latencies.length / seconds, signatures: latencies.length, all, latencies };
+  return { rate: counted / seconds, signatures: latencies.length, all, latencies };
 }
 
 /**

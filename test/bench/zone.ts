@@ -1,16 +1,17 @@
 /**
  * @module `npm run bench:zone -- --delegations 1000`: Knot signs a registry's zone through the module, with all processes on this
- * machine. Says what it took of time, of processors and of the streams. The signed zone is validated.
+ * machine. Says what it took of time, of processors, of memory and of the streams. The signed zone is validated.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { jetstreamManager, type JetStreamManager } from "@nats-io/jetstream";
 import { openLive } from "../../src/audit/index.js";
 import { auditorConfigOf } from "../../src/cli/dev/cluster.js";
+import { listenForBeats } from "../../src/streams/heartbeats.js";
 import { developmentLimits, type StreamLimits } from "../../src/streams/settings.js";
 import { TestCluster } from "../e2e/cluster.js";
 import { Knot, zone } from "../e2e/knot.js";
-import { processorMs } from "./measure.js";
+import { processorMs, residentMiB } from "./measure.js";
 import { secureEvery, writeTldZone } from "./tld-zone.js";
 
 const denials: Readonly<Record<string, string>> = {
@@ -24,20 +25,27 @@ const algorithms: Readonly<Record<string, string>> = {
   ed25519: "algorithm: ed25519",
   p256: "algorithm: ecdsap256sha256",
 };
-const usage = `npm run bench:zone -- [--delegations 1000] [--keys 1024,2048] [--denial nsec3,opt-out,nsec]
+const usage = `npm run bench:zone -- [--delegations 1000] [--keys 1024,2048] [--denial nsec3,opt-out,nsec] [--threads 64]
 
   --delegations N  how many names the zone delegates, ${100 / secureEvery} % of them with DS
   --keys LIST      the ZSK: ${Object.keys(algorithms).join(", ")}
-  --denial LIST    how it denies names: ${Object.keys(denials).join(", ")}`;
+  --denial LIST    how it denies names: ${Object.keys(denials).join(", ")}
+  --threads N      Knot's signing-threads; before 3.3.2 it has one signature in flight all the same
+
+It is the knotd that PATH has.`;
 
 /** Bytes that a signature alone in its request leaves in a stream, at most: docs/install.md. */
 const perSignature = { requests: 1200, shares: 5000, audit: 1500 };
+const threshold = 3;
+/** After so many signatures memory should grow no more. */
+const warm = 10_000;
 const progressMs = 10_000;
 const longestMs = 24 * 3_600_000;
 const minuteMs = 60_000;
 
 interface Options {
   readonly delegations: number;
+  readonly threads: number;
   readonly keys: readonly string[];
   readonly denial: readonly string[];
 }
@@ -51,6 +59,8 @@ interface Row {
   readonly processors: Readonly<Record<string, number>>;
   /** Bytes a signature. */
   readonly streams: Readonly<Record<string, number>>;
+  /** Every ten seconds, and at the end. */
+  readonly looks: readonly Look[];
 }
 
 const options = read();
@@ -59,6 +69,7 @@ if (options !== undefined) {
   for (const key of options.keys) {
     for (const denial of options.denial) rows.push(await measure(options, key, denial));
   }
+  console.log(`Knot ${await Knot.version()}, ${options.threads} signing threads\n`);
   console.log(table(options.delegations, rows));
 }
 
@@ -70,6 +81,7 @@ function read(): Options | undefined {
       delegations: text,
       keys: text,
       denial: text,
+      threads: text,
       help: { type: "boolean" },
     } as const;
     const { values } = parseArgs({ options: flags });
@@ -77,10 +89,11 @@ function read(): Options | undefined {
       console.log(usage);
       return undefined;
     }
-    const delegations = Number(values.delegations ?? 1000);
-    if (!Number.isSafeInteger(delegations) || delegations < 1 || delegations > 10_000_000) {
-      throw new RangeError("--delegations: expected a number from 1 to 10000000");
-    }
+    const numberOf = (name: string, given: string, most: number): number => {
+      const wanted = Number(given);
+      if (Number.isSafeInteger(wanted) && wanted >= 1 && wanted <= most) return wanted;
+      throw new RangeError(`--${name}: expected a number from 1 to ${most}`);
+    };
     const listOf = (name: string, given: string, known: object): string[] =>
       given.split(",").map((one) => {
         if (Object.hasOwn(known, one)) return one;
@@ -89,7 +102,8 @@ function read(): Options | undefined {
         );
       });
     return {
-      delegations,
+      delegations: numberOf("delegations", values.delegations ?? "1000", 10_000_000),
+      threads: numberOf("threads", values.threads ?? "64", 128),
       keys: listOf("keys", values.keys ?? "1024,2048", algorithms),
       denial: listOf("denial", values.denial ?? "nsec3,opt-out,nsec", denials),
     };
@@ -100,26 +114,41 @@ function read(): Options | undefined {
   }
 }
 
-async function measure({ delegations }: Options, key: string, denial: string): Promise<Row> {
+async function measure(
+  { delegations, threads }: Options,
+  key: string,
+  denial: string,
+): Promise<Row> {
   const secure = Math.ceil(delegations / secureEvery);
   // NSEC3 with opt-out denies for secure delegations only.
   const expected = secure + (denial === "opt-out" ? secure : delegations);
   note(`${delegations} delegations, ZSK ${key}, ${denial}: some ${expected} signatures`);
-  const cluster = await TestCluster.start({ limits: limitsFor(expected) });
+  const cluster = await TestCluster.start({ threshold, limits: limitsFor(expected) });
   const live = await openLive(auditorConfigOf(cluster.dir));
   try {
     const knot = await Knot.create(cluster, {
       kskSize: 2048,
       zskSize: 2048,
       delegations,
-      policy: `${algorithms[key]}\n    ${denials[denial]}`,
+      policy: `${algorithms[key]}\n    ${denials[denial]}\n    signing-threads: ${threads}`,
       writeZone: (file) => writeTldZone(file, zone, delegations),
     });
     knot.start();
     // Keys are made before.
     await knot.waitFor(/DNSSEC, signing started/, 10 * minuteMs);
     const manager = await jetstreamManager(live.connection, { checkAPI: false });
-    const look = async (): Promise<Look> => await lookAt(cluster, knot, manager);
+    const shares = new Map<string, number>();
+    listenForBeats(live.cluster, live.connection, ({ node, signed = 0 }) =>
+      shares.set(node, signed),
+    );
+    const looks: Look[] = [];
+    const look = async (): Promise<Look> => {
+      const made = [...shares.values()].reduce((sum, one) => sum + one, 0);
+      const signatures = Math.round(made / threshold);
+      const seen = { ...(await lookAt(cluster, knot, manager)), signatures };
+      looks.push(seen);
+      return seen;
+    };
     const before = await look();
     const ended = new AbortController();
     const told = tellProgress(expected, before, look, ended.signal);
@@ -131,8 +160,7 @@ async function measure({ delegations }: Options, key: string, denial: string): P
     }
     const after = await look();
     note("validating");
-    await knot.validate();
-    const signatures = after.requests - before.requests;
+    const signatures = await knot.validate();
     await knot.stop();
     return {
       key,
@@ -141,6 +169,7 @@ async function measure({ delegations }: Options, key: string, denial: string): P
       seconds: (after.atMs - before.atMs) / 1000,
       processors: each(before.processors, after.processors, signatures),
       streams: each(before.streams, after.streams, signatures),
+      looks,
     };
   } finally {
     await live.connection.close();
@@ -153,25 +182,31 @@ interface Look {
   readonly atMs: number;
   readonly processors: Readonly<Record<string, number>>;
   readonly streams: Readonly<Record<string, number>>;
-  /** Knot has one signature of a key in flight: so many requests, so many signatures. */
-  readonly requests: number;
+  /** MiB; of the nodes the largest. */
+  readonly memory: Readonly<Record<string, number>>;
+  /** About so many, by what the nodes say of their shares. */
+  readonly signatures: number;
 }
 
-async function lookAt(cluster: TestCluster, knot: Knot, manager: JetStreamManager): Promise<Look> {
+async function lookAt(
+  cluster: TestCluster,
+  knot: Knot,
+  manager: JetStreamManager,
+): Promise<Omit<Look, "signatures">> {
+  const memory: Record<string, number> = {};
   const processors: Record<string, number> = { knotd: await processorMs(knot.pid ?? 0) };
   for (const name of await cluster.processes.known()) {
     const pid = await cluster.processes.find(name);
     const group = /^n\d+$/.test(name) ? "nodes" : name;
-    if (pid !== undefined) processors[group] = (processors[group] ?? 0) + (await processorMs(pid));
+    if (pid === undefined) continue;
+    processors[group] = (processors[group] ?? 0) + (await processorMs(pid));
+    memory[group] = Math.max(memory[group] ?? 0, await residentMiB(pid));
   }
   const streams: Record<string, number> = {};
-  let requests = 0;
   for (const name of ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"]) {
-    const { bytes, messages } = (await manager.streams.info(name)).state;
-    streams[name] = bytes;
-    if (name === "THSM_REQ") requests = messages;
+    streams[name] = (await manager.streams.info(name)).state.bytes;
   }
-  return { atMs: performance.now(), processors, streams, requests };
+  return { atMs: performance.now(), processors, streams, memory };
 }
 
 /** Every ten seconds, until the signal fires. */
@@ -184,8 +219,8 @@ async function tellProgress(
   for (;;) {
     await sleep(progressMs, undefined, { signal }).catch(() => undefined);
     if (signal.aborted) return;
-    const { requests, atMs } = await look();
-    const done = requests - begin.requests;
+    const { signatures, atMs } = await look();
+    const done = signatures - begin.signatures;
     const rate = (1000 * done) / (atMs - begin.atMs);
     const minutes = Math.max(0, expected - done) / rate / 60;
     const left = Number.isFinite(minutes) ? `, ${minutes.toFixed(1)} minutes left` : "";
@@ -215,7 +250,8 @@ function each(
 }
 
 function table(delegations: number, rows: readonly Row[]): string {
-  const spenders = ["knotd", "pkcs11d", "nodes", "nats"];
+  const ours = ["pkcs11d", "nodes", "nats"];
+  const spenders = ["knotd", ...ours];
   const streams = ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"];
   const head = [
     "delegations",
@@ -226,20 +262,30 @@ function table(delegations: number, rows: readonly Row[]): string {
     "sig/s",
     ...spenders.map((name) => `CPU ms/sig ${name}`),
     ...streams.map((name) => `${name} B/sig`),
+    ...ours.map((name) => `MiB ${name}: after ${warm}, most, last`),
   ];
-  const lines = rows.map(({ key, denial, signatures, seconds, processors, streams: grown }) => [
-    delegations,
-    key,
-    denial,
-    signatures,
-    seconds.toFixed(0),
-    (signatures / seconds).toFixed(0),
-    ...spenders.map((name) => processors[name]?.toFixed(2)),
-    ...streams.map((name) => grown[name]?.toFixed(0)),
-  ]);
+  const lines = rows.map(
+    ({ key, denial, signatures, seconds, processors, streams: grown, looks }) => [
+      delegations,
+      key,
+      denial,
+      signatures,
+      seconds.toFixed(0),
+      (signatures / seconds).toFixed(0),
+      ...spenders.map((name) => processors[name]?.toFixed(2)),
+      ...streams.map((name) => grown[name]?.toFixed(0)),
+      ...ours.map((name) => memoryOf(name, looks)),
+    ],
+  );
   return [head, head.map(() => "---"), ...lines]
     .map((cells) => `| ${cells.join(" | ")} |`)
     .join("\n");
+}
+
+function memoryOf(name: string, looks: readonly Look[]): string {
+  const all = looks.map(({ memory }) => memory[name] ?? 0);
+  const early = all[looks.findIndex(({ signatures }) => signatures >= warm)];
+  return [early, Math.max(...all), all.at(-1)].map((one) => one?.toFixed(0) ?? "-").join(", ");
 }
 
 function note(text: string): void {

@@ -1,12 +1,21 @@
 /** @module knotd with the PKCS#11 module, on one zone, below a cluster's directory. */
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, openSync, closeSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  mkdirSync,
+  openSync,
+  closeSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { findProgram } from "../../src/cli/programs.js";
 import type { KeyInfo } from "../../src/client/index.js";
 import { run, succeed, type Outcome } from "../support/run.js";
 import type { TestCluster } from "./cluster.js";
+import { until } from "./until.js";
 
 export const zone = "threshold.example";
 const endMs = 20_000;
@@ -89,6 +98,12 @@ export class Knot {
     closeSync(out);
   }
 
+  /** As "3.2.6". */
+  static async version(): Promise<string> {
+    const { text } = await succeed(program("knotd"), ["--version"]);
+    return /\d+\.\d+\.\d+/.exec(text)?.[0] ?? "unknown";
+  }
+
   get pid(): number | undefined {
     return this.#child?.pid;
   }
@@ -147,6 +162,8 @@ export class Knot {
 
   /** The number of signatures of the served zone, all of them valid. */
   async validate(): Promise<number> {
+    // knotd takes commands once it has loaded its zones, which for a large one is well after signing it.
+    await until("knotd takes commands", () => existsSync(`${this.#dir}/run/knot.sock`));
     const out = `${this.#dir}/out`;
     const flushed = await this.ctl("-b", "zone-flush", zone, "+outdir", out);
     if (flushed.code !== 0) throw new Error(flushed.text);
@@ -198,6 +215,7 @@ ${this.#options.policy === undefined ? "" : fast}${this.#options.key === undefin
     zonefile-sync: -1
     zonefile-load: difference-no-serial
     journal-content: all
+    journal-max-usage: 10G
 `;
   }
 }
