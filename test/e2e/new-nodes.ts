@@ -87,9 +87,11 @@ export async function approveAll(
   signal: AbortSignal,
 ): Promise<void> {
   const said = new Set<string>();
+  const consoles = await Promise.all(
+    nodes.map((node) => OperatorConsole.open(configOf(cluster, node))),
+  );
   while (!signal.aborted) {
-    for (const node of nodes) {
-      const console = await OperatorConsole.open(configOf(cluster, node));
+    for (const [node, console] of consoles.entries()) {
       const { redeals } = await console.state().catch(() => ({ redeals: [] }));
       for (const { hash } of redeals) {
         if (said.has(`${node} ${hash}`)) continue;

@@ -7,11 +7,13 @@ export async function eventually<T>(
   condition: () => Promise<T | undefined> | T | undefined,
   timeoutMs = 30_000,
 ): Promise<T> {
-  const deadline = Date.now() + timeoutMs;
+  const startMs = Date.now();
   for (;;) {
     const result = await condition();
     if (result !== undefined && result !== false) return result;
-    if (Date.now() > deadline) throw new Error(`waited in vain for ${what}`);
-    await sleep(10);
+    const waitedMs = Date.now() - startMs;
+    if (waitedMs > timeoutMs) throw new Error(`waited in vain for ${what}`);
+    // Looking takes the processors from what is waited for.
+    await sleep(Math.min(50, 10 + waitedMs / 100));
   }
 }

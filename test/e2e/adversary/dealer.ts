@@ -24,7 +24,6 @@ if (process.send !== undefined) {
     log: silentLogger,
   });
   await client.unlock(process.env["THSM_PIN"] ?? "");
-  client.prepareKey(1024);
 
   const handle = async (message: ToDealer): Promise<FromDealer> => {
     if (message.op === "deal") {
