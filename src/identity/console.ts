@@ -11,6 +11,7 @@ import { parseJson, validated } from "../validate.js";
 import { inGroups } from "./custodian.js";
 import { fromBase64url } from "./encoding.js";
 import {
+  eraseDrafts,
   eraseFile,
   isMissing,
   readIfPresent,
@@ -86,6 +87,8 @@ export class NodeConsole {
   static async open(dataDir: string): Promise<NodeConsole> {
     const directory = join(dataDir, "console");
     await mkdir(directory, { recursive: true, mode: 0o700 });
+    // Its operator may be writing a verdict just now.
+    await eraseDrafts(directory, stateFile);
     return new NodeConsole(directory);
   }
 

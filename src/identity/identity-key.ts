@@ -58,7 +58,7 @@ export class IdentityPublicKey {
 
   #isPlainlySigned(message: Uint8Array, signature: Uint8Array): boolean {
     const parts = [signature, message, this.#bytes];
-    // The machine code ends the process over other lengths, and over other kinds of memory.
+    // The machine code reads 64 bytes, however many there are, and knows one kind of memory.
     const isPlain = parts.every(
       ({ buffer, length }) => buffer instanceof ArrayBuffer && length > 0,
     );

@@ -11,7 +11,7 @@ import { Equals, IsInt, Max, Min } from "class-validator";
 import { HsmError, WrongPinError, reasonOf } from "../errors.js";
 import { parseJson, validated } from "../validate.js";
 import { lockDirectory, type Release } from "./process-lock.js";
-import { isMissing, readSecretFile, writeSecretFile } from "./secret-file.js";
+import { eraseDrafts, isMissing, readSecretFile, writeSecretFile } from "./secret-file.js";
 
 /** Before the second wrong PIN in a row is answered; doubled with each further one. */
 const firstDelayMs = 250;
@@ -129,6 +129,11 @@ export class PinAttempts {
     const mine = this.#last.then(async () => {
       const release = await this.#lock(signal);
       try {
+        // Both are written under this lock alone. A change of the PIN that was killed has left the identity under another one.
+        for (const path of [this.#path, this.#identityFile]) {
+          // Who may not tidy there may log in all the same.
+          await eraseDrafts(dirname(path), basename(path)).catch(() => undefined);
+        }
         return await action();
       } finally {
         await release();

@@ -4,8 +4,8 @@
  */
 import { randomBytes } from "node:crypto";
 import { constants, type Stats } from "node:fs";
-import { open, readFile, realpath, rename, stat, unlink } from "node:fs/promises";
-import { dirname } from "node:path";
+import { open, readdir, readFile, realpath, rename, stat, unlink } from "node:fs/promises";
+import { dirname, join } from "node:path";
 import { HsmError, reasonOf } from "../errors.js";
 
 /**
@@ -138,6 +138,21 @@ export async function writeFileDurably(
     throw error;
   }
   await syncDirectory(dirname(path));
+}
+
+/**
+ * Erases what `writeFileDurably` has left in a directory when it was killed: of the file `name`, or of all. For who knows
+ * that nobody else is writing them.
+ */
+export async function eraseDrafts(directory: string, name?: string): Promise<void> {
+  for (const entry of await readdir(directory, { withFileTypes: true })) {
+    const [, of] = /^(.+)\.[0-9a-f]+\.tmp$/.exec(entry.name) ?? [];
+    if (of === undefined || of !== (name ?? of)) continue;
+    const path = join(directory, entry.name);
+    // Root may be tidying another user's directory: through a link he would overwrite whatever that user likes.
+    const isOwn = (await stat(directory)).uid === process.geteuid?.();
+    await (isOwn && entry.isFile() ? eraseFile(path) : unlink(path));
+  }
 }
 
 /**

@@ -8,6 +8,7 @@ import { mkdir, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { HsmError } from "../errors.js";
 import {
+  eraseDrafts,
   eraseFile,
   isMissing,
   readIfPresent,
@@ -26,7 +27,6 @@ const magic = Buffer.from("THSMKS\0\x01", "latin1");
 /** A key's first dealing goes by its id alone; the proposal's hash tells the later ones. */
 const shareFile = /^([0-9a-f]{32})(?:-([0-9a-f]{64}))?\.share$/;
 /** What a crash in the middle of a write leaves behind. */
-const draftFile = /\.tmp$/;
 
 /** What a stored share belongs to. All of it is authenticated. */
 export interface ShareBinding {
@@ -59,10 +59,8 @@ export class KeyStore {
   static async open(dataDir: string): Promise<KeyStore> {
     const directory = join(dataDir, "keys");
     await mkdir(directory, { recursive: true, mode: 0o700 });
+    await eraseDrafts(directory);
     const names = await readdir(directory);
-    for (const name of names.filter((one) => draftFile.test(one))) {
-      await eraseFile(join(directory, name));
-    }
     const present = new Set(names.filter((name) => shareFile.test(name)));
     const path = join(dataDir, "secret");
     if ((await readIfPresent(path)) === undefined) {

@@ -6,7 +6,7 @@ import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { IsNumber, Min } from "class-validator";
 import { HsmError } from "../errors.js";
-import { eraseFile, readIfPresent, writeSecretFile } from "../identity/secret-file.js";
+import { eraseDrafts, eraseFile, readIfPresent, writeSecretFile } from "../identity/secret-file.js";
 import { IsTime } from "../streams/fields.js";
 import { parseJson, validated } from "../validate.js";
 import type { KeyEntry } from "./key-directory.js";
@@ -47,6 +47,7 @@ export class RateLimits {
   static async open(dataDir: string, now: () => number): Promise<RateLimits> {
     const directory = join(dataDir, "rates");
     await mkdir(directory, { recursive: true, mode: 0o700 });
+    await eraseDrafts(directory);
     return new RateLimits(directory, now);
   }
 

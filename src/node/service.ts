@@ -9,6 +9,7 @@ import type { NatsConnection } from "nats";
 import { describeError, HsmError } from "../errors.js";
 import { toBase64url } from "../identity/encoding.js";
 import type { IdentityKey } from "../identity/identity-key.js";
+import { eraseDrafts } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
 import { consume, type Junk } from "../streams/consume.js";
 import { StreamFollower } from "../streams/follow.js";
@@ -115,6 +116,7 @@ async function openFiles(options: NodeOptions, undo: Undo): Promise<Files> {
   const { name: node, dataDir, checkpointSeconds } = config;
   const answerLifetimeMs = config.maxRequestLifetimeMs + config.clockToleranceMs;
   const store = await KeyStore.open(dataDir);
+  await eraseDrafts(dataDir);
   const rates = await RateLimits.open(dataDir, now);
   const markerPath = join(dataDir, "published");
   const published = await readMarker(markerPath);

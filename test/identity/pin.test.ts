@@ -1,7 +1,7 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync } from "node:fs";
-import { chmod, readdir, readFile, rename, rm, stat, writeFile } from "node:fs/promises";
+import { chmod, readdir, readFile, rename, rm, stat, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -45,6 +45,19 @@ describe("a PIN", function () {
     expect((await stat(attempts)).mode & 0o777).to.equal(0o600);
     await lock.open("1234");
     expect(await lock.pinState()).to.deep.equal({ wrong: 0, left: 3 });
+  });
+
+  it("whose change was killed leaves no second copy of the identity", async () => {
+    const end = ".0123456789ab.tmp";
+    const other = join(dir, `other${end}`);
+    await writeFile(identityFile + end, await readFile(identityFile));
+    await writeFile(other, "not ours");
+    await symlink(other, attempts + end);
+    await (await lockOf()).open("1234");
+    expect((await readdir(dir)).filter((name) => name.endsWith(end))).to.deep.equal([
+      `other${end}`,
+    ]);
+    expect(await readFile(other, "utf8")).to.equal("not ours");
   });
 
   it("is locked after so many, the right one too, until it is unlocked", async () => {

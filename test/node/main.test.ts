@@ -1,4 +1,4 @@
-import { mkdir, readFile, writeFile } from "node:fs/promises";
+import { mkdir, readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
@@ -49,6 +49,19 @@ describe("thsm-node", function () {
     const other = spawnNode(path);
     expect(await other.ended()).to.equal(2);
     expect(other.output()).to.contain("n2.json");
+  });
+
+  it("erases the files that it was writing when it was killed", async () => {
+    const config = await harness.configure("n4");
+    await (await startServing(config)).kill();
+    const { dataDir } = await readNodeConfig(config);
+    const end = ".0123456789ab.tmp";
+    for (const file of ["secret", "console/state.json", "rates/a.json", "keys/a.share"]) {
+      await writeFile(join(dataDir, file + end), "half", { mode: 0o600 });
+    }
+    await (await startServing(config)).kill();
+    const files = await readdir(dataDir, { recursive: true });
+    expect(files.filter((name) => name.endsWith(end))).to.deep.equal([]);
   });
 
   it("knows defaults and resolves paths from its file", async () => {
