@@ -97,7 +97,7 @@ export class ClientConfig extends LoginSettings {
   @IsPath()
   readonly backupDirectory?: string;
 
-  @Setting("requests that may be under way for one key at once")
+  @Setting("requests that a session may have under way for one key at once")
   @IsInt()
   @Min(1)
   @Max(64)

@@ -141,6 +141,8 @@ export class Session implements SigningSession {
     const fault = zoneFault(input.data, record.proposal);
     if (fault !== undefined) throw new HsmError("ERR_REFUSED_BY_POLICY", fault);
     const encoded = key.encode({ ...input, ...(salt === undefined ? {} : { salt }) });
+    // A caller's own block may well be out of range: he hears so without waiting for his turn.
+    if (input.encoding === "raw") key.requireSignable(encoded);
     return new Promise((resolve, reject) => {
       const item: Item = { data: input.data, encoded, salt, ...limits, resolve, reject };
       this.#lanes.add(record, key, input, item);

@@ -6,21 +6,24 @@ import { Batcher } from "../../src/client/signing/batcher.js";
 
 describe("sessions that sign with one key", () => {
   let nowMs: number;
+  let failed: number;
   let backlog: Backlog;
   let open: { readonly by: string; readonly end: (isSigned: boolean) => void }[];
   beforeEach(() => {
     nowMs = 0;
+    failed = 0;
     open = [];
     backlog = new Backlog(4, () => nowMs);
   });
 
   /** With many calls, two to a request. */
-  function session(by: string, call = { isOver: false }): void {
+  function session(by: string, call = { isOver: false }, more = {}): Batcher {
     const batcher = new Batcher({
       window: 2,
       batch: 2,
       batchBytes: 1000,
       backlog,
+      ...more,
       gatherMs: () => 1,
       sign: (items) =>
         new Promise((resolve, reject) => {
@@ -33,7 +36,8 @@ describe("sessions that sign with one key", () => {
     });
     const data = Uint8Array.of(1);
     const item = { data, encoded: data, salt: undefined, deadlineMs: Infinity, call };
-    for (let i = 0; i < 100; i++) batcher.add({ ...item, resolve() {}, reject() {} });
+    for (let i = 0; i < 100; i++) batcher.add({ ...item, resolve() {}, reject: () => failed++ });
+    return batcher;
   }
 
   /** Ends so many requests, the oldest first, and says whose they were. */
@@ -70,6 +74,22 @@ describe("sessions that sign with one key", () => {
     for (const name of "abc") session(name);
     expect(await serve(12, 1, false)).not.to.contain("-");
     expect(open).to.have.length(2);
+  });
+
+  it("do not wait for one whose opening is not on record", async () => {
+    session("a", undefined, { release: () => new Promise(() => undefined) });
+    session("b");
+    expect(await serve(5, 2000)).to.equal("aabbb");
+  });
+
+  it("are served while they close, and hear at its end that no turn has come", async () => {
+    session("a");
+    await session("b").close(20);
+    expect(failed).to.equal(100);
+    const closed = session("c").close(600_000);
+    await serve(100, 2000);
+    await closed;
+    expect(failed).to.equal(100);
   });
 
   it("pass over one whose callers have left", async () => {

@@ -5,6 +5,7 @@
  * under way, each request waits a moment until it carries its share of them: callers come back for more one after another.
  */
 import { HsmError } from "../../errors.js";
+import { atMost } from "../within.js";
 import { Backlog } from "./backlog.js";
 
 export interface Item {
@@ -44,6 +45,8 @@ export interface BatcherOptions {
   readonly require?: (items: readonly Item[]) => void;
   /** Signs the items together; one signature an item. */
   readonly sign: (items: readonly Item[]) => Promise<readonly Uint8Array[]>;
+  /** What else their signatures wait for. That is none of the nodes' work, and keeps no other session waiting. */
+  readonly release?: (items: readonly Item[]) => Promise<void>;
 }
 
 export class Batcher {
@@ -57,6 +60,7 @@ export class Batcher {
   #meanMs = 0;
   #requests = 0;
   #isScheduled = false;
+  #onIdle: (() => void) | undefined;
   #gathering: NodeJS.Timeout | undefined;
 
   constructor(options: BatcherOptions) {
@@ -71,6 +75,13 @@ export class Batcher {
   add(item: Item): void {
     this.#waiting.push(item);
     this.#schedule();
+  }
+
+  /** Gives all items so long. Those that have had no turn by then fail. */
+  async close(patienceMs: number): Promise<void> {
+    if (this.isIdle) return;
+    await atMost(patienceMs, [new Promise<void>((resolve) => (this.#onIdle = resolve))]);
+    fail(this.#waiting.splice(0), new HsmError("ERR_ABORTED", "the session was closed"));
   }
 
   /** Waits for the end of this turn of the event loop, so that what arrives together goes together. */
@@ -107,6 +118,7 @@ export class Batcher {
     }
     clearTimeout(this.#gathering);
     this.#gathering = undefined;
+    if (this.isIdle) this.#onIdle?.();
   }
 
   readonly #turn = (): void => {
@@ -157,6 +169,7 @@ export class Batcher {
     const startedMs = performance.now();
     try {
       const signatures = await this.#backlog.during(items.length, this.#options.sign(items));
+      await this.#options.release?.(items);
       for (const [index, item] of items.entries()) {
         const signature = signatures[index];
         if (signature === undefined) item.reject(new HsmError("ERR_INTERNAL", "signature missing"));

@@ -63,9 +63,10 @@ export class Lanes {
     this.#batcher(record, key, input).add(item);
   }
 
-  /** Lets runs end by themselves for so long, and then ends them. */
+  /** Lets calls and runs end by themselves for so long, and then ends them. */
   async close(patienceMs: number): Promise<void> {
-    await atMost(patienceMs, this.#runs);
+    const served = [...this.#batchers.values()].map((one) => one.close(patienceMs));
+    await Promise.all([...served, atMost(patienceMs, this.#runs)]);
     this.#ending.abort();
     await atMost(patienceMs, this.#runs);
   }
@@ -90,11 +91,9 @@ export class Lanes {
       gatherMs: (meanMs) => Math.min(mostGatherMs, meanMs / 10),
       sign: async (items) => {
         this.#context.onSigning?.();
-        const deadlineMs = Math.max(...items.map((item) => item.deadlineMs));
-        const { signatures } = await this.#sign(record, key, input, items, deadlineMs);
-        await this.#record.openedBy(deadlineMs);
-        return signatures;
+        return (await this.#sign(record, key, input, items, lastDeadline(items))).signatures;
       },
+      release: (items) => this.#record.openedBy(lastDeadline(items)),
     });
     this.#batchers.set(lane, batcher);
     return batcher;
@@ -239,4 +238,8 @@ export class Lanes {
       bus.log.error({ session: this.#session, error: describeError(error) }, "inquiry failed");
     track(this.#runs, inquiry.catch(failed).then(tell));
   }
+}
+
+function lastDeadline(items: readonly Item[]): number {
+  return Math.max(...items.map(({ deadlineMs }) => deadlineMs));
 }
