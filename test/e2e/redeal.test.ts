@@ -2,6 +2,8 @@
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
+import { openLive, tailHistory } from "../../src/audit/index.js";
+import { auditorConfigOf } from "../../src/cli/dev/cluster.js";
 import type { HsmClient, KeyInfo, RedealResult, RedealWish } from "../../src/client/index.js";
 import { toHex } from "../../src/identity/encoding.js";
 import { listenForShares } from "../../src/streams/heartbeats.js";
@@ -199,5 +201,23 @@ describe("a key that outlives its nodes", function () {
     expect(wrong.map(({ code }) => code)).to.deep.equal(Array(2).fill("AUDIT_UNKNOWN_SENDER"));
     expect(summary.signaturesRecombined).to.be.at.least(loop.count);
     expect(summary.keys).to.equal(3);
+  });
+
+  it("shows an auditor who wished, approved, refused, dealt and erased", async () => {
+    const untold = new Set([
+      "c1: wishes the key dealt anew to 2 of n8,n6,n3",
+      "n7: its operator APPROVES that the key is dealt anew",
+      "n5: its operator REFUSES that the key is dealt anew",
+      "c1: deals the key anew, epoch 4, to n8,n6,n3",
+      "n7: old share erased",
+    ]);
+    const live = await openLive(auditorConfigOf(cluster.dir));
+    const options = { last: 10_000, signal: AbortSignal.timeout(60_000) };
+    for await (const line of tailHistory(live.connection, live.cluster, options)) {
+      untold.delete(`${line.node ?? line.client}: ${line.text.split(":")[0]}`);
+      if (untold.size === 0) break;
+    }
+    await live.connection.close();
+    expect([...untold]).to.deep.equal([]);
   });
 });

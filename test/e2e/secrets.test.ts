@@ -6,7 +6,7 @@ import { fromSeed } from "@nats-io/nkeys";
 import { expect } from "chai";
 import { createDecipheriv, generateKeyPairSync, randomBytes } from "node:crypto";
 import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
-import { readFile, readdir, writeFile } from "node:fs/promises";
+import { mkdir, readFile, readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { KeyInfo } from "../../src/client/index.js";
 import { fromBase64url } from "../../src/identity/encoding.js";
@@ -18,6 +18,7 @@ import { TestCluster } from "./cluster.js";
 import { bodyOf, readHistory } from "./history.js";
 import { countInMemory } from "./memory.js";
 import { Needles, spellings, type Secret } from "./needles.js";
+import { configOf, sayAt } from "./new-nodes.js";
 import { reconstruct, toBytes, type WholeKey } from "./reconstruct.js";
 import { Recorder } from "./recorder.js";
 
@@ -27,11 +28,12 @@ const foreign = generateKeyPairSync("rsa", { modulusLength: 2048 }).privateKey;
 const passphrase = randomBytes(16).toString("hex");
 
 describe("secrets", function () {
-  this.timeout(180_000);
+  this.timeout(300_000);
   let cluster: TestCluster;
   let key: KeyInfo;
-  /** As it was dealt: its shares are refreshed since. */
+  /** As it was dealt: its shares are refreshed, dealt anew and restored since. */
   let whole: WholeKey;
+  const later: Secret[] = [];
   let secrets: Secret[];
   let needles: Needles;
   let broker: Recorder;
@@ -117,6 +119,8 @@ describe("secrets", function () {
       if (found === undefined) throw new Error("no key k");
       whole = await reconstruct(found, await recordOf("proposed", found), dataDirs());
       expect(await keep(cluster.thsm("--debug", "key", "refresh", "k"))).to.equal(0);
+      await keepShares("refreshed", found, 1);
+      await redealAndRestore(found);
       return found;
     } finally {
       await client.close();
@@ -126,7 +130,7 @@ describe("secrets", function () {
   const dataDirs = (): string[] => nodes.map((name) => join(cluster.dir, "nodes", name, "data"));
   /** Hash of a dealing's public record. */
   async function recordOf(type: string, { keyId }: KeyInfo): Promise<string> {
-    const found = (await readHistory(cluster)).find((one) => {
+    const found = (await readHistory(cluster)).findLast((one) => {
       const body = one.stream === "THSM_KEY" ? bodyOf(one) : {};
       return body["key"] === keyId && body["type"] === type;
     });
@@ -134,16 +138,70 @@ describe("secrets", function () {
     return found.hash;
   }
 
-  /** What the nodes have made themselves. */
-  async function refreshedShares(): Promise<Secret[]> {
-    const proposal = await recordOf("refreshed", key);
-    return await Promise.all(
-      dataDirs().map(async (dataDir, i) => {
-        const store = await KeyStore.open(dataDir);
-        const share = await store.load({ key: key.keyId, epoch: 1, party: i + 1, proposal });
-        return { name: `refreshed s${i + 1}`, bytes: Buffer.from(share.subarray(-96)) };
-      }),
-    );
+  /** Of the newest dealing, before the next one has them erased. */
+  async function keepShares(type: string, of: KeyInfo, epoch: number): Promise<void> {
+    const proposal = await recordOf(type, of);
+    for (const [i, dataDir] of dataDirs().entries()) {
+      const store = await KeyStore.open(dataDir);
+      const share = await store.load({ key: of.keyId, epoch, party: i + 1, proposal });
+      later.push({ name: `s${i + 1} of epoch ${epoch}`, bytes: Buffer.from(share.subarray(-96)) });
+    }
+  }
+
+  /** Where k shares travel, and the whole key goes into a file and comes out of it. */
+  async function redealAndRestore(of: KeyInfo): Promise<void> {
+    let screen = "";
+    const thsm = async (...parameters: string[]): Promise<void> => {
+      const { code, text } = await cluster.thsmOnScreen(
+        (more) => (screen += more),
+        "--debug",
+        ...parameters,
+      );
+      said.push(Buffer.from(text));
+      expect(code, text).to.equal(0);
+    };
+    const people = ["anna", "bert", "carla"];
+    const [backups, stick] = [join(cluster.dir, "backups"), cluster.path("stick")];
+    for (const name of people) {
+      await thsm(
+        "custodian",
+        "create",
+        "--name",
+        name,
+        "--out",
+        cluster.root,
+        "--code-out",
+        cluster.path(name),
+      );
+    }
+    const guard = ["--custodians", ...people.map((name) => cluster.path(`${name}.custodian.toml`))];
+    await Promise.all([
+      thsm("key", "redeal", "k", "--reason", "a backup", ...guard, "--backup", backups),
+      ...nodes.map((node) => sayAt(configOf(cluster, node), "a backup")),
+    ]);
+    await keepShares("redealt", of, 2);
+
+    await mkdir(stick);
+    screen = "";
+    const answer = async (): Promise<void> => {
+      const fingerprint = await eventually(
+        "a request",
+        () => /^ *fingerprint (.+)\n/m.exec(screen)?.[1],
+      );
+      const request = (await filesBelow(stick)).find((file) => file.endsWith(".request")) ?? "";
+      for (const name of people.slice(1)) {
+        for (const file of await filesBelow(stick)) said.push(await readFile(file));
+        const own = [
+          "--key",
+          cluster.path(`${name}.custodian.key`),
+          "--code-source",
+          cluster.path(name),
+        ];
+        await thsm("custodian", "approve", ...own, "--fingerprint", fingerprint, request);
+      }
+    };
+    await Promise.all([thsm("key", "restore", "--exchange", stick, backups), answer()]);
+    await keepShares("redealt", of, 3);
   }
 
   /** Outside of the cluster's directory, which is looked through. */
@@ -173,7 +231,7 @@ describe("secrets", function () {
       { name: "p'", bytes: toBytes((whole.p - 1n) / 2n) },
       { name: "q'", bytes: toBytes((whole.q - 1n) / 2n) },
       { name: "pin", bytes: Buffer.from(cluster.pin), isText: true },
-      ...(await refreshedShares()),
+      ...later,
       ...(await ellipticSecrets()),
     ];
     for (const node of nodes) {
@@ -290,7 +348,13 @@ describe("secrets", function () {
     ];
     expect(found.toSorted()).to.deep.equal(own.toSorted());
     // What was looked at is what there is: streams, logs, journals, shares.
-    for (const part of ["nats/store/", "log/pkcs11d.log", "data/journal/", `${key.keyId}-`]) {
+    for (const part of [
+      "nats/store/",
+      "log/pkcs11d.log",
+      "data/journal/",
+      "backups/",
+      `${key.keyId}-`,
+    ]) {
       expect(
         files.some((file) => file.includes(part)),
         part,

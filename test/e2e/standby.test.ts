@@ -6,7 +6,9 @@ import { connect, type HsmClient } from "../../src/client/index.js";
 import { silentLogger } from "../../src/log.js";
 import { run, type Outcome } from "../support/run.js";
 import { TestCluster } from "./cluster.js";
+import { approveAll } from "./new-nodes.js";
 import { addSecondClient, writeSecondConfig } from "./second-client.js";
+import { signText } from "./sign-text.js";
 import { until } from "./until.js";
 
 const data = createHash("sha256").update("what to sign").digest();
@@ -64,5 +66,34 @@ describe("a token of two name servers", function () {
     await until("the key is destroyed", async () => (await standby.keys("dns")).length === 0);
     const { findings } = await cluster.thsmJson<{ findings: unknown[] }>("audit", "verify");
     expect(findings).to.deep.equal([]);
+  });
+
+  it("has new shares of a key only when both follow, and names the one who does not", async () => {
+    const approving = new AbortController();
+    const wish = { token: "dns", algorithm: "ed25519" } as const;
+    const [refreshed, redealt] = [
+      await standby.generateKey({ ...wish, label: "refreshed" }),
+      await standby.generateKey({ ...wish, label: "redealt" }),
+    ];
+    const wishes = [{ keyId: redealt.keyId, nodes: redealt.parties, threshold: 3 }];
+    const failures = (): Promise<(string | undefined)[]> =>
+      Promise.all(
+        [
+          standby.refreshKeys({ keyIds: [refreshed.keyId] }),
+          standby.redealKeys({ wishes, reason: "new shares" }),
+        ].map((one) => one.then(([result]) => result?.failure, String)),
+      );
+    await cluster.processes.stop("pkcs11d");
+    for (const text of await failures()) expect(text).to.contain("no answer from c1:");
+    const first = await cluster.client();
+    try {
+      void approveAll(cluster, redealt.parties, approving.signal);
+      expect(await failures()).to.deep.equal([undefined, undefined]);
+      const session = await first.openSession("dns", "follower");
+      for (const key of [refreshed, redealt]) await signText(session, key, "with new shares");
+    } finally {
+      approving.abort();
+      await first.close();
+    }
   });
 });
