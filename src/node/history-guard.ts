@@ -21,6 +21,8 @@ import { validated } from "../validate.js";
 
 /** Requests that are remembered in memory, the newest of them: more than there are answers of any kind. */
 export const rememberedRequests = 16_384;
+/** The newest so many are kept whole, whomever they ask: a stream that was cut back comes to their numbers again. */
+const keptRequests = 64;
 const guarded = [streamNames.requests, streamNames.keys] as const;
 /** For how long a mismatch is doubted: a server that was the leader steps down when it has not heard of the others for so long. */
 const doubtMs = 10_000;
@@ -63,6 +65,8 @@ export class HistoryGuard {
   readonly #requests = new Map<number, string>();
   /** Where each of these and of those before the start was first: anybody can have one stored once more. */
   readonly #numbers = new Map<string, number>();
+  /** Each at its number modulo their count. Nobody has looked who signed them. */
+  readonly #newest = new Map<number, StoredMessage>();
   /** Of what was delivered: a number that only the server named may be a lie, and would stay. */
   #lastRequest = 0;
   /** Two requests of members under one number: that heals only with a new start. */
@@ -119,10 +123,7 @@ export class HistoryGuard {
    */
   see({ seq, hash }: StoredMessage): "new" | "again" | "copy" {
     const before = this.#requests.get(seq);
-    if (before !== undefined && before !== hash && this.#proof === undefined) {
-      this.#proof = mismatch(`${streamNames.requests} has held two requests as number ${seq}`);
-      this.#options.log.error({ error: describeError(this.#proof) }, "history broken");
-    }
+    if (before !== undefined && before !== hash) this.#prove(seq);
     // Requests come in their order: one from so far behind comes again, from a consumer that was made anew.
     const isOld = seq <= this.#lastRequest - rememberedRequests;
     const first = this.#numbers.get(hash);
@@ -133,6 +134,27 @@ export class HistoryGuard {
     if (this.#requests.size > rememberedRequests) this.#requests.delete(oldest);
     if (first !== undefined && first !== seq) return "copy";
     return isOld || first === seq ? "again" : "new";
+  }
+
+  /**
+   * Takes note of whatever the stream delivers. By `see` alone a node would notice a number that is given twice only if it
+   * was asked both times, and a quorum might sign on. `isSigned` is asked only then, so others' requests stay cheap.
+   */
+  glance(message: StoredMessage, isSigned: (one: StoredMessage) => boolean): void {
+    const { seq, hash } = message;
+    const before = this.#newest.get(seq % keptRequests);
+    if (before !== undefined && before.seq > seq) return;
+    if (before?.seq === seq) {
+      if (before.hash === hash || !isSigned(message)) return;
+      if (isSigned(before)) this.#prove(seq);
+    }
+    this.#newest.set(seq % keptRequests, message);
+  }
+
+  #prove(seq: number): void {
+    if (this.#proof !== undefined) return;
+    this.#proof = mismatch(`${streamNames.requests} has held two requests as number ${seq}`);
+    this.#options.log.error({ error: describeError(this.#proof) }, "history broken");
   }
 
   /** Resolves when it is known whether history holds: at once, but for some seconds after a server said that it does not. */

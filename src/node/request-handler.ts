@@ -55,7 +55,7 @@ export interface RequestHandlerOptions {
   readonly log: Logger;
   readonly maxRequestLifetimeMs: number;
   readonly clockToleranceMs: number;
-  readonly guard: Pick<HistoryGuard, "see" | "sure" | "require" | "breach">;
+  readonly guard: Pick<HistoryGuard, "glance" | "see" | "sure" | "require" | "breach">;
   /** Requests up to this one were stored before the start. By number: the server's clock is another one. */
   readonly requestsBefore: number;
   readonly checkpoints: Pick<Checkpoints, "requireSigned">;
@@ -98,8 +98,9 @@ export class RequestHandler {
   }
 
   async #handle(delivery: Delivery): Promise<void> {
-    const { answers, ignored } = this.#options;
+    const { answers, guard, ignored } = this.#options;
     const { message } = delivery;
+    guard.glance(message, this.#isSigned);
     let request: SignRequest;
     try {
       const plain = parseJson(message.payload);
@@ -159,6 +160,10 @@ export class RequestHandler {
   #ownerOf({ key, client }: SignRequest): string {
     return this.#options.directory.find(key)?.record.proposal.token ?? `client ${client}`;
   }
+
+  readonly #isSigned = (message: StoredMessage): boolean =>
+    obstacle(() => verifySender(this.#options.cluster, message, readRequest(message), "client")) ===
+    undefined;
 
   /** Many requests ask other parties. Those cost neither a validation nor a signature check. */
   #isOthers(plain: unknown): boolean {

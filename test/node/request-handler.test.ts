@@ -6,6 +6,7 @@ import { expect } from "chai";
 import { HsmError } from "../../src/errors.js";
 import { silentLogger } from "../../src/log.js";
 import { Answers, requestName } from "../../src/node/answers.js";
+import { HistoryGuard } from "../../src/node/history-guard.js";
 import { IgnoredMessages } from "../../src/node/ignored.js";
 import { Journal } from "../../src/node/journal.js";
 import { readEntry } from "../../src/node/journal-segments.js";
@@ -55,6 +56,7 @@ describe("the request handler", () => {
   let signingKeys: SigningKeys;
   let outbox: NodeOutbox;
   let journal: Journal;
+  let guard: HistoryGuard;
   let now: number;
   let onPublish: () => void;
 
@@ -121,6 +123,7 @@ describe("the request handler", () => {
     signingKeys = new SigningKeys(store, pool);
     const rates = await RateLimits.open(dataDir, () => now);
     answers = new Answers();
+    guard = await HistoryGuard.open({ dataDir, log });
     const seen = new Map<string, number>();
     const alone = { publish: () => undefined, subscribe: () => undefined } as never;
     const rounds = new Rounds({
@@ -150,6 +153,7 @@ describe("the request handler", () => {
       outbox,
       ignored,
       guard: {
+        glance: (message, isSigned) => guard.glance(message, isSigned),
         sure: () => Promise.resolve(),
         see: ({ hash, seq }) => {
           const first = seen.get(hash);
@@ -193,6 +197,21 @@ describe("the request handler", () => {
     if (last === undefined) throw new Error("no answer");
     return readShare(last);
   };
+
+  it("notices a number that is given twice though it is not asked, if members have signed both", async () => {
+    const ofOthers = (seq: number): StoredMessage => ({ ...request({ parties: [2, 3] }), seq });
+    const forged = (seq: number): StoredMessage => ({
+      ...ofOthers(seq),
+      signature: request().signature,
+    });
+    const newest = ofOthers(200);
+    await deliver(forged(200), newest, newest, forged(200));
+    // The stream was cut back, and grows again.
+    await deliver(...Array.from({ length: 100 }, (_, i) => ofOthers(100 + i)));
+    expect(guard.breach).to.equal(undefined);
+    await deliver(ofOthers(200));
+    expect(guard.breach?.message).to.contain("has held two requests as number 200");
+  });
 
   it("says one thing for a request, however often and however much at once it comes", async () => {
     const message = request();
