@@ -52,7 +52,7 @@ describe("thsm-node", function () {
   });
 
   it("erases the files that it was writing when it was killed", async () => {
-    const config = await harness.configure("n4");
+    const config = await harness.configure("n1");
     await (await startServing(config)).kill();
     const { dataDir } = await readNodeConfig(config);
     const end = ".0123456789ab.tmp";
