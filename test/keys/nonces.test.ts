@@ -172,6 +172,7 @@ describe("nonces of elliptic keys", function () {
     await Promise.all(requests.map(ask));
     const before = new Set(said);
     expect(before.size).to.equal(2);
+    let unused = 60_000;
     for (const isRestarted of [false, true]) {
       if (isRestarted) {
         await nodes.get("n1")?.kill();
@@ -189,7 +190,7 @@ describe("nonces of elliptic keys", function () {
         link.pass({ ...packet, sid });
         const headers = `NATS/1.0\r\nThsm-Sig: ${message.signature}\r\n\r\n`;
         // Under a number that nothing has yet.
-        const reply = packet.reply.replace(/(THSM_REQ\.[^.]+\.\d+)\.\d+/, "$1.60000");
+        const reply = packet.reply.replace(/(THSM_REQ\.[^.]+\.\d+)\.\d+/, `$1.${unused++}`);
         link.pass({ ...packet, sid, headers, reply, payload: Buffer.from(message.payload) });
       }
       await eventually("the same answers", () => said.length >= 2 || undefined);
