@@ -172,7 +172,8 @@ export class Knot {
     // "-z": one key of both kinds.
     const kinds = this.#options.key === undefined ? [] : ["-z"];
     await succeed(program("dnssec-verify"), [...kinds, "-o", zone, file]);
-    return readFileSync(file, "utf8").match(/\sRRSIG\s/g)?.length ?? 0;
+    // As a record's type, after name and TTL: NSEC and NSEC3 name it too.
+    return readFileSync(file, "utf8").match(/^\S+\s+\d+\s+RRSIG\s/gm)?.length ?? 0;
   }
 
   /** As the service manager stops it. SIGKILL after 20 s. */
