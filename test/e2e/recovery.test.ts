@@ -6,6 +6,7 @@ import type { HsmClient, KeyInfo, SigningSession } from "../../src/client/index.
 import { describeError } from "../../src/errors.js";
 import { TestCluster } from "./cluster.js";
 import { publicKeyOf } from "./sign-loop.js";
+import { until } from "./until.js";
 
 const rounds = process.env["SLOW"] === undefined ? 10 : 50;
 const inFlight = 6;
@@ -26,8 +27,8 @@ describe("a cluster under load", function () {
     await cluster.close();
   });
 
-  /** Signs without a pause while `chaos` happens; returns how many signatures there were. */
-  async function load(chaos: () => Promise<void>): Promise<number> {
+  /** Signs without a pause while `chaos` happens, which can wait for calls that begin from then on. */
+  async function load(chaos: (signsOn: () => Promise<void>) => Promise<void>): Promise<void> {
     const session = await client.openSession("dns", "load");
     const publicKey = publicKeyOf(key);
     const failures: string[] = [];
@@ -43,15 +44,19 @@ describe("a cluster under load", function () {
       }
     };
     const workers = Array.from({ length: inFlight }, (_, name) => worker(name));
+    const signsOn = async (): Promise<void> => {
+      const begun = signatures + inFlight;
+      await until("further calls have their signatures", () => signatures > begun);
+    };
     try {
-      await chaos();
+      await chaos(signsOn);
+      await signsOn();
     } finally {
       over.abort();
       await Promise.all(workers);
       await session.close();
     }
     expect(failures).to.deep.equal([]);
-    return signatures;
   }
 
   async function signOne(
@@ -77,16 +82,15 @@ describe("a cluster under load", function () {
   }
 
   it(`signs on while nodes are killed, ${rounds} times`, async () => {
-    const signatures = await load(async () => {
+    await load(async (signsOn) => {
       for (let round = 0; round < rounds; round++) {
         const node = `n${(round % 5) + 1}`;
         await sleep(randomInt(50, 600));
         await cluster.kill(node);
-        await sleep(randomInt(0, 600));
+        await signsOn();
         await cluster.startNode(node);
       }
     });
-    expect(signatures).to.be.greaterThan(rounds);
     await expectCleanHistory();
   });
 
@@ -98,7 +102,6 @@ describe("a cluster under load", function () {
         await sleep(randomInt(0, 1000));
         await cluster.up();
       }
-      await sleep(1000);
     });
     await expectCleanHistory();
   });
@@ -108,7 +111,6 @@ describe("a cluster under load", function () {
       await sleep(500);
       await Promise.all(["n1", "n2", "n3", "n4", "n5", "nats"].map((name) => cluster.kill(name)));
       await cluster.up();
-      await sleep(1000);
     });
     await expectCleanHistory();
   });
