@@ -52,8 +52,11 @@ export interface SigningFault {
   readonly parties?: readonly number[];
 }
 
-/** Signers are small, but not nothing: the least recently used one goes. */
-const maxSigners = 256;
+/**
+ * The least recently used one goes, so with more keys that sign in turns each signature costs two. So many of the largest
+ * kind fit into a thread's heap (signing-pool.ts).
+ */
+const maxSigners = 1024;
 
 const known = new Map<number, Promise<Signer>>();
 

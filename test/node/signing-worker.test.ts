@@ -1,0 +1,26 @@
+import { expect } from "chai";
+import { runTask, type KeyMaterial } from "../../src/node/signing-worker.js";
+import { serializeKeyShare, ShoupKey } from "../../src/scheme/index.js";
+import { testKey } from "../support/keys.js";
+
+describe("a signing thread", () => {
+  it("keeps a thousand keys ready that sign in turns, and not any number", async () => {
+    const { group, shares } = testKey(1024);
+    const [first] = shares;
+    if (first === undefined) throw new Error("no share");
+    const bytes = serializeKeyShare(first, group);
+    const share = new SharedArrayBuffer(bytes.length);
+    new Uint8Array(share).set(bytes);
+    const material: KeyMaterial = { record: new ShoupKey(group).record, share };
+    const attempt = { request: "", parties: [1] };
+    const task = { type: "sign", encodedMessages: [], first: 0, attempt, rounds: [] } as const;
+    const meet = async (from: number, to: number): Promise<void> => {
+      for (let handle = from; handle < to; handle++) await runTask({ ...task, handle, material });
+    };
+    await meet(0, 1000);
+    expect(await runTask({ ...task, handle: 0 })).to.have.property("shares");
+    await meet(1000, 1100);
+    expect(await runTask({ ...task, handle: 0 })).to.have.property("shares");
+    expect(await runTask({ ...task, handle: 1 })).to.equal(undefined);
+  });
+});
