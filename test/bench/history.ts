@@ -144,8 +144,14 @@ async function figures(cluster: TestCluster, signers: Signers): Promise<Figures>
 
 /** Returns after how many seconds the node serves. */
 async function startAgain(cluster: TestCluster, name: string): Promise<number> {
+  const serving = async (): Promise<number> =>
+    (await cluster.log(name)).match(/"msg":"serving"/g)?.length ?? 0;
+  const before = await serving();
   await cluster.processes.stop(name);
-  return await timed(() => cluster.startNode(name));
+  return await timed(async () => {
+    await cluster.startNode(name);
+    await until(`${name} serves`, async () => (await serving()) > before, 10 * minuteMs);
+  });
 }
 
 /** Milliseconds of signatures, one at a time, after each key and each client has had its turn. */

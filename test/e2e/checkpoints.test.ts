@@ -29,7 +29,12 @@ describe("checkpoints of a real cluster", function () {
   before(async () => {
     cluster = await TestCluster.start({ parties: 3, threshold: 2 });
     directory = cluster.path("kept");
-    await cluster.configureNodes(["n1", "n2", "n3"], "checkpointSeconds = 1");
+    for (const node of ["n1", "n2", "n3"]) {
+      await cluster.kill(node);
+      const file = join(cluster.dir, "nodes", node, "node.toml");
+      await writeFile(file, `checkpointSeconds = 1\n${await readFile(file, "utf8")}`);
+      await cluster.startNode(node);
+    }
     client = await cluster.client();
     zsk = await client.generateKey({ token: "dns", label: "zsk", modulusBits: 1024 });
     const policy = { encodings: ["checkpoint"], hashes: ["sha256"] } as const;

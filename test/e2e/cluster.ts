@@ -4,7 +4,7 @@
  */
 import type { ChildProcess } from "node:child_process";
 import { mkdtempSync, readFileSync, readdirSync, rmSync } from "node:fs";
-import { readdir, readFile, writeFile } from "node:fs/promises";
+import { readdir, readFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -101,25 +101,21 @@ export class TestCluster {
     else await this.processes.kill(name);
   }
 
-  /** Resolves when they serve. */
-  async startNode(...names: readonly string[]): Promise<void> {
+  async startNode(name: string): Promise<void> {
     process.env[mark] = this.root;
-    await Promise.all(names.map((name) => startOneNode(this.dir, name)));
+    await startOneNode(this.dir, name);
   }
 
-  /** Starts these nodes anew, with a line more in their node.toml. */
-  async configureNodes(names: readonly string[], setting: string): Promise<void> {
-    for (const name of names) {
-      await this.kill(name);
-      const file = join(this.dir, "nodes", name, "node.toml");
-      await writeFile(file, `${setting}\n${await readFile(file, "utf8")}`);
-    }
-    await this.startNode(...names);
-  }
-
+  /** Waits longer than `thsm dev` does for one that is alive: a machine may be busy with other tests. */
   async startDaemon(): Promise<void> {
     process.env[mark] = this.root;
-    await startDaemon(this.dir);
+    for (let tries = 0; ; tries++) {
+      try {
+        return await startDaemon(this.dir);
+      } catch (error) {
+        if (tries === 4 || (await this.processes.find("pkcs11d")) === undefined) throw error;
+      }
+    }
   }
 
   /** A program that a test started: it does not outlive the cluster. */

@@ -388,9 +388,11 @@ describe("bad members", function () {
 
     it("does not go on as if nothing were when the real one comes back", async () => {
       await liar.close();
-      const { code, text } = await cluster.thsm("dev", "start-node", "n2", "--dir", cluster.dir);
-      expect(code, text).to.equal(2);
-      expect(text).to.match(/node n2 did not start[^]*(ERR_JOURNAL|ERR_AUDIT_MISMATCH)/);
+      await cluster.startNode("n2").catch(() => undefined);
+      await until("n2 has noticed", async () =>
+        /ERR_JOURNAL|ERR_AUDIT_MISMATCH/.test(await cluster.log("n2")),
+      );
+      await until("n2 has ended", async () => (await cluster.processes.find("n2")) === undefined);
       expect((await pidsNow()).filter((pid) => pid !== undefined)).to.have.length(4);
     });
   });

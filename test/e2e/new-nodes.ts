@@ -33,13 +33,22 @@ export async function addNodes(
   process.kill(nats, "SIGHUP");
   const configFile = join(dir, "provisioner", "provisioner.toml");
   await provisionCluster({ configFile, waitMs: 30_000 });
-  await cluster.startNode(...names);
+  for (const name of names) await cluster.startNode(name);
   for (const name of known) {
     await processes.stop(name);
     await cluster.startNode(name);
+    await serving(cluster, name);
   }
   await processes.stop("pkcs11d");
   await cluster.startDaemon();
+}
+
+/** A node's newest life serves. */
+async function serving(cluster: TestCluster, name: string): Promise<void> {
+  await until(`node ${name} serves`, async () => {
+    const log = await cluster.log(name);
+    return log.lastIndexOf('"serving"') > log.lastIndexOf('"starting"');
+  });
 }
 
 /** It burns down. */

@@ -88,7 +88,8 @@ describe("a cluster under load", function () {
         await sleep(randomInt(50, 600));
         await cluster.kill(node);
         await signsOn();
-        await cluster.startNode(node);
+        // Until it is back: on a slow machine the next ones would die before, and no quorum live.
+        await cluster.up();
       }
     });
     await expectCleanHistory();

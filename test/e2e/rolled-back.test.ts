@@ -21,7 +21,12 @@ describe("a history that is not what it was", function () {
 
   before(async () => {
     cluster = await TestCluster.start({ parties: 3, threshold: 2 });
-    await cluster.configureNodes(["n1", "n2", "n3"], "checkpointSeconds = 1");
+    for (const node of ["n1", "n2", "n3"]) {
+      await cluster.kill(node);
+      const file = join(cluster.dir, "nodes", node, "node.toml");
+      await writeFile(file, `checkpointSeconds = 1\n${await readFile(file, "utf8")}`);
+      await cluster.startNode(node);
+    }
     key = await cluster.makeKey("one", 1024);
     await signAll(await cluster.client(), 2, "before");
     await checkpoint("early");

@@ -35,6 +35,8 @@ for (const commit of commits) {
 
     const useOld = (...parameters: string[]): Promise<Outcome> =>
       succeed(process.execPath, [old, ...parameters], { env: cluster.env });
+    const serving = async (name: string): Promise<number> =>
+      (await cluster.log(name)).match(/"msg":"serving"/g)?.length ?? 0;
 
     before(async () => {
       cluster = new TestCluster();
@@ -60,8 +62,10 @@ for (const commit of commits) {
       })();
       const upgrade = async (): Promise<void> => {
         for (const name of nodes) {
+          const before = await serving(name);
           await cluster.processes.stop(name);
           await cluster.startNode(name);
+          await until(`${name} serves`, async () => (await serving(name)) > before);
         }
         await cluster.processes.stop("pkcs11d");
         await cluster.startDaemon();

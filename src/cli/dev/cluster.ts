@@ -24,7 +24,7 @@ import { Processes } from "./processes.js";
 
 const programs = join(packageFolder, "dist/programs");
 const moduleFile = join(packageFolder, "dist/module/libthsm-pkcs11.so");
-const startMs = 60_000;
+const startMs = 20_000;
 
 const folders = {
   nats: "nats",
@@ -74,9 +74,8 @@ export async function bringUp(options: DevOptions): Promise<DevEnvironment> {
   onStep("starting nats-server");
   await startNats(dir, cluster, processes, options.limits);
   onStep(`starting ${cluster.parties.length} nodes`);
-  const nodes = cluster.parties.map(({ name }) => name);
-  for (const name of nodes) await startNode(dir, name, processes);
-  await waitForNodes(dir, nodes, processes);
+  for (const { name } of cluster.parties) await startNode(dir, name, processes);
+  await waitForNodes(dir, cluster, processes);
   onStep("starting the PKCS#11 daemon");
   await startDaemon(dir, processes);
   return await environmentOf(dir, cluster);
@@ -106,15 +105,10 @@ export async function killNode(dir: string, name: string): Promise<boolean> {
   return await new Processes(resolve(dir)).kill(name);
 }
 
-/**
- * Resolves when it serves; at once while NATS does not run, for which it waits however long.
- * @throws HsmError `ERR_INVALID_ARGUMENT` when there is no such node, `ERR_INVALID_CONFIG` when it does not start
- */
+/** @throws HsmError `ERR_INVALID_ARGUMENT` when there is no such node, or it does not start */
 export async function startOneNode(dir: string, name: string): Promise<void> {
   await requireNode(dir, name);
-  const processes = new Processes(resolve(dir));
-  await startNode(resolve(dir), name, processes);
-  if ((await processes.find("nats")) !== undefined) await waitForNodes(dir, [name], processes);
+  await startNode(resolve(dir), name, new Processes(resolve(dir)));
 }
 
 /** Where an auditor of a development cluster has its configuration. */
@@ -159,14 +153,9 @@ async function startNode(dir: string, name: string, processes: Processes): Promi
 }
 
 /** A node is there when it beats. */
-async function waitForNodes(
-  dir: string,
-  names: readonly string[],
-  processes: Processes,
-): Promise<void> {
-  const { servers } = await readCluster(join(dir, folders.provisioner, "cluster.toml"));
+async function waitForNodes(dir: string, cluster: Cluster, processes: Processes): Promise<void> {
   const connection = await connectBus({
-    servers,
+    servers: cluster.servers,
     name: "auditor",
     loginFile: join(dir, folders.auditor, "login.nk"),
     log: createLogger("thsm", "error"),
@@ -179,7 +168,7 @@ async function waitForNodes(
         heard.add(received.subject.split(".").at(-1) ?? "");
       },
     });
-    for (const name of names) {
+    for (const { name } of cluster.parties) {
       await waitFor(`node ${name}`, processes, name, () => Promise.resolve(heard.has(name)));
     }
   } finally {

@@ -90,7 +90,7 @@ export function addDevCommands(program: Command): void {
 
   dev
     .command("start-node")
-    .description("start one node again, and wait until it serves")
+    .description("start one node again")
     .argument("<node>", "its number, or its name", parseNode)
     .option(...dirFlag)
     .action(async (node: string, { dir }: { dir: string }) => {

@@ -178,9 +178,10 @@ describe("keys that are over, and keys of others", function () {
     expect(good).to.be.within(3, 5);
     expect(outcomes.at(-1)).to.equal("ERR_RATE_LIMITED");
     // A restart does not fill the bucket.
-    const nodes = ["n1", "n2", "n3", "n4", "n5"];
-    for (const node of nodes) await cluster.kill(node);
-    await cluster.startNode(...nodes);
+    for (const node of ["n1", "n2", "n3", "n4", "n5"]) {
+      await cluster.kill(node);
+      await cluster.startNode(node);
+    }
     expect(await code(sign(first, "dns", made.keyId))).to.equal("ERR_RATE_LIMITED");
   });
 

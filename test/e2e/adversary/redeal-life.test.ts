@@ -154,11 +154,14 @@ describe(`other shares for a key, with a death at ${isSlow ? "each" : "some"} of
       await cluster.kill(victim);
       renameSync(data, present);
       renameSync(copy, data);
-      const isServing = await cluster.startNode(victim).then(
-        () => true,
-        () => false,
-      );
+      const { length } = await cluster.log(victim);
+      await cluster.startNode(victim);
       await expectSigns();
+      let isServing = false;
+      await until(`${victim} has looked`, async () => {
+        isServing = (await cluster.log(victim)).slice(length).includes('"serving"');
+        return isServing || (await cluster.processes.find(victim)) === undefined;
+      });
       // It has said more since, and does not begin again with less: the right disk comes back.
       if (!isServing) {
         expect((await cluster.processes.logEnd(victim)).includes("ERR_JOURNAL")).to.equal(true);

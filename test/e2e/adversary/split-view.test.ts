@@ -3,6 +3,8 @@
  * order. It can forge nothing; that the node was shown another history is seen by its own checkpoints.
  */
 import { createHash } from "node:crypto";
+import { readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
 import { expect } from "chai";
 import { parseCheckpoint } from "../../../src/checkpoint/checkpoint.js";
 import { parseNote } from "../../../src/checkpoint/note.js";
@@ -39,7 +41,12 @@ if (process.env["SLOW"] === "1") {
     before(async () => {
       place = await startBehindProxy();
       const { cluster } = place;
-      await cluster.configureNodes(nodeNames, "checkpointSeconds = 1");
+      for (const name of nodeNames) {
+        await cluster.kill(name);
+        const file = join(cluster.dir, "nodes", name, "node.toml");
+        await writeFile(file, `checkpointSeconds = 1\n${await readFile(file, "utf8")}`);
+        await cluster.startNode(name);
+      }
       client = await cluster.client();
       key = await client.generateKey({ token: "dns", label: "k", modulusBits: 1024 });
       session = await client.openSession("dns", "victim");

@@ -152,8 +152,8 @@ describe("changed history", function () {
         "--accept-history",
       ]);
       expect(text).to.equal(`${name}: the next start takes the streams as they are\n`);
+      await cluster.startNode(name);
     }
-    await cluster.startNode(...nodes);
   }
 
   it("a store rolled back to a backup: nodes refuse, and go on by themselves when it is put back", async () => {
@@ -178,7 +178,7 @@ describe("changed history", function () {
     await rename(cluster.path("newest"), store());
     for (const name of nodes) await cluster.processes.stop(name);
     await startServer();
-    await cluster.startNode(...nodes);
+    for (const name of nodes) await cluster.startNode(name);
     await until("signing works", signs);
     expect(await shareFiles()).to.deep.equal(shares);
   });
@@ -211,8 +211,10 @@ describe("changed history", function () {
       await manager.streams.update("THSM_KEY", change);
     });
     await expectRefusal(/THSM_KEY begins with message \d+: those before it are gone/);
-    for (const name of nodes) await cluster.processes.stop(name);
-    await cluster.startNode(...nodes);
+    for (const name of nodes) {
+      await cluster.processes.stop(name);
+      await cluster.startNode(name);
+    }
     await until("the nodes have noticed again", async () => {
       const logs = await Promise.all(nodes.map((name) => cluster.log(name)));
       return logs.every((log) => log.split("history broken").length > 2);
