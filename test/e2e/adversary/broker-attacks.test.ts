@@ -161,7 +161,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
       const connection = await login("client", "c1");
       const history = await readHistory(cluster);
       // Answered or not: a node may be late with one of them.
-      const before = new Set(history.map(({ hash }) => hash));
+      const before = new Set<unknown>(history.map(({ hash }) => hash));
       const real = history.find(({ stream }) => stream === "THSM_REQ");
       if (real === undefined) throw new Error("no request");
       const tricks: [header: string, value: string][] = [
