@@ -11,8 +11,9 @@ import { createServer, type Socket } from "node:net";
 import { join } from "node:path";
 import { fromSeed } from "@nats-io/nkeys";
 import { headers as newHeaders, type NatsConnection } from "nats";
+import { auditorConfigOf } from "../../../src/cli/dev/cluster.js";
 import { findNatsServer } from "../../../src/cli/programs.js";
-import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
+import { clusterStatus, type HsmClient, type KeyInfo } from "../../../src/client/index.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { toBase64url } from "../../../src/identity/encoding.js";
 import { silentLogger } from "../../../src/log.js";
@@ -83,6 +84,14 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
       expect(verify("sha256", text, publicKeyOf(key), signature)).to.equal(true);
       await session.close();
       return data.toString("hex");
+    }
+
+    /** A signature does not wait for a node that is late: its answer would seem to come of the next attack. */
+    async function lateAnswers(): Promise<void> {
+      await until("no request waits for a node", async () => {
+        const { nodes: seen } = await clusterStatus(auditorConfigOf(cluster.dir));
+        return seen.every(({ lag }) => lag === 0);
+      });
     }
 
     /** Requests that nodes have given shares for. */
@@ -159,10 +168,9 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
 
     it("what a stream refuses by a header or its size is heard by nobody who signs", async () => {
       const connection = await login("client", "c1");
-      const history = await readHistory(cluster);
-      // Answered or not: a node may be late with one of them.
-      const before = new Set<unknown>(history.map(({ hash }) => hash));
-      const real = history.find(({ stream }) => stream === "THSM_REQ");
+      await lateAnswers();
+      const before = await answered();
+      const real = (await readHistory(cluster)).find(({ stream }) => stream === "THSM_REQ");
       if (real === undefined) throw new Error("no request");
       const tricks: [header: string, value: string][] = [
         ["Nats-Expected-Stream", "NOPE"],
@@ -216,8 +224,12 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
         ["ACCOUNT.PURGE.THSM", {}],
         ["SERVER.REMOVE", {}],
       ];
+      // Nodes add to their own record by themselves, once a minute.
       const told = async (): Promise<string[]> =>
-        (await readHistory(cluster)).map(({ hash }) => hash);
+        (await readHistory(cluster))
+          .filter(({ subject }) => !subject.startsWith("thsm.v1.audit.node."))
+          .map(({ hash }) => hash);
+      await lateAnswers();
       const before = await told();
       for (const [folder, name] of roles) {
         const connection = await login(folder, name);
@@ -228,8 +240,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
           expect(outcome, `${name}: ${subject}`).to.match(/permissions violation/i);
         }
       }
-      // Nothing is gone. More may have come: a node's checkpoint, or its late answer.
-      expect(await told()).to.include.members(before);
+      expect(await told()).to.deep.equal(before);
     });
 
     it("a login signs what a rogue server sends it, and that is worth nothing here", async () => {
