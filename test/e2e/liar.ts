@@ -12,6 +12,7 @@ import { readIdentityFile } from "../../src/identity/identity-file.js";
 import type { IdentityKey } from "../../src/identity/identity-key.js";
 import { silentLogger } from "../../src/log.js";
 import { KeyStore } from "../../src/node/key-store.js";
+import { Pulse } from "../../src/node/pulse.js";
 import {
   encodeMessage,
   parseKeyShare,
@@ -37,7 +38,7 @@ import { StreamReader } from "../../src/streams/read.js";
 import type { SignRequest } from "../../src/streams/requests.js";
 import { nodeConsumer } from "../../src/streams/settings.js";
 import type { ShareMessage } from "../../src/streams/shares.js";
-import { formatSubject, streamNames } from "../../src/streams/subjects.js";
+import { answerSubject, formatSubject, streamNames } from "../../src/streams/subjects.js";
 import type { TestCluster } from "./cluster.js";
 import { bodyOf, readHistory } from "./history.js";
 
@@ -52,6 +53,8 @@ export type Lie = (liar: Liar, request: SignRequest, honest: AnswerBody) => void
 
 export class Liar {
   lie: Lie = (liar, _, honest) => liar.say(honest);
+  /** Whether it tells clients that it reads requests at seats. Some come there anyway, until they have heard of it. */
+  showsSeats = false;
   /** Requests that were answered with the lie. */
   answered = 0;
   /** Its first honest answer. */
@@ -66,8 +69,9 @@ export class Liar {
   /** Its key asks for share proofs always. */
   readonly #isProving: boolean;
   readonly #stop = new AbortController();
+  /** Subjects of the requests that have named it, by their ids. */
+  readonly #asked = new Map<string, string>();
   #chain: { n: number; prev: string };
-  #beats = 0;
 
   private constructor(
     connection: NatsConnection,
@@ -127,8 +131,8 @@ export class Liar {
   /** A message of n2's on the subject of an answer to `to`. */
   sign(to: Pick<AnswerBody, "client" | "session" | "rid">, body: object): SignedMessage {
     const { client, session, rid } = to;
-    const subject = formatSubject({ kind: "share", node: name, client, session, rid });
-    return signMessage(this.#identity, streamNames.shares, subject, body);
+    const asked = this.#asked.get(rid) ?? formatSubject({ kind: "request", client, session, rid });
+    return signMessage(this.#identity, streamNames.shares, answerSubject(asked, name), body);
   }
 
   put(message: SignedMessage, headers: Readonly<Record<string, string>> = {}): void {
@@ -147,13 +151,11 @@ export class Liar {
 
   #run(): void {
     const boot = toBase64url(Buffer.alloc(16, 7));
+    const [key, connection] = [this.#identity, this.#connection];
+    const pulse = new Pulse({ node: name, boot, key, connection, now: Date.now });
     const beat = (): void => {
-      const subject = formatSubject({ kind: "beat", node: name });
-      const time = new Date().toISOString();
-      const numbers = { beat: this.#beats++, queued: 0, activeKeys: 1 };
-      const body = { version: 1, node: name, boot, ...numbers, time };
-      const message = signMessage(this.#identity, "", subject, body);
-      this.#connection.publish(subject, message.payload, { headers: messageHeaders(message) });
+      pulse.beat({ queued: 0, activeKeys: 1 });
+      if (this.showsSeats) pulse.showSkills(["seats"]);
     };
     const timer = setInterval(beat, 500);
     this.#stop.signal.addEventListener("abort", () => clearInterval(timer));
@@ -181,6 +183,7 @@ export class Liar {
     }
     if (!request.parties.includes(party)) return;
     const { client, session, rid, key, epoch } = request;
+    this.#asked.set(rid, message.subject);
     const encoded = request.inputs.map((input, i) =>
       this.#encode(request, input, request.salts?.[i]),
     );

@@ -14,7 +14,7 @@ import { messageHeaders, signMessage, type StoredMessage } from "../../src/strea
 import { readRequest } from "../../src/streams/open.js";
 import { readWords, receiptOf, signWords, type SignedWords } from "../../src/streams/rounds.js";
 import { nodeConsumer } from "../../src/streams/settings.js";
-import { formatSubject, streamNames, wordsTo } from "../../src/streams/subjects.js";
+import { answerSubject, formatSubject, streamNames, wordsTo } from "../../src/streams/subjects.js";
 import type { Harness } from "../node/harness.js";
 
 const node = "n2";
@@ -155,7 +155,7 @@ export class FrostLiar {
 
   #say(request: StoredMessage, shares: readonly Uint8Array[], heard: readonly string[]): void {
     const { client, session, rid, key, epoch } = readRequest(request);
-    const subject = formatSubject({ kind: "share", node, client, session, rid });
+    const subject = answerSubject(request.subject, node);
     const head = { version: 1, kind: "shares", node, party, client, session, rid, key, epoch };
     const body = {
       ...head,
