@@ -210,6 +210,17 @@ describe("thsm doctor", function () {
     await expectFinding("FILE_OWNER", /^chown nobody \S+identity\.json$/, doctor([folder]));
   });
 
+  it("names programs that a service's user cannot read", async function () {
+    if (!isRoot) this.skip();
+    const folder = await copyOf("n1");
+    await succeed("chown", ["-R", "65534:65534", folder]);
+    const closed = root.path("closed.js");
+    await writeFile(closed, "", { mode: 0o600 });
+    const hide = ['mount --bind "$0" "$1" && shift && exec "$@"', closed, nodeProgram];
+    const looking = doctor([folder], { through: ["unshare", "--mount", "sh", "-c", ...hide] });
+    await expectFinding("PROGRAM_UNREADABLE", /^namei -l \S+thsm-node\.js$/, looking);
+  });
+
   it("tries the key that it is told to, and no other", async () => {
     const file = at("client", "client.toml");
     const make = ["--config", file, "key", "generate", "--label", "zsk", "--bits", "1024"];

@@ -4,8 +4,10 @@
  */
 import { spawn } from "node:child_process";
 import { existsSync } from "node:fs";
+import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { IsBoolean, IsString } from "class-validator";
+import { describeError } from "../../errors.js";
 import { packageFolder } from "../../package.js";
 import { validated } from "../../validate.js";
 import { findProgram } from "../programs.js";
@@ -25,6 +27,7 @@ interface Said {
 
 export async function askNode(round: Round, configFile: string): Promise<void> {
   round.look(`thsm-node --check-files, of ${configFile}`);
+  if (!(await canRead(round, "thsm-node.js"))) return;
   const { code, error } = await say(process.execPath, [
     join(programs, "thsm-node.js"),
     "--check-files",
@@ -46,6 +49,7 @@ class DaemonFinding {
 
 export async function askDaemon(round: Round, configFile: string, socket: string): Promise<void> {
   round.look(`thsm-pkcs11d --check, of ${configFile}`);
+  if (!(await canRead(round, "thsm-pkcs11d.js"))) return;
   const args = [join(programs, "thsm-pkcs11d.js"), "--check", "--json", "--config", configFile];
   const { out, error } = await say(process.execPath, args);
   let findings: DaemonFinding[];
@@ -84,6 +88,7 @@ export async function trySigning(
   key: string,
 ): Promise<void> {
   round.look(`a signature with ${key}`);
+  if (!(await canRead(round, "thsm.js"))) return;
   const args = ["--config", configFile, "sign", "--key", key, "-o", "/dev/null", configFile];
   const env = { ...(pin === undefined ? {} : { THSM_PIN: pin }), ...process.env };
   const { code, error } = await say(process.execPath, [join(programs, "thsm.js"), ...args], env);
@@ -119,6 +124,19 @@ export async function loadModule(round: Round, file: string = installed): Promis
   const modules = await say(p11Kit, ["list-modules"]);
   if (!modules.out.includes("libthsm-pkcs11.so")) {
     round.find("MODULE", `p11-kit does not show what ${p11KitEntry} names`, reinstall);
+  }
+}
+
+/** By opening it: access(2) would answer for root, who looks with another user's eyes. */
+async function canRead(round: Round, program: string): Promise<boolean> {
+  const file = join(programs, program);
+  try {
+    await (await open(file)).close();
+    return true;
+  } catch (error) {
+    const text = `uid ${process.geteuid?.()} cannot read its program (${describeError(error)}): it has to be let into each folder on the way`;
+    round.find("PROGRAM_UNREADABLE", text, `namei -l ${file}`);
+    return false;
   }
 }
 

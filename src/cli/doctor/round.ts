@@ -8,6 +8,7 @@ export const doctorCodes = {
   FILE_MISSING: "a file is not there that a configuration names",
   FILE_OWNER: "a secret belongs to another user than its program",
   FILE_MODE: "others may read a secret, or write a setting",
+  PROGRAM_UNREADABLE: "a service's user cannot read the program that it is to run",
   SETTING_WRONG: "a configuration file says what its program does not take",
   DISK_FULL: "nothing can be said or signed without room",
   SWAP: "memory with secrets may be written to disk",
