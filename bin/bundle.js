@@ -47,8 +47,8 @@ const built = await Promise.all(
         js: 'import { createRequire } from "node:module"; const require = createRequire(import.meta.url);',
       },
       define: { __dirname: "import.meta.dirname" },
-      // Errors name classes.
-      keepNames: true,
+      // It would name each closure anew, each time that one is made: a twentieth of a node's start.
+      keepNames: false,
       sourcemap: true,
       sourcesContent: false,
       metafile: true,

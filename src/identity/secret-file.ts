@@ -44,7 +44,9 @@ export async function requireSecretFiles(paths: readonly string[]): Promise<void
       });
     });
     requireOwnersOnly(path, stats);
-    await requireSafeDirectory(dirname(path));
+  }
+  for (const directory of new Set(paths.map((path) => dirname(path)))) {
+    await requireSafeDirectory(directory);
   }
 }
 

@@ -7,7 +7,7 @@ import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { verifyMessage, type SignedMessage } from "../streams/envelope.js";
 import type { StreamReader } from "../streams/read.js";
-import { streamNames, type StreamName } from "../streams/subjects.js";
+import { formatSubject, streamNames, type StreamName } from "../streams/subjects.js";
 import { parseJson } from "../validate.js";
 import type { Journal } from "./journal.js";
 import { damaged, type JournalEntry } from "./journal-segments.js";
@@ -33,10 +33,12 @@ export interface ReconcileOptions {
  */
 export async function reconcile(options: ReconcileOptions): Promise<readonly JournalEntry[]> {
   const { node, cluster, reader, journal, outbox } = options;
+  // By name: for a wildcard that nothing matches yet, a server looks through the whole history.
+  const checkpoints = formatSubject({ kind: "node-checkpoint", node });
   const newest: [StreamName, SignedMessage | undefined][] = [
     [streamNames.shares, await reader.last(streamNames.shares, `thsm.v1.share.${node}.>`)],
     [streamNames.audit, await reader.last(streamNames.audit, `thsm.v1.audit.node.${node}`)],
-    [streamNames.audit, await reader.last(streamNames.audit, `thsm.v1.audit.node.${node}.>`)],
+    [streamNames.audit, await reader.last(streamNames.audit, checkpoints)],
     [streamNames.keys, options.lastKeyEvent],
   ];
   const last = journal.last;
