@@ -89,5 +89,7 @@ process.on("message", (task: { start?: Start; turn?: Turn }) => {
     (error: unknown) => process.send?.({ error: String(error) }),
   );
 });
+// Ctrl-C ends who compares, and so this process, after its cluster.
+process.on("SIGINT", () => undefined);
 // Whoever compares is gone.
 process.on("disconnect", () => void end().finally(() => process.exit()));

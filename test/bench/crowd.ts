@@ -29,12 +29,15 @@ export async function addClients(
   const nats = await processes.find("nats");
   if (nats === undefined) throw new Error("NATS does not run");
   process.kill(nats, "SIGHUP");
-  return async () =>
-    await Promise.all(
-      names.map((name) =>
-        connect({ configFile: join(dir, name, "client.toml"), log: silentLogger }),
-      ),
-    );
+  return async () => {
+    const connected: HsmClient[] = [];
+    // One after the other: each reads all keys, and they share this thread.
+    for (const name of names) {
+      const configFile = join(dir, name, "client.toml");
+      connected.push(await connect({ configFile, log: silentLogger }));
+    }
+    return connected;
+  };
 }
 
 /** `tell` hears from time to time how many there are. */

@@ -32,15 +32,20 @@ interface Options {
   readonly clients: number;
 }
 
-interface Figures {
+interface Starts {
   readonly natsMiB: number;
   readonly natsStartS: number;
   readonly nodeStartS: number;
   readonly nodeMiB: number;
   readonly statusS: number;
+}
+
+interface Latency {
   readonly p50Ms: number;
   readonly p99Ms: number;
 }
+
+type Figures = Starts & Latency;
 
 /** Who signs with what, in turns. */
 interface Signers {
@@ -91,12 +96,18 @@ async function measure(wanted: Options): Promise<void> {
     const key = await client.generateKey({ token: "dns", label: "bench", modulusBits: 1024 });
     note("warming up");
     await warmUp(client);
-    const few = await figures(cluster, { clients: [client], keys: [key] });
+    const few = {
+      ...(await starts(cluster)),
+      ...(await latency({ clients: [client], keys: [key] })),
+    };
     if (wanted.messages > 0) await fillStreams(cluster, key, wanted.messages);
     const keys = await makeKeys(client, wanted.keys, (done) => note(`${done} keys`));
-    const others = wanted.clients === 0 ? [] : await crowd(cluster, wanted.clients);
+    const connectAll = wanted.clients === 0 ? undefined : await crowd(cluster, wanted.clients);
+    // Before they connect: on this one thread they could not all log in again in the time that NATS gives them.
+    const started = await starts(cluster);
+    const others = (await connectAll?.()) ?? [];
     const signers = { clients: [client, ...others], keys: [key, ...keys] };
-    const many = await figures(cluster, signers);
+    const many = { ...started, ...(await latency(signers)) };
     console.log(table(wanted, [few, many]));
     await Promise.all(signers.clients.map((one) => one.close()));
   } finally {
@@ -120,14 +131,14 @@ async function fillStreams(cluster: TestCluster, key: KeyInfo, messages: number)
   }
 }
 
-async function crowd(cluster: TestCluster, count: number): Promise<HsmClient[]> {
+async function crowd(cluster: TestCluster, count: number): Promise<() => Promise<HsmClient[]>> {
   note(`letting ${count} clients in`);
   const connectAll = await addClients(cluster, count);
   for (const name of names) await startAgain(cluster, name);
-  return await connectAll();
+  return connectAll;
 }
 
-async function figures(cluster: TestCluster, signers: Signers): Promise<Figures> {
+async function starts(cluster: TestCluster): Promise<Starts> {
   const { processes, dir } = cluster;
   await processes.stop("nats");
   const members = await readCluster(join(dir, "provisioner", "cluster.toml"));
@@ -136,10 +147,13 @@ async function figures(cluster: TestCluster, signers: Signers): Promise<Figures>
   const nodeStartS = await startAgain(cluster, "n1");
   const nodeMiB = await memory(cluster, "n1");
   const statusS = await timed(() => cluster.thsm("status"));
+  return { natsMiB, natsStartS, nodeStartS, nodeMiB, statusS };
+}
+
+async function latency(signers: Signers): Promise<Latency> {
   note("signing one by one");
   const latencies = await alone(signers);
-  const [p50Ms, p99Ms] = [quantile(latencies, 0.5), quantile(latencies, 0.99)];
-  return { natsMiB, natsStartS, nodeStartS, nodeMiB, statusS, p50Ms, p99Ms };
+  return { p50Ms: quantile(latencies, 0.5), p99Ms: quantile(latencies, 0.99) };
 }
 
 /** Returns after how many seconds the node serves. */
@@ -178,13 +192,14 @@ async function alone({ clients, keys }: Signers): Promise<number[]> {
 async function caughtUp(cluster: TestCluster, node: string): Promise<number> {
   const beganMs = performance.now();
   interface Status {
-    readonly nodes: readonly { readonly node: string; readonly lag?: number }[];
+    readonly nodes?: readonly { readonly node: string; readonly lag?: number }[];
   }
   await until(
     `${node} has read all`,
     async () => {
       const { stdout } = await cluster.thsm("--json", "status");
-      const { nodes } = JSON.parse(stdout.toString("utf8")) as Status;
+      // Without them when a busy server has not let it in.
+      const { nodes = [] } = JSON.parse(stdout.toString("utf8")) as Status;
       return (nodes.find((one) => one.node === node)?.lag ?? 1) === 0;
     },
     60 * minuteMs,

@@ -4,12 +4,11 @@
  * `BENCH_KEYS=1024,2048,ed25519 BENCH_QUORUMS=2-of-3,3-of-5 BENCH_SECONDS=10` choose what is measured;
  * SLOW=1 measures everything. `--compare COMMIT` (or a built checkout) has that state and this one sign in turns.
  */
-import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
-import { availableParallelism, cpus, tmpdir } from "node:os";
-import { join } from "node:path";
+import { mkdir, writeFile } from "node:fs/promises";
+import { availableParallelism, cpus } from "node:os";
 import { parseArgs } from "node:util";
-import { bringUp, takeDown } from "../../src/cli/dev/cluster.js";
-import { connect, keyAlgorithms } from "../../src/client/index.js";
+import { keyAlgorithms } from "../../src/client/index.js";
+import { TestCluster } from "../e2e/cluster.js";
 import { exponentiationMs, load, quantile, warmUp } from "./measure.js";
 import { compareWith } from "./compare.js";
 import { perSignature, usage } from "./usage.js";
@@ -62,13 +61,12 @@ async function measureAll(): Promise<void> {
 
 async function measureCluster(quorum: string): Promise<Row[]> {
   const [threshold = 0, parties = 0] = quorum.split("-of-").map(Number);
-  const root = await mkdtemp(join(tmpdir(), "thsm-bench-"));
-  const dir = join(root, "c");
+  note("starting a cluster");
+  const cluster = await TestCluster.start({ parties, threshold });
+  const { dir } = cluster;
   try {
-    const environment = await bringUp({ dir, parties, threshold, token: "dns", onStep: note });
-    const client = await connect({ configFile: environment["THSM_CONFIG"] ?? "" });
+    const client = await cluster.client();
     try {
-      await client.unlock(environment["THSM_PIN"] ?? "");
       const measured: Row[] = [];
       note("warming up");
       await warmUp(client);
@@ -110,8 +108,7 @@ async function measureCluster(quorum: string): Promise<Row[]> {
       await client.close();
     }
   } finally {
-    await takeDown(dir);
-    await rm(root, { recursive: true, force: true });
+    await cluster.close();
   }
 }
 

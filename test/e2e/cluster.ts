@@ -42,6 +42,8 @@ process.on("exit", () => {
   for (const cluster of living) cluster.abandon();
 });
 process.once("SIGTERM", () => process.exit(143));
+// Of a bench: nobody else listens.
+if (process.listenerCount("SIGINT") === 0) process.once("SIGINT", () => process.exit(130));
 
 export class TestCluster {
   /** Everything of this cluster lies below it; other files of the test too. */
