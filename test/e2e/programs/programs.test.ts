@@ -403,13 +403,14 @@ printf '${records}\n' >/var/lib/knot/example.org.zone`;
 
     /**
      * Whether the daemons end. Once in many times ods-signerd 2.1.12 crashes over its own list of threads then
-     * (`janitor_thread_join`), and its handler of crashes waits for a lock that it holds itself.
+     * (`janitor_thread_join`), and its handler of crashes waits for a lock that it holds itself. ods-enforcerd has the
+     * same list.
      */
     async function stops(): Promise<boolean> {
       let isHanging = false;
       const timer = setTimeout(() => {
         isHanging = true;
-        void machine.run("sh", ["-c", "kill -9 $(cat /run/opendnssec/signerd.pid)"]);
+        void machine.run("sh", ["-c", "kill -9 $(cat /run/opendnssec/*.pid)"]);
       }, 60_000);
       const { code } = await guide("opendnssec").attempt("Stop");
       clearTimeout(timer);
