@@ -43,9 +43,11 @@ Exit code: 0 no warnings, 3 there are some, 2 NATS cannot be reached or the file
       const isChosen = options.config !== undefined;
       const standard = isChosen ? undefined : process.env["THSM_OPERATOR_CONFIG"];
       const file = flags.as ?? standard ?? configFile(options);
+      // Nobody waits for a monitor.
+      const isQuick = flags.watch !== true && flags.metrics === undefined;
       for (;;) {
         try {
-          const status = await clusterStatus(file);
+          const status = await clusterStatus(file, { isQuick });
           if (flags.metrics !== undefined) {
             const { standing, nodes, streams } = status;
             await writeMetrics(flags.metrics, statusMetrics(standing, nodes, streams));

@@ -29,6 +29,7 @@ export {
   type ClusterStatus,
   type NodeStatus,
   type OlderShares,
+  type StatusOptions,
   type StreamStatus,
 } from "./status.js";
 export type { KeyGuard } from "./status-backups.js";

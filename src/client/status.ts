@@ -10,10 +10,8 @@ import {
 } from "@nats-io/jetstream";
 import { HsmError } from "../errors.js";
 import type { Role } from "../identity/cluster.js";
-import type { Heartbeat } from "../streams/beats.js";
 import { endingFiles, endingServers } from "../streams/certificates.js";
 import { greetings, type Greeting } from "../streams/greetings.js";
-import { listenForBeats } from "../streams/heartbeats.js";
 import { nodesWithShare, unconfirmedNodes } from "../keys/dealing.js";
 import type { KeyState } from "../keys/key-life.js";
 import { KeyLives } from "../keys/key-lives.js";
@@ -32,8 +30,8 @@ import {
   type StreamCopies,
 } from "./standing.js";
 import { custodyOf, type KeyCustody, type KeyGuard } from "./status-backups.js";
+import { listen, saidBy, type Heard } from "./status-beats.js";
 import { notesOf, warningsOf } from "./status-warnings.js";
-import { atMost } from "./within.js";
 
 export interface NodeStatus {
   readonly node: string;
@@ -122,9 +120,14 @@ export interface ClusterStatus {
   readonly notes: readonly string[];
 }
 
-/** A node beats every second. */
-const listenMs = 2500;
-const togetherMs = 500;
+export interface StatusOptions {
+  /**
+   * Asks the nodes to beat now, which saves two seconds; auditors cannot. The copy of a node that answers much later than
+   * all nodes is not noticed then.
+   */
+  readonly isQuick?: boolean;
+}
+
 const greetMs = 3000;
 const answerMs = 3000;
 
@@ -139,7 +142,10 @@ export class UnseenStatusError extends HsmError {
 }
 
 /** @throws HsmError `ERR_INVALID_CONFIG`; UnseenStatusError `ERR_BROKER_UNREACHABLE` */
-export async function clusterStatus(configFile: string): Promise<ClusterStatus> {
+export async function clusterStatus(
+  configFile: string,
+  { isQuick = false }: StatusOptions = {},
+): Promise<ClusterStatus> {
   const { cluster } = await readMember(configFile);
   const greeted = await greetings(cluster.servers, greetMs);
   const servers = greeted.flatMap(({ server, absence }) => (absence === undefined ? [server] : []));
@@ -160,7 +166,7 @@ export async function clusterStatus(configFile: string): Promise<ClusterStatus> 
     throw unseen(error);
   }
   try {
-    return await look(member, greeted);
+    return await look(member, greeted, isQuick);
   } finally {
     await member.connection.close();
   }
@@ -174,16 +180,20 @@ function nobodyThere(greeted: readonly Greeting[]): HsmError {
   );
 }
 
-async function look(member: OpenMember, greeted: readonly Greeting[]): Promise<ClusterStatus> {
+async function look(
+  member: OpenMember,
+  greeted: readonly Greeting[],
+  isQuick: boolean,
+): Promise<ClusterStatus> {
   const { connection, name, role } = member;
   const reader = new StreamReader(connection);
-  const { heard: beats, settled } = listen(member);
+  const { heard: beats, settled } = listen(member, isQuick && role !== "auditor");
   const [blames, lives, infos, endings] = await Promise.all([
     unlessAway(blamesOf(member, reader)),
     unlessAway(keysOf(member, reader)),
     role === "client" ? undefined : infosOf(member),
     endingsOf(member),
-    atMost(listenMs, [settled]),
+    settled,
   ]);
   const nodes = await nodesOf(member, beats, lives === undefined ? undefined : reader);
   const standing = standingOf({
@@ -278,83 +288,6 @@ async function nodesOf(
 async function endingsOf({ cluster, tls }: OpenMember): Promise<string[]> {
   if (tls === undefined) return [];
   return (await Promise.all([endingFiles(tls), endingServers(cluster.servers, tls)])).flat();
-}
-
-interface Heard {
-  /** The first and the newest beat of the node's newest boot. */
-  readonly first: Heartbeat;
-  readonly body: Heartbeat;
-  readonly atMs: number;
-  /** All of its boots, and whether one beat again after a newer one: a node that starts anew never does. */
-  readonly boots: ReadonlySet<string>;
-  readonly isTwice: boolean;
-  /** Said beside other beats, or in place of them. */
-  readonly lacks: Heartbeat["lacks"];
-}
-
-interface Beats {
-  readonly heard: Map<string, Heard>;
-  /** Resolves when one boot of each node has beaten twice: of a node that runs twice, others come between. */
-  readonly settled: Promise<void>;
-}
-
-function listen({ cluster, connection }: OpenMember): Beats {
-  const heard = new Map<string, Heard>();
-  const isSettled = ({ name }: { readonly name: string }): boolean => {
-    const { first, body } = heard.get(name) ?? {};
-    // What a node lacks it says beside its beat.
-    return Date.parse(body?.time ?? "") - Date.parse(first?.time ?? "") > togetherMs;
-  };
-  const settled = new Promise<void>((resolve) => {
-    listenForBeats(cluster, connection, (body) => {
-      heard.set(body.node, hear(body, heard.get(body.node)));
-      if (cluster.parties.every(isSettled)) resolve();
-    });
-  });
-  return { heard, settled };
-}
-
-function hear(body: Heartbeat, before: Heard | undefined): Heard {
-  const { first = body, boots = new Set<string>(), isTwice = false } = before ?? {};
-  const isSameBoot = first.boot === body.boot;
-  // What somebody plays again is older.
-  const isNew = before === undefined || body.time > before.body.time;
-  return {
-    first: isSameBoot ? first : body,
-    body,
-    atMs: Date.now(),
-    boots: new Set([...boots, body.boot]),
-    isTwice: isTwice || (!isSameBoot && isNew && boots.has(body.boot)),
-    lacks: body.lacks ?? before?.lacks,
-  };
-}
-
-function saidBy({ first, body, atMs, isTwice, lacks }: Heard): Partial<NodeStatus> {
-  const { boot, beat, queued, activeKeys, software, signed, halted } = body;
-  const rate = sharesPerSecond(first, body);
-  return {
-    boot,
-    beat,
-    queued,
-    activeKeys,
-    clockMs: Date.parse(body.time) - atMs,
-    ...(isTwice ? { isTwice } : {}),
-    ...(software === undefined ? {} : { software }),
-    ...(signed === undefined ? {} : { signed }),
-    ...(rate === undefined ? {} : { sharesPerSecond: rate }),
-    ...(halted === undefined ? {} : { halted }),
-    ...(lacks === undefined ? {} : { lacks }),
-  };
-}
-
-/** By the node's own clock. Undefined for one beat alone, and for nodes that do not count. */
-export function sharesPerSecond(
-  { signed: before, time: from }: Heartbeat,
-  { signed, time }: Heartbeat,
-): number | undefined {
-  const ms = Date.parse(time) - Date.parse(from);
-  if (before === undefined || signed === undefined || ms <= 0) return undefined;
-  return Math.round((1000 * (signed - before)) / ms);
 }
 
 async function blamesOf({ cluster }: OpenMember, reader: StreamReader): Promise<BlameStatus[]> {

@@ -5,7 +5,7 @@
  * of what it answers, so whoever may ask for a stored message can have it put on any subject. Every
  * message carries its sender's signature for that reason. nats/README.md explains each line.
  */
-import { keptStreams } from "../streams/subjects.js";
+import { keptStreams, rollCall } from "../streams/subjects.js";
 
 /** What one user may publish and subscribe to. Whatever is not listed is refused. */
 export interface NatsPermissions {
@@ -56,6 +56,7 @@ export function nodePermissions(name: string): NatsPermissions {
         "thsm.v1.stored.key.>",
         `thsm.v1.round.*.${name}.>`,
         `thsm.v1.prep.*.${name}.>`,
+        rollCall,
       ],
     },
   };
@@ -76,6 +77,7 @@ export function clientPermissions(name: string): NatsPermissions {
         directGet(`share.*.${name}.>`),
         directGet(`audit.client.${name}.>`),
         ...nodeRecord,
+        rollCall,
       ],
     },
     subscribe: {
@@ -118,6 +120,7 @@ export function operatorPermissions(name: string): NatsPermissions {
         directGet(`audit.operator.${name}`),
         ...nodeRecord,
         ...keyDirectory,
+        rollCall,
       ],
       // A backup of sealed dealings would keep what the work queue is there to forget.
       deny: ["$JS.API.STREAM.SNAPSHOT.THSM_DEAL"],

@@ -1,11 +1,12 @@
-/** @module What a node says of its own accord: that it has started, that it lives, what it ignored. */
+/** @module What a node says of itself: that it has started, that it lives, what it ignored. */
 import type { NodeIgnored, NodeStarted } from "../streams/audit-events.js";
+import type { SignedMessage } from "../streams/envelope.js";
 import { formatVersion } from "../streams/fields.js";
-import { formatSubject, streamNames } from "../streams/subjects.js";
+import { formatSubject, rollCall, streamNames } from "../streams/subjects.js";
 import type { NodeFigures } from "./figures.js";
 import type { IgnoredMessages } from "./ignored.js";
 import type { NodeOutbox, Said } from "./outbox.js";
-import { Pulse, type PulseOptions } from "./pulse.js";
+import { Pulse, type Condition, type PulseOptions } from "./pulse.js";
 
 export interface AnnouncementOptions extends PulseOptions {
   readonly outbox: NodeOutbox;
@@ -15,11 +16,15 @@ export interface AnnouncementOptions extends PulseOptions {
 
 /** Who has just come hears after so many seconds what a node can do. */
 const beatsPerSkills = 5;
+/** Of roll calls between two beats so many are answered; who comes later waits for beats. */
+const mostCalls = 4;
 
 export class Announcements {
   readonly #options: AnnouncementOptions;
   readonly #pulse: Pulse;
   #beats = 0;
+  #calls = 0;
+  #lastTwo: readonly SignedMessage[] = [];
 
   constructor(options: AnnouncementOptions) {
     this.#options = options;
@@ -45,13 +50,31 @@ export class Announcements {
   }
 
   beat(): void {
-    const { queued, activeKeys, software, signed, halted, isUnheard, skills } =
-      this.#options.figures();
-    const condition = { queued, activeKeys, software, signed };
-    this.#pulse.beat({ ...condition, ...(halted === undefined ? {} : { halted }) });
+    const figures = this.#options.figures();
+    const { isUnheard, skills } = figures;
+    this.#lastTwo = [...this.#lastTwo.slice(-1), this.#pulse.beat(conditionOf(figures))];
+    this.#calls = 0;
     // Beside the other, for it lives.
-    if (isUnheard) this.#pulse.beat({ ...condition, lacks: "streams" });
+    if (isUnheard) this.#pulse.beat({ ...conditionOf(figures), lacks: "streams" });
     if (skills.length > 0 && this.#beats++ % beatsPerSkills === 0) this.#pulse.showSkills(skills);
+  }
+
+  /** Under a server.conf that lets no node hear them, callers wait for beats. */
+  answerRollCalls(): void {
+    this.#options.connection.subscribe(rollCall, {
+      callback: (error) => {
+        if (error === null && this.#calls++ < mostCalls) this.#answer();
+      },
+    });
+  }
+
+  /** With a beat of a second ago or more, so that the caller knows a rate without waiting. */
+  #answer(): void {
+    const [earlier] = this.#lastTwo;
+    const figures = this.#options.figures();
+    if (earlier !== undefined) this.#pulse.send(earlier);
+    if (figures.isUnheard) this.#pulse.beatBetween({ ...conditionOf(figures), lacks: "streams" });
+    this.#pulse.beatBetween(conditionOf(figures));
   }
 
   #say(event: Unchained<NodeStarted | NodeIgnored>): Promise<Said> {
@@ -63,6 +86,10 @@ export class Announcements {
     const { node, now } = this.#options;
     return { version: formatVersion, node, time: new Date(now()).toISOString() };
   }
+}
+
+function conditionOf({ queued, activeKeys, software, signed, halted }: NodeFigures): Condition {
+  return { queued, activeKeys, software, signed, ...(halted === undefined ? {} : { halted }) };
 }
 
 /** The journal gives a message its place in the chain. */

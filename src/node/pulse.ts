@@ -2,7 +2,7 @@
 import type { NatsConnection } from "nats";
 import type { IdentityKey } from "../identity/identity-key.js";
 import type { Heartbeat, NodeSkills, Skill } from "../streams/beats.js";
-import { messageHeaders, signMessage } from "../streams/envelope.js";
+import { messageHeaders, signMessage, type SignedMessage } from "../streams/envelope.js";
 import { formatVersion } from "../streams/fields.js";
 import { formatSubject } from "../streams/subjects.js";
 
@@ -28,8 +28,18 @@ export class Pulse {
     this.#options = options;
   }
 
-  beat(condition: Condition): void {
-    this.#say({ ...this.#head(), beat: this.#beats++, ...condition });
+  beat(condition: Condition): SignedMessage {
+    return this.#say({ ...this.#head(), beat: this.#beats++, ...condition });
+  }
+
+  /** Between two beats. It has the number of the last one, for numbers tell how long a node is up. */
+  beatBetween(condition: Condition): void {
+    this.#say({ ...this.#head(), beat: Math.max(0, this.#beats - 1), ...condition });
+  }
+
+  send(message: SignedMessage): void {
+    const { connection } = this.#options;
+    connection.publish(message.subject, message.payload, { headers: messageHeaders(message) });
   }
 
   showSkills(skills: readonly Skill[]): void {
@@ -41,9 +51,10 @@ export class Pulse {
     return { version: formatVersion, node, boot, time: new Date(now()).toISOString() };
   }
 
-  #say(body: Heartbeat | NodeSkills): void {
-    const { node, key, connection } = this.#options;
+  #say(body: Heartbeat | NodeSkills): SignedMessage {
+    const { node, key } = this.#options;
     const message = signMessage(key, "", formatSubject({ kind: "beat", node }), body);
-    connection.publish(message.subject, message.payload, { headers: messageHeaders(message) });
+    this.send(message);
+    return message;
   }
 }

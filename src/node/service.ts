@@ -358,6 +358,7 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
       if (!stopping.signal.aborted) onFailure(error);
     },
   );
+  voice.answerRollCalls();
   voice.beat();
   log.info({ keys: directory.active.length }, "serving");
 

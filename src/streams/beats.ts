@@ -18,7 +18,7 @@ export class Heartbeat {
   @IsVersion() readonly version: number = formatVersion;
   @IsName() readonly node!: string;
   @IsRandomId() readonly boot!: string;
-  /** Grows by one with each beat of a boot. */
+  /** Grows by one with each beat of a boot, but for answers to a roll call. */
   @IsCount() readonly beat!: number;
   /** Inputs waiting for a worker. */
   @IsCount() readonly queued!: number;

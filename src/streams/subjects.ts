@@ -150,6 +150,8 @@ export const allAudit = "thsm.v1.audit.>";
 export const allKeys = "thsm.v1.key.>";
 export const allDeals = "thsm.v1.deal.>";
 export const allBeats = "thsm.v1.beat.*";
+/** Asks nodes to beat now. Nobody reads what stands in it. */
+export const rollCall = "thsm.v1.call";
 /** What says whom to avoid: `blame` and `clear`. */
 export const allBlames = "thsm.v1.audit.blame.*.*";
 export const allClears = "thsm.v1.audit.operator.*.*";

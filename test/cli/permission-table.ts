@@ -32,6 +32,7 @@ export const may: Record<Member, string[]> = {
   ],
   n2: ["thsm.v1.share.n2.alice.s1.r1"],
   alice: [
+    "thsm.v1.call",
     "thsm.v1.req.alice.s1.r1",
     "thsm.v1.audit.client.alice.s1",
     "thsm.v1.key.k1",
@@ -47,6 +48,7 @@ export const may: Record<Member, string[]> = {
   ],
   bob: ["thsm.v1.req.bob.s1.r1"],
   op: [
+    "thsm.v1.call",
     `${api}.STREAM.LIST`,
     `${api}.STREAM.INFO.THSM_REQ`,
     `${api}.STREAM.SNAPSHOT.THSM_REQ`,
@@ -131,6 +133,7 @@ export const mayNot: Record<Member, string[]> = {
     "thsm.v1.audit.operator.op.n1",
     "thsm.v1.audit.blame.n1.n2",
     "thsm.v1.beat.n2",
+    "thsm.v1.call",
     "thsm.v1.key.k1.more",
     "thsm.v1.deal.n1.k1",
     "thsm.v1.round.n2.n1.k1",
@@ -188,6 +191,7 @@ export const mayNot: Record<Member, string[]> = {
   ],
   aud: [
     ...nobodyOfTheHsmMay,
+    "thsm.v1.call",
     "thsm.v1.req.alice.s1.r2",
     "thsm.v1.share.n1.alice.s1.r2",
     "thsm.v1.audit.node.n1",
@@ -215,6 +219,7 @@ export const hears: Record<Member, string[]> = {
     "thsm.v1.stored.key.>",
     "thsm.v1.round.*.n1.>",
     "thsm.v1.prep.*.n1.>",
+    "thsm.v1.call",
   ],
   n2: ["_INBOX_n2.>"],
   alice: [

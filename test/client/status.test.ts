@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { Heartbeat } from "../../src/streams/beats.js";
-import { sharesPerSecond } from "../../src/client/status.js";
+import { sharesPerSecond } from "../../src/client/status-beats.js";
 import { notesOf, warningsOf } from "../../src/client/status-warnings.js";
 
 describe("the warnings of thsm status", () => {

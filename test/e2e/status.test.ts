@@ -28,12 +28,14 @@ describe("thsm status", function () {
     const client = await cluster.client();
     const session = await client.openSession("dns", "busy");
     const over = new AbortController();
+    let signed = 0;
     const signing = (async () => {
-      for (let i = 0; !over.signal.aborted; i++) {
-        const data = createHash("sha256").update(String(i)).digest();
+      for (; !over.signal.aborted; signed++) {
+        const data = createHash("sha256").update(String(signed)).digest();
         await session.sign({ keyId: key.keyId, encoding: "pkcs1v15", hash: "sha256", data });
       }
     })();
+    await until("it signs", () => signed > 0);
     const { code, text, stdout } = await cluster.thsm("--json", "status");
     over.abort();
     await signing;

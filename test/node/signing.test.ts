@@ -21,7 +21,8 @@ import { Heartbeat } from "../../src/streams/beats.js";
 import { readAuditEvent, readHeartbeat, readShare, verifySender } from "../../src/streams/open.js";
 import { StreamReader } from "../../src/streams/read.js";
 import type { SignRequest } from "../../src/streams/requests.js";
-import { answerSubject, formatSubject, streamNames } from "../../src/streams/subjects.js";
+import { listenForBeats } from "../../src/streams/heartbeats.js";
+import { answerSubject, formatSubject, rollCall, streamNames } from "../../src/streams/subjects.js";
 import { testKey, privateKeyOf } from "../support/keys.js";
 import { digest, type FakeClient, type ProposedKey } from "./fake-client.js";
 import { randomId, timeFromNow } from "../support/ids.js";
@@ -369,6 +370,26 @@ describe("a node that serves", function () {
     const [one, two] = await eventually("two beats", () => (beats.length >= 2 ? beats : undefined));
     expect(two).to.include({ boot: one?.boot, beat: (one?.beat ?? 0) + 1, queued: 0 });
     expect(two?.activeKeys).to.be.greaterThan(0);
+  });
+
+  it("answers four roll calls a beat, with an earlier beat and a new one, and counts on as before", async () => {
+    const connection = await harness.connect("alice");
+    const beats: Heartbeat[] = [];
+    listenForBeats(harness.cluster, connection, (beat) => {
+      if (beat.node === "n2") beats.push(beat);
+    });
+    await eventually("two beats", () => beats.length >= 2);
+    for (let i = 0; i < 100; i++) connection.publish(rollCall, "whatever");
+    const isRepeated = ({ beat }: Heartbeat, i: number): boolean =>
+      beat < (beats[i - 1]?.beat ?? 0);
+    await eventually("an answer", () => beats.some(isRepeated));
+    const at = beats.findIndex(isRepeated);
+    const number = beats[at - 1]?.beat ?? 0;
+    await eventually("two beats more", () => beats.some(({ beat }) => beat === number + 2));
+    expect(beats[at]).to.deep.equal(beats[at - 2]);
+    expect(beats[at + 1]?.beat).to.equal(number);
+    // A beat may have come between the calls.
+    expect(beats.filter(isRepeated).length).to.be.within(4, 8);
   });
 
   it("needs less than 150 MB after a thousand signatures", async () => {

@@ -1,0 +1,71 @@
+/** @module For how long `thsm status` listens, and what it makes of beats that come again. */
+import { setTimeout as delay } from "node:timers/promises";
+import { expect } from "chai";
+import type { Msg, NatsConnection, Subscription } from "nats";
+import { listen, saidBy } from "../../src/client/status-beats.js";
+import { messageHeaders, signMessage } from "../../src/streams/envelope.js";
+import { formatSubject, rollCall } from "../../src/streams/subjects.js";
+import { HistoryBuilder } from "../audit/history.js";
+
+describe("listening for a status", () => {
+  const history = new HistoryBuilder();
+  const { cluster } = history;
+  const nodes = cluster.parties.map(({ name }) => name);
+  const [one = ""] = nodes;
+
+  function begin(isCalling: boolean) {
+    const published: string[] = [];
+    let deliver: (message: Msg) => void;
+    const subscribe: NatsConnection["subscribe"] = (_, { callback } = {}) => {
+      deliver = (message) => void callback?.(null, message);
+      return {} as Subscription;
+    };
+    const publish = (subject: string): void => void published.push(subject);
+    const connection = { subscribe, publish } as NatsConnection;
+    const { heard, settled } = listen({ cluster, connection }, isCalling);
+    /** Of a node that makes ten shares a second. */
+    const beat = (node: string, seconds: number, boot = "a"): void => {
+      const numbers = { beat: Math.floor(seconds), queued: 0, activeKeys: 1, signed: 10 * seconds };
+      const time = new Date(1000 * seconds).toISOString();
+      const body = { version: 1, node, boot: boot.repeat(22), ...numbers, time };
+      const subject = formatSubject({ kind: "beat", node });
+      const message = signMessage(history.identity(node), "", subject, body);
+      deliver({ subject, data: message.payload, headers: messageHeaders(message) } as Msg);
+    };
+    return {
+      published,
+      beat,
+      answer: (node: string, boot = "a") => [4, 5.5].forEach((at) => beat(node, at, boot)),
+      endsSoon: () => Promise.race([settled.then(() => true), delay(200, false)]),
+      said: () => saidBy(heard.get(one) ?? expect.fail("not heard")),
+    };
+  }
+
+  it("ends soon after the last answer to its roll call, and knows rates", async () => {
+    const { published, answer, endsSoon, said } = begin(true);
+    expect(published).to.deep.equal([rollCall]);
+    for (const node of nodes.slice(1)) answer(node);
+    expect(await endsSoon()).to.equal(false);
+    answer(one);
+    expect(await endsSoon()).to.equal(true);
+    expect(said()).to.include({ beat: 5, sharesPerSecond: 10 });
+  });
+
+  it("goes on when a copy answers last, and names it", async () => {
+    const { answer, beat, endsSoon, said } = begin(true);
+    for (const node of nodes) answer(node);
+    answer(one, "b");
+    expect(await endsSoon()).to.equal(false);
+    beat(one, 6);
+    expect(said().isTwice).to.equal(true);
+  });
+
+  it("is neither cut short nor set back by the roll call of somebody else", async () => {
+    const { published, answer, beat, endsSoon, said } = begin(false);
+    for (const node of nodes) answer(node);
+    beat(one, 4);
+    expect(await endsSoon()).to.equal(false);
+    expect(said()).to.include({ signed: 55, sharesPerSecond: 10 });
+    expect(published).to.deep.equal([]);
+  });
+});
