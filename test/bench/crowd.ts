@@ -34,7 +34,9 @@ export async function addClients(
     // One after the other: each reads all keys, and they share this thread.
     for (const name of names) {
       const configFile = join(dir, name, "client.toml");
-      connected.push(await connect({ configFile, log: silentLogger }));
+      const client = await connect({ configFile, log: silentLogger });
+      connected.push(client);
+      await client.keys(token);
     }
     return connected;
   };
