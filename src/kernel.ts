@@ -1,14 +1,14 @@
 /**
  * @module What Node.js cannot ask the kernel for, through the addon of `addon/`: who connected to a Unix
- * socket, locks on files, which end with the process that holds them, and that nobody reads our memory. And what the
- * PKCS#11 module's C code knows.
+ * socket, locks on files, which end with the process that holds them, and that nobody reads our memory. And what our C
+ * code knows: the PKCS#11 module's configuration, and the arithmetic of `ifma.ts`.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { getSystemErrorName } from "node:util";
 
-interface Addon {
+export interface Addon {
   /** Process, user, and all groups, of whoever is at the other end of a Unix socket. */
   readonly peer: (fd: number) => number[] | undefined;
   /** 0, or the number of an error. */
@@ -16,6 +16,15 @@ interface Addon {
   readonly moduleConfig: () => ModuleConfig;
   /** No core dumps, and no debugger but root's, from now on. */
   readonly conceal: () => void;
+  /** R is 2 to this power for a modulus of so many bytes; 0 where this processor or this length is not served. */
+  readonly montgomeryBits: (length: number) => number;
+  /** Overwrites `number` with its power, all big-endian; false when it is not served. `rSquared` is R² mod N. */
+  readonly power: (
+    modulus: Uint8Array,
+    rSquared: Uint8Array,
+    exponent: Uint8Array,
+    number: Uint8Array,
+  ) => boolean;
 }
 
 /** `pkcs11.conf` as the PKCS#11 module reads it here, or why it cannot. */
@@ -31,10 +40,10 @@ export function loadAddon(): Addon {
   if (loaded === undefined) {
     const module: { exports: Partial<Addon> } = { exports: {} };
     process.dlopen(module, addonFile);
-    const { peer, lock, moduleConfig, conceal } = module.exports;
-    const isWhole = peer && lock && moduleConfig && conceal;
+    const { peer, lock, moduleConfig, conceal, montgomeryBits, power } = module.exports;
+    const isWhole = peer && lock && moduleConfig && conceal && montgomeryBits && power;
     if (!isWhole) throw new Error(`${addonFile} is another version`);
-    loaded = { peer, lock, moduleConfig, conceal };
+    loaded = { peer, lock, moduleConfig, conceal, montgomeryBits, power };
   }
   return loaded;
 }

@@ -10,9 +10,9 @@ HARDEN := -fstack-protector-strong -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2
 
 # The PKCS#11 module's configuration is read by the module's own code.
 MODULE := ../pkcs11-bridge/module
-SOURCES := kernel.c module-config.c $(MODULE)/config.c
+SOURCES := kernel.c module-config.c power.c montgomery.c $(MODULE)/config.c
 
-$(BUILD)/kernel.node: $(SOURCES) functions.h $(MODULE)/config.h Makefile
+$(BUILD)/kernel.node: $(SOURCES) functions.h lanes.h montgomery.h $(MODULE)/config.h Makefile
 	mkdir -p $(BUILD)
 	$(CC) -std=c11 -D_GNU_SOURCE -DNAPI_VERSION=8 $(WARN) -isystem $(NODE_INCLUDE) $(HARDEN) -O2 -fPIC -fvisibility=hidden \
 	  $(CFLAGS) -shared -Wl,-z,relro,-z,now,-z,noexecstack $(LDFLAGS) -o $@ $(SOURCES)

@@ -92,6 +92,7 @@ NAPI_MODULE_INIT()
 {
   bool good = export_function(env, exports, "peer", peer) && export_function(env, exports, "lock", lock) &&
               export_function(env, exports, "conceal", conceal) &&
-              export_function(env, exports, "moduleConfig", module_config);
+              export_function(env, exports, "moduleConfig", module_config) &&
+              export_function(env, exports, "montgomeryBits", power_bits) && export_function(env, exports, "power", power);
   return good ? exports : NULL;
 }

@@ -17,7 +17,7 @@ import { lockDirectory } from "../identity/process-lock.js";
 import { requireSecretFiles } from "../identity/secret-file.js";
 import { createLogger, type Logger } from "../log.js";
 import { serveMetrics } from "../metrics-endpoint.js";
-import { selfCheck } from "../scheme/index.js";
+import { arithmeticFor } from "../scheme/index.js";
 import type { Metric } from "../open-metrics.js";
 import { optionalSettings } from "../setting.js";
 import { endsOf } from "../streams/certificates.js";
@@ -56,6 +56,8 @@ ${optionalSettings(NodeFile)}
 Runs until SIGTERM or SIGINT, then finishes what it has begun. Logs JSON lines to stderr.
 exit status: 0 stopped or checked, 1 wrong usage, 2 an error, told on stderr with its code.
 `;
+
+const usualModulusBytes = 256;
 
 interface Loaded {
   readonly config: NodeConfig;
@@ -143,7 +145,7 @@ async function run(loaded: Loaded): Promise<void> {
   process.once("SIGINT", () => ending.abort());
   const disk = { directory: dataDir, log, signal };
   await outlastFullDisk(disk, () => occupy(dataDir));
-  if (!selfCheck().openssl) {
+  if (arithmeticFor(usualModulusBytes) === "bigint") {
     log.warn({}, "OpenSSL cannot exponentiate here: signing is slow and not in constant time");
   }
   const life: Life = {};
@@ -200,7 +202,7 @@ async function serve(
     failures.push(error);
     failing.abort();
   };
-  log.info({ dataDir: config.dataDir }, "starting");
+  log.info({ dataDir: config.dataDir, arithmetic: arithmeticFor(usualModulusBytes) }, "starting");
   try {
     const node = await startNode({ config, cluster, key, log, signal: over, onFailure });
     life.node = node;

@@ -15,7 +15,7 @@ export { groupKeyBytes, parseGroupKey } from "./group-key.js";
 export { isValidThreshold, maxParties } from "../threshold.js";
 export { dealOverIntegers } from "./integer-dealer.js";
 export { type KeyShare, parseKeyShare, serializeKeyShare, verifyKeyShare } from "./key-share.js";
-export { selfCheck } from "./modexp.js";
+export { arithmeticFor, selfCheck } from "./modexp.js";
 export { generateSafePrime } from "./primes.js";
 export { verifyShareProof } from "./proof.js";
 export { findQuorum, maxQuorumsTried, subsets, type QuorumResult } from "./quorum.js";

@@ -1,85 +1,51 @@
 /**
- * @module base^exponent mod N: the one place that picks the arithmetic.
- *
- * Secret and long exponents go through OpenSSL's constant-time Montgomery exponentiation, which Node
- * reaches without a native addon as a Diffie-Hellman computation over the "prime" N. Short
- * public exponents go through OpenSSL's RSA public operation. Both are checked once against
- * `bigint-mod-arith`, which does the work where OpenSSL refuses (FIPS builds): 10 times slower, and
- * *not* in constant time.
+ * @module base^exponent mod N: the one place that picks the arithmetic. The fastest of `engines.ts` that works here does it;
+ * where that is OpenSSL, short public exponents go through its RSA public operation.
  */
 import { modPow } from "bigint-mod-arith";
-import {
-  constants,
-  createDiffieHellman,
-  createPublicKey,
-  publicEncrypt,
-  type DiffieHellman,
-  type KeyObject,
-} from "node:crypto";
+import { constants, createPublicKey, publicEncrypt, type KeyObject } from "node:crypto";
 import { bytesToNumber, numberToBytes } from "./bytes.js";
+import { engines, isRight, lengthOf, type Arithmetic, type Engine } from "./engines.js";
 
 /**
- * Exponentiation modulo one odd N with an exponent that stays for many bases. Its making tests N for
- * primality, about the time of one exponentiation: keep it. Holds a secret when the exponent is one.
+ * Exponentiation modulo one odd N with an exponent that stays for many bases. Making one may cost as much as an
+ * exponentiation: keep it. Holds a secret when the exponent is one.
  */
 export class Exponentiator {
-  readonly #modulus: bigint;
-  readonly #length: number;
-  readonly #dh: DiffieHellman | undefined;
-  /** The exponent where OpenSSL is not used. */
-  #exponent = 1n;
+  readonly #engine: Engine;
   /** A private key of 0 is none for Node.js. */
   #isZero = false;
 
-  constructor(modulus: bigint, openssl: boolean = selfCheck().openssl) {
-    this.#modulus = modulus;
-    this.#length = Math.ceil(modulus.toString(16).length / 2);
-    if (openssl) {
-      this.#dh = createDiffieHellman(numberToBytes(modulus, this.#length), Uint8Array.of(2));
-    }
+  constructor(modulus: bigint, arithmetic: Arithmetic = arithmeticFor(lengthOf(modulus))) {
+    this.#engine = engines[arithmetic](modulus);
   }
 
-  /** Any `exponent` >= 0, also longer than N. What was there before is overwritten by OpenSSL. */
+  /** Any `exponent` >= 0, also longer than N. What was there before is overwritten. */
   setExponent(exponent: bigint): this {
     this.#isZero = exponent === 0n;
-    if (this.#dh === undefined) {
-      this.#exponent = exponent;
-    } else {
-      const key = this.#isZero ? 1n : exponent;
-      const bytes = numberToBytes(key, Math.ceil(key.toString(16).length / 2));
-      this.#dh.setPrivateKey(bytes);
-      bytes.fill(0);
-    }
+    this.#engine.setExponent(this.#isZero ? 1n : exponent);
     return this;
   }
 
   /** base^exponent mod N, 0 <= base < N. */
   power(base: bigint): bigint {
-    if (this.#isZero) return 1n;
-    if (this.#dh === undefined) return modPow(base, this.#exponent, this.#modulus);
-    try {
-      return bytesToNumber(this.#dh.computeSecret(numberToBytes(base, this.#length)));
-    } catch {
-      // As a key agreement this refuses the bases 0, 1, N-1 and the results 1, N-1; they are rare
-      // (our callers refuse such bases) and legal numbers here.
-      return modPow(base, bytesToNumber(this.#dh.getPrivateKey()), this.#modulus);
-    }
+    return this.#isZero ? 1n : this.#engine.power(base);
   }
 
-  /** Forgets the exponent; OpenSSL clears its copy. */
+  /** Forgets the exponent. */
   erase(): void {
     this.setExponent(1n);
   }
 }
 
 /** What belongs to one N and is worth keeping: making each costs more than using it. */
-interface PublicArithmetic {
+interface Kept {
   /** OpenSSL's RSA "keys" by exponent. */
   readonly rsa: Map<bigint, KeyObject>;
-  /** For longer exponents. Often not needed, and making it costs an exponentiation. */
-  long?: Exponentiator;
+  /** For all other exponents, made when one comes. */
+  readonly others: Partial<Record<Arithmetic, Exponentiator>>;
 }
-const arithmetic = new WeakMap<Modulus, PublicArithmetic>();
+const kept = new WeakMap<Modulus, Kept>();
 const maxRsaKeys = 64;
 
 interface Modulus {
@@ -95,19 +61,18 @@ export function publicPower(
   key: Modulus,
   base: bigint,
   exponent: bigint,
-  openssl: boolean = selfCheck().openssl,
+  arithmetic: Arithmetic = arithmeticFor(key.modulusLength),
 ): bigint {
   if (exponent === 1n) return base;
-  if (!openssl) return modPow(base, exponent, key.modulus);
-  let cached = arithmetic.get(key);
+  let cached = kept.get(key);
   if (cached === undefined) {
-    cached = { rsa: new Map() };
-    arithmetic.set(key, cached);
+    cached = { rsa: new Map(), others: {} };
+    kept.set(key, cached);
   }
   // OpenSSL refuses longer RSA exponents for large moduli, and even ones are no RSA exponents.
-  if (exponent % 2n === 0n || exponent >> 64n > 0n) {
-    cached.long ??= new Exponentiator(key.modulus, true);
-    return cached.long.setExponent(exponent).power(base);
+  if (arithmetic !== "openssl" || exponent % 2n === 0n || exponent >> 64n > 0n) {
+    const other = (cached.others[arithmetic] ??= new Exponentiator(key.modulus, arithmetic));
+    return other.setExponent(exponent).power(base);
   }
   let rsa = cached.rsa.get(exponent);
   if (rsa === undefined) {
@@ -145,29 +110,37 @@ export function productOfPowers(
   return product ?? 1n;
 }
 
+const chosen = new Map<number, Arithmetic>();
+
+/** What computes here modulo a number of so many bytes. Ours has code for each length, so each is tried by itself. */
+export function arithmeticFor(length: number): Arithmetic {
+  let arithmetic = chosen.get(length);
+  if (arithmetic === undefined) {
+    // Any odd number of that length will do, and an exponent that takes the widest windows.
+    const modulus = ((256n ** BigInt(length) / 11n) * 10n) | 1n;
+    if (isRight(engines.ifma, modulus, 7n ** 30n)) arithmetic = "ifma";
+    else arithmetic = selfCheck().openssl ? "openssl" : "bigint";
+    chosen.set(length, arithmetic);
+  }
+  return arithmetic;
+}
+
 let checked: { openssl: boolean } | undefined;
 
-/**
- * Whether OpenSSL's exponentiations work here and agree with `bigint-mod-arith`. Computed once;
- * `openssl: false` means that signing is slow and not in constant time, which is worth a warning.
- */
+/** Whether OpenSSL's exponentiations work here and agree with `bigint-mod-arith`. Computed once. */
 export function selfCheck(): { openssl: boolean } {
-  checked ??= { openssl: agreesWithBigInt() };
+  checked ??= { openssl: isOpensslRight() };
   return checked;
 }
 
-/** The self-check itself; `make` stands for the constructor of an OpenSSL exponentiation. */
-export function agreesWithBigInt(
-  make: (modulus: bigint) => Exponentiator = (modulus) => new Exponentiator(modulus, true),
-): boolean {
+function isOpensslRight(): boolean {
   // Any odd composite will do: a product of two Mersenne primes, and an exponent longer than it.
   const key = { modulus: (2n ** 521n - 1n) * (2n ** 607n - 1n), modulusLength: 141 };
-  const base = key.modulus / 3n;
-  const [long, short] = [key.modulus << 7n, 65537n];
+  const [base, short] = [key.modulus / 3n, 65537n];
   try {
     return (
-      make(key.modulus).setExponent(long).power(base) === modPow(base, long, key.modulus) &&
-      publicPower(key, base, short, true) === modPow(base, short, key.modulus)
+      isRight(engines.openssl, key.modulus, key.modulus << 7n) &&
+      publicPower(key, base, short, "openssl") === modPow(base, short, key.modulus)
     );
   } catch {
     return false;

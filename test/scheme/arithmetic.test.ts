@@ -2,9 +2,10 @@ import { modInv, modPow } from "bigint-mod-arith";
 import { expect } from "chai";
 import * as fc from "fast-check";
 import { bytesToNumber, numberToBytes, randomBelow, uint32 } from "../../src/scheme/bytes.js";
+import { engines, isRight } from "../../src/scheme/engines.js";
 import { inverse, isCoprime } from "../../src/scheme/inverse.js";
 import {
-  agreesWithBigInt,
+  arithmeticFor,
   Exponentiator,
   productOfPowers,
   publicPower,
@@ -114,11 +115,10 @@ describe("scheme/modexp", () => {
   const edges = [0n, 1n, 2n, modulus - 1n];
   const exponent = fc.bigInt({ min: 1n, max: 2n ** 300n });
 
-  for (const openssl of [true, false]) {
-    const way = openssl ? "OpenSSL" : "bigint";
-
+  // Ours where this processor has it; montgomery.test.ts tries its code on every one.
+  for (const way of new Set([arithmeticFor(128), "openssl", "bigint"] as const)) {
     it(`raises to secret exponents, also where a key agreement would refuse (${way})`, () => {
-      const exponentiator = new Exponentiator(modulus, openssl);
+      const exponentiator = new Exponentiator(modulus, way);
       fc.assert(
         fc.property(fc.oneof(below, fc.constantFrom(...edges)), exponent, (base, power) => {
           exponentiator.setExponent(power);
@@ -139,7 +139,7 @@ describe("scheme/modexp", () => {
       for (const base of [...edges, 12345n]) {
         for (const power of powers) {
           const expected = modPow(base, power, modulus);
-          expect(publicPower(group, base, power, openssl)).to.equal(expected);
+          expect(publicPower(group, base, power, way)).to.equal(expected);
         }
       }
     });
@@ -147,7 +147,7 @@ describe("scheme/modexp", () => {
 
   it("keeps a bounded number of exponents", () => {
     for (let power = 3n; power < 300n; power += 2n) {
-      expect(publicPower(group, 2n, power)).to.equal(modPow(2n, power, modulus));
+      expect(publicPower(group, 2n, power, "openssl")).to.equal(modPow(2n, power, modulus));
     }
   });
 
@@ -165,19 +165,17 @@ describe("scheme/modexp", () => {
     );
   });
 
-  it("trusts OpenSSL only when it is there and right", () => {
-    expect(selfCheck()).to.deep.equal({ openssl: agreesWithBigInt() });
+  it("trusts an engine only when it is there and right", () => {
+    expect(selfCheck()).to.deep.equal({ openssl: true });
     expect(selfCheck()).to.equal(selfCheck());
-    const missing = agreesWithBigInt(() => {
-      throw new Error("disabled for FIPS");
-    });
-    expect(missing).to.equal(false);
-    const wrong = new (class extends Exponentiator {
-      override power(base: bigint): bigint {
-        return super.power(base) + 1n;
-      }
-    })(modulus);
-    expect(agreesWithBigInt(() => wrong)).to.equal(false);
+    expect(isRight(engines.openssl, modulus, 65537n)).to.equal(true);
+    expect(isRight(() => expect.fail("disabled for FIPS"), modulus, 65537n)).to.equal(false);
+    const wrong = { setExponent() {}, power: (base: bigint) => modPow(base, 65537n, modulus) + 1n };
+    expect(isRight(() => wrong, modulus, 65537n)).to.equal(false);
+  });
+
+  it("leaves to OpenSSL what is too long for ours", () => {
+    expect(arithmeticFor(520)).to.equal("openssl");
   });
 });
 

@@ -1,0 +1,206 @@
+/*
+ * Montgomery's multiplication with digits of 52 bits, eight to an instruction (Gueron and Krasnov, "Accelerating Big Integer
+ * Arithmetic Using Intel IFMA Extensions", ARITH 2016). OpenSSL has that for the two halves of a whole RSA key only, and a
+ * node knows no halves.
+ *
+ * R is above 4N, so that factors below 2N have a product below 2N and nothing is ever subtracted. Windows are of one width,
+ * and each reads the whole table. No branch and no address depends on base, exponent or modulus.
+ */
+#include "montgomery.h"
+
+#if defined(__x86_64__) || defined(THSM_ADDON_LANES_H)
+
+#include <string.h>
+
+#include "lanes.h"
+
+enum { DIGIT_BITS = 52, WIDTH = 8, MOST_VECTORS = 10, MOST_DIGITS = WIDTH * MOST_VECTORS, WIDEST_WINDOW = 5 };
+static const uint64_t DIGIT = (UINT64_C(1) << DIGIT_BITS) - 1;
+
+__extension__ typedef unsigned __int128 wide;
+
+/* The lowest digit first. Zeros follow the highest, one at least. */
+struct number {
+  _Alignas(64) uint64_t digit[MOST_DIGITS + WIDTH];
+};
+
+struct modulus {
+  struct number n;
+  /* The same without its lowest digit. */
+  struct number rest;
+  /* −1/N modulo a digit. */
+  uint64_t inverse;
+  size_t digits;
+};
+
+#define EACH_VECTOR(v) _Pragma("GCC unroll 10") for (size_t v = 0; v < vectors; v++)
+
+/* Lanes of up to 61 bits become digits. */
+OF_LANES void carry_into(struct number *result, lanes *sum, size_t vectors)
+{
+  /* After one step a lane passes on 1 at most: by itself, or when it is all ones and gets one. */
+  wide makes = 0, passes = 0;
+  lanes below = all(0);
+  EACH_VECTOR(v) {
+    const lanes carries = beyond_digit(sum[v]);
+    sum[v] = add(both(sum[v], all(DIGIT)), up(carries, below));
+    below = carries;
+    makes |= (wide)greater(sum[v], all(DIGIT)) << (WIDTH * v);
+    passes |= (wide)equal(sum[v], all(DIGIT)) << (WIDTH * v);
+  }
+  const wide gets = ((makes << 1) + passes) ^ passes;
+  EACH_VECTOR(v) {
+    const lanes whole = add_where(sum[v], (uint8_t)(gets >> (WIDTH * v)), all(1));
+    store(result->digit + WIDTH * v, both(whole, all(DIGIT)));
+  }
+}
+
+/*
+ * a·b/R mod N, below 2N; `result` may be a factor. For each digit of b a multiple q of N makes the lowest digit of the sum 0,
+ * which is dropped. All waits for q, so that lowest digit is followed in an ordinary register, where it is known sooner. A
+ * lane gains four digits' worth a step: 2^61 at most.
+ */
+OF_LANES void multiply_in(size_t vectors, struct number *result, const struct number *a, const struct number *b,
+                          const struct modulus *m)
+{
+  lanes sum[MOST_VECTORS + 1];
+  EACH_VECTOR(v) sum[v] = add_low(all(0), load(a->digit + WIDTH * v), all(b->digit[0]));
+  sum[vectors] = all(0);
+  uint64_t lowest = first(sum[0]);
+  /* q stands at the top of its register, which cuts it to a digit and has the product's upper half where it is wanted. */
+  const uint64_t inverse = m->inverse << (64 - DIGIT_BITS);
+
+  for (size_t i = 0; i < m->digits; i++) {
+    const uint64_t q_at_top = lowest * inverse, q = q_at_top >> (64 - DIGIT_BITS);
+    const uint64_t carry = (lowest + DIGIT) >> DIGIT_BITS;
+    const uint64_t of_q = (uint64_t)(((wide)q_at_top * m->n.digit[0]) >> 64) + ((q * m->n.digit[1]) & DIGIT);
+    const lanes qs = all(q), now = all(b->digit[i]), next = all(b->digit[i + 1]);
+    EACH_VECTOR(v) {
+      const lanes factor = load(a->digit + WIDTH * v), kept = down(sum[v], sum[v + 1]);
+      lanes gained = add_low(add_high(all(0), factor, now), factor, next);
+      if (v == 0) lowest = first(add(kept, gained)) + carry + of_q;
+      gained = add_high(add_low(gained, load(m->rest.digit + WIDTH * v), qs), load(m->n.digit + WIDTH * v), qs);
+      sum[v] = add(kept, gained);
+    }
+  }
+  sum[0] = with_first(sum[0], lowest);
+  carry_into(result, sum, vectors);
+}
+
+/* Code for each of the usual lengths, with the whole sum in registers. */
+WITH_LANES static void multiply(struct number *result, const struct number *a, const struct number *b, const struct modulus *m)
+{
+  if (m->digits <= 3 * WIDTH) multiply_in(3, result, a, b, m);
+  else if (m->digits <= 5 * WIDTH) multiply_in(5, result, a, b, m);
+  else if (m->digits <= 8 * WIDTH) multiply_in(8, result, a, b, m);
+  else multiply_in(MOST_VECTORS, result, a, b, m);
+}
+
+/* All ones if it is 0, else 0. The compiler is not to know that, or it might branch. */
+static uint64_t if_zero(uint64_t value)
+{
+  uint64_t mask = ((value | (0 - value)) >> 63) - 1;
+  __asm__("" : "+r"(mask));
+  return mask;
+}
+
+/* By AND, not by a load under a mask, which a processor may leave out. */
+WITH_LANES static void pick(struct number *result, const struct number *table, size_t entries, uint64_t index, size_t digits)
+{
+  uint64_t masks[1 << WIDEST_WINDOW];
+  for (size_t i = 0; i < entries; i++) masks[i] = if_zero(i ^ index);
+  for (size_t at = 0; at < digits; at += WIDTH) {
+    lanes found = all(0);
+    for (size_t i = 0; i < entries; i++) found = add(found, both(load(table[i].digit + at), all(masks[i])));
+    store(result->digit + at, found);
+  }
+  explicit_bzero(masks, sizeof masks);
+}
+
+/* `count` bits of big-endian bytes, at most 52, from bit `from` upward. Zeros stand above them. */
+static uint64_t bits_of(const uint8_t *bytes, size_t length, size_t from, size_t count)
+{
+  uint64_t word = 0;
+  for (size_t i = 0; i < 8 && from / 8 + i < length; i++) word |= (uint64_t)bytes[length - 1 - from / 8 - i] << (8 * i);
+  return (word >> (from % 8)) & ((UINT64_C(1) << count) - 1);
+}
+
+static void read_number(struct number *number, const uint8_t *bytes, size_t length)
+{
+  for (size_t i = 0; DIGIT_BITS * i < 8 * length; i++) number->digit[i] = bits_of(bytes, length, DIGIT_BITS * i, DIGIT_BITS);
+}
+
+/* The number is N at most, and N is written as 0. */
+static void write_number(uint8_t *bytes, size_t length, const struct number *number, const struct modulus *m)
+{
+  uint64_t difference = 0;
+  for (size_t i = 0; i < m->digits; i++) difference |= number->digit[i] ^ m->n.digit[i];
+  const uint64_t kept = ~if_zero(difference);
+  for (size_t i = 0; i < length; i++) {
+    const size_t at = 8 * i / DIGIT_BITS, shift = 8 * i % DIGIT_BITS;
+    const uint64_t word = (number->digit[at] >> shift) | (number->digit[at + 1] << (DIGIT_BITS - shift));
+    bytes[length - 1 - i] = (uint8_t)(word & kept);
+  }
+}
+
+static void read_modulus(struct modulus *m, const uint8_t *bytes, size_t length)
+{
+  m->digits = montgomery_bits(length) / DIGIT_BITS;
+  read_number(&m->n, bytes, length);
+  memcpy(m->rest.digit, m->n.digit + 1, MOST_DIGITS * sizeof(uint64_t));
+  /* An odd number is its own inverse modulo 8, and each step of Newton's doubles the bits that are right. */
+  uint64_t inverse = m->n.digit[0];
+  for (int bits = 3; bits < DIGIT_BITS; bits *= 2) inverse *= 2 - m->n.digit[0] * inverse;
+  m->inverse = (0 - inverse) & DIGIT;
+}
+
+bool montgomery_is_possible(void) { return has_lanes(); }
+
+size_t montgomery_bits(size_t length)
+{
+  if (length == 0 || length > (MOST_DIGITS * DIGIT_BITS - 2) / 8) return 0;
+  return (8 * length + 2 + DIGIT_BITS - 1) / DIGIT_BITS * DIGIT_BITS;
+}
+
+void montgomery_power(const struct power *task)
+{
+  static const struct number one = {{1}};
+  const size_t bits = 8 * task->exponent_length;
+  /* A public exponent is over before a large table has paid. */
+  const size_t window = bits > 64 ? WIDEST_WINDOW : 2, entries = (size_t)1 << window;
+  struct {
+    struct modulus m;
+    struct number power, factor;
+    /* base^i · R. */
+    struct number table[1 << WIDEST_WINDOW];
+  } w;
+  const size_t used = sizeof w - sizeof w.table + entries * sizeof *w.table;
+
+  memset(&w, 0, used);
+  read_modulus(&w.m, task->modulus, task->length);
+  read_number(&w.factor, task->r_squared, task->length);
+  read_number(&w.power, task->number, task->length);
+  multiply(&w.table[0], &w.factor, &one, &w.m);
+  multiply(&w.table[1], &w.factor, &w.power, &w.m);
+  for (size_t i = 2; i < entries; i++) multiply(&w.table[i], &w.table[i - 1], &w.table[1], &w.m);
+
+  size_t at = (bits - 1) / window * window;
+  pick(&w.power, w.table, entries, bits_of(task->exponent, task->exponent_length, at, window), w.m.digits);
+  while (at > 0) {
+    at -= window;
+    pick(&w.factor, w.table, entries, bits_of(task->exponent, task->exponent_length, at, window), w.m.digits);
+    for (size_t i = 0; i < window; i++) multiply(&w.power, &w.power, &w.power, &w.m);
+    multiply(&w.power, &w.power, &w.factor, &w.m);
+  }
+  multiply(&w.power, &w.power, &one, &w.m);
+  write_number(task->number, task->length, &w.power, &w.m);
+  explicit_bzero(&w, used);
+}
+
+#else
+
+bool montgomery_is_possible(void) { return false; }
+size_t montgomery_bits(size_t length) { return (void)length, 0; }
+void montgomery_power(const struct power *task) { (void)task; }
+
+#endif

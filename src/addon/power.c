@@ -1,0 +1,43 @@
+/*
+ * montgomery.c for JavaScript:
+ *   montgomeryBits(length) → R is 2 to this power; 0 where this processor or this length is not served;
+ *   power(modulus, rSquared, exponent, number) → whether number, a base, was overwritten with its power.
+ */
+#include "functions.h"
+#include "montgomery.h"
+
+static size_t served_bits(size_t length) { return montgomery_is_possible() ? montgomery_bits(length) : 0; }
+
+napi_value power_bits(napi_env env, napi_callback_info info)
+{
+  napi_value argument, result = NULL;
+  size_t count = 1;
+  uint32_t length = 0;
+  if (napi_get_cb_info(env, info, &count, &argument, NULL, NULL) != napi_ok) return NULL;
+  if (napi_get_value_uint32(env, argument, &length) != napi_ok) length = 0;
+  return napi_create_uint32(env, (uint32_t)served_bits(length), &result) == napi_ok ? result : NULL;
+}
+
+/* How many there are: 0 of what is no Uint8Array. */
+static size_t bytes_of(napi_env env, napi_value value, uint8_t **bytes)
+{
+  napi_typedarray_type type;
+  size_t length = 0;
+  void *data = NULL;
+  if (napi_get_typedarray_info(env, value, &type, &length, &data, NULL, NULL) != napi_ok) return 0;
+  *bytes = data;
+  return type == napi_uint8_array ? length : 0;
+}
+
+napi_value power(napi_env env, napi_callback_info info)
+{
+  napi_value arguments[4], result = NULL;
+  size_t count = 4;
+  uint8_t *modulus = NULL, *r_squared = NULL, *exponent = NULL, *number = NULL;
+  if (napi_get_cb_info(env, info, &count, arguments, NULL, NULL) != napi_ok) return NULL;
+  const size_t length = bytes_of(env, arguments[0], &modulus), exponent_length = bytes_of(env, arguments[2], &exponent);
+  const bool good = served_bits(length) > 0 && exponent_length > 0 && modulus[length - 1] % 2 == 1 &&
+                    bytes_of(env, arguments[1], &r_squared) == length && bytes_of(env, arguments[3], &number) == length;
+  if (good) montgomery_power(&(struct power){length, modulus, r_squared, exponent, exponent_length, number});
+  return napi_get_boolean(env, good, &result) == napi_ok ? result : NULL;
+}
