@@ -3,7 +3,7 @@ import { fromBase64url } from "../identity/encoding.js";
 import { receiptOf } from "../streams/rounds.js";
 import type { RoundCall, Rounds } from "./rounds.js";
 import type { ShareJob, SigningPool } from "./signing-pool.js";
-import type { Signed } from "./signing-worker.js";
+import type { Signed } from "./signers.js";
 
 export interface SignedTogether extends Signed {
   /** Who signed the words that it rests on: a receipt of each party, in their order. */

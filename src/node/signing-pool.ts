@@ -1,7 +1,8 @@
 /**
  * @module Signature shares by threads. One pool of one thread each, so that a key can be erased
  * from every thread for certain and a thread is told each key once. Owners take turns in small portions, and so do the
- * requests of each: one signature does not wait for somebody else's thousands.
+ * requests of each: one signature does not wait for somebody else's thousands. A cheap one that comes
+ * alone is made by the main thread.
  */
 import { fileURLToPath } from "node:url";
 import { HsmError, RoundError } from "../errors.js";
@@ -9,7 +10,13 @@ import { Histogram } from "../measures.js";
 import type { Attempt, ProofContext, Round, RoundOpening, ThresholdKey } from "../scheme/index.js";
 import { ThreadPool } from "../thread-pool.js";
 import { FairRoom } from "./fair-room.js";
-import type { KeyMaterial, Signed, SigningFault, WorkerTask } from "./signing-worker.js";
+import {
+  Signers,
+  type KeyMaterial,
+  type Signed,
+  type SigningFault,
+  type WorkerTask,
+} from "./signers.js";
 
 /** Portions that a thread has at once: one in work and one so that it never waits for us. */
 const portionsPerThread = 2;
@@ -18,6 +25,8 @@ const portionsPerThread = 2;
  * with one share each, that was a fifth of the throughput.
  */
 const portionPrice = 8;
+/** One share up to this price keeps the main thread for milliseconds at most; the way to another thread is a good part of it. */
+const alonePrice = 1;
 
 /** A key that the pool can sign with. */
 export interface PoolKey {
@@ -43,6 +52,7 @@ interface QueuedJob extends ShareJob {
   readonly type: "sign" | "open";
   /** Most inputs that a thread gets at once. */
   readonly portion: number;
+  readonly isCheap: boolean;
   readonly results: Signed[];
   next: number;
   inWork: number;
@@ -51,7 +61,7 @@ interface QueuedJob extends ShareJob {
 }
 
 interface Thread {
-  readonly pool: ThreadPool<WorkerTask, Signed | SigningFault | undefined>;
+  readonly pool: Pick<Signers, "run">;
   readonly handles: Set<number>;
   inWork: number;
 }
@@ -59,7 +69,10 @@ interface Thread {
 export class SigningPool {
   /** How long a request takes here, waiting for a thread included. */
   readonly signing: Histogram = new Histogram();
-  readonly #threads: readonly Thread[];
+  readonly #threads: readonly (Thread & { readonly pool: { destroy(): Promise<void> } })[];
+  readonly #main: Thread = { pool: new Signers(), handles: new Set(), inWork: 0 };
+  /** The main thread rests as long as it has signed: who comes sooner is one of several callers, and they want all cores. */
+  #restsUntilMs = 0;
   /** Inputs that wait for a thread. */
   readonly #waiting: FairRoom;
   /** By owner; the next one is first. */
@@ -111,7 +124,7 @@ export class SigningPool {
   /** Overwrites the share. Resolves when no thread holds anything of it. */
   async eraseKey({ handle, material }: PoolKey): Promise<void> {
     new Uint8Array(material.share).fill(0);
-    for (const thread of this.#threads) {
+    for (const thread of [this.#main, ...this.#threads]) {
       if (thread.handles.delete(handle)) await thread.pool.run({ type: "forget", handle });
     }
   }
@@ -140,12 +153,24 @@ export class SigningPool {
     const price = job.proof === undefined ? share : proven;
     const portion = Math.max(1, Math.floor(portionPrice / price));
     return new Promise((resolve, reject) => {
-      this.#enqueue({ ...job, type, portion, results: [], next: 0, inWork: 0, resolve, reject });
+      const isCheap = count === 1 && price <= alonePrice;
+      this.#enqueue({
+        ...job,
+        type,
+        portion,
+        isCheap,
+        results: [],
+        next: 0,
+        inWork: 0,
+        resolve,
+        reject,
+      });
       this.#dispatch();
     });
   }
 
   async close(): Promise<void> {
+    for (const handle of this.#main.handles) await this.#main.pool.run({ type: "forget", handle });
     await Promise.all(this.#threads.map(({ pool }) => pool.destroy()));
   }
 
@@ -183,8 +208,22 @@ export class SigningPool {
       job.inWork++;
       this.#waiting.give(job.owner, job.next - from);
       if (job.next < job.encodedMessages.length) this.#enqueue(job);
-      void this.#work(thread, job, from, job.next);
+      if (job.isCheap && this.#isAtRest) void this.#workAlone(job);
+      else void this.#work(thread, job, from, job.next);
     }
+  }
+
+  get #isAtRest(): boolean {
+    return (
+      this.#threads.every(({ inWork }) => inWork === 0) && performance.now() >= this.#restsUntilMs
+    );
+  }
+
+  async #workAlone(job: QueuedJob): Promise<void> {
+    const beganMs = performance.now();
+    this.#restsUntilMs = Infinity;
+    await this.#work(this.#main, job, 0, 1);
+    this.#restsUntilMs = 2 * performance.now() - beganMs;
   }
 
   /** How many of the next inputs one thread gets: threads with nothing to do share a small request. */

@@ -1,4 +1,5 @@
 import { createHash } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import { HsmError } from "../../src/errors.js";
 import { SigningPool, type PoolKey, type ShareJob } from "../../src/node/signing-pool.js";
@@ -59,6 +60,30 @@ describe("the signing pool", function () {
     const { shares } = await pool.sign(job(8, { obstacle }));
     expect(shares).to.have.length(8);
     expect(portions).to.equal(2);
+  });
+
+  /** Whether it is over before the event loop has turned, which no other thread's answer is. */
+  const isAtOnce = async (work: Promise<unknown>): Promise<boolean> => {
+    let isOver = false;
+    work.finally(() => (isOver = true)).catch(() => undefined);
+    for (let i = 0; i < 100; i++) await Promise.resolve();
+    const found = isOver;
+    await work;
+    return found;
+  };
+
+  it("makes a share that comes alone without another thread, and leaves those of several callers to threads", async () => {
+    const [first, second] = [pool.sign(job(1)), pool.sign(job(1))];
+    expect(await Promise.all([first, second].map(isAtOnce))).to.deep.equal([true, false]);
+    expect((await first).shares.map((one) => [...one])).to.deep.equal(
+      (await second).shares.map((one) => [...one]),
+    );
+  });
+
+  it("keeps the main thread free of what takes long", async () => {
+    expect(await isAtOnce(pool.sign(job(2)))).to.equal(false);
+    const proof = { keyId: "0".repeat(32), epoch: 1 };
+    expect(await isAtOnce(pool.sign(job(1, { proof })))).to.equal(false);
   });
 
   it("lets a single signature overtake a batch", async () => {
@@ -125,10 +150,16 @@ describe("the signing pool", function () {
   });
 
   it("signs nothing with a key that is erased", async () => {
+    // The main thread has met it, too, and has rested from that.
+    const beganMs = performance.now();
+    await pool.sign(job(1));
+    await sleep(performance.now() - beganMs + 10);
     await pool.sign(job(4));
     await pool.eraseKey(key);
     expect(new Uint8Array(key.material.share).every((byte) => byte === 0)).to.equal(true);
-    const { code } = await rejection(pool.sign(job(1)), HsmError);
-    expect(code).to.equal("ERR_INVALID_KEY_SHARE");
+    for (const count of [1, 4]) {
+      const { code } = await rejection(pool.sign(job(count)), HsmError);
+      expect(code).to.equal("ERR_INVALID_KEY_SHARE");
+    }
   });
 });

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { runTask, type KeyMaterial } from "../../src/node/signing-worker.js";
+import { Signers, type KeyMaterial } from "../../src/node/signers.js";
 import { serializeKeyShare, ShoupKey } from "../../src/scheme/index.js";
 import { testKey } from "../support/keys.js";
 
@@ -12,15 +12,17 @@ describe("a signing thread", () => {
     const share = new SharedArrayBuffer(bytes.length);
     new Uint8Array(share).set(bytes);
     const material: KeyMaterial = { record: new ShoupKey(group).record, share };
+    const signers = new Signers();
     const attempt = { request: "", parties: [1] };
     const task = { type: "sign", encodedMessages: [], first: 0, attempt, rounds: [] } as const;
     const meet = async (from: number, to: number): Promise<void> => {
-      for (let handle = from; handle < to; handle++) await runTask({ ...task, handle, material });
+      for (let handle = from; handle < to; handle++)
+        await signers.run({ ...task, handle, material });
     };
     await meet(0, 1000);
-    expect(await runTask({ ...task, handle: 0 })).to.have.property("shares");
+    expect(await signers.run({ ...task, handle: 0 })).to.have.property("shares");
     await meet(1000, 1100);
-    expect(await runTask({ ...task, handle: 0 })).to.have.property("shares");
-    expect(await runTask({ ...task, handle: 1 })).to.equal(undefined);
+    expect(await signers.run({ ...task, handle: 0 })).to.have.property("shares");
+    expect(await signers.run({ ...task, handle: 1 })).to.equal(undefined);
   });
 });
