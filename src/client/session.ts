@@ -43,6 +43,7 @@ export class Session implements SigningSession {
   readonly #record: SessionRecord;
   readonly #lanes: Lanes;
   readonly #outage = new Outage();
+  readonly #stopListening: () => void;
   #closing: Promise<void> | undefined;
 
   constructor(context: SessionContext, token: string, application: string) {
@@ -50,6 +51,7 @@ export class Session implements SigningSession {
     this.token = token;
     this.#record = new SessionRecord(context.bus, context.client, this.id, token, application);
     this.#lanes = new Lanes(context, this.id, this.#record);
+    this.#stopListening = context.bus.collector.listen(this.id);
   }
 
   sign(input: SignInput, options: CallOptions = {}): Promise<Uint8Array> {
@@ -173,6 +175,7 @@ export class Session implements SigningSession {
   async #close(): Promise<void> {
     const patienceMs = isConnected(this.#context.bus.connection) ? closeMs : 0;
     await this.#lanes.close(patienceMs);
+    this.#stopListening();
     await this.#record.close(patienceMs);
     this.#context.onClosed?.();
   }

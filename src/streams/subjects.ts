@@ -156,9 +156,9 @@ export const rollCall = "thsm.v1.call";
 export const allBlames = "thsm.v1.audit.blame.*.*";
 export const allClears = "thsm.v1.audit.operator.*.*";
 
-/** What one client reads of the shares, and one node of the dealings. */
-export function sharesTo(client: string): string {
-  return join("share.*", client, ">");
+/** What one session reads of the shares, and one node of the dealings. */
+export function sharesTo(client: string, session: string): string {
+  return join("share.*", client, session, "*");
 }
 export function dealsTo(node: string): string {
   return join("deal", node, ">");

@@ -246,6 +246,7 @@ describe("parts of the client on a bus", () => {
     const collector = new Collector(cluster.cluster, "alice", alice, reader, silentLogger);
     const publisher = new Publisher(n1, new StreamReader(n1), "n1");
     const got: Answer[] = [];
+    const end = collector.listen(String(body["session"]));
     await alice.flush();
     await publisher.publish(answer("n1", { n: 1 }));
     // The live copy has passed by when the answer is awaited.
@@ -267,8 +268,33 @@ describe("parts of the client on a bus", () => {
     collector.forget(asked);
     await publisher.publish(answer("n1", { n: 4 }));
     expect(got).to.have.lengthOf(2);
+    end();
     collector.close();
     publisher.close();
+  });
+
+  it("is not woken by answers to other sessions of its client, nor to one that has ended", async () => {
+    const collector = new Collector(
+      cluster.cluster,
+      "alice",
+      alice,
+      new StreamReader(alice),
+      silentLogger,
+    );
+    const heard = async (): Promise<number> => {
+      await alice.flush();
+      const before = alice.stats().inMsgs;
+      n1.publish(subject, "junk");
+      await n1.flush();
+      await alice.flush();
+      return alice.stats().inMsgs - before;
+    };
+    const ends = [collector.listen("another-session-of-its")];
+    expect(await heard()).to.equal(0);
+    ends.push(collector.listen(String(body["session"])));
+    expect(await heard()).to.equal(1);
+    for (const end of ends) end();
+    expect(await heard()).to.equal(0);
   });
 
   it("ranks nodes by life, honesty and speed, and is not deceived by old beats", async () => {

@@ -1,8 +1,8 @@
 /**
- * @module Share messages as they come: subscribed once, verified, handed to whoever waits for the
+ * @module Share messages as they come: subscribed for each session, verified, handed to whoever waits for the
  * request. What a lost connection missed is fetched from the stream, where every share rests.
  */
-import type { Msg, NatsConnection, Subscription } from "nats";
+import type { Msg, NatsConnection } from "nats";
 import { describeError, HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { Logger } from "../../log.js";
@@ -29,13 +29,14 @@ interface Expected {
 
 export class Collector {
   readonly #cluster: Cluster;
+  readonly #client: string;
+  readonly #connection: NatsConnection;
   readonly #reader: StreamReader;
   readonly #log: Logger;
   /** By the subjects of the requests. */
   readonly #expected = new Map<string, Expected>();
   /** Nodes that may answer yet what nobody waits for, by the same, and who waits for the end of that. */
   readonly #owing = new Map<string, { readonly nodes: Set<string>; readonly end: () => void }>();
-  readonly #subscription: Subscription;
   /** Refused messages by error code: what junk reached us. */
   readonly refused: Map<string, number> = new Map<string, number>();
 
@@ -50,13 +51,21 @@ export class Collector {
     log: Logger,
   ) {
     this.#cluster = cluster;
+    this.#client = client;
+    this.#connection = connection;
     this.#reader = reader;
     this.#log = log;
-    this.#subscription = connection.subscribe(sharesTo(client), {
+  }
+
+  /** Hears answers to the session until the result is called. Those to another process of this client wake nobody here. */
+  listen(session: string): () => void {
+    if (this.#connection.isClosed()) return () => undefined;
+    const subscription = this.#connection.subscribe(sharesTo(this.#client, session), {
       callback: (error, received) => {
         if (error === null) this.#receive(received);
       },
     });
+    return () => subscription.unsubscribe();
   }
 
   /** From now on answers to the request with this id go to `waiter`, until `forget`. */
@@ -94,7 +103,6 @@ export class Collector {
   }
 
   close(): void {
-    this.#subscription.unsubscribe();
     this.#expected.clear();
     for (const { end } of this.#owing.values()) end();
   }
