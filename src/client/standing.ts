@@ -23,6 +23,8 @@ export interface NodeReserve extends Reserve {
   readonly refusing: readonly string[];
   /** They wait for room on their disk. */
   readonly full: readonly string[];
+  /** They read requests that came while they were away, and new ones only after those. */
+  readonly behind: readonly string[];
 }
 
 export interface ServerReserve extends Reserve {
@@ -82,6 +84,8 @@ export interface NodeFacts {
   readonly refuses: boolean;
   /** It waits for room on its disk. */
   readonly isFull?: boolean;
+  /** Requests that it has not taken yet; undefined for who may not ask. */
+  readonly lag?: number | undefined;
 }
 
 export interface Facts {
@@ -99,6 +103,8 @@ export interface Facts {
 
 /** A leader hears of each copy every second. */
 const silenceMs = 5000;
+/** A node reads some thousand requests a second, and clients have far fewer under way: with more, calls time out. */
+const mostLag = 20_000;
 /** Without these nothing is signed. */
 const vital: readonly string[] = [streamNames.requests, streamNames.shares];
 
@@ -134,8 +140,12 @@ function signingOf(facts: Facts, servers: ServerReserve): Standing["signing"] {
   return usable === 0 ? "fails" : "partly";
 }
 
-function isUsable({ alive, refuses, isFull }: NodeFacts): boolean {
-  return alive && !refuses && isFull !== true;
+function isUsable(node: NodeFacts): boolean {
+  return node.alive && !node.refuses && node.isFull !== true && !isBehind(node);
+}
+
+export function isBehind({ alive, lag = 0 }: Pick<NodeFacts, "alive" | "lag">): boolean {
+  return alive && lag > mostLag;
 }
 
 export function needsOf({ threshold, parties, holders }: Dealt): KeyNeeds {
@@ -161,7 +171,7 @@ function usableKeys(facts: Facts): number {
 function nodesOf(facts: Facts): NodeReserve {
   const { nodes, isConnected } = facts;
   const total = nodes.length;
-  if (!isConnected) return { total, away: [], refusing: [], full: [] };
+  if (!isConnected) return { total, away: [], refusing: [], full: [], behind: [] };
   const [worst] = margins(facts).toSorted((a, b) => a.spare - b.spare);
   return {
     total,
@@ -170,6 +180,7 @@ function nodesOf(facts: Facts): NodeReserve {
     away: nodes.filter(({ alive }) => !alive).map(({ node }) => node),
     refusing: nodes.filter(({ alive, refuses }) => alive && refuses).map(({ node }) => node),
     full: nodes.filter(({ isFull }) => isFull === true).map(({ node }) => node),
+    behind: nodes.filter(isBehind).map(({ node }) => node),
   };
 }
 
@@ -221,8 +232,8 @@ function serversOf({ greetings, streams = [], isUnheard = false }: Facts): Serve
   };
 }
 
-function nodesText({ refusing, full, ...reserve }: NodeReserve): string {
-  return [reserveText(reserve), ...list("refusing", refusing), ...list("disk full", full)].join(
+function nodesText({ refusing, full, behind, ...reserve }: NodeReserve): string {
+  return [reserveText(reserve), ...list("refusing", refusing), ...list("disk full", full), ...list("behind", behind)].join(
     ", ",
   );
 }

@@ -2,7 +2,7 @@
 import { addressOf, type Greeting } from "../streams/greetings.js";
 import { knownHoles } from "../streams/server-versions.js";
 import { compareClocks } from "./clocks.js";
-import type { Standing } from "./standing.js";
+import { isBehind, type Standing } from "./standing.js";
 import type { ClusterStatus } from "./status.js";
 
 const alarmShare = 0.8;
@@ -46,6 +46,7 @@ export function warningsOf({
           ]
         : [],
     ),
+    ...nodes.filter(isBehind).map(({ node, lag }) => `node ${node} is behind: it reads ${lag} older requests before it answers new ones`),
     ...nodes.flatMap(({ node, clockMs = 0 }) =>
       Math.abs(clockMs) > clockAlarmMs ? [compareClocks(node, clockMs)] : [],
     ),

@@ -197,11 +197,12 @@ async function look(
   ]);
   const nodes = await nodesOf(member, beats, lives === undefined ? undefined : reader);
   const standing = standingOf({
-    nodes: nodes.map(({ node, alive, halted, lacks }) => ({
+    nodes: nodes.map(({ node, alive, halted, lacks, lag }) => ({
       node,
       alive,
       refuses: halted !== undefined || isCulprit(node, blames),
       isFull: lacks === "room",
+      lag,
     })),
     greetings: greeted,
     isConnected: true,

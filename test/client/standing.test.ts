@@ -51,6 +51,11 @@ describe("the standing of a cluster", () => {
       `SIGNING WORKS; nodes: 2 of 3 work, none may fail, disk full: n1; ${threeServers}`,
     ],
     [
+      "nodes that have hours of requests to read, one that is busy, and one that is away for as long",
+      { nodes: [node("n1", { lag: 2_500_000 }), node("n2", { lag: 5000 }), node("n3", { lag: 2_500_000, alive: false })] },
+      `NO SIGNING; nodes: 1 of 3 work, 2 needed, away: n3, behind: n1; ${threeServers}`,
+    ],
+    [
       "too few for a key of which one node has no share",
       {
         nodes: [...nodes.slice(1), node("n1", { alive: false })],

@@ -25,6 +25,11 @@ describe("the warnings of thsm status", () => {
       ["node n1 refuses to sign: history was changed"],
     ],
     [
+      "a node that is far behind",
+      { nodes: [{ ...node, lag: 30_000 }] },
+      ["node n1 is behind: it reads 30000 older requests before it answers new ones"],
+    ],
+    [
       "a culprit",
       { blames: [{ node: "n1", verdict: "culprit", code: "wrong-share" }] },
       ["node n1 is a culprit (wrong-share)"],
