@@ -75,7 +75,7 @@ export class Client implements HsmClient {
   readonly #opening: Promise<Bus>;
   #bus: Bus | undefined;
   /** Why it takes so long, once NATS is there. */
-  #obstacle: string | undefined;
+  #obstacle: () => string | undefined = () => undefined;
   #overdue: OverdueKeys | undefined;
   #ending: EndingKeys | undefined;
   #following: Following | undefined;
@@ -447,6 +447,11 @@ export class Client implements HsmClient {
   async #open(): Promise<Bus> {
     const { signal } = this.#closing;
     const bus = await openBus(this.#config, this.#cluster, this.#identity, this.#log, signal);
+    this.#obstacle = () => {
+      const read = `${bus.keys.revision} events so far`;
+      const isReading = isConnected(bus.connection) && bus.keys.revision > 0;
+      return isReading ? `this client is still reading the keys (${read}): try again` : undefined;
+    };
     for (let isFirst = true; ; isFirst = false) {
       try {
         const learning = Promise.all([bus.keys.catchUp(), bus.book.load()]);
@@ -458,7 +463,7 @@ export class Client implements HsmClient {
           throw error;
         }
         // The streams may be created, or their leader elected, after we connected.
-        this.#obstacle = reasonOf(error);
+        this.#obstacle = () => reasonOf(error);
         if (isFirst) this.#log.warn({ error: describeError(error) }, "cannot read the keys yet");
         await delay(retryMs, undefined, { signal }).catch(() => undefined);
       }
@@ -485,7 +490,7 @@ export class Client implements HsmClient {
       late: () =>
         new HsmError(
           "ERR_BROKER_UNREACHABLE",
-          this.#obstacle ?? `NATS does not answer at ${this.#cluster.servers.join(", ")}`,
+          this.#obstacle() ?? `NATS does not answer at ${this.#cluster.servers.join(", ")}`,
         ),
     });
   }

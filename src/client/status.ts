@@ -20,7 +20,7 @@ import { lastsMs } from "../streams/room.js";
 import { nodeConsumer } from "../streams/settings.js";
 import { readShare } from "../streams/open.js";
 import { allKeys, answeredSubject, streamNames } from "../streams/subjects.js";
-import { Ledger, readLedger } from "../evidence/ledger.js";
+import { Ledger, ledgerSubjects, readLedger } from "../evidence/ledger.js";
 import { openMember, readMember, type OpenMember } from "../members/member.js";
 import {
   needsOf,
@@ -293,7 +293,7 @@ async function endingsOf({ cluster, tls }: OpenMember): Promise<string[]> {
 
 async function blamesOf({ cluster }: OpenMember, reader: StreamReader): Promise<BlameStatus[]> {
   const ledger = new Ledger(cluster);
-  await readLedger(ledger, cluster, reader);
+  await readLedger(ledger, ledgerSubjects(cluster), reader);
   return cluster.parties.flatMap(({ name }) =>
     ledger.of(name).map(({ node, verdict, body, seq }) => {
       const { code, text, time, client: by, evidence = [] } = body;

@@ -116,21 +116,22 @@ function dateOf({ time }: { readonly time: string }): number {
   return Date.parse(time);
 }
 
-/**
- * The newest word of everybody on everybody: a direct get each, side by side. Returns the subjects of
- * messages that are nobody's word.
- */
-export async function readLedger(
-  ledger: Ledger,
-  cluster: Cluster,
-  reader: StreamReader,
-): Promise<string[]> {
+/** Where everybody has a word on each node. */
+export function ledgerSubjects(cluster: Cluster): string[] {
   const of = (role: string): string[] =>
     cluster.members.filter((one) => one.role === role).map(({ name }) => name);
-  const subjects = of("node").flatMap((node) => [
+  return of("node").flatMap((node) => [
     ...of("client").map((client) => formatSubject({ kind: "blame", client, node })),
     ...of("operator").map((operator) => formatSubject({ kind: "clear", operator, node })),
   ]);
+}
+
+/** The newest word on each subject: a direct get each, side by side. Returns the subjects of messages that are nobody's word. */
+export async function readLedger(
+  ledger: Ledger,
+  subjects: readonly string[],
+  reader: StreamReader,
+): Promise<string[]> {
   const junk: string[] = [];
   await Promise.all(
     subjects.map(async (subject) => {

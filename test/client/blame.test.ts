@@ -6,7 +6,7 @@ import { connect, type HsmClient, type KeyInfo } from "../../src/client/index.js
 import { weigh } from "../../src/evidence/evidence.js";
 import { messagesOf } from "../../src/evidence/ledger.js";
 import { NodeHealth } from "../../src/client/signing/node-health.js";
-import { Ledger, readLedger, type StandingBlame } from "../../src/evidence/ledger.js";
+import { Ledger, ledgerSubjects, readLedger, type StandingBlame } from "../../src/evidence/ledger.js";
 import { verifySignature } from "../../src/client/verify.js";
 import type { Logger } from "../../src/log.js";
 import type { SigningResult } from "../../src/streams/audit-events.js";
@@ -99,7 +99,7 @@ describe("a lying node among five", function () {
 
   async function standings(node: string): Promise<StandingBlame[]> {
     const ledger = new Ledger(cluster.cluster);
-    await readLedger(ledger, cluster.cluster, reader);
+    await readLedger(ledger, ledgerSubjects(cluster.cluster), reader);
     return ledger.of(node);
   }
 

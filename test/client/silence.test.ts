@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import { BlameBook } from "../../src/client/blame/blame-book.js";
-import { Ledger, readLedger } from "../../src/evidence/ledger.js";
+import { Ledger, ledgerSubjects, readLedger } from "../../src/evidence/ledger.js";
 import { silentLogger } from "../../src/log.js";
 import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader } from "../../src/streams/read.js";
@@ -28,7 +28,7 @@ describe("a node", function () {
     });
     const codes = async (): Promise<string[]> => {
       const ledger = new Ledger(cluster.cluster);
-      await readLedger(ledger, cluster.cluster, mine);
+      await readLedger(ledger, ledgerSubjects(cluster.cluster), mine);
       return ["n1", "n2"].flatMap((node) => ledger.of(node)).map(({ body }) => body.code);
     };
     const charge = { verdict: "suspect", text: "seen", evidence: [], messages: [] } as const;

@@ -22,7 +22,7 @@ import {
 } from "../../streams/subjects.js";
 import type { Named } from "../../evidence/named.js";
 import type { IdentityLock } from "../identity-lock.js";
-import { Ledger, readLedger } from "../../evidence/ledger.js";
+import { Ledger, ledgerSubjects, readLedger } from "../../evidence/ledger.js";
 
 /** What a client has to say of a node. */
 export interface Charge {
@@ -49,11 +49,15 @@ export interface BlameBookOptions {
   readonly onChange: (node: string, isAvoided: boolean) => void;
   /** How long a suspicion of silence stands at least. Default 60 s. */
   readonly silenceMs?: number;
+  /** Default 60 s. */
+  readonly pollMs?: number;
 }
 
 /** Below the limit of THSM_AUDIT, with room for the other fields. */
 const maxCarriedBytes = 100_000;
+/** For bells that were lost, so many subjects in turn: if each client read all, the work of NATS would grow by their square. */
 const pollMs = 60_000;
+const subjectsPerPoll = 64;
 const bellMs = 200;
 const recordMs = 600_000;
 /** A node that comes and goes is no news every second. */
@@ -74,23 +78,33 @@ export class BlameBook {
   readonly #subscriptions: Subscription[];
   readonly #timer: NodeJS.Timeout;
   readonly #publishing = new Set<Promise<unknown>>();
+  /** The one that is polled next is first. */
+  readonly #subjects: string[];
+  readonly #rung = new Set<string>();
   #bell: NodeJS.Timeout | undefined;
 
   constructor(options: BlameBookOptions) {
     this.#options = options;
     this.#ledger = new Ledger(options.cluster);
+    this.#subjects = ledgerSubjects(options.cluster);
+    const rungFor = new Map(this.#subjects.map((subject) => [storedSubject(subject), subject]));
     // Only a bell: what counts is read from the stream, which vouches for the order.
     this.#subscriptions = [allBlames, allClears].map((filter) =>
-      options.connection.subscribe(storedSubject(filter), { callback: () => this.#ring() }),
+      options.connection.subscribe(storedSubject(filter), {
+        callback: (error, bell) => {
+          const subject = error === null ? rungFor.get(bell.subject) : undefined;
+          if (subject !== undefined) this.#ring([subject]);
+        },
+      }),
     );
-    this.#timer = setInterval(() => this.#ring(), pollMs);
+    this.#timer = setInterval(() => this.#poll(), options.pollMs ?? pollMs);
     this.#timer.unref();
   }
 
   /** Learns what the stream says now. @throws HsmError `ERR_BROKER_UNREACHABLE` */
-  async load(): Promise<void> {
+  async load(subjects: readonly string[] = this.#subjects): Promise<void> {
     const { cluster, reader, log } = this.#options;
-    const junk = await readLedger(this.#ledger, cluster, reader);
+    const junk = await readLedger(this.#ledger, subjects, reader);
     for (const subject of junk) log.warn({ subject }, "somebody hides what was said of a node");
     for (const { name } of cluster.nodes) this.#tell(name);
   }
@@ -241,11 +255,20 @@ export class BlameBook {
     this.#options.onChange(node, this.isAvoided(node));
   }
 
+  #poll(): void {
+    const next = this.#subjects.splice(0, subjectsPerPoll);
+    this.#subjects.push(...next);
+    this.#ring(next);
+  }
+
   /** Several at once are read once. */
-  #ring(): void {
+  #ring(subjects: readonly string[]): void {
+    for (const subject of subjects) this.#rung.add(subject);
     this.#bell ??= setTimeout(() => {
       this.#bell = undefined;
-      this.load().catch((error: unknown) => {
+      const rung = [...this.#rung];
+      this.#rung.clear();
+      this.load(rung).catch((error: unknown) => {
         const closed = error instanceof HsmError && this.#options.connection.isClosed();
         if (!closed) this.#options.log.warn({ error: describeError(error) }, "cannot read blames");
       });
