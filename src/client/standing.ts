@@ -233,9 +233,12 @@ function serversOf({ greetings, streams = [], isUnheard = false }: Facts): Serve
 }
 
 function nodesText({ refusing, full, behind, ...reserve }: NodeReserve): string {
-  return [reserveText(reserve), ...list("refusing", refusing), ...list("disk full", full), ...list("behind", behind)].join(
-    ", ",
-  );
+  return [
+    reserveText(reserve),
+    ...list("refusing", refusing),
+    ...list("disk full", full),
+    ...list("behind", behind),
+  ].join(", ");
 }
 
 function serversText({

@@ -46,7 +46,12 @@ export function warningsOf({
           ]
         : [],
     ),
-    ...nodes.filter(isBehind).map(({ node, lag }) => `node ${node} is behind: it reads ${lag} older requests before it answers new ones`),
+    ...nodes
+      .filter(isBehind)
+      .map(
+        ({ node, lag }) =>
+          `node ${node} is behind: it reads ${lag} older requests before it answers new ones`,
+      ),
     ...nodes.flatMap(({ node, clockMs = 0 }) =>
       Math.abs(clockMs) > clockAlarmMs ? [compareClocks(node, clockMs)] : [],
     ),

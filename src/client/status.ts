@@ -11,6 +11,7 @@ import {
 import { HsmError } from "../errors.js";
 import type { Role } from "../identity/cluster.js";
 import { endingFiles, endingServers } from "../streams/certificates.js";
+import type { StoredMessage } from "../streams/envelope.js";
 import { greetings, type Greeting } from "../streams/greetings.js";
 import { nodesWithShare, unconfirmedNodes } from "../keys/dealing.js";
 import type { KeyState } from "../keys/key-life.js";
@@ -22,6 +23,7 @@ import { readShare } from "../streams/open.js";
 import { allKeys, answeredSubject, streamNames } from "../streams/subjects.js";
 import { Ledger, ledgerSubjects, readLedger } from "../evidence/ledger.js";
 import { openMember, readMember, type OpenMember } from "../members/member.js";
+import { parseJson } from "../validate.js";
 import {
   needsOf,
   standingOf,
@@ -322,7 +324,7 @@ async function keysOf(
   const last = await reader.lastSeq(streamNames.keys, allKeys);
   for await (const entry of reader.replay(streamNames.keys, 1, last)) {
     try {
-      if ("message" in entry) lives.apply(entry.message);
+      if ("message" in entry && !isReadiness(entry.message)) lives.apply(entry.message);
     } catch (error) {
       // What is against the rules changes no key; the audit tells of it.
       if (!(error instanceof HsmError)) throw error;
@@ -342,6 +344,12 @@ async function keysOf(
     }
   }
   return { counts, needs, older, custody: custodyOf(lives.all(), Date.now()) };
+}
+
+/** A node's one-time key concerns who deals to it, and no rule: these are two in five of a key's events. */
+function isReadiness({ payload }: StoredMessage): boolean {
+  const event = parseJson(payload);
+  return typeof event === "object" && event !== null && "type" in event && event.type === "ready";
 }
 
 interface Looked {

@@ -1,7 +1,7 @@
 /** @module Every key that THSM_KEY tells of: its messages, verified and applied by the rules of key-life. */
 import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
-import type { StoredMessage } from "../streams/envelope.js";
+import { verifyMessage, type StoredMessage } from "../streams/envelope.js";
 import type { KeyEvent } from "../streams/keys.js";
 import { readKeyEvent, verifySender } from "../streams/open.js";
 import { advanceKey, isRefusal, type KeyRecord } from "./key-life.js";
@@ -14,9 +14,11 @@ export interface KeyChange {
 
 export class KeyLives {
   readonly #cluster: Cluster;
+  readonly #verify: typeof verifyMessage;
   readonly #records = new Map<string, KeyRecord>();
 
-  constructor(cluster: Cluster) {
+  constructor(cluster: Cluster, verify: typeof verifyMessage = verifyMessage) {
+    this.#verify = verify;
     this.#cluster = cluster;
   }
 
@@ -45,7 +47,13 @@ export class KeyLives {
   open(message: StoredMessage): KeyEvent | undefined {
     const event = readKeyEvent(message);
     if (event === undefined) return undefined;
-    verifySender(this.#cluster, message, event, "client" in event ? "client" : "node");
+    verifySender(
+      this.#cluster,
+      message,
+      event,
+      "client" in event ? "client" : "node",
+      this.#verify,
+    );
     return event;
   }
 

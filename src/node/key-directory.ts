@@ -11,7 +11,7 @@ import { KeyLives } from "../keys/key-lives.js";
 import { isRedealStep } from "../keys/redeal-life.js";
 import { isRefreshStep } from "../keys/refresh-life.js";
 import type { ThresholdKey } from "../scheme/index.js";
-import type { SignedMessage, StoredMessage } from "../streams/envelope.js";
+import type { SignedMessage, StoredMessage, verifyMessage } from "../streams/envelope.js";
 import type { KeyEvent } from "../streams/keys.js";
 import { readKeyEvent } from "../streams/open.js";
 import { parseSubject, streamNames } from "../streams/subjects.js";
@@ -95,6 +95,7 @@ export interface KeyDirectoryOptions {
   readonly cluster: Cluster;
   readonly node: string;
   readonly ignored: IgnoredMessages;
+  readonly verify?: typeof verifyMessage;
   /** Called after each event that changed an entry, in stream order. */
   readonly onChange: (entry: KeyEntry) => void;
   /** Called after each event on dealing a key anew. */
@@ -120,7 +121,7 @@ export class KeyDirectory {
 
   constructor(options: KeyDirectoryOptions) {
     this.#options = options;
-    this.#lives = new KeyLives(options.cluster);
+    this.#lives = new KeyLives(options.cluster, options.verify);
   }
 
   /** This node's part in the key's present dealing, or in that of an epoch. */

@@ -41,9 +41,11 @@ import { SigningKeys } from "./signing-keys.js";
 import { SigningPool } from "./signing-pool.js";
 import { reconcile } from "./reconcile.js";
 import { UndeliveredRequests } from "./undelivered.js";
+import { VerifiedEvents } from "./verified-events.js";
 
 const ignoredMs = 60_000;
 const forgetMs = 5000;
+const saveMs = 5000;
 const drainMs = 5000;
 const compareMs = 5000;
 
@@ -185,7 +187,14 @@ async function readHistory(
 ): Promise<History> {
   const { config, cluster, log } = options;
   const ignored = new IgnoredMessages(log);
+  const verified = await VerifiedEvents.open(config.dataDir);
+  const saving = setInterval(() => void verified.save(), saveMs);
+  undo.push(() => {
+    clearInterval(saving);
+    return verified.save();
+  });
   const directory = new KeyDirectory({
+    verify: verified.verify,
     cluster,
     node: config.name,
     ignored,

@@ -59,8 +59,7 @@ export function assembleMessage(
   payload: Uint8Array,
   signature: string,
 ): SignedMessage {
-  const { bytes } = parseSignature(signature);
-  const hash = messageHash(signedBytes(stream, subject, payload), bytes);
+  const hash = messageHash(signedBytes(stream, subject, payload), signatureIn(signature));
   return { stream, subject, payload, signature, hash };
 }
 
@@ -83,13 +82,19 @@ export interface SignatureClaim {
 
 /** @throws HsmError `ERR_INVALID_SIGNATURE`, or `ERR_UNKNOWN_SENDER` for a key of nobody's. */
 export function signatureClaim(cluster: Cluster, message: SignedMessage): SignatureClaim {
-  const { keyId, bytes } = parseSignature(message.signature);
+  const member = claimedSender(cluster, message);
+  const signed = signedBytes(message.stream, message.subject, message.payload);
+  return { member, signed, signature: signatureIn(message.signature) };
+}
+
+/** Who the message says has signed it. @throws as `signatureClaim` */
+export function claimedSender(cluster: Cluster, { signature }: SignedMessage): Member {
+  const { keyId } = fieldsOf(signature);
   const member = cluster.byKeyId(keyId);
   if (member === undefined) {
     throw new HsmError("ERR_UNKNOWN_SENDER", `no member of the cluster has identity ${keyId}`);
   }
-  const signed = signedBytes(message.stream, message.subject, message.payload);
-  return { member, signed, signature: bytes };
+  return member;
 }
 
 /** What is to be said of a message whose claim is false. */
@@ -127,12 +132,16 @@ export function signatureOf(h: MsgHdrs | undefined): string {
   return signature;
 }
 
-function parseSignature(text: string): { keyId: string; bytes: Uint8Array } {
-  const [, keyId = "", bytes = ""] = signatureForm.exec(text) ?? [];
+function fieldsOf(header: string): { keyId: string; signature: string } {
+  const [, keyId = "", signature = ""] = signatureForm.exec(header) ?? [];
   if (keyId === "") {
     throw new HsmError("ERR_INVALID_SIGNATURE", `malformed ${signatureHeader} header`);
   }
-  return { keyId, bytes: fromBase64url(bytes, signatureHeader) };
+  return { keyId, signature };
+}
+
+function signatureIn(header: string): Uint8Array {
+  return fromBase64url(fieldsOf(header).signature, signatureHeader);
 }
 
 function signedBytes(stream: string, subject: string, payload: Uint8Array): Buffer {

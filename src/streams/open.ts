@@ -155,8 +155,9 @@ export function verifySender(
   message: SignedMessage,
   body: { readonly client?: string; readonly node?: string; readonly operator?: string },
   role: Exclude<Role, "auditor">,
+  verify: typeof verifyMessage = verifyMessage,
 ): Member {
-  const sender = verifyMessage(cluster, message);
+  const sender = verify(cluster, message);
   if (sender.role !== role || sender.name !== body[role]) {
     throw new HsmError(
       "ERR_UNKNOWN_SENDER",

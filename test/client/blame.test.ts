@@ -6,7 +6,12 @@ import { connect, type HsmClient, type KeyInfo } from "../../src/client/index.js
 import { weigh } from "../../src/evidence/evidence.js";
 import { messagesOf } from "../../src/evidence/ledger.js";
 import { NodeHealth } from "../../src/client/signing/node-health.js";
-import { Ledger, ledgerSubjects, readLedger, type StandingBlame } from "../../src/evidence/ledger.js";
+import {
+  Ledger,
+  ledgerSubjects,
+  readLedger,
+  type StandingBlame,
+} from "../../src/evidence/ledger.js";
 import { verifySignature } from "../../src/client/verify.js";
 import type { Logger } from "../../src/log.js";
 import type { SigningResult } from "../../src/streams/audit-events.js";

@@ -52,7 +52,13 @@ describe("the standing of a cluster", () => {
     ],
     [
       "nodes that have hours of requests to read, one that is busy, and one that is away for as long",
-      { nodes: [node("n1", { lag: 2_500_000 }), node("n2", { lag: 5000 }), node("n3", { lag: 2_500_000, alive: false })] },
+      {
+        nodes: [
+          node("n1", { lag: 2_500_000 }),
+          node("n2", { lag: 5000 }),
+          node("n3", { lag: 2_500_000, alive: false }),
+        ],
+      },
       `NO SIGNING; nodes: 1 of 3 work, 2 needed, away: n3, behind: n1; ${threeServers}`,
     ],
     [

@@ -1,0 +1,57 @@
+import { expect } from "chai";
+import type { Msg, NatsConnection } from "nats";
+import { BlameBook } from "../../src/client/blame/blame-book.js";
+import { ledgerSubjects } from "../../src/evidence/ledger.js";
+import type { Cluster } from "../../src/identity/cluster.js";
+import { silentLogger } from "../../src/log.js";
+import type { StreamReader } from "../../src/streams/read.js";
+import { eventually } from "../support/eventually.js";
+
+describe("a client among a hundred", () => {
+  const named = (role: string, count: number): object[] =>
+    Array.from({ length: count }, (_, i) => ({ role, name: `${role}${i}` }));
+  const nodes = named("node", 5);
+  const cluster = { nodes, members: [...nodes, ...named("client", 100)] } as unknown as Cluster;
+  let read: string[];
+  let ring: (error: null, bell: Partial<Msg>) => void;
+  let book: BlameBook;
+  const open = (pollMs: number): void => {
+    read = [];
+    const connection = {
+      subscribe(_: string, { callback }: { callback: typeof ring }) {
+        ring = callback;
+        return { unsubscribe() {} };
+      },
+    };
+    const reader = { lastEntry: async (_: string, subject: string) => void read.push(subject) };
+    book = new BlameBook({
+      cluster,
+      client: "client0",
+      connection: connection as unknown as NatsConnection,
+      reader: reader as unknown as StreamReader,
+      publisher: { publish: () => expect.fail() },
+      identity: { require: () => expect.fail() },
+      log: silentLogger,
+      onChange: () => undefined,
+      pollMs,
+    });
+  };
+  afterEach(() => book.close());
+
+  it("reads the one blame that NATS tells of", async () => {
+    open(60_000);
+    for (const client of ["client7", "nobody", "client7"]) {
+      ring(null, { subject: `thsm.v1.stored.audit.blame.${client}.node2` });
+    }
+    await eventually("a read", () => read[0]);
+    expect(read).to.deep.equal(["thsm.v1.audit.blame.client7.node2"]);
+  });
+
+  it("comes to every other one in turn", async () => {
+    open(250);
+    const all = ledgerSubjects(cluster);
+    await eventually("a read", () => read[0]);
+    expect(read.length).to.be.below(all.length);
+    await eventually("all", () => all.every((one) => read.includes(one)) || undefined);
+  });
+});
