@@ -194,6 +194,8 @@ void montgomery_power(const struct power *task)
   }
   multiply(&w.power, &w.power, &one, &w.m);
   write_number(task->number, task->length, &w.power, &w.m);
+  /* The last product is still in vector registers, which little else overwrites. A public one takes its place. */
+  multiply(&w.power, &one, &one, &w.m);
   explicit_bzero(&w, used);
 }
 
