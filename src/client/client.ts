@@ -448,9 +448,9 @@ export class Client implements HsmClient {
     const { signal } = this.#closing;
     const bus = await openBus(this.#config, this.#cluster, this.#identity, this.#log, signal);
     this.#obstacle = () => {
-      const read = `${bus.keys.revision} events so far`;
-      const isReading = isConnected(bus.connection) && bus.keys.revision > 0;
-      return isReading ? `this client is still reading the keys (${read}): try again` : undefined;
+      const { applied } = bus.keys;
+      if (applied === 0 || !isConnected(bus.connection)) return undefined;
+      return `this client is still reading the keys, at event ${applied}: try again`;
     };
     for (let isFirst = true; ; isFirst = false) {
       try {

@@ -99,6 +99,11 @@ export class KeyRecords {
     return this.#revision;
   }
 
+  /** How far THSM_KEY has been read. */
+  get applied(): number {
+    return this.#follower.applied;
+  }
+
   /** @throws HsmError `ERR_BROKER_UNREACHABLE` */
   catchUp(): Promise<void> {
     return this.#follower.catchUp();

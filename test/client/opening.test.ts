@@ -1,0 +1,50 @@
+import { readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { expect } from "chai";
+import { connect } from "../../src/client/index.js";
+import { silentLogger } from "../../src/log.js";
+import { signMessage } from "../../src/streams/envelope.js";
+import { Publisher } from "../../src/streams/publish.js";
+import { StreamReader } from "../../src/streams/read.js";
+import { streamNames } from "../../src/streams/subjects.js";
+import { startCluster } from "../support/cluster.js";
+import { failure } from "../support/errors.js";
+import { eventually } from "../support/eventually.js";
+import { NatsProxy } from "../support/proxy.js";
+
+describe("a client that has many keys to read", () => {
+  it("says so to who cannot wait, and does not blame NATS", async () => {
+    const cluster = await startCluster();
+    const proxy = await NatsProxy.start(cluster.server.url);
+    after(async () => {
+      await proxy.close();
+      await cluster.stop();
+    });
+    const connection = await cluster.connect("alice");
+    const publisher = new Publisher(connection, new StreamReader(connection), "alice");
+    for (const digit of "12") {
+      const subject = `thsm.v1.key.${digit.repeat(32)}`;
+      const event = { type: "of-a-later-version" };
+      await publisher.publish(signMessage(cluster.key("alice"), streamNames.keys, subject, event));
+    }
+    const members = join(cluster.dir, "cluster.toml");
+    const text = await readFile(members, "utf8");
+    await writeFile(members, text.replace(cluster.server.url, `nats://127.0.0.1:${proxy.port}`));
+    proxy.lie = (packet) => (packet.payload.toString() === '{"seq":2}' ? [] : [packet]);
+
+    const configFile = await cluster.clientConfig("alice");
+    const client = await connect({ configFile, log: silentLogger });
+    try {
+      const told = await eventually("the first event", async () => {
+        const asked = client.keys("zones", { timeoutMs: 100 });
+        const { message } = await failure(asked, "ERR_BROKER_UNREACHABLE");
+        return message.includes("NATS does not answer at") ? undefined : message;
+      });
+      expect(told).to.equal("this client is still reading the keys, at event 1: try again");
+      proxy.lie = undefined;
+      expect(await client.keys("zones")).to.deep.equal([]);
+    } finally {
+      await client.close();
+    }
+  });
+});
