@@ -8,8 +8,16 @@ import { mkdir, writeFile } from "node:fs/promises";
 import { availableParallelism, cpus } from "node:os";
 import { parseArgs } from "node:util";
 import { keyAlgorithms } from "../../src/client/index.js";
+import { arithmeticFor } from "../../src/scheme/index.js";
 import { TestCluster } from "../e2e/cluster.js";
-import { exponentiationMs, load, quantile, warmUp } from "./measure.js";
+import {
+  exponentiationOf,
+  load,
+  meanOf,
+  quantile,
+  warmUp,
+  type Exponentiation,
+} from "./measure.js";
 import { compareWith } from "./compare.js";
 import { perSignature, usage } from "./usage.js";
 
@@ -22,6 +30,9 @@ interface Row {
   readonly limitPerSecond?: number;
   readonly signaturesPerSecond: number;
   readonly ratio?: number;
+  /** The same two by the arithmetic that the nodes use, where those are by OpenSSL's. */
+  readonly usedExponentiationMs?: number;
+  readonly usedRatio?: number;
   /** With eight in flight, as a signer with eight threads has them. */
   readonly signaturesPerSecondOfEight: number;
   readonly singleP50Ms: number;
@@ -52,9 +63,10 @@ else {
 async function measureAll(): Promise<void> {
   const rows: Row[] = [];
   for (const quorum of quorums) rows.push(...(await measureCluster(quorum)));
-  console.log(table(rows));
+  const arithmetic = arithmeticFor(256);
+  console.log(`arithmetic: ${arithmetic}\n\n${table(rows)}`);
   await mkdir("bench", { recursive: true });
-  const machine = { cores, processor: cpus()[0]?.model ?? "", node: process.version };
+  const machine = { cores, processor: cpus()[0]?.model ?? "", node: process.version, arithmetic };
   const results = JSON.stringify({ machine, inFlight, rows }, null, 2);
   await writeFile("bench/results.json", `${results}\n`);
 }
@@ -80,12 +92,12 @@ async function measureCluster(quorum: string): Promise<Row[]> {
           `signing for ${seconds} s with ${inFlight} in flight, then with ${fewInFlight}, then one by one`,
         );
         const isRsa = key.algorithm === "rsa";
-        const first = isRsa ? await exponentiationMs(key) : 0;
+        const first = isRsa ? [await exponentiationOf(key)] : [];
         const before = await usage(dir);
         const many = await load(session, key, inFlight, seconds);
         const after = await usage(dir);
         // Before and after: a virtual machine's processor has moods.
-        const exponentiation = isRsa ? (first + (await exponentiationMs(key))) / 2 : undefined;
+        const exponentiation = isRsa ? meanOf([...first, await exponentiationOf(key)]) : undefined;
         const few = await load(session, key, fewInFlight, seconds);
         const single = await load(session, key, 1, Math.min(seconds, 5));
         await session.close();
@@ -114,16 +126,22 @@ async function measureCluster(quorum: string): Promise<Row[]> {
 
 function limitOf(
   threshold: number,
-  exponentiation: number,
+  { opensslMs, usedMs }: Exponentiation,
   rate: number,
-): Pick<Row, "exponentiationMs" | "limitPerSecond" | "ratio"> {
-  const limit = (1000 * cores) / (threshold * exponentiation);
-  return { exponentiationMs: exponentiation, limitPerSecond: limit, ratio: rate / limit };
+): Partial<Row> {
+  const limit = (ms: number): number => (1000 * cores) / (threshold * ms);
+  return {
+    exponentiationMs: opensslMs,
+    limitPerSecond: limit(opensslMs),
+    ratio: rate / limit(opensslMs),
+    usedExponentiationMs: usedMs,
+    usedRatio: rate / limit(usedMs),
+  };
 }
 
 function table(measured: readonly Row[]): string {
   const head =
-    "| key | quorum | T ms | limit sig/s | sig/s (64) | ratio | sig/s (8) | p50 ms (1) | p99 ms (1) | CPU ms/sig nodes | nats | client |";
+    "| key | quorum | T ms | limit sig/s | sig/s (64) | ratio | T used | its ratio | sig/s (8) | p50 ms (1) | p99 ms (1) | CPU ms/sig nodes | nats | client |";
   const rule = head.replaceAll(/[^|]/g, "-");
   const lines = measured.map((row) => {
     const cpu = row.processorMsPerSignature;
@@ -134,6 +152,8 @@ function table(measured: readonly Row[]): string {
       row.limitPerSecond?.toFixed(0),
       row.signaturesPerSecond.toFixed(0),
       row.ratio?.toFixed(2),
+      row.usedExponentiationMs?.toFixed(2),
+      row.usedRatio?.toFixed(2),
       row.signaturesPerSecondOfEight.toFixed(0),
       row.singleP50Ms.toFixed(1),
       row.singleP99Ms.toFixed(1),

@@ -9,22 +9,31 @@ import { ThreadPool } from "../../src/thread-pool.js";
 /** Linux counts processor time in hundredths of a second. */
 const ticksPerSecond = 100;
 
-/**
- * Milliseconds of one full-length secret exponentiation modulo the key's modulus, as OpenSSL does it while
- * every core does the same: what the nodes cannot avoid. Mean over the cores.
- */
-export async function exponentiationMs({ modulus }: KeyInfo): Promise<number> {
+/** One full-length secret exponentiation: what the nodes cannot avoid. */
+export interface Exponentiation {
+  readonly opensslMs: number;
+  /** By the arithmetic that nodes pick here. */
+  readonly usedMs: number;
+}
+
+export function meanOf(all: readonly Exponentiation[]): Exponentiation {
+  const mean = (name: keyof Exponentiation): number =>
+    all.reduce((sum, one) => sum + one[name], 0) / all.length;
+  return { opensslMs: mean("opensslMs"), usedMs: mean("usedMs") };
+}
+
+/** Modulo the key's modulus, while every core does the same. */
+export async function exponentiationOf({ modulus }: KeyInfo): Promise<Exponentiation> {
   const filename = fileURLToPath(new URL("exponentiation.js", import.meta.url));
   const cores = availableParallelism();
-  const threads = new ThreadPool<Uint8Array, number>({
+  const threads = new ThreadPool<Uint8Array, Exponentiation>({
     filename,
     name: "timeExponentiation",
     minThreads: cores,
     maxThreads: cores,
   });
   try {
-    const each = await Promise.all(Array.from({ length: cores }, () => threads.run(modulus)));
-    return each.reduce((sum, one) => sum + one, 0) / cores;
+    return meanOf(await Promise.all(Array.from({ length: cores }, () => threads.run(modulus))));
   } finally {
     await threads.destroy();
   }
