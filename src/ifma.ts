@@ -3,9 +3,9 @@ import { loadAddon, type Addon } from "./kernel.js";
 
 export type Ifma = Pick<Addon, "montgomeryBits" | "power">;
 
-/** Undefined where it was not built, and for whoever wants no arithmetic but OpenSSL's. */
+/** Undefined where it was not built, and for whoever wants no arithmetic but OpenSSL's, however he spells that. */
 export function loadIfma(): Ifma | undefined {
-  if (process.env["THSM_ARITHMETIC"] === "openssl") return undefined;
+  if (!["", "auto"].includes(process.env["THSM_ARITHMETIC"] ?? "")) return undefined;
   try {
     return loadAddon();
   } catch {

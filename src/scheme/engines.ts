@@ -41,16 +41,17 @@ function ifmaEngine(modulus: bigint): Engine {
   let exponent: Uint8Array = Uint8Array.of(1);
   return {
     setExponent(next) {
-      exponent.fill(0);
       // Its length shows in the time. Of one that may be secret only the number of words does, as with OpenSSL.
       const bytes = lengthOf(next);
       const shown = bytes <= wordBytes ? bytes : wordBytes * Math.ceil(bytes / wordBytes);
+      const before = exponent;
       exponent = numberToBytes(next, shown);
+      before.fill(0);
     },
     power(base) {
       const number = numberToBytes(base, length);
       if (ifma?.power(n, rSquared, exponent, number) !== true) {
-        throw new RangeError(`no IFMA for this modulus of ${length} bytes`);
+        throw new RangeError(`IFMA takes no such modulus here: ${length} bytes, or an even one`);
       }
       const result = bytesToNumber(number);
       // A blinding factor's power is a secret.

@@ -1,3 +1,4 @@
+import { readFileSync } from "node:fs";
 import { getPriority } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
@@ -40,6 +41,23 @@ describe("prepared dealers", () => {
     }
     await until(2);
     expect(searching()).not.to.include(first);
+  });
+
+  it("are told which arithmetic is wanted, and nothing else of our environment", async function () {
+    // Who holds a key shows its environment to root alone.
+    if (process.getuid?.() !== 0) this.skip();
+    const { env } = process;
+    process.env = { ...env, THSM_ARITHMETIC: "openssl" };
+    try {
+      dealers.prepare(4096);
+      await until(1);
+    } finally {
+      process.env = env;
+    }
+    const names = readFileSync(`/proc/${searching()[0]}/environ`, "utf8").split("\0");
+    expect(names.filter((one) => !/^(NODE_|$)/.test(one))).to.deep.equal([
+      "THSM_ARITHMETIC=openssl",
+    ]);
   });
 
   it("search after all when signing does not end", async () => {

@@ -130,6 +130,10 @@ describe("scheme/modexp", () => {
       expect(exponentiator.power(2n)).to.equal(1n);
       exponentiator.setExponent(modulus ** 2n);
       expect(exponentiator.power(3n)).to.equal(modPow(3n, modulus ** 2n, modulus));
+      if (way !== "bigint") {
+        expect(() => exponentiator.setExponent(7n).setExponent(-1n)).to.throw(RangeError);
+        expect(exponentiator.power(2n)).to.equal(128n);
+      }
       exponentiator.erase();
       expect(exponentiator.power(5n)).to.equal(5n);
     });

@@ -265,6 +265,7 @@ describe("addon/montgomery", () => {
 
     it("is not with THSM_ARITHMETIC=openssl", () => {
       expect(arithmeticWith("openssl")).to.deep.equal(["openssl"]);
+      expect(arithmeticWith("OpenSSL")).to.deep.equal(["openssl"]);
     });
   });
 

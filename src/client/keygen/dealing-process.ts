@@ -19,8 +19,8 @@ export class DealingProcess {
   constructor(descriptors: readonly number[] = []) {
     this.#child = fork(childFile, [], {
       serialization: "advanced",
-      // The child needs nothing of our environment, and has nothing to say but over the pipe.
-      env: {},
+      // The child needs nothing else of our environment, and has nothing to say but over the pipe.
+      env: { THSM_ARITHMETIC: process.env["THSM_ARITHMETIC"] },
       execArgv: [],
       stdio: ["ignore", "ignore", "ignore", "ipc", ...descriptors],
     });
