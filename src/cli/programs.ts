@@ -1,5 +1,5 @@
-/** @module Where other people's programs are found. */
-import { accessSync, constants } from "node:fs";
+/** @module Where other people's programs are found, and how ours are started. */
+import { accessSync, constants, readFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { HsmError } from "../errors.js";
 import { packageFolder } from "../package.js";
@@ -38,4 +38,11 @@ function isExecutable(file: string): boolean {
   } catch {
     return false;
   }
+}
+
+/** Node.js' arguments for one of our programs: the options of its first line, which an installed command obeys, and the file. */
+export function asInstalled(file: string): string[] {
+  const [first = ""] = readFileSync(file, "latin1").split("\n", 1);
+  const words = first.startsWith("#!") ? first.split(" ") : [];
+  return [...words.filter((word) => word.startsWith("--")), file];
 }

@@ -1,5 +1,8 @@
-#!/usr/bin/env node
-/** @module The command `thsm-pkcs11d`: the daemon behind libthsm-pkcs11.so. */
+#!/usr/bin/env -S node --heap-growing-percent=50 --max-semi-space-size=8
+/**
+ * @module The command `thsm-pkcs11d`: the daemon behind libthsm-pkcs11.so. It keeps 16 MB while it signs; left to itself V8
+ * lets four times that gather.
+ */
 import { dirname, resolve } from "node:path";
 import { Command } from "commander";
 import { connect } from "../client/index.js";

@@ -7,6 +7,7 @@ import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
+import { asInstalled } from "../../src/cli/programs.js";
 import { streamNames } from "../../src/streams/subjects.js";
 import { freePorts } from "../support/ports.js";
 import { compile } from "../support/compile.js";
@@ -107,13 +108,14 @@ export class FaultCluster {
       });
       this.#add(name, name, [natsServer, "-c", config], 1000);
     }
-    const program = (name: string): string[] => [process.execPath, join(built, "programs", name)];
+    const program = (name: string): string[] => [
+      process.execPath,
+      ...asInstalled(join(built, "programs", name)),
+    ];
     for (const name of nodeNames) {
       const config = this.#path("cluster", name, "node.toml");
       await rewrite(config, { "/var/lib/thsm": this.dataOf(name) });
-      // As in the first line of the installed command.
-      const [node = "", file = ""] = program("thsm-node.js");
-      this.#add(name, name, [node, "--max-semi-space-size=2", file, "--config", config], 5000);
+      this.#add(name, name, [...program("thsm-node.js"), "--config", config], 5000);
     }
     const daemon = this.#path("cluster", "pkcs11d", "pkcs11d.toml");
     const socket = { "/run/thsm/pkcs11d.sock": this.#path("socket") };

@@ -8,6 +8,7 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
+import { asInstalled } from "../../src/cli/programs.js";
 import { expect } from "chai";
 import type { Cluster } from "../../src/identity/cluster.js";
 import { silentLogger } from "../../src/log.js";
@@ -27,8 +28,6 @@ import { auditorName, startCluster, type TestCluster } from "../support/cluster.
 import { FakeClient } from "./fake-client.js";
 
 const main = fileURLToPath(new URL("../../programs/thsm-node.js", import.meta.url));
-/** What the first line of main.js says, which an installed command obeys. */
-const asInstalled = ["--max-semi-space-size=2"];
 const running = new Set<ChildProcess>();
 process.on("exit", () => {
   for (const child of running) child.kill("SIGKILL");
@@ -149,12 +148,12 @@ export interface NodeProcess {
 
 /** A thsm-node process; `args` in front of `--config`. */
 export function spawnNode(config: string, ...args: string[]): NodeProcess {
-  return watched([process.execPath, ...asInstalled, main, ...args, "--config", config]);
+  return watched([process.execPath, ...asInstalled(main), ...args, "--config", config]);
 }
 
 /** The same, started by another program that becomes it. */
 export function spawnNodeBy(launcher: readonly string[], config: string): NodeProcess {
-  return watched([...launcher, process.execPath, ...asInstalled, main, "--config", config]);
+  return watched([...launcher, process.execPath, ...asInstalled(main), "--config", config]);
 }
 
 /** One that has loaded this module first, in each of its threads. */

@@ -17,7 +17,7 @@ import { moduleConfig } from "../../deployment/cluster-files.js";
 import { fillDirectory } from "../../deployment/new-directory.js";
 import { createWholeCluster } from "../../deployment/whole-cluster.js";
 import type { FolderOf } from "../../deployment/cluster-plan.js";
-import { findNatsServer } from "../programs.js";
+import { asInstalled, findNatsServer } from "../programs.js";
 import { provisionCluster } from "../provision.js";
 import { freePort } from "./free-port.js";
 import { Processes } from "./processes.js";
@@ -143,9 +143,7 @@ async function startNode(dir: string, name: string, processes: Processes): Promi
     name,
     command: process.execPath,
     args: [
-      // As in the first line of the installed command: a smaller young heap, a smaller node.
-      "--max-semi-space-size=2",
-      join(programs, "thsm-node.js"),
+      ...asInstalled(join(programs, "thsm-node.js")),
       "--config",
       join(dir, folders.node(name), "node.toml"),
     ],
@@ -185,7 +183,7 @@ export async function startDaemon(
   await processes.start({
     name: "pkcs11d",
     command: process.execPath,
-    args: [join(programs, "thsm-pkcs11d.js"), "--config", config],
+    args: [...asInstalled(join(programs, "thsm-pkcs11d.js")), "--config", config],
   });
   const path = join(dir, "pkcs11d.sock");
   await waitFor("the PKCS#11 daemon", processes, "pkcs11d", () => accepts({ path }));
