@@ -17,7 +17,7 @@ describe("a client that has many keys to read", () => {
     const cluster = await startCluster();
     const proxy = await NatsProxy.start(cluster.server.url);
     after(async () => {
-      await proxy.close();
+      proxy.close();
       await cluster.stop();
     });
     const connection = await cluster.connect("alice");
