@@ -47,15 +47,20 @@ describe("nonces of elliptic keys", function () {
   let proxy: NatsProxy;
   let asker: FakeClient;
 
-  /** A node whose broker is the thieves'; `copy` runs on a copy of its files, `change` is a module that makes it another one. */
-  async function run(name: string, { copy = "", change = "" } = {}): Promise<void> {
+  /** Of a node whose broker is the thieves'; `copy` runs on a copy of its files. */
+  async function configure(name: string, copy = ""): Promise<string> {
     const config = await harness.configure(name, "maxRequestLifetimeMs = 600000");
     const text = (await readFile(config, "utf8")).replace('"cluster.toml"', '"behind.toml"');
     const own = `${config}${copy}`;
     await writeFile(own, text.replace(`"data-${name}"`, `"data-${name}${copy}"`));
+    return own;
+  }
+  /** `change` is a module that makes it another one. */
+  async function run(name: string, { config = "", change = "" } = {}): Promise<void> {
+    const own = config || (await configure(name));
     const node =
       change === "" ? spawnNode(own) : spawnNodeWith(new URL(change, import.meta.url), own);
-    nodes.set(`${name}${copy}`, node);
+    nodes.set(name, node);
     await node.logged('"serving"');
   }
   async function stopNodes(): Promise<void> {
@@ -233,7 +238,10 @@ describe("nonces of elliptic keys", function () {
     await cp(harness.dataDir("n2"), `${harness.dataDir("n2")}-copy`, { recursive: true });
     // The second one would see the first one's words, and not start.
     proxy.lie = (packet) => (packet.subject === "thsm.v1.audit.node.n2" ? [] : [packet]);
-    await Promise.all([run("n2"), run("n2", { copy: "-copy" })]);
+    // One after the other, and before either starts: the copy's is made by way of the other's file.
+    const copy = await configure("n2", "-copy");
+    const config = await configure("n2");
+    await Promise.all([run("n2", { config }), run("n2-copy", { config: copy })]);
     proxy.lie = undefined;
     const inboxes = new Map<Link, string>();
     const answers = new Map<Link, number>();
