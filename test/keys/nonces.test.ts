@@ -164,16 +164,18 @@ describe("nonces of elliptic keys", function () {
     const delivered = new Map<string, Packet>();
     const inboxes = new Map<Link, string>();
     const said: string[] = [];
+    const requests = kinds.map((kind) => requestFor(kind));
     proxy.tap = (packet, link) => {
       watch.see(packet);
       const { way, subject, reply, payload, sid } = packet;
       if (link.member !== "n1") return;
-      if (way === "up" && subject.startsWith("thsm.v1.share.")) said.push(toHex(payload));
+      const isAnswer = way === "up" && subject.startsWith("thsm.v1.share.");
+      // Requests of the test before may come again, too: a server that is stopped forgets acknowledgements.
+      if (isAnswer && requests.some(({ rid }) => payload.includes(rid))) said.push(toHex(payload));
       if (way !== "down" || !reply.startsWith("$JS.ACK.THSM_REQ.")) return;
       delivered.set(subject, packet);
       inboxes.set(link, sid);
     };
-    const requests = kinds.map((kind) => requestFor(kind));
     await Promise.all(requests.map(ask));
     const before = new Set(said);
     expect(before.size).to.equal(2);
