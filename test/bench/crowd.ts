@@ -1,21 +1,23 @@
 /** @module Many clients of a token, let into a cluster that runs the way that docs/members.md tells it; and many keys. */
+import { fork } from "node:child_process";
+import { once } from "node:events";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { fileURLToPath } from "node:url";
 import { changeCluster } from "../../src/cli/cluster-change.js";
-import { connect, type HsmClient, type KeyInfo } from "../../src/client/index.js";
+import type { HsmClient, KeyInfo } from "../../src/client/index.js";
 import { createMember } from "../../src/deployment/member-files.js";
 import { renderPart } from "../../src/deployment/public-part.js";
-import { silentLogger } from "../../src/log.js";
 import type { TestCluster } from "../e2e/cluster.js";
 
 const atOnce = 4;
 
-/** All connected. Nodes have to be started again before they know them. */
+/** Returns their client.toml. Nodes have to be started again before they know them. */
 export async function addClients(
   { dir, processes }: TestCluster,
   count: number,
   token: "dns" | "other" = "dns",
-): Promise<() => Promise<HsmClient[]>> {
+): Promise<string[]> {
   const names = Array.from({ length: count }, (_, i) => `host${i + 1}`);
   const files: string[] = [];
   for (const name of names) {
@@ -29,16 +31,20 @@ export async function addClients(
   const nats = await processes.find("nats");
   if (nats === undefined) throw new Error("NATS does not run");
   process.kill(nats, "SIGHUP");
+  return names.map((name) => join(dir, name, "client.toml"));
+}
+
+/** Resolves when each of these clients has signed. They go on, in a process of their own, until the result is called. */
+export async function signBeside(
+  cluster: TestCluster,
+  files: readonly string[],
+): Promise<() => Promise<void>> {
+  const child = cluster.adopt(fork(fileURLToPath(new URL("others.js", import.meta.url)), files));
+  const ended = once(child, "exit");
+  await Promise.race([once(child, "message"), ended]);
   return async () => {
-    const connected: HsmClient[] = [];
-    // One after the other: each reads all keys, and they share this thread.
-    for (const name of names) {
-      const configFile = join(dir, name, "client.toml");
-      const client = await connect({ configFile, log: silentLogger });
-      connected.push(client);
-      await client.keys(token);
-    }
-    return connected;
+    if (!child.kill("SIGKILL")) throw new Error("the other clients have ended by themselves");
+    await ended;
   };
 }
 

@@ -11,7 +11,7 @@ import { readCluster } from "../../src/identity/cluster.js";
 import { developmentLimits } from "../../src/streams/settings.js";
 import { TestCluster } from "../e2e/cluster.js";
 import { until } from "../e2e/until.js";
-import { addClients, makeKeys } from "./crowd.js";
+import { addClients, makeKeys, signBeside } from "./crowd.js";
 import { fill } from "./fill.js";
 import { inputFor, quantile, residentMiB, warmUp, warmUpSeconds } from "./measure.js";
 
@@ -19,7 +19,7 @@ const usage = `npm run bench:history -- [--messages 1000000] [--keys N] [--clien
 
   --messages N  so many more are in the streams in the end
   --keys N      so many more RSA keys of 1024 bits; they sign in turns
-  --clients N   so many more clients of the token, all connected; they sign in turns`;
+  --clients N   so many more clients of the token, in another process; ten times a second one signs`;
 /** Bytes of a message, more than on average. */
 const perMessage = 1400;
 const seconds = 5;
@@ -46,12 +46,6 @@ interface Latency {
 }
 
 type Figures = Starts & Latency;
-
-/** Who signs with what, in turns. */
-interface Signers {
-  readonly clients: readonly HsmClient[];
-  readonly keys: readonly KeyInfo[];
-}
 
 const options = read();
 if (options !== undefined) await measure(options);
@@ -98,18 +92,18 @@ async function measure(wanted: Options): Promise<void> {
     await warmUp(client);
     const few = {
       ...(await starts(cluster)),
-      ...(await latency({ clients: [client], keys: [key] })),
+      ...(await latency(client, [key])),
     };
     if (wanted.messages > 0) await fillStreams(cluster, key, wanted.messages);
     const keys = await makeKeys(client, wanted.keys, (done) => note(`${done} keys`));
-    const connectAll = wanted.clients === 0 ? undefined : await crowd(cluster, wanted.clients);
-    // Before they connect: on this one thread they could not all log in again in the time that NATS gives them.
+    const others = wanted.clients === 0 ? [] : await crowd(cluster, wanted.clients);
+    // Before they connect: on their one thread they could not all log in again in the time that NATS gives them.
     const started = await starts(cluster);
-    const others = (await connectAll?.()) ?? [];
-    const signers = { clients: [client, ...others], keys: [key, ...keys] };
-    const many = { ...started, ...(await latency(signers)) };
+    const endOthers = others.length === 0 ? undefined : await signBeside(cluster, others);
+    const many = { ...started, ...(await latency(client, [key, ...keys])) };
+    await endOthers?.();
     console.log(table(wanted, [few, many]));
-    await Promise.all(signers.clients.map((one) => one.close()));
+    await client.close();
   } finally {
     await cluster.close();
   }
@@ -131,11 +125,11 @@ async function fillStreams(cluster: TestCluster, key: KeyInfo, messages: number)
   }
 }
 
-async function crowd(cluster: TestCluster, count: number): Promise<() => Promise<HsmClient[]>> {
+async function crowd(cluster: TestCluster, count: number): Promise<string[]> {
   note(`letting ${count} clients in`);
-  const connectAll = await addClients(cluster, count);
+  const files = await addClients(cluster, count);
   for (const name of names) await startAgain(cluster, name);
-  return connectAll;
+  return files;
 }
 
 async function starts(cluster: TestCluster): Promise<Starts> {
@@ -150,9 +144,9 @@ async function starts(cluster: TestCluster): Promise<Starts> {
   return { natsMiB, natsStartS, nodeStartS, nodeMiB, statusS };
 }
 
-async function latency(signers: Signers): Promise<Latency> {
+async function latency(client: HsmClient, keys: readonly KeyInfo[]): Promise<Latency> {
   note("signing one by one");
-  const latencies = await alone(signers);
+  const latencies = await alone(client, keys);
   return { p50Ms: quantile(latencies, 0.5), p99Ms: quantile(latencies, 0.99) };
 }
 
@@ -168,23 +162,22 @@ async function startAgain(cluster: TestCluster, name: string): Promise<number> {
   });
 }
 
-/** Milliseconds of signatures, one at a time, after each key and each client has had its turn. */
-async function alone({ clients, keys }: Signers): Promise<number[]> {
-  const sessions = await Promise.all(clients.map((one) => one.openSession("dns", "bench")));
+/** Milliseconds of signatures, one at a time, after each key has had its turn. */
+async function alone(client: HsmClient, keys: readonly KeyInfo[]): Promise<number[]> {
+  const session = await client.openSession("dns", "bench");
   const latencies: number[] = [];
-  const before = Math.max(clients.length, keys.length);
   const beginMs = performance.now() + 1000 * warmUpSeconds;
   let endMs = Infinity;
   for (let turn = 0; performance.now() < endMs; turn++) {
-    const [session, key] = [sessions[turn % sessions.length], keys[turn % keys.length]];
-    if (session === undefined || key === undefined) throw new RangeError("nobody signs");
+    const key = keys[turn % keys.length];
+    if (key === undefined) throw new RangeError("no key signs");
     const startMs = performance.now();
     await session.sign({ keyId: key.keyId, ...inputFor(key) });
-    if (turn < before || startMs < beginMs) continue;
+    if (turn < keys.length || startMs < beginMs) continue;
     endMs = Math.min(endMs, startMs + 1000 * seconds);
     latencies.push(performance.now() - startMs);
   }
-  await Promise.all(sessions.map((one) => one.close()));
+  await session.close();
   return latencies;
 }
 

@@ -6,7 +6,13 @@ import { fork } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
-import type { HsmClient, KeyInfo, SigningSession } from "../../src/client/index.js";
+import {
+  connect,
+  type HsmClient,
+  type KeyInfo,
+  type SigningSession,
+} from "../../src/client/index.js";
+import { silentLogger } from "../../src/log.js";
 import { TestCluster } from "../e2e/cluster.js";
 import { addClients } from "./crowd.js";
 import type { Flood, FloodOrder } from "./flood.js";
@@ -111,13 +117,13 @@ async function measure({ seconds, times, sessions, bits }: Options): Promise<voi
 }
 
 async function otherClient(cluster: TestCluster): Promise<HsmClient> {
-  const connectAll = await addClients(cluster, 1, "other");
+  const [configFile = ""] = await addClients(cluster, 1, "other");
   for (const name of names) {
     await cluster.processes.stop(name);
     await cluster.startNode(name);
   }
-  const [client] = await connectAll();
-  if (client === undefined) throw new Error("no other client");
+  const client = await connect({ configFile, log: silentLogger });
+  await client.keys("other");
   return client;
 }
 

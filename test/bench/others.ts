@@ -1,0 +1,28 @@
+/**
+ * @module Many clients in a process beside the one that measures: on its thread their heartbeats and their garbage would be
+ * its latency. Started by `crowd.ts` with their files. They sign in turns, each with a key of its own, until it is gone.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { connect, type KeyInfo, type SigningSession } from "../../src/client/index.js";
+import { silentLogger } from "../../src/log.js";
+import { inputFor } from "./measure.js";
+
+const pauseMs = 100;
+
+process.on("disconnect", () => process.exit());
+const signers: [SigningSession, KeyInfo][] = [];
+// One after the other: each reads all keys, and they share this thread.
+for (const [i, configFile] of process.argv.slice(2).entries()) {
+  const client = await connect({ configFile, log: silentLogger });
+  const keys = await client.keys("dns");
+  const key = keys[i % keys.length];
+  if (key === undefined) throw new RangeError("there is no key");
+  signers.push([await client.openSession("dns", "bench"), key]);
+}
+for (;;) {
+  for (const [session, key] of signers) {
+    await session.sign({ keyId: key.keyId, ...inputFor(key) });
+    await sleep(pauseMs);
+  }
+  process.send?.("all have signed");
+}
