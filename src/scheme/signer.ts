@@ -1,6 +1,6 @@
 /**
- * @module One party at work: signature shares and their proofs from one key share. Lives in a worker
- * thread, and keeps the secret exponent where it can be overwritten.
+ * @module One party at work: signature shares and their proofs from one key share. Keeps
+ * the secret exponent where it can be overwritten.
  */
 import { randomBytes } from "node:crypto";
 import { HsmError } from "../errors.js";
