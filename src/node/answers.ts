@@ -5,7 +5,8 @@
 import { parseJson } from "../validate.js";
 import { parseSubject, streamNames } from "../streams/subjects.js";
 import type { SignRequest } from "../streams/requests.js";
-import type { JournalEntry, Place, WrittenEntry } from "./journal-segments.js";
+import type { Journal } from "./journal.js";
+import type { JournalEntry, Place } from "./journal-segments.js";
 
 export interface GivenAnswer {
   /** Hash of the request message. */
@@ -39,16 +40,17 @@ export class Answers {
    * Takes up the answers that a former life left in its journal. How long those requests live is
    * not on record, so `lifetimeMs` is the longest that any may.
    */
-  restore(entries: readonly WrittenEntry[], lifetimeMs: number): void {
-    for (const { message, time, place } of entries) {
-      if (message.stream !== streamNames.shares) continue;
+  async restore(journal: Journal, now: number, lifetimeMs: number): Promise<void> {
+    const entries = journal.read({
+      from: (stream) => (stream === streamNames.shares ? 1 : Infinity),
+      since: new Date(now - lifetimeMs).toISOString(),
+    });
+    for await (const { message, time, place } of entries) {
       const body = parseJson(message.payload);
       if (parseSubject(message.subject).kind !== "share" || !namesRequest(body)) continue;
-      this.set(requestName(body), {
-        request: body.request,
-        said: place,
-        until: Date.parse(time) + lifetimeMs,
-      });
+      const name = requestName(body);
+      if (this.#answers.has(name)) continue;
+      this.set(name, { request: body.request, said: place, until: Date.parse(time) + lifetimeMs });
     }
   }
 

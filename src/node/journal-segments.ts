@@ -3,11 +3,11 @@
  * number n and the hash of the one before, so the lines prove each other; the hash of a message
  * covers its bytes, its subject and its signature.
  */
-import { open, readdir, readFile } from "node:fs/promises";
+import { open, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { HsmError } from "../errors.js";
 import { assembleMessage, chainStart, type SignedMessage } from "../streams/envelope.js";
-import { streamNames } from "../streams/subjects.js";
+import { streamNames, type StreamName } from "../streams/subjects.js";
 
 /** One message that this node has spoken. */
 export interface JournalEntry {
@@ -35,9 +35,6 @@ export interface Segment {
   readonly path: string;
 }
 
-const newline = 10;
-/** More than the longest line: 64 shares and proofs of 4096 bits. */
-const longestLine = 1 << 20;
 const segmentName = /^(\d{15})\.ndjson$/;
 
 export function segmentPath(directory: string, first: number): string {
@@ -66,8 +63,13 @@ export function formatLine({ stream, subject, payload, signature }: SignedMessag
   return `${JSON.stringify({ stream, subject, payload: text, signature })}\n`;
 }
 
+/** How the lines of a stream's messages begin. */
+export function beginningOf(stream: StreamName): string {
+  return JSON.stringify({ stream }).slice(0, -1);
+}
+
 /** @throws HsmError `ERR_JOURNAL` */
-function parseLine(line: string, where: string): JournalEntry {
+export function parseLine(line: string, where: string): JournalEntry {
   try {
     const { stream, subject, payload, signature } = strings(JSON.parse(line));
     const known = Object.values(streamNames).find((name) => name === stream);
@@ -81,67 +83,9 @@ function parseLine(line: string, where: string): JournalEntry {
   }
 }
 
-/** The ends of a segment, undefined when it is empty, and what was wanted of it. */
-export interface SegmentContent {
-  readonly first: JournalEntry | undefined;
-  readonly last: JournalEntry | undefined;
-  readonly kept: readonly WrittenEntry[];
-}
-
-/**
- * Reads one segment and checks that its entries continue each other, begin with the number of its
- * name and name `keyId` as their signer's key. Only what `keep` wants stays in memory. Of a file that is being
- * written `endOf` tells how far it is: bytes behind that, or behind the last newline, are left out.
- * @throws HsmError `ERR_JOURNAL`
- */
-export async function readSegment(
-  segment: Segment,
-  keyId: string,
-  keep: (entry: JournalEntry) => boolean,
-  endOf: (bytes: Buffer) => number = ({ length }) => length,
-): Promise<SegmentContent> {
-  const whole = await readFile(segment.path);
-  const bytes = whole.subarray(0, endOf(whole));
-  const kept: WrittenEntry[] = [];
-  let first: JournalEntry | undefined;
-  let last: JournalEntry | undefined;
-  for (let from = 0, to = bytes.indexOf(newline); to >= 0; to = bytes.indexOf(newline, from)) {
-    const entry = parseLine(bytes.toString("utf8", from, to), segment.path);
-    if (last === undefined ? entry.n !== segment.first : !continues(entry, last)) {
-      throw damaged(segment.path, `message ${entry.n} does not continue the one before`);
-    }
-    // The one part of a line that no hash covers.
-    if (!entry.message.signature.startsWith(`ed25519 ${keyId} `)) {
-      throw damaged(segment.path, `message ${entry.n} is not signed by this node's identity`);
-    }
-    if (keep(entry)) {
-      kept.push({ ...entry, place: { path: segment.path, offset: from, length: to - from } });
-    }
-    first ??= entry;
-    last = entry;
-    from = to + 1;
-  }
-  return { first, last, kept };
-}
-
 /** Whether `entry` comes right after `last`, or begins the chain when there is none. */
 export function continues(entry: JournalEntry, last: JournalEntry | undefined): boolean {
   return entry.n === (last?.n ?? 0) + 1 && entry.prev === (last?.message.hash ?? chainStart);
-}
-
-/** The last entry of a segment that another one follows. @throws HsmError `ERR_JOURNAL` */
-export async function lastEntry(segment: Segment): Promise<JournalEntry> {
-  const file = await open(segment.path, "r");
-  try {
-    const { size } = await file.stat();
-    const length = Math.min(size, longestLine);
-    const { buffer } = await file.read(Buffer.alloc(length), 0, length, size - length);
-    if (buffer.at(-1) !== newline) throw damaged(segment.path, "the last line has no end");
-    const start = buffer.lastIndexOf(newline, -2) + 1;
-    return parseLine(buffer.toString("utf8", start, length - 1), segment.path);
-  } finally {
-    await file.close();
-  }
 }
 
 /** The entry at a place that was told before. @throws HsmError `ERR_JOURNAL` */

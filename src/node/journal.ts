@@ -3,26 +3,24 @@
  * anybody hears of it. No broker can lose, reorder or deny what a node said; and a node that has
  * crashed continues its chain instead of starting a second one.
  */
-import { mkdir } from "node:fs/promises";
+import { mkdir, readFile } from "node:fs/promises";
 import type { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import type { IdentityKey } from "../identity/identity-key.js";
 import { syncDirectory } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
 import { chainStart, signMessage, verifyMessage } from "../streams/envelope.js";
-import type { StreamName } from "../streams/subjects.js";
+import { streamNames, type StreamName } from "../streams/subjects.js";
 import { GroupCommit } from "./group-commit.js";
 import {
-  continues,
   damaged,
   formatLine,
-  lastEntry,
   listSegments,
-  readSegment,
   segmentPath,
   type JournalEntry,
   type WrittenEntry,
 } from "./journal-segments.js";
+import { stretchesBefore, type JournalEnd } from "./journal-tail.js";
 import { cutUnfinished, endOfLines, SegmentFile } from "./segment-file.js";
 
 const defaultSegmentBytes = 16 << 20;
@@ -36,6 +34,15 @@ export interface JournalOptions {
   readonly segmentBytes?: number;
   /** Called once when the disk fails. Nothing can be said any more: the process must end. */
   readonly onFailure: (error: HsmError) => void;
+}
+
+export interface Wanted {
+  /** The number from which on a stream's messages are wanted; Infinity for none. */
+  readonly from: (stream: StreamName | "") => number;
+  /** Numbers that are wanted whatever their stream is. */
+  readonly also?: readonly number[];
+  /** Nothing before this time, RFC 3339. */
+  readonly since?: string;
 }
 
 interface Spoken {
@@ -68,26 +75,23 @@ export class Journal {
   }
 
   /**
-   * Opens the journal where it ended. A torn last line is cut; everything back to the first message
-   * that `isNeeded` does not want is read, and must hold together.
-   * @returns the journal, and the needed entries, oldest first
+   * Opens the journal where it ended. A torn last line is cut; the lines before it must hold together.
    * @throws HsmError `ERR_JOURNAL`
    */
-  static async open(
-    options: JournalOptions,
-    isNeeded: (entry: JournalEntry) => boolean,
-  ): Promise<{ journal: Journal; recent: WrittenEntry[] }> {
+  static async open(options: JournalOptions): Promise<Journal> {
     const { directory, log } = options;
     await mkdir(directory, { recursive: true, mode: 0o700 });
     const newest = (await listSegments(directory)).at(-1);
-    if (newest === undefined) {
-      return { journal: new Journal(options, undefined, undefined), recent: [] };
-    }
+    if (newest === undefined) return new Journal(options, undefined, undefined);
     const cut = await cutUnfinished(newest.path);
     if (cut > 0) log.warn({ bytes: cut, path: newest.path }, "unfinished last line cut off");
-    const { last, recent } = await readTail(options, isNeeded);
-    if (last !== undefined) requireSigned(options.cluster, last, newest.path);
-    return { journal: new Journal(options, last, await SegmentFile.open(newest.path)), recent };
+    const segment = await SegmentFile.open(newest.path);
+    try {
+      return new Journal(options, await lastOf(options, segment), segment);
+    } catch (error) {
+      await segment.close();
+      throw error;
+    }
   }
 
   /** The last message spoken; undefined before the first. */
@@ -111,10 +115,26 @@ export class Journal {
     return this.#commits.add({ entry, line: Buffer.from(formatLine(message)) });
   }
 
-  /** What was said from number `from` and from `time` (RFC 3339) on and is on disk, oldest first. */
-  async since(from: number, time: string): Promise<WrittenEntry[]> {
-    const isNeeded = (entry: JournalEntry): boolean => entry.n >= from && entry.time >= time;
-    return (await readTail(this.#options, isNeeded, this.#segment?.size)).recent;
+  /**
+   * What is wanted of all that is on disk, newest first.
+   * @throws HsmError `ERR_JOURNAL`
+   */
+  async *read({ from, also = [], since = "" }: Wanted): AsyncGenerator<WrittenEntry> {
+    if (this.#segment === undefined) return;
+    const { directory, key } = this.#options;
+    const { path, size } = this.#segment;
+    const streams = Object.values(streamNames);
+    const earliest = Math.min(...streams.map((stream) => from(stream)), ...also);
+    const isWanted = ({ n, time, message }: JournalEntry): boolean =>
+      time >= since && (n >= from(message.stream) || also.includes(n));
+    for await (const stretch of stretchesBefore(directory, key.publicKey.keyId, { path, size })) {
+      const { first, last } = stretch;
+      const hasSome =
+        also.some((n) => n >= first.n && n <= last.n) ||
+        streams.some((stream) => last.n >= from(stream) && stretch.has(stream));
+      if (hasSome) yield* stretch.entries().filter(isWanted);
+      if (first.n <= earliest || first.time < since) return;
+    }
   }
 
   /** Resolves when everything spoken is on disk and the file is closed. */
@@ -145,6 +165,13 @@ export class Journal {
   }
 }
 
+/** Oldest first. @throws HsmError `ERR_JOURNAL` */
+export async function allOf(journal: Journal, wanted: Wanted): Promise<WrittenEntry[]> {
+  const entries: WrittenEntry[] = [];
+  for await (const entry of journal.read(wanted)) entries.push(entry);
+  return entries.toReversed();
+}
+
 /**
  * Reads every message of the journal and checks the chain and each signature.
  * @returns how many messages there are
@@ -155,62 +182,39 @@ export async function verifyJournal(
   key: IdentityKey,
   cluster: Cluster,
 ): Promise<number> {
-  let before: JournalEntry | undefined;
-  const segments = await listSegments(directory);
-  for (const segment of segments) {
-    const check = (entry: JournalEntry): boolean => {
-      requireSigned(cluster, entry, segment.path);
-      return false;
-    };
-    // Its node may be running, or have been killed.
-    const endOf = segment === segments.at(-1) ? endOfLines : undefined;
-    const { first, last } = await readSegment(segment, key.publicKey.keyId, check, endOf);
-    if (first !== undefined && !continues(first, before)) {
-      throw damaged(segment.path, `it does not continue message ${before?.n ?? 0}`);
-    }
-    before = last ?? before;
+  const path = (await listSegments(directory)).at(-1)?.path;
+  if (path === undefined) return 0;
+  // Its node may be running, or have been killed.
+  const size = endOfLines(await readFile(path));
+  let count = 0;
+  for await (const stretch of stretchesBefore(directory, key.publicKey.keyId, { path, size })) {
+    for (const entry of stretch.entries()) requireSigned(cluster, entry);
+    count = Math.max(count, stretch.last.n);
   }
-  return before?.n ?? 0;
+  return count;
 }
 
-/** The segments from the newest, up to its byte `end`, back to the one whose first entry is not needed. */
-async function readTail(
-  { directory, key }: Pick<JournalOptions, "directory" | "key">,
-  isNeeded: (entry: JournalEntry) => boolean,
-  end?: number,
-): Promise<{ last: JournalEntry | undefined; recent: WrittenEntry[] }> {
-  const segments = await listSegments(directory);
-  if (segments[0] !== undefined && segments[0].first !== 1) {
-    throw damaged(directory, `messages 1 to ${segments[0].first - 1} are missing`);
+async function lastOf(
+  { directory, key, cluster }: JournalOptions,
+  end: JournalEnd,
+): Promise<JournalEntry | undefined> {
+  let last: WrittenEntry | undefined;
+  let stretches = 0;
+  for await (const stretch of stretchesBefore(directory, key.publicKey.keyId, end)) {
+    const [newest] = stretch.entries();
+    last ??= newest;
+    // The newest may be a single line, in a file of its own.
+    if (++stretches === 2) break;
   }
-  const parts: (readonly WrittenEntry[])[] = [];
-  let last: JournalEntry | undefined;
-  for (let at = segments.length - 1; at >= 0; at--) {
-    const segment = segments[at];
-    if (segment === undefined) break;
-    const endOf = at === segments.length - 1 && end !== undefined ? () => end : undefined;
-    const content = await readSegment(segment, key.publicKey.keyId, isNeeded, endOf);
-    const { first, last: newest, kept } = content;
-    const older = segments[at - 1];
-    const before = older === undefined ? undefined : await lastEntry(older);
-    // A crash may have come between making a segment and its first line.
-    const isContinued =
-      first === undefined ? segment.first === (before?.n ?? 0) + 1 : continues(first, before);
-    if (!isContinued) {
-      throw damaged(segment.path, `it does not continue message ${before?.n ?? 0}`);
-    }
-    last ??= newest ?? before;
-    parts.unshift(kept);
-    if (first !== undefined && !isNeeded(first)) break;
-  }
-  return { last, recent: parts.flat() };
+  if (last !== undefined) requireSigned(cluster, last);
+  return last;
 }
 
 /** The signature too, of the last line because no later one covers it. */
-function requireSigned(cluster: Cluster, { n, message }: JournalEntry, where: string): void {
+function requireSigned(cluster: Cluster, { n, message, place }: WrittenEntry): void {
   try {
     verifyMessage(cluster, message);
   } catch (cause) {
-    throw damaged(where, `message ${n} has no good signature`, cause);
+    throw damaged(place.path, `message ${n} has no good signature`, cause);
   }
 }

@@ -9,7 +9,7 @@ import { verifyMessage, type SignedMessage } from "../streams/envelope.js";
 import type { StreamReader } from "../streams/read.js";
 import { formatSubject, streamNames, type StreamName } from "../streams/subjects.js";
 import { parseJson } from "../validate.js";
-import type { Journal } from "./journal.js";
+import { allOf, type Journal } from "./journal.js";
 import { damaged, type JournalEntry } from "./journal-segments.js";
 import type { NodeOutbox } from "./outbox.js";
 
@@ -48,7 +48,11 @@ export async function reconcile(options: ReconcileOptions): Promise<readonly Jou
     return { stream, hash: own?.hash, n: own === undefined ? 0 : numberOf(own) };
   });
   const since = new Date(Date.parse(last?.time ?? "") - lossWindowMs || 0).toISOString();
-  const entries = await journal.since(Math.min(...heads.map(({ n }) => n)), since);
+  const behind = (stream: string): number => {
+    const numbers = heads.filter((head) => head.stream === stream).map(({ n }) => n);
+    return numbers.length === 0 ? Infinity : Math.max(...numbers) + 1;
+  };
+  const entries = await allOf(journal, { from: behind, also: heads.map(({ n }) => n), since });
   for (const { stream, n, hash } of heads) {
     if (n > (last?.n ?? 0)) {
       throw damaged(
@@ -61,10 +65,9 @@ export async function reconcile(options: ReconcileOptions): Promise<readonly Jou
       throw damaged(stream, `it has another message ${n} of this node than the journal`);
     }
   }
-  const lost = entries.filter(({ n, message }) => {
-    const ofStream = heads.filter(({ stream }) => stream === message.stream);
-    return n > Math.max(...ofStream.map((head) => head.n)) && n <= outbox.published;
-  });
+  const lost = entries.filter(
+    ({ n, message }) => n >= behind(message.stream) && n <= outbox.published,
+  );
   for (const entry of lost) void outbox.publish(entry);
   return lost;
 }

@@ -26,7 +26,7 @@ import { Custody } from "./custody.js";
 import { figuresOf, type NodeFigures } from "./figures.js";
 import { HistoryGuard, rememberedRequests } from "./history-guard.js";
 import { IgnoredMessages } from "./ignored.js";
-import { Journal } from "./journal.js";
+import { allOf, Journal } from "./journal.js";
 import type { WrittenEntry } from "./journal-segments.js";
 import { KeyDirectory } from "./key-directory.js";
 import { KeyStore } from "./key-store.js";
@@ -108,8 +108,8 @@ interface Files {
   /** Up to which message of the journal its streams had everything, and where that is remembered. */
   readonly published: number;
   readonly markerPath: string;
-  /** What this node has said since then, or lately. */
-  readonly recent: readonly WrittenEntry[];
+  /** What this node has said since then, until it is on its way again. */
+  readonly unpublished: WrittenEntry[];
 }
 
 /** What an earlier life has left on the disk. */
@@ -122,14 +122,12 @@ async function openFiles(options: NodeOptions, undo: Undo): Promise<Files> {
   const rates = await RateLimits.open(dataDir, now);
   const markerPath = join(dataDir, "published");
   const published = await readMarker(markerPath);
-  const since = new Date(now() - answerLifetimeMs).toISOString();
-  const { journal, recent } = await Journal.open(
-    { directory: join(dataDir, "journal"), key, cluster, log, onFailure },
-    ({ n, time }) => n > published || time >= since,
-  );
+  const directory = join(dataDir, "journal");
+  const journal = await Journal.open({ directory, key, cluster, log, onFailure });
   undo.push(() => journal.close());
+  const unpublished = await allOf(journal, { from: () => published + 1 });
   const answers = new Answers();
-  answers.restore(recent, answerLifetimeMs);
+  await answers.restore(journal, now(), answerLifetimeMs);
   const checkpoints = await Checkpoints.open({
     dataDir,
     node,
@@ -141,7 +139,7 @@ async function openFiles(options: NodeOptions, undo: Undo): Promise<Files> {
     intervalMs: checkpointSeconds * 1000,
   });
   undo.push(() => checkpoints.close());
-  return { store, rates, journal, answers, checkpoints, published, markerPath, recent };
+  return { store, rates, journal, answers, checkpoints, published, markerPath, unpublished };
 }
 
 interface BusParts {
@@ -235,7 +233,7 @@ async function readHistory(
  */
 async function sayWhatIsUnsaid(
   options: NodeOptions,
-  { journal, published, recent }: Files,
+  { journal, unpublished }: Files,
   { reader, outbox }: BusParts,
   { directory }: History,
 ): Promise<() => Promise<void>> {
@@ -249,7 +247,7 @@ async function sayWhatIsUnsaid(
     if (messages > 0) log.warn({ messages }, "the broker had lost messages; published again");
   };
   await persist(options, compare);
-  for (const entry of recent.filter(({ n }) => n > published)) {
+  for (const entry of unpublished.splice(0)) {
     void outbox.publish(entry);
     directory.hasSaid(entry.message);
   }

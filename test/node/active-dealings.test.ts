@@ -60,7 +60,7 @@ describe("a share of a key that was active", () => {
     });
     for (const message of messages) directory.apply(message);
     const own = { directory: join(dataDir, "journal"), key: keys.n1, cluster, log };
-    const { journal } = await Journal.open({ ...own, onFailure: () => undefined }, () => false);
+    const journal = await Journal.open({ ...own, onFailure: () => undefined });
     const outbox = new NodeOutbox({
       journal,
       publisher: {

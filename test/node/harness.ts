@@ -78,7 +78,7 @@ export async function startHarness(nodes: readonly string[] = nodeNames): Promis
         onFailure: () => undefined,
       };
       const directory = join(dataDir(name), "journal");
-      const { journal } = await Journal.open({ ...options, directory }, () => false);
+      const journal = await Journal.open({ ...options, directory });
       const entry = await journal.speak(stream, subject, body);
       await journal.close();
       return entry;

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import type { HsmError } from "../../src/errors.js";
 import { silentLogger } from "../../src/log.js";
-import { Journal, verifyJournal } from "../../src/node/journal.js";
+import { allOf, Journal, verifyJournal, type Wanted } from "../../src/node/journal.js";
 import type { JournalEntry } from "../../src/node/journal-segments.js";
 import { verifyMessage } from "../../src/streams/envelope.js";
 import { streamNames } from "../../src/streams/subjects.js";
@@ -28,13 +28,19 @@ describe("the journal", () => {
 
   const open = async (
     segmentBytes = 16 << 20,
-    isNeeded: (entry: JournalEntry) => boolean = () => true,
+    from = 1,
     onFailure: (error: HsmError) => void = () => undefined,
     path = directory,
   ): Promise<{ journal: Journal; recent: JournalEntry[] }> => {
     const log = silentLogger;
     const options = { directory: path, key: keys.n1, cluster, log, segmentBytes, onFailure };
-    return await Journal.open(options, isNeeded);
+    const journal = await Journal.open(options);
+    try {
+      return { journal, recent: await allOf(journal, { from: () => from }) };
+    } catch (error) {
+      await journal.close();
+      throw error;
+    }
   };
   const write = async (count: number, segmentBytes?: number): Promise<JournalEntry[]> => {
     const { journal } = await open(segmentBytes);
@@ -79,10 +85,71 @@ describe("the journal", () => {
     // An old file may be damaged: a start does not read it, a check does.
     const [oldest = ""] = await segments();
     await writeFile(oldest, (await readFile(oldest, "utf8")).replace("message 0", "message X"));
-    const { journal, recent } = await open(1000, ({ n }) => n > 15);
+    const { journal, recent } = await open(1000, 16);
     expect(recent.map(({ n }) => n)).to.deep.equal([16, 17, 18, 19, 20]);
     await journal.close();
     expect(await codeOf(verifyJournal(directory, keys.n1, cluster))).to.equal("ERR_JOURNAL");
+  });
+
+  /** Some 3 MiB in one file; every 2,000th message is on THSM_KEY. */
+  const writeLong = async (): Promise<string> => {
+    const { journal } = await open();
+    await Promise.all(
+      Array.from({ length: 8000 }, (_, i) => {
+        const body = { text: `message ${i + 1}.`, time: new Date(i * 1000).toISOString() };
+        return journal.speak(i % 2000 === 0 ? streamNames.keys : streamNames.audit, subject, body);
+      }),
+    );
+    await journal.close();
+    return (await segments())[0] ?? "";
+  };
+
+  it("reads of a long file only the parts that have something wanted", async () => {
+    const path = await writeLong();
+    await writeFile(path, (await readFile(path, "utf8")).replace("message 3000.", "message 3OOO."));
+    const { journal, recent } = await open(undefined, 7999);
+    const numbers = async (wanted: Wanted) => (await allOf(journal, wanted)).map(({ n }) => n);
+    const from = (stream: string) => (stream === streamNames.keys ? 2 : Infinity);
+    expect(recent.map(({ n }) => n)).to.deep.equal([7999, 8000]);
+    expect(await numbers({ from, also: [0, 7, 5000] })).to.deep.equal([7, 2001, 4001, 5000, 6001]);
+    const since = new Date(4000_000).toISOString();
+    expect(await numbers({ from, also: [7], since })).to.deep.equal([4001, 6001]);
+    expect(await codeOf(numbers({ from, also: [3000] }))).to.equal("ERR_JOURNAL");
+    await journal.close();
+    expect(await codeOf(verifyJournal(directory, keys.n1, cluster))).to.equal("ERR_JOURNAL");
+  });
+
+  it("tells where each line of a long file stands, and misses none that is taken out of it", async () => {
+    const path = await writeLong();
+    const { journal } = await open();
+    const all = await allOf(journal, { from: () => 1 });
+    await journal.close();
+    const whole = await readFile(path, "latin1");
+    const lines = all.map(({ place }) => whole.slice(place.offset, place.offset + place.length));
+    expect(`${lines.join("\n")}\n`).to.equal(whole);
+    // Around the place where the newest piece that is read begins.
+    const seam = all.findIndex(({ place }) => place.offset > whole.length - (256 << 10));
+    for (let gone = seam - 2; gone <= seam + 2; gone++) {
+      await writeFile(path, `${lines.toSpliced(gone, 1).join("\n")}\n`);
+      expect(await codeOf(open()), `line ${gone}`).to.equal("ERR_JOURNAL");
+    }
+  });
+
+  it("reads lines that are longer than the pieces that it reads", async () => {
+    const { journal } = await open();
+    for (const length of [700_000, 5, 300_000, 300_000]) await speak(journal, "x".repeat(length));
+    await journal.close();
+    expect(await verifyJournal(directory, keys.n1, cluster)).to.equal(4);
+  });
+
+  it("is read whole while it goes on into new files", async () => {
+    const { journal } = await open(1000);
+    for (let i = 1; i <= 40; i++) {
+      const reading = allOf(journal, { from: () => 1 });
+      await speak(journal, "x".repeat(i * 37));
+      expect(await reading).to.have.length(i - 1);
+    }
+    await journal.close();
   });
 
   it("cuts off a last line that a crash has torn at any byte", async () => {
@@ -110,7 +177,9 @@ describe("the journal", () => {
     const { length: end } = (await readFile(path, "utf8")).trimEnd();
     const late = Array.from({ length: 8 }, (_, i) => speak(journal, `late ${i}`));
     const last = (await Promise.all(late)).at(-1);
-    expect((await journal.since(1, "")).at(-1)?.message.hash).to.equal(last?.message.hash);
+    expect((await allOf(journal, { from: () => 1 })).at(-1)?.message.hash).to.equal(
+      last?.message.hash,
+    );
     const whole = await readFile(path);
     expect(whole.length).to.be.greaterThan(200_000);
     expect(await verifyJournal(directory, keys.n1, cluster)).to.equal(28);
@@ -163,7 +232,7 @@ describe("the journal", () => {
       for (const [i, path] of paths.entries()) {
         if (i !== at) await cp(path, join(copy, path.slice(directory.length)));
       }
-      const opening = open(1000, () => true, undefined, copy);
+      const opening = open(1000, 1, undefined, copy);
       expect(await codeOf(opening)).to.equal("ERR_JOURNAL");
     }
     const newest = paths.at(-1) ?? "";
@@ -172,10 +241,16 @@ describe("the journal", () => {
     expect(await codeOf(open(1000))).to.equal("ERR_JOURNAL");
   });
 
+  it("refuses an empty file that does not follow the last message", async () => {
+    await write(2, 1);
+    await writeFile(join(directory, "000000000000004.ndjson"), "");
+    expect(await codeOf(open())).to.equal("ERR_JOURNAL");
+  });
+
   it("refuses another identity's journal", async () => {
     await write(1);
     const options = { directory, cluster, log: silentLogger, onFailure: () => undefined };
-    const opening = Journal.open({ ...options, key: keys.n2 }, () => true);
+    const opening = Journal.open({ ...options, key: keys.n2 });
     expect(await codeOf(opening)).to.equal("ERR_JOURNAL");
   });
 

@@ -14,7 +14,7 @@ describe("a node's outbox", () => {
     const dir = mkdtempSync(join(tmpdir(), "thsm-outbox-"));
     const { cluster, keys } = memoryCluster();
     const own = { directory: join(dir, "journal"), key: keys.n1, cluster, log: silentLogger };
-    const { journal } = await Journal.open({ ...own, onFailure: () => undefined }, () => true);
+    const journal = await Journal.open({ ...own, onFailure: () => undefined });
     const outbox = new NodeOutbox({
       journal,
       publisher: {

@@ -85,7 +85,7 @@ async function startNode(dataDir: string, options: NodeOptions = {}): Promise<No
   });
   for (const message of made) directory.apply(message);
   const own = { directory: join(dataDir, "journal"), key: keys.n1, cluster, log };
-  const { journal } = await Journal.open({ ...own, onFailure: () => undefined }, () => false);
+  const journal = await Journal.open({ ...own, onFailure: () => undefined });
   const said: Said[] = [];
   const outbox = new NodeOutbox({
     journal,

@@ -75,7 +75,7 @@ describe("the request handler", () => {
     const log = silentLogger;
     const directoryPath = join(dataDir, "journal");
     const options = { directory: directoryPath, key: keys.n1, cluster, log };
-    ({ journal } = await Journal.open({ ...options, onFailure: () => undefined }, () => true));
+    journal = await Journal.open({ ...options, onFailure: () => undefined });
     outbox = new NodeOutbox({
       journal,
       publisher,
@@ -235,7 +235,7 @@ describe("the request handler", () => {
     const message = request();
     const { rid } = await answer(message);
     const restored = new Answers();
-    restored.restore(await journal.since(1, ""), 150_000);
+    await restored.restore(journal, 0, 150_000);
     const given = restored.get(requestName(readRequest(message)));
     expect(given?.request).to.equal(message.hash);
     const said = await given?.said;

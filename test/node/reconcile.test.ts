@@ -1,0 +1,61 @@
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { silentLogger } from "../../src/log.js";
+import { Journal } from "../../src/node/journal.js";
+import { reconcile, type ReconcileOptions } from "../../src/node/reconcile.js";
+import { signMessage, type SignedMessage } from "../../src/streams/envelope.js";
+import { streamNames } from "../../src/streams/subjects.js";
+import { codeOf } from "../support/errors.js";
+import { memoryCluster } from "./memory-cluster.js";
+
+const { cluster, keys } = memoryCluster();
+const { shares, audit, keys: keyStream } = streamNames;
+
+describe("the journal against the streams", () => {
+  let directory: string;
+  let journal: Journal;
+  let said: SignedMessage[];
+  beforeEach(async () => {
+    directory = mkdtempSync(join(tmpdir(), "thsm-reconcile-"));
+    const options = { directory, key: keys.n1, cluster, log: silentLogger };
+    journal = await Journal.open({ ...options, onFailure: () => undefined });
+    const time = new Date().toISOString();
+    const entries = [keyStream, audit, shares, keyStream, shares, audit, shares].map((stream) =>
+      journal.speak(stream, "thsm.v1.audit.node.n1", { time }),
+    );
+    said = (await Promise.all(entries)).map(({ message }) => message);
+  });
+  afterEach(async () => {
+    await journal.close();
+    rmSync(directory, { recursive: true, force: true });
+  });
+
+  /** Which numbers are published again, when the streams end with these messages. */
+  const again = async (share?: SignedMessage, event?: SignedMessage, key?: SignedMessage) => {
+    const published: number[] = [];
+    await reconcile({
+      node: "n1",
+      cluster,
+      journal,
+      lastKeyEvent: key,
+      reader: { last: (stream: string) => Promise.resolve(stream === shares ? share : event) },
+      outbox: { published: 7, publish: ({ n }: { n: number }) => published.push(n) },
+    } as unknown as ReconcileOptions);
+    return published;
+  };
+
+  it("publishes again what each stream has lost, in its order", async () => {
+    expect(await again(said[6], said[5], said[3])).to.deep.equal([]);
+    expect(await again(said[2], said[5], said[0])).to.deep.equal([4, 5, 7]);
+    expect(await again()).to.deep.equal([1, 2, 3, 4, 5, 6, 7]);
+  });
+
+  it("refuses another message of the same number, also where the journal's is of another stream", async () => {
+    for (const n of [2, 3, 8]) {
+      const other = signMessage(keys.n1, shares, "thsm.v1.audit.node.n1", { n });
+      expect(await codeOf(again(other, said[5], said[3])), `${n}`).to.equal("ERR_JOURNAL");
+    }
+  });
+});
