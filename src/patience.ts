@@ -5,7 +5,7 @@ const samples = 64;
 const fewSamples = 8;
 const firstMs = 2000;
 const leastMs = 250;
-const mostMs = 5000;
+export const mostPatienceMs = 5000;
 /** An answer is late when it takes so many times the recent 95th percentile. */
 const lateFactor = 3;
 
@@ -22,6 +22,6 @@ export class Patience {
     if (this.#recent.length < fewSamples) return firstMs;
     const sorted = this.#recent.toSorted((a, b) => a - b);
     const p95 = sorted[Math.floor(sorted.length * 0.95)] ?? firstMs;
-    return Math.min(mostMs, Math.max(leastMs, lateFactor * p95));
+    return Math.min(mostPatienceMs, Math.max(leastMs, lateFactor * p95));
   }
 }

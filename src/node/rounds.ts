@@ -8,7 +8,7 @@ import { describeError, HsmError, RoundError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { toBase64url } from "../identity/encoding.js";
 import type { IdentityKey } from "../identity/identity-key.js";
-import { Patience } from "../patience.js";
+import { mostPatienceMs, Patience } from "../patience.js";
 import { messageHeaders, type SignedMessage } from "../streams/envelope.js";
 import { verifySender } from "../streams/open.js";
 import { readWords, signWords, type SignedWords } from "../streams/rounds.js";
@@ -20,7 +20,7 @@ import type { IgnoredMessages } from "./ignored.js";
 const parts = 3;
 /** Of words that others have said, those of one node half of them: most come before their request has been read here. */
 const maxBytes = 32 << 20;
-/** How long words are kept, for requests that have not come yet and for whoever still asks. */
+/** How long words are kept at most, for requests that have not come yet and for whoever still asks. */
 const keptMs = 30_000;
 const mostQuestions = 100;
 
@@ -93,7 +93,12 @@ export class Rounds {
       throw new RoundError([], "this node has begun with the request before: ask anew");
     }
     const openedMs = performance.now();
-    Object.assign(round, { openedMs, keptUntilMs: openedMs + keptMs, untilMs: openedMs + leftMs });
+    const keptUntilMs = openedMs + keptMs;
+    Object.assign(round, {
+      openedMs,
+      keptUntilMs,
+      untilMs: Math.max(keptUntilMs, openedMs + leftMs),
+    });
     const own = signWords(key, { node, boot, request, words: words.map(toBase64url) });
     round.words.set(node, own);
     const others = [...nodes.values()].filter((name) => name !== node);
@@ -117,6 +122,8 @@ export class Rounds {
       await news(round, () => said().length === nodes.size, waitMs / parts);
     }
     this.#patience.learn(performance.now() - openedMs);
+    // All have begun to wait, so their questions end soon: a busy node would hold tens of megabytes for nobody.
+    if (said().length === nodes.size) round.keptUntilMs = performance.now() + mostPatienceMs;
     return [...nodes.values()].map(wordsOf);
   }
 

@@ -1,5 +1,6 @@
 /** @module What nodes tell each other before they sign together, on a bus that loses, repeats, reorders and forges. */
 import { randomBytes } from "node:crypto";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect } from "chai";
 import type { Msg, MsgHdrs, NatsConnection } from "nats";
 import { RoundError } from "../../src/errors.js";
@@ -163,6 +164,31 @@ describe("a round", function () {
     expect(parties).to.deep.equal([]);
     const own = bus.sent.filter(({ from }) => from === "n1").map(({ data }) => toHex(data));
     expect(new Set(own)).to.have.property("size", 1);
+  });
+
+  it("is repeated for as long as somebody may wait for it, and not kept when all have had their time", async () => {
+    const [whole, broken] = [anyRequest(), anyRequest()];
+    await all(whole);
+    await Promise.all(["n1", "n2"].map((node) => bus.exchange(node, broken, undefined, 2)));
+    const said = bus.sent.filter(({ from, to, how }) => `${from} ${to} ${how}` === "n2 n1 say");
+    /** How many words n1 repeats, of either round, so much later. */
+    const repeatedAfter = async (ms: number): Promise<number[]> => {
+      const now = performance.now() + ms;
+      performance.now = () => now;
+      bus.rounds.get("n1")?.forgetExpired();
+      Reflect.deleteProperty(performance, "now");
+      const counts = [];
+      for (const one of said.slice(0, 2)) {
+        const before = bus.sent.length;
+        bus.deliver({ ...one, subject: "thsm.v1.round.n2.n1.ask" });
+        await nextTurn();
+        counts.push(bus.sent.length - before);
+      }
+      return counts;
+    };
+    expect(await repeatedAfter(2000)).to.deep.equal([2, 1]);
+    expect(await repeatedAfter(6000)).to.deep.equal([0, 1]);
+    expect((await rejection(bus.exchange("n1", whole), RoundError)).message).to.contain("before");
   });
 
   it("takes words from nobody but the node that signed them, and the first of its words", async () => {
