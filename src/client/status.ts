@@ -11,7 +11,6 @@ import {
 import { HsmError } from "../errors.js";
 import type { Role } from "../identity/cluster.js";
 import { endingFiles, endingServers } from "../streams/certificates.js";
-import type { StoredMessage } from "../streams/envelope.js";
 import { greetings, type Greeting } from "../streams/greetings.js";
 import { nodesWithShare, unconfirmedNodes } from "../keys/dealing.js";
 import type { KeyState } from "../keys/key-life.js";
@@ -23,7 +22,6 @@ import { readShare } from "../streams/open.js";
 import { allKeys, answeredSubject, streamNames } from "../streams/subjects.js";
 import { Ledger, ledgerSubjects, readLedger } from "../evidence/ledger.js";
 import { openMember, readMember, type OpenMember } from "../members/member.js";
-import { parseJson } from "../validate.js";
 import {
   needsOf,
   standingOf,
@@ -320,11 +318,12 @@ async function keysOf(
   older: OlderShares[];
   custody: KeyCustody;
 }> {
-  const lives = new KeyLives(cluster);
+  // A node's one-time key concerns who deals to it, and no rule: these are two in five of a key's events.
+  const lives = new KeyLives(cluster, { needs: (type) => type !== "ready" });
   const last = await reader.lastSeq(streamNames.keys, allKeys);
   for await (const entry of reader.replay(streamNames.keys, 1, last)) {
     try {
-      if ("message" in entry && !isReadiness(entry.message)) lives.apply(entry.message);
+      if ("message" in entry) lives.apply(entry.message);
     } catch (error) {
       // What is against the rules changes no key; the audit tells of it.
       if (!(error instanceof HsmError)) throw error;
@@ -344,12 +343,6 @@ async function keysOf(
     }
   }
   return { counts, needs, older, custody: custodyOf(lives.all(), Date.now()) };
-}
-
-/** A node's one-time key concerns who deals to it, and no rule: these are two in five of a key's events. */
-function isReadiness({ payload }: StoredMessage): boolean {
-  const event = parseJson(payload);
-  return typeof event === "object" && event !== null && "type" in event && event.type === "ready";
 }
 
 interface Looked {

@@ -1,9 +1,10 @@
 /** @module Every key that THSM_KEY tells of: its messages, verified and applied by the rules of key-life. */
 import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
-import { verifyMessage, type StoredMessage } from "../streams/envelope.js";
+import type { StoredMessage, verifyMessage } from "../streams/envelope.js";
 import type { KeyEvent } from "../streams/keys.js";
 import { readKeyEvent, verifySender } from "../streams/open.js";
+import { parseJson } from "../validate.js";
 import { advanceKey, isRefusal, type KeyRecord } from "./key-life.js";
 
 /** An event that was legal, and the key as it is after it. */
@@ -12,13 +13,19 @@ export interface KeyChange {
   readonly record: KeyRecord;
 }
 
+export interface KeyLivesOptions {
+  readonly verify?: typeof verifyMessage | undefined;
+  /** Whether the reader needs a node's event, by what that claims. It does not pay for checking the others. */
+  readonly needs?: (type: string, node: unknown) => boolean;
+}
+
 export class KeyLives {
   readonly #cluster: Cluster;
-  readonly #verify: typeof verifyMessage;
+  readonly #options: KeyLivesOptions;
   readonly #records = new Map<string, KeyRecord>();
 
-  constructor(cluster: Cluster, verify: typeof verifyMessage = verifyMessage) {
-    this.#verify = verify;
+  constructor(cluster: Cluster, options: KeyLivesOptions = {}) {
+    this.#options = options;
     this.#cluster = cluster;
   }
 
@@ -32,7 +39,7 @@ export class KeyLives {
   }
 
   /**
-   * Applies the next message of the stream. Undefined for an event type of a later version.
+   * Applies the next message of the stream. Undefined where `open` is.
    * @throws HsmError what `open` and `take` throw, for a message that changes nothing
    */
   apply(message: StoredMessage): KeyChange | undefined {
@@ -41,19 +48,18 @@ export class KeyLives {
   }
 
   /**
-   * The event of a message, its sender verified. Undefined for a type of a later version.
+   * The event of a message, its sender verified. Undefined for a type of a later version, and for one that is not needed.
    * @throws HsmError `ERR_INVALID_MESSAGE`, `ERR_INVALID_SIGNATURE`, `ERR_UNKNOWN_SENDER`
    */
   open(message: StoredMessage): KeyEvent | undefined {
-    const event = readKeyEvent(message);
+    const { verify, needs } = this.#options;
+    const plain = parseJson(message.payload);
+    const { type, node }: { type?: unknown; node?: unknown } = Object(plain);
+    if (typeof type === "string" && node !== undefined && needs?.(type, node) === false)
+      return undefined;
+    const event = readKeyEvent(message, plain);
     if (event === undefined) return undefined;
-    verifySender(
-      this.#cluster,
-      message,
-      event,
-      "client" in event ? "client" : "node",
-      this.#verify,
-    );
+    verifySender(this.#cluster, message, event, "client" in event ? "client" : "node", verify);
     return event;
   }
 

@@ -15,7 +15,6 @@ import type { SignedMessage, StoredMessage, verifyMessage } from "../streams/env
 import type { KeyEvent } from "../streams/keys.js";
 import { readKeyEvent } from "../streams/open.js";
 import { parseSubject, streamNames } from "../streams/subjects.js";
-import { parseJson } from "../validate.js";
 import type { IgnoredMessages } from "./ignored.js";
 import type { ShareBinding } from "./key-store.js";
 
@@ -121,7 +120,10 @@ export class KeyDirectory {
 
   constructor(options: KeyDirectoryOptions) {
     this.#options = options;
-    this.#lives = new KeyLives(options.cluster, options.verify);
+    this.#lives = new KeyLives(options.cluster, {
+      verify: options.verify,
+      needs: (type, node) => ofAll.has(type) || (ofOneself.has(type) && node === options.node),
+    });
   }
 
   /** This node's part in the key's present dealing, or in that of an epoch. */
@@ -201,7 +203,6 @@ export class KeyDirectory {
     const { node, onChange, onRedeal, onRefresh, onCopy } = this.#options;
     // Certificates and data of applications: no node needs them.
     if (parseSubject(message.subject).kind === "object") return;
-    if (!concerns(node, parseJson(message.payload))) return;
     const event = this.#lives.open(message);
     if (event === undefined) return;
     const isOwn = "node" in event && event.node === node;
@@ -251,15 +252,9 @@ export class KeyDirectory {
 }
 
 /**
- * Whether a rule, or this node's memory of what it said, looks at the event. The others are their
- * dealer's concern: a start does not pay for them.
+ * Nodes' events at which a rule looks, and below those for this node's memory of what it said. The others are their
+ * dealer's concern.
  */
-function concerns(node: string, event: unknown): boolean {
-  if (typeof event !== "object" || event === null || !("node" in event)) return true;
-  const type = "type" in event ? String(event.type) : "";
-  return ofAll.has(type) || (ofOneself.has(type) && event.node === node);
-}
-
 const ofAll: ReadonlySet<string> = new Set<KeyEvent["type"]>([
   "accepted",
   "rejected",

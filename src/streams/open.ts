@@ -60,8 +60,10 @@ export function readShare(message: SignedMessage): ShareMessage {
 }
 
 /** @see readRequest. Undefined for an event type of a later version: readers skip those. */
-export function readKeyEvent(message: SignedMessage): KeyEvent | undefined {
-  const plain = parseJson(message.payload);
+export function readKeyEvent(
+  message: SignedMessage,
+  plain: unknown = parseJson(message.payload),
+): KeyEvent | undefined {
   const type = typeOf(plain);
   const { key } = subjectOf(message, "key");
   if (!isKnown(keyEvents, type)) return undefined;
