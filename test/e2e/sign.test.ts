@@ -2,7 +2,7 @@
 import { expect } from "chai";
 import { constants, createHash, createPublicKey, randomBytes, verify } from "node:crypto";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
-import { readdir } from "node:fs/promises";
+import { readdir, rename } from "node:fs/promises";
 import type { Hash } from "../../src/client/index.js";
 import { HsmError } from "../../src/errors.js";
 import { rejection } from "../support/errors.js";
@@ -369,6 +369,18 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
         ).code,
       ).to.not.equal(0);
       expect((await readdir(`${cluster.dir}/nodes/n1/data/keys`)).length).to.equal(1);
+    });
+
+    it("says of a node that it has started when it runs, and why when it does not", async () => {
+      const secret = `${cluster.dir}/nodes/n5/data/secret`;
+      await cluster.kill("n5");
+      await rename(secret, `${secret}.away`);
+      const failed = await cluster.thsm("dev", "start-node", "5");
+      await rename(`${secret}.away`, secret);
+      expect(failed.code).to.not.equal(0);
+      expect(failed.text).to.match(/node n5 did not start[^]*secret is missing/);
+      expect((await cluster.thsm("dev", "start-node", "5")).text).to.equal("started n5\n");
+      expect((await cluster.log("n5")).split("secret is missing").at(-1)).to.contain('"serving"');
     });
 
     it("leaves no process behind", async () => {

@@ -105,10 +105,21 @@ export async function killNode(dir: string, name: string): Promise<boolean> {
   return await new Processes(resolve(dir)).kill(name);
 }
 
-/** @throws HsmError `ERR_INVALID_ARGUMENT` when there is no such node, or it does not start */
+/** Does not wait for it. @throws HsmError `ERR_INVALID_ARGUMENT` when there is no such node */
 export async function startOneNode(dir: string, name: string): Promise<void> {
   await requireNode(dir, name);
   await startNode(resolve(dir), name, new Processes(resolve(dir)));
+}
+
+/**
+ * Resolves when the node beats; at once without NATS, for which a node waits.
+ * @throws HsmError `ERR_INVALID_CONFIG` with the end of its log
+ */
+export async function waitForNode(dir: string, name: string): Promise<void> {
+  const processes = new Processes(resolve(dir));
+  if ((await processes.find("nats")) === undefined) return;
+  const cluster = await readCluster(join(dir, folders.provisioner, "cluster.toml"));
+  await waitForNodes(resolve(dir), cluster, processes, [{ name }]);
 }
 
 /** Where an auditor of a development cluster has its configuration. */
@@ -151,7 +162,12 @@ async function startNode(dir: string, name: string, processes: Processes): Promi
 }
 
 /** A node is there when it beats. */
-async function waitForNodes(dir: string, cluster: Cluster, processes: Processes): Promise<void> {
+async function waitForNodes(
+  dir: string,
+  cluster: Cluster,
+  processes: Processes,
+  nodes: readonly { readonly name: string }[] = cluster.parties,
+): Promise<void> {
   const connection = await connectBus({
     servers: cluster.servers,
     name: "auditor",
@@ -166,7 +182,7 @@ async function waitForNodes(dir: string, cluster: Cluster, processes: Processes)
         heard.add(received.subject.split(".").at(-1) ?? "");
       },
     });
-    for (const { name } of cluster.parties) {
+    for (const { name } of nodes) {
       await waitFor(`node ${name}`, processes, name, () => Promise.resolve(heard.has(name)));
     }
   } finally {

@@ -7,6 +7,7 @@ import {
   bringUp,
   killNode,
   startOneNode,
+  waitForNode,
   stopNode,
   takeDown,
   type DevEnvironment,
@@ -95,6 +96,7 @@ export function addDevCommands(program: Command): void {
     .option(...dirFlag)
     .action(async (node: string, { dir }: { dir: string }) => {
       await startOneNode(dir, node);
+      await waitForNode(dir, node);
       print(program.opts<GlobalOptions>(), { node }, `started ${node}`);
     });
 }
