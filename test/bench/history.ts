@@ -4,10 +4,12 @@
  * after, the same is measured.
  */
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { startNats } from "../../src/cli/dev/cluster.js";
 import type { HsmClient, KeyInfo } from "../../src/client/index.js";
 import { readCluster } from "../../src/identity/cluster.js";
+import { beatMs } from "../../src/node/pulse.js";
 import { developmentLimits } from "../../src/streams/settings.js";
 import { TestCluster } from "../e2e/cluster.js";
 import { until } from "../e2e/until.js";
@@ -23,6 +25,7 @@ const usage = `npm run bench:history -- [--messages 1000000] [--keys N] [--clien
 /** Bytes of a message, more than on average. */
 const perMessage = 1400;
 const seconds = 5;
+const lookMs = 10_000;
 const minuteMs = 60_000;
 const names = ["n1", "n2", "n3"] as const;
 
@@ -140,6 +143,8 @@ async function starts(cluster: TestCluster): Promise<Starts> {
   const natsMiB = await memory(cluster, "nats");
   const nodeStartS = await startAgain(cluster, "n1");
   const nodeMiB = await memory(cluster, "n1");
+  // Of a node that has not beaten twice yet, status waits for that.
+  await sleep(2 * beatMs);
   const statusS = await timed(() => cluster.thsm("status"));
   return { natsMiB, natsStartS, nodeStartS, nodeMiB, statusS };
 }
@@ -190,6 +195,8 @@ async function caughtUp(cluster: TestCluster, node: string): Promise<number> {
   await until(
     `${node} has read all`,
     async () => {
+      // Each look takes from the node what a core does in half a second.
+      await sleep(lookMs);
       const { stdout } = await cluster.thsm("--json", "status");
       // Without them when a busy server has not let it in.
       const { nodes = [] } = JSON.parse(stdout.toString("utf8")) as Status;

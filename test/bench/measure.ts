@@ -123,8 +123,11 @@ export async function processorMs(pid: number, thread?: number): Promise<number>
   return ((Number(fields[11]) + Number(fields[12])) * 1000) / ticksPerSecond;
 }
 
-/** Resident memory of a process in MiB. */
-export async function residentMiB(pid: number): Promise<number> {
+/** Resident memory of a process in MiB: now, or the most that the kernel has seen. */
+export async function residentMiB(
+  pid: number,
+  field: "VmRSS" | "VmHWM" = "VmRSS",
+): Promise<number> {
   const status = await readFile(`/proc/${pid}/status`, "utf8");
-  return Number(/VmRSS:\s+(\d+)/.exec(status)?.[1] ?? Number.NaN) / 1024;
+  return Number(new RegExp(String.raw`${field}:\s+(\d+)`).exec(status)?.[1] ?? Number.NaN) / 1024;
 }

@@ -184,6 +184,8 @@ interface Look {
   readonly streams: Readonly<Record<string, number>>;
   /** MiB; of the nodes the largest. */
   readonly memory: Readonly<Record<string, number>>;
+  /** The most until now, also between two looks. */
+  readonly peaks: Readonly<Record<string, number>>;
   /** About so many, by what the nodes say of their shares. */
   readonly signatures: number;
 }
@@ -194,6 +196,7 @@ async function lookAt(
   manager: JetStreamManager,
 ): Promise<Omit<Look, "signatures">> {
   const memory: Record<string, number> = {};
+  const peaks: Record<string, number> = {};
   const processors: Record<string, number> = { knotd: await processorMs(knot.pid ?? 0) };
   for (const name of await cluster.processes.known()) {
     const pid = await cluster.processes.find(name);
@@ -201,12 +204,13 @@ async function lookAt(
     if (pid === undefined) continue;
     processors[group] = (processors[group] ?? 0) + (await processorMs(pid));
     memory[group] = Math.max(memory[group] ?? 0, await residentMiB(pid));
+    peaks[group] = Math.max(peaks[group] ?? 0, await residentMiB(pid, "VmHWM"));
   }
   const streams: Record<string, number> = {};
   for (const name of ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"]) {
     streams[name] = (await manager.streams.info(name)).state.bytes;
   }
-  return { atMs: performance.now(), processors, streams, memory };
+  return { atMs: performance.now(), processors, streams, memory, peaks };
 }
 
 /** Every ten seconds, until the signal fires. */
@@ -262,7 +266,7 @@ function table(delegations: number, rows: readonly Row[]): string {
     "sig/s",
     ...spenders.map((name) => `CPU ms/sig ${name}`),
     ...streams.map((name) => `${name} B/sig`),
-    ...ours.map((name) => `MiB ${name}: after ${warm}, most, last`),
+    ...ours.map((name) => `MiB ${name}: after ${warm}, last, most`),
   ];
   const lines = rows.map(
     ({ key, denial, signatures, seconds, processors, streams: grown, looks }) => [
@@ -285,7 +289,9 @@ function table(delegations: number, rows: readonly Row[]): string {
 function memoryOf(name: string, looks: readonly Look[]): string {
   const all = looks.map(({ memory }) => memory[name] ?? 0);
   const early = all[looks.findIndex(({ signatures }) => signatures >= warm)];
-  return [early, Math.max(...all), all.at(-1)].map((one) => one?.toFixed(0) ?? "-").join(", ");
+  return [early, all.at(-1), looks.at(-1)?.peaks[name]]
+    .map((one) => one?.toFixed(0) ?? "-")
+    .join(", ");
 }
 
 function note(text: string): void {
