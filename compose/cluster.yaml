@@ -21,6 +21,7 @@ x-nats: &nats
   <<: *hardened
   image: ${THSM_IMAGE_PREFIX:-localhost/threshold-hsm-}nats:latest
   command: [nats-server, -c, /etc/nats/server.conf]
+  environment: { GOGC: "50" }
   networks: [bus, n1, n2, n3, n4, n5, client]
   healthcheck:
     test:

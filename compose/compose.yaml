@@ -28,6 +28,7 @@ services:
     <<: *hardened
     image: ${THSM_IMAGE_PREFIX:-localhost/threshold-hsm-}nats:latest
     command: [nats-server, -c, /etc/nats/server.conf]
+    environment: { GOGC: "50" }
     volumes:
       - ${THSM_DEPLOYMENT:-./deployment}/nats:/etc/nats:ro
       - nats-data:/var/lib/nats

@@ -71,6 +71,8 @@ spec:
             - bash
             - -c
             - until [ -e /etc/nats/server.conf ]; do sleep 2; done; exec nats-server -c /etc/nats/server.conf
+          env:
+            - { name: GOGC, value: "50" }
           ports:
             - { name: members, containerPort: 4222 }
             - { name: routes, containerPort: 6222 }

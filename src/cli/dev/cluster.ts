@@ -139,6 +139,8 @@ export async function startNats(
     name: "nats",
     command: findNatsServer(),
     args: ["-c", join(dir, folders.nats, "server.conf")],
+    // As docs/install.md sets it.
+    env: { GOGC: "50", ...process.env },
   });
   const { hostname, port } = new URL(cluster.servers[0] ?? "");
   await waitFor("nats-server", processes, "nats", () =>
