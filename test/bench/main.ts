@@ -56,7 +56,13 @@ const { values } = parseArgs({ options: { compare: { type: "string" } } });
 if (values.compare === undefined) await measureAll();
 else {
   for (const quorum of quorums) {
-    await compareWith(values.compare, { quorum, kinds, seconds, inFlight: [inFlight, 1], note });
+    await compareWith(values.compare, {
+      quorum,
+      kinds,
+      seconds,
+      inFlight: [inFlight, fewInFlight, 1],
+      note,
+    });
   }
 }
 

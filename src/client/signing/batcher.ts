@@ -3,10 +3,12 @@
  * are under way, and what waits meanwhile goes out together. Messaging is paid per request, the
  * exponentiations per input. So few callers share two requests, and when there are more callers than requests may be
  * under way, each request waits a moment until it carries its share of them: callers come back for more one after another.
+ * Where that has proved faster (`grouping.ts`), callers wait for each other and fill as few requests as they can.
  */
 import { HsmError } from "../../errors.js";
 import { atMost } from "../within.js";
 import { Backlog } from "./backlog.js";
+import { Grouping } from "./grouping.js";
 
 export interface Item {
   readonly data: Uint8Array;
@@ -24,6 +26,11 @@ const fewestInputs = 4;
 const remembered = 8;
 /** Who has less time left than so many requests take may well be late. */
 const timeFactor = 3;
+/** Who goes together waits for a request under way so many times what one takes: it may be stuck. */
+const joinFactor = 2;
+const mostJoinMs = 250;
+/** And so many times as long as others for those who have just been answered. */
+const returnFactor = 3;
 
 export interface BatcherOptions {
   /** Most requests under way at once. */
@@ -31,7 +38,7 @@ export interface BatcherOptions {
   /** Most inputs in a request. */
   readonly batch: number;
   /**
-   * A third request is worth its messages when each carries so many, by default 4. Two there are always: while one is
+   * A third request is worth its messages when each carries so many, by default 4. Two may always be: while one is
    * computed, the other is published or combined.
    */
   readonly fewest?: number;
@@ -41,6 +48,7 @@ export interface BatcherOptions {
   readonly gatherMs: (meanMs: number) => number;
   /** What it shares with other batchers of its key. */
   readonly backlog?: Backlog;
+  readonly grouping?: Pick<Grouping, "isTogether" | "count" | "learn">;
   /** Throws when one of the items cannot be signed. Asked when their turn has come: who is never served costs nothing. */
   readonly require?: (items: readonly Item[]) => void;
   /** Signs the items together; one signature an item. */
@@ -52,6 +60,7 @@ export interface BatcherOptions {
 export class Batcher {
   readonly #options: BatcherOptions;
   readonly #backlog: Backlog;
+  readonly #grouping: NonNullable<BatcherOptions["grouping"]>;
   #waiting: Item[] = [];
   #underWay = 0;
   /** Inputs of the requests under way. */
@@ -59,6 +68,8 @@ export class Batcher {
   /** What a request takes, exponentially weighted. */
   #meanMs = 0;
   #requests = 0;
+  /** How many callers there were when the last request ended, and until when they are expected back. */
+  #expected = { callers: 0, untilMs: 0 };
   #isScheduled = false;
   #onIdle: (() => void) | undefined;
   #gathering: NodeJS.Timeout | undefined;
@@ -66,13 +77,19 @@ export class Batcher {
   constructor(options: BatcherOptions) {
     this.#options = options;
     this.#backlog = options.backlog ?? new Backlog(Infinity);
+    this.#grouping = options.grouping ?? new Grouping();
   }
 
   get isIdle(): boolean {
     return this.#underWay === 0 && this.#waiting.length === 0;
   }
 
+  get #callers(): number {
+    return this.#inputs + this.#waiting.length;
+  }
+
   add(item: Item): void {
+    this.#grouping.count(this.#callers);
     this.#waiting.push(item);
     this.#schedule();
   }
@@ -96,12 +113,9 @@ export class Batcher {
 
   /** With `isLate`, what waits has waited long enough. No more than `most` requests go out. */
   #send(isLate = false, most = Infinity): void {
-    const { window, batch, fewest = fewestInputs } = this.#options;
-    if (this.#underWay >= window || this.#backlog.isWaiting(this.#turn)) return;
+    if (this.#underWay >= this.#options.window || this.#backlog.isWaiting(this.#turn)) return;
     this.#waiting = this.#waiting.filter(({ call }) => !call.isOver);
-    const callers = this.#inputs + this.#waiting.length;
-    const requests = Math.min(window, Math.max(2, Math.ceil(callers / fewest)));
-    const wanted = Math.min(batch, Math.ceil(callers / requests));
+    const { requests, wanted, waitMs } = this.#plan();
     const allowed = Math.min(requests, this.#underWay + most);
     while (this.#waiting.length > 0 && this.#underWay < allowed) {
       if (!this.#backlog.hasRoom) {
@@ -109,16 +123,31 @@ export class Batcher {
         break;
       }
       if (this.#waiting.length < wanted && !isLate) {
-        this.#gather();
+        this.#gathering ??= setTimeout(() => this.#send(true), waitMs);
         return;
       }
       const from = this.#first(wanted);
       const items = this.#signable(this.#waiting.splice(from, this.#fitting(from, wanted)));
       if (items.length > 0) void this.#run(items);
     }
-    clearTimeout(this.#gathering);
-    this.#gathering = undefined;
+    this.#endGathering();
     if (this.isIdle) this.#onIdle?.();
+  }
+
+  /** How many requests may be under way, how many inputs the next one wants, and how long it waits for them. */
+  #plan(): { requests: number; wanted: number; waitMs: number } {
+    const { window, batch, fewest = fewestInputs, gatherMs } = this.#options;
+    const requests = Math.min(window, Math.max(2, Math.ceil(this.#callers / fewest)));
+    const { callers: before, untilMs } = this.#expected;
+    const all = Math.max(this.#callers, performance.now() < untilMs ? before : 0);
+    const full = Math.ceil(all / batch);
+    if (!this.#grouping.isTogether || full >= requests) {
+      const wanted = Math.min(batch, Math.ceil(this.#callers / requests));
+      return { requests, wanted, waitMs: gatherMs(this.#meanMs) };
+    }
+    const joinMs = Math.min(mostJoinMs, joinFactor * this.#meanMs);
+    const waitMs = this.#underWay > 0 ? joinMs : untilMs - performance.now();
+    return { requests, wanted: Math.floor(all / full), waitMs: Math.max(0, waitMs) };
   }
 
   readonly #turn = (): void => {
@@ -159,8 +188,9 @@ export class Batcher {
     return tooMuch < 0 ? wanted : Math.max(1, tooMuch);
   }
 
-  #gather(): void {
-    this.#gathering ??= setTimeout(() => this.#send(true), this.#options.gatherMs(this.#meanMs));
+  #endGathering(): void {
+    clearTimeout(this.#gathering);
+    this.#gathering = undefined;
   }
 
   async #run(items: readonly Item[]): Promise<void> {
@@ -178,10 +208,15 @@ export class Batcher {
     } catch (error) {
       fail(items, error);
     } finally {
+      const endedMs = performance.now();
+      this.#meanMs += (endedMs - startedMs - this.#meanMs) / Math.min(++this.#requests, remembered);
+      const untilMs = endedMs + returnFactor * this.#options.gatherMs(this.#meanMs);
+      this.#expected = { callers: this.#callers, untilMs };
+      // Who waits for this request waits no longer.
+      if (this.#grouping.isTogether) this.#endGathering();
+      this.#grouping.learn(items.length, this.#callers);
       this.#underWay -= 1;
       this.#inputs -= items.length;
-      const tookMs = performance.now() - startedMs;
-      this.#meanMs += (tookMs - this.#meanMs) / Math.min(++this.#requests, remembered);
       this.#schedule();
     }
   }
