@@ -26,7 +26,6 @@ const tagLength = 16;
 const magic = Buffer.from("THSMKS\0\x01", "latin1");
 /** A key's first dealing goes by its id alone; the proposal's hash tells the later ones. */
 const shareFile = /^([0-9a-f]{32})(?:-([0-9a-f]{64}))?\.share$/;
-/** What a crash in the middle of a write leaves behind. */
 
 /** What a stored share belongs to. All of it is authenticated. */
 export interface ShareBinding {
