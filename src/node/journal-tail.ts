@@ -16,6 +16,8 @@ import {
 
 const newline = 10;
 const stretchBytes = 256 << 10;
+/** As it stands in a line, whose payload is JSON within JSON. */
+const timeField = Buffer.from(String.raw`\"time\":\"`);
 
 /** Where the journal ends for a reader: its writer may be further. */
 export interface JournalEnd {
@@ -46,6 +48,17 @@ export class Stretch {
 
   has(stream: StreamName): boolean {
     return this.#lines.bytes.includes(beginningOf(stream));
+  }
+
+  /** Whether a line may be of this time, RFC 3339, or a later one. Its ends do not tell: a clock may have been set. */
+  hasSince(time: string): boolean {
+    if (this.last.time >= time) return true;
+    const { bytes } = this.#lines;
+    for (let at = bytes.indexOf(timeField); at >= 0; at = bytes.indexOf(timeField, at)) {
+      at += timeField.length;
+      if (bytes.toString("latin1", at, at + time.length) >= time) return true;
+    }
+    return false;
   }
 
   /** Newest first. @throws HsmError `ERR_JOURNAL` unless each continues the one before */

@@ -132,8 +132,10 @@ export class Journal {
       const hasSome =
         also.some((n) => n >= first.n && n <= last.n) ||
         streams.some((stream) => last.n >= from(stream) && stretch.has(stream));
-      if (hasSome) yield* stretch.entries().filter(isWanted);
-      if (first.n <= earliest || first.time < since) return;
+      if (hasSome && stretch.hasSince(since)) yield* stretch.entries().filter(isWanted);
+      // One old line ends nothing, for the clock may have been behind for a while.
+      const isOldFile = first.place.offset === 0 && first.time < since;
+      if (first.n <= earliest || isOldFile) return;
     }
   }
 

@@ -119,6 +119,18 @@ describe("the journal", () => {
     expect(await codeOf(verifyJournal(directory, keys.n1, cluster))).to.equal("ERR_JOURNAL");
   });
 
+  it("finds what is recent behind all that was said while the clock was set back", async () => {
+    const { journal } = await open();
+    const [old, since] = [new Date(0).toISOString(), new Date().toISOString()];
+    await Promise.all(
+      Array.from({ length: 3000 }, (_, i) =>
+        journal.speak(streamNames.audit, subject, { time: i === 5 ? since : old }),
+      ),
+    );
+    expect((await allOf(journal, { from: () => 1, since })).map(({ n }) => n)).to.deep.equal([6]);
+    await journal.close();
+  });
+
   it("tells where each line of a long file stands, and misses none that is taken out of it", async () => {
     const path = await writeLong();
     const { journal } = await open();

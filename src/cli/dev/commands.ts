@@ -7,9 +7,9 @@ import {
   bringUp,
   killNode,
   startOneNode,
-  waitForNode,
   stopNode,
   takeDown,
+  waitForNode,
   type DevEnvironment,
 } from "./cluster.js";
 
