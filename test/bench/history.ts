@@ -1,7 +1,7 @@
 /**
  * @module `npm run bench:history -- --messages 1000000`: what a long history, many keys and many clients cost those who start on
- * them, sign and look. Streams are filled as fast as they take it with what signatures leave, in its proportions. Before and
- * after, the same is measured.
+ * them, sign and look. Streams are filled as fast as they take it with what signatures leave, in its proportions. Starts are
+ * measured before and after; signatures in turns with a second cluster that has none of it, so that a machine's moods fall on both.
  */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -24,7 +24,8 @@ const usage = `npm run bench:history -- [--messages 1000000] [--keys N] [--clien
   --clients N   so many more clients of the token, in another process; ten times a second one signs`;
 /** Bytes of a message, more than on average. */
 const perMessage = 1400;
-const seconds = 5;
+const turns = 20;
+const turnMs = 500;
 const lookMs = 10_000;
 const minuteMs = 60_000;
 const names = ["n1", "n2", "n3"] as const;
@@ -47,6 +48,9 @@ interface Latency {
   readonly p50Ms: number;
   readonly p99Ms: number;
 }
+
+/** Signs for so long, one at a time, and returns the milliseconds of each. */
+type Signer = (ms: number) => Promise<number[]>;
 
 type Figures = Starts & Latency;
 
@@ -89,27 +93,32 @@ async function measure(wanted: Options): Promise<void> {
   }
   const cluster = await TestCluster.start({ parties: names.length, threshold: 2, limits });
   try {
-    const client = await cluster.client();
-    const key = await client.generateKey({ token: "dns", label: "bench", modulusBits: 1024 });
-    note("warming up");
-    await warmUp(client);
-    const few = {
-      ...(await starts(cluster)),
-      ...(await latency(client, [key])),
-    };
+    const { client, key } = await firstKey(cluster);
+    const before = await starts(cluster);
     if (wanted.messages > 0) await fillStreams(cluster, key, wanted.messages);
     const keys = await makeKeys(client, wanted.keys, (done) => note(`${done} keys`));
     const others = wanted.clients === 0 ? [] : await crowd(cluster, wanted.clients);
     // Before they connect: on their one thread they could not all log in again in the time that NATS gives them.
-    const started = await starts(cluster);
+    const after = await starts(cluster);
     const endOthers = others.length === 0 ? undefined : await signBeside(cluster, others);
-    const many = { ...started, ...(await latency(client, [key, ...keys])) };
+    const [few, many] = await besideAnEmptyOne(await signerOf(client, [key, ...keys]));
     await endOthers?.();
-    console.log(table(wanted, [few, many]));
+    console.log(
+      table(wanted, [
+        { ...before, ...few },
+        { ...after, ...many },
+      ]),
+    );
     await client.close();
   } finally {
     await cluster.close();
   }
+}
+
+async function firstKey(cluster: TestCluster): Promise<{ client: HsmClient; key: KeyInfo }> {
+  const client = await cluster.client();
+  const key = await client.generateKey({ token: "dns", label: "bench", modulusBits: 1024 });
+  return { client, key };
 }
 
 async function fillStreams(cluster: TestCluster, key: KeyInfo, messages: number): Promise<void> {
@@ -149,10 +158,27 @@ async function starts(cluster: TestCluster): Promise<Starts> {
   return { natsMiB, natsStartS, nodeStartS, nodeMiB, statusS };
 }
 
-async function latency(client: HsmClient, keys: readonly KeyInfo[]): Promise<Latency> {
-  note("signing one by one");
-  const latencies = await alone(client, keys);
-  return { p50Ms: quantile(latencies, 0.5), p99Ms: quantile(latencies, 0.99) };
+/** The latency of a new cluster, and that of this signer. */
+async function besideAnEmptyOne(signer: Signer): Promise<[Latency, Latency]> {
+  const empty = await TestCluster.start({ parties: names.length, threshold: 2 });
+  try {
+    const { client, key } = await firstKey(empty);
+    const other = await signerOf(client, [key]);
+    note("signing one by one, in turns");
+    const [few, many]: [number[], number[]] = [[], []];
+    for (let turn = 0; turn < turns; turn++) {
+      few.push(...(await other(turnMs)));
+      many.push(...(await signer(turnMs)));
+    }
+    await client.close();
+    return [latencyOf(few), latencyOf(many)];
+  } finally {
+    await empty.close();
+  }
+}
+
+function latencyOf(ms: readonly number[]): Latency {
+  return { p50Ms: quantile(ms, 0.5), p99Ms: quantile(ms, 0.99) };
 }
 
 /** Returns after how many seconds the node serves. */
@@ -167,23 +193,25 @@ async function startAgain(cluster: TestCluster, name: string): Promise<number> {
   });
 }
 
-/** Milliseconds of signatures, one at a time, after each key has had its turn. */
-async function alone(client: HsmClient, keys: readonly KeyInfo[]): Promise<number[]> {
+/** Warmed up, and each key has had its turn. */
+async function signerOf(client: HsmClient, keys: readonly KeyInfo[]): Promise<Signer> {
+  note("warming up");
+  await warmUp(client);
   const session = await client.openSession("dns", "bench");
-  const latencies: number[] = [];
-  const beginMs = performance.now() + 1000 * warmUpSeconds;
-  let endMs = Infinity;
-  for (let turn = 0; performance.now() < endMs; turn++) {
-    const key = keys[turn % keys.length];
-    if (key === undefined) throw new RangeError("no key signs");
-    const startMs = performance.now();
-    await session.sign({ keyId: key.keyId, ...inputFor(key) });
-    if (turn < keys.length || startMs < beginMs) continue;
-    endMs = Math.min(endMs, startMs + 1000 * seconds);
-    latencies.push(performance.now() - startMs);
-  }
-  await session.close();
-  return latencies;
+  let signed = 0;
+  const signer: Signer = async (ms) => {
+    const latencies: number[] = [];
+    for (const endMs = performance.now() + ms; performance.now() < endMs;) {
+      const key = keys[signed++ % keys.length];
+      if (key === undefined) throw new RangeError("no key signs");
+      const startMs = performance.now();
+      await session.sign({ keyId: key.keyId, ...inputFor(key) });
+      latencies.push(performance.now() - startMs);
+    }
+    return latencies;
+  };
+  for (let left = keys.length; left > 0;) left -= (await signer(1000 * warmUpSeconds)).length;
+  return signer;
 }
 
 /** How long it took until nothing of THSM_REQ waits for the node. */
