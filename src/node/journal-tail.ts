@@ -10,7 +10,6 @@ import {
   damaged,
   listSegments,
   parseLine,
-  type Segment,
   type WrittenEntry,
 } from "./journal-segments.js";
 
@@ -103,29 +102,35 @@ export async function* stretchesBefore(
   if (oldest !== undefined && oldest.first !== 1) {
     throw damaged(directory, `messages 1 to ${oldest.first - 1} are missing`);
   }
-  let next: WrittenEntry | undefined;
-  // Also known of an empty file: a crash may have come between making it and its first line.
-  let later: Segment | undefined;
-  for (const segment of segments.toReversed()) {
-    const { path } = segment;
+  let next: Sequel | undefined;
+  for (const { path, first: named } of segments.toReversed()) {
     for await (const lines of linesBefore(path, path === end.path ? end.size : undefined)) {
       const stretch = new Stretch(lines, keyId);
-      const { last } = stretch;
-      if (next === undefined ? later && later.first !== last.n + 1 : !continues(next, last)) {
-        throw damaged(
-          (next?.place ?? later)?.path ?? path,
-          `it does not continue message ${last.n}`,
-        );
-      }
-      next = stretch.first;
-      const isBeginning = next.n === segment.first && (next.n > 1 || continues(next, undefined));
+      const { first, last } = stretch;
+      if (next !== undefined) requireSequel(next, last);
+      const isBeginning = first.n === named && (named > 1 || continues(first, undefined));
       if (lines.offset === 0 && !isBeginning) {
-        throw damaged(path, `message ${next.n} does not continue the one before`);
+        throw damaged(path, `message ${first.n} does not continue the one before`);
       }
+      next = { path, n: first.n, prev: first.prev };
       yield stretch;
     }
-    if (later !== undefined && next?.place.path !== path) throw damaged(path, "it is empty");
-    later = segment;
+    // Only the newest file may be empty: a crash may have come between making it and its first line.
+    next ??= { path, n: named };
+    if (next.path !== path) throw damaged(path, "it is empty");
+  }
+}
+
+/** How what was read last begins. Of an empty file only the number is known. */
+interface Sequel {
+  readonly path: string;
+  readonly n: number;
+  readonly prev?: string;
+}
+
+function requireSequel({ path, n, prev }: Sequel, last: WrittenEntry): void {
+  if (n !== last.n + 1 || (prev !== undefined && prev !== last.message.hash)) {
+    throw damaged(path, `it does not continue message ${last.n}`);
   }
 }
 

@@ -75,7 +75,7 @@ export class Journal {
   }
 
   /**
-   * Opens the journal where it ended. A torn last line is cut; the lines before it must hold together.
+   * Opens the journal where it ended. A torn last line is cut; the two newest stretches must hold together.
    * @throws HsmError `ERR_JOURNAL`
    */
   static async open(options: JournalOptions): Promise<Journal> {
