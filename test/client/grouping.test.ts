@@ -1,4 +1,4 @@
-import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect } from "chai";
 import { Batcher } from "../../src/client/signing/batcher.js";
 import { Grouping } from "../../src/client/signing/grouping.js";
@@ -82,6 +82,11 @@ describe("callers who go together", () => {
   let ends: (() => void)[];
   let answered: number;
   beforeEach(() => ([sizes, ends, answered] = [[], [], 0]));
+  const realTimeout = setTimeout;
+  afterEach(() => {
+    globalThis.setTimeout = realTimeout;
+    Reflect.deleteProperty(performance, "now");
+  });
 
   const callersOf = (gatherMs: number) => {
     const batcher = new Batcher({
@@ -131,9 +136,17 @@ describe("callers who go together", () => {
   });
 
   it("wait for a request under way, and for its callers, who come back one by one", async () => {
-    const call = callersOf(60_000);
+    // No wait ends by itself, however long this process stands still.
+    let clock = 0;
+    const waitsMs: number[] = [];
+    performance.now = () => clock;
+    globalThis.setTimeout = ((_: unknown, ms: number) => {
+      waitsMs.push(ms);
+      return realTimeout(() => undefined, 0);
+    }) as never;
+    const call = callersOf(5);
     await call(1);
-    await sleep(150);
+    clock += 40;
     await end();
     await call(1);
     await call(3);
@@ -145,6 +158,8 @@ describe("callers who go together", () => {
     expect(sizes).to.deep.equal([1, 1, 4, 4]);
     await end();
     expect(answered).to.equal(10);
+    // Twice what a request takes for one under way, three times as long as others for who was answered.
+    expect(waitsMs).to.deep.equal([80, 15, 15]);
   });
 
   it("go on without those who do not come back, and past a request that hangs", async () => {

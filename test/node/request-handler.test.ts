@@ -231,11 +231,13 @@ describe("the request handler", () => {
     expect(ignored.take()).to.deep.equal(["ERR_CONFLICT 1"]);
   });
 
-  it("remembers across a restart, from its journal", async () => {
+  it("remembers across a restart, from its journal, while the request may live", async () => {
     const message = request();
     const { rid } = await answer(message);
     const restored = new Answers();
-    await restored.restore(journal, 0, 150_000);
+    await restored.restore(journal, noon + 150_001, 150_000);
+    expect(restored.size).to.equal(0);
+    await restored.restore(journal, noon + 150_000, 150_000);
     const given = restored.get(requestName(readRequest(message)));
     expect(given?.request).to.equal(message.hash);
     const said = await given?.said;
