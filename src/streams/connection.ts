@@ -171,7 +171,10 @@ function watch(connection: NatsConnection, { servers, log }: BusOptions): void {
   const link = isWatched ? new Link(connection, servers, log) : undefined;
   void (async () => {
     for await (const status of connection.status()) {
-      if (status.type === "disconnect") log.warn({ server: status.server }, "NATS lost");
+      if (status.type === "disconnect") {
+        log.warn({ server: status.server }, "NATS lost");
+        link?.lost();
+      }
       if (status.type === "reconnecting") link?.dialing();
       if (status.type === "reconnect") {
         log.info({ server: status.server }, "NATS is back");

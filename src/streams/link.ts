@@ -129,7 +129,16 @@ export class Link {
     this.#connection.protocol.options.timeout = Math.min(mostDialMs, dialMs * 2 ** rounds);
   }
 
-  /** To be told that one was successful. */
+  /**
+   * To be told of each connection that has ended. One that ends during its login, as with a server that is being stopped,
+   * the library waits for until the time for it is over.
+   */
+  lost(): void {
+    const { transport, connectError } = this.#connection.protocol;
+    if (transport.isClosed) connectError?.(new Error("the server hung up during the login"));
+  }
+
+  /** To be told that a try was successful. */
   back(): void {
     this.#dials = 0;
     this.#sinceMs = performance.now();

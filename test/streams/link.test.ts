@@ -90,6 +90,15 @@ describe("a connection to one of three servers", function () {
     expect(present()).to.equal(first);
   });
 
+  it("does not wait for one that has hung up during the login", async () => {
+    await connectTo(urls().slice(0, 1));
+    const only = present();
+    only?.hangUp(3);
+    // The three logins would be given 2, 4 and 8 s.
+    expect(await publishFor()).to.be.below(4000);
+    expect(only?.count).to.equal(5);
+  });
+
   it("stays with one that is 150 ms away", async () => {
     for (const gate of gates) gate.delayMs = 150;
     await connectTo(urls());

@@ -11,6 +11,7 @@ export class Gate {
   /** How many connections were made through it. */
   count = 0;
   #isShut = false;
+  #hangUps = 0;
   readonly #pairs = new Set<readonly [Socket, Socket]>();
   readonly #server: Server;
 
@@ -20,6 +21,7 @@ export class Gate {
       const far = connect(Number(target.port), target.hostname);
       const pair = [near, far] as const;
       this.#pairs.add(pair);
+      if (this.#hangUps-- > 0) near.once("data", () => near.destroy());
       this.#carry(near, far);
       this.#carry(far, near);
       near.on("close", () => this.#pairs.delete(pair));
@@ -52,8 +54,14 @@ export class Gate {
     for (const socket of [...this.#pairs].flat()) socket.resume();
   }
 
-  close(): void {
+  /** As a server that is being stopped: it ends every connection, and greets so many more before it ends them, too. */
+  hangUp(logins: number): void {
+    this.#hangUps = logins;
     for (const socket of [...this.#pairs].flat()) socket.destroy();
+  }
+
+  close(): void {
+    this.hangUp(0);
     this.#server.close();
   }
 
