@@ -378,7 +378,8 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
       const failed = await cluster.thsm("dev", "start-node", "5");
       await rename(`${secret}.away`, secret);
       expect(failed.code).to.not.equal(0);
-      expect(failed.text).to.match(/node n5 did not start[^]*secret is missing/);
+      expect(failed.text).to.match(/^thsm: node n5 did not start: .*secret is missing.*n5\.log/);
+      expect(failed.text.match(/ERR_\w+/g)).to.have.length(1);
       expect((await cluster.thsm("dev", "start-node", "5")).text).to.equal("started n5\n");
       expect((await cluster.log("n5")).split("secret is missing").at(-1)).to.contain('"serving"');
     });

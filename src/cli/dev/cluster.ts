@@ -113,7 +113,7 @@ export async function startOneNode(dir: string, name: string): Promise<void> {
 
 /**
  * Resolves when the node beats; at once without NATS, for which a node waits.
- * @throws HsmError `ERR_INVALID_CONFIG` with the end of its log
+ * @throws HsmError what the node has ended with; else `ERR_INVALID_CONFIG` with the end of its log
  */
 export async function waitForNode(dir: string, name: string): Promise<void> {
   const processes = new Processes(resolve(dir));
@@ -264,13 +264,7 @@ async function waitFor(
   const deadline = Date.now() + startMs;
   while (!(await isReady())) {
     const isRunning = (await processes.find(name)) !== undefined;
-    if (!isRunning || Date.now() > deadline) {
-      const end = await processes.logEnd(name);
-      throw new HsmError(
-        "ERR_INVALID_CONFIG",
-        `${what} did not start; the end of ${processes.logFile(name)}:\n${end}`,
-      );
-    }
+    if (!isRunning || Date.now() > deadline) throw await processes.notStarted(name, what);
     await sleep(30);
   }
 }

@@ -7,7 +7,7 @@ import { closeSync, openSync } from "node:fs";
 import { mkdir, readFile, readdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { HsmError } from "../../errors.js";
+import { HsmError, type HsmErrorCode } from "../../errors.js";
 
 const stopMs = 8000;
 
@@ -110,6 +110,16 @@ export class Processes {
     return text.trimEnd().split("\n").slice(-5).join("\n");
   }
 
+  /** Why `what` is not there: one of our programs says it in its last line, of others the end of the log may. */
+  async notStarted(name: string, what: string): Promise<HsmError> {
+    const end = await this.logEnd(name);
+    const file = this.logFile(name);
+    const [, reason, code] = /(?:^|\n)thsm-\w+: (.*) \((\w+)\)$/.exec(end) ?? [];
+    return isCode(code)
+      ? new HsmError(code, `${what} did not start: ${reason}; its log is ${file}`)
+      : new HsmError("ERR_INVALID_CONFIG", `${what} did not start; the end of ${file}:\n${end}`);
+  }
+
   async #read(name: string): Promise<Started | undefined> {
     try {
       const record: unknown = JSON.parse(
@@ -120,6 +130,11 @@ export class Processes {
       return undefined;
     }
   }
+}
+
+/** The programs are of this build, and so are their codes. */
+function isCode(text: string | undefined): text is HsmErrorCode {
+  return text?.startsWith("ERR_") === true;
 }
 
 /** It may have ended since somebody looked. */
