@@ -9,7 +9,7 @@ import { inboxPrefixOf, onPublishDenied } from "./connection.js";
 import { assembleMessage, signatureOf, type StoredMessage } from "./envelope.js";
 import { linkOf, type Doubt } from "./link.js";
 import type { Room } from "./room.js";
-import { parseSubject, type StreamName } from "./subjects.js";
+import { parseSubject, streamNames, type StreamName } from "./subjects.js";
 
 const tryMs = 2000;
 /**
@@ -23,8 +23,9 @@ const patienceMs = 10_000;
 /** Before asking again where no stream listens, at first and at most: it is being created, or elects its leader. */
 const electionMs = 100;
 const mostElectionMs = 500;
-/** Gets in flight during a replay. */
-const window = 64;
+/** A replay asks for so many at once, and has twice as many in flight: more of THSM_KEY, whose messages are short. */
+const mostAtOnce = 32;
+const mostKeysAtOnce = 128;
 /** How often, and from what pause on, a server that is behind the others is asked again. */
 const lagTries = 8;
 const lagMs = 5;
@@ -52,6 +53,8 @@ const tooManyRequests = 429;
 /** What became of a question to the server. */
 type Reply = Msg | "denied" | "silence";
 
+type Pending = Entry | Promise<Entry | undefined>;
+
 interface Question {
   readonly subject: string;
   readonly settle: (reply: Reply) => void;
@@ -70,6 +73,8 @@ export class StreamReader {
   readonly #reached = new Map<string, number>();
   readonly #doubt: Doubt | undefined;
   #isListening = false;
+  /** Until one has brought a single message: of an old server, or to an auditor, whose account gets one answer a question. */
+  #getsBatches = true;
   #count = 0;
   /** What an answer takes, exponentially weighted. */
   #usualMs = 0;
@@ -170,24 +175,66 @@ export class StreamReader {
   }
 
   /**
-   * Everything from `from` to `to` in order, many gets in flight. Missing sequence numbers are
-   * left out; the caller sees the gap.
+   * Everything from `from` to `to` in order; the next stretch is on its way while one is taken. Missing sequence numbers
+   * are left out; the caller sees the gap.
    */
   async *replay(stream: StreamName, from: number, to: number): AsyncGenerator<Entry> {
-    const inFlight: Promise<Entry | undefined>[] = [];
-    let next = from;
-    for (let seq = from; seq <= to; seq++) {
-      // Refilled by the half: gets that are asked for in one turn share one write to the socket.
-      const most = inFlight.length <= window / 2 ? window : inFlight.length;
-      while (inFlight.length < most && next <= to) {
-        const pending = this.at(stream, next++);
-        // Awaited in its turn below; until then a failure must not count as unhandled.
-        pending.catch(() => undefined);
-        inFlight.push(pending);
+    const length = stream === streamNames.keys ? mostKeysAtOnce : mostAtOnce;
+    const stretchAt = (first: number): Promise<Pending[]> =>
+      this.#stretch(stream, first, Math.min(to, first + length - 1));
+    let ahead = stretchAt(from);
+    for (let first = from; first <= to; first += length) {
+      const present = ahead;
+      ahead = stretchAt(first + length);
+      for (const pending of await present) {
+        const entry = await pending;
+        if (entry !== undefined) yield entry;
       }
-      const entry = await inFlight.shift();
-      if (entry !== undefined) yield entry;
     }
+  }
+
+  /** A batch only saves time: for each that it does not bring, `at` finds out why. */
+  async #stretch(stream: StreamName, first: number, last: number): Promise<Pending[]> {
+    const isBatch = first < last && this.#getsBatches;
+    const found = isBatch ? await this.#batch(stream, first, last) : undefined;
+    if (found?.size === 1) this.#getsBatches = false;
+    const stretch: Pending[] = [];
+    for (let seq = first; seq <= last; seq++) {
+      const pending = found?.get(seq) ?? this.at(stream, seq);
+      // Awaited in its turn; until then a failure must not count as unhandled.
+      if (pending instanceof Promise) pending.catch(() => undefined);
+      stretch.push(pending);
+    }
+    return stretch;
+  }
+
+  /** What one question brings, by number, until the server ends or pauses. Never fails. */
+  #batch(stream: StreamName, first: number, last: number): Promise<Map<number, Entry>> {
+    return new Promise((resolve) => {
+      const id = (++this.#count).toString(36);
+      const subject = `$JS.API.DIRECT.GET.${stream}`;
+      const batch = last - first + 1;
+      const found = new Map<number, Entry>();
+      const end = (): void => {
+        clearTimeout(timer);
+        this.#questions.delete(id);
+        resolve(found);
+      };
+      let sizeBefore = 0;
+      // After the socket has had its turn: it may be this process that was busy.
+      const look = (): void => {
+        if (found.size === sizeBefore || !this.#questions.has(id)) end();
+        else timer.refresh();
+        sizeBefore = found.size;
+      };
+      const timer = setTimeout(() => setImmediate(look), this.#hedgeMs);
+      const settle = (reply: Reply): void => {
+        const seq = typeof reply === "string" ? undefined : addEntry(found, stream, reply);
+        if (seq === undefined || seq >= last || found.size >= batch) end();
+      };
+      this.#questions.set(id, { subject, settle });
+      if (!this.#send(id, subject, JSON.stringify({ seq: first, batch }))) end();
+    });
   }
 
   /** The message that the server found, whatever its sender made of it; undefined for none. */
@@ -235,19 +282,28 @@ export class StreamReader {
       };
       const timer = setTimeout(() => settle("silence"), tryMs);
       const send = (nextMs: number): void => {
-        try {
-          this.#listen();
-          this.#connection.publish(subject, payload, { reply: `${this.#inbox}.${id}` });
-          sentMs = performance.now();
-          hedge = setTimeout(() => send(2 * nextMs), nextMs);
-        } catch {
-          // The connection is closed.
-          settle("silence");
-        }
+        sentMs = performance.now();
+        if (this.#send(id, subject, payload)) hedge = setTimeout(() => send(2 * nextMs), nextMs);
+        else settle("silence");
       };
       this.#questions.set(id, { subject, settle });
-      send(Math.max(leastHedgeMs, hedgeFactor * this.#usualMs));
+      send(this.#hedgeMs);
     });
+  }
+
+  get #hedgeMs(): number {
+    return Math.max(leastHedgeMs, hedgeFactor * this.#usualMs);
+  }
+
+  /** False when the connection is closed. */
+  #send(id: string, subject: string, payload: string): boolean {
+    try {
+      this.#listen();
+      this.#connection.publish(subject, payload, { reply: `${this.#inbox}.${id}` });
+      return true;
+    } catch {
+      return false;
+    }
   }
 
   #listen(): void {
@@ -305,6 +361,17 @@ function parseState(reply: Msg): StreamState | "none" | undefined {
       typeof created === "string" && typeof first === "number" && typeof last === "number";
     const isWriteOnce = config?.max_msgs_per_subject === 1;
     return isWhole ? { created, first, last, isWriteOnce, ...room } : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Returns its number when more may follow. Before 2.11 a server knows no batches: it sends one message, and counts no rest. */
+function addEntry(found: Map<number, Entry>, stream: StreamName, reply: Msg): number | undefined {
+  try {
+    const entry = isFound(reply) ? entryOf(stream, reply) : undefined;
+    if (entry !== undefined) found.set(entry.seq, entry);
+    return reply.headers?.has("Nats-Num-Pending") === true ? entry?.seq : undefined;
   } catch {
     return undefined;
   }

@@ -113,6 +113,8 @@ describe("reading a stream", () => {
     const entry = await reader.at(stream, 1);
     expect(entry).to.deep.include({ seq: 1 });
     expect(entry !== undefined && "message" in entry && entry.message.hash).to.equal(message.hash);
+    await publish(1);
+    expect((await all(reader.replay(stream, 1, 2)))[0]).to.deep.equal(entry);
   });
 
   it("takes no message of another subject for the one that it asked for", async () => {
