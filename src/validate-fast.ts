@@ -32,7 +32,7 @@ function compile(type: new () => object): Compiled | "unknown" {
   const checks: Check[] = [];
   for (const [property, list] of Object.entries(byProperty)) {
     const conditions: ((object: object, value: unknown) => unknown)[] = [];
-    const own: Check[] = [];
+    const own: ((object: object, value: unknown) => boolean)[] = [];
     for (const { type: kind, constraints = [], constraintCls, each, ...rest } of list) {
       if (rest.validateIf !== undefined) return "unknown";
       if (kind === "conditionalValidation") {
@@ -42,18 +42,20 @@ function compile(type: new () => object): Compiled | "unknown" {
       if (kind !== "customValidation") return "unknown";
       for (const { instance, async } of storage.getTargetValidatorConstraints(constraintCls)) {
         if (async) return "unknown";
-        own.push((object) => {
-          const value: unknown = Reflect.get(object, property);
+        own.push((object, value) => {
           const args = { value, object, property, constraints, targetName: type.name };
-          const passes = (one: unknown): boolean => instance.validate(one, args) === true;
-          return each ? Array.isArray(value) && value.every(passes) : passes(value);
+          if (!each) return instance.validate(value, args) === true;
+          return (
+            Array.isArray(value) && value.every((one) => instance.validate(one, args) === true)
+          );
         });
       }
     }
     checks.push((object) => {
       const value: unknown = Reflect.get(object, property);
-      if (!conditions.every((condition) => Boolean(condition(object, value)))) return true;
-      return own.every((check) => check(object));
+      for (const condition of conditions) if (!condition(object, value)) return true;
+      for (const check of own) if (!check(object, value)) return false;
+      return true;
     });
   }
   return checks.length === 0 ? "unknown" : { properties: new Set(Object.keys(byProperty)), checks };

@@ -28,7 +28,8 @@ export class IdentityPublicKey {
   /** The first 16 hex digits of SHA-256 of the 32 bytes: names the key in message headers. */
   readonly keyId: string;
   readonly #bytes: Uint8Array;
-  readonly #key: KeyObject;
+  /** Made when OpenSSL is first asked: reading it takes as long as five verifications, for each member at each start. */
+  #key: KeyObject | undefined;
 
   /** @throws HsmError `ERR_INVALID_ARGUMENT` unless `bytes` are a 32-byte Ed25519 key. */
   constructor(bytes: Uint8Array) {
@@ -41,11 +42,6 @@ export class IdentityPublicKey {
     this.#bytes = Uint8Array.from(bytes);
     this.text = toBase64url(bytes);
     this.keyId = createHash("sha256").update(bytes).digest("hex").slice(0, 16);
-    this.#key = createPublicKey({
-      key: Buffer.concat([spkiPrefix, bytes]),
-      format: "der",
-      type: "spki",
-    });
   }
 
   /**
@@ -53,7 +49,13 @@ export class IdentityPublicKey {
    * libsodium takes half the time, by the same equation, and refuses a few more: so OpenSSL has the last word.
    */
   verify(message: Uint8Array, signature: Uint8Array): boolean {
-    return this.#isPlainlySigned(message, signature) || verify(null, message, this.#key, signature);
+    if (this.#isPlainlySigned(message, signature)) return true;
+    this.#key ??= createPublicKey({
+      key: Buffer.concat([spkiPrefix, this.#bytes]),
+      format: "der",
+      type: "spki",
+    });
+    return verify(null, message, this.#key, signature);
   }
 
   #isPlainlySigned(message: Uint8Array, signature: Uint8Array): boolean {

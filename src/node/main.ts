@@ -1,8 +1,9 @@
-#!/usr/bin/env -S node --heap-growing-percent=50 --max-semi-space-size=2
+#!/usr/bin/env -S node --heap-growing-percent=50 --max-semi-space-size=4
 /**
  * @module The command `thsm-node`: one node of a cluster, from its configuration to its last breath.
  * A node makes much garbage and keeps little: with V8's default of 16 MiB for what is young it
- * occupies 20 MB more and is no faster, and left to grow as V8 likes its heap swings by 30 MB.
+ * occupies some 20 MB more and signs no faster, with 2 it reads a thousand keys a tenth slower, and left to grow as V8 likes
+ * its heap swings by 30 MB.
  */
 import { once } from "node:events";
 import { mkdir } from "node:fs/promises";
