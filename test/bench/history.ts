@@ -122,19 +122,12 @@ async function firstKey(cluster: TestCluster): Promise<{ client: HsmClient; key:
 }
 
 async function fillStreams(cluster: TestCluster, key: KeyInfo, messages: number): Promise<void> {
-  // Nodes that are away read it later: here one does, and that costs the machine enough.
-  for (const name of names.slice(1)) await cluster.processes.stop(name);
   const beganMs = performance.now();
   await fill(cluster.dir, key, messages, (done) => {
     const rate = (1000 * done) / (performance.now() - beganMs);
     note(`${done} of ${messages} messages, ${rate.toFixed(0)} a second`);
   });
-  for (const name of names) {
-    if (name !== names[0]) await cluster.startNode(name);
-    note(
-      `${name} has read what it missed in ${((await caughtUp(cluster, name)) / 1000).toFixed(1)} s`,
-    );
-  }
+  await caughtUp(cluster);
 }
 
 async function crowd(cluster: TestCluster, count: number): Promise<string[]> {
@@ -154,7 +147,10 @@ async function starts(cluster: TestCluster): Promise<Starts> {
   const nodeMiB = await memory(cluster, "n1");
   // Of a node that has not beaten twice yet, status waits for that.
   await sleep(2 * beatMs);
-  const statusS = await timed(() => cluster.thsm("status"));
+  const statusS = await timed(async () => {
+    const { code, text } = await cluster.thsm("status");
+    if (code !== 0) note(text);
+  });
   return { natsMiB, natsStartS, nodeStartS, nodeMiB, statusS };
 }
 
@@ -214,25 +210,25 @@ async function signerOf(client: HsmClient, keys: readonly KeyInfo[]): Promise<Si
   return signer;
 }
 
-/** How long it took until nothing of THSM_REQ waits for the node. */
-async function caughtUp(cluster: TestCluster, node: string): Promise<number> {
-  const beganMs = performance.now();
+/** Until nothing of THSM_REQ waits for any node. */
+async function caughtUp(cluster: TestCluster): Promise<void> {
   interface Status {
-    readonly nodes?: readonly { readonly node: string; readonly lag?: number }[];
+    readonly nodes?: readonly { readonly lag?: number }[];
   }
   await until(
-    `${node} has read all`,
+    "the nodes have read all",
     async () => {
-      // Each look takes from the node what a core does in half a second.
+      // Each look takes from the nodes what a core does in half a second.
       await sleep(lookMs);
       const { stdout } = await cluster.thsm("--json", "status");
       // Without them when a busy server has not let it in.
-      const { nodes = [] } = JSON.parse(stdout.toString("utf8")) as Status;
-      return (nodes.find((one) => one.node === node)?.lag ?? 1) === 0;
+      const { nodes = [{}] } = JSON.parse(stdout.toString("utf8")) as Status;
+      const lag = Math.max(...nodes.map((one) => one.lag ?? Infinity));
+      note(`the slowest node has ${lag} requests to read`);
+      return lag === 0;
     },
     60 * minuteMs,
   );
-  return performance.now() - beganMs;
 }
 
 async function timed(action: () => Promise<unknown>): Promise<number> {
