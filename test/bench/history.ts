@@ -24,6 +24,7 @@ const usage = `npm run bench:history -- [--messages 1000000] [--keys N] [--clien
   --clients N   so many more clients of the token, in another process; ten times a second one signs`;
 /** Bytes of a message, more than on average. */
 const perMessage = 1400;
+const startCount = 5;
 const turns = 20;
 const turnMs = 500;
 const lookMs = 10_000;
@@ -52,7 +53,7 @@ interface Latency {
 /** Signs for so long, one at a time, and returns the milliseconds of each. */
 type Signer = (ms: number) => Promise<number[]>;
 
-type Figures = Starts & Latency;
+type Figures = Latency & { readonly starts: readonly Starts[] };
 
 const options = read();
 if (options !== undefined) await measure(options);
@@ -105,8 +106,8 @@ async function measure(wanted: Options): Promise<void> {
     await endOthers?.();
     console.log(
       table(wanted, [
-        { ...before, ...few },
-        { ...after, ...many },
+        { starts: before, ...few },
+        { starts: after, ...many },
       ]),
     );
     await client.close();
@@ -137,7 +138,14 @@ async function crowd(cluster: TestCluster, count: number): Promise<string[]> {
   return files;
 }
 
-async function starts(cluster: TestCluster): Promise<Starts> {
+/** Several: one alone says more of the machine's mood than of the start. */
+async function starts(cluster: TestCluster): Promise<Starts[]> {
+  const all: Starts[] = [];
+  while (all.length < startCount) all.push(await startOnce(cluster));
+  return all;
+}
+
+async function startOnce(cluster: TestCluster): Promise<Starts> {
   const { processes, dir } = cluster;
   await processes.stop("nats");
   const members = await readCluster(join(dir, "provisioner", "cluster.toml"));
@@ -151,6 +159,7 @@ async function starts(cluster: TestCluster): Promise<Starts> {
     const { code, text } = await cluster.thsm("status");
     if (code !== 0) note(text);
   });
+  note(`a node has started in ${nodeStartS.toFixed(1)} s, status took ${statusS.toFixed(1)} s`);
   return { natsMiB, natsStartS, nodeStartS, nodeMiB, statusS };
 }
 
@@ -245,11 +254,11 @@ async function memory({ processes }: TestCluster, name: string): Promise<number>
 function table({ messages, keys, clients }: Options, both: readonly Figures[]): string {
   const more = Object.entries({ messages, keys, clients }).filter(([, count]) => count > 0);
   const rows: [string, (one: Figures) => string][] = [
-    ["start of nats-server, s", (one) => one.natsStartS.toFixed(1)],
-    ["its memory, MiB", (one) => one.natsMiB.toFixed(0)],
-    ["start of a node, s", (one) => one.nodeStartS.toFixed(1)],
-    ["the node's memory, MiB", (one) => one.nodeMiB.toFixed(0)],
-    ["`thsm status`, s", (one) => one.statusS.toFixed(1)],
+    ["start of nats-server, s", spread("natsStartS", 1)],
+    ["its memory, MiB", spread("natsMiB", 0)],
+    ["start of a node, s", spread("nodeStartS", 1)],
+    ["the node's memory, MiB", spread("nodeMiB", 0)],
+    ["`thsm status`, s", spread("statusS", 1)],
     ["a signature alone, p50 ms", (one) => one.p50Ms.toFixed(1)],
     ["p99 ms", (one) => one.p99Ms.toFixed(1)],
   ];
@@ -258,6 +267,14 @@ function table({ messages, keys, clients }: Options, both: readonly Figures[]): 
     "| --- | --- | --- |",
     ...rows.map(([name, of]) => `| ${name} | ${both.map(of).join(" | ")} |`),
   ].join("\n");
+}
+
+/** The median, and the most. */
+function spread(name: keyof Starts, digits: number): (figures: Figures) => string {
+  return (figures) => {
+    const all = figures.starts.map((one) => one[name]);
+    return `${quantile(all, 0.5).toFixed(digits)}, at most ${Math.max(...all).toFixed(digits)}`;
+  };
 }
 
 function note(text: string): void {
