@@ -45,6 +45,7 @@ export class Session implements SigningSession {
   readonly #outage = new Outage();
   readonly #stopListening: () => void;
   #closing: Promise<void> | undefined;
+  #lateness: HsmError | undefined;
 
   constructor(context: SessionContext, token: string, application: string) {
     this.#context = context;
@@ -55,10 +56,9 @@ export class Session implements SigningSession {
   }
 
   sign(input: SignInput, options: CallOptions = {}): Promise<Uint8Array> {
-    return this.#call(input.keyId, options, async (record, key, limits) => {
-      const salt = saltFor(input);
-      return await this.#sign(record, key, input, salt, limits);
-    });
+    return this.#call(input.keyId, options, (record, key, limits) =>
+      this.#sign(record, key, input, saltFor(input), limits),
+    );
   }
 
   decrypt(input: DecryptInput, options: CallOptions = {}): Promise<Uint8Array> {
@@ -73,7 +73,7 @@ export class Session implements SigningSession {
   }
 
   /** Within the caller's deadline, with an active key. */
-  async #call(
+  #call(
     keyId: string,
     options: CallOptions,
     run: (record: KeyRecord, key: ThresholdKey, limits: Limits) => Promise<Uint8Array>,
@@ -81,29 +81,31 @@ export class Session implements SigningSession {
     const timeoutMs = options.timeoutMs ?? this.#context.timeoutMs;
     const deadlineMs = Date.now() + timeoutMs;
     const call = { isOver: false };
-    const start = async (): Promise<Uint8Array> => {
-      this.#requireOpen();
-      const { bus } = this.#context;
-      bus.identity.require();
-      const record = await this.#activeRecord(keyId, deadlineMs);
+    const { bus } = this.#context;
+    const work = this.#activeRecord(keyId, deadlineMs).then((record) => {
       const key = bus.keys.key(record);
       if (!this.#isOutage(record)) this.#outage.over();
-      return await this.#outage.during(() => run(record, key, { deadlineMs, call }));
-    };
-    try {
-      const done = within(start(), {
-        deadlineMs: deadlineMs + graceMs,
-        signal: options.signal,
-        late: () => new HsmError("ERR_DEADLINE", `no signature within ${timeoutMs} ms`),
-      });
-      return await this.#context.bus.calls.count(done);
-    } finally {
-      call.isOver = true;
-    }
+      return this.#outage.during(() => run(record, key, { deadlineMs, call }));
+    });
+    const done = within(work, {
+      deadlineMs: deadlineMs + graceMs,
+      signal: options.signal,
+      late: () => this.#late(timeoutMs),
+    });
+    return bus.calls.count(done, call);
+  }
+
+  /** One for all who are late alike: under overload they are thousands a second, and its stack would only show a timer. */
+  #late(timeoutMs: number): HsmError {
+    const text = `no signature within ${timeoutMs} ms`;
+    if (this.#lateness?.message !== text) this.#lateness = new HsmError("ERR_DEADLINE", text);
+    return this.#lateness;
   }
 
   /** Of a key that this client does not know yet, it learns when NATS answers. */
   async #activeRecord(keyId: string, deadlineMs: number): Promise<KeyRecord> {
+    this.#requireOpen();
+    this.#context.bus.identity.require();
     for (;;) {
       try {
         return await this.#context.bus.keys.activeRecord(keyId, this.token);
@@ -130,7 +132,7 @@ export class Session implements SigningSession {
     key: ThresholdKey,
     input: Wish,
     salt: Uint8Array | undefined,
-    limits: Limits,
+    { deadlineMs, call }: Limits,
   ): Promise<Uint8Array> {
     // Nodes refuse a request as a whole: an input that is none would take others' wishes with it.
     if (input.data.length === 0) {
@@ -146,7 +148,7 @@ export class Session implements SigningSession {
     // A caller's own block may well be out of range: he hears so without waiting for his turn.
     if (input.encoding === "raw") key.requireSignable(encoded);
     return new Promise((resolve, reject) => {
-      const item: Item = { data: input.data, encoded, salt, ...limits, resolve, reject };
+      const item: Item = { data: input.data, encoded, salt, deadlineMs, call, resolve, reject };
       this.#lanes.add(record, key, input, item);
     });
   }

@@ -32,7 +32,8 @@ export function within<T>(work: Promise<T>, { deadlineMs, signal, late }: Limits
       },
       Math.min(longestMs, Math.max(0, deadlineMs - Date.now())),
     );
-    work.finally(leave).then(resolve, reject);
+    work.then(resolve, reject);
+    work.then(leave, leave);
     if (signal?.aborted === true) abort();
     else signal?.addEventListener("abort", abort, { once: true });
   });

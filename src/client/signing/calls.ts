@@ -16,15 +16,26 @@ export class CallMeasures {
     return this.#underWay;
   }
 
-  async count<T>(call: Promise<T>): Promise<T> {
+  /** Without `await`: under overload tens of thousands wait here, and each suspended function is work for the collector. */
+  count<T>(call: Promise<T>, state: { isOver: boolean }): Promise<T> {
+    const startMs = performance.now();
     this.#underWay += 1;
-    try {
-      return await this.whole.during(call);
-    } catch (error) {
-      this.failures.add(error instanceof HsmError ? error.code : "ERR_INTERNAL");
-      throw error;
-    } finally {
-      this.#underWay -= 1;
-    }
+    return call.then(
+      (result) => {
+        this.#end(state);
+        this.whole.observe(performance.now() - startMs);
+        return result;
+      },
+      (error: unknown) => {
+        this.#end(state);
+        this.failures.add(error instanceof HsmError ? error.code : "ERR_INTERNAL");
+        throw error;
+      },
+    );
+  }
+
+  #end(state: { isOver: boolean }): void {
+    this.#underWay -= 1;
+    state.isOver = true;
   }
 }
