@@ -41,11 +41,21 @@ export async function exponentiationOf({ modulus }: KeyInfo): Promise<Exponentia
 
 /** What a name server has signed with such a key: a digest, or with Ed25519 a whole record set. */
 export function inputFor({ algorithm }: KeyInfo): Omit<SignInput, "keyId"> {
-  if (algorithm === "ed25519") return { encoding: "eddsa", data: randomBytes(200) };
-  const data = randomBytes(32);
+  if (algorithm === "ed25519") return { encoding: "eddsa", data: someBytes(200) };
+  const data = someBytes(32);
   return algorithm === "rsa"
     ? { encoding: "pkcs1v15", hash: "sha256", data }
     : { encoding: "ecdsa", hash: "sha256", data };
+}
+
+let supply = Buffer.alloc(0);
+
+/** Random. Drawn for each call alone they cost more than the call, and the nodes share these cores. */
+function someBytes(length: number): Uint8Array {
+  if (supply.length < length) supply = randomBytes(1 << 14);
+  const bytes = supply.subarray(0, length);
+  supply = supply.subarray(length);
+  return bytes;
 }
 
 export interface Load {

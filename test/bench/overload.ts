@@ -92,12 +92,18 @@ async function measure({ seconds, times, sessions, bits }: Options): Promise<voi
       () => load(calm, theirs, inFlight, seconds),
     );
     const recoveredS = await recovery(session, mine, usualMs);
+    // A machine's speed changes within a minute.
+    const again = await load(session, mine, inFlight, measuredSeconds);
+    const mostRate = (best.rate + again.rate) / 2;
     const { rate: come, callRate, failures } = during[0];
     const rows: [string, string][] = [
-      ["the most that the nodes sign, sig/s", best.rate.toFixed(0)],
+      [
+        "the most that the nodes sign, before and after, sig/s",
+        `${best.rate.toFixed(0)}, ${again.rate.toFixed(0)}`,
+      ],
       ["calls under overload", `${callRate.toFixed(0)} a second`],
       ["in time, both tokens, sig/s", (come + during[1].rate).toFixed(0)],
-      ["of the most", ((come + during[1].rate) / best.rate).toFixed(2)],
+      ["of the most, their mean", ((come + during[1].rate) / mostRate).toFixed(2)],
       ["the other token beside 64 callers, sig/s", beside[1].rate.toFixed(0)],
       ["the other token under overload, sig/s", during[1].rate.toFixed(0)],
       ["its calls, p50 ms", quantile(during[1].latencies, 0.5).toFixed(0)],
