@@ -94,7 +94,7 @@ async function measure({ seconds, times, sessions, bits }: Options): Promise<voi
     const recoveredS = await recovery(session, mine, usualMs);
     // A machine's speed changes within a minute.
     const again = await load(session, mine, inFlight, measuredSeconds);
-    const mostRate = (best.rate + again.rate) / 2;
+    const mostRate = Math.max(best.rate, again.rate);
     const { rate: come, callRate, failures } = during[0];
     const rows: [string, string][] = [
       [
@@ -103,7 +103,7 @@ async function measure({ seconds, times, sessions, bits }: Options): Promise<voi
       ],
       ["calls under overload", `${callRate.toFixed(0)} a second`],
       ["in time, both tokens, sig/s", (come + during[1].rate).toFixed(0)],
-      ["of the most, their mean", ((come + during[1].rate) / mostRate).toFixed(2)],
+      ["of the greater", ((come + during[1].rate) / mostRate).toFixed(2)],
       ["the other token beside 64 callers, sig/s", beside[1].rate.toFixed(0)],
       ["the other token under overload, sig/s", during[1].rate.toFixed(0)],
       ["its calls, p50 ms", quantile(during[1].latencies, 0.5).toFixed(0)],
