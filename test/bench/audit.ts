@@ -14,6 +14,7 @@ import { promisify } from "node:util";
 import { arithmeticSeconds } from "./audit-arithmetic.js";
 import { memoryTable, type MemoryRow } from "./audit-memory.js";
 import type { AuditRun, AuditRunOptions } from "./audit-run.js";
+import { note } from "./command-line.js";
 import { writeLongHistory } from "./long-history.js";
 import { auditedKey } from "./audited-key.js";
 
@@ -157,8 +158,4 @@ function table(measured: readonly Row[]): string {
     return `| ${cells.join(" | ")} |`;
   });
   return [head, rule, ...lines].join("\n");
-}
-
-function note(text: string): void {
-  process.stderr.write(`${text}\n`);
 }

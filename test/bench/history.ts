@@ -5,7 +5,6 @@
  */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { parseArgs } from "node:util";
 import { startNats } from "../../src/cli/dev/cluster.js";
 import type { HsmClient, KeyInfo } from "../../src/client/index.js";
 import { readCluster } from "../../src/identity/cluster.js";
@@ -13,6 +12,7 @@ import { beatMs } from "../../src/node/pulse.js";
 import { developmentLimits } from "../../src/streams/settings.js";
 import { TestCluster } from "../e2e/cluster.js";
 import { until } from "../e2e/until.js";
+import { note, readFlags, tableOf } from "./command-line.js";
 import { addClients, makeKeys, signBeside } from "./crowd.js";
 import { fill } from "./fill.js";
 import { inputFor, quantile, residentMiB, warmUp, warmUpSeconds } from "./measure.js";
@@ -55,37 +55,16 @@ type Signer = (ms: number) => Promise<number[]>;
 
 type Figures = Latency & { readonly starts: readonly Starts[] };
 
-const options = read();
+const options = readFlags(usage, ["messages", "keys", "clients"], (typed): Options => {
+  const wanted = {
+    messages: typed.number("messages", 0, 100_000_000, 0),
+    keys: typed.number("keys", 0, 10_000, 0),
+    clients: typed.number("clients", 0, 1000, 0),
+  };
+  const isNothing = Object.values(wanted).every((one) => one === 0);
+  return isNothing ? { ...wanted, messages: 1_000_000 } : wanted;
+});
 if (options !== undefined) await measure(options);
-
-/** Undefined after --help, or when something is wrong with what was typed. */
-function read(): Options | undefined {
-  try {
-    const text = { type: "string" } as const;
-    const help = { type: "boolean" } as const;
-    const { values } = parseArgs({ options: { messages: text, keys: text, clients: text, help } });
-    if (values.help === true) {
-      console.log(usage);
-      return undefined;
-    }
-    const numberOf = (name: "messages" | "keys" | "clients", most: number): number => {
-      const wanted = Number(values[name] ?? 0);
-      if (Number.isSafeInteger(wanted) && wanted >= 0 && wanted <= most) return wanted;
-      throw new RangeError(`--${name}: expected a number up to ${most}`);
-    };
-    const wanted = {
-      messages: numberOf("messages", 100_000_000),
-      keys: numberOf("keys", 10_000),
-      clients: numberOf("clients", 1000),
-    };
-    const isNothing = Object.values(wanted).every((one) => one === 0);
-    return isNothing ? { ...wanted, messages: 1_000_000 } : wanted;
-  } catch (error) {
-    console.error(`${error instanceof Error ? error.message : String(error)}\n\n${usage}`);
-    process.exitCode = 1;
-    return undefined;
-  }
-}
 
 async function measure(wanted: Options): Promise<void> {
   const limits = { ...developmentLimits };
@@ -262,11 +241,11 @@ function table({ messages, keys, clients }: Options, both: readonly Figures[]): 
     ["a signature alone, p50 ms", (one) => one.p50Ms.toFixed(1)],
     ["p99 ms", (one) => one.p99Ms.toFixed(1)],
   ];
-  return [
-    `| | hardly anything | ${more.map(([name, count]) => `${count} ${name}`).join(", ")} more |`,
-    "| --- | --- | --- |",
-    ...rows.map(([name, of]) => `| ${name} | ${both.map(of).join(" | ")} |`),
-  ].join("\n");
+  const head = `${more.map(([name, count]) => `${count} ${name}`).join(", ")} more`;
+  return tableOf(
+    ["", "hardly anything", head],
+    rows.map(([name, of]) => [name, ...both.map(of)]),
+  );
 }
 
 /** The median, and the most. */
@@ -275,8 +254,4 @@ function spread(name: keyof Starts, digits: number): (figures: Figures) => strin
     const all = figures.starts.map((one) => one[name]);
     return `${quantile(all, 0.5).toFixed(digits)}, at most ${Math.max(...all).toFixed(digits)}`;
   };
-}
-
-function note(text: string): void {
-  process.stderr.write(`${text}\n`);
 }

@@ -4,6 +4,10 @@ import { join } from "node:path";
 import { repositoryConf } from "../support/repository-conf.js";
 import { succeed } from "../support/run.js";
 
+/** To make the key, and for a signature of each thread, at most. */
+const startMs = 600_000;
+const slowestMs = 1000;
+
 interface Speed {
   readonly signatures: number;
   readonly seconds: number;
@@ -34,7 +38,7 @@ export class Hsmspeed {
   async run(modulusBits: number, threads: number, each: number): Promise<Speed> {
     const numbers = ["-i", each, "-s", modulusBits, "-t", threads];
     const parameters = ["-c", this.#configuration, "-r", "thsm", ...numbers].map(String);
-    const options = { env: this.#env, timeoutMs: 600_000 };
+    const options = { env: this.#env, timeoutMs: startMs + each * slowestMs };
     const { text } = await succeed("ods-hsmspeed", parameters, options);
     const signatures = each * threads;
     return { signatures, seconds: signatures / Number(/([\d.]+) sig\/s/.exec(text)?.[1]) };

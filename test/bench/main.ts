@@ -10,6 +10,7 @@ import { parseArgs } from "node:util";
 import { keyAlgorithms } from "../../src/client/index.js";
 import { arithmeticFor } from "../../src/scheme/index.js";
 import { TestCluster } from "../e2e/cluster.js";
+import { note } from "./command-line.js";
 import {
   exponentiationOf,
   load,
@@ -170,8 +171,4 @@ function table(measured: readonly Row[]): string {
     return `| ${cells.join(" | ")} |`;
   });
   return [head, rule, ...lines].join("\n");
-}
-
-function note(text: string): void {
-  process.stderr.write(`${text}\n`);
 }

@@ -5,7 +5,6 @@
 import { fork } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
-import { parseArgs } from "node:util";
 import {
   connect,
   type HsmClient,
@@ -14,6 +13,7 @@ import {
 } from "../../src/client/index.js";
 import { silentLogger } from "../../src/log.js";
 import { TestCluster } from "../e2e/cluster.js";
+import { note, readFlags } from "./command-line.js";
 import { addClients } from "./crowd.js";
 import type { Flood, FloodOrder } from "./flood.js";
 import { inputFor, load, quantile, warmUp, warmUpSeconds } from "./measure.js";
@@ -24,44 +24,19 @@ const usage = `npm run bench:overload -- [--seconds 60] [--times 10] [--sessions
   --times N     so many times as many calls as the nodes can answer
   --sessions N  programs that make them
   --bits N      of both tokens' keys`;
-const most = { seconds: 3600, times: 100, sessions: 1000, bits: 4096 };
-const usual = { seconds: 60, times: 10, sessions: 20, bits: 2048 };
 const names = ["n1", "n2", "n3", "n4", "n5"];
 const inFlight = 64;
 const measuredSeconds = 10;
 
-type Options = typeof usual;
+type Options = Readonly<Record<"seconds" | "times" | "sessions" | "bits", number>>;
 
-const options = read();
+const options = readFlags(usage, ["seconds", "times", "sessions", "bits"], (typed) => ({
+  seconds: typed.number("seconds", 60, 3600),
+  times: typed.number("times", 10, 100),
+  sessions: typed.number("sessions", 20, 1000),
+  bits: typed.number("bits", 2048, 4096),
+}));
 if (options !== undefined) await measure(options);
-
-/** Undefined after --help, or when something is wrong with what was typed. */
-function read(): Options | undefined {
-  try {
-    const text = { type: "string" } as const;
-    const flags = { seconds: text, times: text, sessions: text, bits: text } as const;
-    const { values } = parseArgs({ options: { ...flags, help: { type: "boolean" } } });
-    if (values.help === true) {
-      console.log(usage);
-      return undefined;
-    }
-    const numberOf = (name: keyof Options): number => {
-      const wanted = Number(values[name] ?? usual[name]);
-      if (Number.isSafeInteger(wanted) && wanted > 0 && wanted <= most[name]) return wanted;
-      throw new RangeError(`--${name}: expected a number from 1 to ${most[name]}`);
-    };
-    return {
-      seconds: numberOf("seconds"),
-      times: numberOf("times"),
-      sessions: numberOf("sessions"),
-      bits: numberOf("bits"),
-    };
-  } catch (error) {
-    console.error(`${error instanceof Error ? error.message : String(error)}\n\n${usage}`);
-    process.exitCode = 1;
-    return undefined;
-  }
-}
 
 async function measure({ seconds, times, sessions, bits }: Options): Promise<void> {
   const cluster = await TestCluster.start({ parties: names.length, threshold: 3 });
@@ -157,8 +132,4 @@ async function recovery(session: SigningSession, key: KeyInfo, usualMs: number):
     const now = performance.now();
     if (now - startMs <= 2 * usualMs) return (startMs - beganMs) / 1000;
   }
-}
-
-function note(text: string): void {
-  process.stderr.write(`${text}\n`);
 }

@@ -12,6 +12,7 @@ import { Processes } from "../../src/cli/dev/processes.js";
 import { connect, type KeyInfo, type SigningSession } from "../../src/client/index.js";
 import { dealersOf } from "../support/dealing-processes.js";
 import { addedMs } from "./added.js";
+import { note } from "./command-line.js";
 import { Hsmspeed } from "./hsmspeed.js";
 import { load, processorMs, quantile, warmUp, warmUpSeconds } from "./measure.js";
 
@@ -91,8 +92,4 @@ async function nextKeyPrepared(): Promise<void> {
     before = await spentMs();
     await sleep(1000);
   } while ((await spentMs()) !== before);
-}
-
-function note(text: string): void {
-  process.stderr.write(`${text}\n`);
 }

@@ -3,14 +3,13 @@
  * machine. Says what it took of time, of processors, of memory and of the streams. The signed zone is validated.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { parseArgs } from "node:util";
 import { jetstreamManager, type JetStreamManager } from "@nats-io/jetstream";
 import { openLive } from "../../src/audit/index.js";
 import { auditorConfigOf } from "../../src/cli/dev/cluster.js";
-import { listenForBeats } from "../../src/streams/heartbeats.js";
-import { developmentLimits, type StreamLimits } from "../../src/streams/settings.js";
 import { TestCluster } from "../e2e/cluster.js";
 import { Knot, zone } from "../e2e/knot.js";
+import { note, readFlags, tableOf } from "./command-line.js";
+import { countSignatures, limitsFor } from "./long-run.js";
 import { processorMs, residentMiB } from "./measure.js";
 import { secureEvery, writeTldZone } from "./tld-zone.js";
 
@@ -34,8 +33,6 @@ const usage = `npm run bench:zone -- [--delegations 1000] [--keys 1024,2048] [--
 
 It is the knotd that PATH has.`;
 
-/** Bytes that a signature alone in its request leaves in a stream, at most: docs/install.md. */
-const perSignature = { requests: 1200, shares: 5000, audit: 1500 };
 const threshold = 3;
 /** After so many signatures memory should grow no more. */
 const warm = 10_000;
@@ -63,7 +60,12 @@ interface Row {
   readonly looks: readonly Look[];
 }
 
-const options = read();
+const options = readFlags(usage, ["delegations", "threads", "keys", "denial"], (typed) => ({
+  delegations: typed.number("delegations", 1000, 10_000_000),
+  threads: typed.number("threads", 64, 128),
+  keys: typed.list("keys", "1024,2048", Object.keys(algorithms)),
+  denial: typed.list("denial", "nsec3,opt-out,nsec", Object.keys(denials)),
+}));
 if (options !== undefined) {
   const rows: Row[] = [];
   for (const key of options.keys) {
@@ -71,47 +73,6 @@ if (options !== undefined) {
   }
   console.log(`Knot ${await Knot.version()}, ${options.threads} signing threads\n`);
   console.log(table(options.delegations, rows));
-}
-
-/** Undefined after --help, or when something is wrong with what was typed. */
-function read(): Options | undefined {
-  try {
-    const text = { type: "string" } as const;
-    const flags = {
-      delegations: text,
-      keys: text,
-      denial: text,
-      threads: text,
-      help: { type: "boolean" },
-    } as const;
-    const { values } = parseArgs({ options: flags });
-    if (values.help === true) {
-      console.log(usage);
-      return undefined;
-    }
-    const numberOf = (name: string, given: string, most: number): number => {
-      const wanted = Number(given);
-      if (Number.isSafeInteger(wanted) && wanted >= 1 && wanted <= most) return wanted;
-      throw new RangeError(`--${name}: expected a number from 1 to ${most}`);
-    };
-    const listOf = (name: string, given: string, known: object): string[] =>
-      given.split(",").map((one) => {
-        if (Object.hasOwn(known, one)) return one;
-        throw new RangeError(
-          `--${name}: expected some of ${Object.keys(known).join(", ")}, got ${one}`,
-        );
-      });
-    return {
-      delegations: numberOf("delegations", values.delegations ?? "1000", 10_000_000),
-      threads: numberOf("threads", values.threads ?? "64", 128),
-      keys: listOf("keys", values.keys ?? "1024,2048", algorithms),
-      denial: listOf("denial", values.denial ?? "nsec3,opt-out,nsec", denials),
-    };
-  } catch (error) {
-    console.error(`${error instanceof Error ? error.message : String(error)}\n\n${usage}`);
-    process.exitCode = 1;
-    return undefined;
-  }
 }
 
 async function measure(
@@ -137,14 +98,10 @@ async function measure(
     // Keys are made before.
     await knot.waitFor(/DNSSEC, signing started/, 10 * minuteMs);
     const manager = await jetstreamManager(live.connection, { checkAPI: false });
-    const shares = new Map<string, number>();
-    listenForBeats(live.cluster, live.connection, ({ node, signed = 0 }) =>
-      shares.set(node, signed),
-    );
+    const signed = countSignatures(live, threshold);
     const looks: Look[] = [];
     const look = async (): Promise<Look> => {
-      const made = [...shares.values()].reduce((sum, one) => sum + one, 0);
-      const signatures = Math.round(made / threshold);
+      const signatures = signed();
       const seen = { ...(await lookAt(cluster, knot, manager)), signatures };
       looks.push(seen);
       return seen;
@@ -232,16 +189,6 @@ async function tellProgress(
   }
 }
 
-function limitsFor(signatures: number): StreamLimits {
-  const { requests, shares, audit, ...others } = developmentLimits;
-  return {
-    ...others,
-    requests: Math.max(requests, signatures * perSignature.requests),
-    shares: Math.max(shares, signatures * perSignature.shares),
-    audit: Math.max(audit, signatures * perSignature.audit),
-  };
-}
-
 /** What one signature took. */
 function each(
   before: Readonly<Record<string, number>>,
@@ -281,9 +228,7 @@ function table(delegations: number, rows: readonly Row[]): string {
       ...ours.map((name) => memoryOf(name, looks)),
     ],
   );
-  return [head, head.map(() => "---"), ...lines]
-    .map((cells) => `| ${cells.join(" | ")} |`)
-    .join("\n");
+  return tableOf(head, lines);
 }
 
 function memoryOf(name: string, looks: readonly Look[]): string {
@@ -292,8 +237,4 @@ function memoryOf(name: string, looks: readonly Look[]): string {
   return [early, all.at(-1), looks.at(-1)?.peaks[name]]
     .map((one) => one?.toFixed(0) ?? "-")
     .join(", ");
-}
-
-function note(text: string): void {
-  process.stderr.write(`${text}\n`);
 }

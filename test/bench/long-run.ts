@@ -1,0 +1,27 @@
+/** @module For a bench in which another program signs for long: room in the streams, and how far it has got. */
+import type { openLive } from "../../src/audit/index.js";
+import { listenForBeats } from "../../src/streams/heartbeats.js";
+import { developmentLimits, type StreamLimits } from "../../src/streams/settings.js";
+
+/** Bytes that a signature alone in its request leaves in a stream, at most: docs/install.md. */
+const perSignature = { requests: 1200, shares: 5000, audit: 1500 };
+
+export function limitsFor(signatures: number): StreamLimits {
+  const { requests, shares, audit, ...others } = developmentLimits;
+  return {
+    ...others,
+    requests: Math.max(requests, signatures * perSignature.requests),
+    shares: Math.max(shares, signatures * perSignature.shares),
+    audit: Math.max(audit, signatures * perSignature.audit),
+  };
+}
+
+/** About so many until now, by what the nodes' beats say of their shares. */
+export function countSignatures(
+  { cluster, connection }: Awaited<ReturnType<typeof openLive>>,
+  threshold: number,
+): () => number {
+  const shares = new Map<string, number>();
+  listenForBeats(cluster, connection, ({ node, signed = 0 }) => shares.set(node, signed));
+  return () => Math.round([...shares.values()].reduce((sum, one) => sum + one, 0) / threshold);
+}
