@@ -1,9 +1,9 @@
-#!/usr/bin/env -S node --heap-growing-percent=50 --max-semi-space-size=4
+#!/usr/bin/env -S node --heap-growing-percent=50 --max-semi-space-size=4 --v8-pool-size=1
 /**
  * @module The command `thsm-node`: one node of a cluster, from its configuration to its last breath.
  * A node makes much garbage and keeps little: with V8's default of 16 MiB for what is young it
  * occupies some 20 MB more and signs no faster, with 2 it reads a thousand keys a tenth slower, and left to grow as V8 likes
- * its heap swings by 30 MB.
+ * its heap swings by 30 MB. Each further thread that compiles and collects would keep memory of its own, and gain nothing.
  */
 import { once } from "node:events";
 import { mkdir } from "node:fs/promises";
@@ -24,6 +24,7 @@ import { optionalSettings } from "../setting.js";
 import { endsOf } from "../streams/certificates.js";
 import { NodeFile, readNodeConfig, type NodeConfig } from "./config.js";
 import { outlastFullDisk } from "./full-disk.js";
+import { collectSooner, leaveThreadsTheirLimits } from "./heap.js";
 import { acceptHistory } from "./history-guard.js";
 import { verifyJournal } from "./journal.js";
 import { KeyStore } from "./key-store.js";
@@ -67,6 +68,7 @@ interface Loaded {
 }
 
 concealProcess();
+leaveThreadsTheirLimits();
 // Whatever was not foreseen ends the process, which is safe at any instant.
 process.on("uncaughtException", (error) => process.exit(report(error)));
 // Not by itself: an attempt to connect may still be under way.
@@ -207,6 +209,7 @@ async function serve(
   try {
     const node = await startNode({ config, cluster, key, log, signal: over, onFailure });
     life.node = node;
+    collectSooner();
     if (!over.aborted) await once(over, "abort");
     log.info({}, "stopping");
     await node.stop();
