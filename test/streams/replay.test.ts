@@ -1,15 +1,18 @@
 /** A replay asks for many messages at once where the server knows that, and brings the same whatever becomes of it. */
 import { join } from "node:path";
+import { jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
-import type { NatsConnection } from "nats";
+import { connect, type NatsConnection } from "nats";
 import { silentLogger } from "../../src/log.js";
 import { connectBus } from "../../src/streams/connection.js";
+import { messageHeaders } from "../../src/streams/envelope.js";
 import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader } from "../../src/streams/read.js";
-import { streamNames } from "../../src/streams/subjects.js";
+import { allKeys, streamNames } from "../../src/streams/subjects.js";
 import { auditorName, startCluster, type TestCluster } from "../support/cluster.js";
 import { failure } from "../support/errors.js";
-import { natsServers } from "../support/nats-servers.js";
+import { startNatsServer } from "../support/nats-server.js";
+import { natsServers, versionOf } from "../support/nats-servers.js";
 import { NatsProxy, type Lie, type Packet } from "../support/proxy.js";
 import { keyMessage } from "./messages.js";
 
@@ -30,11 +33,13 @@ const answers =
   (packet) =>
     isOfBatch(packet) ? change(packet) : [packet];
 
-const troubles: Record<string, Lie> = {
+const troublesOfQuestions: Record<string, Lie> = {
   "is not asked for": (packet) => (isBatch(packet) ? [] : [packet]),
   "begins elsewhere": questions(({ seq, batch }) => ({ seq: seq + 7, batch })),
   "ends early": questions(({ seq }) => ({ seq, batch: 5 })),
   "goes on and on": questions(() => ({ seq: 1, batch: count })),
+};
+const troublesOfAnswers: Record<string, Lie> = {
   "has holes": answers((packet) => (seqOf(packet) % 10 === 0 ? [] : [packet])),
   "breaks off": answers((packet) => (seqOf(packet) < 50 ? [packet] : [])),
   "comes twice": answers((packet) => [packet, packet]),
@@ -43,8 +48,17 @@ const troubles: Record<string, Lie> = {
   ]),
 };
 
+async function hashesOf(reader: StreamReader, from: number, to: number): Promise<string[]> {
+  const found: string[] = [];
+  for await (const entry of reader.replay(streamNames.keys, from, to)) {
+    found.push("message" in entry ? entry.message.hash : "junk");
+  }
+  return found;
+}
+
 for (const binary of natsServers) {
   describe(`a replay from ${binary}`, () => {
+    const knowsBatches = !/^2\.(9|10)\./.test(versionOf(binary));
     let cluster: TestCluster;
     let proxy: NatsProxy;
     let connection: NatsConnection;
@@ -76,12 +90,8 @@ for (const binary of natsServers) {
       return connectBus({ servers, name, loginFile, log: silentLogger, timeoutMs: 20_000 });
     }
 
-    async function replay(from: number, to: number, by = connection): Promise<string[]> {
-      const found: string[] = [];
-      for await (const entry of new StreamReader(by).replay(streamNames.keys, from, to)) {
-        found.push("message" in entry ? entry.message.hash : "junk");
-      }
-      return found;
+    function replay(from: number, to: number, by = connection): Promise<string[]> {
+      return hashesOf(new StreamReader(by), from, to);
     }
 
     it("begins and ends where it is told to", async () => {
@@ -91,7 +101,6 @@ for (const binary of natsServers) {
     });
 
     it("takes a question for each message only before 2.11", async () => {
-      const isOld = /^2\.(9|10)\./.test(connection.info?.version ?? "");
       // A machine that stands still for a moment makes it ask for each, too.
       let fewest = Infinity;
       for (let turn = 0; turn < 10; turn++) {
@@ -100,8 +109,8 @@ for (const binary of natsServers) {
         expect(await replay(1, count)).to.deep.equal(hashes);
         fewest = Math.min(fewest, asked);
       }
-      if (isOld) expect(fewest).to.be.at.least(count);
-      else expect(fewest).to.equal(4);
+      if (knowsBatches) expect(fewest).to.equal(4);
+      else expect(fewest).to.be.at.least(count);
     });
 
     it("does not wait for batch after batch that an auditor never gets", async () => {
@@ -118,12 +127,61 @@ for (const binary of natsServers) {
       expect(fewest).to.equal(2);
     });
 
+    const troubles = { ...troublesOfQuestions, ...(knowsBatches ? troublesOfAnswers : {}) };
     for (const [what, lie] of Object.entries(troubles)) {
       it(`is whole when a batch ${what}`, async () => {
-        proxy.lie = lie;
+        let lies = 0;
+        proxy.lie = (packet, link) => {
+          const told = lie(packet, link);
+          if (told.length !== 1 || told[0] !== packet) lies += 1;
+          return told;
+        };
         expect(await replay(1, count)).to.deep.equal(hashes);
+        expect(lies).to.be.above(0);
       });
     }
+
+    if (knowsBatches) {
+      it("goes on with batches after one of a server that had a single message", async () => {
+        let fewest = Infinity;
+        for (let turn = 0; turn < 10; turn++) {
+          const reader = new StreamReader(connection);
+          proxy.lie = proxy.tap = undefined;
+          await hashesOf(reader, 1, count);
+          proxy.lie = questions(({ seq }) => ({ seq, batch: 1 }));
+          await hashesOf(reader, 1, 10);
+          let asked = 0;
+          proxy.lie = undefined;
+          proxy.tap = ({ subject }) => (asked += subject.includes("DIRECT.GET") ? 1 : 0);
+          expect(await hashesOf(reader, 1, count)).to.deep.equal(hashes);
+          fewest = Math.min(fewest, asked);
+        }
+        expect(fewest).to.equal(4);
+      });
+    }
+
+    it("leaves out what was erased, in the middle of a batch and at its ends", async () => {
+      // Ours let nobody erase.
+      const server = await startNatsServer({ dir: join(cluster.dir, "bare"), binary });
+      const bare = await connect({ servers: server.url });
+      try {
+        const { streams } = await jetstreamManager(bare);
+        await streams.add({ name: streamNames.keys, subjects: [allKeys], allow_direct: true });
+        const stored = Array.from({ length: 200 }, (_, i) =>
+          keyMessage(cluster.key("alice"), { i }),
+        );
+        for (const one of stored) {
+          await jetstream(bare).publish(one.subject, one.payload, { headers: messageHeaders(one) });
+        }
+        const erased = [1, 50, 51, 128, 129, 199];
+        for (const seq of erased) await streams.deleteMessage(streamNames.keys, seq);
+        const left = stored.filter((_, i) => !erased.includes(i + 1)).map(({ hash }) => hash);
+        expect(await replay(1, stored.length, bare)).to.deep.equal(left);
+      } finally {
+        await bare.close();
+        await server.stop();
+      }
+    });
 
     it("fails where the stream ends before it should", async () => {
       await failure(replay(count - 5, count + 5), "ERR_BROKER_UNREACHABLE");

@@ -22,7 +22,11 @@ export const usualAndNewest: readonly string[] = [
 
 /** 2.9 hangs, takes along what it leads, and acknowledges what it does not store. */
 export function outlastsFullDisk(binary: string): boolean {
-  return !execFileSync(binary, ["--version"]).includes("v2.9.");
+  return !versionOf(binary).startsWith("2.9.");
+}
+
+export function versionOf(binary: string): string {
+  return /\bv(\d\S*)/.exec(execFileSync(binary, ["--version"], { encoding: "utf8" }))?.[1] ?? "";
 }
 
 function built(): string[] {

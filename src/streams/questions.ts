@@ -1,0 +1,158 @@
+/** @module Questions to JetStream, asked again while nobody answers, and with an end. */
+import { setTimeout as delay } from "node:timers/promises";
+import { createInbox, type Msg, type NatsConnection } from "nats";
+import { HsmError } from "../errors.js";
+import { inboxPrefixOf, onPublishDenied } from "./connection.js";
+import { linkOf, type Doubt } from "./link.js";
+import { isPassing } from "./replies.js";
+
+const tryMs = 2000;
+/**
+ * Any server may have been asked, also one that is cut off: what takes so many times longer than usual is asked again
+ * meanwhile, at first after this time at least.
+ */
+const hedgeFactor = 4;
+const leastHedgeMs = 50;
+/** A stream that has lost its leader without warning has another one after so long. */
+const patienceMs = 10_000;
+/** Before asking again where no stream listens, at first and at most: it is being created, or elects its leader. */
+const electionMs = 100;
+const mostElectionMs = 500;
+
+/** What became of a question to the server. */
+type Reply = Msg | "denied" | "silence";
+
+interface Question {
+  readonly subject: string;
+  readonly settle: (reply: Reply) => void;
+}
+
+/**
+ * By an inbox of their own: the library's `request` takes a stored message that its sender began with a status line for the
+ * server's own "503", and one such message would stop every replay.
+ */
+export class Questions {
+  readonly #connection: NatsConnection;
+  readonly #inbox: string;
+  readonly #open = new Map<string, Question>();
+  #isListening = false;
+  #count = 0;
+  /** What an answer takes, exponentially weighted. */
+  #usualMs = 0;
+
+  constructor(connection: NatsConnection) {
+    this.#connection = connection;
+    this.#inbox = createInbox(inboxPrefixOf(connection));
+    linkOf(connection)?.onBack(() => {
+      for (const { settle } of this.#open.values()) settle("silence");
+    });
+  }
+
+  /**
+   * Asks once, and hands each answer to `take` while that wants more, until the server pauses. Never fails.
+   * `take` may want only so many: the wait has no other end.
+   */
+  gather(subject: string, payload: string, take: (answer: Msg) => boolean): Promise<void> {
+    return new Promise((resolve) => {
+      const id = (++this.#count).toString(36);
+      const end = (): void => {
+        clearTimeout(timer);
+        this.#open.delete(id);
+        resolve();
+      };
+      let isFlowing = false;
+      // After the socket has had its turn: it may be this process that was busy.
+      const look = (): void => {
+        if (isFlowing && this.#open.has(id)) timer.refresh();
+        else end();
+        isFlowing = false;
+      };
+      const timer = setTimeout(() => setImmediate(look), this.#hedgeMs);
+      const settle = (reply: Reply): void => {
+        isFlowing = true;
+        if (typeof reply === "string" || !take(reply)) end();
+      };
+      this.#open.set(id, { subject, settle });
+      if (!this.#send(id, subject, payload)) end();
+    });
+  }
+
+  /**
+   * What the server answers, asked again while nobody is there who can.
+   * @throws HsmError `ERR_BROKER` for a login that may not ask, `ERR_BROKER_UNREACHABLE`
+   */
+  async insist(subject: string, payload: string, doubt?: Doubt): Promise<Msg> {
+    const deadline = performance.now() + patienceMs;
+    for (let attempt = 1; ; attempt++) {
+      doubt?.asked();
+      const reply = await this.#ask(subject, payload);
+      if (reply === "denied") throw new HsmError("ERR_BROKER", `not permitted to read ${subject}`);
+      if (reply !== "silence" && !isPassing(reply)) {
+        doubt?.answered();
+        return reply;
+      }
+      if (performance.now() >= deadline || this.#connection.isClosed()) {
+        const reason =
+          reply === "silence"
+            ? "NATS does not answer reads"
+            : "NATS has no such stream, or chooses its leader; a new cluster needs `thsm provision` once";
+        throw new HsmError("ERR_BROKER_UNREACHABLE", `${reason} (${subject})`);
+      }
+      if (reply !== "silence") await delay(Math.min(mostElectionMs, electionMs * attempt));
+    }
+  }
+
+  #ask(subject: string, payload: string): Promise<Reply> {
+    return new Promise((resolve) => {
+      const id = (++this.#count).toString(36);
+      let hedge: NodeJS.Timeout | undefined;
+      let sentMs = 0;
+      const settle = (reply: Reply): void => {
+        clearTimeout(timer);
+        clearTimeout(hedge);
+        if (reply !== "silence") this.#usualMs += (performance.now() - sentMs - this.#usualMs) / 16;
+        this.#open.delete(id);
+        resolve(reply);
+      };
+      const timer = setTimeout(() => settle("silence"), tryMs);
+      const send = (nextMs: number): void => {
+        sentMs = performance.now();
+        if (this.#send(id, subject, payload)) hedge = setTimeout(() => send(2 * nextMs), nextMs);
+        else settle("silence");
+      };
+      this.#open.set(id, { subject, settle });
+      send(this.#hedgeMs);
+    });
+  }
+
+  get #hedgeMs(): number {
+    return Math.max(leastHedgeMs, hedgeFactor * this.#usualMs);
+  }
+
+  /** False when the connection is closed. */
+  #send(id: string, subject: string, payload: string): boolean {
+    try {
+      this.#listen();
+      this.#connection.publish(subject, payload, { reply: `${this.#inbox}.${id}` });
+      return true;
+    } catch {
+      return false;
+    }
+  }
+
+  #listen(): void {
+    if (this.#isListening) return;
+    this.#connection.subscribe(`${this.#inbox}.*`, {
+      callback: (error, reply) => {
+        if (error !== null) return;
+        this.#open.get(reply.subject.slice(this.#inbox.length + 1))?.settle(reply);
+      },
+    });
+    onPublishDenied(this.#connection, (denied) => {
+      for (const { subject, settle } of this.#open.values()) {
+        if (subject === denied) settle("denied");
+      }
+    });
+    this.#isListening = true;
+  }
+}
