@@ -82,7 +82,7 @@ export class Session implements SigningSession {
     const deadlineMs = Date.now() + timeoutMs;
     const call = { isOver: false };
     const { bus } = this.#context;
-    const work = this.#activeRecord(keyId, deadlineMs).then((record) => {
+    const work = this.#admit(keyId, deadlineMs).then((record) => {
       const key = bus.keys.key(record);
       if (!this.#isOutage(record)) this.#outage.over();
       return this.#outage.during(() => run(record, key, { deadlineMs, call }));
@@ -91,8 +91,9 @@ export class Session implements SigningSession {
       deadlineMs: deadlineMs + graceMs,
       signal: options.signal,
       late: () => this.#late(timeoutMs),
+      onOver: () => (call.isOver = true),
     });
-    return bus.calls.count(done, call);
+    return bus.calls.count(done);
   }
 
   /** One for all who are late alike: under overload they are thousands a second, and its stack would only show a timer. */
@@ -102,8 +103,11 @@ export class Session implements SigningSession {
     return this.#lateness;
   }
 
-  /** Of a key that this client does not know yet, it learns when NATS answers. */
-  async #activeRecord(keyId: string, deadlineMs: number): Promise<KeyRecord> {
+  /**
+   * What a call needs: an open session, an unlocked client, and an active key, whose record it returns. Of a key that this client
+   * does not know yet, it learns when NATS answers.
+   */
+  async #admit(keyId: string, deadlineMs: number): Promise<KeyRecord> {
     this.#requireOpen();
     this.#context.bus.identity.require();
     for (;;) {

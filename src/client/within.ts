@@ -6,6 +6,8 @@ export interface Limits {
   readonly signal?: AbortSignal | undefined;
   /** What the caller is told when the deadline comes first. */
   readonly late: () => HsmError;
+  /** Called when the wait is over, however: for work that need not go on then. It may be called again. */
+  readonly onOver?: () => void;
 }
 
 /** What a timer can wait at most. */
@@ -15,11 +17,15 @@ const longestMs = 2 ** 31 - 1;
  * The result of `work`, unless the limits come first; it goes on then, unheard.
  * @throws HsmError `ERR_ABORTED`, or what `late` gives
  */
-export function within<T>(work: Promise<T>, { deadlineMs, signal, late }: Limits): Promise<T> {
+export function within<T>(
+  work: Promise<T>,
+  { deadlineMs, signal, late, onOver }: Limits,
+): Promise<T> {
   return new Promise((resolve, reject) => {
     const leave = (): void => {
       clearTimeout(timer);
       signal?.removeEventListener("abort", abort);
+      onOver?.();
     };
     const abort = (): void => {
       leave();

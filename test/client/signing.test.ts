@@ -341,6 +341,28 @@ describe("signing through five nodes, three of which are enough", () => {
     await failure(patient, "ERR_ABORTED");
   });
 
+  it("tells each late call its own deadline, and asks for none of them afterwards", async () => {
+    for (const node of nodes) node.behaviour = { delayMs: 1500 };
+    const narrow = await connect({ configFile: await cluster.clientConfig("bob", "window = 1") });
+    const one = await narrow.openSession("zones", "test");
+    const first = one.sign(input(), { timeoutMs: 50_000 });
+    await eventually("the request", () => nodes.some(({ asked }) => asked.length > 0) || undefined);
+    const times = [100, 100, 200, 100, 300];
+    const late = times.map((timeoutMs) =>
+      failure(one.sign(input(), { timeoutMs }), "ERR_DEADLINE"),
+    );
+    const signal = AbortSignal.timeout(100);
+    await failure(one.sign(input(), { timeoutMs: 50_000, signal }), "ERR_ABORTED");
+    const told = (await Promise.all(late)).map(({ message }) => message);
+    expect(told).to.deep.equal(times.map((ms) => `no signature within ${ms} ms`));
+    for (const node of nodes) node.behaviour = "sign";
+    await first;
+    await one.sign(input(), { timeoutMs: 50_000 });
+    await narrow.close();
+    const inputs = nodes.flatMap(({ asked }) => asked.flatMap((request) => request.inputs));
+    expect(new Set(inputs).size).to.equal(2);
+  });
+
   it("closes the session's runs before its closing, and itself at once", async () => {
     for (const node of nodes) node.behaviour = "silent";
     const signing = session.sign(input(), { timeoutMs: 20_000 });

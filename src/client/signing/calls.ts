@@ -16,26 +16,24 @@ export class CallMeasures {
     return this.#underWay;
   }
 
-  /** Without `await`: under overload tens of thousands wait here, and each suspended function is work for the collector. */
-  count<T>(call: Promise<T>, state: { isOver: boolean }): Promise<T> {
+  /**
+   * Without `await`, and so without `Histogram.during`: under overload tens of thousands wait here, and each suspended function
+   * is work for the collector.
+   */
+  count<T>(call: Promise<T>): Promise<T> {
     const startMs = performance.now();
     this.#underWay += 1;
     return call.then(
       (result) => {
-        this.#end(state);
+        this.#underWay -= 1;
         this.whole.observe(performance.now() - startMs);
         return result;
       },
       (error: unknown) => {
-        this.#end(state);
+        this.#underWay -= 1;
         this.failures.add(error instanceof HsmError ? error.code : "ERR_INTERNAL");
         throw error;
       },
     );
-  }
-
-  #end(state: { isOver: boolean }): void {
-    this.#underWay -= 1;
-    state.isOver = true;
   }
 }
