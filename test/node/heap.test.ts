@@ -1,0 +1,38 @@
+/** V8 knows what a node tells it, and does it. */
+import { expect } from "chai";
+import { asInstalled } from "../../src/cli/programs.js";
+import { nodeProgram } from "../e2e/cluster.js";
+import { succeed } from "../support/run.js";
+
+const heap = new URL("../../src/node/heap.js", import.meta.url).href;
+/** Garbage of which some lives for a while. Prints the most MiB that the young generation had. */
+const churn = `{
+  const { getHeapSpaceStatistics } = require("node:v8");
+  const kept = [];
+  let most = 0;
+  for (let i = 0; i < 5e6; i++) {
+    kept[i % 40_000] = { i, more: [i] };
+    if (i % 10_000 > 0) continue;
+    most = Math.max(most, getHeapSpaceStatistics().find((one) => one.space_name === "new_space").space_size);
+  }
+  console.log(most / 2 ** 20);
+}`;
+
+/** With the first line of thsm-node. */
+async function mostMiB(call: string, program: string): Promise<number> {
+  const flags = asInstalled(nodeProgram).slice(0, -1);
+  const script = `import("${heap}").then((heap) => { ${call}; ${program} })`;
+  // A flag that V8 does not know would add its complaint.
+  return Number((await succeed(process.execPath, [...flags, "-e", script])).text);
+}
+
+describe("a node's heap", () => {
+  it("leaves a thread the young generation that it was given", async () => {
+    const options = "{ eval: true, resourceLimits: { maxYoungGenerationSizeMb: 4 } }";
+    const thread = `new worker_threads.Worker(${JSON.stringify(churn)}, ${options})`;
+    expect(await mostMiB("", thread)).to.be.above(4);
+    expect(
+      await mostMiB("heap.leaveThreadsTheirLimits(); heap.collectSooner()", thread),
+    ).to.be.within(1, 4);
+  });
+});
