@@ -12,22 +12,21 @@ import { testOf, zoneFault } from "../keys/policy.js";
 import { connectedForMs, isConnected } from "../streams/connection.js";
 import { maxInputBytes } from "../streams/fields.js";
 import type { CallOptions, DecryptInput, SignInput, SigningSession } from "./api.js";
-import type { Item } from "./signing/batcher.js";
-import { Lanes, type LanesContext, type Wish } from "./signing/lanes.js";
+import { Call, type CallContext } from "./signing/call.js";
+import { CallItem, type Task } from "./signing/call-item.js";
+import { Lanes, type LanesContext } from "./signing/lanes.js";
 import { Outage } from "./signing/outage.js";
 import { requirePadding, unpad } from "./padding.js";
 import { SessionRecord } from "./signing/session-record.js";
-import { within } from "./within.js";
 import type { Outcome } from "./signing/work.js";
 
 const closeMs = 2000;
-/** A run ends by its own deadline and says who was silent; this is for calls that wait behind it. */
-const graceMs = 150;
 /** A beat of every node that lives comes within this time after a lost connection is back. */
 const heardMs = 3000;
 const againMs = 250;
 const longestSalt = 64;
-type Limits = Pick<Item, "deadlineMs" | "call">;
+
+type TaskFor = (key: ThresholdKey) => Task;
 
 /** What a session needs of its client. */
 export interface SessionContext extends LanesContext {
@@ -42,6 +41,7 @@ export class Session implements SigningSession {
   readonly #context: SessionContext;
   readonly #record: SessionRecord;
   readonly #lanes: Lanes;
+  readonly #calls: CallContext;
   readonly #outage = new Outage();
   readonly #stopListening: () => void;
   #closing: Promise<void> | undefined;
@@ -52,48 +52,44 @@ export class Session implements SigningSession {
     this.token = token;
     this.#record = new SessionRecord(context.bus, context.client, this.id, token, application);
     this.#lanes = new Lanes(context, this.id, this.#record);
+    this.#calls = { measures: context.bus.calls, late: (timeoutMs) => this.#late(timeoutMs) };
     this.#stopListening = context.bus.collector.listen(this.id);
   }
 
   sign(input: SignInput, options: CallOptions = {}): Promise<Uint8Array> {
-    return this.#call(input.keyId, options, (record, key, limits) =>
-      this.#sign(record, key, input, saltFor(input), limits),
-    );
+    return this.#call(input.keyId, options, () => ({ input, salt: saltFor(input) }));
   }
 
   decrypt(input: DecryptInput, options: CallOptions = {}): Promise<Uint8Array> {
-    return this.#call(input.keyId, options, async (record, key, limits) => {
+    return this.#call(input.keyId, options, (key) => {
       const identity = this.#context.bus.identity.require();
       const group = rsaKeyOf(key);
       requirePadding(group, input);
       const { ciphertext: data, unblind } = blind(group, input.ciphertext, randomBytes);
-      const power = this.#sign(record, key, { encoding: "decrypt", data }, undefined, limits);
-      return unpad(unblind(await power), input, identity);
+      const finish = (power: Uint8Array): Uint8Array => unpad(unblind(power), input, identity);
+      return { input: { encoding: "decrypt", data }, salt: undefined, finish };
     });
   }
 
-  /** Within the caller's deadline, with an active key. */
-  #call(
-    keyId: string,
-    options: CallOptions,
-    run: (record: KeyRecord, key: ThresholdKey, limits: Limits) => Promise<Uint8Array>,
-  ): Promise<Uint8Array> {
-    const timeoutMs = options.timeoutMs ?? this.#context.timeoutMs;
-    const deadlineMs = Date.now() + timeoutMs;
-    const call = { isOver: false };
-    const { bus } = this.#context;
-    const work = this.#admit(keyId, deadlineMs).then((record) => {
-      const key = bus.keys.key(record);
-      if (!this.#isOutage(record)) this.#outage.over();
-      return this.#outage.during(() => run(record, key, { deadlineMs, call }));
-    });
-    const done = within(work, {
-      deadlineMs: deadlineMs + graceMs,
-      signal: options.signal,
-      late: () => this.#late(timeoutMs),
-      onOver: () => (call.isOver = true),
-    });
-    return bus.calls.count(done);
+  /** Within the caller's deadline. */
+  #call(keyId: string, options: CallOptions, taskFor: TaskFor): Promise<Uint8Array> {
+    const { timeoutMs, signal } = options;
+    const call = new Call(this.#calls, timeoutMs ?? this.#context.timeoutMs, signal);
+    this.#enqueue(call, keyId, taskFor).catch((error: unknown) => call.fail(error));
+    return call.result;
+  }
+
+  /** Gives a call its turn with others of its kind. Ends with that: nothing of it is kept while the call waits. */
+  async #enqueue(call: Call, keyId: string, taskFor: TaskFor): Promise<void> {
+    this.#requireOpen();
+    this.#context.bus.identity.require();
+    const record = await this.#activeRecord(keyId, call.deadlineMs);
+    const key = this.#context.bus.keys.key(record);
+    if (!this.#isOutage(record)) this.#outage.over();
+    const startMs = this.#outage.begin();
+    const task = taskFor(key);
+    requireAllowed(task.input.data, record);
+    this.#lanes.add(record, key, task.input, new CallItem(call, key, task, this.#outage, startMs));
   }
 
   /** One for all who are late alike: under overload they are thousands a second, and its stack would only show a timer. */
@@ -103,13 +99,8 @@ export class Session implements SigningSession {
     return this.#lateness;
   }
 
-  /**
-   * What a call needs: an open session, an unlocked client, and an active key, whose record it returns. Of a key that this client
-   * does not know yet, it learns when NATS answers.
-   */
-  async #admit(keyId: string, deadlineMs: number): Promise<KeyRecord> {
-    this.#requireOpen();
-    this.#context.bus.identity.require();
+  /** Of a key that this client does not know yet, it learns when NATS answers. */
+  async #activeRecord(keyId: string, deadlineMs: number): Promise<KeyRecord> {
     for (;;) {
       try {
         return await this.#context.bus.keys.activeRecord(keyId, this.token);
@@ -128,33 +119,6 @@ export class Session implements SigningSession {
     if (connectedForMs(connection) < heardMs) return false;
     const present = dealing.parties.filter((node) => !health.isGone(node));
     return present.length < dealing.threshold;
-  }
-
-  /** One input's turn with others of its kind. */
-  #sign(
-    record: KeyRecord,
-    key: ThresholdKey,
-    input: Wish,
-    salt: Uint8Array | undefined,
-    { deadlineMs, call }: Limits,
-  ): Promise<Uint8Array> {
-    // Nodes refuse a request as a whole: an input that is none would take others' wishes with it.
-    if (input.data.length === 0) {
-      throw new HsmError("ERR_INVALID_ARGUMENT", "expected at least one byte to sign");
-    }
-    if (input.data.length > maxInputBytes) {
-      const text = `expected at most ${maxInputBytes} bytes to sign, got ${input.data.length}`;
-      throw new HsmError("ERR_INVALID_ARGUMENT", text);
-    }
-    const fault = zoneFault(input.data, record.proposal);
-    if (fault !== undefined) throw new HsmError("ERR_REFUSED_BY_POLICY", fault);
-    const encoded = key.encode({ ...input, ...(salt === undefined ? {} : { salt }) });
-    // A caller's own block may well be out of range: he hears so without waiting for his turn.
-    if (input.encoding === "raw") key.requireSignable(encoded);
-    return new Promise((resolve, reject) => {
-      const item: Item = { data: input.data, encoded, salt, deadlineMs, call, resolve, reject };
-      this.#lanes.add(record, key, input, item);
-    });
   }
 
   /** The dealer's proof that a proposed key signs. */
@@ -190,6 +154,19 @@ export class Session implements SigningSession {
     if (this.#closing !== undefined)
       throw new HsmError("ERR_INVALID_ARGUMENT", "the session is closed");
   }
+}
+
+/** Nodes refuse a request as a whole: an input that is none would take others' wishes with it. */
+function requireAllowed(data: Uint8Array, { proposal }: KeyRecord): void {
+  if (data.length === 0) {
+    throw new HsmError("ERR_INVALID_ARGUMENT", "expected at least one byte to sign");
+  }
+  if (data.length > maxInputBytes) {
+    const text = `expected at most ${maxInputBytes} bytes to sign, got ${data.length}`;
+    throw new HsmError("ERR_INVALID_ARGUMENT", text);
+  }
+  const fault = zoneFault(data, proposal);
+  if (fault !== undefined) throw new HsmError("ERR_REFUSED_BY_POLICY", fault);
 }
 
 function saltFor({ encoding, hash, saltLength }: SignInput): Uint8Array | undefined {

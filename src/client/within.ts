@@ -6,37 +6,37 @@ export interface Limits {
   readonly signal?: AbortSignal | undefined;
   /** What the caller is told when the deadline comes first. */
   readonly late: () => HsmError;
-  /** Called when the wait is over, however: for work that need not go on then. It may be called again. */
-  readonly onOver?: () => void;
 }
 
-/** What a timer can wait at most. */
-const longestMs = 2 ** 31 - 1;
+/** As much of it as a timer can wait. */
+export function timerMs(ms: number): number {
+  return Math.min(2 ** 31 - 1, Math.max(0, ms));
+}
+
+export function gaveUp(): HsmError {
+  return new HsmError("ERR_ABORTED", "the caller gave up");
+}
 
 /**
  * The result of `work`, unless the limits come first; it goes on then, unheard.
  * @throws HsmError `ERR_ABORTED`, or what `late` gives
  */
-export function within<T>(
-  work: Promise<T>,
-  { deadlineMs, signal, late, onOver }: Limits,
-): Promise<T> {
+export function within<T>(work: Promise<T>, { deadlineMs, signal, late }: Limits): Promise<T> {
   return new Promise((resolve, reject) => {
     const leave = (): void => {
       clearTimeout(timer);
       signal?.removeEventListener("abort", abort);
-      onOver?.();
     };
     const abort = (): void => {
       leave();
-      reject(new HsmError("ERR_ABORTED", "the caller gave up"));
+      reject(gaveUp());
     };
     const timer = setTimeout(
       () => {
         leave();
         reject(late());
       },
-      Math.min(longestMs, Math.max(0, deadlineMs - Date.now())),
+      timerMs(deadlineMs - Date.now()),
     );
     work.then(resolve, reject);
     work.then(leave, leave);

@@ -20,7 +20,20 @@ describe("an outage", () => {
     outage = new Outage(() => nowMs);
   });
 
-  const fail = (): Promise<HsmError> => failure(outage.during(attempt(gone)), gone.code);
+  /** As a session does. */
+  async function during(work: () => Promise<string>): Promise<string> {
+    const startMs = outage.begin();
+    try {
+      const result = await work();
+      outage.over();
+      return result;
+    } catch (error) {
+      outage.failed(startMs, error);
+      throw error;
+    }
+  }
+
+  const fail = (): Promise<HsmError> => failure(during(attempt(gone)), gone.code);
 
   it("is tried by all calls for two minutes, each until its own deadline", async () => {
     for (let i = 0; i < 5; i++) {
@@ -28,7 +41,7 @@ describe("an outage", () => {
       nowMs += 24_000;
     }
     expect(tries).to.equal(10);
-    expect(await outage.during(attempt())).to.equal("signature");
+    expect(await during(attempt())).to.equal("signature");
   });
 
   it("that is long is tried by one call in a while, and the others hear what that one heard", async () => {
@@ -45,7 +58,7 @@ describe("an outage", () => {
     const ends = [
       async () => {
         nowMs += 10_000;
-        await outage.during(attempt());
+        await during(attempt());
       },
       async () => outage.over(),
       async () => void (nowMs += 61_000),
@@ -62,7 +75,7 @@ describe("an outage", () => {
 
   it("is not what a call's own fault is taken for", async () => {
     const wrong = new HsmError("ERR_INVALID_ARGUMENT", "no such hash");
-    expect(await failure(outage.during(attempt(wrong)), wrong.code)).to.equal(wrong);
-    expect(await outage.during(attempt())).to.equal("signature");
+    expect(await failure(during(attempt(wrong)), wrong.code)).to.equal(wrong);
+    expect(await during(attempt())).to.equal("signature");
   });
 });

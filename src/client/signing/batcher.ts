@@ -18,7 +18,7 @@ export interface Item {
   readonly resolve: (signature: Uint8Array) => void;
   readonly reject: (error: Error) => void;
   /** Set when nobody waits for the item any more: leave it out. */
-  readonly call: { isOver: boolean };
+  readonly call: { readonly isOver: boolean };
 }
 
 const fewestInputs = 4;

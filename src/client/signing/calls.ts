@@ -16,24 +16,17 @@ export class CallMeasures {
     return this.#underWay;
   }
 
-  /**
-   * Without `await`, and so without `Histogram.during`: under overload tens of thousands wait here, and each suspended function
-   * is work for the collector.
-   */
-  count<T>(call: Promise<T>): Promise<T> {
-    const startMs = performance.now();
+  began(): void {
     this.#underWay += 1;
-    return call.then(
-      (result) => {
-        this.#underWay -= 1;
-        this.whole.observe(performance.now() - startMs);
-        return result;
-      },
-      (error: unknown) => {
-        this.#underWay -= 1;
-        this.failures.add(error instanceof HsmError ? error.code : "ERR_INTERNAL");
-        throw error;
-      },
-    );
+  }
+
+  succeeded(afterMs: number): void {
+    this.#underWay -= 1;
+    this.whole.observe(afterMs);
+  }
+
+  failed(error: unknown): void {
+    this.#underWay -= 1;
+    this.failures.add(error instanceof HsmError ? error.code : "ERR_INTERNAL");
   }
 }

@@ -32,8 +32,11 @@ export class Outage {
     this.#now = now;
   }
 
-  /** @throws what `attempt` does, or in a long outage what another did a moment ago */
-  async during<T>(attempt: () => Promise<T>): Promise<T> {
+  /**
+   * Before each attempt; `over` or `failed` follows. Returns its time.
+   * @throws in a long outage what another attempt did a moment ago
+   */
+  begin(): number {
     const startMs = this.#now();
     if (this.#known !== undefined && startMs - this.#known.askedMs > pauseMs) this.over();
     const known = this.#known;
@@ -42,17 +45,14 @@ export class Outage {
       if (startMs < known.nextTryMs) throw known.newest;
       known.nextTryMs = startMs + betweenTriesMs;
     }
-    try {
-      const result = await attempt();
-      this.over();
-      return result;
-    } catch (error) {
-      if (error instanceof HsmError && inVain.has(error.code)) {
-        const { sinceMs = startMs, nextTryMs = 0 } = this.#known ?? {};
-        this.#known = { sinceMs, newest: error, askedMs: this.#now(), nextTryMs };
-      }
-      throw error;
-    }
+    return startMs;
+  }
+
+  /** `startMs` is what `begin` has returned. */
+  failed(startMs: number, error: unknown): void {
+    if (!(error instanceof HsmError && inVain.has(error.code))) return;
+    const { sinceMs = startMs, nextTryMs = 0 } = this.#known ?? {};
+    this.#known = { sinceMs, newest: error, askedMs: this.#now(), nextTryMs };
   }
 
   over(): void {

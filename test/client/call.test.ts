@@ -1,0 +1,60 @@
+/** A call ends once, is counted once, and leaves nothing behind. */
+import { getEventListeners } from "node:events";
+import { expect } from "chai";
+import { Call } from "../../src/client/signing/call.js";
+import { CallMeasures } from "../../src/client/signing/calls.js";
+import { HsmError } from "../../src/errors.js";
+import { failure } from "../support/errors.js";
+
+const signature = Uint8Array.of(1);
+const timers = () => process.getActiveResourcesInfo().filter((one) => one === "Timeout").length;
+
+describe("a call", () => {
+  let measures: CallMeasures;
+  let abort: AbortController;
+  const call = (timeoutMs: number) =>
+    new Call(
+      { measures, late: (ms) => new HsmError("ERR_DEADLINE", `${ms}`) },
+      timeoutMs,
+      abort.signal,
+    );
+  beforeEach(() => ([measures, abort] = [new CallMeasures(), new AbortController()]));
+
+  /** Whatever else comes after its end. */
+  function expectCounted(ended: Call, results: number, failures: object): void {
+    expect(ended.isOver).to.equal(true);
+    expect(getEventListeners(abort.signal, "abort")).to.deep.equal([]);
+    ended.succeed(signature);
+    ended.fail(new Error("again"));
+    abort.abort();
+    expect(measures.underWay).to.equal(0);
+    expect(measures.whole.count).to.equal(results);
+    expect(Object.fromEntries(measures.failures.all)).to.deep.equal(failures);
+  }
+
+  it("ends by its result, and keeps no process alive", async () => {
+    const before = timers();
+    const one = call(Infinity);
+    expect([one.isOver, measures.underWay, timers()]).to.deep.equal([false, 1, before + 1]);
+    one.succeed(signature);
+    expect(timers()).to.equal(before);
+    expect(await one.result).to.equal(signature);
+    expectCounted(one, 1, {});
+  });
+
+  for (const timeoutMs of [10, -1000, Number.NaN]) {
+    it(`ends by a deadline in ${timeoutMs} ms`, async () => {
+      const one = call(timeoutMs);
+      expect((await failure(one.result, "ERR_DEADLINE")).message).to.equal(`${timeoutMs}`);
+      expectCounted(one, 0, { ERR_DEADLINE: 1 });
+    });
+  }
+
+  it("ends by its signal, also by one that has fired before", async () => {
+    const first = call(Infinity);
+    abort.abort();
+    const second = call(Infinity);
+    await Promise.all([first, second].map(({ result }) => failure(result, "ERR_ABORTED")));
+    expectCounted(second, 0, { ERR_ABORTED: 2 });
+  });
+});
