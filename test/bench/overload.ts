@@ -27,6 +27,8 @@ const usage = `npm run bench:overload -- [--seconds 60] [--times 10] [--sessions
 const names = ["n1", "n2", "n3", "n4", "n5"];
 const inFlight = 64;
 const measuredSeconds = 10;
+/** Before and after: together about as long as the overload, or one good moment of the machine would set the measure. */
+const bestSeconds = 25;
 
 type Options = Readonly<Record<"seconds" | "times" | "sessions" | "bits", number>>;
 
@@ -52,12 +54,12 @@ async function measure({ seconds, times, sessions, bits }: Options): Promise<voi
     const calm = await other.openSession("other", "calm");
     const session = await first.openSession("dns", "busy");
     note("measuring what the nodes can do, and one call alone");
-    const best = await load(session, mine, inFlight, measuredSeconds);
     const usualMs = quantile((await load(session, mine, 1, measuredSeconds)).latencies, 0.5);
     const beside = await both(
       () => load(session, mine, inFlight, measuredSeconds),
       () => load(calm, theirs, inFlight, measuredSeconds),
     );
+    const best = await load(session, mine, inFlight, bestSeconds);
     const rate = times * best.rate;
     note(`${rate.toFixed(0)} calls a second for ${seconds} s`);
     // The other token's load warms up for some seconds.
@@ -68,17 +70,18 @@ async function measure({ seconds, times, sessions, bits }: Options): Promise<voi
     );
     const recoveredS = await recovery(session, mine, usualMs);
     // A machine's speed changes within a minute.
-    const again = await load(session, mine, inFlight, measuredSeconds);
-    const mostRate = Math.max(best.rate, again.rate);
+    const again = await load(session, mine, inFlight, bestSeconds);
     const { rate: come, callRate, failures } = during[0];
+    const inTime = come + during[1].rate;
     const rows: [string, string][] = [
       [
         "the most that the nodes sign, before and after, sig/s",
         `${best.rate.toFixed(0)}, ${again.rate.toFixed(0)}`,
       ],
       ["calls under overload", `${callRate.toFixed(0)} a second`],
-      ["in time, both tokens, sig/s", (come + during[1].rate).toFixed(0)],
-      ["of the greater", ((come + during[1].rate) / mostRate).toFixed(2)],
+      ["in time, both tokens, sig/s", inTime.toFixed(0)],
+      ["of their mean", ((2 * inTime) / (best.rate + again.rate)).toFixed(2)],
+      ["of the greater", (inTime / Math.max(best.rate, again.rate)).toFixed(2)],
       ["the other token beside 64 callers, sig/s", beside[1].rate.toFixed(0)],
       ["the other token under overload, sig/s", during[1].rate.toFixed(0)],
       ["its calls, p50 ms", quantile(during[1].latencies, 0.5).toFixed(0)],

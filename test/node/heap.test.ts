@@ -1,9 +1,10 @@
 /** V8 knows what a node tells it, and does it. */
+import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { asInstalled } from "../../src/cli/programs.js";
-import { nodeProgram } from "../e2e/cluster.js";
 import { succeed } from "../support/run.js";
 
+const nodeProgram = fileURLToPath(new URL("../../programs/thsm-node.js", import.meta.url));
 const heap = new URL("../../src/node/heap.js", import.meta.url).href;
 /** Garbage of which some lives for a while. Prints the most MiB that the young generation had. */
 const churn = `{
