@@ -11,8 +11,9 @@ import type { Stored, Streams } from "./history.js";
 import { copy, other, outcome, renumbered, twoSessions, type Outcome } from "./mutated.js";
 import { inPlace, wholesale, type Mutation } from "./mutations.js";
 import { keptStreams, type KeptStream } from "../../src/streams/subjects.js";
+import { isSlow } from "../support/slow.js";
 
-const numRuns = process.env["SLOW"] === undefined ? 150 : 5000;
+const numRuns = isSlow ? 5000 : 150;
 
 interface Step {
   readonly kind: string;

@@ -7,8 +7,9 @@ import { parseJson } from "../../src/validate.js";
 import { audited, auditedSource, memoryHistory, type Audited } from "./audited.js";
 import { honestHistory, type Stored, type Streams } from "./history.js";
 import { keptStreams, type KeptStream } from "../../src/streams/subjects.js";
+import { isSlow } from "../support/slow.js";
 
-const numRuns = process.env["SLOW"] === undefined ? 40 : 1000;
+const numRuns = isSlow ? 1000 : 40;
 const history = honestHistory();
 
 function copy(): Streams {

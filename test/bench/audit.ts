@@ -17,6 +17,7 @@ import type { AuditRun, AuditRunOptions } from "./audit-run.js";
 import { note } from "./command-line.js";
 import { writeLongHistory } from "./long-history.js";
 import { auditedKey } from "./audited-key.js";
+import { isSlow } from "../support/slow.js";
 
 interface Row {
   readonly inputsPerRequest: number;
@@ -53,7 +54,7 @@ for (const batch of signatures === 0 ? [] : batches) {
 }
 if (rows.length > 0) process.stdout.write(`${table(rows)}\n\n`);
 const memory: MemoryRow[] = [];
-if (process.env["SLOW"] === "1") {
+if (isSlow) {
   for (const batch of batches) {
     memory.push(
       ...(await withHistory(memorySignatures, batch, (directory, count) =>

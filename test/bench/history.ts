@@ -11,7 +11,7 @@ import { readCluster } from "../../src/identity/cluster.js";
 import { beatMs } from "../../src/node/pulse.js";
 import { developmentLimits } from "../../src/streams/settings.js";
 import { TestCluster } from "../e2e/cluster.js";
-import { until } from "../e2e/until.js";
+import { until } from "../support/until.js";
 import { note, readFlags, tableOf } from "./command-line.js";
 import { addClients, makeKeys, signBeside } from "./crowd.js";
 import { fill } from "./fill.js";

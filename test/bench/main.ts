@@ -21,6 +21,7 @@ import {
 } from "./measure.js";
 import { compareWith } from "./compare.js";
 import { perSignature, usage } from "./usage.js";
+import { isSlow } from "../support/slow.js";
 
 interface Row {
   /** Bits of an RSA key, or the kind of another. */
@@ -42,7 +43,6 @@ interface Row {
   readonly residentMiB: Readonly<Record<string, number>>;
 }
 
-const isSlow = process.env["SLOW"] === "1";
 const kinds = (
   process.env["BENCH_KEYS"] ??
   (isSlow ? "1024,2048,3072,4096,ed25519,p256" : "1024,2048,ed25519,p256")

@@ -4,7 +4,7 @@ import { mkdir, readFile, readdir, rm, stat, writeFile } from "node:fs/promises"
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { freePort } from "../../src/cli/dev/free-port.js";
+import { reservePort } from "../support/ports.js";
 import { promisify } from "node:util";
 import { jetstreamManager, type JetStreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
@@ -96,7 +96,7 @@ describe("thsm init and thsm provision", function () {
 
   /** Starts the servers of the files, below `dir`: the paths in them are those of their machines. */
   async function startServers(...folders: string[]): Promise<void> {
-    const routePort = await freePort();
+    const routePort = await reservePort();
     const started = await Promise.all(
       folders.map(async (folder) => {
         const config = (await readFile(at(folder, "server.conf"), "utf8"))
@@ -349,7 +349,7 @@ describe("thsm init and thsm provision", function () {
 
   it("says which file is missing, and that no server answers", async () => {
     expect(await failure(provision())).to.match(/provisioner\.toml: .*ERR_INVALID_CONFIG/);
-    await init({ port: await freePort() });
+    await init({ port: await reservePort() });
     const { code, stderr } = await thsm("provision", "--dir", at(), "--wait", "1");
     expect(code).to.equal(2);
     expect(stderr).to.match(/waiting for NATS[\s\S]*connection refused.*ERR_BROKER_UNREACHABLE/);

@@ -17,7 +17,7 @@ import {
   type TlsUsage,
 } from "../../src/deployment/tls.js";
 import { startNatsServer, type NatsServer } from "../support/nats-server.js";
-import { freePorts } from "../support/ports.js";
+import { reservePorts } from "../support/ports.js";
 import { exampleInput, keyPairs, type Member } from "./example-cluster.js";
 
 interface TlsCertificates {
@@ -156,7 +156,7 @@ describe("TLS between servers and members", function () {
 
   it("carries a replicated stream over three servers, and survives the loss of one", async () => {
     const names = ["s1", "s2", "s3"];
-    const ports = await freePorts(names.length);
+    const ports = await reservePorts(names.length);
     for (const [index, name] of names.entries()) {
       const config = renderNatsConfig({
         ...exampleInput(keys, join(dir, name)),

@@ -23,6 +23,7 @@ import { formatSubject, storedSubject, streamNames } from "../../src/streams/sub
 import { startCluster, type TestCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
 import { activeKey, ScriptedNode, spoil, type Behaviour } from "./scripted-node.js";
+import { isSlow } from "../support/slow.js";
 
 describe("a lying node among five", function () {
   this.timeout(60_000);
@@ -265,7 +266,7 @@ describe("a lying node among five", function () {
   });
 
   // Grace, charge and withdrawal take their seconds.
-  if (process.env["SLOW"] === "1") {
+  if (isSlow) {
     it("is a suspect no more when its missing shares turn up", async () => {
       const three = nodeOf(3);
       three.withheld.length = 0;

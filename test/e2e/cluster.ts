@@ -20,6 +20,7 @@ import { Processes } from "../../src/cli/dev/processes.js";
 import { connect, type HsmClient, type KeyInfo } from "../../src/client/index.js";
 import { silentLogger, type Logger } from "../../src/log.js";
 import type { StreamLimits } from "../../src/streams/settings.js";
+import { reservePort } from "../support/ports.js";
 import { run, succeed, type Outcome } from "../support/run.js";
 
 const programs = fileURLToPath(new URL("../../programs", import.meta.url));
@@ -88,6 +89,7 @@ export class TestCluster {
       threshold,
       token: "dns",
       onStep,
+      port: await reservePort(),
       ...sizes,
     });
     Object.assign(this.env, found);

@@ -15,7 +15,7 @@ import { findProgram } from "../../src/cli/programs.js";
 import type { KeyInfo } from "../../src/client/index.js";
 import { run, succeed, type Outcome } from "../support/run.js";
 import type { TestCluster } from "./cluster.js";
-import { until } from "./until.js";
+import { until } from "../support/until.js";
 
 export const zone = "threshold.example";
 const endMs = 20_000;

@@ -9,7 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { asInstalled } from "../../src/cli/programs.js";
 import { streamNames } from "../../src/streams/subjects.js";
-import { freePorts } from "../support/ports.js";
+import { reservePorts } from "../support/ports.js";
 import { compile } from "../support/compile.js";
 import { run, succeed, type Outcome } from "../support/run.js";
 import { CallLog, type Call } from "./calls.js";
@@ -80,7 +80,7 @@ export class FaultCluster {
 
   async #configure(): Promise<void> {
     const { network, natsServer } = this.#options;
-    const [port = 0, routes = 0, monitor = 0] = await freePorts(3);
+    const [port = 0, routes = 0, monitor = 0] = await reservePorts(3);
     this.#monitorPort = monitor;
     const hosts = serverNames.map((name) => network.address(name));
     const made = ["--dir", this.#path("cluster"), "--parties", "5", "--threshold", "3"];

@@ -9,8 +9,9 @@ import { createSealingKey, sealShare } from "../../src/streams/sealing.js";
 import { failure } from "../support/errors.js";
 import { examples } from "../streams/examples.js";
 import { cluster, say } from "./members.js";
+import { isSlow } from "../support/slow.js";
 
-const numRuns = process.env["SLOW"] === "1" ? 500 : 20;
+const numRuns = isSlow ? 500 : 20;
 const bodyOf = (type: string, more: object = {}): object => ({ ...examples[type]?.body, ...more });
 const proposed = say("alice", bodyOf("proposed"));
 const proposal = proposed.hash;

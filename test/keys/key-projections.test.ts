@@ -13,8 +13,9 @@ import { KeyLives } from "../../src/keys/key-lives.js";
 import { readKeyEvent, verifySender } from "../../src/streams/open.js";
 import { memoryCluster, storedMessage, type MemberName } from "../node/memory-cluster.js";
 import { examples } from "../streams/examples.js";
+import { isSlow } from "../support/slow.js";
 
-const numRuns = process.env["SLOW"] === "1" ? 5000 : 300;
+const numRuns = isSlow ? 5000 : 300;
 const { cluster, keys } = memoryCluster();
 const start = Date.parse(String(examples["proposed"]?.body["time"]));
 const nodes = ["n1", "n2", "n3"] as const;

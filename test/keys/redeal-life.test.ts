@@ -10,6 +10,7 @@ import type { StoredMessage } from "../../src/streams/envelope.js";
 import { failure } from "../support/errors.js";
 import { examples } from "../streams/examples.js";
 import { cluster, keyOf, say } from "./members.js";
+import { isSlow } from "../support/slow.js";
 
 const keyId = String(examples["proposed"]?.body["key"]);
 const start = Date.parse(String(examples["proposed"]?.body["time"]));
@@ -301,7 +302,7 @@ describe("a key that is dealt anew", () => {
           }
         },
       ),
-      { numRuns: process.env["SLOW"] === "1" ? 5000 : 60, seed: 7 },
+      { numRuns: isSlow ? 5000 : 60, seed: 7 },
     );
     expect(epochs.size).to.equal(3);
   });

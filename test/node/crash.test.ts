@@ -17,8 +17,9 @@ import {
   type Harness,
   type NodeProcess,
 } from "./harness.js";
+import { isSlow } from "../support/slow.js";
 
-const kills = process.env["SLOW"] === "1" ? 200 : 12;
+const kills = isSlow ? 200 : 12;
 
 describe("a node that crashes", function () {
   this.timeout(60_000 + kills * 3000);

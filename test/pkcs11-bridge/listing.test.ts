@@ -4,15 +4,16 @@ import { once } from "node:events";
 import { rmSync } from "node:fs";
 import { FrameProxy } from "../support/frame-proxy.js";
 import { Bench, buildModule, finished, modulePath, type Outcome } from "./harness.js";
+import { isSlow } from "../support/slow.js";
 
 /** Key pairs, and how many bytes of theirs make a round trip. */
-const pairs = process.env["SLOW"] === "1" ? 5000 : 300;
+const pairs = isSlow ? 5000 : 300;
 const pageBytes = 256 * 1024;
 /** What both halves of a key take on the wire. */
 const pairBytes = 2300;
 
 describe(`a list of ${pairs} key pairs`, function () {
-  this.timeout(process.env["SLOW"] === "1" ? 600_000 : 120_000);
+  this.timeout(isSlow ? 600_000 : 120_000);
   let bench: Bench;
   let proxy: FrameProxy;
 

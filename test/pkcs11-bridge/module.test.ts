@@ -5,8 +5,7 @@ import { chmodSync, readFileSync, rmSync, statSync, writeFileSync } from "node:f
 import { createServer, type Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import { Bench, buildModule, finished, modulePath, pin } from "./harness.js";
-
-const isSlow = process.env["SLOW"] === "1";
+import { isSlow } from "../support/slow.js";
 
 const welcome = Buffer.concat([
   Buffer.from([0, 0, 0, 15]),

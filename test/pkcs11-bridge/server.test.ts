@@ -15,8 +15,9 @@ import { failure } from "../support/errors.js";
 import { FakeClient } from "./fake-client.js";
 import { Lines } from "./lines.js";
 import { helloPayload, RawModule } from "./raw-module.js";
+import { isSlow } from "../support/slow.js";
 
-const numRuns = process.env["SLOW"] === "1" ? 2000 : 100;
+const numRuns = isSlow ? 2000 : 100;
 
 function signBody(handle: bigint, token = "dns"): Writer {
   const digest = createHash("sha256").update("text").digest();

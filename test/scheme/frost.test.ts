@@ -15,6 +15,7 @@ import { loadCurve, openCurve, pointsNow, type Curve } from "../../src/scheme/so
 import { fixedRandom } from "../support/keys.js";
 import { frostGroupOf } from "./frost-group.js";
 import { expectCode, fromHex, toHex } from "./support.js";
+import { isSlow } from "../support/slow.js";
 
 /** RFC 9591, appendix E.1. */
 const vector = {
@@ -395,7 +396,7 @@ describe("Ed25519 by FROST", function () {
             expect(key.judge(message, shares)?.culprits).to.deep.equal([liar + 1]);
           },
         ),
-        { numRuns: process.env["SLOW"] === "1" ? 300 : 12 },
+        { numRuns: isSlow ? 300 : 12 },
       );
     });
 

@@ -35,9 +35,9 @@ import {
   vectors,
   type Task,
 } from "./montgomery/vectors.js";
+import { isSlow } from "../support/slow.js";
 
 const isX64 = process.arch === "x64";
-const isSlow = process.env["SLOW"] !== undefined;
 const whereIfma = hasIfma ? describe : describe.skip;
 
 function expectPowers(tasks: readonly Task[], results: readonly bigint[]): void {

@@ -9,11 +9,12 @@ import {
   type PartyAnswer,
 } from "../../src/scheme/index.js";
 import { testKey } from "../support/keys.js";
+import { isSlow } from "../support/slow.js";
 
 const dealt = testKey(1024, 5, 3);
 const { group } = dealt;
 const key = new ShoupKey(group);
-const numRuns = process.env["SLOW"] === "1" ? 500 : 20;
+const numRuns = isSlow ? 500 : 20;
 const encoded = [1, 2].map((n) =>
   encodeMessage(group, { encoding: "pkcs1v15", hash: "sha256", data: new Uint8Array(32).fill(n) }),
 );

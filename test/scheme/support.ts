@@ -13,9 +13,10 @@ import {
 } from "../../src/scheme/index.js";
 import { numberToBytes } from "../../src/scheme/bytes.js";
 import type { TestKey } from "../support/keys.js";
+import { isSlow } from "../support/slow.js";
 
 /** For fast-check; SLOW=1 looks harder. */
-export const numRuns: number = process.env["SLOW"] === undefined ? 20 : 500;
+export const numRuns: number = isSlow ? 500 : 20;
 
 /** The encoded message of a text, under "pkcs1v15" and SHA-256. */
 export function encoded(group: GroupKey, text: string): Uint8Array {

@@ -36,8 +36,9 @@ import {
 import { parseJson } from "../../src/validate.js";
 import { failure } from "../support/errors.js";
 import { examples, type Example } from "./examples.js";
+import { isSlow } from "../support/slow.js";
 
-const numRuns = process.env["SLOW"] === "1" ? 500 : 20;
+const numRuns = isSlow ? 500 : 20;
 const vectors = new URL("../../../test/vectors/messages/", import.meta.url);
 
 function read(message: SignedMessage): unknown {

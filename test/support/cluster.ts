@@ -21,7 +21,7 @@ import { provision } from "../../src/streams/provision.js";
 import { streamSettings, type StreamLimits } from "../../src/streams/settings.js";
 import { streamNames } from "../../src/streams/subjects.js";
 import { startNatsServer, type NatsServer } from "./nats-server.js";
-import { freePorts } from "./ports.js";
+import { reservePorts } from "./ports.js";
 import { failOnUnhandledRejections } from "./unhandled.js";
 
 failOnUnhandledRejections();
@@ -96,7 +96,7 @@ export async function startCluster(options: TestClusterOptions = {}): Promise<Te
   }
   const users = (names: readonly string[]): { name: string; nkey: string }[] =>
     names.map((name) => ({ name, nkey: logins.get(name) ?? "" }));
-  const routes = copies === 1 ? [] : await freePorts(copies);
+  const routes = copies === 1 ? [] : await reservePorts(copies);
   const servers: NatsServer[] = [];
   for (let i = 0; i < copies; i++) {
     const port = routes[i];

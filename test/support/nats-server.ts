@@ -6,6 +6,7 @@ import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { findNatsServer } from "../../src/cli/programs.js";
+import { reservePort } from "./ports.js";
 
 export interface NatsServerOptions {
   /** Configuration text; its port should be -1. Without it: JetStream, no accounts, no passwords. */
@@ -53,7 +54,7 @@ export async function startNatsServer(options: NatsServerOptions): Promise<NatsS
   }
   const launchAt = (port: string): Promise<Launched> => launch(binary, [...args, "-p", port], dir);
 
-  let server = await launchAt("-1");
+  let server = await launchAt(String(await reservePort()));
   const url = server.ports.nats[0] ?? "";
   return {
     url,

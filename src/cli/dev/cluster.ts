@@ -50,6 +50,8 @@ export interface DevOptions {
   readonly onStep: (text: string) => void;
   /** For a longer history than the usual sizes hold. */
   readonly limits?: StreamLimits;
+  /** The NATS port of a new cluster. Default: a free port. */
+  readonly port?: number;
 }
 
 /** The environment that programs need, as `export` lines tell it. */
@@ -209,7 +211,7 @@ export async function startDaemon(
 
 async function create(options: DevOptions, dir: string): Promise<void> {
   const { parties, threshold, token, limits } = options;
-  const port = await freePort();
+  const port = options.port ?? (await freePort());
   const socket = join(dir, "pkcs11d.sock");
   await fillDirectory(dir, async () => {
     const { pin, recoveryCode } = await createWholeCluster({

@@ -1,0 +1,189 @@
+/**
+ * @module A cluster in which somebody dies at a chosen step of a key's life: a dealer in a process of its own, and a watcher
+ * who sees each message go by.
+ */
+import { fork, type ChildProcess } from "node:child_process";
+import { once } from "node:events";
+import { readdirSync } from "node:fs";
+import { readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import type { NatsConnection } from "nats";
+import { readCluster, type Cluster } from "../../../src/identity/cluster.js";
+import { silentLogger } from "../../../src/log.js";
+import { connectBus } from "../../../src/streams/connection.js";
+import type { KeyRecord } from "../../../src/keys/key-life.js";
+import { KeyLives } from "../../../src/keys/key-lives.js";
+import { StreamReader } from "../../../src/streams/read.js";
+import { allKeys, streamNames } from "../../../src/streams/subjects.js";
+import { TestCluster, type ClusterOptions } from "../../e2e/cluster.js";
+import type { FromDealer, ToDealer } from "./dealer.js";
+import { sightOf, type Crash } from "./key-points.js";
+
+/** What has come of a crash that is wanted. */
+export interface Struck {
+  isDead: boolean;
+  /** The key that it is about, once that is known. */
+  key?: string;
+}
+
+function killNow(pid: number): void {
+  process.kill(pid, "SIGKILL");
+}
+
+export class Stage {
+  readonly cluster: TestCluster;
+  readonly #members: Cluster;
+  /** An auditor's connection, which sees sealed shares too. */
+  readonly auditor: NatsConnection;
+  readonly #reader: StreamReader;
+  /** THSM_KEY up to this number. */
+  #lives: KeyLives;
+  #applied = 0;
+  #dealer: ChildProcess | undefined;
+  /** Another process of the same client, which signs meanwhile. */
+  #signer: ChildProcess | undefined;
+  /** Called with everything that the bus shows. */
+  #onSight: (subject: string, payload: Uint8Array) => void = () => undefined;
+
+  private constructor(cluster: TestCluster, members: Cluster, auditor: NatsConnection) {
+    this.cluster = cluster;
+    this.#members = members;
+    this.auditor = auditor;
+    this.#reader = new StreamReader(auditor);
+    this.#lives = new KeyLives(members);
+  }
+
+  static async set(options: ClusterOptions): Promise<Stage> {
+    const cluster = await TestCluster.start(options);
+    await cluster.down();
+    // Nobody but its node may see a sealed share go by; here the watcher must.
+    const conf = join(cluster.dir, "nats/server.conf");
+    const text = await readFile(conf, "utf8");
+    const [deals, stored] = ['"thsm.v1.deal.>"', '"thsm.v1.stored.>"'];
+    const exported = `{ stream: ${stored}, accounts: [AUDIT, AUDITORS] }`;
+    const imported = `AUDITORS {\n    imports: [`;
+    const open = text
+      .replaceAll(deals, '"thsm.v1.nothing"')
+      .replace(exported, `${exported}\n      { stream: ${deals}, accounts: [AUDITORS] }`)
+      .replace(imported, `$&\n      { stream: { account: THSM, subject: ${deals} } }`);
+    if (open.split(deals).length !== 3) throw new Error("server.conf is another one");
+    await writeFile(conf, open);
+    const client = join(cluster.dir, "client/client.toml");
+    await writeFile(client, `${await readFile(client, "utf8")}\nenrollmentMs = 10000\n`);
+    await cluster.up();
+    const members = await readCluster(join(cluster.dir, "auditor/cluster.toml"));
+    const auditor = await connectBus({
+      servers: members.servers,
+      name: "auditor",
+      loginFile: join(cluster.dir, "auditor/login.nk"),
+      log: silentLogger,
+      timeoutMs: 5000,
+    });
+    const stage = new Stage(cluster, members, auditor);
+    auditor.subscribe("thsm.v1.>", {
+      callback: (_error, { subject, data }) => stage.#onSight(subject, data),
+    });
+    await auditor.flush();
+    await stage.#startDealer();
+    return stage;
+  }
+
+  async close(): Promise<void> {
+    await this.auditor.close();
+    await this.cluster.close();
+  }
+
+  async #startDealer(): Promise<void> {
+    this.#dealer = await this.#startClient();
+  }
+
+  async #startClient(): Promise<ChildProcess> {
+    const file = fileURLToPath(new URL("dealer.js", import.meta.url));
+    const child = this.cluster.adopt(fork(file, { env: this.cluster.env, stdio: "inherit" }));
+    await once(child, "message");
+    return child;
+  }
+
+  /** Has a digest signed, whatever the dealer is doing. */
+  async sign(key: string, digest: string): Promise<FromDealer | undefined> {
+    this.#signer ??= await this.#startClient();
+    return await this.ask({ op: "sign", key, digest }, this.#signer);
+  }
+
+  /** Undefined when the dealer has died over it. */
+  async ask(
+    order: ToDealer,
+    dealer: ChildProcess | undefined = this.#dealer,
+  ): Promise<FromDealer | undefined> {
+    if (dealer === undefined) return undefined;
+    const over = new AbortController();
+    const { signal } = over;
+    dealer.send(order, () => undefined);
+    const answer = once(dealer, "message", { signal }).then(([said]) => said as FromDealer);
+    const end = once(dealer, "exit", { signal }).then(() => undefined);
+    try {
+      return await Promise.race([answer, end]);
+    } finally {
+      answer.catch(() => undefined);
+      end.catch(() => undefined);
+      over.abort();
+    }
+  }
+
+  /** Kills the victim as soon as the point is seen, or strikes it otherwise. `known`: the key, when it is there already. */
+  async arm(
+    crash: Crash,
+    known?: string,
+    strike: (pid: number) => void = killNow,
+  ): Promise<Struck> {
+    const { victim } = crash;
+    const pid = victim === "dealer" ? this.#dealer?.pid : await this.cluster.processes.find(victim);
+    if (pid === undefined) throw new Error(`${victim} does not run`);
+    // What is still on its way to the watcher belongs to the time before.
+    await this.#reader.state(streamNames.keys);
+    const so: Struck = known === undefined ? { isDead: false } : { isDead: false, key: known };
+    let count = 0;
+    this.#onSight = (subject, payload) => {
+      const sight = sightOf(subject, payload);
+      if (sight === undefined) return;
+      if (sight.event === "proposed") so.key ??= sight.key;
+      if (sight.key !== so.key || sight.event !== crash.event || sight.stage !== crash.stage)
+        return;
+      count += 1;
+      if (count !== crash.count || so.isDead) return;
+      strike(pid);
+      so.isDead = true;
+    };
+    return so;
+  }
+
+  async revive(victim: string): Promise<void> {
+    if (victim === "dealer") await this.#startDealer();
+    else if (victim === "nats") {
+      await this.cluster.kill("nats");
+      await this.cluster.up();
+      // A server that was killed may have lost its newest messages.
+      this.#lives = new KeyLives(this.#members);
+      this.#applied = 0;
+    } else {
+      await this.cluster.kill(victim);
+      await this.cluster.startNode(victim);
+    }
+  }
+
+  async recordOf(key: string): Promise<KeyRecord | undefined> {
+    const last = await this.#reader.lastSeq(streamNames.keys, allKeys);
+    for await (const entry of this.#reader.replay(streamNames.keys, this.#applied + 1, last)) {
+      this.#applied = entry.seq;
+      if ("message" in entry) this.#lives.apply(entry.message);
+    }
+    return this.#lives.get(key);
+  }
+
+  /** Whatever a node has in its data directory. */
+  filesOf(node: string): string[] {
+    const data = join(this.cluster.dir, "nodes", node, "data");
+    return readdirSync(data, { recursive: true }).map(String);
+  }
+}

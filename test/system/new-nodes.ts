@@ -1,0 +1,108 @@
+/** @module Further nodes for a development cluster that runs, the way that docs/members.md tells it; and their operators. */
+import { rm, symlink } from "node:fs/promises";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { changeCluster } from "../../src/cli/cluster-change.js";
+import { createIdentity } from "../../src/cli/identity.js";
+import { provisionCluster } from "../../src/cli/provision.js";
+import {
+  OperatorConsole,
+  type ShownRedeal,
+  type ConsoleVerdict,
+} from "../../src/identity/console.js";
+import type { TestCluster } from "../e2e/cluster.js";
+import { until } from "../support/until.js";
+
+/** Lets nodes into the cluster, and starts them; signing goes on. `retire`: those that have burnt down. */
+export async function addNodes(
+  cluster: TestCluster,
+  names: readonly string[],
+  retire: readonly string[] = [],
+): Promise<void> {
+  const { dir, processes } = cluster;
+  const known = (await processes.known()).filter((name) => /^n\d+$/.test(name));
+  for (const name of names) {
+    await createIdentity({ role: "node", name, out: join(dir, name) });
+    await symlink(join("..", name), join(dir, "nodes", name));
+  }
+  const parts = names.map((name) => join(dir, name, `${name}.public.toml`));
+  const threshold = Math.floor((known.length + names.length) / 2) + 1;
+  await changeCluster(parts, { dir, token: [], retire, threshold });
+  const nats = await processes.find("nats");
+  if (nats === undefined) throw new Error("NATS does not run");
+  process.kill(nats, "SIGHUP");
+  const configFile = join(dir, "provisioner", "provisioner.toml");
+  await provisionCluster({ configFile, waitMs: 30_000 });
+  for (const name of names) await cluster.startNode(name);
+  for (const name of known) {
+    await processes.stop(name);
+    await cluster.startNode(name);
+    await serving(cluster, name);
+  }
+  await processes.stop("pkcs11d");
+  await cluster.startDaemon();
+}
+
+/** A node's newest life serves. */
+async function serving(cluster: TestCluster, name: string): Promise<void> {
+  await until(`node ${name} serves`, async () => {
+    const log = await cluster.log(name);
+    return log.lastIndexOf('"serving"') > log.lastIndexOf('"starting"');
+  });
+}
+
+/** It burns down. */
+export async function destroyNode(cluster: TestCluster, name: string): Promise<void> {
+  await cluster.kill(name);
+  await rm(join(cluster.dir, "nodes", name, "data"), { recursive: true });
+}
+
+/** What the operator of a node is asked, once there is a wish with this reason. `config`: its node.toml. */
+export async function shownAt(config: string, reason: string): Promise<ShownRedeal> {
+  const console = await OperatorConsole.open(config);
+  let shown: ShownRedeal | undefined;
+  await until(`${config} has a wish`, async () => {
+    // A node that was never up has no console yet.
+    const { redeals } = await console.state().catch(() => ({ redeals: [] }));
+    shown = redeals.find((one) => one.reason === reason);
+    return shown !== undefined;
+  });
+  if (shown === undefined) throw new TypeError("unreachable");
+  return shown;
+}
+
+export async function sayAt(
+  config: string,
+  reason: string,
+  verdict: ConsoleVerdict = "approve",
+): Promise<void> {
+  const { hash } = await shownAt(config, reason);
+  await (await OperatorConsole.open(config)).say(hash, verdict);
+}
+
+/** Operators who approve whatever they are shown, until the signal. */
+export async function approveAll(
+  cluster: TestCluster,
+  nodes: readonly string[],
+  signal: AbortSignal,
+): Promise<void> {
+  const said = new Set<string>();
+  const consoles = await Promise.all(
+    nodes.map((node) => OperatorConsole.open(configOf(cluster, node))),
+  );
+  while (!signal.aborted) {
+    for (const [node, console] of consoles.entries()) {
+      const { redeals } = await console.state().catch(() => ({ redeals: [] }));
+      for (const { hash } of redeals) {
+        if (said.has(`${node} ${hash}`)) continue;
+        said.add(`${node} ${hash}`);
+        await console.say(hash, "approve");
+      }
+    }
+    await sleep(100);
+  }
+}
+
+export function configOf({ dir }: TestCluster, node: string): string {
+  return join(dir, "nodes", node, "node.toml");
+}

@@ -1,0 +1,149 @@
+/** @module Applications that live on while the daemon dies, and what a logout ends. */
+import { expect } from "chai";
+import { readFileSync, writeFileSync } from "node:fs";
+import type { HsmClient, KeyInfo } from "../../src/client/index.js";
+import type { OpName } from "../../src/pkcs11-bridge/rpc/ops.js";
+import { FrameProxy } from "../support/frame-proxy.js";
+import { Chance } from "../support/random.js";
+import { run } from "../support/run.js";
+import { TestCluster } from "../e2e/cluster.js";
+import { buildApplication, SignLoop } from "./sign-loop.js";
+import { until } from "../support/until.js";
+import { isSlow } from "../support/slow.js";
+
+describe("an application of the PKCS#11 module", function () {
+  this.timeout(isSlow ? 1_800_000 : 400_000);
+  let cluster: TestCluster;
+  let program: string;
+  let key: KeyInfo;
+  let proxy: FrameProxy | undefined;
+  let client: HsmClient;
+
+  before(async () => {
+    cluster = await TestCluster.start({ parties: 3, threshold: 2 });
+    program = await buildApplication(cluster, "sign-loop");
+    key = await cluster.makeKey("demo", 1024);
+    client = await cluster.client();
+  });
+  after(async () => {
+    proxy?.close();
+    await client.close();
+    await cluster.close();
+  });
+
+  it("survives five deaths of the daemon during 200 signatures", async () => {
+    const loop = new SignLoop(cluster, program, key, 200, "signatures");
+    for (const count of [10, 40, 70, 100, 130]) {
+      await until(`${count} signatures`, () => loop.count >= count || loop.child.exitCode !== null);
+      await cluster.kill("pkcs11d");
+      expect(loop.count).to.be.lessThan(200);
+      await cluster.up();
+    }
+    expect(await loop.end(), loop.said).to.equal(0);
+    expect(loop.count).to.equal(200);
+    expect(loop.wrong).to.deep.equal([]);
+  });
+
+  it("gets once what it asked for, wherever the daemon dies over it", async () => {
+    const target = cluster.path("c", "pkcs11d.sock");
+    const conf = readFileSync(cluster.env["THSM_PKCS11_CONF"] ?? "", "utf8");
+    const between = await FrameProxy.listen(cluster.path("proxy.sock"), target);
+    proxy = between;
+    writeFileSync(cluster.path("proxy.conf"), conf.replaceAll(target, cluster.path("proxy.sock")));
+    writeFileSync(cluster.path("data"), "data");
+    const login = ["--module", cluster.module, "--token-label", "dns", "--pin", cluster.pin];
+    // Longer than a busy machine takes to start a daemon.
+    const patience = { THSM_PKCS11_TIMEOUT: "120" };
+    const env = { ...cluster.env, ...patience, THSM_PKCS11_CONF: cluster.path("proxy.conf") };
+    const moments = isSlow ? (["the request", "the answer"] as const) : (["the answer"] as const);
+    const chance = new Chance("deaths");
+
+    /** Runs pkcs11-tool, and kills the daemon once: some time after the request, or when its answer is ready. */
+    async function dying(op: OpName, after: "the request" | "the answer", ...what: string[]) {
+      const pid = await cluster.pidOf("pkcs11d");
+      let isDead = false;
+      const die = (): false => {
+        process.kill(pid, "SIGKILL");
+        isDead = true;
+        return false;
+      };
+      between.hooks = {
+        onRequest: (one) => {
+          if (one !== op || isDead || after === "the answer") return;
+          setTimeout(die, chance.below(op === "generate" ? 1500 : 60));
+        },
+        onReply: (one) => isDead || one !== op || after === "the request" || die(),
+      };
+      const running = run("pkcs11-tool", [...login, ...what], { env });
+      await until(`${op} is interrupted`, () => isDead);
+      between.hooks = {};
+      // Until it is gone.
+      await cluster.kill("pkcs11d");
+      await cluster.startDaemon();
+      const { code, text } = await running;
+      const log = (await cluster.log("pkcs11d")).split("\n").slice(-20).join("\n");
+      expect(code, `${op}, killed after ${after}: ${text}${log}`).to.equal(0);
+    }
+
+    const keys = async (): Promise<number> =>
+      (await client.keys("dns")).filter(({ id }) => id[0] === 0x77).length;
+    const objects = async (): Promise<number> => (await client.objects("dns")).length;
+    for (let round = 0; round < (isSlow ? 20 : 1); round++) {
+      for (const after of moments) {
+        const make = ["--keypairgen", "--key-type", "rsa:1024", "--id", "77"];
+        await dying("generate", after, ...make);
+        await until("there is one key", async () => (await keys()) === 1);
+        await dying("destroy", after, "--delete-object", "--type", "privkey", "--id", "77");
+        // Of two one would be left.
+        await until("there is no key", async () => (await keys()) === 0);
+
+        const label = ["--type", "data", "--label", "once"];
+        await dying("store", after, "--write-object", cluster.path("data"), ...label);
+        await until("there is one object", async () => (await objects()) === 1);
+        await dying("destroy", after, "--delete-object", ...label);
+        await until("there is no object", async () => (await objects()) === 0);
+      }
+    }
+  });
+
+  it("may log out without disturbing another; the last one to go locks the client", async () => {
+    const locks = async (): Promise<number> =>
+      (await cluster.log("pkcs11d")).split("identity locked").length - 1;
+    const one = new SignLoop(cluster, program, key, 5, "one", "logout");
+    await until("one is ready", () => one.said.includes("ready"));
+    // Not sooner: the last program of the test before may still have been on its way out.
+    const before = await locks();
+    const other = new SignLoop(cluster, program, key, 200, "other", "logout");
+    await until("the other signs", () => other.count > 5);
+    one.sayGoOn();
+    await until("one is logged out", () => one.said.includes("out"));
+    const counted = other.count;
+    expect(counted).to.be.lessThan(200);
+    // It is refused after its own logout (sign-loop.c), and the other is not.
+    await until("the other has signed on", () => other.said.includes("ready"));
+    expect(other.wrong).to.deep.equal([]);
+    expect(await locks()).to.equal(before);
+    other.sayGoOn();
+    await until("the other is logged out", () => other.said.includes("out"));
+    await until("the client is locked", async () => (await locks()) === before + 1);
+    one.sayGoOn();
+    other.sayGoOn();
+    expect([await one.end(), await other.end()]).to.deep.equal([0, 0]);
+  });
+
+  it("that dies without a logout leaves the client locked too", async () => {
+    const locks = async (): Promise<number> =>
+      (await cluster.log("pkcs11d")).split("identity locked").length - 1;
+    const before = await locks();
+    const loop = new SignLoop(cluster, program, key, 10_000, "dying");
+    await until("it signs", () => loop.count > 3);
+    loop.child.kill("SIGKILL");
+    await loop.end();
+    await until("the client is locked", async () => (await locks()) === before + 1);
+  });
+
+  it("leaves a clean history", async () => {
+    const { code, text } = await cluster.thsm("audit", "verify");
+    expect(code, text).to.equal(0);
+  });
+});

@@ -1,0 +1,160 @@
+/**
+ * @module A cluster of each released build is upgraded while Knot signs, in the order of docs/operations.md: nodes, the
+ * daemon, the command line, the streams. `bin/setup --with-released` makes the builds: with SLOW=1 all, else the oldest.
+ */
+import { randomBytes } from "node:crypto";
+import { existsSync, readdirSync } from "node:fs";
+import { readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { expect } from "chai";
+import { readCluster } from "../../src/identity/cluster.js";
+import { silentLogger } from "../../src/log.js";
+import { packageFolder } from "../../src/package.js";
+import { connectBus } from "../../src/streams/connection.js";
+import { StreamReader } from "../../src/streams/read.js";
+import {
+  allRequests,
+  parseSubject,
+  streamNames,
+  type Subject,
+} from "../../src/streams/subjects.js";
+import { TestCluster } from "../e2e/cluster.js";
+import { Knot } from "../e2e/knot.js";
+import { until } from "../support/until.js";
+import { succeed, type Outcome } from "../support/run.js";
+
+const builds = join(packageFolder, ".tools/released");
+const commits = existsSync(builds) ? readdirSync(builds) : [];
+const nodes = ["n1", "n2", "n3", "n4", "n5"];
+
+for (const commit of commits) {
+  describe(`an upgrade from ${commit} while Knot signs`, function () {
+    this.timeout(600_000);
+    const old = join(builds, commit, "dist/programs/thsm.js");
+    let cluster: TestCluster;
+
+    const useOld = (...parameters: string[]): Promise<Outcome> =>
+      succeed(process.execPath, [old, ...parameters], { env: cluster.env });
+    const serving = async (name: string): Promise<number> =>
+      (await cluster.log(name)).match(/"msg":"serving"/g)?.length ?? 0;
+
+    before(async () => {
+      cluster = new TestCluster();
+      const up = ["--json", "dev", "up", "--detach", "--parties", "5", "--threshold", "3"];
+      const { stdout } = await useOld(...up, "--dir", cluster.dir);
+      Object.assign(cluster.env, JSON.parse(stdout.toString("utf8")));
+    });
+    after(() => cluster.close());
+
+    it("fails no signature, and leaves a clean history", async () => {
+      const knot = await Knot.create(cluster, { kskSize: 1024, zskSize: 1024, delegations: 30 });
+      knot.start();
+      await knot.finishSigning();
+      const upgraded = new AbortController();
+      let signings = 0;
+      const signing = (async () => {
+        while (!upgraded.signal.aborted) {
+          await knot.beginSigning();
+          // Fails when knotd has logged a warning or an error, or a validator finds one.
+          await knot.finishSigning();
+          signings++;
+        }
+      })();
+      const upgrade = async (): Promise<void> => {
+        for (const name of nodes) {
+          const before = await serving(name);
+          await cluster.processes.stop(name);
+          await cluster.startNode(name);
+          await until(`${name} serves`, async () => (await serving(name)) > before);
+        }
+        await cluster.processes.stop("pkcs11d");
+        await cluster.startDaemon();
+        const signed = signings;
+        await until("Knot has signed with all of them", () => signings > signed + 1);
+      };
+      await Promise.all([signing, upgrade().finally(() => upgraded.abort())]);
+      await knot.stop();
+
+      await provisionAsToldTo(cluster);
+      const { code, text } = await cluster.thsm("audit", "verify");
+      expect(code, text).to.equal(0);
+      expect(text).to.match(/^0 findings/m);
+      // Whoever has yet to upgrade goes on, too.
+      await writeFile(cluster.path("file"), "signed by the old command line");
+      await useOld("sign", "--key", await anyKey(cluster), cluster.path("file"));
+    });
+
+    it("gives requests seats from then on, but while an older node is there", async () => {
+      const client = await cluster.client();
+      const session = await client.openSession("dns", "seats");
+      const keyId = await anyKey(cluster);
+      const sign = async (): Promise<Subject> => {
+        const data = randomBytes(32);
+        await session.sign({ keyId, encoding: "pkcs1v15", hash: "sha256", data });
+        return await newestRequest(cluster);
+      };
+      await until("a request has a seat", async () => "seat" in (await sign()));
+      await cluster.processes.stop("n5");
+      const program = join(builds, commit, "dist/programs/thsm-node.js");
+      const config = join(cluster.dir, "nodes", "n5", "node.toml");
+      const args = [program, "--config", config];
+      await cluster.processes.start({ name: "n5", command: process.execPath, args });
+      await until("requests have subjects of their own", async () => "rid" in (await sign()));
+      // Nobody signs without it now.
+      for (const name of ["n1", "n2"]) await cluster.processes.stop(name);
+      expect(await sign()).to.have.property("rid");
+      await client.close();
+    });
+  });
+}
+
+async function newestRequest(cluster: TestCluster): Promise<Subject> {
+  const { servers } = await readCluster(join(cluster.dir, "auditor", "cluster.toml"));
+  const loginFile = join(cluster.dir, "auditor", "login.nk");
+  const connection = await connectBus({ servers, name: "auditor", loginFile, log: silentLogger });
+  try {
+    const reader = new StreamReader(connection);
+    const last = await reader.lastSeq(streamNames.requests, allRequests);
+    const entry = await reader.at(streamNames.requests, last);
+    if (entry === undefined || !("message" in entry)) throw new Error("no request there");
+    return parseSubject(entry.message.subject);
+  } finally {
+    await connection.close();
+  }
+}
+
+/** As an administrator does who reads what `thsm provision` says, and nothing else. */
+async function provisionAsToldTo(cluster: TestCluster): Promise<void> {
+  const file = join(cluster.dir, "nats", "server.conf");
+  const config = await readFile(file, "utf8");
+  const reloads = async (): Promise<number> =>
+    (await cluster.log("nats")).match(/Reloaded server configuration/g)?.length ?? 0;
+  const reload = async (text: string): Promise<void> => {
+    await writeFile(file, text);
+    const before = await reloads();
+    const pid = await cluster.processes.find("nats");
+    if (pid === undefined) throw new Error("nats-server does not run");
+    process.kill(pid, "SIGHUP");
+    await until("the server has read it", async () => (await reloads()) > before);
+  };
+  const provision = (...flags: string[]): Promise<Outcome> =>
+    cluster.thsm("provision", "--dir", cluster.dir, ...flags);
+
+  const first = await provision();
+  expect(first.code, first.text).to.equal(0);
+  if (!first.text.includes("thsm provision --grow")) return;
+  const refused = await provision("--grow");
+  const [, calls = ""] = /add (".*") to what the provisioner may publish/.exec(refused.text) ?? [];
+  expect(calls, refused.text).to.include("$JS.API.STREAM.UPDATE.");
+  const allowed = `"$JS.API.INFO"\n${calls.replaceAll(", ", "\n")}`;
+  await reload(config.replace('"$JS.API.INFO"', () => allowed));
+  const grown = await provision("--grow");
+  expect(grown.code, grown.text).to.equal(0);
+  await reload(config);
+  expect((await provision()).text).to.not.include("--grow");
+}
+
+async function anyKey(cluster: TestCluster): Promise<string> {
+  const [key] = await cluster.thsmJson<{ keyId: string }[]>("key", "list");
+  return key?.keyId ?? "";
+}
