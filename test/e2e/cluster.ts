@@ -35,6 +35,10 @@ export interface ClusterOptions {
   readonly threshold?: number;
   /** For a longer history than the usual sizes hold. */
   readonly limits?: StreamLimits;
+  /** Edits the cluster's files before the first start, which saves a restart. */
+  readonly prepare?: (cluster: TestCluster) => Promise<unknown>;
+  /** False for tests that do not use PKCS#11: `up` then leaves the daemon out. */
+  readonly daemon?: boolean;
 }
 
 const living = new Set<TestCluster>();
@@ -78,7 +82,7 @@ export class TestCluster {
 
   /** Starts what does not run. */
   async up(): Promise<void> {
-    const { parties = 5, threshold = 3, limits } = this.#options;
+    const { parties = 5, threshold = 3, limits, prepare, daemon = true } = this.#options;
     const sizes = limits === undefined ? {} : { limits };
     // `bringUp` hands its own environment on.
     process.env[mark] = this.root;
@@ -89,6 +93,8 @@ export class TestCluster {
       threshold,
       token: "dns",
       onStep,
+      onCreated: async () => void (await prepare?.(this)),
+      daemon,
       port: await reservePort(),
       ...sizes,
     });

@@ -52,6 +52,10 @@ export interface DevOptions {
   readonly limits?: StreamLimits;
   /** The NATS port of a new cluster. Default: a free port. */
   readonly port?: number;
+  /** Runs once the files of a new cluster exist, before any process starts. */
+  readonly onCreated?: () => Promise<void>;
+  /** Whether to start the PKCS#11 daemon. Default: true. */
+  readonly daemon?: boolean;
 }
 
 /** The environment that programs need, as `export` lines tell it. */
@@ -70,6 +74,7 @@ export async function bringUp(options: DevOptions): Promise<DevEnvironment> {
   if (!(await exists(dir))) {
     onStep(`creating identities and configuration in ${dir}`);
     await create(options, dir);
+    await options.onCreated?.();
   }
   const cluster = await readCluster(join(dir, folders.provisioner, "cluster.toml"));
   const processes = new Processes(dir);
@@ -78,8 +83,10 @@ export async function bringUp(options: DevOptions): Promise<DevEnvironment> {
   onStep(`starting ${cluster.parties.length} nodes`);
   for (const { name } of cluster.parties) await startNode(dir, name, processes);
   await waitForNodes(dir, cluster, processes);
-  onStep("starting the PKCS#11 daemon");
-  await startDaemon(dir, processes);
+  if (options.daemon !== false) {
+    onStep("starting the PKCS#11 daemon");
+    await startDaemon(dir, processes);
+  }
   return await environmentOf(dir, cluster);
 }
 
