@@ -1,9 +1,18 @@
-/** @module Mocha loads this before all tests. It fixes the seed, and reverses the order of tests on request. */
+/** @module Mocha loads this before all tests. It fixes seeds and primes, and reverses the order of tests on request. */
+import { chmodSync, copyFileSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
 import * as fc from "fast-check";
+import { packageFolder } from "../../src/package.js";
 import { seed } from "./random.js";
 
 const isFixed = process.env["CI"] !== undefined || process.env["THSM_SEED"] !== undefined;
 if (isFixed) fc.configureGlobal({ seed: seed | 0 });
+
+const preloadName = "fixed-primes.mjs";
+// Mocha's workers inherit the preload from its main process.
+if (process.env["NODE_OPTIONS"]?.includes(preloadName) !== true) await preloadFixedPrimes();
 
 export const mochaHooks: Mocha.RootHookObject = {
   beforeAll(this: Mocha.Context) {
@@ -17,4 +26,22 @@ function reverse(suite: Mocha.Suite): void {
   suite.tests.reverse();
   suite.suites.reverse();
   for (const inner of suite.suites) reverse(inner);
+}
+
+/** Some tests run programs as other users, who may be unable to read the checkout. They can read a copy. */
+async function preloadFixedPrimes(): Promise<void> {
+  const dir = mkdtempSync(join(tmpdir(), "thsm-primes-"));
+  process.on("exit", () => rmSync(dir, { recursive: true, force: true, maxRetries: 5 }));
+  chmodSync(dir, 0o755);
+  mkdirSync(join(dir, "turns"));
+  chmodSync(join(dir, "turns"), 0o1777);
+  const copy = (file: string, name: string): void => {
+    copyFileSync(join(packageFolder, file), join(dir, name));
+    chmodSync(join(dir, name), 0o644);
+  };
+  copy("dist/test/support/fixed-primes.js", preloadName);
+  copy("test/vectors/safe-primes.json", "safe-primes.json");
+  const { href } = pathToFileURL(join(dir, preloadName));
+  process.env["NODE_OPTIONS"] = `${process.env["NODE_OPTIONS"] ?? ""} --import=${href}`.trim();
+  await import(href);
 }

@@ -1,0 +1,35 @@
+/** @module The tests' fixed primes reach dealers, and the real search still works without them. */
+import { readFileSync } from "node:fs";
+import { expect } from "chai";
+import { Dealer } from "../../src/client/keygen/dealer.js";
+import { openKey, rsaKeyOf } from "../../src/scheme/index.js";
+
+const file = readFileSync("test/vectors/safe-primes.json", "utf8");
+const published = (JSON.parse(file) as { 512: string[] })[512].map((hex) => BigInt(`0x${hex}`));
+const publishedFactors = (modulus: bigint): bigint[] =>
+  published.filter((prime) => modulus % prime === 0n);
+
+async function dealModulus(): Promise<bigint> {
+  const dealer = new Dealer(1024);
+  try {
+    const record = await dealer.deal(3, 2, new AbortController().signal, () => {});
+    return rsaKeyOf(openKey(record)).modulus;
+  } finally {
+    dealer.end();
+  }
+}
+
+describe("a dealer that a test starts", () => {
+  afterEach(() => delete process.env["THSM_TEST_PRIMES"]);
+
+  it("takes published primes, and another pair than the dealers beside it", async () => {
+    const moduli = await Promise.all([dealModulus(), dealModulus(), dealModulus()]);
+    expect(new Set(moduli).size).to.equal(3);
+    for (const modulus of moduli) expect(publishedFactors(modulus)).to.have.lengthOf(2);
+  });
+
+  it("searches for its own primes on request", async () => {
+    process.env["THSM_TEST_PRIMES"] = "search";
+    expect(publishedFactors(await dealModulus())).to.deep.equal([]);
+  });
+});

@@ -1,0 +1,67 @@
+/**
+ * @module Gives the dealer processes of a test run published safe primes, because a search takes seconds and its
+ * duration is random. `hooks.ts` preloads a copy of this file into every Node.js process that a test starts. The
+ * product has no such switch: it passes neither NODE_OPTIONS nor its own options to a dealer.
+ *
+ * `THSM_TEST_PRIMES` in the environment of the dealer's parent selects another behaviour: `search` runs the real
+ * search, and `never` starts a search that does not end. Sizes that `vectors/safe-primes.json` lacks are searched for.
+ *
+ * The copy runs outside the checkout, so this file imports only Node's own modules.
+ */
+import childProcess, { type ForkOptions } from "node:child_process";
+import crypto from "node:crypto";
+import { mkdirSync, readFileSync, readdirSync } from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
+
+const self = new URL(import.meta.url);
+const isDealer = (program: string | URL = ""): boolean =>
+  String(program).endsWith("/dealer-child.js");
+
+if (isDealer(process.argv[1])) replaceSearch(self.search === "?never");
+else preloadIntoDealers();
+syncBuiltinESMExports();
+
+function preloadIntoDealers(): void {
+  const { fork } = childProcess;
+  childProcess.fork = ((program: string, args: string[], options: ForkOptions) => {
+    const mode = process.env["THSM_TEST_PRIMES"] ?? "fixed";
+    if (!isDealer(program) || mode === "search") return fork(program, args, options);
+    const execArgv = [...(options.execArgv ?? []), `--import=${self.href}?${mode}`];
+    return fork(program, args, { ...options, execArgv });
+  }) as typeof fork;
+}
+
+function replaceSearch(neverEnds: boolean): void {
+  const { generatePrime } = crypto;
+  let pair: bigint[] = [];
+  type Done = (error: Error | null, prime: bigint) => void;
+  crypto.generatePrime = ((bits: number, options: { bigint: true }, done: Done) => {
+    if (neverEnds) return;
+    if (pair.length === 0) pair = nextPair(bits);
+    const prime = pair.pop();
+    if (prime === undefined) generatePrime(bits, options, done);
+    else setImmediate(done, null, prime);
+  }) as typeof generatePrime;
+}
+
+/** Dealers take the pairs in turn, so the keys of one cluster differ. */
+function nextPair(bits: number): bigint[] {
+  const text = readFileSync(new URL("safe-primes.json", self), "utf8");
+  const primes = (JSON.parse(text) as Record<number, string[]>)[bits] ?? [];
+  const pairs = primes.flatMap((p, i) => primes.slice(0, i).map((q) => [p, q]));
+  return pairs[nextTurn(bits) % pairs.length]?.map((hex) => BigInt(`0x${hex}`)) ?? [];
+}
+
+/** A counter for all processes of the run: only one of them can create each directory. */
+function nextTurn(bits: number): number {
+  const turns = new URL("turns/", self);
+  const taken = readdirSync(turns).filter((name) => name.startsWith(`${bits}-`)).length;
+  for (let turn = taken; ; turn++) {
+    try {
+      mkdirSync(new URL(`${bits}-${turn}`, turns));
+      return turn;
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== "EEXIST") throw error;
+    }
+  }
+}
