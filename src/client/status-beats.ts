@@ -67,8 +67,9 @@ function hear(body: Heartbeat, before: Heard | undefined): Heard {
   if (before !== undefined && isSameBoot && body.beat < before.body.beat) {
     return body.beat < first.beat ? { ...before, first: body } : before;
   }
-  // What somebody plays again is older.
-  const isNew = before === undefined || body.time > before.body.time;
+  // A replayed beat of an earlier boot is older than all beats of the current boot. Compare with the first of them:
+  // two processes that beat at the same moment can be heard in either order.
+  const isNew = before === undefined || body.time > before.first.time;
   return {
     first: isSameBoot ? first : body,
     body,

@@ -60,6 +60,24 @@ describe("listening for a status", () => {
     expect(said().isTwice).to.equal(true);
   });
 
+  it("names a copy that beats at the same moments as the node", () => {
+    const { beat, said } = begin(false);
+    beat(one, 4);
+    beat(one, 4, "b");
+    beat(one, 5, "b");
+    beat(one, 5);
+    expect(said().isTwice).to.equal(true);
+  });
+
+  it("does not take a restart for a copy, even if a beat of the earlier boot is replayed", () => {
+    const { beat, said } = begin(false);
+    beat(one, 4);
+    beat(one, 6, "b");
+    beat(one, 7, "b");
+    beat(one, 5);
+    expect(said().isTwice).to.equal(undefined);
+  });
+
   it("is neither cut short nor set back by the roll call of somebody else", async () => {
     const { published, answer, beat, endsSoon, said } = begin(false);
     for (const node of nodes) answer(node);
