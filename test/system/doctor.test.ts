@@ -6,36 +6,39 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { chmod, chown, cp, mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
+import { provisionCluster, provisionerConfigOf } from "../../src/cli/provision.js";
 import { findProgram } from "../../src/cli/programs.js";
+import type { Processes } from "../../src/cli/dev/processes.js";
 import type { DoctorFinding } from "../../src/cli/doctor/round.js";
 import { Authority, createTlsKey } from "../../src/deployment/tls.js";
 import { createWholeCluster } from "../../src/deployment/whole-cluster.js";
 import { silentLogger } from "../../src/log.js";
 import { connectBus } from "../../src/streams/connection.js";
+import { greetings } from "../../src/streams/greetings.js";
 import { knownHoles } from "../../src/streams/server-versions.js";
-import { natsServers } from "../support/nats-servers.js";
-import { reservePorts } from "../support/ports.js";
+import { natsServers, versionOf } from "../support/nats-servers.js";
+import { reservePort } from "../support/ports.js";
 import { run, succeed } from "../support/run.js";
 import { onSmallDisk } from "../support/small-disk.js";
+import { fixture } from "../support/steps.js";
 import { nodeProgram, TestCluster, thsmProgram } from "../e2e/cluster.js";
 import { until } from "../support/until.js";
 
 const isRoot = process.geteuid?.() === 0;
 const newest = natsServers.at(-1) ?? "nats-server";
+const mebibyte = 2 ** 20;
+
+/** A 2-of-2 cluster with TLS, and one folder for each member. */
+interface Site {
+  readonly at: (...parts: string[]) => string;
+  readonly processes: Processes;
+}
 
 describe("thsm doctor", function () {
   this.timeout(240_000);
   const root = new TestCluster();
-  const processes = root.scratch("c");
-  const at = (...parts: string[]): string => root.path("c", ...parts);
   let copies = 0;
-
-  async function versionOf(program: string): Promise<string> {
-    const { text } = await succeed(program, ["--version"]);
-    return /v(\d\S+)/.exec(text)?.[1] ?? "";
-  }
 
   async function doctor(
     args: readonly string[],
@@ -66,34 +69,16 @@ describe("thsm doctor", function () {
     expect(outcome.code).to.equal(3);
   }
 
-  /** A member's folder again, in which something may be wrong. */
-  async function copyOf(member: string): Promise<string> {
-    const folder = at("copies", String(copies++));
-    await cp(at(member), folder, { recursive: true });
-    return folder;
-  }
-
-  const startNode = async (name: string, folder: string): Promise<void> => {
-    const args = ["--core=0:unlimited", process.execPath, nodeProgram, "--config"];
-    const command = isRoot ? "prlimit" : process.execPath;
-    const all = isRoot ? args : args.slice(2);
-    await processes.start({
-      name,
-      command,
-      args: [...all, join(folder, "node.toml")],
-      env: root.env,
-    });
-    const log = processes.logFile(name);
-    await until(`${name} serves`, async () => (await readFile(log, "utf8")).includes('"serving"'));
-  };
-
-  before(async () => {
-    process.env["THSM_E2E"] = root.root;
-    await mkdir(at(), { recursive: true });
-    const [port = 0] = await reservePorts(1);
+  /** Starts NATS and provisions the streams. A test that damages a cluster for good starts its own. */
+  async function startSite(name: string): Promise<Site> {
+    const at = (...parts: string[]): string => root.path(name, ...parts);
+    const processes = root.scratch(name);
+    await mkdir(at("run"), { recursive: true });
+    await chmod(at("run"), 0o700);
+    const port = await reservePort();
     const { pin } = await createWholeCluster({
       dir: at(),
-      folderOf: ({ role, name }) => (role === "node" || role === "server" ? name : role),
+      folderOf: (part) => (part.role === "node" || part.role === "server" ? part.name : part.role),
       name: "zones",
       parties: 2,
       threshold: 2,
@@ -107,29 +92,74 @@ describe("thsm doctor", function () {
       pinSource: "pin",
       tls: true,
     });
-    await mkdir(at("run"), { mode: 0o700 });
     await writeFile(at("client", "pin"), `${pin}\n`, { mode: 0o600 });
     const args = ["-c", at("nats", "server.conf")];
     await processes.start({ name: "nats", command: newest, args, env: root.env });
-    const sizes = ["--requests", "1MiB", "--shares", "8MiB", "--audit", "8MiB", "--keys", "8MiB"];
-    await succeed(
-      process.execPath,
-      [thsmProgram, "provision", "--dir", at(), "--wait", "60", ...sizes],
-      { env: root.env },
-    );
-    await Promise.all(["n1", "n2"].map((name) => startNode(name, at(name))));
+    await until("NATS greets", () => greets(port));
+    const large = 8 * mebibyte;
+    const limits = { requests: mebibyte, shares: large, audit: large, keys: large };
+    await provisionCluster({ configFile: provisionerConfigOf(at()), limits, waitMs: 60_000 });
+    return { at, processes };
+  }
+
+  async function startNode({ processes }: Site, name: string, folder: string): Promise<void> {
+    const args = ["--core=0:unlimited", process.execPath, nodeProgram, "--config"];
+    const command = isRoot ? "prlimit" : process.execPath;
+    const all = isRoot ? args : args.slice(2);
+    await processes.start({
+      name,
+      command,
+      args: [...all, join(folder, "node.toml")],
+      env: root.env,
+    });
+    await until(`${name} serves`, async () => {
+      if ((await processes.find(name)) === undefined) throw await processes.notStarted(name, name);
+      return (await readFile(processes.logFile(name), "utf8")).includes('"serving"');
+    });
+  }
+
+  async function startWithNodes(name: string): Promise<Site> {
+    const site = await startSite(name);
+    await Promise.all(["n1", "n2"].map((node) => startNode(site, node, site.at(node))));
+    return site;
+  }
+
+  /** Tests leave this cluster healthy. They copy from "originals", because running members rename files. */
+  const healthy = fixture(async () => {
+    const site = await startWithNodes("c");
+    const copy = (member: string): Promise<void> =>
+      cp(site.at(member), root.path("originals", member), {
+        recursive: true,
+        filter: (path) => path !== site.at("nats", "store"),
+      });
+    await whileFrozen(site, "n1", () => copy("n1"));
+    await Promise.all(["operator", "client", "nats"].map(copy));
+    return site;
   });
+
+  /** A copy of the folder of a member of the healthy cluster, in which a test can plant a fault. */
+  async function copyOf(member: string): Promise<string> {
+    await healthy();
+    const folder = root.path("copies", String(copies++));
+    await cp(root.path("originals", member), folder, { recursive: true });
+    return folder;
+  }
+
+  // Some tests look at the files as another user.
+  before(() => chmod(root.root, 0o711));
   after(() => root.close());
 
   it("has nothing to say of a cluster that is well", async () => {
+    const { at } = await healthy();
     const env = { ...root.env, THSM_PKCS11_CONF: at("client", "pkcs11.conf") };
     const { code, text } = await run(process.execPath, [thsmProgram, "doctor", at()], { env });
-    const isOld = knownHoles(await versionOf(newest)) !== undefined;
+    const isOld = knownHoles(versionOf(newest)) !== undefined;
     if (isOld) expect(text).to.match(/^SERVER_OLD.*\n.*\n$/);
     else expect([code, text]).to.deep.equal([0, ""]);
   });
 
   it("names what is wrong with files, certificates and programs, and what to type", async () => {
+    const { at } = await healthy();
     const faults: (() => Promise<void>)[] = [
       async () => {
         const folder = await copyOf("n1");
@@ -200,7 +230,6 @@ describe("thsm doctor", function () {
 
   it("looks with the eyes of a service's user when root runs it", async function () {
     if (!isRoot) this.skip();
-    await chmod(root.root, 0o711);
     const folder = await copyOf("n1");
     await succeed("chown", ["-R", "65534:65534", folder]);
     const outcome = await doctor([folder]);
@@ -222,6 +251,7 @@ describe("thsm doctor", function () {
   });
 
   it("tries the key that it is told to, and no other", async () => {
+    const { at } = await healthy();
     const file = at("client", "client.toml");
     const make = ["--config", file, "key", "generate", "--label", "zsk", "--bits", "1024"];
     await succeed(process.execPath, [thsmProgram, ...make], { env: root.env });
@@ -235,26 +265,31 @@ describe("thsm doctor", function () {
 
   it("names core dumps of a node that runs", async function () {
     if (!isRoot) this.skip();
+    const { at, processes } = await healthy();
     const pid = String(await processes.find("n2"));
     await succeed("prlimit", ["--pid", pid, "--core=1000000:unlimited"]);
     const cure = new RegExp(`^prlimit --pid ${pid} --core=0:0$`);
-    await expectFinding("CORE_DUMPS", cure, doctor([at("n2")]));
-    await succeed("prlimit", ["--pid", pid, "--core=0:0"]);
+    try {
+      await expectFinding("CORE_DUMPS", cure, doctor([at("n2")]));
+    } finally {
+      await succeed("prlimit", ["--pid", pid, "--core=0:0"]);
+    }
   });
 
   it("names an old server", async function () {
     const old = findProgram("nats-server") ?? "";
-    if (knownHoles(await versionOf(old)) === undefined) this.skip();
+    if (knownHoles(versionOf(old)) === undefined) this.skip();
+    const { at } = await healthy();
     const folder = await copyOf("nats");
     const conf = join(folder, "server.conf");
-    const [port] = await reservePorts(1);
+    const port = await reservePort();
     const text = await readFile(conf, "utf8");
     const moved = text
       .replaceAll(at("nats"), folder)
       .replace(/^(listen: .*):\d+"$/m, `$1:${port}"`);
     await writeFile(conf, moved);
     const server = root.adopt(spawn(old, ["-c", conf], { stdio: "ignore" }));
-    await until("it greets", async () => (await doctor([conf])).findings[0]?.code === "SERVER_OLD");
+    await until("it greets", () => greets(port));
     await expectFinding(
       "SERVER_OLD",
       /install -m 755 .*systemctl restart nats-server$/,
@@ -266,17 +301,25 @@ describe("thsm doctor", function () {
   });
 
   it("names a node that runs twice", async () => {
-    const folder = await copyOf("n1");
-    // On another machine no lock would name a process that lives.
-    const locks = (await readdir(join(folder, "data"))).filter((name) => name.startsWith("lock."));
-    for (const lock of locks) await rm(join(folder, "data", lock));
-    await startNode("twin", folder);
+    const site = await startWithNodes("twice");
+    const folder = root.path("twin");
+    // A copy refuses to start if the node has published anything since the copy was made, such as a checkpoint.
+    await whileFrozen(site, "n1", async () => {
+      await cp(site.at("n1"), folder, { recursive: true });
+      // On another machine no lock would name a process that lives.
+      const locks = (await readdir(join(folder, "data"))).filter((name) =>
+        name.startsWith("lock."),
+      );
+      for (const lock of locks) await rm(join(folder, "data", lock));
+      await startNode(site, "twin", folder);
+    });
     const cure = /^systemctl disable --now thsm-node@/;
-    await expectFinding("NODE_TWICE", cure, doctor([at("operator")]));
-    await processes.stop("twin");
+    await expectFinding("NODE_TWICE", cure, doctor([site.at("operator")]));
+    await Promise.all(["twin", "n1", "n2"].map((name) => site.processes.kill(name)));
   });
 
   it("names a stream that is nearly full", async () => {
+    const { at } = await startSite("full");
     const client = await connectBus({
       servers: [
         /"(tls:[^"]+)"/.exec(await readFile(at("client", "cluster.toml"), "utf8"))?.[1] ?? "",
@@ -289,33 +332,64 @@ describe("thsm doctor", function () {
         keyFile: at("client", "key.pem"),
       },
       log: silentLogger,
-      timeoutMs: 10_000,
+      timeoutMs: 60_000,
     });
-    for (let i = 0; i < 15; i++) client.publish(`thsm.v1.req.c1.s.${i}`, Buffer.alloc(60_000));
-    await client.flush();
+    for (let i = 0; i < 15; i++) {
+      // The reply is the stream's acknowledgement.
+      await client.request(`thsm.v1.req.c1.s.${i}`, Buffer.alloc(60_000), { timeout: 60_000 });
+    }
     await client.close();
     await expectFinding("STREAM_FILLS", /^thsm audit rotate /, doctor([at("n2")]));
   });
 
   it("names a permission that is missing", async () => {
-    const conf = at("nats", "server.conf");
-    const text = await readFile(conf, "utf8");
-    await writeFile(conf, text.replace(/^.*"thsm\.v1\.audit\.operator\.op",?\n/m, ""));
-    expect(await readFile(conf, "utf8")).not.to.equal(text);
-    const pid = await processes.find("nats");
-    if (pid === undefined) throw new Error("no NATS server runs");
-    process.kill(pid, "SIGHUP");
-    await sleep(500);
+    const site = await healthy();
+    const text = await readFile(site.at("nats", "server.conf"), "utf8");
+    const reduced = text.replace(/^.*"thsm\.v1\.audit\.operator\.op",?\n/m, "");
+    expect(reduced).not.to.equal(text);
+    await reloadNats(site, reduced);
+    const outcome = await doctor([site.at("operator")]).finally(() => reloadNats(site, text));
     const cure = /^thsm cluster change --dir \S+ --token dns=c1$/;
-    const outcome = await doctor([at("operator")]);
     const found = outcome.findings.find(({ code }) => code === "PERMISSION_MISSING");
     expect(found?.command, outcome.text).to.match(cure);
     expect(found?.text).to.include("thsm.v1.audit.operator.op");
   });
 
   it("names a server that was stopped", async () => {
+    const { at, processes } = await startSite("stopped");
     await processes.stop("nats");
     const cure = /^systemctl restart nats-server$/;
     await expectFinding("SERVER_AWAY", cure, doctor([at("n1")]));
   });
 });
+
+async function greets(port: number): Promise<boolean> {
+  const [greeting] = await greetings([`nats://127.0.0.1:${port}`], 60_000);
+  return greeting?.version !== undefined;
+}
+
+async function pidOf({ processes }: Site, name: string): Promise<number> {
+  return (await processes.find(name)) ?? expect.fail(`${name} does not run`);
+}
+
+async function whileFrozen(site: Site, name: string, work: () => Promise<void>): Promise<void> {
+  const pid = await pidOf(site, name);
+  process.kill(pid, "SIGSTOP");
+  try {
+    await until(`${name} is frozen`, async () =>
+      /^State:\s+T/m.test(await readFile(`/proc/${pid}/status`, "utf8")),
+    );
+    await work();
+  } finally {
+    process.kill(pid, "SIGCONT");
+  }
+}
+
+async function reloadNats(site: Site, config: string): Promise<void> {
+  const reloads = async (): Promise<number> =>
+    (await readFile(site.processes.logFile("nats"), "utf8")).split("Reloaded server config").length;
+  const before = await reloads();
+  await writeFile(site.at("nats", "server.conf"), config);
+  process.kill(await pidOf(site, "nats"), "SIGHUP");
+  await until("NATS has reloaded", async () => (await reloads()) > before);
+}
