@@ -1,0 +1,313 @@
+/** @module Name servers and zone signers of Debian follow docs/guides, like the programs of programs.test.ts. */
+import { expect } from "chai";
+import { reservePort } from "../../support/ports.js";
+import { isSlow } from "../../support/slow.js";
+import { procedure } from "../../support/steps.js";
+import { until } from "../../support/until.js";
+import type { Running } from "./guide.js";
+import { startInstallation, type Installation } from "./installation.js";
+import { packaged, row, rowsOf, version } from "./table.js";
+
+describe("name servers of Debian", function () {
+  // With SLOW=1 a key of 4096 bits is made: minutes, on a busy machine many.
+  this.timeout(isSlow ? 1_800_000 : 300_000);
+  let site: Installation;
+  let cluster: Installation["cluster"];
+  let machine: Installation["machine"];
+  let guide: Installation["guide"];
+  let activeKeys: Installation["activeKeys"];
+
+  before(async () => {
+    site = await startInstallation();
+    ({ cluster, machine, guide, activeKeys } = site);
+  });
+  after(() => site?.close());
+
+  /** Hides the zones and keys that an earlier suite has left with Knot. */
+  async function resetKnot(): Promise<void> {
+    await machine.succeed("mkdir", ["-p", "/run/knot", "/var/lib/knot"]);
+    await machine.succeed("mount", ["-t", "tmpfs", "tmpfs", "/var/lib/knot"]);
+  }
+
+  describe("Knot DNS", () => {
+    const knot = version(/version ([\d.]+)/, "knotd", "--version");
+    const fast = { "size: 2048": "size: 1024", " 1h": " 1s" };
+    let server: Running;
+    let first: string[];
+    const step = rowsOf(procedure());
+
+    before(async () => {
+      const others = await activeKeys();
+      await resetKnot();
+      const soon = { ": 365d": ": 8s", ": 30d": ": 6s", ": 2d": ": 1s" };
+      const rolling = guide("knot", { ...fast, ...soon });
+      await rolling.follow("Configure");
+      await rolling.follow("A zone");
+      server = await rolling.start("Start");
+      await until("Knot has signed", () => server.said.includes("successfully signed"), 120_000);
+      await until("the first two keys are known", async () => {
+        first = (await activeKeys()).filter((key) => !others.includes(key));
+        return first.length >= 2;
+      });
+    });
+    after(() => server?.stop());
+
+    step("Knot DNS", knot, "ZSK and KSK rolled by themselves", async () => {
+      // On a busy machine the next one is on its way already.
+      expect(first.length).to.be.at.least(2);
+      await gone(first);
+      await checkZone();
+    });
+    step("Knot DNS", knot, "zone-key-rollover, zone-ksk-submitted", async () => {
+      const told = guide("knot", { ...fast, ": 1h": ": 1s" });
+      await told.follow("Configure");
+      await machine.succeed("knotc", ["-b", "reload"]);
+      await quiet();
+      for (const title of ["Roll the ZSK", "Roll the KSK"]) {
+        const [said, others] = [server.said.length, await activeKeys()];
+        await told.follow(title);
+        if (title === "Roll the KSK") {
+          await until("Knot waits for the parent", () =>
+            /waiting for conf/.test(server.said.slice(said)),
+          );
+          await told.follow("The parent has the new DS");
+        }
+        await until(`${title} has ended`, async () => {
+          const now = await activeKeys();
+          return others.some((key) => !now.includes(key)) && now.length === others.length;
+        });
+      }
+      await checkZone();
+    });
+
+    step("Knot DNS", knot, "rolled from RSASHA256 to ED25519", async () => {
+      await guide("knot").follow("Another algorithm");
+      await until("all keys are of Ed25519", async () => {
+        await quiet();
+        const keys = ["-c", "/etc/knot/knot.conf", "example.com", "list"];
+        const { text } = await machine.succeed("keymgr", keys);
+        return text.match(/ED25519/g)?.length === 2;
+      });
+      await checkZone();
+    });
+
+    /** Until no rollover that began under the old configuration is under way. */
+    async function quiet(): Promise<void> {
+      const keys = async (): Promise<string> =>
+        (await machine.succeed("keymgr", ["-c", "/etc/knot/knot.conf", "example.com", "list"]))
+          .text;
+      await until("two keys are left", async () => {
+        if (/waiting for confirmation(?!.*confirmed)/s.test(server.said)) {
+          await guide("knot").attempt("The parent has the new DS");
+        }
+        return (await keys()).trim().split("\n").length === 2;
+      });
+    }
+
+    async function gone(keys: readonly string[]): Promise<void> {
+      await until(
+        "the first keys are destroyed",
+        async () => !(await activeKeys()).some((key) => keys.includes(key)),
+        120_000,
+      );
+      expect(server.said).to.not.match(/ (error|warning): \[/);
+    }
+
+    async function checkZone(): Promise<void> {
+      const text = await guide("knot").follow("Look at the signed zone");
+      expect(text).to.contain("Zone fully signed");
+    }
+  });
+
+  describe("A zone that moves", () => {
+    const knot = version(/version ([\d.]+)/, "knotd", "--version");
+    const keygen = "dnssec-keygen -q -K /etc/bind/keys -a RSASHA256 -b 2048";
+    const records = "$TTL 1h\n@ SOA ns1 hostmaster 2 1h 15m 1w 1h\n@ NS ns1\nns1 A 192.0.2.1";
+    let server: Running;
+
+    before(async () => {
+      await resetKnot();
+      const own = guide("knot", { "size: 2048": "size: 1024" });
+      await own.follow("Configure");
+      await own.follow("A zone");
+      await machine.succeed("mkdir", ["-p", "/etc/bind/keys"]);
+      server = await own.start("Start");
+      await until("Knot has signed", () => server.said.includes("successfully signed"), 120_000);
+    });
+    after(() => server?.stop());
+
+    row("Knot DNS", knot, "a zone from BIND's key files", async () => {
+      const script = `${keygen} -f KSK example.org; ${keygen} example.org
+printf '${records}\n' >/var/lib/knot/example.org.zone`;
+      const { text } = await machine.succeed("sh", ["-euc", script]);
+      const [ksk = "", zsk = ""] = [...text.matchAll(/\+(\d{5})$/gm)].map(([, tag]) => tag);
+      const move = guide("move", {
+        "12345": ksk,
+        "23456": zsk,
+        // The client's files are this user's here.
+        "runuser -u thsm -w THSM_PIN -- ": "",
+      });
+      expect(await move.follow("Import the keys")).to.contain(`tag ${Number(ksk)} as a KSK`);
+      await move.follow("Let Knot sign");
+      const signed = /\[example\.org\.\] DNSSEC, successfully signed/;
+      await until("Knot has signed the zone", () => signed.test(server.said));
+      expect(await move.follow("Is it still the same key?")).to.contain("the DS stays as it is");
+      await move.follow("Destroy the copies");
+    });
+  });
+
+  describe("PowerDNS", () => {
+    const step = rowsOf(procedure());
+    for (const [what, title, algorithm] of [
+      ["a zone signed by the server", "Make a key and sign with it", "RSASHA256"],
+      ["the same with ECDSAP256SHA256", "Sign with ECDSA P-256", "ECDSAP256SHA256"],
+    ] as const) {
+      step("PowerDNS", packaged("pdns-server"), what, async () => {
+        const port = String(await reservePort());
+        const powerdns = guide("powerdns", { "5353": port });
+        await powerdns.follow("Tell PowerDNS where its zones are");
+        expect(await powerdns.follow(title)).to.contain(algorithm);
+        const server = await powerdns.start("Run the server");
+        try {
+          await until("PowerDNS answers", () => server.said.includes("ready to distribute"));
+          expect(await powerdns.follow("Look at the signatures")).to.contain("Zone fully signed");
+        } finally {
+          await server.stop();
+        }
+      });
+    }
+  });
+
+  describe("OpenDNSSEC", () => {
+    const opendnssec = packaged("libhsm-bin");
+    const follow = (title: string): Promise<string> => guide("opendnssec").follow(title);
+    const zoneStep = procedure();
+    const step = rowsOf(zoneStep);
+
+    /** Removes the pid files too: a later call must not hit another process that has got one of the ids. */
+    async function killDaemons(): Promise<void> {
+      const files = "/run/opendnssec/*.pid";
+      await machine.run("sh", ["-c", `kill -9 $(cat ${files}); rm -f ${files}`]);
+    }
+
+    /**
+     * Whether the daemons end. Once in many times ods-signerd 2.1.12 crashes over its own list of threads then
+     * (`janitor_thread_join`), and its handler of crashes waits for a lock that it holds itself. ods-enforcerd has the
+     * same list.
+     */
+    async function stops(): Promise<boolean> {
+      let isHanging = false;
+      const timer = setTimeout(() => {
+        isHanging = true;
+        void killDaemons();
+      }, 60_000);
+      const { code } = await guide("opendnssec").attempt("Stop");
+      clearTimeout(timer);
+      return !isHanging && code === 0;
+    }
+
+    before(async () => {
+      await machine.succeed("mkdir", ["-p", "/run/opendnssec"]);
+      await follow("Tell OpenDNSSEC about the token");
+    });
+    // The first of the zone's steps leaves the daemons running.
+    after(killDaemons);
+
+    row("OpenDNSSEC", opendnssec, "ods-hsmutil info, list", async () => {
+      expect(await follow("Look at the token")).to.match(/Token Label: +dns/);
+    });
+    row("OpenDNSSEC", opendnssec, "ods-hsmutil generate, dnskey, remove", async () => {
+      const text = await follow("Make a key and remove it");
+      expect(text)
+        .to.match(/IN\s+DNSKEY\s+256 3 8/)
+        .and.to.match(/IN\s+DNSKEY\s+256 3 13/)
+        .and.to.contain("Key remove successful");
+    });
+    row("OpenDNSSEC", opendnssec, "ods-hsmspeed, 8 threads", async () => {
+      expect(await follow("How fast it is")).to.match(/[1-9][\d.]* sig\/s/);
+    });
+    /** Follows a section that has a zone signed, and the one that looks at the zone. */
+    async function signZone(title: string, zone: string): Promise<string> {
+      await follow(title);
+      const signed = `/var/lib/opendnssec/signed/${zone}`;
+      await until(
+        "the zone is signed",
+        async () => (await machine.run("test", ["-s", signed])).code === 0,
+        120_000,
+      );
+      return await guide("opendnssec", { "example.com": zone }).follow("Look at the signed zone");
+    }
+    step("OpenDNSSEC", opendnssec, "a zone signed by enforcer and signer", async () => {
+      expect(await signZone("Sign a zone", "example.com")).to.contain("Zone fully signed");
+    });
+    step("OpenDNSSEC", opendnssec, "the same with ECDSAP256SHA256", async () => {
+      try {
+        const text = await signZone("Sign with ECDSA P-256", "example.net");
+        expect(text).to.match(/Zone fully signed:\s+Algorithm: ECDSAP256SHA256/);
+        if (!(await stops())) {
+          await machine.succeed("sh", ["-c", "ods-control start >/dev/null 2>&1"]);
+          expect(await stops()).to.equal(true);
+        }
+      } finally {
+        // Daemons that have detached themselves.
+        await killDaemons();
+      }
+    });
+    // A signature that waits in vain takes its half minute, a key of 4096 bits minutes.
+    if (isSlow) {
+      zoneStep(
+        "gives a zone up soon while the cluster is gone, and ends its signer on a SIGTERM",
+        async () => {
+          const pidFile = "/run/opendnssec/signerd.pid";
+          const lives = async (): Promise<boolean> =>
+            (await machine.run("sh", ["-c", `kill -0 $(cat ${pidFile})`])).code === 0;
+          const isIdle = async (): Promise<boolean> =>
+            (await machine.run("timeout", ["2", "ods-signer", "queue"])).text.includes(
+              "will [sign] zone",
+            );
+          // It keeps standard error for as long as it runs.
+          await machine.succeed("sh", ["-c", "ods-signerd >/dev/null 2>&1"]);
+          await until("the signer knows its zone", isIdle, 120_000);
+          // Three hundred names, each with records of its own: they cannot wait one after the other.
+          const names = 'for i in $(seq 300); do echo "h$i A 192.0.2.3"; done';
+          const zone = "/var/lib/opendnssec/unsigned/example.com";
+          await machine.succeed("sh", [
+            "-c",
+            `sed -i 's/ 1 3600/ 2 3600/' ${zone}; (${names}) >>${zone}`,
+          ]);
+          const nats = (await cluster.processes.find("nats")) ?? expect.fail("no nats-server");
+          process.kill(nats, "SIGSTOP");
+          try {
+            // Not only what it has no signatures of. Neither answers while the signer waits.
+            await machine.run("timeout", ["10", "ods-signer", "clear", "example.com"]);
+            await machine.run("timeout", ["10", "ods-signer", "sign", "example.com"]);
+            await until("the signer waits for the token", async () => !(await isIdle()));
+            await until("the zone is given up", isIdle, 120_000);
+            await machine.succeed("sh", ["-c", `kill -TERM $(cat ${pidFile})`]);
+            await until("the signer has ended", async () => !(await lives()), 30_000);
+          } finally {
+            process.kill(nats, "SIGCONT");
+            await killDaemons();
+          }
+        },
+      );
+      row("OpenDNSSEC", opendnssec, "ods-hsmutil test", async () => {
+        const { text } = await guide("opendnssec").attempt("The test of ods-hsmutil");
+        for (const bits of [1024, 2048, 4096]) {
+          expect(text).to.match(
+            new RegExp(`${bits}-bit RSA key... OK\nExtr.*OK.*\n(Sign.*OK\n){3}Deleting key... OK`),
+          );
+        }
+        expect(text)
+          .to.match(/ECDSA.*P-256.* OK/)
+          .and.to.match(/ED25519.* OK/);
+        return "works with RSA keys of 1024, 2048 and 4096 bits, P-256 and Ed25519; the token has no others";
+      });
+    }
+    row("OpenDNSSEC", opendnssec, "ods-hsmutil purge", async () => {
+      await cluster.makeKey("to purge", 1024);
+      expect(await follow("Empty the token")).to.contain("Purge done");
+      expect(await cluster.thsmJson("key", "list")).to.deep.equal([]);
+    });
+  });
+});
