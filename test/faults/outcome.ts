@@ -105,12 +105,13 @@ export function judgeAll(courses: readonly Course[], calls: readonly Call[]): Ou
 export function describe(outcome: Outcome): string {
   const { course, calls, failed, givenUp, longestS, pauseS, medianMs: median, isKept } = outcome;
   const { fault, note, exits, unnamed } = course;
+  const limit = Number.isFinite(fault.promised.waitS) ? ` of ${fault.promised.waitS}` : "";
   const codes = [...new Set(failed.map(({ caller, error }) => `${caller.split(" ")[0]} ${error}`))];
   return [
     `${isKept ? "kept  " : "BROKEN"} ${fault.name.padEnd(30)}`,
     `${calls} calls, ${failed.length} failed${codes.length > 0 ? ` (${codes.join(", ")})` : ""}`,
     ...(givenUp > 0 ? [`${givenUp} gave up in the outage`] : []),
-    `longest ${longestS.toFixed(1)} s of ${fault.promised.waitS}, nobody signed for ${pauseS.toFixed(1)} s, half took ${median} ms`,
+    `longest ${longestS.toFixed(1)} s${limit}, nobody signed for ${pauseS.toFixed(1)} s, half took ${median} ms`,
     ...(exits > 0 ? [`${exits} processes ended by themselves`] : []),
     ...(unnamed.length > 0 ? [`thsm status does not name ${unnamed.join(", ")}`] : []),
     ...(note === "" ? [] : [note]),

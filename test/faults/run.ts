@@ -84,9 +84,12 @@ async function suffer(world: World, fault: Fault): Promise<Course> {
   say(`${fault.name}: ${tell(fault)}`);
   const begin = Date.now();
   const { away, note = "", heal, outages } = await fault.hit(world);
-  const isToAsk = seconds >= 2 * (askMs / 1000) && !plan.isSmall;
+  const isToAsk = seconds >= 2 * (askMs / 1000);
   const asked = isToAsk ? askStatus(cluster, fault, away) : Promise.resolve([]);
   await sleep(begin + seconds * 1000 - Date.now());
+  if (fault.lastsUntilSigning === true && !(await cluster.signsAgain(Date.now()))) {
+    throw new Error(`${fault.name}: not every caller signs while the fault lasts`);
+  }
   await heal();
   const healed = Date.now();
   await cluster.healthy();

@@ -29,8 +29,10 @@ export interface Fault {
   readonly promised: Promised;
   /** How long it lasts, in seconds. Absent where `hit` returns when all is over. */
   readonly seconds?: number;
-  /** Seconds in the small schedule of `npm test`. */
-  readonly smallSeconds?: number;
+  /** Part of the small schedule of `npm run test:system`. */
+  readonly isInSmall?: true;
+  /** It lasts until every caller has signed again, instead of `seconds`. */
+  readonly lastsUntilSigning?: true;
   /** Not to be had on a loopback. */
   readonly needsNetwork?: true;
   hit(world: World): Promise<Hit>;
@@ -56,7 +58,7 @@ export const schedule: readonly Fault[] = [
     name: "kill-leader",
     what: "the server that leads the requests killed",
     seconds: 12,
-    smallSeconds: 10,
+    isInSmall: true,
     promised: election,
     hit: async (world) => world.kill(await world.leader()),
   },
@@ -114,7 +116,7 @@ export const schedule: readonly Fault[] = [
     name: "freeze-clients-server",
     what: "the client's server frozen",
     seconds: 60,
-    smallSeconds: 12,
+    isInSmall: true,
     promised: election,
     hit: async (world) => world.freeze(await world.cluster.serverOf(daemonName)),
   },
@@ -160,7 +162,7 @@ export const schedule: readonly Fault[] = [
     name: "cut-leader",
     what: "the host of the server that leads the requests cut off",
     seconds: 20,
-    smallSeconds: 12,
+    isInSmall: true,
     needsNetwork: true,
     promised: election,
     hit: async (world) => world.cutOff(await world.leader()),
@@ -318,16 +320,22 @@ export const schedule: readonly Fault[] = [
 ];
 
 /** For people. */
-export function tell({ what, seconds }: Fault): string {
+export function tell({ what, seconds, lastsUntilSigning }: Fault): string {
+  if (lastsUntilSigning === true) return `${what}, until every caller has signed again`;
   return seconds === undefined ? what : `${what}, ${seconds} s`;
 }
 
-/** A few faults, short. Tests run side by side, and wait for each other. */
-export const smallSchedule: readonly Fault[] = schedule.flatMap(({ smallSeconds, ...fault }) => {
-  if (smallSeconds === undefined) return [];
-  const promised = { ...fault.promised, waitS: 2 * fault.promised.waitS };
-  return [{ ...fault, promised, seconds: smallSeconds }];
-});
+/**
+ * A few faults for machines that are busy with other tests. They check the order of events instead of durations: every
+ * caller signs again while the fault lasts, and no call fails.
+ */
+export const smallSchedule: readonly Fault[] = schedule
+  .filter(({ isInSmall }) => isInSmall)
+  .map(({ seconds: _seconds, ...fault }) => ({
+    ...fault,
+    promised: { waitS: Infinity },
+    lastsUntilSigning: true,
+  }));
 
 async function flap(world: World, host: string): Promise<Hit> {
   const gone: Span[] = [];
