@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { run } from "../support/run.js";
+import { procedure } from "../support/steps.js";
 import { thsmProgram } from "../e2e/cluster.js";
 import { until } from "../support/until.js";
 
@@ -17,6 +18,8 @@ const sections = readFileSync(page, "utf8")
     title: text.slice(0, text.indexOf("\n")),
     script: [...text.matchAll(/^```sh\n(.*?)^```$/gms)].map(([, block]) => block).join(""),
   }));
+// If the page's format changes, the drills must not silently go untested.
+expect(sections.filter(({ script }) => script !== "")).to.have.length.at.least(7);
 
 describe("the drills of the manual", function () {
   this.timeout(600_000);
@@ -42,12 +45,9 @@ describe("the drills of the manual", function () {
     rmSync(dir, { recursive: true, force: true, maxRetries: 5 });
   });
 
-  it("are the five that whoever runs a cluster has to know, and more", () => {
-    expect(sections.filter(({ script }) => script !== "")).to.have.length.at.least(7);
-  });
-
+  const step = procedure();
   for (const [index, { title, script }] of sections.entries()) {
-    it(`${title}: ends well`, async () => {
+    step(`${title}: ends well`, async () => {
       const end = `end of section ${index}`;
       said = "";
       shell.stdin?.write(`${script}\necho "${end}"\n`);

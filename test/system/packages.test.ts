@@ -44,7 +44,8 @@ describe("a package", function () {
 
     const thsm = join(dir, "node_modules/.bin/thsm");
     const cluster = join(dir, "dev");
-    const up = await inDir(thsm, "--json", "dev", "up", "--detach", "--dir", cluster);
+    const small = ["--parties", "3", "--threshold", "2"];
+    const up = await inDir(thsm, "--json", "dev", "up", "--detach", "--dir", cluster, ...small);
     try {
       const users = { ...env, ...(JSON.parse(up) as Record<string, string>) };
       expect(existsSync(users["THSM_PKCS11_MODULE"] ?? "")).to.equal(true);

@@ -13,6 +13,7 @@ import { Authority } from "../../src/deployment/tls.js";
 import { describeError } from "../../src/errors.js";
 import { run, succeed, type Outcome } from "../support/run.js";
 import { startNatsServer, type NatsServer } from "../support/nats-server.js";
+import { procedure } from "../support/steps.js";
 import { nodeProgram, TestCluster, thsmProgram } from "../e2e/cluster.js";
 import { sayAt } from "./new-nodes.js";
 import { until } from "../support/until.js";
@@ -29,6 +30,7 @@ describe("a cluster whose keys never travel", function () {
   const host = (...parts: string[]): string => root.path("hosts", ...parts);
   const shared = (...parts: string[]): string => root.path("shared", ...parts);
   let server: NatsServer | undefined;
+  const step = procedure();
 
   const thsm = (...parameters: string[]): Promise<Outcome> =>
     run(process.execPath, [thsmProgram, ...parameters], {
@@ -45,12 +47,11 @@ describe("a cluster whose keys never travel", function () {
     await root.close();
   });
 
-  it("begins with keys that each host makes for itself", async () => {
+  step("begins with keys that each host makes for itself", async () => {
     await mkdir(host(), { recursive: true });
     await mkdir(shared());
     await writeFile(root.path("pin"), "482916\n", { mode: 0o600 });
-    const fingerprints: string[] = [];
-    for (const name of hosts) {
+    const create = async (name: string): Promise<string> => {
       const role = { n: "node", a: "client", o: "operator" }[name[0] ?? ""] ?? "";
       const real = name === "aud" ? "auditor" : name === "nats-1" ? "server" : role;
       const own = {
@@ -62,8 +63,9 @@ describe("a cluster whose keys never travel", function () {
       const [, fingerprint = ""] = /fingerprint: (.+)/.exec(said) ?? [];
       const part = `${name}.public.toml`;
       await cp(host(name, part), shared(part));
-      fingerprints.push(fingerprint);
-    }
+      return fingerprint;
+    };
+    const fingerprints = await Promise.all(hosts.map(create));
     const parts = hosts.map((name) => shared(`${name}.public.toml`));
     const shown = await ok("identity", "show", ...parts);
     for (const one of fingerprints) expect(shown).to.include(one);
@@ -81,7 +83,7 @@ describe("a cluster whose keys never travel", function () {
     expect(again.text).to.match(/is not empty/);
   });
 
-  it("is put together from the public parts", async () => {
+  step("is put together from the public parts", async () => {
     const parts = hosts.map((name) => shared(`${name}.public.toml`));
     const made = ["--out", shared("cluster"), "--name", "zones", "--threshold", "2"];
     const refused = async (files: string[], flags: Partial<ClusterFlags>): Promise<string> =>
@@ -135,13 +137,18 @@ describe("a cluster whose keys never travel", function () {
 
   const startNodes = async (...names: string[]): Promise<void> => {
     process.env["THSM_E2E"] = root.root;
-    for (const name of names) {
+    const start = async (name: string): Promise<void> => {
+      const starts = async (): Promise<number> =>
+        (await readFile(processes.logFile(name), "utf8").catch(() => "")).split('"serving"').length;
+      const before = await starts();
       const args = [nodeProgram, "--config", host(name, "node.toml")];
       await processes.start({ name, command: process.execPath, args, env: root.env });
-    }
+      await until(`${name} serves`, async () => (await starts()) > before);
+    };
+    await Promise.all(names.map(start));
   };
 
-  it("makes a key and signs with it, over TLS with certificates", async () => {
+  step("makes a key and signs with it, over TLS with certificates", async () => {
     server = await startNatsServer({ config: await natsConfig(), dir: root.path("nats") });
     await settle(...nodes, "alice", "aud", provisionerFolder);
     await mkdir(host("alice", "data"), { mode: 0o700 });
@@ -161,11 +168,6 @@ describe("a cluster whose keys never travel", function () {
       "64MiB",
     );
     await startNodes(...nodes);
-    await until("the nodes listen", async () =>
-      (await Promise.all(nodes.map((name) => readFile(processes.logFile(name), "utf8")))).every(
-        (log) => log.includes("connected to NATS"),
-      ),
-    );
     root.env["THSM_PIN"] = "482916";
     await ok("key", "generate", "--label", "demo", "--bits", "1024");
     await writeFile(root.path("file"), "to sign");
@@ -191,10 +193,10 @@ describe("a cluster whose keys never travel", function () {
     );
   });
 
-  it("has every private key in one place only", async () => {
+  step("has every private key in one place only", async () => {
     const secrets: { owner: string; file: string; bytes: Buffer }[] = [];
-    for (const file of await filesBelow(root.root)) {
-      const bytes = await readFile(file);
+    const files = await filesBelow(root.root);
+    for (const { file, bytes } of files) {
       const text = bytes.toString("latin1");
       const found = [
         ...(text.match(/\bSU[A-Z2-7]{56}\b/g) ?? []),
@@ -206,8 +208,7 @@ describe("a cluster whose keys never travel", function () {
     // Identity, login and TLS of six members, an archiver, two TLS keys of a server; provisioner; CA.
     const made = secrets.filter(({ file }) => !file.includes("/data/"));
     expect(made.length, made.map(({ file }) => file).join("\n")).to.equal(6 * 3 + 1 + 2 + 2 + 1);
-    for (const file of await filesBelow(root.root)) {
-      const bytes = await readFile(file);
+    for (const { file, bytes } of files) {
       for (const { owner, bytes: secret } of secrets) {
         if (owner !== file) expect(bytes.includes(secret), `${owner} in ${file}`).to.equal(false);
       }
@@ -217,47 +218,56 @@ describe("a cluster whose keys never travel", function () {
     }
   });
 
-  it("warns of certificates that end soon, of its own and of the server's, until they are renewed", async () => {
-    const parts = { aud: "cert.pem", "nats-1": join("tls", "server.crt") };
-    const ca = new Authority({
-      cert: await readFile(shared("cluster", "ca", "ca.crt"), "utf8"),
-      key: await readFile(shared("cluster", "ca", "ca.key"), "utf8"),
-    });
-    for (const [name, file] of Object.entries(parts)) {
-      const { tlsRequest = "", hosts: known = [] } = await readPart(shared(`${name}.public.toml`));
-      const usage = known.length > 0 ? "server" : "member";
-      const isByAddress = [...known, ...(known.length > 0 ? ["localhost"] : [])];
-      const subject = { name, hosts: isByAddress, usage, validDays: 12 } as const;
-      await writeFile(host(name, file), ca.certify(tlsRequest, subject));
-    }
-    await server?.restart();
-    const status = (): Promise<Outcome> => thsm("status", "--as", host("aud", "auditor.toml"));
-    const { code, text } = await status();
-    expect(code, text).to.equal(3);
-    expect(text).to.match(
-      /WARNING certificate \S+aud\/cert\.pem ends on \S+, in 11 days: thsm clu/,
-    );
-    expect(text).to.match(/WARNING certificate of the NATS server tls:\S+ ends on \S+, in 11 days/);
+  step(
+    "warns of certificates that end soon, of its own and of the server's, until they are renewed",
+    async () => {
+      const parts = { aud: "cert.pem", "nats-1": join("tls", "server.crt") };
+      const ca = new Authority({
+        cert: await readFile(shared("cluster", "ca", "ca.crt"), "utf8"),
+        key: await readFile(shared("cluster", "ca", "ca.key"), "utf8"),
+      });
+      for (const [name, file] of Object.entries(parts)) {
+        const { tlsRequest = "", hosts: known = [] } = await readPart(
+          shared(`${name}.public.toml`),
+        );
+        const usage = known.length > 0 ? "server" : "member";
+        const isByAddress = [...known, ...(known.length > 0 ? ["localhost"] : [])];
+        const subject = { name, hosts: isByAddress, usage, validDays: 12 } as const;
+        await writeFile(host(name, file), ca.certify(tlsRequest, subject));
+      }
+      await server?.restart();
+      const status = (): Promise<Outcome> => thsm("status", "--as", host("aud", "auditor.toml"));
+      const { code, text } = await status();
+      expect(code, text).to.equal(3);
+      expect(text).to.match(
+        /WARNING certificate \S+aud\/cert\.pem ends on \S+, in 11 days: thsm clu/,
+      );
+      expect(text).to.match(
+        /WARNING certificate of the NATS server tls:\S+ ends on \S+, in 11 days/,
+      );
 
-    const key = await readFile(host("aud", "key.pem"));
-    expect(await ok("cluster", "renew", "--dir", shared("cluster"))).to.match(
-      /nothing is restarted/,
-    );
-    for (const [name, file] of Object.entries(parts)) {
-      await cp(shared("cluster", name, file), host(name, file));
-    }
-    const renewed = new X509Certificate(await readFile(host("aud", "cert.pem")));
-    expect(renewed.checkPrivateKey(createPrivateKey(key))).to.equal(true);
-    await server?.restart();
-    expect((await status()).text).not.to.match(/certificate/);
-  });
+      const key = await readFile(host("aud", "key.pem"));
+      expect(await ok("cluster", "renew", "--dir", shared("cluster"))).to.match(
+        /nothing is restarted/,
+      );
+      for (const [name, file] of Object.entries(parts)) {
+        await cp(shared("cluster", name, file), host(name, file));
+      }
+      const renewed = new X509Certificate(await readFile(host("aud", "cert.pem")));
+      expect(renewed.checkPrivateKey(createPrivateKey(key))).to.equal(true);
+      await server?.restart();
+      expect((await status()).text).not.to.match(/certificate/);
+    },
+  );
 
-  it("gets a node in place of a dead one, and a second client", async () => {
+  step("gets a node in place of a dead one, and a second client", async () => {
     await processes.stop("n3");
     const made = (role: string, name: string, ...own: string[]): Promise<string> =>
       ok("identity", "create", "--role", role, "--name", name, "--out", host(name), ...own);
-    await made("node", "n4");
-    await made("client", "bob", "--pin-source", root.path("pin"));
+    await Promise.all([
+      made("node", "n4"),
+      made("client", "bob", "--pin-source", root.path("pin")),
+    ]);
     const added = ["n4", "bob"].map((name) => host(name, `${name}.public.toml`));
     const change = ["cluster", "change", "--dir", shared("cluster")];
     const before = await readFile(shared("cluster", "plan.toml"), "utf8");
@@ -291,7 +301,7 @@ describe("a cluster whose keys never travel", function () {
     await settle("n1", "n2", "n4", "alice", "bob", provisionerFolder);
     await mkdir(host("bob", "data"), { mode: 0o700 });
     await ok("provision", "--dir", shared("cluster"));
-    for (const name of ["n1", "n2"]) await processes.stop(name);
+    await Promise.all(["n1", "n2"].map((name) => processes.stop(name)));
     await startNodes("n1", "n2", "n4");
     root.env["THSM_CONFIG"] = host("bob", "client.toml");
     const asBob = (...parameters: string[]): Promise<Outcome> =>
@@ -315,9 +325,17 @@ describe("a cluster whose keys never travel", function () {
   });
 });
 
-async function filesBelow(dir: string): Promise<string[]> {
-  const entries = await readdir(dir, { recursive: true, withFileTypes: true });
-  return entries
-    .filter((entry) => entry.isFile())
-    .map((entry) => join(entry.parentPath, entry.name));
+/** Leaves out temporary files that a running member renames before they are read. */
+async function filesBelow(dir: string): Promise<{ file: string; bytes: Buffer }[]> {
+  const files: { file: string; bytes: Buffer }[] = [];
+  for (const entry of await readdir(dir, { recursive: true, withFileTypes: true })) {
+    if (!entry.isFile()) continue;
+    const file = join(entry.parentPath, entry.name);
+    try {
+      files.push({ file, bytes: await readFile(file) });
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
+    }
+  }
+  return files;
 }

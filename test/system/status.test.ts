@@ -5,9 +5,9 @@ import { once } from "node:events";
 import { appendFile, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
-import type { ClusterStatus, KeyInfo } from "../../src/client/index.js";
+import { clusterStatus, type ClusterStatus, type KeyInfo } from "../../src/client/index.js";
 import { softwareVersion } from "../../src/package.js";
-import { reservePorts } from "../support/ports.js";
+import { reservePort } from "../support/ports.js";
 import { TestCluster, thsmProgram } from "../e2e/cluster.js";
 import { until } from "../support/until.js";
 
@@ -16,13 +16,37 @@ describe("thsm status", function () {
   let cluster: TestCluster;
   let key: KeyInfo;
   /** Of n1's metrics. */
-  let port: number | undefined;
+  let port: number;
 
   before(async () => {
-    cluster = await TestCluster.start({ parties: 3, threshold: 2 });
+    port = await reservePort();
+    cluster = await TestCluster.start({
+      parties: 3,
+      threshold: 2,
+      daemon: false,
+      prepare: ({ dir }) => appendFile(join(dir, "nodes/n1/node.toml"), `\nmetrics = "${port}"\n`),
+    });
     key = await cluster.makeKey("k", 1024);
   });
   after(() => cluster.close());
+
+  const metrics = async (): Promise<string> =>
+    await (await fetch(`http://127.0.0.1:${port}/metrics`)).text();
+
+  /** Starts what a test has killed, and waits until all nodes are heard again. */
+  async function repair(): Promise<void> {
+    await cluster.up();
+    await until("the status has no warnings", async () => {
+      const file = cluster.env["THSM_OPERATOR_CONFIG"] ?? "";
+      return (await clusterStatus(file, { isQuick: true })).warnings.length === 0;
+    });
+  }
+
+  async function currentEpoch(): Promise<number> {
+    const client = await cluster.client();
+    const [current] = await client.keys("dns").finally(() => client.close());
+    return current?.epoch ?? expect.fail("the key is gone");
+  }
 
   it("ends with 0 when all is well; tells the nodes' versions and how much they sign", async () => {
     const client = await cluster.client();
@@ -49,25 +73,15 @@ describe("thsm status", function () {
   });
 
   it("says the numbers of a node's metrics, and leaves its own in a file", async () => {
-    [port] = await reservePorts(1);
-    await appendFile(join(cluster.dir, "nodes/n1/node.toml"), `\nmetrics = "${port}"\n`);
-    await cluster.processes.stop("n1");
-    await cluster.startNode("n1");
-    const shown = async (): Promise<string> =>
-      await fetch(`http://127.0.0.1:${port}/metrics`).then(
-        (response) => response.text(),
-        () => "",
-      );
-    await until("n1 serves", async () =>
-      (await shown()).includes('thsm_node_serving{node="n1"} 1\n'),
-    );
+    const epoch = await currentEpoch();
+    expect(await metrics()).to.include('thsm_node_serving{node="n1"} 1\n');
     expect(await cluster.log("n1")).to.include('"event":"serving"');
     const file = cluster.path("status.prom");
     const { nodes } = await cluster.thsmJson<ClusterStatus>("status", "--metrics", file);
     const { signed, activeKeys, queued } = nodes.find(({ node }) => node === "n1") ?? {};
-    const text = await shown();
+    const text = await metrics();
     expect(text).to.include(`thsm_node_signature_shares_total ${signed}\n`);
-    expect(text).to.include(`thsm_node_keys{epoch="0"} ${activeKeys}\n`);
+    expect(text).to.include(`thsm_node_keys{epoch="${epoch}"} ${activeKeys}\n`);
     expect(text).to.include(`thsm_node_queued_inputs ${queued}\n`);
     expect(text).to.match(/thsm_stream_size_bytes\{stream="THSM_REQ"\} \d+\n/);
     expect(await readFile(file, "utf8")).to.match(/^thsm_cluster_signing 1$/m);
@@ -76,17 +90,17 @@ describe("thsm status", function () {
   it("counts a key at its present epoch alone", async () => {
     const refreshed = await cluster.thsm("key", "refresh", "--all");
     expect(refreshed.code, refreshed.text).to.equal(0);
-    const text = await (await fetch(`http://127.0.0.1:${port}/metrics`)).text();
+    await until("n1 has the new shares", async () => (await metrics()).includes('{epoch="1"}'));
+    const text = await metrics();
     expect(text.match(/^thsm_node_keys\{.*/gm)).to.deep.equal(['thsm_node_keys{epoch="1"} 1']);
   });
 
   it("ends with 3 when a node is not heard, and says which", async () => {
     await cluster.kill("n3");
-    const { code, text } = await cluster.thsm("status");
+    const { code, text } = await cluster.thsm("status").finally(repair);
     expect(code, text).to.equal(3);
     expect(text).to.match(/n1 {2}up \d+ s.*version \d.*shares\/s/);
     expect(text).to.match(/n3 {2}not heard[^]*WARNING node n3 is not heard/);
-    await cluster.startNode("n3");
   });
 
   it("ends with 2 when NATS or the configuration is not there; --watch outlives an outage", async () => {
@@ -103,7 +117,7 @@ describe("thsm status", function () {
     expect(away.code, away.text).to.equal(2);
     expect(away.text).to.contain("ERR_BROKER_UNREACHABLE");
     await until("it tells of the outage", () => complained.includes("ERR_BROKER_UNREACHABLE"));
-    await cluster.up();
+    await repair();
     const before = tables();
     await until("it is shown again", () => tables() > before);
     const ended = once(watch, "exit");
