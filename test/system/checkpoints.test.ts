@@ -1,6 +1,6 @@
 /** @module Checkpoints of a real cluster: made, kept elsewhere, proven and verified without our code. */
 import { createHash } from "node:crypto";
-import { cp, readFile, writeFile } from "node:fs/promises";
+import { cp, mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import {
@@ -13,7 +13,10 @@ import type { HsmClient, KeyInfo, SigningSession } from "../../src/client/index.
 import { failure } from "../support/errors.js";
 import { run, type Outcome } from "../support/run.js";
 import { commandsOf } from "../support/verify-page.js";
+import { fixture } from "../support/steps.js";
 import { TestCluster } from "../e2e/cluster.js";
+import { fullCheckpoint } from "./history.js";
+import { checkpointEverySecond } from "./prepare.js";
 
 const digest = (text: string): Buffer => createHash("sha256").update(text).digest();
 
@@ -25,23 +28,20 @@ describe("checkpoints of a real cluster", function () {
   let zsk: KeyInfo;
   let audit: KeyInfo;
   let directory: string;
+  /** `thsm audit checkpoint` before the first request. */
+  let premature: Outcome;
 
   before(async () => {
-    cluster = await TestCluster.start({ parties: 3, threshold: 2 });
+    cluster = await TestCluster.start({ parties: 3, threshold: 2, prepare: checkpointEverySecond });
     directory = cluster.path("kept");
-    for (const node of ["n1", "n2", "n3"]) {
-      await cluster.kill(node);
-      const file = join(cluster.dir, "nodes", node, "node.toml");
-      await writeFile(file, `checkpointSeconds = 1\n${await readFile(file, "utf8")}`);
-      await cluster.startNode(node);
-    }
+    premature = await cluster.thsm("audit", "checkpoint", "--witnesses", "3");
     client = await cluster.client();
     zsk = await client.generateKey({ token: "dns", label: "zsk", modulusBits: 1024 });
     const policy = { encodings: ["checkpoint"], hashes: ["sha256"] } as const;
     audit = await client.generateKey({ token: "dns", label: "audit", modulusBits: 1024, policy });
     session = await client.openSession("dns", "test");
     await signSome(3);
-    await cluster.run("mkdir", directory);
+    await mkdir(directory);
     await cp(join(cluster.dir, "auditor", "cluster.toml"), join(directory, "cluster.toml"));
     const pem = await cluster.thsmJson<{ pem: string }>("key", "show", "--pem", "audit");
     await writeFile(join(directory, "cluster.pem"), pem.pem);
@@ -57,45 +57,60 @@ describe("checkpoints of a real cluster", function () {
     for (let i = 0; i < count; i++) await session.sign({ ...input, data: digest(String(i)) });
   }
 
-  /** A checkpoint of all nodes over at least so many requests, as soon as there is one. */
-  async function checkpoint(file: string, least: number, ...flags: string[]): Promise<void> {
-    const out = join(directory, file);
-    for (;;) {
-      const made = await cluster.thsm(
-        "audit",
-        "checkpoint",
-        "--witnesses",
-        "3",
-        "--out",
-        out,
-        ...flags,
-      );
-      if (made.code === 0) {
-        const note = parseNote(await readFile(out, "utf8"));
-        if (parseCheckpoint(note.text).size >= least) return;
-      } else expect(made.text).to.contain("no checkpoint is signed by 3 nodes yet");
-    }
+  const inFile = (name: string): string => join(directory, name);
+  const offline = (): string[] => ["--offline", cluster.path("export")];
+
+  async function succeeds(...parameters: string[]): Promise<string> {
+    const { code, text } = await cluster.thsm(...parameters);
+    expect(code, text).to.equal(0);
+    return text;
   }
+
+  /** Keeps a checkpoint of all nodes over at least so many requests, and returns its path. */
+  async function checkpoint(file: string, least: number, ...flags: string[]): Promise<string> {
+    await fullCheckpoint(cluster);
+    await succeeds("audit", "checkpoint", "--witnesses", "3", "--out", inFile(file), ...flags);
+    const note = parseNote(await readFile(inFile(file), "utf8"));
+    expect(parseCheckpoint(note.text).size).to.be.at.least(least);
+    return inFile(file);
+  }
+
+  const kept = fixture(async () => {
+    // Two keys' tests and three signatures.
+    const monday = await checkpoint("monday.checkpoint", 5);
+    await signSome(1);
+    return { monday, today: await checkpoint("today.checkpoint", 6, "--threshold", "audit") };
+  });
+  const exported = fixture(async () => {
+    await kept();
+    await succeeds("audit", "export", cluster.path("export"));
+  });
+  const proveInclusion = async (file: string, ...flags: string[]): Promise<string> => {
+    const from = ["--checkpoint", (await kept()).today, "--out", inFile(file)];
+    await succeeds("audit", "prove", "inclusion", "4", ...from, ...flags);
+    return await readFile(inFile(file), "utf8");
+  };
+  const inclusion = fixture(() => proveInclusion("4711.proof"));
 
   function shell(script: string): Promise<Outcome> {
     return run("bash", ["-c", `cd '${directory}'; ${script}`], { env: cluster.env });
   }
 
   it("are the same for all nodes, and on the cluster's signature too", async () => {
-    // Two keys' tests and three signatures.
-    await checkpoint("monday.checkpoint", 5);
-    await signSome(1);
-    await checkpoint("today.checkpoint", 6, "--threshold", "audit");
-    const { signatures } = parseNote(await readFile(join(directory, "today.checkpoint"), "utf8"));
+    const { today } = await kept();
+    const { signatures } = parseNote(await readFile(today, "utf8"));
     const names = ["dev/n1", "dev/n2", "dev/n3", `dev/${audit.keyId}`];
     expect(signatures.map(({ name }) => name)).to.have.members(names);
-    const kept = join(directory, "today.checkpoint");
-    const verified = await cluster.thsm("audit", "verify", "--checkpoint", kept);
-    expect(verified.code, verified.text).to.equal(0);
+    await succeeds("audit", "verify", "--checkpoint", today);
+  });
+
+  it("do not exist before the first request", () => {
+    expect(premature.code).to.not.equal(0);
+    expect(premature.text).to.contain("no checkpoint is signed by 3 nodes yet");
   });
 
   it("are signed by the cluster only when the nodes have made them themselves", async () => {
-    const { text } = parseNote(await readFile(join(directory, "today.checkpoint"), "utf8"));
+    const { text } = parseNote(await readFile((await kept()).today, "utf8"));
     const honest = parseCheckpoint(text);
     const forged = { ...honest, root: digest("another history") };
     expect(checkpointText(honest)).to.equal(text);
@@ -120,41 +135,33 @@ describe("checkpoints of a real cluster", function () {
   });
 
   it("prove what they are over, also of an export", async () => {
-    const inFile = (name: string): string => join(directory, name);
-    const [monday, today] = [inFile("monday.checkpoint"), inFile("today.checkpoint")];
-    const exported = await cluster.thsm("audit", "export", cluster.path("export"));
-    expect(exported.code, exported.text).to.equal(0);
-    const prove = (...flags: string[]) => cluster.thsm("audit", "prove", ...flags);
-    const from = ["--checkpoint", today, "--out"];
-    const offline = ["--offline", cluster.path("export")];
-    const first = await prove("inclusion", "4", ...from, inFile("4711.proof"));
-    expect(first.code, first.text).to.equal(0);
-    const again = await prove("inclusion", "4", ...from, inFile("again.proof"), ...offline);
-    expect(again.code, again.text).to.equal(0);
-    expect(await readFile(inFile("again.proof"))).to.deep.equal(
-      await readFile(inFile("4711.proof")),
-    );
-    const week = await prove(
-      "consistency",
-      monday,
-      today,
-      "--out",
-      inFile("week.proof"),
-      ...offline,
-    );
-    expect(week.code, week.text).to.equal(0);
+    const { monday, today } = await kept();
+    await exported();
+    const [text, again] = await Promise.all([
+      inclusion(),
+      proveInclusion("again.proof", ...offline()),
+      succeeds(
+        "audit",
+        "prove",
+        "consistency",
+        monday,
+        today,
+        "--out",
+        inFile("week.proof"),
+        ...offline(),
+      ),
+    ]);
+    expect(again).to.equal(text);
     for (const proof of ["4711.proof", "week.proof"]) {
-      const checked = await cluster.thsm("audit", "check-proof", inFile(proof));
-      expect(checked.code, checked.text).to.equal(0);
-      expect(checked.text).to.match(/^HOLDS: /);
+      expect(await succeeds("audit", "check-proof", inFile(proof))).to.match(/^HOLDS: /);
     }
-    const text = await readFile(inFile("4711.proof"), "utf8");
     await writeFile(inFile("wrong.proof"), text.replace(/"seq": 4/, '"seq": 3'));
     expect((await cluster.thsm("audit", "check-proof", inFile("wrong.proof"))).code).to.equal(3);
     expect((await cluster.thsm("audit", "check-proof", inFile("absent.proof"))).code).to.equal(2);
   });
 
   it("are verified with the page's commands, which find what was changed", async () => {
+    const proof = await inclusion();
     const all = commandsOf("A checkpoint");
     const [node, key] = [commandsOf("A checkpoint", 0, 1), commandsOf("A checkpoint", 1, 2)];
     const good = await shell(all);
@@ -163,7 +170,6 @@ describe("checkpoints of a real cluster", function () {
     expect(good.text).to.contain("Verified OK");
     expect(good.text).to.contain("the request is under the checkpoint");
     const today = await readFile(join(directory, "today.checkpoint"), "utf8");
-    const proof = await readFile(join(directory, "4711.proof"), "utf8");
     const write = (file: string, text: string) => writeFile(join(directory, file), text);
     await write("today.checkpoint", today.replace(/^dev\//, "dex/"));
     expect((await shell(node)).code).to.not.equal(0);
@@ -183,16 +189,17 @@ describe("checkpoints of a real cluster", function () {
   });
 
   it("find the store put back to an earlier state, which nothing else shows to an auditor", async () => {
+    await exported();
     await signSome(2);
     // The export is from before.
-    const exported = await readFile(cluster.path("export", "THSM_REQ.ndjson"), "utf8");
-    const before = exported.trimEnd().split("\n").length;
-    await checkpoint("friday.checkpoint", before + 1, "--threshold", "audit");
-    const verify = ["audit", "verify", "--offline", cluster.path("export")];
-    const alone = await cluster.thsm(...verify);
-    expect(alone.code, alone.text).to.equal(0);
-    const kept = join(directory, "friday.checkpoint");
-    const found = await cluster.thsm(...verify, "--checkpoint", kept);
+    const requests = await readFile(cluster.path("export", "THSM_REQ.ndjson"), "utf8");
+    const before = requests.trimEnd().split("\n").length;
+    const verify = ["audit", "verify", ...offline()];
+    const [friday] = await Promise.all([
+      checkpoint("friday.checkpoint", before + 1, "--threshold", "audit"),
+      succeeds(...verify),
+    ]);
+    const found = await cluster.thsm(...verify, "--checkpoint", friday);
     expect(found.code, found.text).to.equal(3);
     expect(found.text).to.contain("AUDIT_CHECKPOINT_BEYOND_STREAM");
     const proof = await cluster.thsm(
@@ -201,8 +208,8 @@ describe("checkpoints of a real cluster", function () {
       "inclusion",
       "4",
       "--checkpoint",
-      kept,
-      ...verify.slice(2),
+      friday,
+      ...offline(),
     );
     expect(proof.code, proof.text).to.equal(3);
   });

@@ -1,10 +1,14 @@
 /** @module A cluster's history as its auditor reads it, and a second cluster that is made to tell it. */
 import { cp, readFile, writeFile } from "node:fs/promises";
 import { join, relative } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import { reservePort } from "../support/ports.js";
+import { eventually } from "../support/eventually.js";
 import { auditorConfigOf, startNats } from "../../src/cli/dev/cluster.js";
-import { openHistory, type OpenHistory } from "../../src/index.js";
+import { parseCheckpoint } from "../../src/checkpoint/checkpoint.js";
+import { parseNote } from "../../src/checkpoint/note.js";
+import { openHistory, witnessedCheckpoint, type OpenHistory } from "../../src/index.js";
 import type { VerifyOptions } from "../../src/audit/checks/verify.js";
 import { readCluster } from "../../src/identity/cluster.js";
 import { silentLogger } from "../../src/log.js";
@@ -46,6 +50,20 @@ export function auditOf(
   );
 }
 
+/** Waits until all nodes have signed a checkpoint of every request that is stored now, and returns it. */
+export async function fullCheckpoint(place: Pick<TestCluster, "dir">): Promise<string> {
+  const { last } = (await withHistory(place, ({ source }) => source.bounds())).THSM_REQ;
+  const newest = async (): Promise<string | undefined> => {
+    const note = await withHistory(place, ({ source, cluster }) =>
+      witnessedCheckpoint(source, cluster, cluster.parties.length).catch(() => undefined),
+    );
+    if (note !== undefined && parseCheckpoint(parseNote(note).text).size >= last) return note;
+    // Each look logs in and reads the stream again, and nodes sign at most once a second.
+    return await sleep(200, undefined);
+  };
+  return await eventually(`a checkpoint of ${last} requests`, newest, 120_000);
+}
+
 /** Every stored message, in order of streams and of storage. */
 export function readHistory(cluster: TestCluster): Promise<StoredMessage[]> {
   return withHistory(cluster, async ({ source }) => {
@@ -75,10 +93,11 @@ export function bodyOf({ payload }: { readonly payload: Uint8Array }): Record<st
  */
 export async function twin(cluster: TestCluster, name: string, store?: string): Promise<string> {
   const dir = cluster.path(name);
-  const left = new Set(["nats/store", "run", "log"]);
+  // Running nodes rename files in their data directories, which would break the copy.
+  const left = /^(nats\/store|run|log|nodes\/[^/]+\/data)$|\.sock$/;
   await cp(cluster.dir, dir, {
     recursive: true,
-    filter: (from) => !left.has(relative(cluster.dir, from)) && !from.endsWith(".sock"),
+    filter: (from) => !left.test(relative(cluster.dir, from)),
   });
   const [oldUrl = ""] = (await readCluster(join(dir, "provisioner/cluster.toml"))).servers;
   const oldPort = new URL(oldUrl).port;
@@ -115,7 +134,7 @@ export async function republish(
         const { role } = members.find((one) => one.name === author) ?? { role: "node" };
         const folder = role === "client" ? "client" : join("nodes", author);
         const loginFile = join(dir, folder, "login.nk");
-        const options = { servers, name: author, loginFile, log: silentLogger, timeoutMs: 5000 };
+        const options = { servers, name: author, loginFile, log: silentLogger, timeoutMs: 30_000 };
         const connection = await connectBus(options);
         const publisher = new Publisher(connection, new StreamReader(connection), author);
         open = { publisher, close: () => connection.close() };

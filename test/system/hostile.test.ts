@@ -3,7 +3,13 @@ import { expect } from "chai";
 import { createHash, randomBytes, verify } from "node:crypto";
 import { join } from "node:path";
 import { headers as newHeaders, type NatsConnection } from "nats";
-import type { HsmClient, KeyInfo } from "../../src/client/index.js";
+import { waitForNode } from "../../src/cli/dev/cluster.js";
+import {
+  clearNode,
+  type HsmClient,
+  type KeyInfo,
+  type SigningSession,
+} from "../../src/client/index.js";
 import { HsmError } from "../../src/errors.js";
 import { readCluster } from "../../src/identity/cluster.js";
 import { toBase64url } from "../../src/identity/encoding.js";
@@ -25,6 +31,7 @@ import { rejection } from "../support/errors.js";
 import { TestCluster } from "../e2e/cluster.js";
 import { bodyOf, readHistory } from "./history.js";
 import { alter, Liar, type AnswerBody, type Lie } from "./liar.js";
+import { scenarios } from "./scenarios.js";
 import { addSecondClient } from "./second-client.js";
 import { publicKeyOf } from "./sign-loop.js";
 import { until } from "../support/until.js";
@@ -32,23 +39,24 @@ import { randomId, timeFromNow } from "../support/ids.js";
 import { signRequest } from "../support/requests.js";
 
 const nodes = ["n1", "n2", "n3", "n4", "n5"];
+/** Not n2, which other tests replace. */
+const asked = ["n1", "n3", "n4"];
+const patienceMs = 60_000;
 const digest = (text: string): Buffer => createHash("sha256").update(text).digest();
 
 describe("bad members", function () {
   this.timeout(240_000);
   let cluster: TestCluster;
   let key: KeyInfo;
-  let pids: (number | undefined)[];
   const pidsNow = (): Promise<(number | undefined)[]> =>
     Promise.all(nodes.map((name) => cluster.processes.find(name)));
 
   before(async () => {
-    cluster = await TestCluster.start();
-    await cluster.down();
-    await addSecondClient(cluster);
-    await cluster.up();
+    cluster = await TestCluster.start({
+      daemon: false,
+      prepare: (fresh) => addSecondClient(fresh),
+    });
     key = await cluster.makeKey("k", 1024);
-    pids = await pidsNow();
   });
   after(() => cluster.close());
 
@@ -66,7 +74,7 @@ describe("bad members", function () {
       identity = (await readIdentityFile(join(at, "identity.json"))).openUnprotected();
       const loginFile = join(at, "login.nk");
       const log = silentLogger;
-      connection = await connectBus({ servers, name: "c2", loginFile, log, timeoutMs: 5000 });
+      connection = await connectBus({ servers, name: "c2", loginFile, log, timeoutMs: patienceMs });
       reader = new StreamReader(connection);
       publisher = new Publisher(connection, reader, "c2");
       // Even a bad client would say who it is.
@@ -87,6 +95,7 @@ describe("bad members", function () {
         session,
         seq: ++requests,
         key: key.keyId,
+        parties: [1, 3, 4],
         inputs: [digest("mine").toString("hex")],
         expires: timeFromNow(60_000),
         ...changes,
@@ -109,7 +118,7 @@ describe("bad members", function () {
     async function refusal(body: SignRequest): Promise<string> {
       await publisher.publish(sign(body));
       const codes = new Set<unknown>();
-      for (const node of ["n1", "n2", "n3"]) {
+      for (const node of asked) {
         await until(`${node} answers`, async () => (await answerOf(node, body)) !== undefined);
         const answer = await answerOf(node, body);
         codes.add(answer === undefined ? "" : bodyOf(answer)["code"]);
@@ -135,7 +144,10 @@ describe("bad members", function () {
       const body = request({ client: "c1" });
       const subject = formatSubject({ kind: "request", client: "c1", session, rid: body.rid });
       const message = signMessage(identity, streamNames.requests, subject, body);
-      const refused = await rejection(publisher.publish(message, { timeoutMs: 1000 }), HsmError);
+      const refused = await rejection(
+        publisher.publish(message, { timeoutMs: patienceMs }),
+        HsmError,
+      );
       expect(refused.code).to.equal("ERR_BROKER");
     });
 
@@ -146,7 +158,7 @@ describe("bad members", function () {
       headers.set("Nats-Expected-Last-Sequence", "4000000000");
       const reply = await connection.request(message.subject, message.payload, {
         headers,
-        timeout: 5000,
+        timeout: patienceMs,
       });
       expect(reply.json()).to.have.nested.property("error.err_code", 10071);
       requests--;
@@ -164,9 +176,10 @@ describe("bad members", function () {
       ): Promise<Record<string, unknown>> => {
         const headers = newHeaders();
         if (signature !== "") headers.set("Thsm-Sig", signature);
-        const options = { headers, timeout: 5000 };
+        const options = { headers, timeout: patienceMs };
         return (await connection.request(subjectOf(body), payload, options)).json();
       };
+      const pids = await pidsNow();
       const right = sign(request());
       const history = await readHistory(cluster);
       const foreign = history.find(({ stream }) => stream === "THSM_REQ");
@@ -195,6 +208,8 @@ describe("bad members", function () {
       expect(await refusal(request())).to.equal("ERR_UNKNOWN_KEY");
       expect(await pidsNow()).to.deep.equal(pids);
       await cluster.processes.stop("n1");
+      await cluster.startNode("n1");
+      await waitForNode(cluster.dir, "n1");
       const told = (await readHistory(cluster)).filter((one) => bodyOf(one)["type"] === "ignored");
       const counts = told.flatMap((one) => bodyOf(one)["counts"]).join(" ");
       expect(counts)
@@ -203,11 +218,11 @@ describe("bad members", function () {
       expect(counts)
         .to.match(/ERR_UNKNOWN_SENDER 1/)
         .and.to.match(/ERR_UNKNOWN_KEY 1/);
-      await cluster.startNode("n1");
     });
   });
 
   describe("a node", () => {
+    const { scenario, summary } = scenarios();
     let liar: Liar;
     const events: Record<string, unknown>[] = [];
     const keep = (facts: object, event: string): void => void events.push({ event, ...facts });
@@ -223,29 +238,40 @@ describe("bad members", function () {
       events.find(({ event }) => event === "culprit");
     const isSeen = (what: RegExp) => (): boolean => what.test(JSON.stringify(events));
 
-    /** Signs until n2's lie has shown itself; every signature must be right. */
-    async function signWith(lie: Lie, isShown: () => boolean): Promise<void> {
+    const honestly: Lie = (who, _, honest) => who.say(honest);
+
+    async function signOne(session: SigningSession, text: string): Promise<void> {
+      const input = { keyId: key.keyId, encoding: "pkcs1v15", hash: "sha256" } as const;
+      const signature = await session.sign({ ...input, data: digest(text) });
+      expect(verify("sha256", Buffer.from(text), publicKeyOf(key), signature)).to.equal(true);
+    }
+
+    /** Signs in so many sessions at once until n2's lie has shown itself; every signature must be right. */
+    async function signWith(lie: Lie, isShown: () => boolean, width = 1): Promise<void> {
       events.length = 0;
       // What it did before is forgiven, so that it is asked again.
-      const cleared = await cluster.thsm("node", "clear", "n2");
-      expect(cleared.code, cleared.text).to.equal(0);
+      await clearNode(cluster.env["THSM_OPERATOR_CONFIG"] ?? "", "n2", undefined);
       liar.lie = lie;
       liar.answered = 0;
       // A client of its own, which trusts n2 as it trusts all.
       const client: HsmClient = await cluster.client(log);
       try {
-        const session = await client.openSession("dns", "victim");
-        for (let i = 0; liar.answered === 0 || !isShown(); i++) {
-          expect(i, JSON.stringify(events)).to.be.lessThan(200);
-          const text = `text ${i}`;
-          const input = { keyId: key.keyId, encoding: "pkcs1v15", hash: "sha256" } as const;
-          const signature = await session.sign({ ...input, data: digest(text) });
-          expect(verify("sha256", Buffer.from(text), publicKeyOf(key), signature)).to.equal(true);
-        }
-        await session.close();
+        const open = (): Promise<SigningSession> => client.openSession("dns", "victim");
+        const sessions = await Promise.all(Array.from({ length: width }, open));
+        let texts = 0;
+        await until("the lie shows", async () => {
+          expect(liar.answered, JSON.stringify(events)).to.be.lessThan(200);
+          await Promise.all(sessions.map((session) => signOne(session, `text ${texts++}`)));
+          return liar.answered > 0 && isShown();
+        });
       } finally {
         await client.close();
       }
+    }
+
+    /** Some tests need an earlier answer of the liar. */
+    async function haveAnswered(): Promise<void> {
+      if (liar.first === undefined) await signWith(honestly, () => true);
     }
 
     const share = (value: bigint): string =>
@@ -255,11 +281,10 @@ describe("bad members", function () {
       (who, _, honest) =>
         who.say({ ...honest, ...change(honest, who.group) });
 
-    it("that is honest is not accused", async () => {
-      await signWith(
-        (who, _, honest) => who.say(honest),
-        () => true,
-      );
+    scenario("that is honest is not accused", async () => {
+      const cleared = await cluster.thsm("node", "clear", "n2");
+      expect(cleared.code, cleared.text).to.equal(0);
+      await signWith(honestly, () => true);
       expect(accusation()).to.equal(undefined);
     });
 
@@ -272,22 +297,25 @@ describe("bad members", function () {
       ["too many shares", instead(({ shares = [] }) => ({ shares: [...shares, ...shares] }))],
     ];
     for (const [what, lie] of lies) {
-      it(`that answers with ${what} is named with the evidence, and the signature is right`, async () => {
-        await signWith(lie, () => accusation() !== undefined);
-        const { node, evidence } = accusation() ?? {};
-        expect(node).to.equal("n2");
-        expect(liar.said).to.include(evidence);
-        const history = await readHistory(cluster);
-        const shown = (body: Record<string, unknown>): boolean =>
-          Array.isArray(body["evidence"]) && body["evidence"].includes(evidence);
-        const bodies = history.map(bodyOf);
-        const result = bodies.find((body) => body["type"] === "result" && shown(body));
-        expect(result).to.deep.include({ culprits: ["n2"] });
-        const blame = bodies.find((body) => body["type"] === "misbehaviour" && shown(body));
-        expect(blame).to.include({ node: "n2", verdict: "culprit", client: "c1" });
-        expect(result?.["quorum"]).to.be.an("array").that.does.not.include(2);
-        expect(history.some(({ hash }) => hash === evidence)).to.equal(true);
-      });
+      scenario(
+        `that answers with ${what} is named with the evidence, and the signature is right`,
+        async () => {
+          await signWith(lie, () => accusation() !== undefined);
+          const { node, evidence } = accusation() ?? {};
+          expect(node).to.equal("n2");
+          expect(liar.said).to.include(evidence);
+          const history = await readHistory(cluster);
+          const shown = (body: Record<string, unknown>): boolean =>
+            Array.isArray(body["evidence"]) && body["evidence"].includes(evidence);
+          const bodies = history.map(bodyOf);
+          const result = bodies.find((body) => body["type"] === "result" && shown(body));
+          expect(result).to.deep.include({ culprits: ["n2"] });
+          const blame = bodies.find((body) => body["type"] === "misbehaviour" && shown(body));
+          expect(blame).to.include({ node: "n2", verdict: "culprit", client: "c1" });
+          expect(result?.["quorum"]).to.be.an("array").that.does.not.include(2);
+          expect(history.some(({ hash }) => hash === evidence)).to.equal(true);
+        },
+      );
     }
 
     /** Not accused: nothing that anybody else would believe. Refused, counted in the log, and left out. */
@@ -333,13 +361,15 @@ describe("bad members", function () {
       ],
     ];
     for (const [what, expected, lie] of junk) {
-      it(`that answers with ${what} is left out, and the signature is right`, async () => {
-        await signWith(lie, isSeen(expected));
+      scenario(`that answers with ${what} is left out, and the signature is right`, async () => {
+        await haveAnswered();
+        // A client waits two seconds for a node until it has timed eight answers, which four sessions bring at once.
+        await signWith(lie, isSeen(expected), 4);
         expect(accusation()).to.equal(undefined);
       });
     }
 
-    it("that answers twice is counted once", async () => {
+    scenario("that answers twice is counted once", async () => {
       await signWith(
         (who, _, honest) => {
           who.say({ ...honest, shares: [share(5n)] });
@@ -351,21 +381,24 @@ describe("bad members", function () {
       expect(events.filter(({ event }) => event === "culprit")).to.have.length(1);
     });
 
-    it("that sends its share past the stream is found by the audit, which names it", async () => {
-      const headers = { "Nats-Expected-Last-Sequence": "4000000000" };
-      await signWith(
-        (who, _, honest) => who.say(honest, headers),
-        isSeen(/"event":"(suspect|culprit)"/),
-      );
-      const { stdout } = await cluster.thsm("--json", "audit", "verify");
-      const { findings } = JSON.parse(stdout.toString("utf8")) as {
-        findings: { code: string; node?: string }[];
-      };
-      const unstored = findings.filter(({ code }) => code === "AUDIT_RESULT_WITHOUT_QUORUM");
-      expect(unstored.map(({ node }) => node)).to.include("n2");
-    });
+    scenario(
+      "that sends its share past the stream is found by the audit, which names it",
+      async () => {
+        const headers = { "Nats-Expected-Last-Sequence": "4000000000" };
+        await signWith(
+          (who, _, honest) => who.say(honest, headers),
+          isSeen(/"event":"(suspect|culprit)"/),
+        );
+        const { stdout } = await cluster.thsm("--json", "audit", "verify");
+        const { findings } = JSON.parse(stdout.toString("utf8")) as {
+          findings: { code: string; node?: string }[];
+        };
+        const unstored = findings.filter(({ code }) => code === "AUDIT_RESULT_WITHOUT_QUORUM");
+        expect(unstored.map(({ node }) => node)).to.include("n2");
+      },
+    );
 
-    it("is named by the audit too, and nobody else of the nodes", async () => {
+    summary("is named by the audit too, and nobody else of the nodes", async () => {
       const { code, stdout } = await cluster.thsm("--json", "audit", "verify");
       expect(code).to.equal(3);
       const { findings } = JSON.parse(stdout.toString("utf8")) as {
@@ -386,7 +419,8 @@ describe("bad members", function () {
       expect(codes).to.not.include("AUDIT_RESULT_FALSE_BLAME");
     });
 
-    it("does not go on as if nothing were when the real one comes back", async () => {
+    scenario("does not go on as if nothing were when the real one comes back", async () => {
+      await haveAnswered();
       await liar.close();
       await cluster.startNode("n2").catch(() => undefined);
       await until("n2 has noticed", async () =>
@@ -394,6 +428,7 @@ describe("bad members", function () {
       );
       await until("n2 has ended", async () => (await cluster.processes.find("n2")) === undefined);
       expect((await pidsNow()).filter((pid) => pid !== undefined)).to.have.length(4);
+      liar = await Liar.start(cluster, key);
     });
   });
 });

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import type { KeyInfo } from "../../src/client/index.js";
-import { eventually } from "../support/eventually.js";
+import { until } from "../support/until.js";
 import { TestCluster } from "../e2e/cluster.js";
 import { auditOf, bodyOf, readHistory } from "./history.js";
 import { isSlow } from "../support/slow.js";
@@ -27,7 +27,7 @@ describe("a client that is killed", function () {
   let given: string;
 
   before(async () => {
-    cluster = await TestCluster.start({ parties: 3, threshold: 2 });
+    cluster = await TestCluster.start({ parties: 3, threshold: 2, daemon: false });
     key = await cluster.makeKey("k", 1024);
   });
   after(() => cluster.close());
@@ -43,7 +43,7 @@ describe("a client that is killed", function () {
     child.stdout?.setEncoding("utf8").on("data", (text: string) => {
       given += text;
     });
-    await eventually("a signature", () => given.length > before || undefined);
+    await until("a signature", () => given.length > before);
     return child;
   }
 
@@ -53,9 +53,20 @@ describe("a client that is killed", function () {
     await closed;
   }
 
+  async function outboxes(): Promise<string[]> {
+    const files = await readdir(join(cluster.dir, "client"));
+    return files.filter((file) => file.startsWith("outbox"));
+  }
+
   /** The next process says what the dead ones could not. */
   async function expectAllOnRecord(): Promise<void> {
-    await end(await signing("last"), "SIGTERM");
+    const dead = await outboxes();
+    const last = await signing("last");
+    // A client that closes gives this work only two more seconds.
+    await until("the outboxes of the dead are taken over", async () =>
+      (await outboxes()).every((file) => !dead.includes(file)),
+    );
+    await end(last, "SIGTERM");
     const results = (await readHistory(cluster))
       .map(bodyOf)
       .filter(({ type }) => type === "result");
@@ -69,9 +80,7 @@ describe("a client that is killed", function () {
     const others = findings.filter(({ code }) => !expected.includes(code));
     expect(others.map(({ text }) => text)).to.deep.equal([]);
     expect(summary.inFlight).to.equal(0);
-    const files = await readdir(join(cluster.dir, "client"));
-    const left = files.filter((file) => file.startsWith("outbox"));
-    expect(left).to.deep.equal([]);
+    expect(await outboxes()).to.deep.equal([]);
   }
 
   it(`has its words and the ends of its sessions on record, ${rounds} times`, async () => {

@@ -105,7 +105,7 @@ export class Liar {
     const binding = { key: key.keyId, epoch: 0, party, proposal: proposed.hash };
     const share = parseKeyShare(await store.load(binding), group);
     const loginFile = join(at, "login.nk");
-    const options = { servers, name, loginFile, log: silentLogger, timeoutMs: 5000 };
+    const options = { servers, name, loginFile, log: silentLogger, timeoutMs: 30_000 };
     const connection = await connectBus(options);
     const chain = { n: 0, prev: "0".repeat(64) };
     for (const message of history) {

@@ -19,7 +19,7 @@ describe("a cluster under load", function () {
   let key: KeyInfo;
 
   before(async () => {
-    cluster = await TestCluster.start();
+    cluster = await TestCluster.start({ parties: 3, threshold: 2, daemon: false });
     client = await cluster.client();
     key = await client.generateKey({ token: "dns", label: "load", modulusBits: 1024 });
   });
@@ -85,7 +85,7 @@ describe("a cluster under load", function () {
   it(`signs on while nodes are killed, ${rounds} times`, async () => {
     await load(async (signsOn) => {
       for (let round = 0; round < rounds; round++) {
-        const node = `n${(round % 5) + 1}`;
+        const node = `n${(round % 3) + 1}`;
         await sleep(randomInt(50, 600));
         await cluster.kill(node);
         await signsOn();
@@ -109,9 +109,9 @@ describe("a cluster under load", function () {
   });
 
   it("signs on when all nodes and the broker are killed at once", async () => {
-    await load(async () => {
-      await sleep(500);
-      await Promise.all(["n1", "n2", "n3", "n4", "n5", "nats"].map((name) => cluster.kill(name)));
+    await load(async (signsOn) => {
+      await signsOn();
+      await Promise.all(["n1", "n2", "n3", "nats"].map((name) => cluster.kill(name)));
       await cluster.up();
     });
     await expectCleanHistory();

@@ -27,6 +27,16 @@ const nodes = ["n1", "n2", "n3"];
 const foreign = generateKeyPairSync("rsa", { modulusLength: 2048 }).privateKey;
 const passphrase = randomBytes(16).toString("hex");
 
+/** The running processes rename their temporary files. */
+async function readUnlessGone(file: string): Promise<Buffer> {
+  try {
+    return await readFile(file);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "ENOENT") return Buffer.alloc(0);
+    throw error;
+  }
+}
+
 describe("secrets", function () {
   this.timeout(300_000);
   let cluster: TestCluster;
@@ -41,13 +51,16 @@ describe("secrets", function () {
   const said: Buffer[] = [];
 
   before(async () => {
-    cluster = await TestCluster.start({ parties: 3, threshold: 2 });
-    await cluster.down();
-    await putRecorderBefore("n1", "client");
-    // As talkative as anybody may configure them.
-    const configs = ["client/pkcs11d.toml", ...nodes.map((name) => `nodes/${name}/node.toml`)];
-    for (const file of configs) appendFileSync(join(cluster.dir, file), 'logLevel = "debug"\n');
-    await cluster.up();
+    cluster = await TestCluster.start({
+      parties: 3,
+      threshold: 2,
+      async prepare({ dir }) {
+        await putRecorderBefore(dir, "n1", "client");
+        // As talkative as anybody may configure them.
+        const configs = ["client/pkcs11d.toml", ...nodes.map((name) => `nodes/${name}/node.toml`)];
+        for (const file of configs) appendFileSync(join(dir, file), 'logLevel = "debug"\n');
+      },
+    });
     socket = await Recorder.start(cluster.path("s"), { path: join(cluster.dir, "pkcs11d.sock") });
     const conf = `socket = ${cluster.path("s")}\ntoken = dns\n`;
     await writeFile(cluster.path("recorded.conf"), conf);
@@ -65,10 +78,10 @@ describe("secrets", function () {
   });
 
   /** From now on these members reach nats-server through a recorder. */
-  async function putRecorderBefore(...members: string[]): Promise<void> {
+  async function putRecorderBefore(dir: string, ...members: string[]): Promise<void> {
     const url = /nats:\/\/127\.0\.0\.1:(\d+)/;
     const fileOf = (member: string): string =>
-      join(cluster.dir, member === "client" ? member : `nodes/${member}`, "cluster.toml");
+      join(dir, member === "client" ? member : `nodes/${member}`, "cluster.toml");
     const port = Number(url.exec(readFileSync(fileOf("client"), "utf8"))?.[1]);
     broker = await Recorder.start(0, { host: "127.0.0.1", port });
     for (const member of members) {
@@ -77,34 +90,26 @@ describe("secrets", function () {
     }
   }
 
+  async function keep(outcome: Promise<{ code: number; text: string }>): Promise<number> {
+    const { code, text } = await outcome;
+    said.push(Buffer.from(text));
+    return code;
+  }
+
+  /** The main key's life mostly waits for the nodes, so the rest happens meanwhile. */
   async function useEverything(): Promise<KeyInfo> {
-    const keep = async (outcome: Promise<{ code: number; text: string }>): Promise<number> => {
-      const { code, text } = await outcome;
-      said.push(Buffer.from(text));
-      return code;
-    };
-    const generate = ["--debug", "key", "generate", "--label", "k", "--bits", "1024", "--id", "01"];
-    expect(await keep(cluster.thsm(...generate))).to.equal(0);
+    await writeFile(cluster.path("s.txt"), "to sign");
+    const [main] = await Promise.all([useMainKey(), useOtherKeys()]);
+    return main;
+  }
+
+  async function useOtherKeys(): Promise<void> {
     await writeForeignKey();
     const flags = ["--label", "f", "--passphrase-source", cluster.path("passphrase")];
     const file = cluster.path("foreign.pem");
     expect(await keep(cluster.thsm("--debug", "key", "import", ...flags, file))).to.equal(0);
-    const sign = [
-      "--sign",
-      "--id",
-      "01",
-      "-m",
-      "SHA256-RSA-PKCS",
-      "--input-file",
-      cluster.path("s.txt"),
-    ];
-    await writeFile(cluster.path("s.txt"), "to sign");
-    expect(await keep(cluster.pkcs11Tool(...sign))).to.equal(0);
     expect(
       await keep(cluster.pkcs11Tool("--keypairgen", "--key-type", "rsa:1024", "--id", "02")),
-    ).to.equal(0);
-    expect(
-      await keep(cluster.thsm("--debug", "sign", "--key", "k", cluster.path("s.txt"))),
     ).to.equal(0);
     const elliptic = ["key", "generate", "--label", "e", "--algorithm", "ed25519", "--id", "03"];
     for (const call of [elliptic, ["sign", "--key", "e", cluster.path("s.txt")]]) {
@@ -113,6 +118,16 @@ describe("secrets", function () {
     const wrong = ["--module", cluster.module, "--token-label", "dns", "--login", "--pin", "0"];
     expect(await keep(cluster.run("pkcs11-tool", ...wrong, "-O"))).to.equal(1);
     await keep(cluster.thsm("key", "list"));
+  }
+
+  async function useMainKey(): Promise<KeyInfo> {
+    const generate = ["--debug", "key", "generate", "--label", "k", "--bits", "1024", "--id", "01"];
+    expect(await keep(cluster.thsm(...generate))).to.equal(0);
+    const sign = ["--sign", "--id", "01", "-m", "SHA256-RSA-PKCS", "--input-file"];
+    expect(await keep(cluster.pkcs11Tool(...sign, cluster.path("s.txt")))).to.equal(0);
+    expect(
+      await keep(cluster.thsm("--debug", "sign", "--key", "k", cluster.path("s.txt"))),
+    ).to.equal(0);
     const client = await cluster.client();
     try {
       const found = (await client.keys("dns")).find(({ label }) => label === "k");
@@ -334,7 +349,7 @@ describe("secrets", function () {
     const found: string[] = [];
     const files = await filesBelow(cluster.dir);
     for (const file of files) {
-      for (const name of needles.find(await readFile(file))) {
+      for (const name of needles.find(await readUnlessGone(file))) {
         found.push(`${file.slice(cluster.dir.length + 1)}: ${name}`);
       }
     }

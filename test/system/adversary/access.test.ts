@@ -9,6 +9,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { run, succeed, type Outcome } from "../../support/run.js";
 import { nodeProgram, thsmProgram, TestCluster } from "../../e2e/cluster.js";
+import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
 
 const daemonProgram = fileURLToPath(new URL("../../../programs/thsm-pkcs11d.js", import.meta.url));
@@ -20,16 +21,25 @@ describe("access", function () {
   let document: string;
 
   before(async () => {
-    cluster = await TestCluster.start({ parties: 3, threshold: 2 });
+    cluster = await TestCluster.start({
+      parties: 3,
+      threshold: 2,
+      prepare: ({ dir }) =>
+        appendFile(join(dir, "client/client.toml"), `pinAttemptsMax = ${pinAttemptsMax}\n`),
+    });
     await cluster.makeKey("k", 1024);
     document = cluster.path("document");
     writeFileSync(document, "to sign");
-    const limits = `pinAttemptsMax = ${pinAttemptsMax}\ntimeoutMs = 8000\n`;
-    await appendFile(join(cluster.dir, "client/client.toml"), limits);
-    await cluster.processes.stop("pkcs11d");
-    await cluster.up();
   });
-  after(() => cluster.close());
+  after("leaves a clean history but for the clocks", async () => {
+    try {
+      const { code, text } = await cluster.thsm("audit", "verify");
+      expect(code, text).to.equal(0);
+      expect(readFileSync(document, "utf8")).to.equal("to sign");
+    } finally {
+      await cluster.close();
+    }
+  });
 
   const sign = (env: NodeJS.ProcessEnv = {}): Promise<Outcome> =>
     run(process.execPath, [thsmProgram, "sign", "--key", "k", document], {
@@ -45,7 +55,9 @@ describe("access", function () {
   }
 
   describe("by PIN", () => {
-    it("a wrong PIN is refused, and says how many attempts are left", async () => {
+    const step = procedure();
+
+    step("a wrong PIN is refused, and says how many attempts are left", async () => {
       const { code, text } = await sign({ THSM_PIN: "0000" });
       expect(code, text).to.equal(2);
       expect(text).to.match(/2 attempts are left.*ERR_WRONG_PIN/);
@@ -54,31 +66,37 @@ describe("access", function () {
       expect(await cluster.thsmJson("pin", "status")).to.deep.equal({ wrong: 2, left: 1 });
     });
 
-    it("after too many the right one is refused too, and the error says how to unlock it", async () => {
-      expect((await logIn("0002")).text).to.contain("CKR_PIN_INCORRECT");
-      expect((await logIn(cluster.pin)).text).to.contain("CKR_PIN_LOCKED");
-      expect(await cluster.log("pkcs11d")).to.match(/locked after 3 wrong.*thsm pin unlock/);
-      const { code, text } = await sign();
-      expect(code, text).to.equal(2);
-      expect(text).to.match(/thsm pin unlock.*ERR_PIN_LOCKED/);
-      expect((await cluster.thsm("pin", "status")).text).to.contain("locked: thsm pin unlock");
-    });
+    step(
+      "after too many the right one is refused too, and the error says how to unlock it",
+      async () => {
+        expect((await logIn("0002")).text).to.contain("CKR_PIN_INCORRECT");
+        expect((await logIn(cluster.pin)).text).to.contain("CKR_PIN_LOCKED");
+        expect(await cluster.log("pkcs11d")).to.match(/locked after 3 wrong.*thsm pin unlock/);
+        const { code, text } = await sign();
+        expect(code, text).to.equal(2);
+        expect(text).to.match(/thsm pin unlock.*ERR_PIN_LOCKED/);
+        expect((await cluster.thsm("pin", "status")).text).to.contain("locked: thsm pin unlock");
+      },
+    );
 
-    it("who has the recovery code sets a new one through the module, and nobody else does", async () => {
-      const so = ["--module", cluster.module, "--login", "--login-type", "so", "--so-pin"];
-      const next = ["--init-pin", "--pin", "a first new PIN"];
-      const stranger = await cluster.run("pkcs11-tool", ...so, "not the code", ...next);
-      expect(stranger.text).to.contain("CKR_PIN_INCORRECT");
-      expect((await logIn(cluster.pin)).text).to.contain("CKR_PIN_LOCKED");
-      const code = readFileSync(join(cluster.dir, "client/recovery-code"), "utf8").trim();
-      const officer = await cluster.run("pkcs11-tool", ...so, code, ...next);
-      expect(officer.text).to.contain("User PIN successfully initialized");
-      expect((await logIn(cluster.pin)).text).to.contain("CKR_PIN_INCORRECT");
-      cluster.env["THSM_PIN"] = "a first new PIN";
-      expect((await logIn(cluster.pin)).code).to.equal(0);
-    });
+    step(
+      "who has the recovery code sets a new one through the module, and nobody else does",
+      async () => {
+        const so = ["--module", cluster.module, "--login", "--login-type", "so", "--so-pin"];
+        const next = ["--init-pin", "--pin", "a first new PIN"];
+        const stranger = await cluster.run("pkcs11-tool", ...so, "not the code", ...next);
+        expect(stranger.text).to.contain("CKR_PIN_INCORRECT");
+        expect((await logIn(cluster.pin)).text).to.contain("CKR_PIN_LOCKED");
+        const code = readFileSync(join(cluster.dir, "client/recovery-code"), "utf8").trim();
+        const officer = await cluster.run("pkcs11-tool", ...so, code, ...next);
+        expect(officer.text).to.contain("User PIN successfully initialized");
+        expect((await logIn(cluster.pin)).text).to.contain("CKR_PIN_INCORRECT");
+        cluster.env["THSM_PIN"] = "a first new PIN";
+        expect((await logIn(cluster.pin)).code).to.equal(0);
+      },
+    );
 
-    it("its owner unlocks and changes it by command", async () => {
+    step("its owner unlocks and changes it by command", async () => {
       expect(await cluster.thsmJson("pin", "unlock")).to.deep.equal({ wrong: 0, left: 3 });
       const old = ["--pin-source", source("old", cluster.pin)];
       const wrong = ["--pin-source", source("wrong", "0000")];
@@ -136,12 +154,12 @@ describe("access", function () {
       const absolute = parameters.map((one) =>
         one.endsWith(".toml") ? join(cluster.dir, one) : one === "document" ? document : one,
       );
-      chmodSync(path, 0o644);
       // Where it would start it is not in the way of the one that runs.
-      await cluster.processes.stop("pkcs11d");
+      if (who === "the daemon") await cluster.processes.stop("pkcs11d");
+      chmodSync(path, 0o644);
       const { code, text } = await run(process.execPath, absolute, { env: cluster.env });
       chmodSync(path, 0o600);
-      await cluster.up();
+      await cluster.startDaemon();
       expect(code, text).to.equal(2);
       expect(text).to.contain(`${path} has mode 644`).and.to.contain(`run: chmod 600 ${path}`);
       expect(text).to.contain("ERR_UNTRUSTED_FILE");
@@ -182,11 +200,19 @@ describe("access", function () {
       await until("n1 serves", async () => (await served()) > before);
       const others = await sign();
       expect(others.code, others.text).to.equal(0);
-      const status = await cluster.thsm("status");
-      expect(status.text).to.match(/the clock of n1 is (59\d|60\d) s ahead of this host's/);
       // Without it there is no quorum.
       await cluster.kill("n3");
-      const { code, text } = await sign();
+      // This call can only end at its deadline, which is 25 seconds by default.
+      const impatient = join(cluster.dir, "client/impatient.toml");
+      writeFileSync(
+        impatient,
+        `${readFileSync(cluster.env["THSM_CONFIG"] ?? "", "utf8")}timeoutMs = 8000\n`,
+      );
+      const [{ code, text }, status] = await Promise.all([
+        sign({ THSM_CONFIG: impatient }),
+        cluster.thsm("status"),
+      ]);
+      expect(status.text).to.match(/the clock of n1 is (59\d|60\d) s ahead of this host's/);
       expect(code, text).to.equal(2);
       expect(text).to.match(/n1 says: .*this node's clock is wrong.*ERR_QUORUM_NOT_REACHED/);
       expect(text).to.match(/the clock of n1 is (59\d|60\d) s ahead of this host's/);
@@ -195,11 +221,5 @@ describe("access", function () {
       const again = await sign();
       expect(again.code, again.text).to.equal(0);
     });
-  });
-
-  it("leaves a clean history but for the clocks", async () => {
-    const { code, text } = await cluster.thsm("audit", "verify");
-    expect(code, text).to.equal(0);
-    expect(readFileSync(document, "utf8")).to.equal("to sign");
   });
 });

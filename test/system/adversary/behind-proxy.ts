@@ -14,32 +14,35 @@ export interface BehindProxy {
 }
 
 /** Auditor, operator and provisioner keep the straight way: they see what is really stored. */
-export async function startBehindProxy(): Promise<BehindProxy> {
-  const cluster = await TestCluster.start();
+export async function startBehindProxy(
+  prepare?: (cluster: TestCluster) => Promise<void>,
+): Promise<BehindProxy> {
   let proxy: NatsProxy | undefined;
-  try {
-    const { servers } = await readCluster(join(cluster.dir, "provisioner/cluster.toml"));
-    const [url = ""] = servers;
-    proxy = await NatsProxy.start(url);
-    for (const name of ["pkcs11d", ...nodeNames]) await cluster.processes.stop(name);
-    for (const folder of ["client", ...nodeNames.map((name) => join("nodes", name))]) {
-      const file = join(cluster.dir, folder, "cluster.toml");
-      const text = await readFile(file, "utf8");
-      await writeFile(file, text.replaceAll(`:${new URL(url).port}`, `:${proxy.port}`));
-    }
-    await cluster.up();
-  } catch (error) {
+  const cluster = await TestCluster.start({
+    daemon: false,
+    async prepare(fresh) {
+      const { servers } = await readCluster(join(fresh.dir, "provisioner/cluster.toml"));
+      const [url = ""] = servers;
+      proxy = await NatsProxy.start(url);
+      for (const folder of ["client", ...nodeNames.map((name) => join("nodes", name))]) {
+        const file = join(fresh.dir, folder, "cluster.toml");
+        const text = await readFile(file, "utf8");
+        await writeFile(file, text.replaceAll(`:${new URL(url).port}`, `:${proxy.port}`));
+      }
+      await prepare?.(fresh);
+    },
+  }).catch((error: unknown) => {
     proxy?.close();
-    await cluster.close();
     throw error;
-  }
+  });
   const opened = proxy;
+  if (opened === undefined) throw new Error("the cluster was not prepared");
   return {
     cluster,
     proxy: opened,
     async close() {
-      opened.close();
-      await cluster.close();
+      // Without their broker, the nodes would wait five seconds before they stop.
+      await cluster.close().finally(() => opened.close());
     },
   };
 }

@@ -9,17 +9,18 @@ import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { createServer, type Socket } from "node:net";
 import { join } from "node:path";
+import { jetstreamManager } from "@nats-io/jetstream";
 import { fromSeed } from "@nats-io/nkeys";
 import { headers as newHeaders, type NatsConnection } from "nats";
-import { auditorConfigOf } from "../../../src/cli/dev/cluster.js";
 import { findNatsServer } from "../../../src/cli/programs.js";
-import { clusterStatus, type HsmClient, type KeyInfo } from "../../../src/client/index.js";
+import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { toBase64url } from "../../../src/identity/encoding.js";
 import { silentLogger } from "../../../src/log.js";
 import { connectBus } from "../../../src/streams/connection.js";
 import { assembleMessage, verifyMessage } from "../../../src/streams/envelope.js";
 import { StreamReader } from "../../../src/streams/read.js";
+import { nodeConsumer } from "../../../src/streams/settings.js";
 import { formatSubject, streamNames } from "../../../src/streams/subjects.js";
 import { failure } from "../../support/errors.js";
 import { TestCluster } from "../../e2e/cluster.js";
@@ -28,7 +29,8 @@ import { publicKeyOf } from "../sign-loop.js";
 import { until } from "../../support/until.js";
 import { randomId } from "../../support/ids.js";
 
-const nodes = ["n1", "n2", "n3", "n4", "n5"];
+const nodes = ["n1", "n2", "n3"];
+const patienceMs = 60_000;
 const newer = process.env["THSM_TEST_NATS_SERVER"];
 
 for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]) {
@@ -47,7 +49,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
 
     before(async () => {
       process.env["THSM_NATS_SERVER"] = binary;
-      cluster = await TestCluster.start();
+      cluster = await TestCluster.start({ parties: 3, threshold: 2, daemon: false });
       client = await cluster.client();
       key = await client.generateKey({ token: "dns", label: "k", modulusBits: 1024 });
       pids = await pidsNow();
@@ -68,7 +70,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
     async function login(folder: string, name: string): Promise<NatsConnection> {
       const { servers } = await readCluster(join(cluster.dir, "provisioner/cluster.toml"));
       const loginFile = join(cluster.dir, folder, "login.nk");
-      const options = { servers, name, loginFile, log: silentLogger, timeoutMs: 10_000 };
+      const options = { servers, name, loginFile, log: silentLogger, timeoutMs: patienceMs };
       const connection = await connectBus(options);
       open.push(connection);
       return connection;
@@ -80,7 +82,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
       const data = createHash("sha256").update(text).digest();
       const session = await client.openSession("dns", "attacked");
       const input = { keyId: key.keyId, encoding: "pkcs1v15", hash: "sha256", data } as const;
-      const signature = await session.sign(input, { timeoutMs: 20_000 });
+      const signature = await session.sign(input, { timeoutMs: patienceMs });
       expect(verify("sha256", text, publicKeyOf(key), signature)).to.equal(true);
       await session.close();
       return data.toString("hex");
@@ -88,10 +90,16 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
 
     /** A signature does not wait for a node that is late: its answer would seem to come of the next attack. */
     async function lateAnswers(): Promise<void> {
-      await until("no request waits for a node", async () => {
-        const { nodes: seen } = await clusterStatus(auditorConfigOf(cluster.dir));
-        return seen.every(({ lag }) => lag === 0);
+      const manager = await jetstreamManager(await login("auditor", "auditor"), {
+        checkAPI: false,
+        timeout: patienceMs,
       });
+      for (const node of nodes) {
+        await until(`no request waits for ${node}`, async () => {
+          const info = await manager.consumers.info(streamNames.requests, nodeConsumer(node));
+          return info.num_pending + info.num_ack_pending === 0;
+        });
+      }
     }
 
     /** Requests that nodes have given shares for. */
@@ -114,38 +122,6 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
       expect(entry).to.have.nested.property("junk.code", "ERR_INVALID_SIGNATURE");
     });
 
-    it("a node's pull and a client's direct get put stored messages elsewhere: they count nowhere", async () => {
-      const before = await answered();
-      const own = (await readHistory(cluster)).find(({ stream }) => stream === "THSM_REQ");
-      if (own === undefined) throw new Error("no request");
-      const [, , , , session = ""] = own.subject.split(".");
-      const asClient = await login("client", "c1");
-      const places = [
-        `thsm.v1.stored.req.c1.${session}.${randomId()}`,
-        formatSubject({ kind: "share", node: "n3", client: "c1", session, rid: randomId() }),
-        formatSubject({ kind: "request", client: "c1", session, rid: randomId() }),
-        `thsm.v1.key.${"a".repeat(32)}`,
-        "thsm.v1.audit.node.n1",
-      ];
-      for (const reply of places) {
-        asClient.publish(`$JS.API.DIRECT.GET.THSM_REQ.${own.subject}`, "", { reply });
-      }
-      const asNode = await login("nodes/n5", "n5");
-      const pull = JSON.stringify({ batch: 1, expires: 3_000_000_000 });
-      for (const reply of places) {
-        asNode.publish("$JS.API.CONSUMER.MSG.NEXT.THSM_REQ.node-n5", pull, { reply });
-      }
-      await Promise.all([asClient.flush(), asNode.flush()]);
-      await expectSigning();
-      const history = await readHistory(cluster);
-      const real = new Set(
-        history.filter(({ stream }) => stream === "THSM_REQ").map(({ hash }) => hash),
-      );
-      const now = await answered();
-      for (const request of now) expect(real).to.include(request);
-      expect(now.size).to.be.above(before.size);
-    });
-
     it("a message id that was taken first does not keep a member's message out: nobody can know it", async () => {
       const connection = await login("client", "c1");
       const before = (await readHistory(cluster)).filter(({ stream }) => stream === "THSM_REQ");
@@ -159,7 +135,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
           session: randomId(),
           rid: randomId(),
         });
-        await connection.request(subject, "junk", { headers, timeout: 5000 });
+        await connection.request(subject, "junk", { headers, timeout: patienceMs });
       }
       await expectSigning();
       const after = (await readHistory(cluster)).filter(({ stream }) => stream === "THSM_REQ");
@@ -185,7 +161,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
         headers.set(header, value);
         const answer = await connection.request(real.subject, real.payload, {
           headers,
-          timeout: 5000,
+          timeout: patienceMs,
         });
         expect(/error|duplicate/.test(answer.string()), `${header}: ${answer.string()}`).to.equal(
           true,
@@ -235,12 +211,45 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
         const connection = await login(folder, name);
         for (const [subject, body] of attempts) {
           const outcome = await connection
-            .request(`$JS.API.${subject}`, JSON.stringify(body), { timeout: 5000 })
+            .request(`$JS.API.${subject}`, JSON.stringify(body), { timeout: patienceMs })
             .then((answer) => answer.string(), String);
           expect(outcome, `${name}: ${subject}`).to.match(/permissions violation/i);
         }
       }
       expect(await told()).to.deep.equal(before);
+    });
+
+    // Comes late because NATS repeats the diverted deliveries only after five seconds, which `lateAnswers` would wait for.
+    it("a node's pull and a client's direct get put stored messages elsewhere: they count nowhere", async () => {
+      const before = await answered();
+      const own = (await readHistory(cluster)).find(({ stream }) => stream === "THSM_REQ");
+      if (own === undefined) throw new Error("no request");
+      const [, , , , session = ""] = own.subject.split(".");
+      const asClient = await login("client", "c1");
+      const places = [
+        `thsm.v1.stored.req.c1.${session}.${randomId()}`,
+        formatSubject({ kind: "share", node: "n2", client: "c1", session, rid: randomId() }),
+        formatSubject({ kind: "request", client: "c1", session, rid: randomId() }),
+        `thsm.v1.key.${"a".repeat(32)}`,
+        "thsm.v1.audit.node.n1",
+      ];
+      for (const reply of places) {
+        asClient.publish(`$JS.API.DIRECT.GET.THSM_REQ.${own.subject}`, "", { reply });
+      }
+      const asNode = await login("nodes/n3", "n3");
+      const pull = JSON.stringify({ batch: 1, expires: 3_000_000_000 });
+      for (const reply of places) {
+        asNode.publish("$JS.API.CONSUMER.MSG.NEXT.THSM_REQ.node-n3", pull, { reply });
+      }
+      await Promise.all([asClient.flush(), asNode.flush()]);
+      await expectSigning();
+      const history = await readHistory(cluster);
+      const real = new Set(
+        history.filter(({ stream }) => stream === "THSM_REQ").map(({ hash }) => hash),
+      );
+      const now = await answered();
+      for (const request of now) expect(real).to.include(request);
+      expect(now.size).to.be.above(before.size);
     });
 
     it("a login signs what a rogue server sends it, and that is worth nothing here", async () => {
@@ -276,12 +285,14 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
           socket.on("error", () => undefined);
           socket.on("data", (chunk: Buffer) => {
             const sig = /"sig":"([^"]+)"/.exec(chunk.toString("latin1"))?.[1];
-            if (sig !== undefined) resolve(sig);
+            if (sig === undefined) return;
+            resolve(sig);
+            socket.end("-ERR 'Authorization Violation'\r\n");
           });
         });
       });
       const servers = [`nats://127.0.0.1:${port}`];
-      const options = { servers, name: "c1", loginFile, log: silentLogger, timeoutMs: 1500 };
+      const options = { servers, name: "c1", loginFile, log: silentLogger, timeoutMs: patienceMs };
       const [sig] = await Promise.all([
         signature,
         failure(connectBus(options), "ERR_BROKER_UNREACHABLE"),

@@ -9,8 +9,9 @@ import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { HsmError } from "../../../src/errors.js";
 import { streamNames } from "../../../src/streams/subjects.js";
 import type { Link, Packet } from "../../support/proxy.js";
-import { bodyOf, readHistory } from "../history.js";
+import { auditOf, bodyOf, readHistory } from "../history.js";
 import { publicKeyOf } from "../sign-loop.js";
+import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
 import { nodeNames, startBehindProxy, type BehindProxy } from "./behind-proxy.js";
 
@@ -20,6 +21,7 @@ const seqWord = 5;
 
 describe("a broker that stores nothing and forges everything", function () {
   this.timeout(180_000);
+  const step = procedure();
   let place: BehindProxy;
   let client: HsmClient;
   let key: KeyInfo;
@@ -46,14 +48,14 @@ describe("a broker that stores nothing and forges everything", function () {
     const session = await client.openSession("dns", "victim");
     try {
       const input = { keyId: key.keyId, encoding: "pkcs1v15", hash: "sha256", data } as const;
-      const signature = await session.sign(input, { timeoutMs: 10_000 });
+      const signature = await session.sign(input, { timeoutMs: 60_000 });
       expect(verify("sha256", text, publicKeyOf(key), signature)).to.equal(true);
       return { digest };
     } catch (error) {
       if (!(error instanceof HsmError)) throw error;
       return { digest, error };
     } finally {
-      session.close().catch(() => undefined);
+      await session.close();
     }
   }
 
@@ -73,7 +75,7 @@ describe("a broker that stores nothing and forges everything", function () {
     return logs.filter((log) => pattern.test(log)).length;
   };
 
-  it("gets a right signature made that is not recorded, and the audit says so", async () => {
+  step("gets a right signature made that is not recorded, and the audit says so", async () => {
     place.proxy.lie = (packet, link) => {
       if (isDelivery(packet)) {
         deliveries.set(link, packet);
@@ -85,7 +87,7 @@ describe("a broker that stores nothing and forges everything", function () {
       expect((await sign()).error).to.equal(undefined);
       return deliveries.size === nodeNames.length;
     });
-    expect(await codes()).to.deep.equal([]);
+    expect((await auditOf(place.cluster)).findings).to.deep.equal([]);
     place.proxy.lie = (packet, link) => {
       if (!isRequest(packet)) return [packet];
       newest += 1;
@@ -113,17 +115,20 @@ describe("a broker that stores nothing and forges everything", function () {
     ]);
   });
 
-  it("is found out by those whom the next true request asks too: they refuse, and none makes a checkpoint", async () => {
-    // Of five nodes three are asked each time, so that one at least has seen both; when all three have, no quorum is left.
-    const { error } = await sign();
-    expect(error?.code).to.be.oneOf([undefined, "ERR_AUDIT_MISMATCH"]);
-    await until("a node halts", async () => (await telling(/has held two requests as/)) > 0);
-    await until("no checkpoints", async () => {
-      const pattern = /another entry \d+ than before.*no checkpoints/;
-      return (await telling(pattern)) === nodeNames.length;
-    });
-    const { code, text } = await place.cluster.thsm("status");
-    expect(code, text).to.equal(3);
-    expect(text).to.match(/WARNING node n\d refuses to sign: THSM_REQ has held two requests/);
-  });
+  step(
+    "is found out by those whom the next true request asks too: they refuse, and none makes a checkpoint",
+    async () => {
+      // Of five nodes three are asked each time, so that one at least has seen both; when all three have, no quorum is left.
+      const { error } = await sign();
+      expect(error?.code).to.be.oneOf([undefined, "ERR_AUDIT_MISMATCH"]);
+      await until("a node halts", async () => (await telling(/has held two requests as/)) > 0);
+      await until("no checkpoints", async () => {
+        const pattern = /another entry \d+ than before.*no checkpoints/;
+        return (await telling(pattern)) === nodeNames.length;
+      });
+      const { code, text } = await place.cluster.thsm("status");
+      expect(code, text).to.equal(3);
+      expect(text).to.match(/WARNING node n\d refuses to sign: THSM_REQ has held two requests/);
+    },
+  );
 });

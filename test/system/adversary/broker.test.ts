@@ -12,6 +12,7 @@ import { NonceWatch } from "../../keys/nonce-watch.js";
 import { bodyOf, readHistory } from "../history.js";
 import { inputOf, signText } from "../sign-text.js";
 import { until } from "../../support/until.js";
+import { scenarios } from "../scenarios.js";
 import { nodeNames, startBehindProxy, type BehindProxy } from "./behind-proxy.js";
 import {
   aims,
@@ -26,13 +27,15 @@ import { isSlow } from "../../support/slow.js";
 
 // All of the table with SLOW=1; without it of each kind one that does no harm and two that do.
 const quickly = new Set(["comes in another order", "is dropped", "comes with another byte"]);
+/** The deadline of calls that are allowed to fail. */
 const timeoutMs = isSlow ? 1200 : 700;
-/** For the timers of a busy machine, on top of a call's own grace. */
-const leewayMs = 3000;
+/** Longer than a call's own grace period, and shorter than any other timeout that it might wait for. */
+const graceMs = 500;
 const patienceMs = 60_000;
 
 describe("a lying broker", function () {
   this.timeout(180_000);
+  const { scenario, summary } = scenarios();
   let place: BehindProxy;
   let client: HsmClient;
   /** One of each kind. */
@@ -71,10 +74,13 @@ describe("a lying broker", function () {
     ms: number = timeoutMs,
   ): Promise<HsmError | undefined> {
     const text = `text ${++texts}`;
-    const startedAt = Date.now();
     const session = await client.openSession("dns", "victim");
+    const call = signText(session, key, text, ms);
+    // Timers fire in order however slow the machine is, so the call's own deadline must come before this one.
+    let isOverdue = false;
+    const later = setTimeout(() => (isOverdue = true), ms + graceMs);
     try {
-      await signText(session, key, text, ms);
+      await call;
       signed.set(toHex(inputOf(key, text)), title);
       return undefined;
     } catch (error) {
@@ -82,7 +88,8 @@ describe("a lying broker", function () {
       failures.set(error.code, (failures.get(error.code) ?? 0) + 1);
       return error;
     } finally {
-      expect(Date.now() - startedAt, "the call ended in time").to.be.below(ms + leewayMs);
+      clearTimeout(later);
+      expect(isOverdue, "the call outlasted its own deadline").to.equal(false);
       // Nobody waits for a liar's acknowledgement of the closing.
       session.close().catch(() => undefined);
     }
@@ -137,7 +144,7 @@ describe("a lying broker", function () {
   for (const [name, aim] of Object.entries(aims)) {
     for (const [what, make] of Object.entries(harmless)) {
       if (!isTried(what)) continue;
-      it(`${name}: each ${what}, and signing goes on`, async () => {
+      scenario(`${name}: each ${what}, and signing goes on`, async () => {
         const outcomes = await tell(`${name} ${what}`, aim, make(), patienceMs);
         const codes = outcomes.map((error) => error?.message);
         expect(codes.filter((code) => code !== undefined)).to.deep.equal([]);
@@ -146,7 +153,7 @@ describe("a lying broker", function () {
     for (const [what, make] of Object.entries(harmful)) {
       if (!isTried(what)) continue;
       if (what.includes("reply") && !/acknowledge|requests on their way/.test(name)) continue;
-      it(`${name}: each ${what}, and nothing wrong comes of it`, async () => {
+      scenario(`${name}: each ${what}, and nothing wrong comes of it`, async () => {
         const lie = make();
         const aimed: Aim = (packet, member) =>
           aim(packet, member) || (asking.has(name) && sharesToClient(packet, member));
@@ -161,7 +168,7 @@ describe("a lying broker", function () {
     }
   }
 
-  it("has every signature's request on its stream", async () => {
+  summary("has every signature's request on its stream", async () => {
     const inputs = new Set(
       (await readHistory(place.cluster))
         .filter(({ stream }) => stream === "THSM_REQ")
@@ -173,22 +180,24 @@ describe("a lying broker", function () {
     expect(failures.size).to.be.above(1);
   });
 
-  it("has no nonce serve two messages", () => {
+  summary("has no nonce serve two messages", () => {
     expect(watch.count).to.be.above(10);
     expect(watch.reused).to.deep.equal([]);
   });
 
   if (isSlow) {
-    it("nodes' questions for requests dropped for longer than they live: asked again", async () => {
-      const count = { told: 0 };
-      place.proxy.lie = lying(pulls, () => [], count);
-      const deadline = Date.now() + 60_000;
-      while (count.told < 10 && Date.now() < deadline) {
-        await Promise.all(keys.map((key) => attempt(key, "pulls are dropped")));
-      }
-      expect(count.told).to.be.at.least(10);
-      place.proxy.lie = undefined;
-      await expectRecovery("pulls are dropped");
-    });
+    scenario(
+      "nodes' questions for requests dropped for longer than they live: asked again",
+      async () => {
+        const count = { told: 0 };
+        place.proxy.lie = lying(pulls, () => [], count);
+        await until("ten pulls are dropped", async () => {
+          await Promise.all(keys.map((key) => attempt(key, "pulls are dropped")));
+          return count.told >= 10;
+        });
+        place.proxy.lie = undefined;
+        await expectRecovery("pulls are dropped");
+      },
+    );
   }
 });

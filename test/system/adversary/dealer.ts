@@ -1,4 +1,5 @@
 /** @module A client process that deals, destroys and signs on demand, to be killed in the midst of it. */
+import { existsSync } from "node:fs";
 import { connect } from "../../../src/client/index.js";
 import { describeError } from "../../../src/errors.js";
 import { fromBase64url, toBase64url } from "../../../src/identity/encoding.js";
@@ -8,7 +9,13 @@ export type ToDealer =
   | { readonly op: "deal" }
   | { readonly op: "destroy"; readonly key: string }
   /** To these nodes, all but one of whom sign then. */
-  | { readonly op: "redeal"; readonly key: string; readonly nodes: readonly string[] }
+  | {
+      readonly op: "redeal";
+      readonly key: string;
+      readonly nodes: readonly string[];
+      /** Once a node has accepted its share, the process blocks until this file exists. */
+      readonly holdFor?: string;
+    }
   | { readonly op: "refresh"; readonly key: string }
   | { readonly op: "sign"; readonly key: string; readonly digest: string };
 
@@ -16,6 +23,12 @@ export interface FromDealer {
   readonly key?: string;
   readonly signature?: string;
   readonly error?: string;
+}
+
+function blockUntil(file: string): void {
+  const cell = new Int32Array(new SharedArrayBuffer(4));
+  const { ppid } = process;
+  while (!existsSync(file) && process.ppid === ppid) Atomics.wait(cell, 0, 0, 10);
 }
 
 if (process.send !== undefined) {
@@ -29,7 +42,6 @@ if (process.send !== undefined) {
     if (message.op === "deal") {
       const made = client.generateKey({ token: "dns", label: "crash", modulusBits: 1024 });
       const { keyId } = await made;
-      client.prepareKey(1024);
       return { key: keyId };
     }
     if (message.op === "destroy") {
@@ -37,9 +49,16 @@ if (process.send !== undefined) {
       return { key: message.key };
     }
     if (message.op === "redeal") {
-      const { key: keyId, nodes } = message;
+      const { key: keyId, nodes, holdFor } = message;
       const wishes = [{ keyId, nodes, threshold: nodes.length - 1 }];
-      const [result] = await client.redealKeys({ wishes, reason: "a crash", timeoutMs: 60_000 });
+      const [result] = await client.redealKeys({
+        wishes,
+        reason: "a crash",
+        timeoutMs: 60_000,
+        onProgress: ({ step }) => {
+          if (step === "accepted" && holdFor !== undefined) blockUntil(holdFor);
+        },
+      });
       return result?.failure === undefined ? { key: keyId } : { error: result.failure };
     }
     if (message.op === "refresh") {

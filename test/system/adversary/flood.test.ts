@@ -13,17 +13,19 @@ import { connect, headers as newHeaders, nkeyAuthenticator, type NatsConnection 
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { FrameReader } from "../../../src/pkcs11-bridge/rpc/framing.js";
-import { succeed } from "../../support/run.js";
+import { succeed, type Outcome } from "../../support/run.js";
 import { Chance, seed } from "../../support/random.js";
 import { nodeProgram, TestCluster } from "../../e2e/cluster.js";
 import { bodyOf, readHistory } from "../history.js";
+import { addUnrestrictedUser } from "../prepare.js";
+import { scenarios } from "../scenarios.js";
 import { Recorder } from "../recorder.js";
 import { publicKeyOf } from "../sign-loop.js";
 import { until } from "../../support/until.js";
 import { isSlow } from "../../support/slow.js";
 
 const count = isSlow ? 200_000 : 2000;
-const nodes = ["n1", "n2", "n3", "n4", "n5"];
+const nodes = ["n1", "n2", "n3"];
 const processes = [...nodes, "pkcs11d", "nats"];
 /** Far above what a healthy process needs, far below what a flood would make of one that keeps it. */
 const mostMebibytes = 600;
@@ -36,33 +38,47 @@ interface Seen {
   readonly payload: Buffer;
 }
 
+interface Stalled {
+  readonly sockets: readonly Socket[];
+  readonly closed: Promise<unknown>;
+  /** Of a program that used the daemon right after these sockets were opened. */
+  readonly meanwhile: Outcome;
+}
+
 describe(`floods (THSM_SEED=${seed})`, function () {
   this.timeout(1_800_000);
+  const { scenario, summary } = scenarios();
   let cluster: TestCluster;
   let client: HsmClient;
   let key: KeyInfo;
   let pids: (number | undefined)[];
   /** What is usual on this bus, to be changed by the floods. */
   let seen: Seen[];
+  let path: string;
+  let frames: Buffer[];
+  let stalled: Stalled;
   let asked = 0;
   const intruder = createUser();
 
   before(async () => {
-    cluster = await TestCluster.start();
-    const file = join(cluster.dir, "nats/server.conf");
-    const text = await readFile(file, "utf8");
-    const user = `      { nkey: "${intruder.getPublicKey()}" }\n`;
-    await cluster.down();
-    await writeFile(file, text.replace("      # provisioner\n", `${user}      # provisioner\n`));
-    await cluster.up();
+    cluster = await TestCluster.start({
+      parties: 3,
+      threshold: 2,
+      prepare: (fresh) => addUnrestrictedUser(fresh, intruder.getPublicKey()),
+    });
+    path = join(cluster.dir, "pkcs11d.sock");
     client = await cluster.client();
     key = await client.generateKey({ token: "dns", label: "k", modulusBits: 1024 });
     pids = await pidsNow();
+    frames = await recordFrames();
+    // The daemon drops these after ten seconds, which pass while the other tests run.
+    stalled = await stallSockets();
     const connection = await login("", "intruder");
     seen = (await overhear(connection)).filter(isAimable);
     await connection.close();
   });
   after(async () => {
+    for (const socket of stalled.sockets) socket.destroy();
     await client.close();
     await cluster.close();
   });
@@ -84,7 +100,7 @@ describe(`floods (THSM_SEED=${seed})`, function () {
     });
   }
 
-  async function sign(timeoutMs = 5000): Promise<boolean> {
+  async function sign(timeoutMs = 30_000): Promise<boolean> {
     const text = Buffer.from(`text ${++asked}`);
     const session = await client.openSession("dns", "flooded");
     try {
@@ -153,7 +169,7 @@ describe(`floods (THSM_SEED=${seed})`, function () {
     await connection.flush();
     const other = await client.generateKey({ token: "dns", label: "gone", modulusBits: 1024 });
     await client.destroyKey(other.keyId);
-    for (let i = 0; i < 5; i++) expect(await sign(30_000)).to.equal(true);
+    for (let i = 0; i < 5; i++) expect(await sign()).to.equal(true);
     await until(
       "beats",
       () => heard.filter(({ subject }) => subject.includes(".beat.")).length > 5,
@@ -208,34 +224,37 @@ describe(`floods (THSM_SEED=${seed})`, function () {
     await connection.flush();
   }
 
-  it(`${count} messages of an intruder with all permissions, on every kind of subject`, async () => {
-    const connection = await login("", "intruder");
-    const before = await state();
-    const given = await sharesGiven();
-    // As many kinds as there are, each as often as any other.
-    const kinds = new Map<string, string>();
-    for (const { subject } of seen) {
-      kinds.set(subject.split(".").slice(0, 4).join("."), subject);
-    }
-    for (const text of ["req", "share", "key", "deal", "audit", "beat", "stored.", "_INBOX_"]) {
-      expect(
-        [...kinds.keys()].some((kind) => kind.includes(text)),
-        text,
-      ).to.equal(true);
-    }
-    await flood(connection, "intruder", count, [...kinds.values()]);
-    await connection.close();
-    const asking = asked;
-    await expectUnharmed(before);
-    // A signature may take more than one request, when a node is slow to come through the flood.
-    const now = await sharesGiven();
-    expect(now.size - given.size).to.be.at.most(4 * (asked - asking));
-  });
+  scenario(
+    `${count} messages of an intruder with all permissions, on every kind of subject`,
+    async () => {
+      const connection = await login("", "intruder");
+      const before = await state();
+      const given = await sharesGiven();
+      // As many kinds as there are, each as often as any other.
+      const kinds = new Map<string, string>();
+      for (const { subject } of seen) {
+        kinds.set(subject.split(".").slice(0, 4).join("."), subject);
+      }
+      for (const text of ["req", "share", "key", "deal", "audit", "beat", "stored.", "_INBOX_"]) {
+        expect(
+          [...kinds.keys()].some((kind) => kind.includes(text)),
+          text,
+        ).to.equal(true);
+      }
+      await flood(connection, "intruder", count, [...kinds.values()]);
+      await connection.close();
+      const asking = asked;
+      await expectUnharmed(before);
+      // A signature may take more than one request, when a node is slow to come through the flood.
+      const now = await sharesGiven();
+      expect(now.size - given.size).to.be.at.most(4 * (asked - asking));
+    },
+  );
 
-  it("as many messages of each role, where its login lets it", async () => {
+  scenario("as many messages of each role, where its login lets it", async () => {
     const before = await state();
     const roles: [folder: string, name: string, own: RegExp][] = [
-      ["nodes/n5", "n5", /^thsm\.v1\.(share\.n5|audit\.node\.n5|key|beat\.n5)\b/],
+      ["nodes/n3", "n3", /^thsm\.v1\.(share\.n3|audit\.node\.n3|key|beat\.n3)\b/],
       ["client", "c1", /^thsm\.v1\.(req\.c1|audit\.client\.c1|key|deal)\b/],
       ["operator", "operator", /^thsm\.v1\.(key|audit\.operator)\b/],
       ["auditor", "auditor", /./],
@@ -250,8 +269,8 @@ describe(`floods (THSM_SEED=${seed})`, function () {
     await expectUnharmed(before);
   });
 
-  it("leaves every journal whole", async () => {
-    for (const name of isSlow ? nodes : ["n1", "n5"]) {
+  summary("leaves every journal whole", async () => {
+    for (const name of isSlow ? nodes : ["n1", "n3"]) {
       const config = join(cluster.dir, "nodes", name, "node.toml");
       const { text } = await succeed(process.execPath, [
         nodeProgram,
@@ -263,57 +282,48 @@ describe(`floods (THSM_SEED=${seed})`, function () {
     }
   });
 
-  describe("on the daemon's socket", () => {
-    let path: string;
-    let frames: Buffer[];
+  /** What pkcs11-tool and the daemon say to each other; not the login, whose repetition locks the PIN. */
+  async function recordFrames(): Promise<Buffer[]> {
+    const between = cluster.path("between.sock");
+    const recorder = await Recorder.start(between, { path });
+    const conf = cluster.path("between.conf");
+    const original = await readFile(cluster.env["THSM_PKCS11_CONF"] ?? "", "utf8");
+    await writeFile(conf, original.replace(path, between));
+    const env = { ...cluster.env, THSM_PKCS11_CONF: conf };
+    const pin = ["--token-label", "dns", "--login", "--pin", cluster.pin];
+    const use = ["--module", cluster.module, ...pin];
+    const input = cluster.path("to-sign");
+    await writeFile(input, "text");
+    const signing = ["--sign", "-m", "SHA256-RSA-PKCS", "-i", input, "-o", `${input}.sig`];
+    await succeed("pkcs11-tool", [...use, ...signing, "--label", "k"], { env });
+    await succeed("pkcs11-tool", [...use, "--list-objects"], { env });
+    const found = new FrameReader().push(recorder.bytes);
+    Recorder.closeAll();
+    const logins = new Set([1, 2]);
+    const usable = found.filter((one) => one.includes("thsm-p11") || !logins.has(one[4] ?? 0));
+    expect(usable.length).to.be.above(10);
+    return usable;
+  }
 
-    before(async () => {
-      path = join(cluster.dir, "pkcs11d.sock");
-      frames = await recordFrames();
-    });
+  function framed(payload: Buffer, length = payload.length): Buffer {
+    const head = Buffer.alloc(4);
+    head.writeUInt32BE(length >>> 0);
+    return Buffer.concat([head, payload]);
+  }
 
-    /** What pkcs11-tool and the daemon say to each other; not the login, whose repetition locks the PIN. */
-    async function recordFrames(): Promise<Buffer[]> {
-      const between = cluster.path("between.sock");
-      const recorder = await Recorder.start(between, { path });
-      const conf = cluster.path("between.conf");
-      const original = await readFile(cluster.env["THSM_PKCS11_CONF"] ?? "", "utf8");
-      await writeFile(conf, original.replace(path, between));
-      const env = { ...cluster.env, THSM_PKCS11_CONF: conf };
-      const pin = ["--token-label", "dns", "--login", "--pin", cluster.pin];
-      const use = ["--module", cluster.module, ...pin];
-      const input = cluster.path("to-sign");
-      await writeFile(input, "text");
-      const signing = ["--sign", "-m", "SHA256-RSA-PKCS", "-i", input, "-o", `${input}.sig`];
-      await succeed("pkcs11-tool", [...use, ...signing, "--label", "k"], { env });
-      await succeed("pkcs11-tool", [...use, "--list-objects"], { env });
-      const found = new FrameReader().push(recorder.bytes);
-      Recorder.closeAll();
-      const logins = new Set([1, 2]);
-      const usable = found.filter((one) => one.includes("thsm-p11") || !logins.has(one[4] ?? 0));
-      expect(usable.length).to.be.above(10);
-      return usable;
-    }
+  const open = async (): Promise<Socket> => {
+    const socket = connectSocket(path);
+    // The daemon closes on nonsense while we still write.
+    socket.on("error", () => undefined);
+    await new Promise((resolve) => socket.once("connect", resolve).once("close", resolve));
+    return socket;
+  };
+  const end = (socket: Socket): Promise<unknown> =>
+    new Promise((resolve) => (socket.closed ? resolve(undefined) : socket.once("close", resolve)));
 
-    function framed(payload: Buffer, length = payload.length): Buffer {
-      const head = Buffer.alloc(4);
-      head.writeUInt32BE(length >>> 0);
-      return Buffer.concat([head, payload]);
-    }
-
-    const open = async (): Promise<Socket> => {
-      const socket = connectSocket(path);
-      // The daemon closes on nonsense while we still write.
-      socket.on("error", () => undefined);
-      await new Promise((resolve) => socket.once("connect", resolve).once("close", resolve));
-      return socket;
-    };
-    const end = (socket: Socket): Promise<unknown> =>
-      new Promise((resolve) =>
-        socket.closed ? resolve(undefined) : socket.once("close", resolve),
-      );
-
-    it(`${count} frames, random, mutated, truncated, too long`, async () => {
+  scenario(
+    `on the daemon's socket: ${count} frames, random, mutated, truncated, too long`,
+    async () => {
       const chance = new Chance("socket");
       const before = await state();
       const hello = frames.find((one) => one.includes("thsm-p11") && one.length > 20);
@@ -347,29 +357,36 @@ describe(`floods (THSM_SEED=${seed})`, function () {
       await Promise.all(Array.from({ length: 8 }, worker));
       await expectUnharmed(before);
       expect((await cluster.pkcs11Tool("--list-objects")).code).to.equal(0);
-    });
+    },
+  );
 
-    it("sockets that send a byte now and then, or nothing, or only half, or never read", async () => {
-      const chance = new Chance("loris");
-      const before = await state();
-      const sockets = await Promise.all(Array.from({ length: 40 }, open));
-      const closed = Promise.all(sockets.map(end));
-      for (const [i, socket] of sockets.entries()) {
-        const frame = framed(chance.pick(frames));
-        if (i % 4 === 0) continue;
-        if (i % 4 === 1) socket.end(frame.subarray(0, chance.below(frame.length)));
-        if (i % 4 === 2) socket.write(frame.subarray(0, 1));
-        if (i % 4 === 3) {
-          const timer = setInterval(() => socket.writable && socket.write(Buffer.of(0)), 1500);
-          socket.once("close", () => clearInterval(timer));
-        }
-        if (i % 3 !== 0) socket.resume();
+  async function stallSockets(): Promise<Stalled> {
+    const chance = new Chance("loris");
+    const sockets = await Promise.all(Array.from({ length: 40 }, open));
+    const closed = Promise.all(sockets.map(end));
+    for (const [i, socket] of sockets.entries()) {
+      const frame = framed(chance.pick(frames));
+      if (i % 4 === 0) continue;
+      if (i % 4 === 1) socket.end(frame.subarray(0, chance.below(frame.length)));
+      if (i % 4 === 2) socket.write(frame.subarray(0, 1));
+      if (i % 4 === 3) {
+        const timer = setInterval(() => socket.writable && socket.write(Buffer.of(0)), 1500);
+        socket.once("close", () => clearInterval(timer));
       }
-      // Others are served meanwhile.
-      expect((await cluster.pkcs11Tool("--list-objects")).code).to.equal(0);
+      if (i % 3 !== 0) socket.resume();
+    }
+    return { sockets, closed, meanwhile: await cluster.pkcs11Tool("--list-objects") };
+  }
+
+  scenario(
+    "on the daemon's socket: sockets that send a byte now and then, or nothing, or only half, or never read",
+    async () => {
+      const before = await state();
+      const { sockets, closed, meanwhile } = stalled;
+      expect(meanwhile.code, "others are served meanwhile").to.equal(0);
       for (const socket of sockets) socket.resume();
       await closed;
       await expectUnharmed(before);
-    });
-  });
+    },
+  );
 });

@@ -8,6 +8,7 @@ import { HsmError, type HsmClient, type KeyInfo } from "../../../src/index.js";
 import type { Packet } from "../../support/proxy.js";
 import { auditOf } from "../history.js";
 import { approveAll } from "../new-nodes.js";
+import { scenarios } from "../scenarios.js";
 import { until } from "../../support/until.js";
 import { nodeNames, startBehindProxy, type BehindProxy } from "./behind-proxy.js";
 import { isSlow } from "../../support/slow.js";
@@ -17,6 +18,7 @@ const victims = ["n3", "n4", "n5"];
 if (isSlow) {
   describe("a broker that hides from nodes that their new shares sign", function () {
     this.timeout(600_000);
+    const { scenario, summary } = scenarios();
     let place: BehindProxy;
     let client: HsmClient;
     let key: KeyInfo;
@@ -60,7 +62,7 @@ if (isSlow) {
       },
     };
     for (const [kind, renew] of Object.entries(ways)) {
-      it(`has them sign with those of before, when they are ${kind}`, async () => {
+      scenario(`has them sign with those of before, when they are ${kind}`, async () => {
         const before = (await now())?.epoch ?? 0;
         const hidden = `"type":"${kind}-activated"`;
         place.proxy.lie = (packet, { member }) =>
@@ -81,7 +83,7 @@ if (isSlow) {
       });
     }
 
-    it("leaves a history without a finding", async () => {
+    summary("leaves a history without a finding", async () => {
       const { findings } = await auditOf(place.cluster);
       const wrong = findings.filter(({ severity }) => severity === "finding");
       expect(wrong.map(({ text }) => text)).to.deep.equal([]);

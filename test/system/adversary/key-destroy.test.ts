@@ -20,6 +20,7 @@ import { signRequest } from "../../support/requests.js";
 import { TestCluster } from "../../e2e/cluster.js";
 import { bodyOf, readHistory } from "../history.js";
 import { Needles } from "../needles.js";
+import { scenarios } from "../scenarios.js";
 import { addSecondClient, writeSecondConfig } from "../second-client.js";
 import { until } from "../../support/until.js";
 
@@ -28,16 +29,17 @@ const what = (keyId: string) => ({ keyId, encoding: "pkcs1v15", hash: "sha256", 
 
 describe("keys that are over, and keys of others", function () {
   this.timeout(120_000);
+  const { scenario, summary } = scenarios();
   let cluster: TestCluster;
   let first: HsmClient;
   let second: HsmClient;
   let second2: string;
 
   before(async () => {
-    cluster = await TestCluster.start();
-    await cluster.down();
-    second2 = await addSecondClient(cluster);
-    await cluster.up();
+    cluster = await TestCluster.start({
+      daemon: false,
+      prepare: async (fresh) => (second2 = await addSecondClient(fresh)),
+    });
     first = await cluster.client();
     await writeSecondConfig(cluster, second2);
     second = await connect({ configFile: join(second2, "client.toml"), log: silentLogger });
@@ -66,12 +68,12 @@ describe("keys that are over, and keys of others", function () {
       name: "c2",
       loginFile: join(second2, "login.nk"),
       log: silentLogger,
-      timeoutMs: 5000,
+      timeoutMs: 30_000,
     });
     try {
       const reader = new StreamReader(connection);
       const inputs = [data.toString("hex")];
-      const expires = timeFromNow(20_000);
+      const expires = timeFromNow(60_000);
       const request = signRequest({ client: "c2", key: keyId, parties: [party], inputs, expires });
       const { session, rid } = request;
       const subject = formatSubject({ kind: "request", client: "c2", session, rid });
@@ -92,7 +94,7 @@ describe("keys that are over, and keys of others", function () {
     }
   }
 
-  it("a returning node erases before it serves, says so, and refuses", async () => {
+  scenario("a returning node erases before it serves, says so, and refuses", async () => {
     const key = await second.generateKey({ token: "other", label: "short", modulusBits: 1024 });
     const dataDir = join(cluster.dir, "nodes/n5/data");
     const keys = join(dataDir, "keys");
@@ -109,10 +111,10 @@ describe("keys that are over, and keys of others", function () {
     expect(needles.find(file)).to.deep.equal(["its file"]);
     expect(needles.find(clear)).to.deep.equal(["the share"]);
     await cluster.kill("n5");
-    const so = await second.destroyKey(key.keyId, { waitMs: 1000 });
+    const so = await second.destroyKey(key.keyId, { waitMs: 50 });
     expect(so.pending).to.include("n5");
     await until("n-k+1 erasures", async () => {
-      return (await second.destroyKey(key.keyId, { waitMs: 1000 })).beyondRecovery;
+      return (await second.destroyKey(key.keyId, { waitMs: 50 })).beyondRecovery;
     });
     expect(await code(sign(second, "other", key.keyId))).to.equal("ERR_KEY_NOT_ACTIVE");
 
@@ -127,20 +129,23 @@ describe("keys that are over, and keys of others", function () {
     expect(await answerOf("n5", 5, key.keyId)).to.equal("ERR_KEY_NOT_ACTIVE");
   });
 
-  it("`thsm key destroy` tells when the key can never sign again, and waits for the rest", async () => {
-    const { keyId } = await cluster.makeKey("ends", 1024);
-    await cluster.kill("n4");
-    const partly = await cluster.thsm("key", "destroy", "ends");
-    expect(partly.code, partly.text).to.equal(0);
-    expect(partly.text).to.include("it can never sign again").and.include("still to erase: n4");
-    const waiting = cluster.thsm("key", "destroy", keyId, "--wait");
-    await cluster.startNode("n4");
-    const { code: status, text } = await waiting;
-    expect(status, text).to.equal(0);
-    expect(text).to.include("every node has erased its share");
-  });
+  scenario(
+    "`thsm key destroy` tells when the key can never sign again, and waits for the rest",
+    async () => {
+      const { keyId } = await first.generateKey({ token: "dns", label: "ends", modulusBits: 1024 });
+      await cluster.kill("n4");
+      const partly = await cluster.thsm("key", "destroy", "ends");
+      expect(partly.code, partly.text).to.equal(0);
+      expect(partly.text).to.include("it can never sign again").and.include("still to erase: n4");
+      const waiting = cluster.thsm("key", "destroy", keyId, "--wait");
+      await cluster.startNode("n4");
+      const { code: status, text } = await waiting;
+      expect(status, text).to.equal(0);
+      expect(text).to.include("every node has erased its share");
+    },
+  );
 
-  it("two tokens have the same label and id, and nothing else in common", async () => {
+  scenario("two tokens have the same label and id, and nothing else in common", async () => {
     const id = Uint8Array.of(7);
     const one = await first.generateKey({ token: "dns", label: "zsk", id, modulusBits: 1024 });
     const two = await second.generateKey({ token: "other", label: "zsk", id, modulusBits: 1024 });
@@ -159,33 +164,34 @@ describe("keys that are over, and keys of others", function () {
     await sign(second, "other", two.keyId);
   });
 
-  it("nodes enforce the policy that `thsm key generate` was given, and `thsm key show` tells it", async () => {
-    const flags = "--hash sha256 --encoding pkcs1v15 --client c1 --max-inputs 4 --rate 3/86400";
-    const command = `key generate --label strict --bits 1024 ${flags}`;
-    const made = await cluster.thsmJson<{ keyId: string }>(...command.split(" "));
-    const { text } = await cluster.thsm("key", "show", "strict");
-    expect(text)
-      .to.match(/^encodings +pkcs1v15$/m)
-      .and.match(/^hashes +sha256$/m);
-    expect(text)
-      .to.match(/^maxInputs +3$/m)
-      .and.match(/^rate +3\/86400$/m);
-    expect(text).to.match(/^clients +c1$/m);
-    const outcomes: string[] = [];
-    // 3 signatures on each of 5 nodes, of which each signature takes 3: 5 at most.
-    for (let i = 0; i < 7; i++) outcomes.push(await code(sign(first, "dns", made.keyId)));
-    const good = outcomes.filter((one) => one === "nothing was thrown").length;
-    expect(good).to.be.within(3, 5);
-    expect(outcomes.at(-1)).to.equal("ERR_RATE_LIMITED");
-    // A restart does not fill the bucket.
-    for (const node of ["n1", "n2", "n3", "n4", "n5"]) {
-      await cluster.kill(node);
-      await cluster.startNode(node);
-    }
-    expect(await code(sign(first, "dns", made.keyId))).to.equal("ERR_RATE_LIMITED");
-  });
+  scenario(
+    "nodes enforce the policy that `thsm key generate` was given, and `thsm key show` tells it",
+    async () => {
+      const flags = "--hash sha256 --encoding pkcs1v15 --client c1 --max-inputs 4 --rate 3/86400";
+      const command = `key generate --label strict --bits 1024 ${flags}`;
+      const made = await cluster.thsmJson<{ keyId: string }>(...command.split(" "));
+      const { text } = await cluster.thsm("key", "show", "strict");
+      expect(text)
+        .to.match(/^encodings +pkcs1v15$/m)
+        .and.match(/^hashes +sha256$/m);
+      expect(text)
+        .to.match(/^maxInputs +3$/m)
+        .and.match(/^rate +3\/86400$/m);
+      expect(text).to.match(/^clients +c1$/m);
+      const outcomes: string[] = [];
+      // 3 signatures on each of 5 nodes, of which each signature takes 3: 5 at most.
+      for (let i = 0; i < 7; i++) outcomes.push(await code(sign(first, "dns", made.keyId)));
+      const good = outcomes.filter((one) => one === "nothing was thrown").length;
+      expect(good).to.be.within(3, 5);
+      expect(outcomes.at(-1)).to.equal("ERR_RATE_LIMITED");
+      // A restart does not fill the bucket.
+      for (const node of ["n1", "n2", "n3", "n4", "n5"]) await cluster.kill(node);
+      await cluster.up();
+      expect(await code(sign(first, "dns", made.keyId))).to.equal("ERR_RATE_LIMITED");
+    },
+  );
 
-  it("leaves a history in which only the requests past the library stand out", async () => {
+  summary("leaves a history in which only the requests past the library stand out", async () => {
     const { text } = await cluster.thsm("audit", "verify");
     const found = [...text.matchAll(/^FINDING (\w+) .* of client (\w+)/gm)];
     const facts = found.map(([, finding, client]) => `${finding} ${client}`);

@@ -1,10 +1,9 @@
 /**
- * @module The dealer, each node and the broker are killed at every step of a key's life. Half a minute
- * after all are back, the key signs, or nothing is left of it.
+ * @module The dealer, each node and the broker are killed at every step of a key's life. Once
+ * all are back, the key signs, or nothing is left of it.
  */
 import { createHash, createPublicKey } from "node:crypto";
 import { writeFile } from "node:fs/promises";
-import { setTimeout as sleep } from "node:timers/promises";
 import { jetstreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { fromBase64url, toBase64url } from "../../../src/identity/encoding.js";
@@ -12,6 +11,7 @@ import type { KeyRecord } from "../../../src/keys/key-life.js";
 import { streamNames } from "../../../src/streams/subjects.js";
 import { Chance, seed } from "../../support/random.js";
 import { until } from "../../support/until.js";
+import { scenarios } from "../scenarios.js";
 import { allPoints, someCrashes, type Crash } from "./key-points.js";
 import { Stage, type Struck } from "./stage.js";
 import { isSlow } from "../../support/slow.js";
@@ -20,7 +20,8 @@ const chance = new Chance("a key's life");
 const parties = 3;
 const threshold = 2;
 const nodes = ["n1", "n2", "n3"];
-const settleMs = 30_000;
+/** Below `max_age` of THSM_DEAL, so that a share that merely expires does not count as removed. */
+const patienceMs = 100_000;
 const auditEvery = 20;
 /** `max_age` of THSM_DEAL, and the time that a server takes over it. */
 const forgottenMs = 130_000;
@@ -32,6 +33,7 @@ const chosen = chance.shuffled(isSlow ? crashes : someCrashes(crashes, chance));
 
 describe(`a key's life, with a death at ${isSlow ? "each" : `some`} of its steps (seed ${seed})`, function () {
   this.timeout(300_000);
+  const { scenario, summary } = scenarios();
   let stage: Stage;
   let rounds = 0;
   /** A killed server may keep what was acknowledged, and what it has forgotten to deliver, for its age. */
@@ -55,15 +57,11 @@ describe(`a key's life, with a death at ${isSlow ? "each" : `some`} of its steps
     known: string | undefined,
   ): Promise<{ so: Struck; asked: Promise<unknown> }> {
     const so = await stage.arm(crash, known);
-    let isOver = false;
     const asked = stage.ask(known === undefined ? { op: "deal" } : { op: "destroy", key: known });
-    void asked.then(() => (isOver = true));
-    // A destruction answers before the last receipts.
-    await until(
-      `${crash.event} ${crash.count}`,
-      () => so.isDead || (isOver && known === undefined),
-    );
-    if (!so.isDead) throw new Error(`never came so far: ${JSON.stringify(await asked)}`);
+    // The dealer's answer can reach this process before the watcher sees the event.
+    await until(`${crash.event} ${crash.count}`, () => so.isDead).catch(async (cause: unknown) => {
+      throw new Error(`never came so far: ${JSON.stringify(await asked)}`, { cause });
+    });
     return { so, asked };
   }
 
@@ -136,30 +134,29 @@ describe(`a key's life, with a death at ${isSlow ? "each" : `some`} of its steps
 
   for (const crash of chosen) {
     const { victim, event, count, stage: when, phase } = crash;
-    it(`${victim} dies when ${event} ${count} is ${when}`, async () => {
+    scenario(`${victim} dies when ${event} ${count} is ${when}`, async () => {
       const known = phase === "destroy" ? await deal() : undefined;
       wasServerKilled ||= victim === "nats";
       const { so, asked } = await strike(crash, known);
       await stage.revive(victim);
-      const backMs = Date.now();
       await asked;
       const key = so.key ?? "";
-      let wrong = await disorder(key, crash);
-      while (wrong !== undefined && Date.now() - backMs < settleMs) {
-        await sleep(100);
-        wrong = await disorder(key, crash);
-      }
+      let wrong: string | undefined;
+      const isSettled = async (): Promise<boolean> =>
+        (wrong = await disorder(key, crash)) === undefined;
+      await until("a consistent state", isSettled, patienceMs).catch((cause: unknown) => {
+        throw new Error(wrong, { cause });
+      });
       const record = await stage.recordOf(key);
-      expect(wrong, record?.state).to.equal(undefined);
       if (record?.state === "active") await expectSigns(record);
       rounds += 1;
       if (rounds % auditEvery === 0) await expectCleanHistory();
     });
   }
 
-  it("leaves no sealed share behind", async () => {
+  summary("leaves no sealed share behind", async () => {
     await until("an empty THSM_DEAL", async () => (await undealt()).messages === 0, 180_000);
   });
 
-  it("leaves a history without a finding", expectCleanHistory);
+  summary("leaves a history without a finding", expectCleanHistory);
 });

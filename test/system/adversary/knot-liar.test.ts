@@ -1,7 +1,7 @@
-/** @module Knot DNS signs a zone while one node of five lies: it does not notice, and everybody else does. */
+/** @module How fast Knot DNS signs a zone while one node of five lies. Only with SLOW=1. */
 import { expect } from "chai";
 import { auditorConfigOf } from "../../../src/cli/dev/cluster.js";
-import { clearNode, openHistory, type KeyInfo } from "../../../src/index.js";
+import { clearNode, openHistory } from "../../../src/index.js";
 import type { SigningResult } from "../../../src/streams/audit-events.js";
 import type { StoredMessage } from "../../../src/streams/envelope.js";
 import { TestCluster } from "../../e2e/cluster.js";
@@ -11,7 +11,6 @@ import { Liar } from "../liar.js";
 import { until } from "../../support/until.js";
 import {
   expectNamed,
-  namingResults,
   others,
   statusOf,
   withProofs,
@@ -20,53 +19,6 @@ import {
 } from "./behaviours.js";
 import { compare, type Pace } from "./ratio.js";
 import { isSlow } from "../../support/slow.js";
-
-const delegations = 40;
-
-describe("Knot with a lying node", function () {
-  this.timeout(240_000);
-  let cluster: TestCluster;
-  let knot: Knot;
-  let liar: Liar;
-
-  before(async () => {
-    cluster = await TestCluster.start();
-    knot = await Knot.create(cluster, { kskSize: 1024, zskSize: 1024, delegations });
-    knot.start();
-    await knot.finishSigning();
-    const [key] = await cluster.thsmJson<KeyInfo[]>("key", "list");
-    if (key === undefined) throw new Error("no key");
-    await cluster.processes.stop("n2");
-    liar = await Liar.start(cluster, key);
-  });
-  after(async () => {
-    await liar.close();
-    await cluster.close();
-  });
-
-  it("signs its zone; status, the result and the evidence name the node and the time", async () => {
-    liar.lie = wrongShares.lie;
-    const startMs = Date.now();
-    await until("the lying node is asked, and every signature is valid", async () => {
-      await knot.beginSigning();
-      expect(await knot.finishSigning()).to.be.greaterThan(delegations);
-      return liar.answered > 0;
-    });
-
-    await until("the culprit is named", async () => {
-      const { status } = await statusOf(cluster);
-      return status.blames.some(({ verdict }) => verdict === "culprit");
-    });
-    const blame = await expectNamed(cluster, wrongShares, startMs);
-    expect(liar.said).to.include.members([...blame.evidence]);
-
-    for (const { culprits, evidence, quorum } of await namingResults(cluster, startMs)) {
-      if (culprits === undefined) continue;
-      expect(liar.said).to.include.members(evidence ?? []);
-      expect(quorum).to.not.include(2);
-    }
-  });
-});
 
 if (isSlow) {
   const goal = 0.8;

@@ -4,15 +4,18 @@ import { createHash } from "node:crypto";
 import { writeFile } from "node:fs/promises";
 import {
   clearNode,
+  clusterStatus,
   type HsmClient,
   type KeyInfo,
   type SigningSession,
 } from "../../../src/client/index.js";
 import { TestCluster } from "../../e2e/cluster.js";
+import { Knot } from "../../e2e/knot.js";
 import { Liar, type Lie } from "../liar.js";
 import { until } from "../../support/until.js";
 import {
   expectNamed,
+  namingResults,
   others,
   statusOf,
   withProofs,
@@ -23,6 +26,7 @@ import { compare, type Pace } from "./ratio.js";
 import { isSlow } from "../../support/slow.js";
 
 const inFlight = 16;
+const delegations = 40;
 const goal = 0.8;
 /** Of that which is measured; and before it, when it is found out who lies. */
 const [phaseMs, untoldMs] = [4000, 1000];
@@ -37,9 +41,9 @@ describe("a lying node", function () {
   let count = 0;
 
   before(async () => {
-    cluster = await TestCluster.start();
-    key = await cluster.makeKey("k", 1024);
+    cluster = await TestCluster.start({ daemon: false });
     client = await cluster.client();
+    key = await client.generateKey({ token: "dns", label: "k", modulusBits: 1024 });
     if (isSlow) {
       const policy = { proofs: "always" } as const;
       const wish = { token: "dns", label: "proven", modulusBits: 1024, policy };
@@ -60,11 +64,11 @@ describe("a lying node", function () {
     const endMs = performance.now() + ms;
     let signed = 0;
     const sign = async (): Promise<void> => {
-      while (performance.now() < endMs) {
+      do {
         const data = createHash("sha256").update(`text ${++count}`).digest();
         await session.sign({ keyId: key.keyId, encoding: "pkcs1v15", hash: "sha256", data });
         if (performance.now() < endMs) signed += 1;
-      }
+      } while (performance.now() < endMs);
     };
     await Promise.all(Array.from({ length: inFlight }, sign));
     return { count: signed, ms };
@@ -72,13 +76,26 @@ describe("a lying node", function () {
 
   const honestly: Lie = (who, _, honest) => who.say(honest);
 
-  /** Forgiven, and asked like any other, by a client that remembers no slowness of it. */
-  async function heal(): Promise<void> {
+  const operator = (): string => cluster.env["THSM_OPERATOR_CONFIG"] ?? "";
+
+  /** Forgiven, with a client that remembers no slowness of it. */
+  async function forgive(): Promise<void> {
     liar.lie = honestly;
     await client.close();
-    await clearNode(cluster.env["THSM_OPERATOR_CONFIG"] ?? "", "n2", "tried again");
+    await clearNode(operator(), "n2", "tried again");
     client = await cluster.client();
     session = await client.openSession("dns", "victim");
+  }
+
+  /** The verdicts on n2, as `thsm status` would show them. */
+  async function verdicts(): Promise<string[]> {
+    const { blames } = await clusterStatus(operator(), { isQuick: true });
+    return blames.filter(({ node }) => node === "n2").map(({ verdict }) => verdict);
+  }
+
+  /** Forgiven, and asked like any other. */
+  async function heal(): Promise<void> {
+    await forgive();
     await until("n2 is asked again", async () => {
       const before = liar.answered;
       await signFor(300);
@@ -104,12 +121,11 @@ describe("a lying node", function () {
     it(`with ${name}: signing goes on, status and evidence name it`, async () => {
       const startMs = Date.now();
       // What speed is worth anything on, the gate's machine is not.
-      if (isSlow) await expectAsFast(lie);
+      await (isSlow ? expectAsFast(lie) : forgive());
       liar.lie = lie;
       await until("the charge", async () => {
         await signFor(200);
-        const { status } = await statusOf(cluster);
-        return status.blames.some(({ node }) => node === "n2");
+        return (await verdicts()).includes(behaviour.isProven ? "culprit" : "suspect");
       });
       await expectNamed(cluster, behaviour, startMs);
     });
@@ -117,13 +133,49 @@ describe("a lying node", function () {
 
   for (const one of isSlow ? [wrongShares, ...others] : [wrongShares]) behave(one);
 
+  it("goes unnoticed by Knot, which signs its zone; status, the result and the evidence name the node and the time", async () => {
+    await forgive();
+    await cluster.startDaemon();
+    const knot = await Knot.create(cluster, { kskSize: 1024, zskSize: 1024, delegations, key });
+    try {
+      const startMs = Date.now();
+      const before = liar.answered;
+      liar.lie = wrongShares.lie;
+      knot.start();
+      await until("the lying node is asked, and every signature is valid", async () => {
+        expect(await knot.finishSigning()).to.be.greaterThan(delegations);
+        if (liar.answered > before) return true;
+        await knot.beginSigning();
+        return false;
+      });
+      await until("the culprit is named", async () => (await verdicts()).includes("culprit"));
+      const blame = await expectNamed(cluster, wrongShares, startMs);
+      expect(liar.said).to.include.members([...blame.evidence]);
+
+      for (const { culprits, evidence, quorum } of await namingResults(cluster, startMs)) {
+        if (culprits === undefined) continue;
+        expect(liar.said).to.include.members(evidence ?? []);
+        expect(quorum).to.not.include(2);
+      }
+    } finally {
+      await knot.stop();
+      await cluster.processes.stop("pkcs11d");
+    }
+  });
+
   it("is shown as far as each role may see", async () => {
     const { THSM_CONFIG: asClient = "", THSM_AUDITOR_CONFIG: asAuditor = "" } = cluster.env;
-    for (const [file, hasStreams] of [
-      [asClient, false],
-      [asAuditor, true],
-    ] as const) {
-      const { status: seen } = await statusOf(cluster, "--as", file);
+    // A node's latency is that of its last answer, which must still be next to its request.
+    await until("n1 has a latency", async () => {
+      await signFor(0);
+      const { nodes } = await clusterStatus(asClient, { isQuick: true });
+      return nodes[0]?.latencyMs !== undefined;
+    });
+    const views = await Promise.all(
+      [asClient, asAuditor].map((file) => statusOf(cluster, "--as", file)),
+    );
+    for (const [i, { status: seen }] of views.entries()) {
+      const hasStreams = i === 1;
       expect(seen.nodes.map(({ node }) => node)).to.deep.equal(["n1", "n2", "n3", "n4", "n5"]);
       expect(seen.keys.active).to.equal(isSlow ? 2 : 1);
       expect(seen.streams !== undefined).to.equal(hasStreams);
@@ -147,11 +199,13 @@ describe("a lying node", function () {
 
   if (isSlow) {
     describe("whose key asks for share proofs", () => {
-      before(async () => {
+      const swapKeys = async (): Promise<void> => {
         await liar.close();
-        key = proven;
+        [key, proven] = [proven, key];
         liar = await Liar.start(cluster, key);
-      });
+      };
+      before(swapKeys);
+      after(swapKeys);
       for (const one of withProofs) behave(one);
     });
   }

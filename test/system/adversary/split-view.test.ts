@@ -3,8 +3,6 @@
  * order. It can forge nothing; that the node was shown another history is seen by its own checkpoints.
  */
 import { createHash } from "node:crypto";
-import { readFile, writeFile } from "node:fs/promises";
-import { join } from "node:path";
 import { expect } from "chai";
 import { parseCheckpoint } from "../../../src/checkpoint/checkpoint.js";
 import { parseNote } from "../../../src/checkpoint/note.js";
@@ -18,6 +16,8 @@ import { HsmError } from "../../../src/errors.js";
 import { streamNames } from "../../../src/streams/subjects.js";
 import type { Link, Packet } from "../../support/proxy.js";
 import { auditOf, withHistory } from "../history.js";
+import { checkpointEverySecond } from "../prepare.js";
+import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
 import { nodeNames, startBehindProxy, type BehindProxy } from "./behind-proxy.js";
 import { isSlow } from "../../support/slow.js";
@@ -33,6 +33,8 @@ function isShown({ way, reply }: Packet, { member }: Link): boolean {
 if (isSlow) {
   describe("a broker that shows one node another history", function () {
     this.timeout(600_000);
+    // The second step leaves the node with a wrong history for good.
+    const step = procedure();
     let place: BehindProxy;
     let client: HsmClient;
     let key: KeyInfo;
@@ -40,15 +42,8 @@ if (isSlow) {
     let texts = 0;
 
     before(async () => {
-      place = await startBehindProxy();
-      const { cluster } = place;
-      for (const name of nodeNames) {
-        await cluster.kill(name);
-        const file = join(cluster.dir, "nodes", name, "node.toml");
-        await writeFile(file, `checkpointSeconds = 1\n${await readFile(file, "utf8")}`);
-        await cluster.startNode(name);
-      }
-      client = await cluster.client();
+      place = await startBehindProxy(checkpointEverySecond);
+      client = await place.cluster.client();
       key = await client.generateKey({ token: "dns", label: "k", modulusBits: 1024 });
       session = await client.openSession("dns", "victim");
     });
@@ -87,48 +82,54 @@ if (isSlow) {
       await until(what, async () => Number(await witnessed(count)) >= size, longMs);
     }
 
-    it("none: the others sign, its checkpoints stay behind, and it catches up when it is shown all", async () => {
-      await expectWitnesses(nodeNames.length);
-      place.proxy.lie = (packet, link) => (isShown(packet, link) ? [] : [packet]);
-      for (let i = 0; i < 4; i++) await sign();
-      await expectWitnesses(nodeNames.length - 1);
-      expect(await witnessed(nodeNames.length)).to.be.lessThan(await stored());
-      place.proxy.lie = undefined;
-      await expectWitnesses(nodeNames.length);
-      expect((await auditOf(place.cluster)).codes).to.deep.equal([]);
-    });
+    step(
+      "none: the others sign, its checkpoints stay behind, and it catches up when it is shown all",
+      async () => {
+        await expectWitnesses(nodeNames.length);
+        place.proxy.lie = (packet, link) => (isShown(packet, link) ? [] : [packet]);
+        for (let i = 0; i < 4; i++) await sign();
+        await expectWitnesses(nodeNames.length - 1);
+        expect(await witnessed(nodeNames.length)).to.be.lessThan(await stored());
+        place.proxy.lie = undefined;
+        await expectWitnesses(nodeNames.length);
+        expect((await auditOf(place.cluster)).codes).to.deep.equal([]);
+      },
+    );
 
-    it("another order: its checkpoints are of another history, and it is the only one that is named", async () => {
-      let held: Packet | undefined;
-      let swapped = 0;
-      place.proxy.lie = (packet, link) => {
-        if (!isShown(packet, link)) return [packet];
-        if (held === undefined) {
-          held = packet;
-          return [];
-        }
-        const [first, second] = [held, packet];
-        held = undefined;
-        swapped++;
-        return [withContent(first, second), withContent(second, first)];
-      };
-      await until("requests were shown in another order", async () => {
+    step(
+      "another order: its checkpoints are of another history, and it is the only one that is named",
+      async () => {
+        let held: Packet | undefined;
+        let swapped = 0;
+        place.proxy.lie = (packet, link) => {
+          if (!isShown(packet, link)) return [packet];
+          if (held === undefined) {
+            held = packet;
+            return [];
+          }
+          const [first, second] = [held, packet];
+          held = undefined;
+          swapped++;
+          return [withContent(first, second), withContent(second, first)];
+        };
+        await until("requests were shown in another order", async () => {
+          await sign();
+          return swapped > 0 && held === undefined;
+        });
+        place.proxy.lie = undefined;
+        await expectWitnesses(nodeNames.length - 1);
+        await until(
+          "its checkpoint is on record",
+          async () => (await auditOf(place.cluster)).codes.includes("AUDIT_CHECKPOINT_WRONG_ROOT"),
+          longMs,
+        );
+        const { findings } = await auditOf(place.cluster);
+        const real = findings.filter(({ severity }) => severity === "finding");
+        expect(new Set(real.map(({ node }) => node))).to.deep.equal(new Set([victim]));
+        // The others go on without it.
         await sign();
-        return swapped > 0 && held === undefined;
-      });
-      place.proxy.lie = undefined;
-      await expectWitnesses(nodeNames.length - 1);
-      await until(
-        "its checkpoint is on record",
-        async () => (await auditOf(place.cluster)).codes.includes("AUDIT_CHECKPOINT_WRONG_ROOT"),
-        longMs,
-      );
-      const { findings } = await auditOf(place.cluster);
-      const real = findings.filter(({ severity }) => severity === "finding");
-      expect(new Set(real.map(({ node }) => node))).to.deep.equal(new Set([victim]));
-      // The others go on without it.
-      await sign();
-    });
+      },
+    );
   });
 }
 

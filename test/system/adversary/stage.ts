@@ -9,6 +9,7 @@ import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { NatsConnection } from "nats";
+import type { HsmClient } from "../../../src/client/index.js";
 import { readCluster, type Cluster } from "../../../src/identity/cluster.js";
 import { silentLogger } from "../../../src/log.js";
 import { connectBus } from "../../../src/streams/connection.js";
@@ -31,6 +32,23 @@ function killNow(pid: number): void {
   process.kill(pid, "SIGKILL");
 }
 
+async function prepare(cluster: TestCluster): Promise<void> {
+  // Nobody but its node may see a sealed share go by; here the watcher must.
+  const conf = join(cluster.dir, "nats/server.conf");
+  const text = await readFile(conf, "utf8");
+  const [deals, stored] = ['"thsm.v1.deal.>"', '"thsm.v1.stored.>"'];
+  const exported = `{ stream: ${stored}, accounts: [AUDIT, AUDITORS] }`;
+  const imported = `AUDITORS {\n    imports: [`;
+  const open = text
+    .replaceAll(deals, '"thsm.v1.nothing"')
+    .replace(exported, `${exported}\n      { stream: ${deals}, accounts: [AUDITORS] }`)
+    .replace(imported, `$&\n      { stream: { account: THSM, subject: ${deals} } }`);
+  if (open.split(deals).length !== 3) throw new Error("server.conf is another one");
+  await writeFile(conf, open);
+  const client = join(cluster.dir, "client/client.toml");
+  await writeFile(client, `${await readFile(client, "utf8")}\nenrollmentMs = 10000\n`);
+}
+
 export class Stage {
   readonly cluster: TestCluster;
   readonly #members: Cluster;
@@ -41,8 +59,8 @@ export class Stage {
   #lives: KeyLives;
   #applied = 0;
   #dealer: ChildProcess | undefined;
-  /** Another process of the same client, which signs meanwhile. */
-  #signer: ChildProcess | undefined;
+  /** The same client in this process, which signs while the dealer is busy or dead. */
+  #signer: HsmClient | undefined;
   /** Called with everything that the bus shows. */
   #onSight: (subject: string, payload: Uint8Array) => void = () => undefined;
 
@@ -55,30 +73,14 @@ export class Stage {
   }
 
   static async set(options: ClusterOptions): Promise<Stage> {
-    const cluster = await TestCluster.start(options);
-    await cluster.down();
-    // Nobody but its node may see a sealed share go by; here the watcher must.
-    const conf = join(cluster.dir, "nats/server.conf");
-    const text = await readFile(conf, "utf8");
-    const [deals, stored] = ['"thsm.v1.deal.>"', '"thsm.v1.stored.>"'];
-    const exported = `{ stream: ${stored}, accounts: [AUDIT, AUDITORS] }`;
-    const imported = `AUDITORS {\n    imports: [`;
-    const open = text
-      .replaceAll(deals, '"thsm.v1.nothing"')
-      .replace(exported, `${exported}\n      { stream: ${deals}, accounts: [AUDITORS] }`)
-      .replace(imported, `$&\n      { stream: { account: THSM, subject: ${deals} } }`);
-    if (open.split(deals).length !== 3) throw new Error("server.conf is another one");
-    await writeFile(conf, open);
-    const client = join(cluster.dir, "client/client.toml");
-    await writeFile(client, `${await readFile(client, "utf8")}\nenrollmentMs = 10000\n`);
-    await cluster.up();
+    const cluster = await TestCluster.start({ ...options, daemon: false, prepare });
     const members = await readCluster(join(cluster.dir, "auditor/cluster.toml"));
     const auditor = await connectBus({
       servers: members.servers,
       name: "auditor",
       loginFile: join(cluster.dir, "auditor/login.nk"),
       log: silentLogger,
-      timeoutMs: 5000,
+      timeoutMs: 30_000,
     });
     const stage = new Stage(cluster, members, auditor);
     auditor.subscribe("thsm.v1.>", {
@@ -90,32 +92,28 @@ export class Stage {
   }
 
   async close(): Promise<void> {
+    await this.#signer?.close();
     await this.auditor.close();
     await this.cluster.close();
   }
 
   async #startDealer(): Promise<void> {
-    this.#dealer = await this.#startClient();
-  }
-
-  async #startClient(): Promise<ChildProcess> {
     const file = fileURLToPath(new URL("dealer.js", import.meta.url));
-    const child = this.cluster.adopt(fork(file, { env: this.cluster.env, stdio: "inherit" }));
-    await once(child, "message");
-    return child;
+    this.#dealer = this.cluster.adopt(fork(file, { env: this.cluster.env, stdio: "inherit" }));
+    await once(this.#dealer, "message");
   }
 
-  /** Has a digest signed, whatever the dealer is doing. */
-  async sign(key: string, digest: string): Promise<FromDealer | undefined> {
-    this.#signer ??= await this.#startClient();
-    return await this.ask({ op: "sign", key, digest }, this.#signer);
+  /** Signs a SHA-256 digest within the client's default deadline, whatever the dealer is doing. */
+  async sign(keyId: string, data: Uint8Array): Promise<void> {
+    this.#signer ??= await this.cluster.client();
+    const session = await this.#signer.openSession("dns", "crash");
+    await session.sign({ keyId, encoding: "pkcs1v15", hash: "sha256", data });
+    await session.close();
   }
 
   /** Undefined when the dealer has died over it. */
-  async ask(
-    order: ToDealer,
-    dealer: ChildProcess | undefined = this.#dealer,
-  ): Promise<FromDealer | undefined> {
+  async ask(order: ToDealer): Promise<FromDealer | undefined> {
+    const dealer = this.#dealer;
     if (dealer === undefined) return undefined;
     const over = new AbortController();
     const { signal } = over;
