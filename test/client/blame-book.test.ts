@@ -5,9 +5,10 @@ import { ledgerSubjects } from "../../src/evidence/ledger.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import { silentLogger } from "../../src/log.js";
 import type { StreamReader } from "../../src/streams/read.js";
-import { eventually } from "../support/eventually.js";
+import { VirtualClock } from "../support/virtual-clock.js";
 
 describe("a client among a hundred", () => {
+  const clock = new VirtualClock();
   const named = (role: string, count: number): object[] =>
     Array.from({ length: count }, (_, i) => ({ role, name: `${role}${i}` }));
   const nodes = named("node", 5);
@@ -17,6 +18,7 @@ describe("a client among a hundred", () => {
   let book: BlameBook;
   const open = (pollMs: number): void => {
     read = [];
+    clock.install();
     const connection = {
       subscribe(_: string, { callback }: { callback: typeof ring }) {
         ring = callback;
@@ -43,15 +45,16 @@ describe("a client among a hundred", () => {
     for (const client of ["client7", "nobody", "client7"]) {
       ring(null, { subject: `thsm.v1.stored.audit.blame.${client}.node2` });
     }
-    await eventually("a read", () => read[0]);
+    await clock.advance(1000);
     expect(read).to.deep.equal(["thsm.v1.audit.blame.client7.node2"]);
   });
 
   it("comes to every other one in turn", async () => {
-    open(250);
+    open(1000);
     const all = ledgerSubjects(cluster);
-    await eventually("a read", () => read[0]);
-    expect(read.length).to.be.below(all.length);
-    await eventually("all", () => all.every((one) => read.includes(one)) || undefined);
+    await clock.advance(1500);
+    expect(read.length).to.be.within(1, all.length - 1);
+    await clock.advance(1000 * Math.ceil(all.length / read.length));
+    expect(read).to.include.members(all);
   });
 });

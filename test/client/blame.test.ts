@@ -22,11 +22,17 @@ import { StreamReader } from "../../src/streams/read.js";
 import { formatSubject, storedSubject, streamNames } from "../../src/streams/subjects.js";
 import { startCluster, type TestCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
-import { activeKey, ScriptedNode, spoil, type Behaviour } from "./scripted-node.js";
+import { activeKey, clearNodes, ScriptedNode, spoil, type Behaviour } from "./scripted-node.js";
 import { isSlow } from "../support/slow.js";
+import { replacements } from "../support/replace.js";
+
+const hourMs = 3_600_000;
 
 describe("a lying node among five", function () {
   this.timeout(60_000);
+  const replace = replacements();
+  /** A client replaces a late node after this time. Unless a test shortens it, a slow machine makes no node late. */
+  let patienceMs: number;
   let cluster: TestCluster;
   let nodes: ScriptedNode[];
   let keyId: string;
@@ -59,10 +65,9 @@ describe("a lying node among five", function () {
     await cluster.stop();
   });
   beforeEach(async () => {
-    for (const node of nodes) {
-      Object.assign(node, { behaviour: "sign", proves: false, isPastStream: false });
-      node.asked.length = 0;
-    }
+    patienceMs = hourMs;
+    replace.getter(NodeHealth.prototype, "patienceMs", () => patienceMs);
+    for (const node of nodes) node.reset();
     said.length = 0;
     await clear();
   });
@@ -72,20 +77,7 @@ describe("a lying node among five", function () {
     if (node === undefined) throw new RangeError(String(party));
     return node;
   };
-  /** Every node is cleared, so that each test begins with none that is avoided. */
-  async function clear(): Promise<void> {
-    const connection = await cluster.connect("op");
-    const publisher = new Publisher(connection, new StreamReader(connection), "op");
-    for (const { name: node } of nodes) {
-      const subject = formatSubject({ kind: "clear", operator: "op", node });
-      const body = { version: 1, type: "node-cleared", operator: "op", node };
-      const time = new Date().toISOString();
-      const event = { ...body, time };
-      await publisher.publish(signMessage(cluster.key("op"), streamNames.audit, subject, event));
-    }
-    publisher.close();
-    await connection.close();
-  }
+  const clear = (): Promise<void> => clearNodes(cluster);
 
   const open = async (name = "alice"): Promise<HsmClient> =>
     await connect({ configFile: await cluster.clientConfig(name), log });
@@ -233,36 +225,33 @@ describe("a lying node among five", function () {
   });
 
   it("is a suspect when its answers belong to something else, and when they are not stored", async () => {
+    patienceMs = 250;
     const other = await charged({ forge: (body) => ({ ...body, request: "0".repeat(64) }) });
     expect(other).to.include({ verdict: "suspect" });
     expect(other.body.code).to.equal("wrong-answer");
     await clear();
     // One that is stored behind it shows that the node's link is not to blame.
-    const turns = setInterval(() => {
-      nodeOf(3).isPastStream = !nodeOf(3).isPastStream;
-    }, 300);
+    nodeOf(3).isPastStream = "alternately";
+    patienceMs = hourMs;
     // It turns out when the result is on record.
-    const missing = await charged("sign", keyId, false).finally(() => clearInterval(turns));
+    const missing = await charged("sign", keyId, false);
     expect(missing.verdict).to.equal("suspect");
     expect(missing.body.code).to.equal("not-stored");
     expect(missing.body.messages).to.have.lengthOf(2);
   });
 
   it("is a suspect when it lives and does not answer, by the request that it left", async () => {
+    patienceMs = 250;
     const gaveUp = Reflect.get(NodeHealth.prototype, "gaveUp");
     // Told at the first time, and not at the third in a row, between which it rests for seconds.
-    NodeHealth.prototype.gaveUp = function (node, ...rest) {
+    replace.value(NodeHealth.prototype, "gaveUp", function (this: NodeHealth, node, ...rest) {
       return gaveUp.call(this, node, ...rest) || node === "n3";
-    };
-    try {
-      const { verdict, body } = await charged("silent");
-      expect({ verdict, code: body.code }).to.deep.equal({ verdict: "suspect", code: "silent" });
-      const [request] = messagesOf(body);
-      expect(request?.stream).to.equal("THSM_REQ");
-      expect([request?.hash]).to.deep.equal(body.evidence);
-    } finally {
-      NodeHealth.prototype.gaveUp = gaveUp;
-    }
+    });
+    const { verdict, body } = await charged("silent");
+    expect({ verdict, code: body.code }).to.deep.equal({ verdict: "suspect", code: "silent" });
+    const [request] = messagesOf(body);
+    expect(request?.stream).to.equal("THSM_REQ");
+    expect([request?.hash]).to.deep.equal(body.evidence);
   });
 
   // Grace, charge and withdrawal take their seconds.
@@ -314,8 +303,9 @@ describe("a lying node among five", function () {
       await sign(late, 12);
       expect(nodeOf(3).asked, said.join("\n")).to.deep.equal([]);
       // Late is not dead, as long as they are heard.
-      nodeOf(1).behaviour = { delayMs: 700 };
-      nodeOf(2).behaviour = { delayMs: 700 };
+      patienceMs = 100;
+      nodeOf(1).behaviour = { delayMs: 300 };
+      nodeOf(2).behaviour = { delayMs: 300 };
       await sign(late, 2);
       expect(nodeOf(3).asked, said.join("\n")).to.deep.equal([]);
       // Without it there is no quorum: it is asked, and its right share counts.

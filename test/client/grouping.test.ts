@@ -2,7 +2,8 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect } from "chai";
 import { Batcher } from "../../src/client/signing/batcher.js";
 import { Grouping } from "../../src/client/signing/grouping.js";
-import { eventually } from "../support/eventually.js";
+import { replacements } from "../support/replace.js";
+import { VirtualClock } from "../support/virtual-clock.js";
 
 describe("whether callers go together", () => {
   let clock: number;
@@ -81,11 +82,11 @@ describe("callers who go together", () => {
   let sizes: number[];
   let ends: (() => void)[];
   let answered: number;
-  beforeEach(() => ([sizes, ends, answered] = [[], [], 0]));
-  const realTimeout = setTimeout;
-  afterEach(() => {
-    globalThis.setTimeout = realTimeout;
-    Reflect.deleteProperty(performance, "now");
+  const replace = replacements();
+  const clock = new VirtualClock();
+  beforeEach(() => {
+    [sizes, ends, answered] = [[], [], 0];
+    clock.install();
   });
 
   const callersOf = (gatherMs: number) => {
@@ -136,17 +137,15 @@ describe("callers who go together", () => {
   });
 
   it("wait for a request under way, and for its callers, who come back one by one", async () => {
-    // No wait ends by itself, however long this process stands still.
-    let clock = 0;
     const waitsMs: number[] = [];
-    performance.now = () => clock;
-    globalThis.setTimeout = ((_: unknown, ms: number) => {
+    const startTimer = setTimeout;
+    replace.value(globalThis, "setTimeout", ((callback: () => void, ms: number) => {
       waitsMs.push(ms);
-      return realTimeout(() => undefined, 0);
-    }) as never;
+      return startTimer(callback, ms);
+    }) as never);
     const call = callersOf(5);
     await call(1);
-    clock += 40;
+    await clock.advance(40);
     await end();
     await call(1);
     await call(3);
@@ -167,9 +166,10 @@ describe("callers who go together", () => {
     await call(8);
     await end();
     await call(3);
-    await eventually("three go", () => sizes.length === 2 || undefined);
+    await clock.advance(1000);
+    expect(sizes).to.deep.equal([8, 3]);
     await call(2);
-    await eventually("two more", () => sizes.length === 3 || undefined);
+    await clock.advance(1000);
     expect(sizes).to.deep.equal([8, 3, 2]);
   });
 });

@@ -1,7 +1,9 @@
 import { randomBytes } from "node:crypto";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { mkdirSync, readdirSync } from "node:fs";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import type { BackupWish, GenerateKeyOptions, KeygenProgress } from "../../src/client/api.js";
@@ -16,6 +18,7 @@ import { dealKeyOut, type KeygenContext } from "../../src/client/keygen/keygen.j
 import { Session } from "../../src/client/session.js";
 import { custodianOf } from "../../src/custodians/custodian-key.js";
 import { HsmError } from "../../src/errors.js";
+import type { DealingRecord, KeyRecord } from "../../src/keys/key-life.js";
 import { silentLogger } from "../../src/log.js";
 import {
   privateKeyBytes,
@@ -32,6 +35,7 @@ import { failure } from "../support/errors.js";
 import { ordinaryPrimes } from "../support/keys.js";
 import { noBackup } from "../support/no-backup.js";
 import { dealt, ScriptedNode } from "./scripted-node.js";
+import { replacements } from "../support/replace.js";
 
 const { signal: never } = new AbortController();
 
@@ -53,6 +57,8 @@ const preparedDealer: KeygenContext["dealer"] = {
 let childDealer: Dealer;
 
 describe("generating and destroying a key", () => {
+  const replace = replacements();
+  const enrollmentMs = 50_000;
   let cluster: TestCluster;
   let nodes: ScriptedNode[];
   let bus: Bus;
@@ -83,9 +89,13 @@ describe("generating and destroying a key", () => {
     threshold: 3,
     minimum: 5,
     dealer: preparedDealer,
-    enrollmentMs: 2400,
+    enrollmentMs,
     openSession: () =>
-      new Session({ bus, client: "alice", window: 8, batch: 16, timeoutMs: 5000 }, "zones", "test"),
+      new Session(
+        { bus, client: "alice", window: 8, batch: 16, timeoutMs: 30_000 },
+        "zones",
+        "test",
+      ),
     ...more,
   });
   const run = (
@@ -105,10 +115,32 @@ describe("generating and destroying a key", () => {
     const node = nodes[party - 1];
     if (node !== undefined) node.dealing = dealing;
   };
+  /** Like `run`, but the time for enrolment ends as soon as four nodes have accepted and `isDue` agrees. */
+  async function runUntilLate(
+    more: Partial<KeygenContext> = {},
+    keyId = randomBytes(16).toString("hex"),
+    options: Partial<GenerateKeyOptions> = {},
+    isDue: (dealing: DealingRecord) => boolean = () => true,
+  ): Promise<KeyRecord> {
+    const late = new AbortController();
+    const timeout = AbortSignal.timeout.bind(AbortSignal);
+    replace.value(AbortSignal, "timeout", (ms) =>
+      ms === enrollmentMs ? late.signal : timeout(ms),
+    );
+    progress = [];
+    const ending = eventually("four acceptances", () => {
+      const dealing = bus.keys.record(keyId)?.dealing;
+      return dealing?.accepted.size === 4 && isDue(dealing);
+    }).then(() => late.abort());
+    const [record] = await Promise.all([run(more, keyId, options), ending]).finally(() =>
+      replace.restore(),
+    );
+    return record;
+  }
 
   it("makes an active key that all hold", async () => {
     progress = [];
-    const record = await run({ enrollmentMs: 30_000 });
+    const record = await run();
     expect(record.state).to.equal("active");
     expect(record.dealing.holders).to.deep.equal([1, 2, 3, 4, 5]);
     expect(progress.at(-1)).to.deep.equal({ step: "active" });
@@ -120,40 +152,40 @@ describe("generating and destroying a key", () => {
     );
     const directory = join(cluster.dir, "backups");
     const dealer = { ...preparedDealer, backUp: () => Promise.resolve(Buffer.from("a backup")) };
-    const attempt = async (backup: BackupWish): Promise<string> => {
+    const attempt = async (start: typeof run, backup: BackupWish): Promise<string> => {
       const keyId = randomBytes(16).toString("hex");
-      await failure(run({ dealer }, keyId, { backup }), "ERR_KEY_ABANDONED");
+      await failure(start({ dealer }, keyId, { backup }), "ERR_KEY_ABANDONED");
       // It was on record before there was a file.
       const record = bus.keys.record(keyId);
       expect(record?.state).to.equal("abandoned");
       expect(record?.backups).to.have.length(1);
       return keyId;
     };
-    await attempt({ custodians, directory });
+    await attempt(run, { custodians, directory });
     mkdirSync(directory);
     dealWith(4, "silent");
-    await attempt({ custodians, directory });
+    await attempt(runUntilLate, { custodians, directory });
     expect(readdirSync(directory)).to.deep.equal([]);
     dealWith(4, "accept");
-    const record = await run({ dealer, enrollmentMs: 30_000 }, undefined, {
+    const record = await run({ dealer }, undefined, {
       backup: { custodians, directory },
     });
     expect(readdirSync(directory)).to.deep.equal([`${record.keyId}-0.backup`]);
   });
 
   it("waits for no receipt of a retired node, and says that it is missing", async () => {
-    const record = await run({ enrollmentMs: 30_000 });
+    const record = await run();
     dealWith(5, "silent");
     const later = { ...bus, cluster: await retire(cluster, "n5") };
-    const { pending } = await destroyKey(later, "alice", record, { waitMs: 60_000 });
+    const { pending } = await destroyKey(later, "alice", record, { waitMs: 3_600_000 });
     expect(pending).to.deep.equal(["n5"]);
   });
 
   it("abandons the key and names a silent node", async () => {
     dealWith(4, "silent");
     const keyId = randomBytes(16).toString("hex");
-    const error = await failure(run({}, keyId), "ERR_KEY_ABANDONED");
-    expect(error.message).to.include("n4 did not accept a share within 2.4 s");
+    const error = await failure(runUntilLate({}, keyId), "ERR_KEY_ABANDONED");
+    expect(error.message).to.include("n4 did not accept a share within 50 s");
     expect(bus.keys.record(keyId)?.state).to.equal("abandoned");
     await eventually(
       "the receipts",
@@ -163,7 +195,7 @@ describe("generating and destroying a key", () => {
 
   it("goes on without a silent node when fewer are enough", async () => {
     dealWith(4, "silent");
-    expect((await run({ minimum: 3 })).dealing.holders).to.deep.equal([1, 2, 3, 5]);
+    expect((await runUntilLate({ minimum: 3 })).dealing.holders).to.deep.equal([1, 2, 3, 5]);
   });
 
   it("names nodes that live and do not know the kind of key, though enough others do", async () => {
@@ -175,7 +207,7 @@ describe("generating and destroying a key", () => {
       deal: () => Promise.resolve(foreign.record),
       seal: (to) => sealShare(to, foreign.secretOf(to.party)),
     };
-    const error = await failure(run({ minimum: 3, dealer }), "ERR_KEY_ABANDONED");
+    const error = await failure(runUntilLate({ minimum: 3, dealer }), "ERR_KEY_ABANDONED");
     expect(error.message).to.match(/n4 did not answer .* upgrade them first/);
   });
 
@@ -183,7 +215,7 @@ describe("generating and destroying a key", () => {
     dealWith(4, "silent");
     bus.health.isGone = (node) => node === "n4";
     try {
-      const record = await run({ minimum: 4, enrollmentMs: 60_000 });
+      const record = await run({ minimum: 4, enrollmentMs: 3_600_000 });
       expect(record.dealing.holders).to.deep.equal([1, 2, 3, 5]);
       expect(bus.keys.info(record).lacking).to.deep.equal(["n4"]);
     } finally {
@@ -207,17 +239,20 @@ describe("generating and destroying a key", () => {
 
   it("abandons the key with the reason of a node that rejects", async () => {
     dealWith(2, "reject");
-    const error = await failure(run({ enrollmentMs: 30_000 }), "ERR_KEY_ABANDONED");
+    const error = await failure(run(), "ERR_KEY_ABANDONED");
     expect(error.message).to.include("nodes rejected their shares (n2: no room)");
   });
 
   it("is not brought down by a node with a useless one-time key", async () => {
     dealWith(1, "useless-key");
-    expect((await run({ minimum: 4 })).dealing.holders).to.deep.equal([2, 3, 4, 5]);
+    const sealsToAll = (): boolean =>
+      progress.some((one) => one.step === "ready" && one.done === 5);
+    const record = await runUntilLate({ minimum: 4 }, undefined, {}, sealsToAll);
+    expect(record.dealing.holders).to.deep.equal([2, 3, 4, 5]);
   });
 
   it("seals to every node, also when one says another's one-time key for its own", async () => {
-    const made = await run({ enrollmentMs: 30_000 });
+    const made = await run();
     const [one, other] = [made.dealing.ready.get(1), made.dealing.ready.get(2)];
     if (one === undefined || other === undefined) throw new Error("who accepted was ready");
     const copy = Object.assign(new KeyReady(), one, { sealingKey: other.sealingKey });
@@ -252,7 +287,16 @@ describe("generating and destroying a key", () => {
   it("does not spin when a node that has accepted is ready again", async () => {
     dealWith(1, "repeat-ready");
     dealWith(5, "silent");
-    expect((await run({ minimum: 4 })).dealing.holders).to.deep.equal([1, 2, 3, 4]);
+    let firstKey: string | undefined;
+    const seal: Dealer["seal"] = (to, signal) => {
+      if (to.party === 1) firstKey ??= to.sealingKey;
+      return preparedDealer.seal(to, signal);
+    };
+    const isReadyAgain = ({ ready }: DealingRecord): boolean =>
+      ready.get(1)?.sealingKey !== firstKey;
+    const more = { minimum: 4, dealer: { ...preparedDealer, seal } };
+    const record = await runUntilLate(more, undefined, {}, isReadyAgain);
+    expect(record.dealing.holders).to.deep.equal([1, 2, 3, 4]);
   });
 
   it("abandons the key when the dealing process is killed", async () => {
@@ -337,6 +381,7 @@ describe("generating and destroying a key", () => {
       // Those of other tests may still be about to end.
       const before = dealersOf(process.pid);
       const own = (): number[] => dealersOf(process.pid).filter((pid) => !before.includes(pid));
+      replace.value(process, "env", { ...process.env, THSM_TEST_PRIMES: "never" });
       client.prepareKey(4096);
       const making = client.generateKey({ token: "zones", label: "never", modulusBits: 3072 });
       making.catch(() => undefined);
@@ -349,25 +394,20 @@ describe("generating and destroying a key", () => {
 
   it("ends the dealing process when its parent is killed", async () => {
     const dealer = fileURLToPath(new URL("../../src/client/keygen/dealer.js", import.meta.url));
-    const program = `import { Dealer } from ${JSON.stringify(dealer)}; new Dealer(4096);`;
-    const { spawn } = await import("node:child_process");
+    // The child handles messages in order: it searches by the time that it refuses to seal.
+    const program = `import { Dealer } from ${JSON.stringify(dealer)};
+      await new Dealer(4096).seal({}, new AbortController().signal).catch(() => console.log("searching"));`;
     const parent = spawn(process.execPath, ["--input-type=module", "-e", program], {
-      stdio: "ignore",
+      env: { ...process.env, THSM_TEST_PRIMES: "search" },
+      stdio: ["ignore", "pipe", "ignore"],
     });
-    const pid = parent.pid ?? 0;
-    const [child = 0] = await eventually("the child", () => {
-      const found = dealersOf(pid);
-      return found.length > 0 ? found : undefined;
-    });
-    await sleep(300);
+    await once(parent.stdout, "data");
+    const children = dealersOf(parent.pid ?? 0);
     parent.kill("SIGKILL");
-    await eventually("the child's end", () => {
-      try {
-        process.kill(child, 0);
-        return undefined;
-      } catch {
-        return true;
-      }
-    });
+    expect(children).to.have.lengthOf(1);
+    // An orphan stays a zombie until init reaps it, and a zombie has no command line.
+    const commandLine = (): Promise<string> =>
+      readFile(`/proc/${children[0]}/cmdline`, "utf8").catch(() => "");
+    await eventually("the child's end", async () => (await commandLine()) === "");
   });
 });

@@ -2,15 +2,17 @@
 import { expect } from "chai";
 import type { Msg, NatsConnection, Subscription } from "nats";
 import { NodeHealth } from "../../src/client/signing/node-health.js";
-import { messageHeaders, signMessage } from "../../src/streams/envelope.js";
+import { messageHeaders, signMessage, type SignedMessage } from "../../src/streams/envelope.js";
 import { formatSubject } from "../../src/streams/subjects.js";
 import { examples } from "../streams/examples.js";
-import { eventually } from "../support/eventually.js";
 import { HistoryBuilder } from "../audit/history.js";
+import { VirtualClock } from "../support/virtual-clock.js";
+import { memoryCluster, type MemberName } from "../node/memory-cluster.js";
 
 const waitedMs = 3000;
 
 describe("a node that does not answer", () => {
+  const clock = new VirtualClock();
   let nowMs: number;
   let health: NodeHealth;
   const history = new HistoryBuilder();
@@ -21,6 +23,7 @@ describe("a node that does not answer", () => {
 
   beforeEach(() => {
     nowMs = 0;
+    clock.install();
     const subscribe: NatsConnection["subscribe"] = (_, { callback } = {}) => {
       beat = (boot) => {
         const more = { node, boot: boot.repeat(22), time: new Date(++beats).toISOString() };
@@ -80,7 +83,122 @@ describe("a node that does not answer", () => {
     const [, other = ""] = cluster.parties.map(({ name }) => name);
     beat("A");
     expect(health.isAlive(other)).to.equal(true);
-    await eventually("its silence to be noticed", () => !health.isAlive(other) || undefined);
+    await clock.advance(2000);
+    expect(health.isAlive(other)).to.equal(false);
     expect(health.isAlive(node)).to.equal(true);
+  });
+});
+
+describe("a client's view of its nodes", () => {
+  const clock = new VirtualClock();
+  const { cluster, keys } = memoryCluster();
+  let health: NodeHealth;
+  let send: (message: SignedMessage) => void;
+
+  beforeEach(() => {
+    clock.install();
+    const subscribe: NatsConnection["subscribe"] = (_, { callback } = {}) => {
+      send = (message) => {
+        const { subject, payload: data } = message;
+        void callback?.(null, { subject, data, headers: messageHeaders(message) } as Msg);
+      };
+      return { unsubscribe: () => undefined } as Subscription;
+    };
+    health = new NodeHealth(cluster, { subscribe });
+  });
+  afterEach(() => health.close());
+
+  /** Checks twice a second of virtual time, for a minute. */
+  async function soon(what: string, condition: () => boolean): Promise<void> {
+    while (!condition()) {
+      expect(clock.elapsedMs, what).to.be.below(60_000);
+      await clock.advance(500);
+    }
+  }
+
+  it("ranks nodes by life, honesty and speed, and is not deceived by old beats", async () => {
+    const beatOf = (who: MemberName, more: object): SignedMessage => {
+      const at = formatSubject({ kind: "beat", node: "n1" });
+      return signMessage(keys[who], "", at, { ...examples["beat"]?.body, ...more });
+    };
+    const names = ["n1", "n2", "n3"];
+    expect(names.every((name) => health.isAlive(name))).to.equal(true);
+    send(beatOf("n2", {}));
+    expect(health.isAlive("n3")).to.equal(true);
+    send(beatOf("n1", { boot: "B".repeat(22), time: "2026-01-02T00:00:00.000Z" }));
+    await soon("the beat", () => !health.isAlive("n2"));
+    expect(health.rank(names)[0]).to.equal("n1");
+    await soon("old beats help nobody", () => {
+      send(beatOf("n1", { boot: "C".repeat(22), time: "2026-01-01T00:00:00.000Z" }));
+      send(beatOf("n1", { boot: "B".repeat(22), time: "2026-01-03T00:00:00.000Z" }));
+      return !health.isAlive("n1");
+    });
+    health.avoid("n1", true);
+    expect(health.rank(names).at(-1)).to.equal("n1");
+    for (let i = 0; i < 20; i++) {
+      health.asked("n2", 1);
+      health.gaveUp("n2", 1, 2000, 2000);
+      health.asked("n3", 1);
+      health.answered("n3", 1, 20);
+    }
+    expect(health.rank(["n2", "n3"])).to.deep.equal(["n3", "n2"]);
+    expect(health.patienceMs).to.equal(250);
+    expect(health.rank(["unknown", "n3"])[0]).to.equal("n3");
+  });
+
+  it("knows what all nodes can that live, in their present lives", async () => {
+    let count = 0;
+    const say = (what: "beat" | "skills", boot: string): void => {
+      const { subject: on = "", body: usual } = examples[what] ?? {};
+      const beat = what === "beat" ? { beat: ++count } : {};
+      const time = new Date().toISOString();
+      const said = { ...usual, ...beat, boot: boot.repeat(22), time };
+      const message = signMessage(keys.n1, "", on, said);
+      send(message);
+    };
+    expect(health.haveAll("seats")).to.equal(false);
+    say("skills", "A");
+    await soon("the others are taken for dead", () => {
+      say("beat", "A");
+      return health.haveAll("seats");
+    });
+    say("beat", "B");
+    expect(health.haveAll("seats"), "another life, of an earlier version").to.equal(false);
+  });
+
+  it("asks a node that was slow again before long, and then believes its new answer time", async () => {
+    const names = ["n1", "n2", "n3"];
+    const quick = (node: string): void => {
+      health.asked(node, 1);
+      health.answered(node, 1, 20);
+    };
+    for (let i = 0; i < 30; i++) {
+      health.asked("n1", 1);
+      health.answered("n1", 1, 40);
+      quick("n2");
+      quick("n3");
+    }
+    expect(health.rank(names).at(-1)).to.equal("n1");
+    await soon("it is asked as the others are", () => {
+      quick("n2");
+      quick("n3");
+      const first = Array.from({ length: 100 }, () => health.rank(names)[0]);
+      if (first.includes("n1")) quick("n1");
+      return first.filter((name) => name === "n1").length > 10;
+    });
+  });
+
+  it("tries a node that it has waited for in vain again, once, when that one has rested", async () => {
+    for (let i = 0; i < 8; i++) {
+      health.asked("n3", 1);
+      health.answered("n3", 1, 20);
+    }
+    health.asked("n2", 1);
+    health.gaveUp("n2", 1, 2000, 2000);
+    const first = (): string | undefined => health.rank(["n2", "n3"])[0];
+    expect(first()).to.equal("n3");
+    await soon("it is tried", () => first() === "n2");
+    health.asked("n2", 1);
+    expect(first()).to.equal("n3");
   });
 });

@@ -14,7 +14,7 @@ import { NatsProxy } from "../support/proxy.js";
 
 describe("a client that has many keys to read", () => {
   it("says so to who cannot wait, and does not blame NATS", async () => {
-    const cluster = await startCluster();
+    const cluster = await startCluster({ nodes: ["n1", "n2"] });
     const proxy = await NatsProxy.start(cluster.server.url);
     after(async () => {
       proxy.close();

@@ -1,23 +1,37 @@
 import { readFileSync } from "node:fs";
 import { getPriority } from "node:os";
-import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import type { Dealer } from "../../src/client/keygen/dealer.js";
 import { PreparedDealers } from "../../src/client/keygen/prepared-dealers.js";
-import { eventually } from "../support/eventually.js";
 import { dealersOf } from "../support/dealing-processes.js";
+import { replacements } from "../support/replace.js";
+import { VirtualClock } from "../support/virtual-clock.js";
 
 describe("prepared dealers", () => {
+  const replace = replacements();
+  const clock = new VirtualClock();
   const quietMs = 400;
   let dealers: PreparedDealers;
   let taken: Dealer | undefined;
   let before: readonly number[];
   const searching = (): number[] => dealersOf(process.pid).filter((pid) => !before.includes(pid));
-  const until = (count: number): Promise<unknown> =>
-    eventually(`${count} searches`, () => searching().length === count);
+  const until = (count: number): Promise<void> =>
+    clock.until(`${count} searches`, () => searching().length === count);
+  const untilFound = (): Promise<void> =>
+    clock.until("the primes", () => taken?.isSearching === false);
+  const neverFind = (more = {}): void =>
+    replace.value(process, "env", { ...process.env, THSM_TEST_PRIMES: "never", ...more });
+  /** Signs every 20 ms. */
+  async function signFor(ms: number): Promise<void> {
+    const signing = setInterval(() => dealers.signing(), 20);
+    dealers.signing();
+    await clock.advance(ms);
+    clearInterval(signing);
+  }
 
   beforeEach(() => {
     before = dealersOf(process.pid);
+    clock.install();
     dealers = new PreparedDealers(quietMs);
   });
 
@@ -28,6 +42,7 @@ describe("prepared dealers", () => {
   });
 
   it("search for primes only while nobody signs", async () => {
+    neverFind();
     dealers.prepare(4096);
     await until(1);
     const [first] = searching();
@@ -35,10 +50,12 @@ describe("prepared dealers", () => {
     await until(0);
     // For as long as signing goes on, nobody searches, also for what is asked for meanwhile.
     dealers.prepare(3072);
-    for (const end = Date.now() + 2 * quietMs; Date.now() < end; await sleep(20)) {
+    for (let i = 0; i < 4; i++) {
       dealers.signing();
+      await clock.advance(quietMs / 2);
       expect(searching()).to.deep.equal([]);
     }
+    await clock.advance(quietMs);
     await until(2);
     expect(searching()).not.to.include(first);
   });
@@ -46,14 +63,9 @@ describe("prepared dealers", () => {
   it("are told which arithmetic is wanted, and nothing else of our environment", async function () {
     // Who holds a key shows its environment to root alone.
     if (process.getuid?.() !== 0) this.skip();
-    const { env } = process;
-    process.env = { ...env, THSM_ARITHMETIC: "openssl" };
-    try {
-      dealers.prepare(4096);
-      await until(1);
-    } finally {
-      process.env = env;
-    }
+    neverFind({ THSM_ARITHMETIC: "openssl" });
+    dealers.prepare(4096);
+    await until(1);
     const names = readFileSync(`/proc/${searching()[0]}/environ`, "utf8").split("\0");
     expect(names.filter((one) => !/^(NODE_|$)/.test(one))).to.deep.equal([
       "THSM_ARITHMETIC=openssl",
@@ -61,35 +73,31 @@ describe("prepared dealers", () => {
   });
 
   it("search after all when signing does not end", async () => {
-    dealers.close();
+    neverFind();
     dealers = new PreparedDealers(quietMs, 2 * quietMs);
     dealers.prepare(4096);
-    const signing = setInterval(() => dealers.signing(), 20);
-    try {
-      await until(0);
-      await until(1);
-      await sleep(2 * quietMs);
-      expect(searching()).to.have.length(1);
-    } finally {
-      clearInterval(signing);
-    }
+    await signFor(quietMs);
+    await until(0);
+    await signFor(quietMs);
+    await until(1);
+    const [overdue] = searching();
+    await signFor(2 * quietMs);
+    expect(searching()).to.deep.equal([overdue]);
   });
 
   it("keep what they have found", async () => {
     dealers.prepare(1024);
-    const [found] = await eventually("the search", () => {
-      const pids = searching();
-      return pids.length > 0 ? pids : undefined;
-    });
+    await until(1);
+    const [found] = searching();
     dealers.prepare(1024);
     taken = dealers.take(1024);
-    await eventually("the primes", () => taken?.isSearching === false);
+    await untilFound();
     expect(searching()).to.deep.equal([found]);
   });
 
   it("do not wait for a busy host with a whole key in memory", async () => {
     taken = dealers.take(1024);
-    await eventually("the primes", () => taken?.isSearching === false);
+    await untilFound();
     expect(searching().map((pid) => getPriority(pid))).to.deep.equal([getPriority()]);
   });
 
@@ -97,18 +105,23 @@ describe("prepared dealers", () => {
     dealers.close();
     dealers = new PreparedDealers(0, 0, 2 * quietMs);
     dealers.prepare(1024);
-    await until(1);
+    await clock.until("the primes", () => clock.nextTimeoutMs === 2 * quietMs);
+    expect(searching()).to.have.length(1);
+    await clock.advance(2 * quietMs);
     await until(0);
     // Whoever was in time has it, for as long as it takes.
     dealers.prepare(1024);
     await until(1);
     taken = dealers.take(1024);
-    await eventually("the primes", () => taken?.isSearching === false);
-    await sleep(3 * quietMs);
+    await untilFound();
+    await clock.advance(3 * quietMs);
+    // A process that was killed would not answer.
+    await taken.deal(3, 2, new AbortController().signal, () => undefined);
     expect(taken.isAlive).to.equal(true);
   });
 
   it("are there for who cannot wait for quiet", async () => {
+    neverFind();
     dealers.signing();
     dealers.prepare(4096);
     taken = dealers.take(4096);
@@ -117,7 +130,7 @@ describe("prepared dealers", () => {
     expect(taken.isSearching).to.equal(true);
     taken.end();
     await until(0);
-    await sleep(2 * quietMs);
+    await clock.advance(2 * quietMs);
     expect(searching(), "taken, and not wanted any more").to.deep.equal([]);
   });
 });

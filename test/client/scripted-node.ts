@@ -41,6 +41,8 @@ export type Behaviour =
   | "silent"
   /** Answers right, but the client's subscription does not hear it in time. */
   | { readonly delayMs: number }
+  /** Answers right, once the test lets it. */
+  | { readonly heldUntil: Promise<unknown> }
   | { readonly refuse: string }
   /** Changes the shares before they are sent. */
   | { readonly lie: (shares: string[], request: SignRequest) => string[] }
@@ -75,11 +77,12 @@ export class ScriptedNode {
   #connection: NatsConnection | undefined;
   /** Attaches a share proof to each share. */
   proves = false;
-  /** Its answers reach the client, and the stream refuses them. */
-  isPastStream = false;
+  /** Its answers reach the client, and the stream refuses them: all, or every second one. */
+  isPastStream: boolean | "alternately" = false;
   readonly withheld: SignedMessage[] = [];
   #chain: { n: number; prev: string } = { n: 100, prev: chain.prev };
   #beat = 0;
+  #resetMs = 0;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(cluster: TestCluster, party: number) {
@@ -103,7 +106,7 @@ export class ScriptedNode {
       ignore: (_, junk) => junk.ack(),
       handle: ({ message, ack }) => {
         ack();
-        if (this.#seen.has(message.hash)) return;
+        if (this.#seen.has(message.hash) || Date.parse(message.time) < this.#resetMs) return;
         this.#seen.add(message.hash);
         const request = readRequest(message);
         if (!request.parties.includes(this.party)) return;
@@ -135,6 +138,14 @@ export class ScriptedNode {
     this.#timer = setInterval(() => this.beat(), 500);
     this.#timer.unref();
     return this;
+  }
+
+  /** Behaves well again, and ignores the requests that earlier tests have left in the stream. */
+  reset(): void {
+    Object.assign(this, { behaviour: "sign", proves: false, isPastStream: false });
+    this.asked.length = 0;
+    this.withheld.length = 0;
+    this.#resetMs = Date.now();
   }
 
   /** A heartbeat, as a real node sends each second. */
@@ -170,6 +181,7 @@ export class ScriptedNode {
     if (typeof behaviour === "object" && "delayMs" in behaviour) {
       await new Promise((resolve) => setTimeout(resolve, behaviour.delayMs));
     }
+    if (typeof behaviour === "object" && "heldUntil" in behaviour) await behaviour.heldUntil;
     const { client, session, rid, key } = request;
     const common = {
       ...head,
@@ -205,7 +217,8 @@ export class ScriptedNode {
     const subject = formatSubject({ kind: "share", node: this.name, client, session, rid });
     const message = signMessage(this.#cluster.key(this.name), streamNames.shares, subject, body);
     this.#chain = { n: common.n, prev: message.hash };
-    if (!this.isPastStream) await this.publisher.publish(message);
+    const isWithheld = this.isPastStream === "alternately" ? common.n % 2 === 0 : this.isPastStream;
+    if (!isWithheld) await this.publisher.publish(message);
     else {
       const h = messageHeaders(message);
       h.set("Nats-Expected-Last-Sequence", "4000000000");
@@ -366,4 +379,26 @@ export async function activeKey(
   await say("alice", { ...common, type: "activated", ...more });
   publisher.close();
   return key;
+}
+
+/** The operator clears every node, so that no client avoids one for what it did in an earlier test. */
+export async function clearNodes(cluster: TestCluster): Promise<void> {
+  const connection = await cluster.connect("op");
+  const publisher = new Publisher(connection, new StreamReader(connection), "op");
+  const cleared = cluster.cluster.nodes.map(({ name: node }) => {
+    const subject = formatSubject({ kind: "clear", operator: "op", node });
+    const event = { version: 1, type: "node-cleared", operator: "op", node, time: now() };
+    return publisher.publish(signMessage(cluster.key("op"), streamNames.audit, subject, event));
+  });
+  await Promise.all(cleared);
+  publisher.close();
+  await connection.close();
+}
+
+/** Holds back the nodes' answers until the returned function is called. */
+export function holdAnswers(nodes: readonly ScriptedNode[]): () => void {
+  let release = (): void => undefined;
+  const heldUntil = new Promise<void>((resolve) => (release = resolve));
+  for (const node of nodes) node.behaviour = { heldUntil };
+  return release;
 }

@@ -3,7 +3,7 @@ import { expect } from "chai";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
+import { setImmediate as turn } from "node:timers/promises";
 import type { Bus } from "../../src/client/bus.js";
 import { ClientOutbox } from "../../src/client/outbox/outbox.js";
 import { SessionRecord, type PublishedRequest } from "../../src/client/signing/session-record.js";
@@ -15,6 +15,14 @@ import { HistoryBuilder } from "../audit/history.js";
 
 const fates = ["stored", "stored", "stored", "refused", "stored unheard", "lost"] as const;
 const requestsPerRound = 12;
+
+function sequence(seed: number): (below: number) => number {
+  let state = seed;
+  return (below) => {
+    state = (state * 48_271) % 2_147_483_647;
+    return state % below;
+  };
+}
 
 describe("a session's record", () => {
   let directory: string;
@@ -28,11 +36,8 @@ describe("a session's record", () => {
       const history = new HistoryBuilder();
       history.makeKey(history.openSession());
       const { key } = history;
-      let state = round + 1;
-      const next = (below: number): number => {
-        state = (state * 48_271) % 2_147_483_647;
-        return state % below;
-      };
+      // Separate sequences, so that the fates do not depend on the order in which timers fire.
+      const [nextFate, next] = [sequence(round + 1), sequence(round + 101)];
       /** Each request's first publication ends by chance; all that comes later is stored. */
       const tried = new Set<string>();
       const there = new Set<string>();
@@ -42,7 +47,7 @@ describe("a session's record", () => {
       ): Promise<{ seq: number }> => {
         const fate =
           message.stream === "THSM_REQ" && !tried.has(message.hash)
-            ? fates[next(fates.length)]
+            ? fates[nextFate(fates.length)]
             : "stored";
         tried.add(message.hash);
         await new Promise((resolve) => setTimeout(resolve, next(4)));
@@ -85,7 +90,7 @@ describe("a session's record", () => {
         void asked.isTaken.then((isTaken) => isTaken && record.sayLater(failed));
         await new Promise((resolve) => setTimeout(resolve, next(4)));
       }
-      await record.close(5000);
+      await record.close(30_000);
       await outbox.drain(20_000);
       await outbox.close();
       const streams = history.streams.THSM_REQ;
@@ -127,22 +132,22 @@ describe("a session's record", () => {
       expect(refused.seat?.number).to.equal(0);
       refused.leave(() => new Promise(() => undefined));
       expect(await refused.isTaken).to.equal(false);
-      await sleep(0);
+      await turn();
     }
     fate = new PublishError("ERR_BROKER_UNREACHABLE", "no answer", true);
     const doubtful = ask();
     let silent = (): void => undefined;
     doubtful.leave(() => new Promise((resolve) => (silent = resolve)));
     expect(await doubtful.isTaken).to.equal(true);
-    await sleep(10);
+    await turn();
     expect(ask().seat?.number, "taken").to.equal(1);
     isThere = true;
     await outbox.drain(10_000);
-    await sleep(0);
+    await turn();
     silent();
-    await sleep(0);
+    await turn();
     expect(ask().seat?.number, "free").to.equal(0);
-    await record.close(1000);
+    await record.close(30_000);
     await outbox.close();
   });
 });

@@ -7,16 +7,24 @@ import {
   type SigningSession,
 } from "../../src/client/index.js";
 import type { SignInput } from "../../src/client/api.js";
+import { NodeHealth } from "../../src/client/signing/node-health.js";
 import { fromBase64url, toBase64url } from "../../src/identity/encoding.js";
 import { readAuditEvent } from "../../src/streams/open.js";
 import { StreamReader } from "../../src/streams/read.js";
+import type { SignRequest } from "../../src/streams/requests.js";
 import { streamNames } from "../../src/streams/subjects.js";
 import { startCluster, type TestCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
 import { failure } from "../support/errors.js";
-import { activeKey, dealt, ScriptedNode, spoil } from "./scripted-node.js";
+import { activeKey, clearNodes, dealt, holdAnswers, ScriptedNode, spoil } from "./scripted-node.js";
+import { replacements } from "../support/replace.js";
+
+const hourMs = 3_600_000;
 
 describe("signing through five nodes, three of which are enough", () => {
+  const replace = replacements();
+  /** A client replaces a late node after this time. Unless a test shortens it, a slow machine makes no node late. */
+  let patienceMs: number;
   let cluster: TestCluster;
   let nodes: ScriptedNode[];
   let client: HsmClient;
@@ -34,10 +42,10 @@ describe("signing through five nodes, three of which are enough", () => {
     await cluster.stop();
   });
   beforeEach(async () => {
-    for (const node of nodes) {
-      node.behaviour = "sign";
-      node.asked.length = 0;
-    }
+    patienceMs = hourMs;
+    replace.getter(NodeHealth.prototype, "patienceMs", () => patienceMs);
+    for (const node of nodes) node.reset();
+    await clearNodes(cluster);
     client = await connect({ configFile: await cluster.clientConfig("alice") });
     session = await client.openSession("zones", "test");
   });
@@ -53,7 +61,7 @@ describe("signing through five nodes, three of which are enough", () => {
   async function expectSigned(timeoutMs?: number): Promise<void> {
     const what = input();
     const signature = await session.sign(what, timeoutMs === undefined ? {} : { timeoutMs });
-    const [key] = await client.keys("zones");
+    const key = (await client.keys("zones")).find((one) => one.keyId === keyId);
     expect(key !== undefined && verifySignature(key, what, signature)).to.equal(true);
   }
   const nodeOf = (name: string): ScriptedNode => {
@@ -61,6 +69,23 @@ describe("signing through five nodes, three of which are enough", () => {
     if (found === undefined) throw new RangeError(name);
     return found;
   };
+  const requests = (): SignRequest[] => nodes.flatMap(({ asked }) => asked);
+  const untilAsked = (): Promise<unknown> => eventually("the request", () => requests().length > 0);
+  /** The nodes whose answers a client has taken from now on. */
+  function watchAnswers(): Set<string> {
+    const heard = new Set<string>();
+    const answered = Reflect.get(NodeHealth.prototype, "answered");
+    replace.value(NodeHealth.prototype, "answered", function (this: NodeHealth, node, ...rest) {
+      heard.add(node);
+      answered.call(this, node, ...rest);
+    });
+    return heard;
+  }
+  /** Moves the monotonic clock past the deadline of a call that was given 100 s. */
+  function reachDeadline(): void {
+    const now = performance.now.bind(performance);
+    replace.value(performance, "now", () => now() + 100_000);
+  }
   /** What the client said last in its session. */
   async function lastEvent(): Promise<object | undefined> {
     const connection = await cluster.connect("alice");
@@ -116,6 +141,7 @@ describe("signing through five nodes, three of which are enough", () => {
   });
 
   it("asks somebody else when a node is silent, and the silent one last from then on", async () => {
+    patienceMs = 500;
     nodeOf("n1").behaviour = "silent";
     nodeOf("n2").behaviour = "silent";
     for (let i = 0; i < 4; i++) await expectSigned(20_000);
@@ -125,16 +151,16 @@ describe("signing through five nodes, three of which are enough", () => {
   }).timeout(120_000);
 
   it("ends at its deadline also when the clock is set back, and makes room for others", async () => {
-    for (const node of nodes) node.behaviour = "silent";
-    const signature = session.sign(input(), { timeoutMs: 500 });
+    patienceMs = 50;
+    for (const node of nodes.slice(1)) node.behaviour = "silent";
+    const heard = watchAnswers();
+    const signature = session.sign(input(), { timeoutMs: 100_000 });
+    // The request is acknowledged by then.
+    await eventually("the only answer", () => heard.has("n1"));
     const { now } = Date;
-    const back = setTimeout(() => (Date.now = () => now() - 3_600_000), 100);
-    try {
-      await failure(signature, "ERR_QUORUM_NOT_REACHED");
-    } finally {
-      clearTimeout(back);
-      Date.now = now;
-    }
+    replace.value(Date, "now", () => now() - hourMs);
+    reachDeadline();
+    await failure(signature, "ERR_QUORUM_NOT_REACHED");
   });
 
   it("asks somebody else when a node refuses", async () => {
@@ -193,40 +219,45 @@ describe("signing through five nodes, three of which are enough", () => {
 
   it("ends with the nodes' reason when all refuse", async () => {
     for (const node of nodes) node.behaviour = { refuse: "ERR_REFUSED_BY_POLICY" };
-    const startedMs = Date.now();
-    const error = await failure(session.sign(input()), "ERR_REFUSED_BY_POLICY");
+    const error = await failure(
+      session.sign(input(), { timeoutMs: hourMs }),
+      "ERR_REFUSED_BY_POLICY",
+    );
     expect(error.message).to.include("the test says no");
-    expect(Date.now() - startedMs).to.be.below(10_000);
     await session.close();
   });
 
   it("ends at once when refusals and lies leave no quorum", async () => {
     for (const name of ["n1", "n2"]) nodeOf(name).behaviour = { refuse: "ERR_REFUSED_BY_POLICY" };
     nodeOf("n3").behaviour = { lie: (shares) => shares.map(() => "AA") };
-    const startedMs = Date.now();
-    const error = await failure(session.sign(input()), "ERR_QUORUM_NOT_REACHED");
+    const error = await failure(
+      session.sign(input(), { timeoutMs: hourMs }),
+      "ERR_QUORUM_NOT_REACHED",
+    );
     expect((error as QuorumError).answers).to.include({
       n1: "ERR_REFUSED_BY_POLICY",
       n2: "ERR_REFUSED_BY_POLICY",
       n3: "wrong share",
     });
-    expect(Date.now() - startedMs).to.be.below(10_000);
   });
 
   it("names the silent when fewer than three answer", async () => {
     for (const name of ["n1", "n2", "n3"]) nodeOf(name).behaviour = "silent";
-    const error = await failure(
-      session.sign(input(), { timeoutMs: 5000 }),
-      "ERR_QUORUM_NOT_REACHED",
-    );
+    patienceMs = 50;
+    const heard = watchAnswers();
+    const signature = session.sign(input(), { timeoutMs: 100_000 });
+    const areAllAsked = (): boolean => nodes.every(({ asked }) => asked.length > 0);
+    await eventually("the two answers", () => heard.size === 2 && areAllAsked());
+    reachDeadline();
+    const error = await failure(signature, "ERR_QUORUM_NOT_REACHED");
     const { answers } = error as QuorumError;
     expect(answers).to.have.all.keys("n1", "n2", "n3");
-    // One that was slow before may not have had its turn.
-    expect(Object.values(answers).filter((one) => one === "silent")).to.have.lengthOf.at.least(2);
+    expect(Object.values(answers)).to.deep.equal(["silent", "silent", "silent"]);
     expect(error.message).to.match(/^2 of 5 nodes .* 3 are needed \(n\d: silent/);
   });
 
   it("does not take answers to another request, of another key, or of a party not asked", async () => {
+    patienceMs = 250;
     const forgeries = [
       { request: "0".repeat(64) },
       { key: "f".repeat(32) },
@@ -242,51 +273,8 @@ describe("signing through five nodes, three of which are enough", () => {
     }
   }).timeout(120_000);
 
-  it("fetches an answer that its subscription missed", async () => {
-    for (const node of nodes) node.behaviour = { delayMs: 600 };
-    const signing = expectSigned(30_000);
-    await eventually(
-      "the request",
-      () => nodes.flatMap(({ asked }) => asked).length >= 3 || undefined,
-    );
-    await cluster.server.kill();
-    await cluster.server.restart();
-    await signing;
-  }).timeout(120_000);
-
-  it("signs on when the broker is killed in the middle", async () => {
-    for (const node of nodes) node.behaviour = { delayMs: 50 };
-    const signing = Array.from({ length: 150 }, () => expectSigned(50_000));
-    await signing[0];
-    await cluster.server.kill();
-    expect(await eventually("the loss", () => !client.connected || undefined)).to.equal(true);
-    await cluster.server.restart();
-    await Promise.all(signing);
-    await eventually("NATS", () => client.connected || undefined);
-  }).timeout(120_000);
-
-  it("ends by its deadline with NATS down, and leaves no gap in the record afterwards", async () => {
-    await expectSigned();
-    await cluster.server.kill();
-    await eventually("the loss", () => !client.connected || undefined);
-    const startedMs = Date.now();
-    await failure(session.sign(input(), { timeoutMs: 700 }), "ERR_BROKER_UNREACHABLE");
-    await failure(
-      session.sign({ ...input(), keyId: "0".repeat(32) }, { timeoutMs: 500 }),
-      "ERR_DEADLINE",
-    );
-    expect(Date.now() - startedMs).to.be.below(10_000);
-    await cluster.server.restart();
-    await eventually("NATS", () => client.connected || undefined);
-    await expectSigned(20_000);
-    await session.close();
-    const numbers = new Set(nodes.flatMap(({ asked }) => asked.map(({ seq }) => seq)));
-    expect(await lastEvent()).to.include({ type: "session-closed", requests: numbers.size });
-    expect(Math.max(...numbers)).to.equal(numbers.size);
-  }).timeout(120_000);
-
   it("stops for the caller's signal, keeping no listener", async () => {
-    for (const node of nodes) node.behaviour = "silent";
+    const release = holdAnswers(nodes);
     const abort = new AbortController();
     let listeners = 0;
     const { signal } = abort;
@@ -301,11 +289,12 @@ describe("signing through five nodes, three of which are enough", () => {
       remove(...args);
     };
     const stopped = session.sign(input(), { signal });
-    setTimeout(() => abort.abort(), 50);
+    await untilAsked();
+    abort.abort();
     await failure(stopped, "ERR_ABORTED");
     await failure(session.sign(input(), { signal }), "ERR_ABORTED");
     const kept = new AbortController();
-    for (const node of nodes) node.behaviour = "sign";
+    release();
     await session.sign(input(), { signal: kept.signal });
     expect(listeners).to.be.at.most(1);
   });
@@ -317,11 +306,12 @@ describe("signing through five nodes, three of which are enough", () => {
     );
     const calls = sessions.flatMap((one) => Array.from({ length: 64 }, () => one.sign(input())));
     const ended = Promise.allSettled(calls);
-    const again = (): boolean =>
-      nodes.some(({ asked }) => asked.some(({ attempt }) => attempt > 1));
-    await eventually("other nodes are asked", again);
-    const first = nodes.flatMap(({ asked }) => asked).filter(({ attempt }) => attempt === 1);
-    expect(new Set(first.map(({ rid }) => rid)).size).to.equal(4);
+    const firstTries = (): Set<string> =>
+      new Set(requests().flatMap(({ attempt, rid }) => (attempt === 1 ? [rid] : [])));
+    await eventually("the first requests", () => firstTries().size >= 4);
+    patienceMs = 50;
+    await eventually("other nodes are asked", () => requests().some(({ attempt }) => attempt > 1));
+    expect(firstTries().size).to.equal(4);
     await client.close();
     const codes = (await ended).map((one) => one.status === "rejected" && one.reason.code);
     expect([...new Set(codes)]).to.deep.equal(["ERR_ABORTED"]);
@@ -331,22 +321,20 @@ describe("signing through five nodes, three of which are enough", () => {
     for (const node of nodes) node.behaviour = "silent";
     const narrow = await connect({ configFile: await cluster.clientConfig("bob", "window = 1") });
     const one = await narrow.openSession("zones", "test");
-    const patient = one.sign(input(), { timeoutMs: 50_000 });
+    const patient = one.sign(input(), { timeoutMs: hourMs });
     patient.catch(() => undefined);
-    await eventually("the request", () => nodes.some(({ asked }) => asked.length > 0) || undefined);
-    const startedMs = Date.now();
+    await untilAsked();
     await failure(one.sign(input(), { timeoutMs: 400 }), "ERR_DEADLINE");
-    expect(Date.now() - startedMs).to.be.below(10_000);
     await narrow.close();
     await failure(patient, "ERR_ABORTED");
   });
 
   it("tells each late call its own deadline, and asks for none of them afterwards", async () => {
-    for (const node of nodes) node.behaviour = { delayMs: 1500 };
+    const release = holdAnswers(nodes);
     const narrow = await connect({ configFile: await cluster.clientConfig("bob", "window = 1") });
     const one = await narrow.openSession("zones", "test");
     const first = one.sign(input(), { timeoutMs: 50_000 });
-    await eventually("the request", () => nodes.some(({ asked }) => asked.length > 0) || undefined);
+    await untilAsked();
     const times = [100, 100, 200, 100, 300];
     const late = times.map((timeoutMs) =>
       failure(one.sign(input(), { timeoutMs }), "ERR_DEADLINE"),
@@ -355,7 +343,7 @@ describe("signing through five nodes, three of which are enough", () => {
     await failure(one.sign(input(), { timeoutMs: 50_000, signal }), "ERR_ABORTED");
     const told = (await Promise.all(late)).map(({ message }) => message);
     expect(told).to.deep.equal(times.map((ms) => `no signature within ${ms} ms`));
-    for (const node of nodes) node.behaviour = "sign";
+    release();
     await first;
     await one.sign(input(), { timeoutMs: 50_000 });
     await narrow.close();
@@ -367,7 +355,7 @@ describe("signing through five nodes, three of which are enough", () => {
     for (const node of nodes) node.behaviour = "silent";
     const signing = session.sign(input(), { timeoutMs: 20_000 });
     signing.catch(() => undefined);
-    await eventually("the request", () => nodes.some(({ asked }) => asked.length > 0) || undefined);
+    await untilAsked();
     await client.close();
     await failure(signing, "ERR_ABORTED");
     expect(await lastEvent()).to.include({ type: "session-closed" });

@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import { BlameBook } from "../../src/client/blame/blame-book.js";
 import { Ledger, ledgerSubjects, readLedger } from "../../src/evidence/ledger.js";
@@ -6,12 +5,15 @@ import { silentLogger } from "../../src/log.js";
 import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader } from "../../src/streams/read.js";
 import { startCluster } from "../support/cluster.js";
+import { replacements } from "../support/replace.js";
 
 describe("a node", function () {
   this.timeout(60_000);
+  const replace = replacements();
+  const silenceMs = 3_600_000;
 
   it("that was only silent is suspected no more once it answers in time", async () => {
-    const cluster = await startCluster();
+    const cluster = await startCluster({ nodes: ["n1", "n2"] });
     after(() => cluster.stop());
     const connection = await cluster.connect("alice");
     const mine = new StreamReader(connection);
@@ -24,7 +26,7 @@ describe("a node", function () {
       identity: { require: () => cluster.key("alice") },
       log: silentLogger,
       onChange: () => undefined,
-      silenceMs: 3000,
+      silenceMs,
     });
     const codes = async (): Promise<string[]> => {
       const ledger = new Ledger(cluster.cluster);
@@ -38,7 +40,8 @@ describe("a node", function () {
     book.answered("n1");
     await book.idle();
     expect(await codes()).to.deep.equal(["silent", "wrong-answer"]);
-    await sleep(3100);
+    const { now } = Date;
+    replace.value(Date, "now", () => now() + silenceMs);
     for (const node of ["n1", "n2"]) {
       book.answered(node);
       await book.idle();

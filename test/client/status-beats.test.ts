@@ -1,13 +1,15 @@
 /** @module For how long `thsm status` listens, and what it makes of beats that come again. */
-import { setTimeout as delay } from "node:timers/promises";
 import { expect } from "chai";
 import type { Msg, NatsConnection, Subscription } from "nats";
 import { listen, saidBy } from "../../src/client/status-beats.js";
 import { messageHeaders, signMessage } from "../../src/streams/envelope.js";
 import { formatSubject, rollCall } from "../../src/streams/subjects.js";
 import { HistoryBuilder } from "../audit/history.js";
+import { settled, VirtualClock } from "../support/virtual-clock.js";
 
 describe("listening for a status", () => {
+  const clock = new VirtualClock();
+  beforeEach(() => clock.install());
   const history = new HistoryBuilder();
   const { cluster } = history;
   const nodes = cluster.parties.map(({ name }) => name);
@@ -22,7 +24,8 @@ describe("listening for a status", () => {
     };
     const publish = (subject: string): void => void published.push(subject);
     const connection = { subscribe, publish } as NatsConnection;
-    const { heard, settled } = listen({ cluster, connection }, isCalling);
+    const { heard, settled: end } = listen({ cluster, connection }, isCalling);
+    const hasEnded = settled(end);
     /** Of a node that makes ten shares a second. */
     const beat = (node: string, seconds: number, boot = "a"): void => {
       const numbers = { beat: Math.floor(seconds), queued: 0, activeKeys: 1, signed: 10 * seconds };
@@ -36,7 +39,7 @@ describe("listening for a status", () => {
       published,
       beat,
       answer: (node: string, boot = "a") => [4, 5.5].forEach((at) => beat(node, at, boot)),
-      endsSoon: () => Promise.race([settled.then(() => true), delay(200, false)]),
+      endsSoon: () => clock.advance(200).then(hasEnded),
       said: () => saidBy(heard.get(one) ?? expect.fail("not heard")),
     };
   }

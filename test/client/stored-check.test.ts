@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import type { Charge } from "../../src/client/blame/blame-book.js";
 import { StoredCheck } from "../../src/client/blame/stored-check.js";
@@ -6,14 +5,18 @@ import type { Answer } from "../../src/client/signing/collector.js";
 import { Seats, type Seat } from "../../src/client/signing/seats.js";
 import { silentLogger } from "../../src/log.js";
 import { assembleMessage, type StoredMessage } from "../../src/streams/envelope.js";
-import { eventually } from "../support/eventually.js";
 import { examples } from "../streams/examples.js";
+import { replacements } from "../support/replace.js";
+import { VirtualClock } from "../support/virtual-clock.js";
+import { fixedRandom } from "../support/keys.js";
 
 const secondMs = 1000;
 const perSecond = 16;
 const signature = `ed25519 ${"ab".repeat(8)} ${"A".repeat(86)}`;
 
 describe("the look for shares that were used", () => {
+  const replace = replacements();
+  const clock = new VirtualClock();
   let nowMs: number;
   let check: StoredCheck;
   /** Subject → what the stream has there. */
@@ -27,6 +30,10 @@ describe("the look for shares that were used", () => {
   beforeEach(() => {
     [nowMs, looked, count, said, stored] = [0, [], 0, [], new Map()];
     isLagging = () => false;
+    clock.install();
+    // The check samples at random, and one test needs a particular share to be left out.
+    const random = fixedRandom("stored check");
+    replace.value(Math, "random", () => Buffer.from(random(4)).readUInt32BE() / 2 ** 32);
     const reader = {
       isClosed: false,
       lastEntry: async (_: string, subject: string) => {
@@ -75,16 +82,19 @@ describe("the look for shares that were used", () => {
   };
   const areLookedAt = (wanted: readonly StoredMessage[]): boolean =>
     wanted.every(({ subject }) => looked.includes(subject));
+  /** Lets time pass, and then the check look once. */
+  const pass = async (seconds: number): Promise<void> => {
+    nowMs += seconds * secondMs;
+    await clock.advance(250);
+  };
   /** Lets time pass until it has come. */
   const later = async (what: string, come: () => boolean): Promise<void> => {
-    await eventually(what, () => {
-      nowMs += secondMs;
-      return come() || undefined;
-    });
+    for (let i = 0; i < 100 && !come(); i++) await pass(5);
+    expect(come(), what).to.equal(true);
   };
   const storeAndLook = async (messages: readonly StoredMessage[]): Promise<void> => {
     store(messages);
-    await check.settle(secondMs);
+    await clock.run(check.settle(secondMs));
   };
 
   it("is for every one while they are few", async () => {
@@ -124,11 +134,6 @@ describe("the look for shares that were used", () => {
   });
 
   it("waits for a node whose own link may be dead", async () => {
-    const pass = async (seconds: number): Promise<void> => {
-      nowMs += seconds * secondMs;
-      // It looks four times a second.
-      await sleep(300);
-    };
     use("n3", 1);
     store(use("n1", 1));
     for (const seconds of [2, 4, 8, 16]) await pass(seconds);
@@ -198,9 +203,16 @@ describe("the look for shares that were used", () => {
     store([older, newer]);
     // Whoever asks for the older one at first meets the server that lags, and then it is any's turn.
     let misses = 0;
-    isLagging = (asked) => (looked.at(-1) === older.subject && misses++ < 8) || asked % 3 === 0;
+    let isAnswered = false;
+    isLagging = (asked) => {
+      const isOlder = looked.at(-1) === older.subject;
+      const lags = (isOlder && misses++ < 8) || asked % 3 === 0;
+      isAnswered ||= isOlder && !lags;
+      return lags;
+    };
     await later("the older one", () => misses >= 8);
-    await later("an answer", () => looked.filter((one) => one === older.subject).length > 9);
+    await later("an answer", () => isAnswered);
+    for (let i = 0; i < 3; i++) await pass(64);
     expect(said).to.deep.equal([]);
   });
 });

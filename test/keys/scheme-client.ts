@@ -40,7 +40,7 @@ export class SchemeClient {
   }
 
   readonly openSession = (): Session => {
-    const limits = { window: 4, batch: 16, timeoutMs: 15_000 };
+    const limits = { window: 4, batch: 16, timeoutMs: 60_000 };
     return new Session({ bus: this.bus, client: "alice", ...limits }, "zones", "test");
   };
 
@@ -52,7 +52,7 @@ export class SchemeClient {
     dealer: KeygenContext["dealer"] = this.#dealer(),
     more: Partial<KeyPolicy> = {},
   ): Promise<KeyRecord> {
-    const terms = { client: "alice", threshold, minimum, enrollmentMs: 20_000 };
+    const terms = { client: "alice", threshold, minimum, enrollmentMs: 60_000 };
     const policy = { encodings, hashes, ...more } as object;
     return await dealKeyOut(
       {

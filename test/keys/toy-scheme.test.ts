@@ -11,25 +11,25 @@ import { spawnNodeWith, startHarness, type Harness } from "../node/harness.js";
 import { eventually } from "../support/eventually.js";
 import { SchemeClient } from "./scheme-client.js";
 import { toy } from "./toy-scheme.js";
+import { procedure } from "../support/steps.js";
 
 const how = { encoding: "digest", hash: "sha256" } as const;
 
 describe("a scheme that is new", function () {
   this.timeout(120_000);
+  const step = procedure();
   let harness: Harness;
   let client: SchemeClient;
   let record: KeyRecord;
 
   before(async () => {
     harness = await startHarness();
-    for (const [name, scheme] of [
-      ["n1", "toy-scheme"],
-      ["n2", "toy-liar"],
-      ["n3", "toy-scheme"],
-    ] as const) {
+    const schemes = { n1: "toy-scheme", n2: "toy-liar", n3: "toy-scheme" };
+    const started = Object.entries(schemes).map(async ([name, scheme]) => {
       const known = new URL(`${scheme}.js`, import.meta.url);
       await spawnNodeWith(known, await harness.configure(name)).logged('"serving"');
-    }
+    });
+    await Promise.all(started);
     client = await SchemeClient.open(harness, toy);
   });
   after(async () => {
@@ -37,14 +37,14 @@ describe("a scheme that is new", function () {
     await harness.stop();
   });
 
-  it("deals a key, and tests it although one node lies", async () => {
+  step("deals a key, and tests it although one node lies", async () => {
     record = await client.makeKey([how.encoding], [how.hash]);
     expect(record).to.deep.include({ state: "active" });
     expect(record.proposal).to.include({ algorithm: "toy", scheme: "hashes" });
     expect(record.dealing.holders).to.deep.equal([1, 2, 3]);
   });
 
-  it("signs, each attempt by itself", async () => {
+  step("signs, each attempt by itself", async () => {
     const key = client.bus.keys.key(record);
     const digests = Array.from({ length: 20 }, (_, i) =>
       createHash("sha256").update(`data ${i}`).digest(),
@@ -55,13 +55,13 @@ describe("a scheme that is new", function () {
     }
   });
 
-  it("has the liar named, with evidence", async () => {
+  step("has the liar named, with evidence", async () => {
     const { book } = client.bus;
     await eventually("a culprit", () => book.isCulprit("n2") || undefined);
     expect(book.isCulprit("n1") || book.isCulprit("n3")).to.equal(false);
   });
 
-  it("is audited: all signatures are made again, and only the liar is found", async () => {
+  step("is audited: all signatures are made again, and only the liar is found", async () => {
     await client.bus.book.idle();
     const history = liveHistory(await harness.connect("aud"));
     const { findings, codes, summary } = await auditedSource(history, harness.cluster);

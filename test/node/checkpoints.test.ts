@@ -48,10 +48,13 @@ const rootOf = (hashes: readonly string[]): string => {
 const upTo = (size: number): string[] => Array.from({ length: size }, (_, at) => hashOf(at + 1));
 
 let dir: string;
-beforeEach(() => (dir = mkdtempSync(join(tmpdir(), "thsm-checkpoints-"))));
-afterEach(() => rm(dir, { recursive: true, force: true }));
+function useDirectory(): void {
+  beforeEach(() => (dir = mkdtempSync(join(tmpdir(), "thsm-checkpoints-"))));
+  afterEach(() => rm(dir, { recursive: true, force: true }));
+}
 
 describe("the file of what the stream held", () => {
+  useDirectory();
   it("gives back what was written, in whatever order, and nothing of what a crash has torn", async () => {
     const path = join(dir, "requests");
     const file = await LeafFile.open({ path, gatherMs: 1, onFailure: unexpected });
@@ -77,6 +80,7 @@ describe("the file of what the stream held", () => {
 });
 
 describe("the record of requests", () => {
+  useDirectory();
   const openLog = (onNext = (): void => undefined): Promise<RequestLog> =>
     RequestLog.open({
       gatherMs: 1,
@@ -142,6 +146,7 @@ describe("the record of requests", () => {
 });
 
 describe("a node's checkpoints", () => {
+  useDirectory();
   const { cluster } = new HistoryBuilder();
   const key = new IdentityKey(new Uint8Array(32).fill(3));
   const noteKey = nodeNoteKey(cluster.name, "ada", key.publicKey);

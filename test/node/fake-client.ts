@@ -11,12 +11,11 @@ import { signMessage, type SignedMessage, type StoredMessage } from "../../src/s
 import type { KeyEvent, KeyProposed, KeyReady } from "../../src/streams/keys.js";
 import { readKeyEvent, readShare, verifySender } from "../../src/streams/open.js";
 import { Publisher } from "../../src/streams/publish.js";
-import { StreamReader } from "../../src/streams/read.js";
+import { StreamReader, type Entry } from "../../src/streams/read.js";
 import type { SignRequest } from "../../src/streams/requests.js";
 import { sealShare } from "../../src/streams/sealing.js";
 import type { ShareMessage } from "../../src/streams/shares.js";
 import {
-  allKeys,
   formatSubject,
   streamNames,
   type Spot,
@@ -112,8 +111,6 @@ export class FakeClient {
     ready: KeyReady,
     changes: { party?: number; plain?: Uint8Array; client?: string; proposal?: string } = {},
   ): Promise<void> {
-    const share = key.shares[ready.party - 1];
-    if (share === undefined) throw new Error(`no party ${ready.party}`);
     const sealed = await sealShare(
       {
         key: id,
@@ -124,7 +121,7 @@ export class FakeClient {
         proposal: changes.proposal ?? proposal,
         sealingKey: ready.sealingKey,
       },
-      changes.plain ?? serializeKeyShare(share, key.group),
+      changes.plain ?? shareOf(key, ready.party),
     );
     const subject = formatSubject({ kind: "deal", node: ready.node, key: id });
     await this.say(streamNames.deals, subject, sealed);
@@ -184,16 +181,30 @@ export class FakeClient {
 
   /** All verified events of a key. */
   async events(id: string): Promise<KeyEvent[]> {
-    const last = await this.reader.lastSeq(streamNames.keys, allKeys);
+    const next = (from: number): Promise<Entry | undefined> =>
+      this.reader.nextEntry(streamNames.keys, keySubject(id), from);
     const found: KeyEvent[] = [];
-    for await (const entry of this.reader.replay(streamNames.keys, 1, last)) {
-      if (!("message" in entry) || entry.message.subject !== keySubject(id)) continue;
+    for (let entry = await next(1); entry !== undefined; entry = await next(entry.seq + 1)) {
+      if (!("message" in entry)) continue;
       const event = readKeyEvent(entry.message);
       if (event === undefined) continue;
       verifySender(this.#cluster, entry.message, event, "node" in event ? "node" : "client");
       found.push(event);
     }
     return found;
+  }
+
+  /** The types of the nodes' events about a key, in order. */
+  async nodeEventTypes(id: string): Promise<string[]> {
+    return (await this.events(id)).filter((event) => "node" in event).map(({ type }) => type);
+  }
+
+  /** A barrier: resolves when the node has dealt with everything that was published so far. */
+  async settle(key: TestKey, node: string): Promise<void> {
+    const marker = await this.propose(key);
+    await this.event(marker.id, node, "ready");
+    await this.decide("abandoned", marker);
+    await this.event(marker.id, node, "erased");
   }
 
   /** A node's event about a key, the `count`-th of its type. */
@@ -215,7 +226,8 @@ export class FakeClient {
   request(key: string, changes: Partial<SignRequest> = {}): SignRequest {
     const seq = ++this.#seq;
     const { name: client, session } = this;
-    return signRequest({ client, session, seq, key, inputs: [digest(`input ${seq}`)], ...changes });
+    const usual = { inputs: [digest(`input ${seq}`)], expires: timeFromNow(60_000) };
+    return signRequest({ client, session, seq, key, ...usual, ...changes });
   }
 
   /** `spot`: where, if not on a subject of its own. */
@@ -256,6 +268,12 @@ export class FakeClient {
   close(): void {
     this.publisher.close();
   }
+}
+
+export function shareOf(key: TestKey, party: number): Uint8Array {
+  const share = key.shares[party - 1];
+  if (share === undefined) throw new Error(`no party ${party}`);
+  return serializeKeyShare(share, key.group);
 }
 
 export function keySubject(key: string): string {

@@ -4,7 +4,7 @@
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
-import { readFile } from "node:fs/promises";
+import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
@@ -39,6 +39,8 @@ export interface Harness extends TestCluster {
   /** A client that is connected. */
   client: (name: string) => Promise<FakeClient>;
   dataDir: (name: string) => string;
+  /** The files that a node has of a key. */
+  keyFiles: (name: string, key: string) => Promise<string[]>;
   /** What a node that does not run has journaled and not published: it died in between. */
   journal: (
     name: string,
@@ -70,6 +72,8 @@ export async function startHarness(nodes: readonly string[] = nodeNames): Promis
       return client;
     },
     dataDir,
+    keyFiles: async (name, key) =>
+      (await readdir(join(dataDir(name), "keys"))).filter((file) => file.includes(key)),
     async journal(name, stream, subject, body) {
       const options = {
         key: test.key(name),
@@ -154,6 +158,12 @@ export function spawnNode(config: string, ...args: string[]): NodeProcess {
 /** The same, started by another program that becomes it. */
 export function spawnNodeBy(launcher: readonly string[], config: string): NodeProcess {
   return watched([...launcher, process.execPath, ...asInstalled(main), "--config", config]);
+}
+
+/** One whose clock is `ms` ahead, from its start or from SIGUSR2 on. */
+export function spawnNodeAhead(config: string, ms: number, on: "start" | "signal"): NodeProcess {
+  const preload = new URL(`clock-ahead.js?ms=${ms}&on=${on}`, import.meta.url).href;
+  return watched([process.execPath, "--import", preload, ...asInstalled(main), "--config", config]);
 }
 
 /** One that has loaded this module first, in each of its threads. */

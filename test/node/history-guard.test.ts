@@ -2,12 +2,13 @@ import { expect } from "chai";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
+import { setImmediate as turn } from "node:timers/promises";
 import { silentLogger } from "../../src/log.js";
 import { acceptHistory, HistoryGuard } from "../../src/node/history-guard.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import type { Entry, StreamReader, StreamState } from "../../src/streams/read.js";
 import { failure } from "../support/errors.js";
+import { VirtualClock } from "../support/virtual-clock.js";
 
 const hashOf = (text: string): string => Buffer.from(text).toString("hex").padEnd(64, "0");
 
@@ -26,6 +27,7 @@ function message(seq: number, text: string): StoredMessage {
 }
 
 describe("the guard of history", () => {
+  const clock = new VirtualClock();
   let dataDir: string;
   let states: Record<string, StreamState | undefined>;
   let keys: Map<number, string>;
@@ -162,6 +164,7 @@ describe("the guard of history", () => {
   });
 
   it("takes no server's word at once, and lets answers wait until it is sure", async () => {
+    clock.install();
     const guard = await open(5000);
     guard.see(message(5, "a request"));
     await guard.compare(reader, newest);
@@ -171,9 +174,10 @@ describe("the guard of history", () => {
     await guard.compare(reader, newest);
     let isSure = false;
     const sure = guard.sure().then(() => (isSure = true));
-    await sleep(50);
+    await clock.advance(2000);
     expect([isSure, guard.breach]).to.deep.equal([false, undefined]);
     states["THSM_REQ"] = right;
+    await clock.advance(500);
     await sure;
     expect(guard.breach).to.equal(undefined);
   });
@@ -185,7 +189,7 @@ describe("the guard of history", () => {
       ...reader,
       state: async (stream) => {
         most = Math.max(most, ++now);
-        await sleep(5);
+        await turn();
         now -= 1;
         return await reader.state(stream);
       },

@@ -1,6 +1,5 @@
 import { mkdir, readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import { readNodeConfig } from "../../src/node/config.js";
 import { HsmError } from "../../src/errors.js";
@@ -104,12 +103,10 @@ describe("thsm-node", function () {
     const config = await harness.configure("n3");
     await harness.server.stop();
     const impatient = spawnNode(config);
-    await impatient.logged('"starting"');
-    await sleep(100);
+    await impatient.logged("cannot connect to NATS");
     expect(await impatient.stop()).to.equal(0);
     const patient = spawnNode(config);
-    await patient.logged('"starting"');
-    await sleep(500);
+    await patient.logged("cannot connect to NATS");
     expect(patient.child.exitCode).to.equal(null);
     await harness.server.restart();
     await patient.logged('"serving"');

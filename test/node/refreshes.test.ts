@@ -3,7 +3,6 @@ import { createHash } from "node:crypto";
 import { mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import type { NatsConnection } from "nats";
 import { HsmError } from "../../src/errors.js";
@@ -64,6 +63,8 @@ interface Node {
   hear(...messages: readonly StoredMessage[]): void;
   /** By core NATS. */
   receive(message: ReturnType<typeof signMessage>): void;
+  /** Resolves when it has done all that it will do about what it has heard. */
+  idle(): Promise<void>;
   close(): Promise<void>;
 }
 
@@ -142,6 +143,7 @@ async function startNode(dataDir: string, options: NodeOptions = {}): Promise<No
         data: message.payload,
         headers: messageHeaders(message),
       }),
+    idle: () => custody.idle(),
     async close() {
       await outbox.close();
       await journal.close();
@@ -305,7 +307,7 @@ describe("a node whose key shares are refreshed", () => {
     const dealing = await deal();
     await send(dealing, () => ["AQAB"]);
     node.hear(dealing.record);
-    await sleep(200);
+    await node.idle();
     expect(node.said.map(({ type }) => type)).to.deep.equal(["refresh-ready"]);
     await send(dealing);
     await first("refreshed-accepted");

@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
+import { setImmediate as turn } from "node:timers/promises";
 import { expect } from "chai";
 import { HsmError } from "../../src/errors.js";
 import { silentLogger } from "../../src/log.js";
@@ -28,6 +28,7 @@ import { numbersOf, testKey } from "../support/keys.js";
 import { digest } from "./fake-client.js";
 import { signRequest } from "../support/requests.js";
 import { memoryCluster, storedMessage } from "./memory-cluster.js";
+import { eventually } from "../support/eventually.js";
 
 const { cluster, keys } = memoryCluster();
 const dealt = testKey(1024);
@@ -300,7 +301,8 @@ describe("the request handler", () => {
     for (const message of begun) {
       handler.handle({ message, ack: () => acknowledged++, retry: () => undefined });
     }
-    await sleep(0);
+    await eventually("the early acknowledgements", () => acknowledged >= 100);
+    await turn();
     expect(acknowledged).to.equal(100);
     release();
     await handler.idle();

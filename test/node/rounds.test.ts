@@ -13,6 +13,7 @@ import { bootOf, receiptOf, signWords, type SignedWords } from "../../src/stream
 import { parseSubject } from "../../src/streams/subjects.js";
 import { rejection } from "../support/errors.js";
 import { memoryCluster, type MemberName } from "./memory-cluster.js";
+import { VirtualClock } from "../support/virtual-clock.js";
 
 const { cluster, keys } = memoryCluster();
 const names = ["n1", "n2", "n3"] as const;
@@ -87,7 +88,14 @@ const textsOf = (said: readonly SignedWords[]): string[] =>
 describe("a round", function () {
   this.timeout(30_000);
   let bus: Bus;
-  beforeEach(() => (bus = new Bus()));
+  const clock = new VirtualClock();
+  beforeEach(() => {
+    clock.install();
+    bus = new Bus();
+  });
+  /** Time passes only when no message is under way, so that nobody is late by chance. */
+  const test = (title: string, body: () => Promise<void>): void =>
+    void it(title, () => clock.run(body()));
 
   const all = async (request: string): Promise<void> => {
     const said = await Promise.all(names.map((node) => bus.exchange(node, request)));
@@ -96,7 +104,7 @@ describe("a round", function () {
     for (const other of others) expect(other).to.deep.equal(first);
   };
 
-  it("tells all nodes the same, with one message to each other one", async () => {
+  test("tells all nodes the same, with one message to each other one", async () => {
     await all(anyRequest());
     expect(bus.sent.map(({ from, to, how }) => `${from} ${to} ${how}`)).to.have.members([
       "n1 n2 say",
@@ -108,7 +116,7 @@ describe("a round", function () {
     ]);
   });
 
-  it("goes on when messages come twice, late, or before the request", async () => {
+  test("goes on when messages come twice, late, or before the request", async () => {
     const held: Sent[] = [];
     bus.way = (sent) => {
       held.unshift(sent);
@@ -124,7 +132,7 @@ describe("a round", function () {
     expect(said[2]).to.deep.equal(said[0]);
   });
 
-  it("gets what was lost from whoever has it, also when its sender is silent to some", async () => {
+  test("gets what was lost from whoever has it, also when its sender is silent to some", async () => {
     // n3 speaks to n1 alone, and answers no question of n2.
     bus.way = (sent) => (sent.from === "n3" && sent.to === "n2" ? [] : [sent]);
     await all(anyRequest());
@@ -133,7 +141,7 @@ describe("a round", function () {
     ).to.equal(true);
   });
 
-  it("ends when a node says nothing, and names it", async () => {
+  test("ends when a node says nothing, and names it", async () => {
     const request = anyRequest();
     const ended = ["n1", "n2"].map((node) => rejection(bus.exchange(node, request), RoundError));
     for (const { parties, message } of await Promise.all(ended)) {
@@ -142,7 +150,7 @@ describe("a round", function () {
     }
   });
 
-  it("goes on without one who is late, where so many are enough", async () => {
+  test("goes on without one who is late, where so many are enough", async () => {
     const request = anyRequest();
     const said = ["n1", "n2"].map((node) => bus.exchange(node, request, [randomBytes(64)], 2));
     for (const one of await Promise.all(said)) {
@@ -150,14 +158,14 @@ describe("a round", function () {
     }
   });
 
-  it("waits no longer than others take lately", async () => {
+  test("waits no longer than others take lately", async () => {
     for (let i = 0; i < 8; i++) await all(anyRequest());
-    const startMs = performance.now();
+    const startMs = clock.elapsedMs;
     await rejection(bus.exchange("n1", anyRequest()), RoundError);
-    expect(performance.now() - startMs).to.be.within(200, 1500);
+    expect(clock.elapsedMs - startMs).to.be.within(200, 1500);
   });
 
-  it("is held once about a request: nobody says two different things", async () => {
+  test("is held once about a request: nobody says two different things", async () => {
     const request = anyRequest();
     await all(request);
     const { parties } = await rejection(bus.exchange("n1", request), RoundError);
@@ -166,17 +174,16 @@ describe("a round", function () {
     expect(new Set(own)).to.have.property("size", 1);
   });
 
-  it("is repeated for as long as somebody may wait for it, and not kept when all have had their time", async () => {
+  test("is repeated for as long as somebody may wait for it, and not kept when all have had their time", async () => {
     const [whole, broken] = [anyRequest(), anyRequest()];
     await all(whole);
     await Promise.all(["n1", "n2"].map((node) => bus.exchange(node, broken, undefined, 2)));
     const said = bus.sent.filter(({ from, to, how }) => `${from} ${to} ${how}` === "n2 n1 say");
+    const saidMs = clock.elapsedMs;
     /** How many words n1 repeats, of either round, so much later. */
     const repeatedAfter = async (ms: number): Promise<number[]> => {
-      const now = performance.now() + ms;
-      performance.now = () => now;
+      clock.elapsedMs = saidMs + ms;
       bus.rounds.get("n1")?.forgetExpired();
-      Reflect.deleteProperty(performance, "now");
       const counts = [];
       for (const one of said.slice(0, 2)) {
         const before = bus.sent.length;
@@ -191,7 +198,7 @@ describe("a round", function () {
     expect((await rejection(bus.exchange("n1", whole), RoundError)).message).to.contain("before");
   });
 
-  it("takes words from nobody but the node that signed them, and the first of its words", async () => {
+  test("takes words from nobody but the node that signed them, and the first of its words", async () => {
     const request = anyRequest();
     const say = (by: MemberName, node: string, about = request): void => {
       const words = [toBase64url(randomBytes(64))];
@@ -209,7 +216,7 @@ describe("a round", function () {
     expect(bus.ignored.get("n1")?.take()).to.deep.equal(["ERR_UNKNOWN_SENDER 3"]);
   });
 
-  it("rests on nothing whose receipt proves nothing: who signs other bytes makes nobody look guilty", async () => {
+  test("rests on nothing whose receipt proves nothing: who signs other bytes makes nobody look guilty", async () => {
     const request = anyRequest();
     const words = [toBase64url(randomBytes(64))];
     // What `signWords` signs, in another order.
@@ -224,7 +231,7 @@ describe("a round", function () {
     expect(bus.ignored.get("n1")?.take()).to.deep.equal(["ERR_INVALID_SIGNATURE 1"]);
   });
 
-  it("leaves out who says more or fewer words than there are inputs", async () => {
+  test("leaves out who says more or fewer words than there are inputs", async () => {
     const request = anyRequest();
     const two = [randomBytes(64), randomBytes(64)];
     const wrong = rejection(bus.exchange("n3", request, two), RoundError);

@@ -1,11 +1,11 @@
 import { createHash } from "node:crypto";
-import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import { HsmError } from "../../src/errors.js";
 import { SigningPool, type PoolKey, type ShareJob } from "../../src/node/signing-pool.js";
 import { encodeMessage, serializeKeyShare, ShareSigner, ShoupKey } from "../../src/scheme/index.js";
 import { testKey } from "../support/keys.js";
 import { rejection } from "../support/errors.js";
+import { replacements } from "../support/replace.js";
 
 const dealt = testKey(2048);
 const [share] = dealt.shares;
@@ -20,6 +20,7 @@ const messages = Array.from({ length: 64 }, (_, i) =>
 
 describe("the signing pool", function () {
   this.timeout(120_000);
+  const replace = replacements();
   let pool: SigningPool;
   let key: PoolKey;
   beforeEach(() => {
@@ -151,9 +152,9 @@ describe("the signing pool", function () {
 
   it("signs nothing with a key that is erased", async () => {
     // The main thread has met it, too, and has rested from that.
-    const beganMs = performance.now();
     await pool.sign(job(1));
-    await sleep(performance.now() - beganMs + 10);
+    const now = performance.now.bind(performance);
+    replace.value(performance, "now", () => now() + 3_600_000);
     await pool.sign(job(4));
     await pool.eraseKey(key);
     expect(new Uint8Array(key.material.share).every((byte) => byte === 0)).to.equal(true);

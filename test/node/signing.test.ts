@@ -28,6 +28,7 @@ import { digest, type FakeClient, type ProposedKey } from "./fake-client.js";
 import { randomId, timeFromNow } from "../support/ids.js";
 import { eventually } from "../support/eventually.js";
 import { startHarness, startServing, type Harness, type NodeProcess } from "./harness.js";
+import { auditorName } from "../support/cluster.js";
 
 const dealt = testKey(1024);
 
@@ -47,8 +48,10 @@ describe("a node that serves", function () {
       harness.client("bob"),
       harness.client("eve"),
     ]);
-    first = await startServing(await harness.configure("n1"));
-    await startServing(await harness.configure("n2", "workers = 2"));
+    [first] = await Promise.all([
+      harness.configure("n1").then(startServing),
+      harness.configure("n2", "workers = 2").then(startServing),
+    ]);
     key = await alice.establish(dealt, ["n1", "n2"]);
   });
   after(() => harness.stop());
@@ -57,6 +60,7 @@ describe("a node that serves", function () {
     const data = Buffer.from("a record set");
     const inputs = [toHex(createHash("sha256").update(data).digest())];
     const one = await alice.ask(key.id, { inputs }, "n1");
+    const reqSeq = alice.reader.reached(streamNames.requests);
     const two = await eventually("n2", () => alice.answerOf("n2", one.request));
     const shares = [one, two].map(({ share }) =>
       parseSignatureShare(
@@ -68,7 +72,7 @@ describe("a node that serves", function () {
     const signature = combine(dealt.group, encoded("sha256", inputs[0] ?? ""), shares);
     const publicKey = createPublicKey(privateKeyOf(dealt));
     expect(verify("sha256", data, publicKey, signature)).to.equal(true);
-    expect(one.share).to.include({ kind: "shares", party: 1, reqSeq: 1 });
+    expect(one.share).to.include({ kind: "shares", party: 1, reqSeq });
     expect(one.share.proofs).to.equal(undefined);
   });
 
@@ -223,7 +227,7 @@ describe("a node that serves", function () {
     const testDigest = (): string =>
       toHex(createHash("sha256").update(`thsm/v1 test\0${proposed.proposal}`).digest());
 
-    before(async () => {
+    beforeEach(async () => {
       proposed = await alice.propose(dealt, { minimum: 2 });
       await alice.deal(proposed, await alice.event(proposed.id, "n1", "ready"));
       await alice.event(proposed.id, "n1", "accepted");
@@ -285,6 +289,7 @@ describe("a node that serves", function () {
     };
 
     it("by junk, forgeries and strangers, and counts them", async () => {
+      const earlier = (await ignoredCounts(harness)).length;
       const well = eve.request(key.id);
       const stolen = alice.signed(alice.request(key.id));
       await store("", {});
@@ -310,9 +315,7 @@ describe("a node that serves", function () {
       expect(share.kind).to.equal("shares");
       expect(first.child.exitCode).to.equal(null);
       await first.stop();
-      const event = await lastAudit(harness);
-      expect(event).to.include({ type: "ignored", node: "n1" });
-      const counts = event?.type === "ignored" ? event.counts.join(" ") : "";
+      const counts = (await ignoredCounts(harness)).slice(earlier).join(" ");
       for (const code of [
         "ERR_INVALID_MESSAGE",
         "ERR_INVALID_SIGNATURE",
@@ -349,7 +352,7 @@ describe("a node that serves", function () {
       await alice.send(request);
       const alive = alice.request(key.id);
       await alice.send(alive);
-      await new Promise((resolve) => setTimeout(resolve, 300));
+      await eventually("its expiry", () => Date.now() > Date.parse(request.expires));
       first = await startServing(await harness.configure("n1"));
       await eventually("the answer", () => alice.answerOf("n1", alive));
       expect(await alice.answerOf("n1", request)).to.equal(undefined);
@@ -408,11 +411,16 @@ function signatureHeader({ signature }: SignedMessage): { "Thsm-Sig": string } {
   return { "Thsm-Sig": signature };
 }
 
-async function lastAudit(harness: Harness): Promise<ReturnType<typeof readAuditEvent>> {
-  const reader = new StreamReader(await harness.connect("n1"));
-  const message = await reader.last(
-    streamNames.audit,
-    formatSubject({ kind: "node-audit", node: "n1" }),
-  );
-  return message === undefined ? undefined : readAuditEvent(message);
+/** All that n1 has reported as ignored. It reports once a minute and when it stops, with checkpoints in between. */
+async function ignoredCounts(harness: Harness): Promise<string[]> {
+  const reader = new StreamReader(await harness.connect(auditorName));
+  const subject = formatSubject({ kind: "node-audit", node: "n1" });
+  const last = await reader.lastSeq(streamNames.audit, subject);
+  const counts: string[] = [];
+  for await (const entry of reader.replay(streamNames.audit, 1, last)) {
+    if (!("message" in entry) || entry.message.subject !== subject) continue;
+    const event = readAuditEvent(entry.message);
+    if (event?.type === "ignored") counts.push(...event.counts);
+  }
+  return counts;
 }

@@ -1,7 +1,6 @@
 /** A node whose consumer has no leader, as for seconds after a NATS server was lost. */
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import { HsmError } from "../../src/errors.js";
 import { silentLogger } from "../../src/log.js";
@@ -10,9 +9,11 @@ import { eventually } from "../support/eventually.js";
 import { testKey } from "../support/keys.js";
 import { NatsProxy } from "../support/proxy.js";
 import { startHarness, startServing, type Harness } from "./harness.js";
+import { VirtualClock } from "../support/virtual-clock.js";
 
 describe("requests that no consumer delivers", function () {
   this.timeout(60_000);
+  const clock = new VirtualClock();
   let harness: Harness;
   let proxy: NatsProxy;
   let isSilent = false;
@@ -51,7 +52,7 @@ describe("requests that no consumer delivers", function () {
     isSilent = true;
     const asked = [await alice.ask(key.id), await alice.ask(key.id)];
     isSilent = false;
-    await eventually("the consumer", () => deliveries >= asked.length || undefined, 20_000);
+    await eventually("the consumer", () => deliveries >= asked.length);
     await alice.ask(key.id);
     for (const { request, message } of asked) {
       expect((await alice.answerOf("n1", request))?.message.hash).to.equal(message.hash);
@@ -59,6 +60,7 @@ describe("requests that no consumer delivers", function () {
   });
 
   it("are left to the consumer where nodes may not read the stream", async () => {
+    clock.install();
     let asked = 0;
     const undelivered = new UndeliveredRequests({
       reader: {
@@ -74,7 +76,7 @@ describe("requests that no consumer delivers", function () {
     });
     for (let i = 0; i < 3; i++) {
       undelivered.silent(true);
-      await sleep(1);
+      await clock.advance(1000);
     }
     expect(asked).to.equal(1);
   });

@@ -5,12 +5,18 @@ import type { NatsConnection } from "nats";
 import type { HsmErrorCode } from "../../src/errors.js";
 import { silentLogger } from "../../src/log.js";
 import { connectBus } from "../../src/streams/connection.js";
-import { Publisher, PublishError } from "../../src/streams/publish.js";
+import {
+  Publisher,
+  PublishError,
+  type PublishLimits,
+  type Stored,
+} from "../../src/streams/publish.js";
 import { StreamReader } from "../../src/streams/read.js";
 import { startCluster, type TestCluster } from "../support/cluster.js";
 import { failure } from "../support/errors.js";
 import { NatsProxy } from "../support/proxy.js";
 import { request } from "./messages.js";
+import { settled, VirtualClock } from "../support/virtual-clock.js";
 
 /** An answer without payload is a status line; "silence" is none. */
 interface Spoken {
@@ -25,6 +31,7 @@ const refused = (err_code: number, code: number, description: string): Spoken =>
 const noLeader: Answer = { headers: "NATS/1.0 503\r\n\r\n" };
 
 describe("an answer to a message", () => {
+  const clock = new VirtualClock();
   let cluster: TestCluster;
   let proxy: NatsProxy;
   let connection: NatsConnection;
@@ -32,9 +39,10 @@ describe("an answer to a message", () => {
   /** Given in the stream's place; behind them the stream answers itself. */
   let answers: Answer[];
   let ids: string[];
+  let hasReachedStream: boolean;
 
   before(async () => {
-    cluster = await startCluster();
+    cluster = await startCluster({ nodes: ["n1", "n2"] });
     proxy = await NatsProxy.start(cluster.server.url);
     connection = await connectBus({
       servers: [`nats://127.0.0.1:${proxy.port}`],
@@ -43,11 +51,11 @@ describe("an answer to a message", () => {
       log: silentLogger,
       timeoutMs: 20_000,
     });
-    publisher = new Publisher(connection, new StreamReader(connection), "alice");
     proxy.lie = (packet, link) => {
       if (packet.way === "down" || !packet.subject.startsWith("thsm.v1.req.")) return [packet];
       ids.push(/Nats-Msg-Id: *(\S+)/.exec(packet.headers)?.[1] ?? "");
       const answer = answers.shift();
+      hasReachedStream = answer === undefined;
       if (answer === undefined) return [packet];
       if (answer === "silence") return [];
       const { headers = "", body } = answer;
@@ -56,17 +64,29 @@ describe("an answer to a message", () => {
       return [];
     };
   });
-  beforeEach(() => ([answers, ids] = [[], []]));
+  beforeEach(() => {
+    [answers, ids, hasReachedStream] = [[], [], false];
+    clock.install();
+    publisher = new Publisher(connection, new StreamReader(connection), "alice");
+  });
+  afterEach(() => publisher.close());
   after(async () => {
-    publisher.close();
     await connection.close();
     proxy.close();
     await cluster.stop();
   });
 
-  async function mayBeStored(code: HsmErrorCode, timeoutMs?: number): Promise<boolean> {
-    const options = timeoutMs === undefined ? {} : { timeoutMs };
-    const error = await failure(publisher.publish(request(cluster.key("alice")), options), code);
+  /** Time passes only between tries, so that the publisher has every answer before its next step. */
+  async function publish(options: PublishLimits = {}): Promise<Stored> {
+    const stored = publisher.publish(request(cluster.key("alice")), options);
+    for (const isOver = settled(stored); ; await clock.advance(100)) {
+      await connection.flush();
+      if (isOver() || hasReachedStream) return await stored;
+    }
+  }
+
+  async function mayBeStored(code: HsmErrorCode, stored: Promise<Stored>): Promise<boolean> {
+    const error = await failure(stored, code);
     if (!(error instanceof PublishError)) throw error;
     return error.mayBeStored;
   }
@@ -92,8 +112,7 @@ describe("an answer to a message", () => {
   for (const [name, answer] of Object.entries(passing)) {
     it(`that passes is asked for again: ${name}`, async () => {
       answers = [answer, answer];
-      const message = request(cluster.key("alice"));
-      const { seq } = await publisher.publish(message);
+      const { seq } = await publish();
       expect(seq).to.be.above(0);
       expect(ids).to.have.lengthOf(3);
       expect(new Set(ids)).to.have.lengthOf(1);
@@ -110,30 +129,33 @@ describe("an answer to a message", () => {
   for (const [name, answer, code] of final) {
     it(`that is final ends it, and rules storage out: ${name}`, async () => {
       answers = [answer];
-      expect(await mayBeStored(code)).to.equal(false);
+      const stored = publisher.publish(request(cluster.key("alice")));
+      expect(await mayBeStored(code, stored)).to.equal(false);
       expect(ids).to.have.lengthOf(1);
     });
   }
 
   it("that is final does not speak for an earlier try without an answer", async () => {
     answers = ["silence", refused(10054, 400, "message size exceeds maximum allowed")];
-    expect(await mayBeStored("ERR_BROKER")).to.equal(true);
+    expect(await mayBeStored("ERR_BROKER", publish())).to.equal(true);
   });
 
   it("that does not come leaves open whether the message is stored", async () => {
     answers = ["silence"];
-    expect(await mayBeStored("ERR_BROKER_UNREACHABLE", 300)).to.equal(true);
+    expect(await mayBeStored("ERR_BROKER_UNREACHABLE", publish({ timeoutMs: 300 }))).to.equal(true);
   });
 
   it("by which nobody took a try rules storage out at the deadline", async () => {
     answers = Array.from({ length: 9 }, () => noLeader);
-    expect(await mayBeStored("ERR_BROKER_UNREACHABLE", 300)).to.equal(false);
+    expect(await mayBeStored("ERR_BROKER_UNREACHABLE", publish({ timeoutMs: 300 }))).to.equal(
+      false,
+    );
   });
 
   it("by which a repeat is in process for seconds brings the message in by another id", async () => {
     const lost = refused(10158, 409, "duplicate message id is in process");
     answers = Array.from({ length: 9 }, () => lost);
-    const { seq } = await publisher.publish(request(cluster.key("alice")));
+    const { seq } = await publish();
     expect(seq).to.be.above(0);
     expect(ids.at(-1)).to.equal(`${ids[0]}.1`);
   });

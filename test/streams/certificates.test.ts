@@ -3,7 +3,7 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { createServer, type AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
+import { setImmediate as turn } from "node:timers/promises";
 import { expect } from "chai";
 import { Authority } from "../../src/deployment/tls.js";
 import { endingServers } from "../../src/streams/certificates.js";
@@ -12,6 +12,11 @@ describe("a look at a NATS server's certificate", () => {
   it("outlives a server that greets and then says nothing more", async () => {
     const dir = await mkdtemp(join(tmpdir(), "thsm-certificates-"));
     const server = createServer((socket) => socket.write("INFO {}\r\n")).listen(0, "127.0.0.1");
+    const hungUp = new Promise((resolve) => {
+      server.on("connection", (socket) =>
+        socket.on("error", resolve).on("close", resolve).resume(),
+      );
+    });
     after(async () => {
       server.close();
       await rm(dir, { recursive: true });
@@ -24,7 +29,8 @@ describe("a look at a NATS server's certificate", () => {
     const { port } = server.address() as AddressInfo;
     const files = { caFile: certFile, certFile, keyFile };
     expect(await endingServers([`tls://127.0.0.1:${port}`], files, 300)).to.deep.equal([]);
-    // An error that nobody waits for comes a moment later.
-    await sleep(50);
+    // An error that nobody waits for comes when the socket closes.
+    await hungUp;
+    await turn();
   });
 });

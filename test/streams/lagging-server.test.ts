@@ -14,18 +14,20 @@ import { startCluster, type TestCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
 import { failure } from "../support/errors.js";
 import { keyMessage } from "./messages.js";
+import { VirtualClock } from "../support/virtual-clock.js";
 
 const stream = streamNames.keys;
 const nowhere = 1_000_000;
 
 describe("reading from a server that is behind the others", () => {
+  const clock = new VirtualClock();
   let cluster: TestCluster;
   let connection: NatsConnection;
   let reader: StreamReader;
   let publisher: Publisher;
 
   before(async () => {
-    cluster = await startCluster();
+    cluster = await startCluster({ nodes: ["n1", "n2"] });
   });
   after(() => cluster.stop());
   beforeEach(async () => {
@@ -74,9 +76,11 @@ describe("reading from a server that is behind the others", () => {
     const last = await publish(1);
     const publishIt = connection.publish.bind(connection);
     connection.publish = () => void (connection.publish = publishIt);
-    const startMs = performance.now();
-    expect((await reader.at(stream, last))?.seq).to.equal(last);
-    expect(performance.now() - startMs).to.be.below(1800);
+    clock.install();
+    const entry = reader.at(stream, last);
+    // The first question times out only after two seconds.
+    await clock.advance(1000);
+    expect((await entry)?.seq).to.equal(last);
   });
 
   it("says so when there is no other server", async () => {
@@ -97,6 +101,8 @@ describe("reading from a server that is behind the others", () => {
 
     beforeEach(async () => {
       applied = [];
+      // Its periodic poll never fires, and so finds nothing in place of what is tested.
+      clock.install();
       follower = new StreamFollower({
         connection,
         reader,
@@ -105,6 +111,7 @@ describe("reading from a server that is behind the others", () => {
         log: silentLogger,
         apply: ({ seq }) => void applied.push(seq),
       });
+      clock.uninstall();
       await follower.catchUp();
     });
     afterEach(() => follower.close());
@@ -123,7 +130,7 @@ describe("reading from a server that is behind the others", () => {
       // The end that it is told is the old one: only a second look finds the message.
       lag(before, 1);
       await storeElsewhere();
-      await eventually("the event", () => applied.at(-1) === before + 1 || undefined, 4000);
+      await eventually("the event", () => applied.at(-1) === before + 1);
     });
 
     it("has caught up only with what this process has stored", async () => {

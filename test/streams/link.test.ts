@@ -1,31 +1,36 @@
 /** Which server a connection stays with, and which it leaves for another one. */
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import type { NatsConnection } from "nats";
 import { silentLogger } from "../../src/log.js";
-import { connectBus } from "../../src/streams/connection.js";
+import { connectBus, isConnected } from "../../src/streams/connection.js";
+import { dialMs } from "../../src/streams/link.js";
 import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader } from "../../src/streams/read.js";
 import { startCluster, type TestCluster } from "../support/cluster.js";
 import { Gate } from "../support/gate.js";
 import { NatsProxy } from "../support/proxy.js";
 import { request } from "./messages.js";
+import { settled, VirtualClock } from "../support/virtual-clock.js";
 
 describe("a connection to one of three servers", function () {
   this.timeout(60_000);
+  const clock = new VirtualClock();
+  const silent = new Set<Gate>();
   let cluster: TestCluster;
   let gates: Gate[];
   let connection: NatsConnection;
   let publisher: Publisher;
 
   before(async () => {
-    cluster = await startCluster();
+    cluster = await startCluster({ nodes: ["n1", "n2"] });
   });
   after(() => cluster.stop());
   beforeEach(async () => {
     // Three ways to one server: it is the connection that is tried here.
     gates = await Promise.all([0, 1, 2].map(() => Gate.open(cluster.server.url)));
+    silent.clear();
+    clock.install();
   });
   afterEach(async () => {
     publisher.close();
@@ -33,60 +38,101 @@ describe("a connection to one of three servers", function () {
     for (const gate of gates) gate.close();
   });
 
+  function shut(...some: (Gate | undefined)[]): void {
+    for (const gate of some.filter((one) => one !== undefined)) {
+      gate.shut();
+      silent.add(gate);
+    }
+  }
+  function reopen(...some: (Gate | undefined)[]): void {
+    for (const gate of some.filter((one) => one !== undefined)) {
+      gate.reopen();
+      silent.delete(gate);
+    }
+  }
+  const dials = (of: Iterable<Gate>): number => [...of].reduce((sum, { count }) => sum + count, 0);
+
+  /** Lets one dial timeout pass for each dial to a silent server, and no other time. */
+  async function pastSilentServers(work: Promise<unknown>, before = 0): Promise<void> {
+    const isOver = settled(work);
+    for (let seen = before; !isOver(); seen++) {
+      await clock.until("a connection", () => isOver() || dials(silent) > seen);
+      if (!isOver()) await clock.advance(dialMs);
+    }
+    await work;
+  }
+
+  /** Lets the gates' delays and the library's pauses between dials pass, but no dial timeout. */
+  async function pastShortWaits(work: Promise<unknown>): Promise<void> {
+    for (const isOver = settled(work); ; await clock.advance(clock.nextTimeoutMs)) {
+      await clock.until("a result or a short wait", () => isOver() || clock.nextTimeoutMs < 500);
+      if (isOver()) break;
+    }
+    await work;
+  }
+
+  const publish = (body = {}): Promise<unknown> =>
+    publisher.publish(request(cluster.key("alice"), body));
+
   async function connectTo(servers: readonly string[]): Promise<void> {
     const loginFile = join(cluster.dir, "alice.nk");
     const options = { name: "alice", loginFile, log: silentLogger, timeoutMs: 20_000 };
     connection = await connectBus({ ...options, servers });
     publisher = new Publisher(connection, new StreamReader(connection), "alice");
-    await publisher.publish(request(cluster.key("alice")));
+    await publish();
+  }
+
+  /** Publishes while the present server is silent for three seconds, and then the next ones that are dialled. */
+  async function publishElsewhere(): Promise<void> {
+    const seen = dials(silent);
+    const published = publish();
+    await clock.advance(3000);
+    await pastSilentServers(published, seen);
   }
 
   const urls = (): string[] => gates.map(({ url }) => url);
   const present = (): Gate | undefined =>
     gates.find(({ url }) => url.endsWith(`/${connection.getServer()}`));
 
-  async function publishFor(): Promise<number> {
-    const startMs = performance.now();
-    await publisher.publish(request(cluster.key("alice")));
-    return performance.now() - startMs;
-  }
-
   it("leaves one that is silent after three seconds, for another one", async () => {
     await connectTo(urls());
     const first = present();
-    first?.shut();
-    expect(await publishFor()).to.be.within(2000, 4500);
+    shut(first);
+    const published = publish();
+    await clock.advance(2500);
+    expect([isConnected(connection), present()]).to.have.ordered.members([true, first]);
+    await clock.advance(500);
+    await published;
     expect(present()).to.not.equal(first);
     expect(first?.count).to.equal(1);
   });
 
   it("leaves one that is silent although it has not taken all that was written", async () => {
     await connectTo(urls());
-    present()?.shut();
+    shut(present());
     const long = { text: "x".repeat(60_000) };
-    const stored = Array.from({ length: 200 }, () =>
-      publisher.publish(request(cluster.key("alice"), long)),
-    );
+    const stored = Array.from({ length: 200 }, () => publish(long));
+    await clock.advance(3000);
     await Promise.all(stored);
   });
 
   it("finds the one that is left of three", async () => {
     await connectTo(urls());
     const [second] = gates.filter((gate) => gate !== present());
-    for (const gate of gates) if (gate !== second) gate.shut();
-    expect(await publishFor()).to.be.below(7000);
+    shut(...gates.filter((gate) => gate !== second));
+    await publishElsewhere();
+    expect(clock.elapsedMs).to.be.below(7000);
     expect(present()).to.equal(second);
   });
 
   it("connects at the start although two are silent, and knows them later", async () => {
     const [first, second, third] = gates;
-    first?.shut();
-    second?.shut();
-    await connectTo(urls());
+    shut(first, second);
+    await pastSilentServers(connectTo(urls()));
     expect(present()).to.equal(third);
-    first?.reopen();
-    third?.shut();
-    await publishFor();
+    reopen(first);
+    shut(third);
+    await publishElsewhere();
     expect(present()).to.equal(first);
   });
 
@@ -94,32 +140,40 @@ describe("a connection to one of three servers", function () {
     await connectTo(urls().slice(0, 1));
     const only = present();
     only?.hangUp(3);
+    await pastShortWaits(publish());
     // The three logins would be given 2, 4 and 8 s.
-    expect(await publishFor()).to.be.below(4000);
+    expect(clock.elapsedMs).to.be.below(4000);
     expect(only?.count).to.equal(5);
   });
 
   it("stays with one that is 150 ms away", async () => {
     for (const gate of gates) gate.delayMs = 150;
-    await connectTo(urls());
-    await sleep(6000);
-    expect(gates.reduce((sum, { count }) => sum + count, 0)).to.equal(1);
+    await pastShortWaits(connectTo(urls()));
+    const endMs = clock.elapsedMs + 6000;
+    while (clock.elapsedMs < endMs) await pastShortWaits(connection.flush());
+    expect(dials(gates)).to.equal(1);
   });
 
   it("leaves one whose streams do not answer as soon as another one is there", async () => {
     const isolated = await NatsProxy.start(cluster.server.url);
-    const url = `nats://127.0.0.1:${isolated.port}`;
-    for (const gate of gates) gate.shut();
-    await connectTo([...urls(), url]);
-    // Pings are answered: only what the streams' leaders would say does not come.
-    isolated.lie = (packet) => (packet.subject.startsWith("thsm.v1.req.") ? [] : [packet]);
-    const [link] = isolated.links;
-    const published = publishFor();
-    await sleep(4500);
-    expect([...isolated.links]).to.deep.equal([link]);
-    for (const gate of gates) gate.reopen();
-    expect(await published).to.be.below(8000);
-    expect(present()).to.not.equal(undefined);
-    isolated.close();
+    try {
+      shut(...gates);
+      await pastSilentServers(connectTo([...urls(), `nats://127.0.0.1:${isolated.port}`]));
+      // Pings are answered: only what the streams' leaders would say does not come.
+      isolated.lie = (packet) => (packet.subject.startsWith("thsm.v1.req.") ? [] : [packet]);
+      const [link] = isolated.links;
+      const published = publish();
+      for (let ms = 0; ms < 4500; ms += 500) {
+        await clock.advance(500);
+        await connection.flush();
+      }
+      expect([...isolated.links]).to.deep.equal([link]);
+      // The clock stands still from here on: the search for another server is under way.
+      reopen(...gates);
+      await published;
+      expect(present()).to.not.equal(undefined);
+    } finally {
+      isolated.close();
+    }
   });
 });

@@ -1,10 +1,7 @@
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import type { NatsConnection } from "nats";
 import { provisioner } from "../../src/deployment/nats-permissions.js";
+import { isConnected } from "../../src/streams/connection.js";
 import { signMessage } from "../../src/streams/envelope.js";
 import { provision } from "../../src/streams/provision.js";
 import { Publisher } from "../../src/streams/publish.js";
@@ -12,10 +9,9 @@ import { StreamReader } from "../../src/streams/read.js";
 import { formatSubject, streamNames } from "../../src/streams/subjects.js";
 import { startCluster, testLimits, type TestCluster } from "../support/cluster.js";
 import { failure } from "../support/errors.js";
-import { natsServers, outlastsFullDisk } from "../support/nats-servers.js";
-import { fillDisk, serverOnSmallDisk } from "../support/small-disk.js";
 import { request } from "./messages.js";
 import { randomId } from "../support/ids.js";
+import { eventually } from "../support/eventually.js";
 
 describe("publishing into a stream", () => {
   let cluster: TestCluster;
@@ -28,23 +24,29 @@ describe("publishing into a stream", () => {
     cluster = await startCluster({
       limits: { ...testLimits, audit: 16 * 1024 },
       isWriteOnce: true,
+      nodes: ["n1", "n2"],
     });
     connection = await cluster.connect("alice");
     reader = new StreamReader(connection);
     publisher = new Publisher(connection, reader, "alice");
   });
+  afterEach(() => eventually("the connection", () => isConnected(connection)));
   after(async () => {
     publisher.close();
     await cluster.stop();
   });
 
+  const noticeLoss = (): Promise<unknown> =>
+    eventually("the loss of the server", () => !isConnected(connection));
+
   it("stores 2,000 messages exactly once although the server is killed in the middle", async function () {
     this.timeout(120_000);
+    const { seq: before } = await publisher.publish(request(cluster.key("alice")));
     const messages = Array.from({ length: 2000 }, (_, i) => request(cluster.key("alice"), { i }));
     const stored = messages.map((message) => publisher.publish(message, { timeoutMs: 60_000 }));
     await stored[300];
     await cluster.server.kill();
-    await sleep(300);
+    await noticeLoss();
     await cluster.server.restart();
     const seqs = (await Promise.all(stored)).map(({ seq }) => seq);
     expect(new Set(seqs).size).to.equal(2000);
@@ -52,7 +54,7 @@ describe("publishing into a stream", () => {
     // The requests' own subjects hold what was sent, and the stream holds nothing else.
     const last = await reader.last(streamNames.requests, messages.at(-1)?.subject ?? "");
     expect(last?.hash).to.equal(messages.at(-1)?.hash);
-    expect(Math.max(...seqs)).to.equal(2000);
+    expect(Math.max(...seqs)).to.equal(before + 2000);
   });
 
   it("takes a repeat, also one after the duplicate window, for stored", async () => {
@@ -110,10 +112,8 @@ describe("publishing into a stream", () => {
 
   it("says at once that a login may not publish there", async () => {
     const foreign = request(cluster.key("alice"), {}, "bob");
-    const startedMs = Date.now();
-    const error = await failure(publisher.publish(foreign), "ERR_BROKER");
+    const error = await failure(publisher.publish(foreign, { timeoutMs: 3_600_000 }), "ERR_BROKER");
     expect(error.message).to.include("does not permit");
-    expect(Date.now() - startedMs).to.be.below(10_000);
   });
 
   it("does not believe an acknowledgement of another stream", async () => {
@@ -125,8 +125,9 @@ describe("publishing into a stream", () => {
   it("ends with the caller's AbortSignal, before or during the wait", async () => {
     const abort = new AbortController();
     await cluster.server.stop();
+    await noticeLoss();
     const waiting = publisher.publish(request(cluster.key("alice")), { signal: abort.signal });
-    await sleep(20);
+    expect(publisher.pending).to.equal(1);
     abort.abort();
     await failure(waiting, "ERR_ABORTED");
     const { signal } = abort;
@@ -138,7 +139,7 @@ describe("publishing into a stream", () => {
   it("ends at its deadline, and does not hoard what was given up in an outage", async function () {
     this.timeout(120_000);
     await cluster.server.stop();
-    await sleep(50);
+    await noticeLoss();
     const lost = request(cluster.key("alice"));
     await failure(publisher.publish(lost, { timeoutMs: 300 }), "ERR_BROKER_UNREACHABLE");
     await cluster.server.restart();
@@ -172,12 +173,12 @@ describe("publishing into a stream", () => {
 
 describe("publishing while the streams are still created", () => {
   it("waits for the stream", async () => {
-    const cluster = await startCluster({ isBare: true });
+    const cluster = await startCluster({ isBare: true, nodes: ["n1", "n2"] });
     try {
       const connection = await cluster.connect("alice");
       const publisher = new Publisher(connection, new StreamReader(connection), "alice");
       const stored = publisher.publish(request(cluster.key("alice")));
-      await sleep(300);
+      await eventually("the answer that no stream listens", () => connection.stats().inMsgs > 0);
       await provision(await cluster.connect(provisioner), testLimits, [], 1);
       expect(await stored).to.deep.equal({ seq: 1 });
       publisher.close();
@@ -186,29 +187,3 @@ describe("publishing while the streams are still created", () => {
     }
   });
 });
-
-for (const binary of natsServers.filter(outlastsFullDisk)) {
-  it(`says whose disk is full when ${binary} stores nothing`, async () => {
-    const scripts = await mkdtemp(join(tmpdir(), "thsm-publish-"));
-    const small = await serverOnSmallDisk(scripts, binary, 0);
-    const cluster = await startCluster({ natsServer: () => small });
-    const connection = await cluster.connect("alice");
-    const publisher = new Publisher(connection, new StreamReader(connection), "alice");
-    try {
-      await fillDisk(cluster.server.pid, join(cluster.dir, "store-0"));
-      // The last page of a file has room.
-      const text = "x".repeat(4096);
-      const message = request(cluster.key("alice"), { text });
-      const error = await publisher.publish(message, { timeoutMs: 3000 }).catch(String);
-      // From 2.12 on the server says nothing.
-      const expected = /v2\.1[01]\./.test(binary)
-        ? /disk of a NATS server is full .*make room/
-        : /no acknowledgement/;
-      expect(error).to.match(expected);
-    } finally {
-      publisher.close();
-      await cluster.stop();
-      await rm(scripts, { recursive: true });
-    }
-  });
-}

@@ -11,6 +11,7 @@ import { startCluster, type TestCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
 import { failure } from "../support/errors.js";
 import { keyMessage } from "./messages.js";
+import { VirtualClock } from "../support/virtual-clock.js";
 
 const stream = streamNames.keys;
 
@@ -21,13 +22,14 @@ async function all(entries: AsyncIterable<Entry>): Promise<Entry[]> {
 }
 
 describe("reading a stream", () => {
+  const clock = new VirtualClock();
   let cluster: TestCluster;
   let connection: NatsConnection;
   let reader: StreamReader;
   let publisher: Publisher;
 
   beforeEach(async () => {
-    cluster = await startCluster();
+    cluster = await startCluster({ nodes: ["n1", "n2"] });
     connection = await cluster.connect("alice");
     reader = new StreamReader(connection);
     publisher = new Publisher(connection, reader, "alice");
@@ -141,10 +143,10 @@ describe("reading a stream", () => {
   });
 
   it("says at once what it may not read", async () => {
-    const startedMs = Date.now();
+    // No timeout can end the wait.
+    clock.install();
     const error = await failure(reader.lastSeq(streamNames.audit, "thsm.v1.audit.>"), "ERR_BROKER");
     expect(error.message).to.include("not permitted");
-    expect(Date.now() - startedMs).to.be.below(6000);
   });
 
   it("follows from the beginning and across a kill of the server", async function () {
@@ -205,7 +207,7 @@ describe("reading a stream", () => {
     const applied: string[] = [];
     const follower = follow(applied);
     await follower.catchUp();
-    const shorter = await startCluster();
+    const shorter = await startCluster({ nodes: ["n1", "n2"] });
     try {
       const other = await shorter.connect("alice");
       const rolledBack = new StreamReader(other);

@@ -5,6 +5,7 @@
 import { createHash } from "node:crypto";
 import { expect } from "chai";
 import { liveHistory } from "../../src/audit/history/sources.js";
+import type { DestroyResult } from "../../src/client/api.js";
 import { destroyKey } from "../../src/client/destroy.js";
 import { Dealer } from "../../src/client/keygen/dealer.js";
 import type { KeyRecord } from "../../src/keys/key-life.js";
@@ -19,13 +20,15 @@ import {
 } from "../node/harness.js";
 import { isSignedByP256 } from "../scheme/p256-parties.js";
 import { eventually } from "../support/eventually.js";
-import { SchemeClient } from "./scheme-client.js";
+import { SchemeClient } from "../keys/scheme-client.js";
+import { procedure } from "../support/steps.js";
 
 const names = ["n1", "n2", "n3", "n4", "n5"];
 
 describe("a P-256 key", function () {
   this.timeout(180_000);
   const nodes = new Map<string, NodeProcess>();
+  const step = procedure();
   let harness: Harness;
   let client: SchemeClient;
   let record: KeyRecord;
@@ -37,7 +40,7 @@ describe("a P-256 key", function () {
     const config = await harness.configure(name);
     if (change === undefined) nodes.set(name, await startServing(config));
     else {
-      const liar = spawnNodeWith(new URL(change, import.meta.url), config);
+      const liar = spawnNodeWith(new URL(`../keys/${change}`, import.meta.url), config);
       nodes.set(name, liar);
       await liar.logged('"serving"');
     }
@@ -65,7 +68,7 @@ describe("a P-256 key", function () {
     await harness.stop();
   });
 
-  it("is dealt by a process of its own, and signs", async () => {
+  step("is dealt by a process of its own, and signs", async () => {
     const dealer = new Dealer(0, prss);
     const terms = { threshold: 3, minimum: 5 };
     record = await client.makeKey(["ecdsa"], ["sha256"], terms, dealer).finally(() => dealer.end());
@@ -74,7 +77,7 @@ describe("a P-256 key", function () {
     await sign(1);
   });
 
-  it("signs on while nodes die and come back", async () => {
+  step("signs on while nodes die and come back", async () => {
     const all = (async () => {
       for (let i = 0; i < 8; i++) await sign(8);
     })();
@@ -84,10 +87,12 @@ describe("a P-256 key", function () {
     await Promise.all([run("n1"), run("n4"), all]);
   });
 
-  it("has a node named that answers wrongly, with evidence", async () => {
+  step("has a node named that answers wrongly, with evidence", async () => {
     await run("n2", "p256-false-shares.js");
+    // The old client would ask a node that was slow meanwhile after the others for half a minute.
+    await client.close();
+    client = await SchemeClient.open(harness, prss);
     const { book } = client.bus;
-    // Who was slow meanwhile is asked after the others for half a minute.
     const isNamed = async (): Promise<true | undefined> => {
       await sign(4);
       return book.isCulprit("n2") || undefined;
@@ -100,14 +105,14 @@ describe("a P-256 key", function () {
     });
   });
 
-  it("signs on while a node tells the others wrong points", async () => {
+  step("signs on while a node tells the others wrong points", async () => {
     // The liar of before is avoided, and may as well be honest.
     await run("n2");
     await run("n3", "p256-false-words.js");
     for (let i = 0; i < 6; i++) await sign(4);
   });
 
-  it("is audited: all signatures are made again, and only the liar is found", async () => {
+  step("is audited: all signatures are made again, and only the liar is found", async () => {
     await client.bus.book.idle();
     const history = liveHistory(await harness.connect("aud"));
     const { findings, codes, summary } = await auditedSource(history, harness.cluster);
@@ -116,12 +121,23 @@ describe("a P-256 key", function () {
     expect(summary.signaturesRecombined).to.equal(signed + 1);
   });
 
-  it("could be put together from two shares: its end takes the erasure of four", async () => {
+  step("could be put together from two shares: its end takes the erasure of four", async () => {
     for (const name of ["n4", "n5"]) await nodes.get(name)?.stop();
-    const end = await destroyKey(client.bus, "alice", record, { waitMs: 1000 });
+    /** Waits for so many receipts, and not for those of the nodes that are stopped. */
+    const destroy = (receipts: number): Promise<DestroyResult> => {
+      const enough = new AbortController();
+      return destroyKey(client.bus, "alice", record, {
+        waitMs: 60_000,
+        signal: enough.signal,
+        onProgress: ({ erased }) => {
+          if (erased.length >= receipts) setImmediate(() => enough.abort());
+        },
+      });
+    };
+    const end = await destroy(3);
     expect(end).to.deep.include({ mayBeStolen: 1, pending: ["n4", "n5"], beyondRecovery: false });
     await run("n4");
-    const later = await destroyKey(client.bus, "alice", record, { waitMs: 10_000 });
+    const later = await destroy(4);
     expect(later).to.deep.include({ pending: ["n5"], beyondRecovery: true });
   });
 });

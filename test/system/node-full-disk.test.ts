@@ -1,12 +1,12 @@
+import { watch } from "node:fs";
 import { mkdir } from "node:fs/promises";
-import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import { clusterStatus } from "../../src/client/index.js";
 import type { SignRequest } from "../../src/streams/requests.js";
 import { eventually } from "../support/eventually.js";
 import { testKey } from "../support/keys.js";
 import { fillDisk, onSmallDisk } from "../support/small-disk.js";
-import { type FakeClient, type ProposedKey } from "./fake-client.js";
+import { type FakeClient, type ProposedKey } from "../node/fake-client.js";
 import { timeFromNow } from "../support/ids.js";
 import {
   expectContiguous,
@@ -14,7 +14,7 @@ import {
   startHarness,
   type Harness,
   type NodeProcess,
-} from "./harness.js";
+} from "../node/harness.js";
 
 describe("a node whose disk is full", function () {
   this.timeout(120_000);
@@ -42,18 +42,24 @@ describe("a node whose disk is full", function () {
   const count = (text: string): number => node.output().split(text).length - 1;
 
   it("waits for room, goes on by itself, answers what came meanwhile, and continues its chain", async () => {
+    // The node looks for room by writing this file: it is created, and then removed.
+    let renames = 0;
+    const disk = `/proc/${node.child.pid}/root${harness.dataDir("n1")}`;
+    const watcher = watch(disk, { persistent: false }, (event, name) => {
+      if (event === "rename" && name === ".room") renames += 1;
+    });
     const makeRoom = await fillDisk(node.child.pid ?? 0, harness.dataDir("n1"));
     // What was filled ahead is used up first.
     await eventually("the disk to be missed", async () => {
       await request();
-      await sleep(5);
       return count("signing nothing until there is room") === 1 || undefined;
     });
     const last = await request();
     // Whoever looks for it learns what it waits for.
     const { standing } = await clusterStatus(await harness.clientConfig("alice"));
     expect(standing.nodes.full).to.deep.equal(["n1"]);
-    await sleep(3000);
+    await eventually("a look that finds no room", () => renames >= 2);
+    watcher.close();
     expect(node.child.exitCode).to.equal(null);
     expect(count('"event":"starting"')).to.equal(1);
     await makeRoom();

@@ -1,5 +1,5 @@
 import { randomInt } from "node:crypto";
-import { cp, readdir, rm } from "node:fs/promises";
+import { cp, readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
@@ -7,16 +7,17 @@ import type { SignRequest } from "../../src/streams/requests.js";
 import { streamNames } from "../../src/streams/subjects.js";
 import { testKey } from "../support/keys.js";
 import { eventually } from "../support/eventually.js";
-import { type FakeClient, type ProposedKey } from "./fake-client.js";
+import { type FakeClient, type ProposedKey } from "../node/fake-client.js";
 import { timeFromNow } from "../support/ids.js";
 import {
   expectContiguous,
   spawnNode,
   startHarness,
   startServing,
+  type ChainedMessage,
   type Harness,
   type NodeProcess,
-} from "./harness.js";
+} from "../node/harness.js";
 import { isSlow } from "../support/slow.js";
 
 const kills = isSlow ? 200 : 12;
@@ -39,11 +40,15 @@ describe("a node that crashes", function () {
   });
   after(() => harness.stop());
 
+  const answersIn = (chain: readonly ChainedMessage[]): ChainedMessage[] =>
+    chain.filter(({ message }) => message.subject.startsWith("thsm.v1.share."));
+
   it("answers every request once and continues its chain, wherever kill -9 meets it", async () => {
+    const earlier = answersIn(await harness.chainOf("n1")).length;
     const sent: SignRequest[] = [];
     const loading = new AbortController();
     const load = (async () => {
-      while (!loading.signal.aborted) {
+      while (!loading.signal.aborted || sent.length <= 10 * kills) {
         const request = alice.request(key.id, { expires: timeFromNow(110_000) });
         sent.push(request);
         await alice.send(request);
@@ -68,12 +73,13 @@ describe("a node that crashes", function () {
     }
     expect(sent.length).to.be.greaterThan(10 * kills);
 
+    // A node that runs may add to one stream while the next is read.
+    await node.stop();
     const chain = await harness.chainOf("n1");
     expectContiguous(chain);
-    const answers = chain.filter(({ message }) => message.subject.startsWith("thsm.v1.share."));
+    const answers = answersIn(chain);
     expect(new Set(answers.map(({ message }) => message.subject)).size).to.equal(answers.length);
-    expect(answers.length).to.equal(sent.length);
-    await node.stop();
+    expect(answers.length).to.equal(earlier + sent.length);
     const check = spawnNode(config, "--check");
     expect(await check.ended()).to.equal(0);
     expect(check.output()).to.contain(`journal of ${chain.length} messages good`);
@@ -123,11 +129,14 @@ describe("a node that crashes", function () {
     node = await startServing(config);
     await alice.ask(key.id);
     await node.stop();
-    await rm(data, { recursive: true });
+    await rename(data, `${data}.new`);
     await cp(`${data}.old`, data, { recursive: true });
     const stale = spawnNode(config);
     expect(await stale.ended()).to.equal(2);
     expect(stale.output()).to.contain("ERR_JOURNAL");
+    await rm(data, { recursive: true });
+    await rename(`${data}.new`, data);
+    node = await startServing(config);
   });
 
   it("does not run twice", async () => {

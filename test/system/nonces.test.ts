@@ -6,7 +6,6 @@
 import { createHash } from "node:crypto";
 import { cp, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import { fromBase64url, toHex } from "../../src/identity/encoding.js";
 import { thresholdKeyOf } from "../../src/keys/group-key.js";
@@ -28,8 +27,8 @@ import {
 import { eventually } from "../support/eventually.js";
 import { timeFromNow } from "../support/ids.js";
 import { NatsProxy, type Link, type Packet } from "../support/proxy.js";
-import { NonceWatch } from "./nonce-watch.js";
-import { SchemeClient } from "./scheme-client.js";
+import { NonceWatch } from "../keys/nonce-watch.js";
+import { SchemeClient } from "../keys/scheme-client.js";
 
 const digestOf = (text: string): string => createHash("sha256").update(text).digest("hex");
 const shared = { threshold: 3, minimum: 3 };
@@ -59,13 +58,16 @@ describe("nonces of elliptic keys", function () {
   async function run(name: string, { config = "", change = "" } = {}): Promise<void> {
     const own = config || (await configure(name));
     const node =
-      change === "" ? spawnNode(own) : spawnNodeWith(new URL(change, import.meta.url), own);
+      change === ""
+        ? spawnNode(own)
+        : spawnNodeWith(new URL(`../keys/${change}`, import.meta.url), own);
     nodes.set(name, node);
     await node.logged('"serving"');
   }
-  async function stopNodes(): Promise<void> {
+  async function stopAll(): Promise<void> {
     await Promise.all([...nodes.values()].map((node) => node.stop()));
     nodes.clear();
+    await harness.server.stop();
   }
   const places = (): string[] => ["store-0", ...nodeNames.map((name) => `data-${name}`)];
   async function copyAll(from: string, to: string): Promise<void> {
@@ -74,6 +76,11 @@ describe("nonces of elliptic keys", function () {
       await cp(join(harness.dir, from, place), join(harness.dir, to, place), { recursive: true });
     }
   }
+  async function restore(): Promise<void> {
+    await copyAll("before", ".");
+    await harness.server.restart();
+  }
+  const runAll = (): Promise<unknown> => Promise.all(nodeNames.map((name) => run(name)));
 
   before(async () => {
     harness = await startHarness();
@@ -83,7 +90,7 @@ describe("nonces of elliptic keys", function () {
     const port = new URL(harness.server.url).port;
     const behind = members.replaceAll(`:${port}`, `:${proxy.port}`);
     await writeFile(join(harness.dir, "behind.toml"), behind);
-    await Promise.all(nodeNames.map((name) => run(name)));
+    await runAll();
     for (const { scheme, policy } of kinds) {
       const client = await SchemeClient.open(harness, scheme);
       const [encoding, hash] = policy;
@@ -91,7 +98,16 @@ describe("nonces of elliptic keys", function () {
       await client.close();
     }
     asker = await harness.client("alice");
+    await stopAll();
+    await copyAll(".", "before");
   });
+  // Each test misleads or damages nodes. New nodes also give each other their full first patience in a round.
+  beforeEach(async () => {
+    proxy.tap = watch.see;
+    proxy.lie = undefined;
+    await restore();
+  });
+  afterEach(stopAll);
   after(async () => {
     proxy.close();
     await harness.stop();
@@ -135,18 +151,14 @@ describe("nonces of elliptic keys", function () {
   }
 
   it("serve once, though all disks are put back, and the same is asked again, or in another order", async () => {
-    await stopNodes();
-    await harness.server.stop();
-    await copyAll(".", "before");
     const requests = kinds.map((kind) => requestFor(kind));
+    const earlier = watch.count;
     const given: string[][][][] = [];
     for (const asked of [requests, requests, turned(requests)]) {
-      await copyAll("before", ".");
-      await harness.server.restart();
-      await Promise.all(nodeNames.map((name) => run(name)));
+      if (given.length > 0) await restore();
+      await runAll();
       given.push(await Promise.all(asked.map(ask)));
-      await stopNodes();
-      await harness.server.stop();
+      await stopAll();
     }
     const [[, first], [, second]] = given as [string[][][], string[][][], string[][][]];
     // All that a node says of a P-256 request follows from it.
@@ -155,12 +167,12 @@ describe("nonces of elliptic keys", function () {
     const all = given.flat(3);
     // Three times two keys, three nodes and two inputs; with P-256 one time was as the one before.
     expect([all.length, new Set(all).size]).to.deep.equal([36, 30]);
-    expect(watch.count).to.be.at.least(30);
-    await harness.server.restart();
-    await Promise.all(nodeNames.map((name) => run(name)));
+    expect(watch.count - earlier).to.be.at.least(30);
   });
 
   it("serve no second answer when a request comes again, whatever it says then, also after a restart", async () => {
+    await runAll();
+    const unacknowledged = new Set<string>();
     const delivered = new Map<string, Packet>();
     const inboxes = new Map<Link, string>();
     const said: string[] = [];
@@ -169,8 +181,9 @@ describe("nonces of elliptic keys", function () {
       watch.see(packet);
       const { way, subject, reply, payload, sid } = packet;
       if (link.member !== "n1") return;
+      if (way === "up") unacknowledged.delete(subject);
       const isAnswer = way === "up" && subject.startsWith("thsm.v1.share.");
-      // Requests of the test before may come again, too: a server that is stopped forgets acknowledgements.
+      // Earlier requests may come again, too: a server that is stopped forgets acknowledgements.
       if (isAnswer && requests.some(({ rid }) => payload.includes(rid))) said.push(toHex(payload));
       if (way !== "down" || !reply.startsWith("$JS.ACK.THSM_REQ.")) return;
       delivered.set(subject, packet);
@@ -198,18 +211,19 @@ describe("nonces of elliptic keys", function () {
         const headers = `NATS/1.0\r\nThsm-Sig: ${message.signature}\r\n\r\n`;
         // Under a number that nothing has yet.
         const reply = packet.reply.replace(/(THSM_REQ\.[^.]+\.\d+)\.\d+/, `$1.${unused++}`);
+        unacknowledged.add(reply);
         link.pass({ ...packet, sid, headers, reply, payload: Buffer.from(message.payload) });
       }
       await eventually("the same answers", () => said.length >= 2 || undefined);
-      await sleep(500);
+      // A node acknowledges a request when it has said all that it will say about it.
+      await eventually("the acknowledgements", () => unacknowledged.size === 0);
       expect(new Set(said)).to.deep.equal(before);
     }
     expect(watch.reused).to.deep.equal([]);
   });
 
   it("are of no use to a node whose share has a wrong bit: it says so, and signs no more", async () => {
-    await nodes.get("n3")?.stop();
-    await run("n3", { change: "turned-bit.js" });
+    await Promise.all([run("n1"), run("n2"), run("n3", { change: "turned-bit.js" })]);
     for (const kind of kinds) {
       const record = keys.get(kind.scheme.scheme);
       if (record === undefined) throw new Error("no key");
@@ -231,12 +245,10 @@ describe("nonces of elliptic keys", function () {
       expect(codes).to.deep.equal([undefined, undefined, damaged, damaged]);
     }
     expect(nodes.get("n3")?.output()).to.contain('"stopped"');
-    await nodes.get("n3")?.stop();
-    await run("n3");
   });
 
   it("serve once when a node runs twice, and the broker asks both", async () => {
-    await nodes.get("n2")?.stop();
+    await Promise.all([run("n1"), run("n3")]);
     await cp(harness.dataDir("n2"), `${harness.dataDir("n2")}-copy`, { recursive: true });
     // The second one would see the first one's words, and not start.
     proxy.lie = (packet) => (packet.subject === "thsm.v1.audit.node.n2" ? [] : [packet]);

@@ -15,9 +15,10 @@ import {
   type NodeProcess,
 } from "../node/harness.js";
 import { eventually } from "../support/eventually.js";
-import { FrostLiar, type Lies } from "./frost-liar.js";
-import { signedData } from "./record-sets.js";
-import { SchemeClient } from "./scheme-client.js";
+import { FrostLiar, type Lies } from "../keys/frost-liar.js";
+import { signedData } from "../keys/record-sets.js";
+import { SchemeClient } from "../keys/scheme-client.js";
+import { fixture, procedure } from "../support/steps.js";
 
 const how = { encoding: "eddsa" } as const;
 
@@ -38,6 +39,7 @@ function areRight(
 
 describe("an Ed25519 key", function () {
   this.timeout(180_000);
+  const step = procedure();
   let harness: Harness;
   let client: SchemeClient;
   let record: KeyRecord;
@@ -45,8 +47,10 @@ describe("an Ed25519 key", function () {
 
   before(async () => {
     harness = await startHarness();
-    for (const name of nodeNames)
-      nodes.set(name, await startServing(await harness.configure(name)));
+    const started = nodeNames.map(async (name) =>
+      nodes.set(name, await startServing(await harness.configure(name))),
+    );
+    await Promise.all(started);
     client = await SchemeClient.open(harness, frost);
   });
   after(async () => {
@@ -54,12 +58,12 @@ describe("an Ed25519 key", function () {
     await harness.stop();
   });
 
-  it("is dealt, and signs its test", async () => {
+  step("is dealt, and signs its test", async () => {
     record = await client.makeKey(["eddsa"], ["sha512"]);
     expect(record.dealing.holders).to.deep.equal([1, 2, 3]);
   });
 
-  it("signs whole messages, short and long", async () => {
+  step("signs whole messages, short and long", async () => {
     const messages = [1, 20, 300, 5000, 65_536].flatMap((length) => [
       randomBytes(length),
       randomBytes(length),
@@ -68,7 +72,7 @@ describe("an Ed25519 key", function () {
     expect(areRight(client, record, messages, signatures)).to.equal(true);
   });
 
-  it("signs on while a node dies and starts anew, and nobody is blamed", async () => {
+  step("signs on while a node dies and starts anew, and nobody is blamed", async () => {
     const messages = Array.from({ length: 60 }, () => randomBytes(100));
     const signing = client.sign(record, how, messages);
     await nodes.get("n1")?.kill();
@@ -83,7 +87,7 @@ describe("an Ed25519 key", function () {
     expect(nodeNames.filter((name) => client.bus.book.isAvoided(name))).to.deep.equal([]);
   });
 
-  it("is audited: all signatures are made again of their shares", async () => {
+  step("is audited: all signatures are made again of their shares", async () => {
     const history = liveHistory(await harness.connect("aud"));
     const { codes, summary } = await auditedSource(history, harness.cluster);
     expect(codes).to.deep.equal([]);
@@ -108,7 +112,7 @@ describe("an Ed25519 key", function () {
     };
   }
 
-  it("keeps to its zone: each node refuses by itself what is no record set of it", async () => {
+  step("keeps to its zone: each node refuses by itself what is no record set of it", async () => {
     const zone = "example.com.";
     const kept = await client.makeKey(["eddsa"], ["sha512"], undefined, undefined, { zone });
     expect([...kept.dealing.knowZone]).to.have.members([1, 2, 3]);
@@ -126,31 +130,36 @@ describe("an Ed25519 key", function () {
     }
   });
 
-  it("is not signed with by a node that has started since the request was stored, nor explained", async () => {
-    const { ask, answerOf } = await openAsker(record.keyId);
-    await nodes.get("n1")?.stop();
-    const request = await ask();
-    nodes.set("n1", await startServing(await harness.configure("n1")));
-    const refusal = { kind: "refusal", code: "ERR_ROUND_FAILED" };
-    expect(await answerOf("n1", request)).to.include(refusal);
-    expect(await answerOf("n3", request))
-      .to.include(refusal)
-      .and.deep.include({ missing: [1] });
-    const explain = await ask({ kind: "explain" });
-    const refused = await answerOf("n1", explain);
-    expect(refused).to.include({ kind: "refusal", code: "ERR_UNSUPPORTED_MECHANISM" });
-  });
+  step(
+    "is not signed with by a node that has started since the request was stored, nor explained",
+    async () => {
+      const { ask, answerOf } = await openAsker(record.keyId);
+      await nodes.get("n1")?.stop();
+      const request = await ask();
+      nodes.set("n1", await startServing(await harness.configure("n1")));
+      const refusal = { kind: "refusal", code: "ERR_ROUND_FAILED" };
+      expect(await answerOf("n1", request)).to.include(refusal);
+      expect(await answerOf("n3", request))
+        .to.include(refusal)
+        .and.deep.include({ missing: [1] });
+      const explain = await ask({ kind: "explain" });
+      const refused = await answerOf("n1", explain);
+      expect(refused).to.include({ kind: "refusal", code: "ERR_UNSUPPORTED_MECHANISM" });
+    },
+  );
 
   describe("with a node that lies", () => {
-    let liar: FrostLiar;
-    before(async () => {
+    let running: FrostLiar | undefined;
+    const theLiar = fixture(async () => {
       await nodes.get("n2")?.stop();
-      liar = await FrostLiar.start(harness, client.bus.keys.key(record), record);
+      running = await FrostLiar.start(harness, client.bus.keys.key(record), record);
+      return running;
     });
-    after(() => liar.stop());
+    after(() => running?.stop());
 
     /** Signs until n2 was asked, and what becomes of that. */
     async function signWithLiar(lies: Lies): Promise<void> {
+      const liar = await theLiar();
       // One that knows nothing yet of how n2 answers.
       await client.close();
       client = await SchemeClient.open(harness, frost);
@@ -187,24 +196,28 @@ describe("an Ed25519 key", function () {
       ],
     ];
     for (const [what, lies, guilt] of cases) {
-      it(`${what}: the signature is right${guilt === undefined ? "" : ", and it is proven guilty"}`, async () => {
-        await signWithLiar(lies);
-        const { book } = client.bus;
-        if (guilt !== undefined)
-          await eventually("a culprit", () => book.isCulprit("n2") || undefined);
-        await book.idle();
-        const { findings } = await auditedSource(
-          liveHistory(await harness.connect("aud")),
-          harness.cluster,
-        );
-        const named = findings.filter(({ node }) => node !== undefined);
-        expect(named.filter(({ node }) => node !== "n2")).to.deep.equal([]);
-        const told = named.filter(({ code }) => code === "AUDIT_NODE_CULPRIT");
-        expect(told.some(({ text }) => text.includes(` on ${guilt}: `))).to.equal(
-          guilt !== undefined,
-        );
-        await client.forgive("n2");
-      });
+      step(
+        `${what}: the signature is right${guilt === undefined ? "" : ", and it is proven guilty"}`,
+        async () => {
+          // A liar that is late for the round signs nothing, and leaves no evidence of that request.
+          await eventually("a culprit", async () => {
+            await signWithLiar(lies);
+            await client.bus.book.idle();
+            return guilt === undefined || client.bus.book.isCulprit("n2");
+          });
+          const { findings } = await auditedSource(
+            liveHistory(await harness.connect("aud")),
+            harness.cluster,
+          );
+          const named = findings.filter(({ node }) => node !== undefined);
+          expect(named.filter(({ node }) => node !== "n2")).to.deep.equal([]);
+          const told = named.filter(({ code }) => code === "AUDIT_NODE_CULPRIT");
+          expect(told.some(({ text }) => text.includes(` on ${guilt}: `))).to.equal(
+            guilt !== undefined,
+          );
+          await client.forgive("n2");
+        },
+      );
     }
   });
 });

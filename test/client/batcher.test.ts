@@ -1,0 +1,196 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import { expect } from "chai";
+import { Batcher, type Item } from "../../src/client/signing/batcher.js";
+import { HsmError } from "../../src/errors.js";
+import { VirtualClock } from "../support/virtual-clock.js";
+
+describe("the batcher", () => {
+  const clock = new VirtualClock();
+  let sent: number[][];
+  let release: (() => void)[];
+  let done: number[];
+  beforeEach(() => {
+    [sent, release, done] = [[], [], []];
+    clock.install();
+  });
+  /** Lets a short wait for more callers pass, but not one of a minute. */
+  async function soon(what: string, condition: () => boolean): Promise<void> {
+    for (let ms = 0; ms < 100 && !condition(); ms++) await clock.advance(1);
+    expect(condition(), what).to.equal(true);
+  }
+  const batcherOf = (window: number, batch: number, gatherMs = 1): Batcher =>
+    new Batcher({
+      batchBytes: 1000,
+      window,
+      batch,
+      gatherMs: () => gatherMs,
+      sign: (items) => {
+        sent.push(items.map(({ data }) => data[0] ?? 0));
+        return new Promise((resolve) => {
+          release.push(() => resolve(items.map(({ data }) => data)));
+        });
+      },
+    });
+  const item = (n: number, call = { isOver: false }): Item => ({
+    data: Uint8Array.of(n),
+    encoded: new Uint8Array(),
+    salt: undefined,
+    deadlineMs: Infinity,
+    resolve: (signature) => void done.push(signature[0] ?? 0),
+    reject: () => void done.push(-n),
+    call,
+  });
+
+  it("sends together what comes together, spread over the window", async () => {
+    const batcher = batcherOf(2, 3);
+    for (let n = 1; n <= 9; n++) batcher.add(item(n));
+    await soon("two requests", () => sent.length === 2);
+    expect(sent).to.deep.equal([
+      [1, 2, 3],
+      [4, 5, 6],
+    ]);
+    release[0]?.();
+    await soon("the third", () => sent.length === 3);
+    expect(sent[2]).to.deep.equal([7, 8, 9]);
+    for (const one of release) one();
+    await soon("answers", () => done.length === 9);
+    expect(done.toSorted((a, b) => a - b)).to.deep.equal([1, 2, 3, 4, 5, 6, 7, 8, 9]);
+    expect(batcher.isIdle).to.equal(true);
+  });
+
+  it("has a third request under way only when each carries four signatures", async () => {
+    const batcher = batcherOf(4, 16);
+    for (let n = 1; n <= 9; n++) {
+      batcher.add(item(n));
+      if (n === 8) await soon("two requests", () => sent.length === 2);
+    }
+    expect(sent.map(({ length }) => length)).to.deep.equal([4, 4]);
+    await soon("the ninth caller's", () => sent.length === 3);
+  });
+
+  it("lets a request wait for its share of the callers", async () => {
+    const batcher = batcherOf(2, 8, 60_000);
+    for (const n of [1, 2, 3, 4]) batcher.add(item(n));
+    await soon("all", () => sent.length === 2);
+    release[0]?.();
+    await soon("answers", () => done.length === 2);
+    batcher.add(item(5));
+    await clock.advance(5);
+    expect(sent).to.deep.equal([
+      [1, 2],
+      [3, 4],
+    ]);
+    batcher.add(item(6));
+    await soon("they are sent", () => sent.length === 3);
+    expect(sent[2]).to.deep.equal([5, 6]);
+  });
+
+  it("waits for nobody while the window has room for each caller", async () => {
+    const batcher = batcherOf(2, 8, 60_000);
+    batcher.add(item(1));
+    await soon("the first", () => sent.length === 1);
+    batcher.add(item(2));
+    await soon("the second", () => sent.length === 2);
+  });
+
+  it("goes on without callers who do not come back", async () => {
+    const batcher = batcherOf(2, 8);
+    for (const n of [1, 2, 3, 4]) batcher.add(item(n));
+    await soon("all", () => sent.length === 2);
+    release[0]?.();
+    await soon("answers", () => done.length === 2);
+    batcher.add(item(5));
+    await soon("it is sent", () => sent.length === 3);
+    expect(sent[2]).to.deep.equal([5]);
+  });
+
+  it("leaves out what nobody waits for any more", async () => {
+    const batcher = batcherOf(1, 8);
+    const call = { isOver: false };
+    batcher.add(item(1));
+    await soon("the first", () => sent.length === 1);
+    batcher.add(item(2, call));
+    batcher.add(item(3));
+    call.isOver = true;
+    release[0]?.();
+    await soon("the last", () => sent.length === 2);
+    expect(sent).to.deep.equal([[1], [3]]);
+  });
+
+  it("sends no more bytes together than a request has room for, and what is larger alone", async () => {
+    const batcher = batcherOf(4, 8);
+    const lengths = [600, 300, 200, 5000, 1];
+    for (const [n, length] of lengths.entries()) {
+      batcher.add({ ...item(n), data: new Uint8Array(length).fill(n) });
+    }
+    await soon("the last", () => {
+      for (const one of release) one();
+      return sent.flat().length === lengths.length;
+    });
+    expect(sent.flat()).to.deep.equal([0, 1, 2, 3, 4]);
+    for (const together of sent) {
+      const bytes = together.reduce((sum, n) => sum + (lengths[n] ?? 0), 0);
+      expect(bytes <= 1000 || together.length === 1, String(together)).to.equal(true);
+    }
+  });
+
+  it("has signatures ready in time for as many as can be served, however many more call", async () => {
+    const [servedMs, allowedMs, inRequest] = [20, 200, 4];
+    const batcher = new Batcher({
+      batchBytes: 1000,
+      window: 1,
+      batch: inRequest,
+      gatherMs: () => 1,
+      sign: async (items) => {
+        await sleep(servedMs);
+        return items.map(({ data }) => data);
+      },
+    });
+    let [inTime, requests] = [0, 0];
+    const endMs = Date.now() + 2000;
+    while (Date.now() < endMs) {
+      // Ten times as many as there can be answers.
+      for (let i = 0; i < 10 * inRequest; i++) {
+        const call = { isOver: false };
+        const deadlineMs = Date.now() + allowedMs;
+        const resolve = (): void => void (inTime += Date.now() <= deadlineMs ? 1 : 0);
+        setTimeout(() => (call.isOver = true), allowedMs);
+        batcher.add({ ...item(1, call), deadlineMs, resolve });
+      }
+      requests += 1;
+      await clock.advance(servedMs);
+    }
+    expect(inTime).to.be.above(0.7 * requests * inRequest);
+  });
+
+  it("fails an item that has no signature alone", async () => {
+    const batcher = new Batcher({
+      batchBytes: 1000,
+      window: 1,
+      batch: 4,
+      gatherMs: () => 1,
+      require: (items) => expect(items.map(({ data }) => data[0])).not.to.include(2),
+      sign: (items) => Promise.resolve(items.map(({ data }) => data)),
+    });
+    for (const n of [1, 2, 3]) batcher.add(item(n));
+    await soon("all", () => done.length === 3);
+    expect(done).to.deep.equal([-2, 1, 3]);
+  });
+
+  it("fails the items of a request that fails, and goes on", async () => {
+    let calls = 0;
+    const batcher = new Batcher({
+      batchBytes: 1000,
+      window: 1,
+      batch: 1,
+      gatherMs: () => 1,
+      sign: (items) =>
+        ++calls === 1
+          ? Promise.reject(new HsmError("ERR_BROKER", "no"))
+          : Promise.resolve(calls === 2 ? [] : items.map(({ data }) => data)),
+    });
+    for (const n of [1, 2, 3]) batcher.add(item(n));
+    await soon("all", () => done.length === 3);
+    expect(done).to.deep.equal([-1, -2, 3]);
+  });
+});
