@@ -348,7 +348,8 @@ describe("thsm doctor", function () {
     const reduced = text.replace(/^.*"thsm\.v1\.audit\.operator\.op",?\n/m, "");
     expect(reduced).not.to.equal(text);
     await reloadNats(site, reduced);
-    const outcome = await doctor([site.at("operator")]).finally(() => reloadNats(site, text));
+    const outcome = await doctor([site.at("operator")]);
+    await reloadNats(site, text);
     const cure = /^thsm cluster change --dir \S+ --token dns=c1$/;
     const found = outcome.findings.find(({ code }) => code === "PERMISSION_MISSING");
     expect(found?.command, outcome.text).to.match(cure);

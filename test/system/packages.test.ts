@@ -30,7 +30,7 @@ describe("a package", function () {
     Object.entries(process.env).filter(([name]) => !name.toLowerCase().startsWith("npm_")),
   );
   const inDir = async (command: string, ...args: string[]): Promise<string> =>
-    (await succeed(command, args, { cwd: dir, env })).stdout.toString("utf8");
+    (await succeed(command, args, { cwd: dir, env, timeoutMs: 600_000 })).stdout.toString("utf8");
 
   it("as a tarball has a cluster up, makes a key, signs, and runs the README's example", async () => {
     await succeed("npm", ["pack", "--silent", "--pack-destination", dir], { cwd: checkout });

@@ -44,7 +44,8 @@ describe("thsm status", function () {
 
   async function currentEpoch(): Promise<number> {
     const client = await cluster.client();
-    const [current] = await client.keys("dns").finally(() => client.close());
+    const [current] = await client.keys("dns");
+    await client.close();
     return current?.epoch ?? expect.fail("the key is gone");
   }
 
@@ -97,7 +98,8 @@ describe("thsm status", function () {
 
   it("ends with 3 when a node is not heard, and says which", async () => {
     await cluster.kill("n3");
-    const { code, text } = await cluster.thsm("status").finally(repair);
+    const { code, text } = await cluster.thsm("status");
+    await repair();
     expect(code, text).to.equal(3);
     expect(text).to.match(/n1 {2}up \d+ s.*version \d.*shares\/s/);
     expect(text).to.match(/n3 {2}not heard[^]*WARNING node n3 is not heard/);

@@ -195,12 +195,12 @@ printf '${records}\n' >/var/lib/knot/example.org.zone`;
      * (`janitor_thread_join`), and its handler of crashes waits for a lock that it holds itself. ods-enforcerd has the
      * same list.
      */
-    async function stops(): Promise<boolean> {
+    async function stops(hangMs: number): Promise<boolean> {
       let isHanging = false;
       const timer = setTimeout(() => {
         isHanging = true;
         void killDaemons();
-      }, 60_000);
+      }, hangMs);
       const { code } = await guide("opendnssec").attempt("Stop");
       clearTimeout(timer);
       return !isHanging && code === 0;
@@ -244,9 +244,10 @@ printf '${records}\n' >/var/lib/knot/example.org.zone`;
       try {
         const text = await signZone("Sign with ECDSA P-256", "example.net");
         expect(text).to.match(/Zone fully signed:\s+Algorithm: ECDSAP256SHA256/);
-        if (!(await stops())) {
+        // Stopping takes about five seconds. Only the second attempt can fail the test.
+        if (!(await stops(15_000))) {
           await machine.succeed("sh", ["-c", "ods-control start >/dev/null 2>&1"]);
-          expect(await stops()).to.equal(true);
+          expect(await stops(60_000)).to.equal(true);
         }
       } finally {
         // Daemons that have detached themselves.
