@@ -28,27 +28,44 @@ export async function addNodes(
   const parts = names.map((name) => join(dir, name, `${name}.public.toml`));
   const threshold = Math.floor((known.length + names.length) / 2) + 1;
   await changeCluster(parts, { dir, token: [], retire, threshold });
-  const nats = await processes.find("nats");
-  if (nats === undefined) throw new Error("NATS does not run");
-  process.kill(nats, "SIGHUP");
+  await reloadNats(cluster);
   const configFile = join(dir, "provisioner", "provisioner.toml");
   await provisionCluster({ configFile, waitMs: 30_000 });
-  for (const name of names) await cluster.startNode(name);
-  for (const name of known) {
+  await Promise.all(names.map((name) => startServing(cluster, name)));
+  for (const name of known.filter((one) => !retire.includes(one))) {
     await processes.stop(name);
-    await cluster.startNode(name);
-    await serving(cluster, name);
+    await startServing(cluster, name);
   }
   await processes.stop("pkcs11d");
   await cluster.startDaemon();
 }
 
-/** A node's newest life serves. */
-async function serving(cluster: TestCluster, name: string): Promise<void> {
-  await until(`node ${name} serves`, async () => {
-    const log = await cluster.log(name);
-    return log.lastIndexOf('"serving"') > log.lastIndexOf('"starting"');
-  });
+/** Starts a node that does not run, and waits until it serves. */
+export function startServing(cluster: TestCluster, name: string): Promise<void> {
+  return untilLogged(cluster, name, '"serving"', () => cluster.startNode(name));
+}
+
+/** Has nats-server read its configuration again, and waits until it has applied it. */
+export async function reloadNats(cluster: TestCluster): Promise<void> {
+  const pid = await cluster.pidOf("nats");
+  await untilLogged(cluster, "nats", "Reloaded server configuration", () =>
+    process.kill(pid, "SIGHUP"),
+  );
+}
+
+/** Runs `action`, and waits until the process logs `text` after that. */
+async function untilLogged(
+  cluster: TestCluster,
+  name: string,
+  text: string,
+  action: () => unknown,
+): Promise<void> {
+  // A new node has no log yet.
+  const earlier = (await cluster.log(name).catch(() => "")).length;
+  await action();
+  await until(`${name} logs ${text}`, async () =>
+    (await cluster.log(name)).includes(text, earlier),
+  );
 }
 
 /** It burns down. */

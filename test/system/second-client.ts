@@ -1,5 +1,5 @@
 /** @module A second client and a token of its own, put into a development cluster that is down. */
-import { mkdir, readFile, writeFile } from "node:fs/promises";
+import { mkdir, readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { createUser } from "@nats-io/nkeys";
 import { parse, stringify } from "smol-toml";
@@ -19,7 +19,7 @@ export async function addSecondClient(
   await writeSecretFile(join(at, "login.nk"), pair.getSeed());
   const login = pair.getPublicKey();
 
-  const nodes = ["n1", "n2", "n3", "n4", "n5"].map((name) => `nodes/${name}`);
+  const nodes = (await readdir(join(cluster.dir, "nodes"))).map((name) => `nodes/${name}`);
   let firstLogin = "";
   for (const folder of ["provisioner", "client", "auditor", "operator", ...nodes]) {
     const file = join(cluster.dir, folder, "cluster.toml");
