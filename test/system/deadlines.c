@@ -1,14 +1,18 @@
 /*
  * Every call that may need the daemon or the cluster, once, while one of them is away.
  * usage: deadlines MODULE PIN; environment: THSM_PKCS11_CONF
- * Says "ready" when it has logged in, found a key pair and begun what can only be begun with them; waits for a
- * line on stdin; then prints for each call its name, what it returned and after how many milliseconds.
+ * Says "ready" when it has logged in and found the key pairs labelled "signer" and "opener"; waits for a line on
+ * stdin; then prints for each call its name, what it returned and for how many milliseconds the module chose to wait.
  */
 #include <dlfcn.h>
+#include <poll.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/syscall.h>
 #include <time.h>
+#include <unistd.h>
 
 #include <p11-kit/pkcs11.h>
 
@@ -22,18 +26,44 @@ static void require(CK_RV got, const char *what)
   exit(1);
 }
 
-static long now_ms(void)
+/*
+ * The module reads its clock with clock_gettime() and waits with poll(), and this program replaces both. The clock
+ * advances only within poll(), and by no more than the timeout that the module asked for. Time that a busy machine
+ * adds is therefore not counted. The clock stands still until "ready", so no deadline expires during the set-up.
+ */
+static long clock_ms = 1000000;
+static bool is_clock_running;
+
+static long real_ms(void)
 {
   struct timespec now;
-  clock_gettime(CLOCK_MONOTONIC, &now);
+  syscall(SYS_clock_gettime, CLOCK_MONOTONIC, &now);
   return now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+int clock_gettime(clockid_t clock, struct timespec *now)
+{
+  if (clock != CLOCK_MONOTONIC) return (int)syscall(SYS_clock_gettime, clock, now);
+  *now = (struct timespec){.tv_sec = clock_ms / 1000, .tv_nsec = clock_ms % 1000 * 1000000};
+  return 0;
+}
+
+int poll(struct pollfd *entries, nfds_t count, int timeout_ms)
+{
+  struct timespec limit = {.tv_sec = timeout_ms / 1000, .tv_nsec = timeout_ms % 1000 * 1000000L};
+  long began = real_ms();
+  int ready = (int)syscall(SYS_ppoll, entries, count, timeout_ms < 0 ? NULL : &limit, NULL, 0);
+  long waited = real_ms() - began;
+  /* A pause between two attempts has no descriptor, and would never end on a clock that stands still. */
+  if (is_clock_running || count == 0) clock_ms += timeout_ms >= 0 && waited > timeout_ms ? timeout_ms : waited;
+  return ready;
 }
 
 #define TIMED(function, ...)                                                    \
   do {                                                                          \
-    long began = now_ms();                                                      \
+    long began = clock_ms;                                                      \
     CK_RV got = p11->function(__VA_ARGS__);                                     \
-    printf("%s 0x%lx %ld\n", #function, got, now_ms() - began);                 \
+    printf("%s 0x%lx %ld\n", #function, got, clock_ms - began);                 \
     fflush(stdout);                                                             \
   } while (0)
 
@@ -44,12 +74,12 @@ static CK_SESSION_HANDLE open_session(void)
   return session;
 }
 
-static CK_OBJECT_HANDLE find(CK_SESSION_HANDLE session, CK_ATTRIBUTE_TYPE usage)
+static CK_OBJECT_HANDLE find(CK_SESSION_HANDLE session, char *label, CK_ATTRIBUTE_TYPE usage)
 {
   CK_OBJECT_HANDLE found = 0;
   CK_ULONG count = 0;
-  CK_ATTRIBUTE wanted = {usage, &yes, sizeof yes};
-  require(p11->C_FindObjectsInit(session, &wanted, 1), "C_FindObjectsInit");
+  CK_ATTRIBUTE wanted[] = {{usage, &yes, sizeof yes}, {CKA_LABEL, label, strlen(label)}};
+  require(p11->C_FindObjectsInit(session, wanted, 2), "C_FindObjectsInit");
   require(p11->C_FindObjects(session, &found, 1, &count), "C_FindObjects");
   require(p11->C_FindObjectsFinal(session), "C_FindObjectsFinal");
   if (count != 1) exit(3);
@@ -152,17 +182,13 @@ int main(int count, char **arguments)
   require(get_list(&p11), "C_GetFunctionList");
   require(p11->C_Initialize(NULL), "C_Initialize");
   CK_SESSION_HANDLE session = open_session();
-  /* A busy machine may take longer for a PIN than this test lets a call wait. */
-  CK_RV logged_in = CKR_DEVICE_ERROR;
-  for (int i = 0; i < 20 && logged_in == CKR_DEVICE_ERROR; i++) {
-    logged_in = p11->C_Login(session, CKU_USER, pin, strlen(arguments[2]));
-  }
-  require(logged_in, "C_Login");
-  CK_OBJECT_HANDLE signer = find(session, CKA_SIGN), verifier = find(session, CKA_VERIFY);
-  CK_OBJECT_HANDLE opener = find(session, CKA_DECRYPT), sealer = find(session, CKA_ENCRYPT);
+  require(p11->C_Login(session, CKU_USER, pin, strlen(arguments[2])), "C_Login");
+  CK_OBJECT_HANDLE signer = find(session, "signer", CKA_SIGN), verifier = find(session, "signer", CKA_VERIFY);
+  CK_OBJECT_HANDLE opener = find(session, "opener", CKA_DECRYPT), sealer = find(session, "opener", CKA_ENCRYPT);
   puts("ready");
   fflush(stdout);
   (void)getchar();
+  is_clock_running = true;
 
   local();
   search(session);

@@ -1,15 +1,17 @@
 /** @module Applications that live on while the daemon dies, and what a logout ends. */
 import { expect } from "chai";
-import { readFileSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import type { HsmClient, KeyInfo } from "../../src/client/index.js";
 import type { OpName } from "../../src/pkcs11-bridge/rpc/ops.js";
-import { FrameProxy } from "../support/frame-proxy.js";
+import type { FrameProxy } from "../support/frame-proxy.js";
 import { Chance } from "../support/random.js";
 import { run } from "../support/run.js";
 import { TestCluster } from "../e2e/cluster.js";
 import { buildApplication, SignLoop } from "./sign-loop.js";
 import { until } from "../support/until.js";
 import { isSlow } from "../support/slow.js";
+import { auditAndClose } from "./final-audit.js";
+import { proxyDaemon } from "./watched-module.js";
 
 describe("an application of the PKCS#11 module", function () {
   this.timeout(isSlow ? 1_800_000 : 400_000);
@@ -21,40 +23,43 @@ describe("an application of the PKCS#11 module", function () {
 
   before(async () => {
     cluster = await TestCluster.start({ parties: 3, threshold: 2 });
-    program = await buildApplication(cluster, "sign-loop");
-    key = await cluster.makeKey("demo", 1024);
+    // Longer than a busy machine takes to start a daemon.
+    cluster.env["THSM_PKCS11_TIMEOUT"] = "120";
     client = await cluster.client();
+    [program, key] = await Promise.all([
+      buildApplication(cluster, "sign-loop"),
+      client.generateKey({ token: "dns", label: "demo", modulusBits: 1024 }),
+    ]);
   });
-  after(async () => {
+  after("leaves a clean history", async () => {
     proxy?.close();
     await client.close();
-    await cluster.close();
+    await auditAndClose(cluster);
   });
 
   it("survives five deaths of the daemon during 200 signatures", async () => {
-    const loop = new SignLoop(cluster, program, key, 200, "signatures");
+    const loop = new SignLoop(cluster, program, key, 200, "signatures", { pauseMs: Infinity });
+    // It may run 30 signatures ahead of each death, so it is busy then and cannot finish early.
+    loop.goOn(10);
     for (const count of [10, 40, 70, 100, 130]) {
-      await until(`${count} signatures`, () => loop.count >= count || loop.child.exitCode !== null);
+      loop.goOn(30);
+      await loop.reaches(count);
       await cluster.kill("pkcs11d");
       expect(loop.count).to.be.lessThan(200);
-      await cluster.up();
+      await cluster.startDaemon();
     }
+    loop.goOn(40);
     expect(await loop.end(), loop.said).to.equal(0);
     expect(loop.count).to.equal(200);
     expect(loop.wrong).to.deep.equal([]);
   });
 
   it("gets once what it asked for, wherever the daemon dies over it", async () => {
-    const target = cluster.path("c", "pkcs11d.sock");
-    const conf = readFileSync(cluster.env["THSM_PKCS11_CONF"] ?? "", "utf8");
-    const between = await FrameProxy.listen(cluster.path("proxy.sock"), target);
+    const { proxy: between, env: throughProxy } = await proxyDaemon(cluster);
     proxy = between;
-    writeFileSync(cluster.path("proxy.conf"), conf.replaceAll(target, cluster.path("proxy.sock")));
     writeFileSync(cluster.path("data"), "data");
     const login = ["--module", cluster.module, "--token-label", "dns", "--pin", cluster.pin];
-    // Longer than a busy machine takes to start a daemon.
-    const patience = { THSM_PKCS11_TIMEOUT: "120" };
-    const env = { ...cluster.env, ...patience, THSM_PKCS11_CONF: cluster.path("proxy.conf") };
+    const env = { ...cluster.env, ...throughProxy };
     const moments = isSlow ? (["the request", "the answer"] as const) : (["the answer"] as const);
     const chance = new Chance("deaths");
 
@@ -106,44 +111,42 @@ describe("an application of the PKCS#11 module", function () {
     }
   });
 
+  const locks = async (): Promise<number> =>
+    (await cluster.log("pkcs11d")).split("identity locked").length - 1;
+
   it("may log out without disturbing another; the last one to go locks the client", async () => {
-    const locks = async (): Promise<number> =>
-      (await cluster.log("pkcs11d")).split("identity locked").length - 1;
-    const one = new SignLoop(cluster, program, key, 5, "one", "logout");
+    const one = new SignLoop(cluster, program, key, 5, "one", { logsOut: true });
     await until("one is ready", () => one.said.includes("ready"));
     // Not sooner: the last program of the test before may still have been on its way out.
     const before = await locks();
-    const other = new SignLoop(cluster, program, key, 200, "other", "logout");
-    await until("the other signs", () => other.count > 5);
-    one.sayGoOn();
+    const other = new SignLoop(cluster, program, key, 200, "other", {
+      pauseMs: Infinity,
+      logsOut: true,
+    });
+    other.goOn(100);
+    await other.reaches(6);
+    one.goOn();
     await until("one is logged out", () => one.said.includes("out"));
-    const counted = other.count;
-    expect(counted).to.be.lessThan(200);
+    expect(other.count).to.be.lessThan(200);
+    other.goOn(100);
     // It is refused after its own logout (sign-loop.c), and the other is not.
     await until("the other has signed on", () => other.said.includes("ready"));
     expect(other.wrong).to.deep.equal([]);
     expect(await locks()).to.equal(before);
-    other.sayGoOn();
+    other.goOn();
     await until("the other is logged out", () => other.said.includes("out"));
     await until("the client is locked", async () => (await locks()) === before + 1);
-    one.sayGoOn();
-    other.sayGoOn();
+    one.goOn();
+    other.goOn();
     expect([await one.end(), await other.end()]).to.deep.equal([0, 0]);
   });
 
   it("that dies without a logout leaves the client locked too", async () => {
-    const locks = async (): Promise<number> =>
-      (await cluster.log("pkcs11d")).split("identity locked").length - 1;
-    const before = await locks();
-    const loop = new SignLoop(cluster, program, key, 10_000, "dying");
+    const loop = new SignLoop(cluster, program, key, 1_000_000, "dying");
     await until("it signs", () => loop.count > 3);
+    const before = await locks();
     loop.child.kill("SIGKILL");
     await loop.end();
     await until("the client is locked", async () => (await locks()) === before + 1);
-  });
-
-  it("leaves a clean history", async () => {
-    const { code, text } = await cluster.thsm("audit", "verify");
-    expect(code, text).to.equal(0);
   });
 });

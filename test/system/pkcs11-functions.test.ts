@@ -4,10 +4,13 @@ import { randomBytes } from "node:crypto";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { TestCluster } from "../e2e/cluster.js";
+import { auditAndClose } from "./final-audit.js";
+import { succeed } from "../support/run.js";
 
 describe("PKCS#11 functions on a cluster", function () {
   this.timeout(300_000);
   let cluster: TestCluster;
+  const message = randomBytes(20);
 
   before(async () => {
     cluster = await TestCluster.start({ parties: 3, threshold: 2 });
@@ -21,10 +24,14 @@ describe("PKCS#11 functions on a cluster", function () {
     expect(signer.code, signer.text).to.equal(0);
     const read = ["--read-object", "--type", "pubkey", "--id", "0d", "-o", cluster.path("0d.der")];
     expect((await cluster.pkcs11Tool(...read)).code).to.equal(0);
+    writeFileSync(cluster.path("plain"), message);
+    const [der, pem] = [cluster.path("cert.der"), cluster.path("cert.pem")];
+    const request = ["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=test"];
+    await succeed("openssl", [...request, "-keyout", cluster.path("tls.key"), "-out", pem]);
+    await succeed("openssl", ["x509", "-in", pem, "-outform", "DER", "-out", der]);
   });
-  after(() => cluster.close());
+  after("leaves a clean history", () => auditAndClose(cluster));
 
-  const message = randomBytes(20);
   for (const [mechanism, openssl, tool] of [
     ["RSA-PKCS", ["rsa_padding_mode:pkcs1"], []],
     [
@@ -35,7 +42,6 @@ describe("PKCS#11 functions on a cluster", function () {
   ] as const) {
     it(`decrypts what OpenSSL encrypts with ${mechanism}, and shows it to nobody`, async () => {
       const [plain, cipher] = [cluster.path("plain"), cluster.path("cipher")];
-      writeFileSync(plain, message);
       const key = ["-pubin", "-keyform", "DER", "-inkey", cluster.path("0d.der")];
       const options = openssl.flatMap((one) => ["-pkeyopt", one]);
       const files = ["-in", plain, "-out", cipher];
@@ -77,10 +83,7 @@ describe("PKCS#11 functions on a cluster", function () {
   });
 
   it("keeps certificates, data and new names over a restart of everything", async () => {
-    const [certificate, key] = [cluster.path("cert.der"), cluster.path("tls.key")];
-    const subject = ["-subj", "/CN=test", "-outform", "DER", "-out", certificate];
-    const request = ["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-keyout", key, ...subject];
-    expect((await cluster.run("openssl", ...request)).code).to.equal(0);
+    const certificate = cluster.path("cert.der");
     const writing = ["--write-object", certificate, "--type", "cert", "--id", "05"];
     const written = await cluster.pkcs11Tool(...writing, "--label", "certificate");
     expect(written.code, written.text).to.equal(0);
@@ -118,8 +121,6 @@ describe("PKCS#11 functions on a cluster", function () {
 
   it("takes certificates from p11tool, and refuses to import a private key", async () => {
     const pem = cluster.path("cert.pem");
-    const convert = ["x509", "-inform", "DER", "-in", cluster.path("cert.der"), "-out", pem];
-    expect((await cluster.run("openssl", ...convert)).code).to.equal(0);
     const write = ["--write", "--load-certificate", pem, "--label", "gnutls", "pkcs11:token=dns"];
     const written = await cluster.p11tool(...write);
     expect(written.code, written.text).to.equal(0);
@@ -135,10 +136,5 @@ describe("PKCS#11 functions on a cluster", function () {
     const refused = await cluster.pkcs11Tool(...importing);
     expect(refused.text).to.contain("CKR_ATTRIBUTE_VALUE_INVALID");
     expect(await cluster.log("pkcs11d")).to.contain("a private key was to be imported");
-  });
-
-  it("leaves a clean history", async () => {
-    const { code, text } = await cluster.thsm("audit", "verify");
-    expect(code, text).to.equal(0);
   });
 });

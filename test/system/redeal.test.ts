@@ -18,6 +18,7 @@ import { auditOf } from "./history.js";
 import { addNodes, configOf, destroyNode, sayAt, shownAt } from "./new-nodes.js";
 import { buildApplication, SignLoop } from "./sign-loop.js";
 import { until } from "../support/until.js";
+import { procedure } from "../support/steps.js";
 
 describe("a key that outlives its nodes", function () {
   this.timeout(600_000);
@@ -28,19 +29,27 @@ describe("a key that outlives its nodes", function () {
 
   before(async () => {
     cluster = await TestCluster.start();
-    key = await cluster.makeKey("zsk", 1024);
-    const program = await buildApplication(cluster, "sign-loop");
-    cluster.env["PAUSE_MS"] = "100";
-    loop = new SignLoop(cluster, program, key, 1_000_000, "signatures");
-    await until("it signs", () => loop.count > 0);
-    for (const algorithm of ["ed25519", "p256"]) {
-      const made = await cluster.thsm("key", "generate", "--label", "e", "--algorithm", algorithm);
-      expect(made.code, made.text).to.equal(0);
+    // Longer than a busy machine takes to start a daemon.
+    cluster.env["THSM_PKCS11_TIMEOUT"] = "120";
+    const first = await cluster.client();
+    try {
+      key = await first.generateKey({ token: "dns", label: "zsk", modulusBits: 1024 });
+      const program = await buildApplication(cluster, "sign-loop");
+      loop = new SignLoop(cluster, program, key, 1_000_000, "signatures", { pauseMs: 100 });
+      await until("it signs", () => loop.count > 0);
+      for (const algorithm of ["ed25519", "p256"] as const) {
+        await first.generateKey({ token: "dns", label: "e", algorithm });
+      }
+    } finally {
+      await first.close();
     }
     await addNodes(cluster, ["n6", "n7", "n8"]);
     client = await cluster.client();
   });
-  after(() => cluster.close());
+  after(async () => {
+    await client.close();
+    await cluster.close();
+  });
 
   const now = async (): Promise<KeyInfo> => {
     const found = (await client.keys("dns")).find(({ keyId }) => keyId === key.keyId);
@@ -60,13 +69,14 @@ describe("a key that outlives its nodes", function () {
   };
   /** Whoever signs meanwhile has gone on, by the same key. */
   const expectSigning = async (): Promise<void> => {
-    const { count } = loop;
-    await until("it signs on", () => loop.count > count + 20 || loop.child.exitCode !== null);
+    await loop.signs(21);
     expect(loop.said).to.equal("");
     expect(toHex((await now()).modulus)).to.equal(toHex(key.modulus));
   };
 
-  it("is asked for on the nodes' own consoles, by commands", async () => {
+  const step = procedure();
+
+  step("is asked for on the nodes' own consoles, by commands", async () => {
     const elliptic = (await client.keys("dns")).filter(({ label }) => label === "e");
     const mistyped = await cluster.thsm("node", "replace", "n0", "n6");
     expect(mistyped.code).to.equal(2);
@@ -100,25 +110,28 @@ describe("a key that outlives its nodes", function () {
     }
   });
 
-  it("signs on when one node after the other is replaced, those of the beginning too", async () => {
-    await destroyNode(cluster, "n4");
-    const second = ["n1", "n6", "n3", "n7", "n5"];
-    await redeal({ nodes: second, threshold: 3 }, ["n1", "n6", "n3"], ["n4"]);
-    await expectSigning();
-    // This one was only taken for lost.
-    await cluster.kill("n1");
-    const third = ["n8", "n6", "n3", "n7", "n5"];
-    const result = await redeal({ nodes: third, threshold: 3 }, ["n6", "n7", "n5"], ["n1"]);
-    expect(result).to.deep.include({ epoch: 3, nodes: third, pending: [] });
-    const sharesOnN1 = (): string[] =>
-      readdirSync(join(cluster.dir, "nodes/n1/data/keys")).filter((name) =>
-        name.startsWith(key.keyId),
-      );
-    expect(sharesOnN1()).to.have.length(1);
-    await cluster.startNode("n1");
-    await until("n1 erases its old share", () => sharesOnN1().length === 0);
-    await expectSigning();
-  });
+  step(
+    "signs on when one node after the other is replaced, those of the beginning too",
+    async () => {
+      await destroyNode(cluster, "n4");
+      const second = ["n1", "n6", "n3", "n7", "n5"];
+      await redeal({ nodes: second, threshold: 3 }, ["n1", "n6", "n3"], ["n4"]);
+      await expectSigning();
+      // This one was only taken for lost.
+      await cluster.kill("n1");
+      const third = ["n8", "n6", "n3", "n7", "n5"];
+      const result = await redeal({ nodes: third, threshold: 3 }, ["n6", "n7", "n5"], ["n1"]);
+      expect(result).to.deep.include({ epoch: 3, nodes: third, pending: [] });
+      const sharesOnN1 = (): string[] =>
+        readdirSync(join(cluster.dir, "nodes/n1/data/keys")).filter((name) =>
+          name.startsWith(key.keyId),
+        );
+      expect(sharesOnN1()).to.have.length(1);
+      await cluster.startNode("n1");
+      await until("n1 erases its old share", () => sharesOnN1().length === 0);
+      await expectSigning();
+    },
+  );
 
   /** What who may write to THSM_KEY can say of a node's operator, without that node's identity. */
   const sayInItsName = async (node: string, reason: string): Promise<void> => {
@@ -127,7 +140,7 @@ describe("a key that outlives its nodes", function () {
     const identity = await readIdentityFile(`${cluster.dir}/client/identity.json`);
     const { key: own } = await identity.open(cluster.pin);
     const loginFile = `${cluster.dir}/client/login.nk`;
-    const options = { servers, name: "c1", loginFile, log: silentLogger, timeoutMs: 5000 };
+    const options = { servers, name: "c1", loginFile, log: silentLogger, timeoutMs: 60_000 };
     const connection = await connectBus(options);
     try {
       const subject = formatSubject({ kind: "key", key: key.keyId });
@@ -137,60 +150,63 @@ describe("a key that outlives its nodes", function () {
         const body = { version: 1, type, key: key.keyId, node, proposal, time, ...chain };
         const message = signMessage(own, "THSM_KEY", subject, body);
         const headers = messageHeaders(message);
-        await connection.request(subject, message.payload, { headers, timeout: 5000 });
+        await connection.request(subject, message.payload, { headers, timeout: 60_000 });
       }
     } finally {
       await connection.close();
     }
   };
 
-  it("gives away no share without k approvals on consoles, for another wish, or against a veto", async () => {
-    const members = await readCluster(`${cluster.dir}/client/cluster.toml`);
-    const connection = await connectBus({
-      servers: members.servers,
-      name: "auditor",
-      loginFile: `${cluster.dir}/auditor/login.nk`,
-      log: silentLogger,
-      timeoutMs: 5000,
-    });
-    const given: string[] = [];
-    listenForShares(members, connection, ({ node }) => given.push(node));
-    const nodes = ["n8", "n6", "n3"];
-    const wishes = [{ keyId: key.keyId, nodes, threshold: 3 }];
-    try {
-      const ending = new AbortController();
-      const left = client.redealKeys({ wishes, reason: "left alone", signal: ending.signal });
-      left.catch(() => undefined);
-      for (const node of ["n8", "n6"]) await sayAt(configOf(cluster, node), "left alone");
-      await sayInItsName("n3", "left alone");
-      await until(
-        "two approve",
-        async () => (await shownAt(configOf(cluster, "n3"), "left alone")).approved.length === 2,
-      );
-      ending.abort();
-      expect(await left.then(() => "", String)).to.match(/given up/);
+  step(
+    "gives away no share without k approvals on consoles, for another wish, or against a veto",
+    async () => {
+      const members = await readCluster(`${cluster.dir}/client/cluster.toml`);
+      const connection = await connectBus({
+        servers: members.servers,
+        name: "auditor",
+        loginFile: `${cluster.dir}/auditor/login.nk`,
+        log: silentLogger,
+        timeoutMs: 60_000,
+      });
+      const given: string[] = [];
+      listenForShares(members, connection, ({ node }) => given.push(node));
+      const nodes = ["n8", "n6", "n3"];
+      const wishes = [{ keyId: key.keyId, nodes, threshold: 3 }];
+      try {
+        const ending = new AbortController();
+        const left = client.redealKeys({ wishes, reason: "left alone", signal: ending.signal });
+        left.catch(() => undefined);
+        for (const node of ["n8", "n6"]) await sayAt(configOf(cluster, node), "left alone");
+        await sayInItsName("n3", "left alone");
+        await until(
+          "two approve",
+          async () => (await shownAt(configOf(cluster, "n3"), "left alone")).approved.length === 2,
+        );
+        ending.abort();
+        expect(await left.then(() => "", String)).to.match(/given up/);
 
-      const refused = client.redealKeys({ wishes, reason: "refused" });
-      await sayAt(configOf(cluster, "n3"), "refused");
-      await sayAt(configOf(cluster, "n5"), "refused", "reject");
-      const [result] = await refused;
-      expect(result?.failure).to.equal("the operator of n5 refused it");
-      expect(result?.epoch).to.equal(3);
-      expect(given).to.deep.equal([]);
-    } finally {
-      await connection.close();
-    }
-    await expectSigning();
-  });
+        const refused = client.redealKeys({ wishes, reason: "refused" });
+        await sayAt(configOf(cluster, "n3"), "refused");
+        await sayAt(configOf(cluster, "n5"), "refused", "reject");
+        const [result] = await refused;
+        expect(result?.failure).to.equal("the operator of n5 refused it");
+        expect(result?.epoch).to.equal(3);
+        expect(given).to.deep.equal([]);
+      } finally {
+        await connection.close();
+      }
+      await expectSigning();
+    },
+  );
 
-  it("lets fewer nodes sign when all of its holders approve", async () => {
+  step("lets fewer nodes sign when all of its holders approve", async () => {
     const wish = { nodes: ["n8", "n6", "n3"], threshold: 2 };
     const result = await redeal(wish, ["n8", "n6", "n3", "n7", "n5"]);
     expect(result).to.deep.include({ threshold: 2, pending: [] });
     await expectSigning();
   });
 
-  it("leaves a history without a finding, in which every signature is made again", async () => {
+  step("leaves a history without a finding, in which every signature is made again", async () => {
     loop.child.kill();
     await loop.end();
     expect(loop.wrong).to.deep.equal([]);
@@ -203,7 +219,7 @@ describe("a key that outlives its nodes", function () {
     expect(summary.keys).to.equal(3);
   });
 
-  it("shows an auditor who wished, approved, refused, dealt and erased", async () => {
+  step("shows an auditor who wished, approved, refused, dealt and erased", async () => {
     const untold = new Set([
       "c1: wishes the key dealt anew to 2 of n8,n6,n3",
       "n7: its operator APPROVES that the key is dealt anew",
@@ -212,7 +228,7 @@ describe("a key that outlives its nodes", function () {
       "n7: old share erased",
     ]);
     const live = await openLive(auditorConfigOf(cluster.dir));
-    const options = { last: 10_000, signal: AbortSignal.timeout(60_000) };
+    const options = { last: 10_000, signal: AbortSignal.timeout(120_000) };
     for await (const line of tailHistory(live.connection, live.cluster, options)) {
       untold.delete(`${line.node ?? line.client}: ${line.text.split(":")[0]}`);
       if (untold.size === 0) break;

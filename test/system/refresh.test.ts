@@ -16,11 +16,13 @@ import type { RefreshReady } from "../../src/streams/refreshes.js";
 import { sealShare } from "../../src/streams/sealing.js";
 import { formatSubject } from "../../src/streams/subjects.js";
 import { TestCluster } from "../e2e/cluster.js";
-import { auditOf, bodyOf, readHistory } from "./history.js";
-import { approveAll } from "./new-nodes.js";
+import { auditOf } from "./history.js";
+import { approveAll, reloadNats, startServing } from "./new-nodes.js";
 import { buildApplication, SignLoop } from "./sign-loop.js";
 import { until } from "../support/until.js";
 import { isSlow } from "../support/slow.js";
+import { procedure } from "../support/steps.js";
+import { storedBodies } from "./stored-bodies.js";
 
 type Ready = Readonly<Pick<RefreshReady, "proposal" | "sealingKey">>;
 const nodes = ["n1", "n2", "n3", "n4", "n5"];
@@ -37,12 +39,14 @@ describe("a key whose shares are refreshed", function () {
     cluster = await TestCluster.start();
     key = await cluster.makeKey("zsk", 1024);
     const program = await buildApplication(cluster, "sign-loop");
-    cluster.env["PAUSE_MS"] = "50";
-    loop = new SignLoop(cluster, program, key, 1_000_000, "signatures");
+    loop = new SignLoop(cluster, program, key, 1_000_000, "signatures", { pauseMs: 100 });
     await until("it signs", () => loop.count > 0);
     client = await cluster.client();
   });
-  after(() => cluster.close());
+  after(async () => {
+    await client.close();
+    await cluster.close();
+  });
 
   const now = async (): Promise<KeyInfo> => {
     const found = (await client.keys("dns")).find(({ keyId }) => keyId === key.keyId);
@@ -53,13 +57,12 @@ describe("a key whose shares are refreshed", function () {
     (await client.refreshKeys({ keyIds: [key.keyId] }))[0];
   /** Whoever signs meanwhile has gone on, by the same key. */
   const expectSigning = async (): Promise<void> => {
-    const { count } = loop;
-    await until("it signs on", () => loop.count > count + 10 || loop.child.exitCode !== null);
+    await loop.signs(11);
     expect(loop.said).to.equal("");
     expect(toHex((await now()).modulus)).to.equal(toHex(key.modulus));
   };
-  const said = async (type: string): Promise<Record<string, unknown>[]> =>
-    (await readHistory(cluster)).map(bodyOf).filter((body) => body["type"] === type);
+  const said = (type: string): Promise<Record<string, unknown>[]> =>
+    storedBodies(cluster, "THSM_KEY", type);
   const identityOf = async (node: string): Promise<IdentityKey> =>
     (await readIdentityFile(join(cluster.dir, "nodes", node, "identity.json"))).openUnprotected();
   /** As that node: what another process with its files could do. */
@@ -67,7 +70,7 @@ describe("a key whose shares are refreshed", function () {
     const folder = join(cluster.dir, "nodes", node);
     const { servers } = await readCluster(join(folder, "cluster.toml"));
     const loginFile = join(folder, "login.nk");
-    const options = { servers, name: node, loginFile, log: silentLogger, timeoutMs: 5000 };
+    const options = { servers, name: node, loginFile, log: silentLogger, timeoutMs: 60_000 };
     const connection = await connectBus(options);
     try {
       await act(connection);
@@ -75,22 +78,27 @@ describe("a key whose shares are refreshed", function () {
       await connection.close();
     }
   };
-  /** The newest attempt, and what its parties have said, as soon as these are ready. */
-  const attemptWith = async (ready: readonly string[]): Promise<Map<string, Ready>> => {
+  /** Starts a refresh, and returns what its parties have said as soon as those in `ready` are ready. */
+  const beginRefresh = async (ready: readonly string[]) => {
+    const earlier = (await said("refresh-proposed")).length;
+    const running = refresh();
+    // The caller awaits it later.
+    running.catch(() => undefined);
     const found = new Map<string, Ready>();
     await until(`${ready.join()} ready`, async () => {
-      const wish = (await readHistory(cluster))
-        .filter((message) => bodyOf(message)["type"] === "refresh-proposed")
-        .at(-1);
-      for (const body of await said("refresh-ready")) {
-        if (body["proposal"] === wish?.hash) found.set(String(body["node"]), body as never);
+      const wish = (await said("refresh-proposed"))[earlier];
+      for (const { messageHash: _hash, ...body } of await said("refresh-ready")) {
+        if (body["proposal"] === wish?.["messageHash"])
+          found.set(String(body["node"]), body as never);
       }
       return ready.every((node) => found.has(node));
     });
-    return found;
+    return { running, found };
   };
 
-  it("signs all the while, and leaves no old share on any disk", async () => {
+  const step = procedure();
+
+  step("signs all the while, and leaves no old share on any disk", async () => {
     const { code, text } = await cluster.thsm("key", "refresh", "--all");
     expect(code, text).to.equal(0);
     expect(text).to.match(
@@ -108,22 +116,22 @@ describe("a key whose shares are refreshed", function () {
     expect(young.text).to.contain("no key has shares that are so old");
   });
 
-  it("names a node that is away, and is what it was", async () => {
+  step("names a node that is away, and is what it was", async () => {
     await cluster.kill("n5");
     const { code, text } = await cluster.thsm("key", "refresh", "zsk");
     expect(code).to.equal(2);
     expect(text).to.match(/was not refreshed: no answer from n5: .*; it signs as before/);
     await expectSigning();
     expect((await now()).epoch).to.equal(times);
-    await cluster.startNode("n5");
+    await startServing(cluster, "n5");
   });
 
-  it("takes no piece that somebody sends in a dealer's name before it has dealt", async () => {
+  step("takes no piece that somebody sends in a dealer's name before it has dealt", async () => {
     const pid = await cluster.pidOf("n5");
     process.kill(pid, "SIGSTOP");
-    const running = refresh();
+    const { running, found } = await beginRefresh(["n1", "n4"]);
     // n1 deals when all are ready; n4 takes the first piece that is signed in its name.
-    const ready = (await attemptWith(["n1", "n4"])).get("n4");
+    const ready = found.get("n4");
     if (ready === undefined) throw new TypeError("unreachable");
     await actAs("n1", async (connection) => {
       const { proposal, sealingKey } = ready;
@@ -142,25 +150,22 @@ describe("a key whose shares are refreshed", function () {
     await expectSigning();
   });
 
-  it("does without a dealer whose pieces the broker keeps from another", async () => {
+  step("does without a dealer whose pieces the broker keeps from another", async () => {
     const conf = join(cluster.dir, "nats/server.conf");
     const text = await readFile(conf, "utf8");
     const allowed = nodes
       .filter((node) => node !== "n3")
       .map((node) => `"thsm.v1.prep.n2.${node}.>"`);
     await writeFile(conf, text.replace('"thsm.v1.prep.n2.>"', allowed.join("\n            ")));
-    const reload = async (): Promise<void> => {
-      process.kill(await cluster.pidOf("nats"), "SIGHUP");
-    };
-    await reload();
+    await reloadNats(cluster);
     expect((await refresh())?.failure).to.equal(undefined);
     expect((await said("refreshed-rejected")).at(-1)).to.deep.include({ node: "n3", missing: [2] });
     await writeFile(conf, text);
-    await reload();
+    await reloadNats(cluster);
     await expectSigning();
   });
 
-  it("is dealt anew and refreshed again", async () => {
+  step("is dealt anew and refreshed again", async () => {
     const approving = new AbortController();
     const approvals = approveAll(cluster, ["n1", "n2", "n3"], approving.signal);
     const wishes = [{ keyId: key.keyId, nodes: nodes.slice(1), threshold: 3 }];
@@ -172,7 +177,7 @@ describe("a key whose shares are refreshed", function () {
     await expectSigning();
   });
 
-  it("leaves a history without a finding, in which every signature is made again", async () => {
+  step("leaves a history without a finding, in which every signature is made again", async () => {
     loop.child.kill();
     await loop.end();
     expect(loop.wrong).to.deep.equal([]);
@@ -182,19 +187,19 @@ describe("a key whose shares are refreshed", function () {
     expect(summary.signaturesRecombined).to.be.at.least(loop.count);
   });
 
-  it("stays as it is when a copy of a node takes part in its name", async () => {
+  step("stays as it is when a copy of a node takes part in its name", async () => {
     const { epoch } = await now();
     const pid = await cluster.pidOf("n3");
     process.kill(pid, "SIGSTOP");
-    const running = client.refreshKeys({ keyIds: [key.keyId] });
-    const ready = (await attemptWith(["n2"])).get("n2");
+    const { running, found } = await beginRefresh(["n2"]);
+    const ready = found.get("n2");
     const identity = await identityOf("n3");
     await actAs("n3", async (connection) => {
       const subject = formatSubject({ kind: "key", key: key.keyId });
       const copy = signMessage(identity, "THSM_KEY", subject, { ...ready, node: "n3" });
       await connection.request(subject, copy.payload, {
         headers: messageHeaders(copy),
-        timeout: 5000,
+        timeout: 60_000,
       });
     });
     process.kill(pid, "SIGCONT");
@@ -204,6 +209,5 @@ describe("a key whose shares are refreshed", function () {
     await until("n3 says so", async () =>
       (await cluster.log("n3")).includes("somebody speaks in this node's name"),
     );
-    await client.close();
   });
 });

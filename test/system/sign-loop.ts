@@ -7,12 +7,20 @@ import type { KeyInfo } from "../../src/client/index.js";
 import { toBase64url } from "../../src/identity/encoding.js";
 import { compile } from "../support/compile.js";
 import type { TestCluster } from "../e2e/cluster.js";
+import { until } from "../support/until.js";
 
 /** Compiles an application of this directory, `sign-loop` or another, below the cluster's directory. */
 export async function buildApplication(cluster: TestCluster, name: string): Promise<string> {
   const program = cluster.path(name);
   await compile(`system/${name}.c`, program);
   return program;
+}
+
+export interface SignLoopOptions {
+  /** The pause before each signature. With `Infinity` the application signs only as often as `goOn` allows. */
+  readonly pauseMs?: number;
+  /** After its last signature it says "ready", and logs out at the next `goOn`. */
+  readonly logsOut?: boolean;
 }
 
 /** One running application. */
@@ -30,11 +38,12 @@ export class SignLoop {
     key: KeyInfo,
     signatures: number,
     file: string,
-    ...more: string[]
+    { pauseMs = 0, logsOut = false }: SignLoopOptions = {},
   ) {
     this.#file = cluster.path(file);
     this.#size = key.modulus.length;
     this.#key = publicKeyOf(key);
+    const more = [String(pauseMs === Infinity ? -1 : pauseMs), ...(logsOut ? ["logout"] : [])];
     const parameters = [cluster.module, cluster.pin, String(signatures), this.#file, ...more];
     this.child = cluster.adopt(spawn(program, parameters, { env: cluster.env, stdio: "pipe" }));
     for (const stream of [this.child.stdout, this.child.stderr]) {
@@ -42,6 +51,8 @@ export class SignLoop {
         this.#said += text;
       });
     }
+    // A test learns from the exit code that the application ended early.
+    this.child.stdin?.on("error", () => {});
     this.#closed = once(this.child, "close") as Promise<[number | null]>;
   }
 
@@ -64,8 +75,21 @@ export class SignLoop {
     });
   }
 
-  sayGoOn(): void {
-    this.child.stdin?.write("\n");
+  /** Ends the next `pauses` pauses at once. */
+  goOn(pauses = 1): void {
+    this.child.stdin?.write("\n".repeat(pauses));
+  }
+
+  /** Waits until it has `count` signatures, or has exited. */
+  async reaches(count: number): Promise<void> {
+    await until(`${count} signatures`, () => this.count >= count || this.child.exitCode !== null);
+  }
+
+  /** Has it make `more` further signatures without a pause, and waits for them. */
+  async signs(more: number): Promise<void> {
+    const { count } = this;
+    this.goOn(more);
+    await this.reaches(count + more);
   }
 
   /** Exit code, −1 after a signal. */
