@@ -6,7 +6,6 @@ import { auditorConfigOf } from "../../src/cli/dev/cluster.js";
 import {
   explainSignings,
   openHistory,
-  type ClusterStatus,
   type Finding,
   type Question,
   type SigningStory,
@@ -18,6 +17,8 @@ import { TestCluster } from "../e2e/cluster.js";
 import { Knot, zone } from "../e2e/knot.js";
 import { Liar } from "./liar.js";
 import { until } from "../support/until.js";
+import { smallZone } from "./small-zone.js";
+import { storedBodies } from "./stored-bodies.js";
 
 const wrong = toBase64url(Buffer.alloc(128, 5));
 
@@ -31,13 +32,14 @@ describe("the audit of a zone that Knot signed", function () {
 
   before(async () => {
     cluster = await TestCluster.start();
-    knot = await Knot.create(cluster, { kskSize: 1024, zskSize: 1024, delegations: 20 });
+    // Longer than a busy machine takes to start a daemon.
+    cluster.env["THSM_PKCS11_TIMEOUT"] = "120";
+    knot = await Knot.create(cluster, smallZone(20));
     knot.start();
-    await knot.waitFor(/control, binding/);
     await knot.finishSigning();
     await knot.beginSigning();
     await cluster.kill("pkcs11d");
-    await cluster.up();
+    await cluster.startDaemon();
     await knot.finishSigning();
     await cluster.kill("n4");
     await cluster.kill("n2");
@@ -58,11 +60,11 @@ describe("the audit of a zone that Knot signed", function () {
         await knot.finishSigning();
         return isExplained;
       });
-      await until("the daemon has recorded what it did", async () => {
-        const { stdout } = await cluster.thsm("--json", "status");
-        const { blames } = JSON.parse(stdout.toString("utf8")) as ClusterStatus;
-        return blames.some(({ verdict }) => verdict === "culprit");
-      });
+      await until("the daemon has recorded what it did", async () =>
+        (await storedBodies(cluster, "THSM_AUDIT", "misbehaviour")).some(
+          ({ verdict }) => verdict === "culprit",
+        ),
+      );
     } finally {
       await liar.close();
     }

@@ -22,9 +22,10 @@ import {
 import { HsmError } from "../../src/errors.js";
 import { TestCluster } from "../e2e/cluster.js";
 import { auditOf, withHistory } from "./history.js";
-import { until } from "../support/until.js";
+import { reloadNats, startServing } from "./new-nodes.js";
 import type { KeptStream } from "../../src/streams/subjects.js";
 import { isSlow } from "../support/slow.js";
+import { procedure } from "../support/steps.js";
 
 const keep = ["--keep", "0", "--keep-messages", "30"];
 const steps = [
@@ -51,7 +52,7 @@ describe("thsm audit rotate", function () {
   }
 
   before(async () => {
-    cluster = await TestCluster.start({ parties: 3, threshold: 2 });
+    cluster = await TestCluster.start({ parties: 3, threshold: 2, daemon: false });
     client = await cluster.client();
     key = await client.generateKey({ token: "dns", label: "one", modulusBits: 1024 });
     session = await client.openSession("dns", "audited program");
@@ -68,23 +69,23 @@ describe("thsm audit rotate", function () {
     return bounds[stream].first;
   }
 
-  it("lets nothing go without the permission, and says which one", async () => {
+  const step = procedure();
+
+  step("lets nothing go without the permission, and says which one", async () => {
     const { code, text } = await cluster.thsm("audit", "rotate", cluster.path("one"), ...keep);
     expect(code).to.equal(2);
     expect(text).to.contain("$JS.API.STREAM.UPDATE.THSM_REQ");
     expect(await first("THSM_REQ")).to.equal(1);
   });
 
-  it("goes on where it was, while the nodes sign", async () => {
+  step("goes on where it was, while the nodes sign", async () => {
     const file = `${cluster.dir}/nats/server.conf`;
     const text = readFileSync(file, "utf8");
     const create = '"$JS.API.STREAM.CREATE.THSM_REQ"';
     expect(text).to.contain(create);
     const updates = ["REQ", "SHARE", "AUDIT"].map((name) => `"$JS.API.STREAM.UPDATE.THSM_${name}"`);
     writeFileSync(file, text.replace(create, [create, ...updates].join("\n")));
-    const nats = await cluster.processes.find("nats");
-    if (nats === undefined) throw new Error("no nats-server");
-    process.kill(nats, "SIGHUP");
+    await reloadNats(cluster);
 
     const over = new AbortController();
     const before = signed;
@@ -92,10 +93,8 @@ describe("thsm audit rotate", function () {
       while (!over.signal.aborted) await sign();
     })();
     try {
-      await until("the server has read its permissions", async () => {
-        const { code } = await cluster.thsm("audit", "rotate", cluster.path("one"), ...keep);
-        return code === 0;
-      });
+      const rotated = await cluster.thsm("audit", "rotate", cluster.path("one"), ...keep);
+      expect(rotated.code, rotated.text).to.equal(0);
       expect(await first("THSM_REQ")).to.be.greaterThan(20);
       expect(await first("THSM_SHARE")).to.be.greaterThan(40);
       expect(await first("THSM_KEY")).to.equal(1);
@@ -106,64 +105,77 @@ describe("thsm audit rotate", function () {
     expect(signed).to.be.greaterThan(before);
   });
 
-  it("leaves streams and export that are one clean history, and neither is it alone", async () => {
-    const { codes, findings } = await auditOf(cluster);
-    expect(codes).to.include("AUDIT_SEQUENCE_GAP");
-    const gap = findings.find((one) => one.code === "AUDIT_SEQUENCE_GAP");
-    expect(gap?.text).to.match(/^THSM_REQ: .* operator op let go of them at .*; name with --with/);
-    const whole = await cluster.thsm("audit", "verify", "--with", cluster.path("one"));
-    expect(whole.code, whole.text).to.equal(0);
-  });
+  step(
+    "leaves streams and export that are one clean history, and neither is it alone",
+    async () => {
+      const { codes, findings } = await auditOf(cluster);
+      expect(codes).to.include("AUDIT_SEQUENCE_GAP");
+      const gap = findings.find((one) => one.code === "AUDIT_SEQUENCE_GAP");
+      expect(gap?.text).to.match(
+        /^THSM_REQ: .* operator op let go of them at .*; name with --with/,
+      );
+      const whole = await cluster.thsm("audit", "verify", "--with", cluster.path("one"));
+      expect(whole.code, whole.text).to.equal(0);
+    },
+  );
 
-  it("can be done again, and nodes that start anew go on", async () => {
+  step("can be done again, and nodes that start anew go on", async () => {
     for (let i = 0; i < 20; i++) await sign();
     const with1 = ["--with", cluster.path("one")];
     const again = await cluster.thsm("audit", "rotate", cluster.path("two"), ...keep, ...with1);
     expect(again.code, again.text).to.equal(0);
     await cluster.kill("n1");
     await cluster.kill("n2");
-    await cluster.startNode("n1");
-    await cluster.startNode("n2");
+    await Promise.all(["n1", "n2"].map((node) => startServing(cluster, node)));
     await cluster.kill("n3");
     await sign();
-    await cluster.startNode("n3");
+    await startServing(cluster, "n3");
     const both = [cluster.path("one"), cluster.path("two")];
     expect((await auditOf(cluster, {}, { with: both })).codes).to.deep.equal([]);
   });
 
-  it("is finished by the same command when it died at any step, and is on record once", async () => {
-    for (let i = 0; i < 20; i++) await sign();
-    const target = cluster.path("three");
-    const earlier = [cluster.path("one"), cluster.path("two")];
-    await cluster.thsm("audit", "export", target, "--compress");
-    const child = fileURLToPath(new URL("rotate-child.js", import.meta.url));
-    for (const step of isSlow ? steps : ["recorded", "shrunk THSM_AUDIT"]) {
-      const { code, text } = await cluster.run(process.execPath, child, cluster.dir, target, step);
-      // Killed, and not because something else went wrong.
-      expect(code, `${step}: ${text}`).to.equal(-1);
-      await sign();
-    }
-    const again = await cluster.thsm("audit", "rotate", target, ...keep, "--with", ...earlier);
-    expect(again.code, again.text).to.equal(0);
-    const { findings, codes } = await auditOf(cluster, {}, { with: [...earlier, target] });
-    expect(codes).to.deep.equal([]);
-    const manifest = await manifestDigest(target);
-    const said = findings.filter(({ code }) => code === "AUDIT_ROTATED");
-    expect(said.filter(({ text }) => text.includes(manifest))).to.have.length(1);
-    expect(said).to.have.length(3);
-    const { connection } = await openLive(auditorConfigOf(cluster.dir));
-    try {
-      const manager = await jetstreamManager(connection, { checkAPI: false });
-      for (const stream of ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"]) {
-        const { config } = await manager.streams.info(stream);
-        expect(config).to.include({ discard: "new", max_msgs: -1 });
+  step(
+    "is finished by the same command when it died at any step, and is on record once",
+    async () => {
+      for (let i = 0; i < 20; i++) await sign();
+      const target = cluster.path("three");
+      const earlier = [cluster.path("one"), cluster.path("two")];
+      await cluster.thsm("audit", "export", target, "--compress");
+      const child = fileURLToPath(new URL("rotate-child.js", import.meta.url));
+      for (const fatal of isSlow ? steps : ["recorded", "shrunk THSM_AUDIT"]) {
+        const { code, text } = await cluster.run(
+          process.execPath,
+          child,
+          cluster.dir,
+          target,
+          fatal,
+        );
+        // Killed, and not because something else went wrong.
+        expect(code, `${fatal}: ${text}`).to.equal(-1);
+        await sign();
       }
-    } finally {
-      await connection.close();
-    }
-  });
+      const again = await cluster.thsm("audit", "rotate", target, ...keep, "--with", ...earlier);
+      expect(again.code, again.text).to.equal(0);
+      const { findings, codes } = await auditOf(cluster, {}, { with: [...earlier, target] });
+      expect(codes).to.deep.equal([]);
+      const manifest = await manifestDigest(target);
+      const said = findings.filter(({ code }) => code === "AUDIT_ROTATED");
+      expect(said.filter(({ text }) => text.includes(manifest))).to.have.length(1);
+      expect(said).to.have.length(3);
+      const { connection } = await openLive(auditorConfigOf(cluster.dir));
+      try {
+        const manager = await jetstreamManager(connection, { checkAPI: false });
+        for (const stream of ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"]) {
+          const { config } = await manager.streams.info(stream);
+          expect(config).to.include({ discard: "new", max_msgs: -1 });
+        }
+      } finally {
+        await connection.close();
+      }
+    },
+  );
 
-  it("makes room for its own record first when there is none", async () => {
+  step("makes room for its own record first when there is none", async () => {
     const target = cluster.path("three");
     const said: string[] = [];
     const connection = await connectProvisioner(provisionerConfigOf(cluster.dir));
@@ -182,14 +194,14 @@ describe("thsm audit rotate", function () {
         const exported = exportedHistory(target);
         const keepLess = { keepMs: 0, keepMessages: 15 };
         const cuts = await planCuts(exported, operator.cluster, connection, keepLess);
-        for await (const step of rotate(cuts, await manifestDigest(target), full, connection)) {
-          said.push("stream" in step ? `${step.type} ${step.stream}` : step.type);
+        for await (const done of rotate(cuts, await manifestDigest(target), full, connection)) {
+          said.push("stream" in done ? `${done.type} ${done.stream}` : done.type);
         }
       });
     } finally {
       await connection.close();
     }
     expect(said.slice(0, 3)).to.deep.equal(["shrunk THSM_AUDIT", "let-go THSM_AUDIT", "recorded"]);
-    expect(said.filter((step) => step.startsWith("let-go"))).to.have.length(3);
+    expect(said.filter((one) => one.startsWith("let-go"))).to.have.length(3);
   });
 });

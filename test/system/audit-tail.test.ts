@@ -3,7 +3,6 @@ import { spawn, type ChildProcess } from "node:child_process";
 import { createHash } from "node:crypto";
 import { once } from "node:events";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import type { KeyInfo, TailLine } from "../../src/index.js";
 import { HsmError } from "../../src/errors.js";
@@ -66,7 +65,7 @@ describe("thsm audit tail", function () {
   }
 
   before(async () => {
-    cluster = await TestCluster.start({ parties: 3, threshold: 2 });
+    cluster = await TestCluster.start({ parties: 3, threshold: 2, daemon: false });
     key = await cluster.makeKey("before", 1024);
     await sign(key.keyId, 1);
   });
@@ -105,7 +104,6 @@ describe("thsm audit tail", function () {
     await until("it listens too", async () => {
       c1.publish(`thsm.v1.audit.client.c1.${"0".repeat(32)}`, "{}");
       await c1.flush();
-      await sleep(200);
       return failures.lines.length > 0;
     });
     await c1.close();
@@ -148,9 +146,11 @@ describe("thsm audit tail", function () {
     const other = new Tail(cluster, "--json", "audit", "tail", "--last", "5");
     await until("five", () => tail.lines.length >= 5 && other.lines.length >= 5);
     await cluster.kill("nats");
-    await until("it says so", () => other.stderr.includes("waiting for it"));
+    const [late] = await Promise.all([
+      cluster.thsm("audit", "tail"),
+      until("it says so", () => other.stderr.includes("waiting for it")),
+    ]);
     expect(await other.interrupt(), other.stderr).to.equal(0);
-    const late = await cluster.thsm("audit", "tail");
     expect(late.code, late.text).to.equal(2);
     expect(late.text).to.contain("is nats-server running?");
     await cluster.up();

@@ -1,19 +1,21 @@
 /** @module The audit of a real cluster's history, as it is, with one byte changed, and away from it. */
 import { expect } from "chai";
 import { createHash } from "node:crypto";
-import { readFileSync, writeFileSync } from "node:fs";
+import { cpSync, readFileSync, writeFileSync } from "node:fs";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import { TestCluster } from "../e2e/cluster.js";
 import type { AuditReport } from "../../src/index.js";
 import type { Audited } from "../audit/audited.js";
 import { auditOf, bodyOf, readHistory, republish } from "./history.js";
 import { isSlow } from "../support/slow.js";
+import { fixture } from "../support/steps.js";
+import { startNats } from "../../src/cli/dev/cluster.js";
+import { readCluster } from "../../src/identity/cluster.js";
 
 describe("thsm audit", function () {
   this.timeout(180_000);
   let cluster: TestCluster;
   let history: StoredMessage[];
-  let clean: AuditReport;
   const warnings: string[] = [];
   const warn = ({ message }: Error): void => void warnings.push(message);
   const withoutTime = ({ summary }: Pick<Audited, "summary">): object => ({
@@ -23,7 +25,7 @@ describe("thsm audit", function () {
 
   before(async () => {
     process.on("warning", warn);
-    cluster = await TestCluster.start({ parties: 3, threshold: 2 });
+    cluster = await TestCluster.start({ parties: 3, threshold: 2, daemon: false });
     const client = await cluster.client();
     try {
       const key = await client.generateKey({ token: "dns", label: "one", modulusBits: 1024 });
@@ -45,12 +47,19 @@ describe("thsm audit", function () {
       await client.close();
     }
     // What nodes say by themselves, once a minute, would come between two readings that are compared.
-    for (const node of ["n1", "n2", "n3"]) await cluster.processes.stop(node);
+    await Promise.all(["n1", "n2", "n3"].map((node) => cluster.processes.stop(node)));
     history = await readHistory(cluster);
   });
   after(async () => {
     process.off("warning", warn);
     await cluster.close();
+  });
+
+  const report = fixture(() => cluster.thsmJson<AuditReport>("audit", "verify"));
+  const exported = fixture(async () => {
+    const { code, text } = await cluster.thsm("audit", "export", cluster.path("export"));
+    expect(code, text).to.equal(0);
+    return cluster.path("export");
   });
 
   it("has something to audit that was signed without a warning of Node's", () => {
@@ -64,22 +73,21 @@ describe("thsm audit", function () {
     // Twelve wishes and two keys' tests.
     expect(text).to.contain("14 signatures are valid, 14 were made again from their shares");
     expect(text).to.match(/\b0 findings/);
-    clean = await cluster.thsmJson<AuditReport>("audit", "verify");
-    expect(clean).to.deep.include({ clean: true, findings: [] });
+    expect(await report()).to.deep.include({ clean: true, findings: [] });
   });
 
   it("finds the same in an export", async () => {
-    expect((await cluster.thsm("audit", "export", cluster.path("export"))).code).to.equal(0);
-    const offline = await auditOf(cluster, {}, { exportDir: cluster.path("export") });
-    expect(withoutTime(offline)).to.deep.equal(withoutTime(clean));
+    const offline = await auditOf(cluster, {}, { exportDir: await exported() });
+    expect(withoutTime(offline)).to.deep.equal(withoutTime(await report()));
   });
 
   it("finds one byte that was changed in an export: exit code 3", async () => {
-    const file = cluster.path("export", "THSM_SHARE.ndjson");
+    cpSync(await exported(), cluster.path("changed"), { recursive: true });
+    const file = cluster.path("changed", "THSM_SHARE.ndjson");
     const text = readFileSync(file, "utf8");
     const at = text.indexOf("shares") + 20;
     writeFileSync(file, `${text.slice(0, at)}${text[at] === "A" ? "B" : "A"}${text.slice(at + 1)}`);
-    const outcome = await cluster.thsm("audit", "verify", "--offline", cluster.path("export"));
+    const outcome = await cluster.thsm("audit", "verify", "--offline", cluster.path("changed"));
     expect(outcome.code, outcome.text).to.equal(3);
     expect(outcome.text).to.match(/^FINDING AUDIT_BAD_SIGNATURE THSM_SHARE 1: /m);
   });
@@ -124,10 +132,15 @@ describe("thsm audit", function () {
 
   it("reads the history of a stopped cluster, and leaves it stopped", async () => {
     await cluster.down();
-    const { code, text } = await cluster.thsm("audit", "verify", "--dir", cluster.dir);
-    expect(code, text).to.equal(0);
-    expect(text).to.contain("the cluster is down").and.to.contain("14 were made again");
-    expect(await cluster.processes.find("nats")).to.equal(undefined);
+    try {
+      const { code, text } = await cluster.thsm("audit", "verify", "--dir", cluster.dir);
+      expect(code, text).to.equal(0);
+      expect(text).to.contain("the cluster is down").and.to.contain("14 were made again");
+      expect(await cluster.processes.find("nats")).to.equal(undefined);
+    } finally {
+      const members = await readCluster(`${cluster.dir}/provisioner/cluster.toml`);
+      await startNats(cluster.dir, members, cluster.processes);
+    }
   });
 
   it("says so when there is nothing to read: exit code 2", async () => {

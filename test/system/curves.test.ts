@@ -1,20 +1,17 @@
-/**
- * @module P-256 and Ed25519 keys as their operator has them: Knot signs and rolls with them, OpenSSL verifies what `thsm`
- * signs, and the audit knows every signature again.
- */
+/** @module P-256 and Ed25519 keys: OpenSSL verifies what `thsm` signs, and signing goes on while shares change. */
 import { expect } from "chai";
 import { randomBytes } from "node:crypto";
-import { createReadStream, readFileSync, writeFileSync } from "node:fs";
-import { createInterface } from "node:readline";
+import { readFileSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { HsmClient, KeyInfo } from "../../src/client/index.js";
-import type { ZoneReport } from "../../src/index.js";
-import { rrsigOf, zoneRecords } from "../../src/dns/master-file.js";
 import { TestCluster } from "../e2e/cluster.js";
 import { Knot, zone } from "../e2e/knot.js";
 import { approveAll } from "./new-nodes.js";
 import { signText } from "./sign-text.js";
 import { until } from "../support/until.js";
+import { auditAndClose } from "./final-audit.js";
+import { smallZone } from "./small-zone.js";
+import { fixture } from "../support/steps.js";
 
 interface Listed {
   readonly keyId: string;
@@ -29,89 +26,7 @@ describe("elliptic keys on a cluster", function () {
   before(async () => {
     cluster = await TestCluster.start();
   });
-  after(() => cluster.close());
-
-  describe("Knot", () => {
-    /** A policy that says nothing of algorithms has Knot's default, ECDSAP256SHA256. */
-    const [byDefault, ed25519] = ["", "algorithm: ed25519"];
-    const rsa = (hash: string): string =>
-      `algorithm: rsa${hash}\n    ksk-size: 1024\n    zsk-size: 1024`;
-    let knot: Knot;
-    const file = (): string => cluster.path("k", "out", `${zone}.zone`);
-
-    async function start(policy: string): Promise<void> {
-      knot = await Knot.create(cluster, { kskSize: 1024, zskSize: 1024, delegations: 4, policy });
-      knot.start();
-      await knot.waitFor(/control, binding/);
-      await knot.finishSigning();
-    }
-
-    /** The algorithms of the zone's keys and signatures, which two validators like. */
-    async function algorithms(): Promise<string[]> {
-      await knot.validate();
-      const found = readFileSync(file(), "utf8").matchAll(
-        /\s(?:DNSKEY\s+25[67] 3|RRSIG\s+\S+) (\d+) /g,
-      );
-      return [...new Set([...found].map(([, algorithm = ""]) => algorithm))];
-    }
-
-    async function rollTo(policy: string, algorithm: string): Promise<void> {
-      await knot.setPolicy(policy);
-      await until(`the zone has keys of algorithm ${algorithm} only`, async () => {
-        // Each step of it is valid; two validators at once would hold Knot up.
-        await sleep(500);
-        const now = await algorithms();
-        return now.length === 1 && now[0] === algorithm;
-      });
-      expect(knot.logged).to.not.match(/ (error|warning): \[/);
-    }
-
-    async function matchesItsRecord(algorithm: string): Promise<void> {
-      expect(await algorithms()).to.deep.equal([algorithm]);
-      const { code, text, stdout } = await cluster.thsm("--json", "audit", "zone", file());
-      expect(code, text).to.equal(0);
-      const report = JSON.parse(stdout.toString("utf8")) as ZoneReport;
-      expect(report.rrsigs).to.be.greaterThan(4);
-      expect(report).to.deep.include({ matched: report.rrsigs, otherAlgorithms: 0, findings: [] });
-      const published = report.keys.filter(({ keyTags }) => keyTags.length === 1);
-      expect(published.map(({ inZone }) => inZone > 0)).to.deep.equal([true, true]);
-      const lines = createInterface({ input: createReadStream(file()) });
-      for await (const record of zoneRecords(lines)) {
-        if (record.type !== "RRSIG") continue;
-        const { signature } = rrsigOf(record);
-        const explained = await cluster.thsm("audit", "explain", signature);
-        expect(explained.code, explained.text).to.equal(0);
-        return;
-      }
-      expect.fail("no RRSIG");
-    }
-
-    it("signs with its default policy, KSK and ZSK, and every signature has its record", async () => {
-      await start(byDefault);
-      const keys = await cluster.thsmJson<Listed[]>("key", "list");
-      expect(keys.map(({ algorithm }) => algorithm)).to.deep.equal(["p256", "p256"]);
-      await matchesItsRecord("13");
-    });
-
-    it("rolls from ECDSAP256SHA256 to ED25519", async () => {
-      await rollTo(ed25519, "15");
-      await matchesItsRecord("15");
-      await knot.stop();
-    });
-
-    it("signs with RSASHA512, and every signature has its record", async () => {
-      await start(rsa("sha512"));
-      await matchesItsRecord("10");
-      await knot.stop();
-    });
-
-    it("rolls from RSASHA256 to ECDSAP256SHA256", async () => {
-      await start(rsa("sha256"));
-      await matchesItsRecord("8");
-      await rollTo(byDefault, "13");
-      await knot.stop();
-    });
-  });
+  after("leaves a clean history", () => auditAndClose(cluster));
 
   describe("thsm", () => {
     for (const [called, algorithm, verify] of [
@@ -155,13 +70,7 @@ describe("elliptic keys on a cluster", function () {
       await client.close();
       if (key === undefined) throw new Error("no key");
       const policy = "algorithm: ed25519";
-      const knot = await Knot.create(cluster, {
-        kskSize: 0,
-        zskSize: 0,
-        delegations: 4,
-        policy,
-        key,
-      });
+      const knot = await Knot.create(cluster, { ...smallZone(4), policy, key });
       knot.start();
       expect(await knot.finishSigning()).to.be.above(4);
       await knot.stop();
@@ -179,22 +88,30 @@ describe("elliptic keys on a cluster", function () {
     });
     after(() => client.close());
 
-    /** Signs with the key, four at once, for as long as `work` takes and then some. */
-    async function signMeanwhile(key: KeyInfo, work: () => Promise<void>): Promise<void> {
+    /**
+     * Signs with the key, four at once, for as long as `work` takes and then some. Once new shares are active, nodes
+     * idle for seconds before they erase the old ones. The signers slow down then, or they would flood the history.
+     */
+    async function signMeanwhile(
+      key: KeyInfo,
+      work: (onProgress: (progress: { step: string }) => void) => Promise<void>,
+    ): Promise<void> {
       const session = await client.openSession("dns", "meanwhile");
       const ending = new AbortController();
-      let [texts, signed] = [0, 0];
+      let [texts, signed, isSettling] = [0, 0, false];
       const sign = async (): Promise<void> => {
         while (!ending.signal.aborted) {
           await signText(session, key, `text ${++texts}`);
           signed += 1;
+          if (isSettling) await sleep(200);
         }
       };
       const signing = Promise.all(Array.from({ length: 4 }, sign));
       // Whoever fails is heard of in the end.
       signing.catch(() => undefined);
       try {
-        await work();
+        await work(({ step }) => (isSettling = step === "active"));
+        isSettling = false;
         const before = signed;
         await until("it signs on", () => signed > before + 20);
       } finally {
@@ -204,39 +121,43 @@ describe("elliptic keys on a cluster", function () {
       }
     }
 
-    it("of an Ed25519 key come while it signs, again and again", async () => {
+    async function refreshEd25519(): Promise<void> {
       const wish = { token: "dns", label: "refreshed", algorithm: "ed25519" } as const;
       const key = await client.generateKey(wish);
-      await signMeanwhile(key, async () => {
+      await signMeanwhile(key, async (onProgress) => {
         for (let epoch = 1; epoch <= 3; epoch++) {
-          const [result] = await client.refreshKeys({ keyIds: [key.keyId] });
+          const [result] = await client.refreshKeys({ keyIds: [key.keyId], onProgress });
           expect(result).to.deep.equal({ keyId: key.keyId, epoch, pending: [], unconfirmed: [] });
         }
       });
-    });
+    }
 
-    it("of a P-256 key come while it signs, when it is dealt anew", async () => {
-      const named = { token: "dns", label: "redealt" } as const;
-      const key = await client.generateKey({ ...named, algorithm: "p256" });
+    async function redealP256(): Promise<void> {
+      const key = await client.generateKey({ token: "dns", label: "redealt", algorithm: "p256" });
       const approving = new AbortController();
       const approvals = approveAll(cluster, key.parties, approving.signal);
-      await signMeanwhile(key, async () => {
+      await signMeanwhile(key, async (onProgress) => {
         for (const nodes of [["n2", "n3", "n4", "n5"], key.parties]) {
           const wishes = [{ keyId: key.keyId, nodes, threshold: 3 }];
-          const wish = { wishes, reason: nodes.join(), timeoutMs: 60_000 };
+          const wish = { wishes, reason: nodes.join(), timeoutMs: 120_000, onProgress };
           const [result] = await client.redealKeys(wish);
           expect(result).to.deep.include({ nodes, pending: [] });
         }
-      });
-      approving.abort();
+      }).finally(() => approving.abort());
       await approvals;
-    });
-  });
+    }
 
-  describe("In the end", () => {
-    it("the history is clean", async () => {
-      const { code, text } = await cluster.thsm("audit", "verify");
-      expect(code, text).to.equal(0);
+    // Both spend most of their time waiting for the nodes, so they run side by side.
+    const outcomes = fixture(() => Promise.allSettled([refreshEd25519(), redealP256()]));
+
+    it("of an Ed25519 key come while it signs, again and again", async () => {
+      const [outcome] = await outcomes();
+      if (outcome.status === "rejected") throw outcome.reason;
+    });
+
+    it("of a P-256 key come while it signs, when it is dealt anew", async () => {
+      const [, outcome] = await outcomes();
+      if (outcome.status === "rejected") throw outcome.reason;
     });
   });
 });

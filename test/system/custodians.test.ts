@@ -18,6 +18,8 @@ import { TestCluster } from "../e2e/cluster.js";
 import { auditOf, readHistory } from "./history.js";
 import { addNodes, approveAll, configOf, destroyNode, sayAt, shownAt } from "./new-nodes.js";
 import { until } from "../support/until.js";
+import { procedure } from "../support/steps.js";
+import { signText } from "./sign-text.js";
 
 const people = ["anna", "bert", "carla"];
 
@@ -37,14 +39,16 @@ describe("keys that custodians can open", function () {
   let made: readonly Listed[];
 
   before(async () => {
-    cluster = await TestCluster.start({ parties: 3, threshold: 2 });
+    cluster = await TestCluster.start({ parties: 3, threshold: 2, daemon: false });
     backups = cluster.path("backups");
-    for (const name of people) {
-      const where = cluster.path(name);
-      mkdirSync(where);
-      const code = ["--code-out", cluster.path(`${name}.code`)];
-      await run("custodian", "create", "--name", name, "--out", where, ...code);
-    }
+    await Promise.all(
+      people.map(async (name) => {
+        const where = cluster.path(name);
+        mkdirSync(where);
+        const code = ["--code-out", cluster.path(`${name}.code`)];
+        await run("custodian", "create", "--name", name, "--out", where, ...code);
+      }),
+    );
   });
   after(() => cluster.close());
 
@@ -68,9 +72,12 @@ describe("keys that custodians can open", function () {
   ];
   const listed = (): Promise<Listed[]> => cluster.thsmJson<Listed[]>("key", "list");
   const signs = async (): Promise<void> => {
-    for (const { keyId, label } of await listed()) {
-      const signed = await cluster.thsm("sign", "--key", keyId, join(cluster.dir, "plan.toml"));
-      expect(signed.code, `${label}: ${signed.text}`).to.equal(0);
+    const client = await cluster.client();
+    try {
+      const session = await client.openSession("dns", "after the restore");
+      for (const key of await client.keys("dns")) await signText(session, key, key.label);
+    } finally {
+      await client.close();
     }
   };
   /** Custodians who answer what is asked on a stick, which is away meanwhile. Each is read the operator's fingerprint. */
@@ -115,7 +122,9 @@ describe("keys that custodians can open", function () {
     return cluster.path(name);
   };
 
-  it("are made so, of every kind, and the files are told from others", async () => {
+  const step = procedure();
+
+  step("are made so, of every kind, and the files are told from others", async () => {
     for (const [label, ...kind] of [
       ["rsa", "--bits", "1024"],
       ["ed", "--algorithm", "ed25519"],
@@ -131,7 +140,6 @@ describe("keys that custodians can open", function () {
     const files = people.map((name) => `"${cluster.path(name, `${name}.custodian.toml`)}"`);
     const settings = `custodians = [${files.join(", ")}]\nbackupDirectory = "${backups}"\n`;
     appendFileSync(cluster.env["THSM_CONFIG"] ?? "", settings);
-    await cluster.processes.stop("pkcs11d");
     await cluster.startDaemon();
     const token = ["--keypairgen", "--key-type", "rsa:1024", "--label", "token", "--id", "77"];
     const generated = await cluster.pkcs11Tool(...token);
@@ -160,7 +168,7 @@ describe("keys that custodians can open", function () {
       .and.match(/^MISSING .*key ed/m);
   });
 
-  it("keep their backups when their shares are refreshed, or dealt anew", async () => {
+  step("keep their backups when their shares are refreshed, or dealt anew", async () => {
     await run("key", "refresh", "--all");
     const redealing = run("key", "redeal", "ec", "--reason", "newer shares");
     for (const node of ["n1", "n2", "n3"]) await sayAt(configOf(cluster, node), "newer shares");
@@ -174,29 +182,37 @@ describe("keys that custodians can open", function () {
     );
   });
 
-  it("come back when one node too many is lost, and a thief cannot use the old shares", async () => {
-    await destroyNode(cluster, "n1");
-    await destroyNode(cluster, "n2");
-    await addNodes(cluster, ["n4", "n5"], ["n1", "n2"]);
-    const exchange = exchangeIn("exchange");
-    const restore = ["key", "restore", "--exchange", exchange, backups];
-    const shown = shownAt(configOf(cluster, "n3"), "too many nodes are lost");
-    const text = await answer(restore, exchange, async () => {
-      expect(await shown).to.deep.include({ isRestore: true, opening: 2 });
-      // Custodians take days: servers are updated meanwhile.
-      await cluster.kill("nats");
-      const { dir, processes } = cluster;
-      await startNats(dir, await readCluster(join(dir, "provisioner", "cluster.toml")), processes);
-    });
-    expect(text.match(/signs by \d of n3, n4, n5 \(epoch 2\)/g)).to.have.length(5);
-    const now = await listed();
-    const publicOf = ({ keyId, modulus, point }: Listed): string => `${keyId} ${modulus ?? point}`;
-    expect(now.map(publicOf)).to.deep.equal(made.map(publicOf));
-    await run("key", "destroy", "plain");
-    await signs();
-  });
+  step(
+    "come back when one node too many is lost, and a thief cannot use the old shares",
+    async () => {
+      await destroyNode(cluster, "n1");
+      await destroyNode(cluster, "n2");
+      await addNodes(cluster, ["n4", "n5"], ["n1", "n2"]);
+      const exchange = exchangeIn("exchange");
+      const restore = ["key", "restore", "--exchange", exchange, backups];
+      const shown = shownAt(configOf(cluster, "n3"), "too many nodes are lost");
+      const text = await answer(restore, exchange, async () => {
+        expect(await shown).to.deep.include({ isRestore: true, opening: 2 });
+        // Custodians take days: servers are updated meanwhile.
+        await cluster.kill("nats");
+        const { dir, processes } = cluster;
+        await startNats(
+          dir,
+          await readCluster(join(dir, "provisioner", "cluster.toml")),
+          processes,
+        );
+      });
+      expect(text.match(/signs by \d of n3, n4, n5 \(epoch 2\)/g)).to.have.length(5);
+      const now = await listed();
+      const publicOf = ({ keyId, modulus, point }: Listed): string =>
+        `${keyId} ${modulus ?? point}`;
+      expect(now.map(publicOf)).to.deep.equal(made.map(publicOf));
+      await run("key", "destroy", "plain");
+      await signs();
+    },
+  );
 
-  it("are brought back after their destruction, too, with names and policy", async () => {
+  step("are brought back after their destruction, too, with names and policy", async () => {
     const gone = made.filter(({ label }) => label === "rsa" || label === "imported");
     for (const { label } of gone) {
       const destroyed = await run("key", "destroy", label);
@@ -213,8 +229,9 @@ describe("keys that custodians can open", function () {
       expect(text).to.contain("destroyed, and left as it is");
     }
     await answer([...restore, "--as-new", ...files], exchange);
+    const now = await listed();
     for (const { label, modulus, keyId } of gone) {
-      const found = (await listed()).find((one) => one.label === label);
+      const found = now.find((one) => one.label === label);
       expect(found).to.deep.include({ modulus });
       expect(found?.custodians).to.have.length(3);
       expect(found?.keyId).not.to.equal(keyId);
@@ -222,7 +239,7 @@ describe("keys that custodians can open", function () {
     await signs();
   });
 
-  it("get other custodians when all holders approve them", async () => {
+  step("get other custodians when all holders approve them", async () => {
     await run("key", "refresh", "--all");
     const client = await cluster.client();
     try {
@@ -246,7 +263,7 @@ describe("keys that custodians can open", function () {
     expect(await run("key", "backup", "verify", backups)).to.match(/^older .*key ed/m);
   });
 
-  it("can be tried, on record, and stay what they are", async () => {
+  step("can be tried, on record, and stay what they are", async () => {
     const before = await listed();
     const exchange = exchangeIn("rehearsal");
     const restore = ["key", "restore", "--rehearse", "--exchange", exchange, backups];
@@ -260,7 +277,7 @@ describe("keys that custodians can open", function () {
     expect(tried).to.have.length(before.length);
   });
 
-  it("leave a history without a finding", async () => {
+  step("leave a history without a finding", async () => {
     const { findings } = await auditOf(cluster);
     const wrong = findings.filter(({ severity }) => severity === "finding");
     expect(wrong.map(({ text }) => text)).to.deep.equal([]);

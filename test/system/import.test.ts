@@ -14,6 +14,9 @@ import type { HsmError } from "../../src/errors.js";
 import { succeed, type Outcome } from "../support/run.js";
 import { TestCluster, thsmProgram } from "../e2e/cluster.js";
 import { until } from "../support/until.js";
+import { auditAndClose } from "./final-audit.js";
+import { writeSmallZone } from "./small-zone.js";
+import { fixture } from "../support/steps.js";
 
 const zone = "threshold.example";
 
@@ -36,11 +39,11 @@ describe("importing keys", function () {
   let zsk: string;
 
   before(async () => {
-    cluster = await TestCluster.start();
+    cluster = await TestCluster.start({ parties: 3, threshold: 2 });
     ksk = await makeKey("keys", "-a", "RSASHA256", "-b", "2048", "-f", "KSK");
     zsk = await makeKey("keys", "-a", "RSASHA256", "-b", "1280");
   });
-  after(() => cluster.close());
+  after("leaves a clean history", () => auditAndClose(cluster));
 
   async function makeKey(folder: string, ...flags: string[]): Promise<string> {
     mkdirSync(cluster.path(folder), { recursive: true });
@@ -53,20 +56,14 @@ describe("importing keys", function () {
   const take = (file: string, ...flags: string[]): Promise<Outcome> =>
     cluster.thsm("key", "import", "--label", "test", file, ...flags);
 
-  it("says which DNSKEY stays, and which copies of the key it sees", async () => {
+  // A token takes each key only once.
+  const importKsk = fixture(async () => {
     copyFileSync(`${ksk}.private`, `${ksk}.private~`);
     const said = await take(`${ksk}.private`, "--id", "01");
     expect(said.code, said.text).to.equal(0);
-    expect(said.stdout.toString("utf8")).to.match(/^[0-9a-f]{32}\n$/);
-    expect(said.text).to.contain(`tag ${tagOf(ksk)} as a KSK of ${zone}. (RSASHA256)`);
-    for (const copy of ["", "~"]) expect(said.text).to.contain(`shred -u ${ksk}.private${copy}\n`);
-    const [key] = await cluster.thsmJson<{ isImported?: boolean }[]>("key", "list");
-    expect(key?.isImported).to.equal(true);
+    return said;
   });
-
-  it("takes a short key when it is told to, and what a pipe gives", async () => {
-    const refused = await take(`${zsk}.private`);
-    expect(refused.text).to.contain("1280 bits, fewer than 2048").and.contain("allow short keys");
+  const importZsk = fixture(async () => {
     const flags = ["--allow-short", "--id", "02", "--expect-tag", String(tagOf(zsk)), "-"];
     const piped = await cluster.run(
       "sh",
@@ -74,6 +71,22 @@ describe("importing keys", function () {
       `cat ${zsk}.private | ${process.execPath} ${thsmProgram} key import --label zsk ${flags.join(" ")}`,
     );
     expect(piped.code, piped.text).to.equal(0);
+    return piped;
+  });
+
+  it("says which DNSKEY stays, and which copies of the key it sees", async () => {
+    const said = await importKsk();
+    expect(said.stdout.toString("utf8")).to.match(/^[0-9a-f]{32}\n$/);
+    expect(said.text).to.contain(`tag ${tagOf(ksk)} as a KSK of ${zone}. (RSASHA256)`);
+    for (const copy of ["", "~"]) expect(said.text).to.contain(`shred -u ${ksk}.private${copy}\n`);
+    const all = await cluster.thsmJson<{ id: string; isImported?: boolean }[]>("key", "list");
+    expect(all.find(({ id }) => id === "01")?.isImported).to.equal(true);
+  });
+
+  it("takes a short key when it is told to, and what a pipe gives", async () => {
+    const refused = await take(`${zsk}.private`);
+    expect(refused.text).to.contain("1280 bits, fewer than 2048").and.contain("allow short keys");
+    const piped = await importZsk();
     expect(piped.text).to.contain(`tag ${tagOf(zsk)} as a ZSK`);
   });
 
@@ -93,6 +106,7 @@ describe("importing keys", function () {
   });
 
   it("refuses what would not go on, each with its reason, before any node hears of it", async () => {
+    await importKsk();
     const small = generateKeyPairSync("rsa", { modulusLength: 2048, publicExponent: 3 });
     const exponent3 = cluster.path("exponent3.pem");
     writeFileSync(exponent3, small.privateKey.export({ type: "pkcs1", format: "pem" }));
@@ -108,7 +122,7 @@ describe("importing keys", function () {
         exponent3,
         {},
         "ERR_UNSUPPORTED_MECHANISM",
-        "at most 2 nodes can sign, and the cluster has 5",
+        "at most 2 nodes can sign, and the cluster has 3",
       ],
       [other, { allowShort: true }, "ERR_INVALID_ARGUMENT", "has another key than its name says"],
       [
@@ -140,6 +154,7 @@ describe("importing keys", function () {
   });
 
   it("goes on under the same DNSKEYs, and a validating resolver never sees a break", async () => {
+    await Promise.all([importKsk(), importZsk()]);
     const known = [
       ["01", 2048, "ksk=yes"],
       ["02", 1280, "zsk=yes"],
@@ -173,11 +188,6 @@ describe("importing keys", function () {
     await move({ algorithm: "ecdsap256sha256", keys, known }, csk);
   });
 
-  it("leaves a clean history", async () => {
-    const { code, text } = await cluster.thsm("audit", "verify");
-    expect(code, text).to.equal(0);
-  });
-
   /** From BIND's files to Knot with the token. `ksk`: whom the resolver trusts. */
   async function move(
     { algorithm: name, keys: folder, known }: Move,
@@ -186,8 +196,7 @@ describe("importing keys", function () {
     const port = await reservePort();
     const path = (file: string): string => cluster.path(`knot-${name}`, file);
     mkdirSync(path("db"), { recursive: true });
-    const script = new URL("../../../examples/zone.sh", import.meta.url).pathname;
-    writeFileSync(path("unsigned"), (await succeed("sh", [script, zone, "10"])).stdout);
+    await writeSmallZone(path("unsigned"), 10);
     const files = ["-o", zone, "-f", path("signed"), path("unsigned")];
     await succeed("dnssec-signzone", ["-S", "-K", cluster.path(folder), "-d", path(""), ...files]);
     await succeed("dnssec-verify", ["-o", zone, path("signed")]);
@@ -265,7 +274,11 @@ zone:
       await succeed(program("keymgr"), [...conf, ...all, "active=+0"], { env: cluster.env });
     }
     await succeed(program("knotc"), [...conf, "reload"], { env: cluster.env });
-    await until("Knot has signed", () => /DNSSEC, successfully signed/.test(logged()), 60_000);
+    await until("Knot has signed", () => /DNSSEC, successfully signed/.test(logged()));
+    // Knot flushes the zone only after it has switched to the new signatures.
+    mkdirSync(path("out"));
+    const flush = [...conf, "-b", "zone-flush", zone, "+outdir", path("out")];
+    await succeed(program("knotc"), flush, { env: cluster.env });
     await until("the new signatures are served", async () =>
       (await resolve("SOA")).includes("; fully validated"),
     );
@@ -274,9 +287,6 @@ zone:
     expect(breaks).to.deep.equal([]);
     expect(await keys()).to.deep.equal(before);
 
-    mkdirSync(path("out"));
-    const flush = [...conf, "-b", "zone-flush", zone, "+outdir", path("out")];
-    await succeed(program("knotc"), flush, { env: cluster.env });
     const [flushed = ""] = readdirSync(path("out"));
     await succeed("dnssec-verify", ["-o", zone, path(`out/${flushed}`)]);
     server.kill();

@@ -8,6 +8,8 @@ import { HsmError } from "../../src/errors.js";
 import { rejection } from "../support/errors.js";
 import { run, succeed, type Outcome } from "../support/run.js";
 import { TestCluster, thsmProgram } from "../e2e/cluster.js";
+import { procedure } from "../support/steps.js";
+import { until } from "../support/until.js";
 
 interface KeyJson {
   readonly keyId: string;
@@ -56,6 +58,10 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
     const made = await cluster.thsm("key", "generate", "--label", "demo", "--id", "d1");
     expect(made.code, made.text).to.equal(0);
     expect(made.stdout.toString("utf8")).to.match(/^[0-9a-f]{32}\n$/);
+    demo = await cluster.thsmJson<KeyJson>("key", "show", "demo");
+    const exported = await cluster.thsm("key", "show", "demo", "--pem");
+    expect(exported.code, exported.text).to.equal(0);
+    writeFileSync(pem, exported.stdout);
   });
   after(() => cluster.close());
 
@@ -64,7 +70,6 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
     expect(list.text).to.match(/^[0-9a-f]{32} {2}dns {2}rsa2048 {2}3-of-5 {2}\S+Z {2}demo\n$/);
     const listed = await cluster.thsmJson<KeyJson[]>("key", "list");
     expect(listed).to.have.length(1);
-    demo = await cluster.thsmJson<KeyJson>("key", "show", "demo");
     expect(demo).to.deep.equal(listed[0]);
     expect(demo).to.include({ label: "demo", modulusBits: 2048, state: "active" });
     expect(demo.parties).to.deep.equal(["n1", "n2", "n3", "n4", "n5"]);
@@ -73,10 +78,8 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
       .to.match(/^threshold +3$/m)
       .and.to.match(/^label +demo$/m);
 
-    const shown = await cluster.thsm("key", "show", "demo", "--pem");
-    expect(shown.code, shown.text).to.equal(0);
-    writeFileSync(pem, shown.stdout);
-    expect(createPublicKey(shown.stdout).asymmetricKeyDetails).to.include({ modulusLength: 2048 });
+    const shown = readFileSync(pem, "utf8");
+    expect(createPublicKey(shown).asymmetricKeyDetails).to.include({ modulusLength: 2048 });
     const json = await cluster.thsmJson<{ keyId: string; pem: string }>(
       "key",
       "show",
@@ -84,7 +87,7 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
       "--pem",
     );
     expect(json.keyId).to.equal(demo.keyId);
-    expect(json.pem.trim()).to.equal(shown.stdout.toString("utf8").trim());
+    expect(json.pem.trim()).to.equal(shown.trim());
   });
 
   it("signs PKCS#1 v1.5 and PSS; OpenSSL verifies", async () => {
@@ -284,31 +287,58 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
     );
     expect(byTool.code, byTool.text).to.equal(0);
     expect(readFileSync(signature).equals(bytes)).to.equal(true);
+    // Other tests expect the demo key to be the only one.
+    expect((await cluster.thsm("key", "destroy", "old")).code).to.equal(0);
+  });
+
+  it("says of a node that it has started when it runs, and why when it does not", async () => {
+    const secret = `${cluster.dir}/nodes/n5/data/secret`;
+    await cluster.kill("n5");
+    await rename(secret, `${secret}.away`);
+    const failed = await cluster.thsm("dev", "start-node", "5");
+    await rename(`${secret}.away`, secret);
+    expect(failed.code).to.not.equal(0);
+    expect(failed.text).to.match(/^thsm: node n5 did not start: .*secret is missing.*n5\.log/);
+    expect(failed.text.match(/ERR_\w+/g)).to.have.length(1);
+    expect((await cluster.thsm("dev", "start-node", "5")).text).to.equal("started n5\n");
+    expect((await cluster.log("n5")).split("secret is missing").at(-1)).to.contain('"serving"');
   });
 
   describe("in the end", () => {
-    it("destroys a key: nothing signs with it any more, no node keeps its share", async () => {
-      const shareFiles = (): string[] =>
-        demo.parties.map((node) => `${cluster.dir}/nodes/${node}/data/keys/${demo.keyId}.share`);
-      expect(shareFiles().filter((file) => existsSync(file))).to.have.length(5);
+    const step = procedure();
+    const signWithDoomed = (): Promise<Outcome> =>
+      cluster.pkcs11Tool("--sign", "--id", "d2", "-m", "SHA256-RSA-PKCS", "--input-file", document);
+    after(async () => {
+      if ((await cluster.processes.find("nats")) === undefined) await cluster.up();
+    });
+
+    step("destroys a key: nothing signs with it any more, no node keeps its share", async () => {
       // Whoever knows the key from before cannot use it either.
       const client = await cluster.client();
+      const wish = { token: "dns", label: "doomed", id: Uint8Array.of(0xd2), modulusBits: 1024 };
+      const doomed = await client.generateKey(wish);
+      const shareFiles = (): string[] =>
+        doomed.parties.map(
+          (node) => `${cluster.dir}/nodes/${node}/data/keys/${doomed.keyId}.share`,
+        );
       const session = await client.openSession("dns", "test");
       const input = {
-        keyId: demo.keyId,
+        keyId: doomed.keyId,
         encoding: "pkcs1v15",
         hash: "sha256",
         data: createHash("sha256").update("late").digest(),
       } as const;
       try {
-        expect(await session.sign(input)).to.have.length(256);
+        expect(shareFiles().filter((file) => existsSync(file))).to.have.length(5);
+        expect((await signWithDoomed()).code).to.equal(0);
+        expect(await session.sign(input)).to.have.length(128);
         const destroyed = await cluster.thsmJson<{
           erased: string[];
           pending: string[];
           beyondRecovery: boolean;
-        }>("key", "destroy", "demo");
+        }>("key", "destroy", "doomed");
         expect(destroyed).to.deep.include({
-          erased: demo.parties,
+          erased: doomed.parties,
           pending: [],
           beyondRecovery: true,
         });
@@ -323,72 +353,39 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
         await client.close();
       }
       expect(shareFiles().filter((file) => existsSync(file))).to.deep.equal([]);
-      const sign = await cluster.thsm("sign", "--key", demo.keyId, document);
+      const sign = await cluster.thsm("sign", "--key", doomed.keyId, document);
       expect(sign.text).to.contain("ERR_UNKNOWN_KEY");
-      const tool = await cluster.pkcs11Tool(
-        "--sign",
-        "--id",
-        "d1",
-        "-m",
-        "SHA256-RSA-PKCS",
-        "--input-file",
-        document,
-      );
-      expect(tool.code).to.not.equal(0);
+      expect((await signWithDoomed()).code).to.not.equal(0);
       expect(
-        (await cluster.p11tool("--test-sign", "pkcs11:token=dns;object=demo;type=private")).code,
+        (await cluster.p11tool("--test-sign", "pkcs11:token=dns;object=doomed;type=private")).code,
       ).to.not.equal(0);
       expect(
         (await cluster.thsmJson<KeyJson[]>("key", "list")).map(({ label }) => label),
-      ).to.deep.equal(["old"]);
-      expect((await cluster.thsm("key", "destroy", "demo")).text).to.contain("ERR_UNKNOWN_KEY");
+      ).to.deep.equal(["demo"]);
+      expect((await cluster.thsm("key", "destroy", "doomed")).text).to.contain("ERR_UNKNOWN_KEY");
     });
 
-    it("keeps the other keys over a restart of everything", async () => {
-      expect((await cluster.thsm("dev", "down", "--dir", cluster.dir)).text).to.equal(
-        "stopped n1, n2, n3, n4, n5, nats, pkcs11d\n",
-      );
+    step("leaves no process behind", async () => {
+      // A dealer that has finished may still be exiting.
+      await until("seven processes run", async () => (await cluster.survivors()).length === 7);
+      expect(await cluster.thsm("dev", "down")).to.include({
+        code: 0,
+        text: "stopped n1, n2, n3, n4, n5, nats, pkcs11d\n",
+      });
+      expect(await cluster.survivors()).to.deep.equal([]);
+      const again = await cluster.thsm("dev", "down", "--dir", cluster.dir);
+      expect(again.text).to.equal("nothing runs there\n");
+    });
+
+    step("keeps the other keys over a restart of everything", async () => {
       const away = await cluster.thsm("key", "list");
       expect(away).to.include({ code: 2 });
       expect(away.text).to.match(/NATS does not answer at .*ERR_BROKER_UNREACHABLE/);
       await cluster.up();
-      expect((await cluster.thsm("sign", "--key", "old", "-o", signature, document)).code).to.equal(
-        0,
-      );
-      expect(
-        (
-          await cluster.pkcs11Tool(
-            "--sign",
-            "--id",
-            "d1",
-            "-m",
-            "SHA256-RSA-PKCS",
-            "--input-file",
-            document,
-          )
-        ).code,
-      ).to.not.equal(0);
+      const signed = await cluster.thsm("sign", "--key", "demo", "-o", signature, document);
+      expect(signed.code, signed.text).to.equal(0);
+      expect((await signWithDoomed()).code).to.not.equal(0);
       expect((await readdir(`${cluster.dir}/nodes/n1/data/keys`)).length).to.equal(1);
-    });
-
-    it("says of a node that it has started when it runs, and why when it does not", async () => {
-      const secret = `${cluster.dir}/nodes/n5/data/secret`;
-      await cluster.kill("n5");
-      await rename(secret, `${secret}.away`);
-      const failed = await cluster.thsm("dev", "start-node", "5");
-      await rename(`${secret}.away`, secret);
-      expect(failed.code).to.not.equal(0);
-      expect(failed.text).to.match(/^thsm: node n5 did not start: .*secret is missing.*n5\.log/);
-      expect(failed.text.match(/ERR_\w+/g)).to.have.length(1);
-      expect((await cluster.thsm("dev", "start-node", "5")).text).to.equal("started n5\n");
-      expect((await cluster.log("n5")).split("secret is missing").at(-1)).to.contain('"serving"');
-    });
-
-    it("leaves no process behind", async () => {
-      expect((await cluster.survivors()).length).to.equal(7);
-      expect((await cluster.thsm("dev", "down")).code).to.equal(0);
-      expect(await cluster.survivors()).to.deep.equal([]);
-      expect((await cluster.thsm("dev", "down")).text).to.equal("nothing runs there\n");
     });
   });
 });

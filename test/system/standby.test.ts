@@ -10,6 +10,7 @@ import { approveAll } from "./new-nodes.js";
 import { addSecondClient, writeSecondConfig } from "./second-client.js";
 import { signText } from "./sign-text.js";
 import { until } from "../support/until.js";
+import { storedBodies } from "./stored-bodies.js";
 
 const data = createHash("sha256").update("what to sign").digest();
 
@@ -19,15 +20,17 @@ describe("a token of two name servers", function () {
   let standby: HsmClient;
 
   before(async () => {
-    cluster = await TestCluster.start();
-    await cluster.down();
-    const at = await addSecondClient(cluster, "dns");
-    await writeSecondConfig(cluster, at);
-    await cluster.up();
+    let at = "";
+    const prepare = async (created: TestCluster): Promise<void> => {
+      at = await addSecondClient(created, "dns");
+      await writeSecondConfig(created, at);
+    };
+    cluster = await TestCluster.start({ parties: 3, threshold: 2, prepare });
     standby = await connect({ configFile: join(at, "client.toml"), log: silentLogger });
   });
   after(async () => {
     await standby.close();
+    Reflect.deleteProperty(performance, "now");
     await cluster.close();
   });
 
@@ -46,9 +49,12 @@ describe("a token of two name servers", function () {
   };
 
   it("has a key that one of them destroyed for the other, until somebody takes it back or it ends", async () => {
-    await cluster.thsmJson("key", "generate", "--label", "zsk", "--bits", "1024", "--id", "0a");
-    const [key] = await standby.keys("dns");
-    const keyId = key?.keyId ?? "";
+    await cluster.startDaemon();
+    const made = ["--label", "zsk", "--bits", "1024", "--id", "0a"];
+    const { keyId } = await cluster.thsmJson<{ keyId: string }>("key", "generate", ...made);
+    const isThere = async (): Promise<boolean> =>
+      (await standby.keys("dns")).some((key) => key.keyId === keyId);
+    expect(await isThere()).to.equal(true);
     const destroyed = await tool("--delete-object", "--type", "privkey", "--id", "0a");
     expect(destroyed.code, destroyed.text).to.equal(0);
     expect((await tool("--list-objects")).text).to.not.include("zsk");
@@ -61,9 +67,13 @@ describe("a token of two name servers", function () {
     expect((await tool("--list-objects")).text).to.include("zsk");
 
     // Its end is by the clocks of the nodes, and any client's to see to.
-    await standby.letKeyGo(keyId, new Date(Date.now() + 2000));
+    await standby.letKeyGo(keyId, new Date(Date.now() + 3_600_000));
     expect(await sign(keyId)).to.equal(128);
-    await until("the key is destroyed", async () => (await standby.keys("dns")).length === 0);
+    // The earliest end counts.
+    const ends = new Date(Date.now() + 1000);
+    await standby.letKeyGo(keyId, ends);
+    await until("the key is destroyed", async () => !(await isThere()));
+    expect(Date.now()).to.be.at.least(ends.getTime());
     const { findings } = await cluster.thsmJson<{ findings: unknown[] }>("audit", "verify");
     expect(findings).to.deep.equal([]);
   });
@@ -75,7 +85,7 @@ describe("a token of two name servers", function () {
       await standby.generateKey({ ...wish, label: "refreshed" }),
       await standby.generateKey({ ...wish, label: "redealt" }),
     ];
-    const wishes = [{ keyId: redealt.keyId, nodes: redealt.parties, threshold: 3 }];
+    const wishes = [{ keyId: redealt.keyId, nodes: redealt.parties, threshold: 2 }];
     const failures = (): Promise<(string | undefined)[]> =>
       Promise.all(
         [
@@ -84,7 +94,18 @@ describe("a token of two name servers", function () {
         ].map((one) => one.then(([result]) => result?.failure, String)),
       );
     await cluster.processes.stop("pkcs11d");
-    for (const text of await failures()) expect(text).to.contain("no answer from c1:");
+    const unanswered = failures();
+    await until("all nodes have answered both", async () => {
+      const answers = ["refresh-ready", "redeal-seen"].map((type) =>
+        storedBodies(cluster, "THSM_KEY", type),
+      );
+      return (await Promise.all(answers)).every(({ length }) => length === redealt.parties.length);
+    });
+    // The client reads those answers. Then its clock skips the 20 s for which it would wait for c1.
+    await standby.keys("dns");
+    const now = performance.now.bind(performance);
+    performance.now = () => now() + 20_000;
+    for (const text of await unanswered) expect(text).to.contain("no answer from c1:");
     const first = await cluster.client();
     try {
       void approveAll(cluster, redealt.parties, approving.signal);
