@@ -72,13 +72,16 @@ function opensslEngine(modulus: bigint): Engine {
       bytes.fill(0);
     },
     power(base) {
+      // As a key agreement, OpenSSL refuses the bases 0, 1 and N-1 and the results 1 and N-1. They are legal here,
+      // and `factorsBy` meets those results half of the time.
       try {
-        return bytesToNumber(dh.computeSecret(numberToBytes(base, length)));
+        const result = bytesToNumber(dh.computeSecret(numberToBytes(base, length)));
+        // Node.js 22 and early releases of 24 report a refused result as an empty buffer.
+        if (result !== 0n) return result;
       } catch {
-        // As a key agreement this refuses the bases 0, 1, N-1 and the results 1, N-1; they are rare
-        // (our callers refuse such bases) and legal numbers here.
-        return modPow(base, bytesToNumber(dh.getPrivateKey()), modulus);
+        // Other releases throw.
       }
+      return modPow(base, bytesToNumber(dh.getPrivateKey()), modulus);
     },
   };
 }

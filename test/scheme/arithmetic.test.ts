@@ -117,6 +117,18 @@ describe("scheme/modexp", () => {
 
   // Ours where this processor has it; montgomery.test.ts tries its code on every one.
   for (const way of new Set([arithmeticFor(128), "openssl", "bigint"] as const)) {
+    it(`returns the results 1 and N-1, which a key agreement refuses (${way})`, () => {
+      const { p, q } = testKey(1024);
+      expect(new Exponentiator(modulus, way).setExponent((p - 1n) * (q - 1n)).power(2n)).to.equal(
+        1n,
+      );
+      // Euler's criterion: -4 is no square modulo a safe prime.
+      const nonSquare = p - 4n;
+      expect(new Exponentiator(p, way).setExponent((p - 1n) / 2n).power(nonSquare)).to.equal(
+        p - 1n,
+      );
+    });
+
     it(`raises to secret exponents, also where a key agreement would refuse (${way})`, () => {
       const exponentiator = new Exponentiator(modulus, way);
       fc.assert(
