@@ -116,16 +116,9 @@ export class TestCluster {
     await startOneNode(this.dir, name);
   }
 
-  /** Waits longer than `thsm dev` does for one that is alive: a machine may be busy with other tests. */
   async startDaemon(): Promise<void> {
     process.env[mark] = this.root;
-    for (let tries = 0; ; tries++) {
-      try {
-        return await startDaemon(this.dir);
-      } catch (error) {
-        if (tries === 4 || (await this.processes.find("pkcs11d")) === undefined) throw error;
-      }
-    }
+    await startDaemon(this.dir);
   }
 
   /** A program that a test started: it does not outlive the cluster. */

@@ -29,9 +29,11 @@ const fast = `    propagation-delay: 1
 export interface KnotOptions {
   readonly kskSize: number;
   readonly zskSize: number;
+  /** Knot's name of the algorithm; default `rsasha256`. */
+  readonly algorithm?: string;
   /** Delegations in the zone; every second one is signed. */
   readonly delegations: number;
-  /** Says which keys instead of `rsasha256` and the sizes. With it keys may roll, in seconds. */
+  /** Says which keys instead of the algorithm and the sizes. With it keys may roll, in seconds. */
   readonly policy?: string;
   /** Writes another zone than examples/zone.sh. */
   readonly writeZone?: (file: string) => Promise<void>;
@@ -47,14 +49,16 @@ export class Knot {
   readonly #log: string;
   #child: ChildProcess | undefined;
   #marked = 0;
+  /** Where the log of the running process begins. */
+  #startedAt = 0;
   #policy: string;
 
   private constructor(cluster: TestCluster, options: KnotOptions) {
     this.#cluster = cluster;
     this.#options = options;
-    const { kskSize, zskSize, policy } = options;
+    const { algorithm = "rsasha256", kskSize, zskSize, policy } = options;
     this.#policy =
-      policy ?? `algorithm: rsasha256\n    ksk-size: ${kskSize}\n    zsk-size: ${zskSize}`;
+      policy ?? `algorithm: ${algorithm}\n    ksk-size: ${kskSize}\n    zsk-size: ${zskSize}`;
     this.#dir = cluster.path("k");
     this.#log = `${this.#dir}/knotd.log`;
   }
@@ -89,6 +93,7 @@ export class Knot {
   }
 
   start(): void {
+    this.#startedAt = readFileSync(this.#log, "utf8").length;
     const out = openSync(`${this.#dir}/knotd.out`, "a");
     const child = spawn(program("knotd"), ["-c", `${this.#dir}/knot.conf`], {
       stdio: ["ignore", out, out],
@@ -155,15 +160,16 @@ export class Knot {
 
   /** Waits for the end of a signing in which nothing failed, and lets two validators look at it. */
   async finishSigning(timeoutMs?: number): Promise<number> {
-    await this.waitFor(/DNSSEC, successfully signed/, timeoutMs);
+    // knotd schedules the next signing after it has begun to serve the new signatures.
+    await this.waitFor(/DNSSEC, successfully signed[^]*DNSSEC, next signing/, timeoutMs);
     if (/ (error|warning): \[/.test(this.logged)) throw new Error(this.logged);
     return await this.validate();
   }
 
   /** The number of signatures of the served zone, all of them valid. */
   async validate(): Promise<number> {
-    // knotd takes commands once it has loaded its zones, which for a large one is well after signing it.
-    await until("knotd takes commands", () => existsSync(`${this.#dir}/run/knot.sock`));
+    // knotd signs a zone before it loads it. Knot 3.2 opens its control socket after that, and Knot 3.5 before.
+    await until("knotd has loaded the zone", () => this.#hasLoaded());
     const out = `${this.#dir}/out`;
     const flushed = await this.ctl("-b", "zone-flush", zone, "+outdir", out);
     if (flushed.code !== 0) throw new Error(flushed.text);
@@ -185,6 +191,12 @@ export class Knot {
     const timer = setTimeout(() => child.kill("SIGKILL"), endMs);
     await ended;
     clearTimeout(timer);
+  }
+
+  #hasLoaded(): boolean {
+    const log = readFileSync(this.#log, "utf8");
+    const isLoaded = log.includes("loaded, serial", this.#startedAt);
+    return isLoaded && existsSync(`${this.#dir}/run/knot.sock`);
   }
 
   #conf(): string {
