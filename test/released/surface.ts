@@ -1,7 +1,8 @@
 /**
- * @module What programs and people hold on to, a line each: names that the package exports, with the options and
- * members of its types; commands with their flags; functions of the PKCS#11 module. Of the present build.
+ * @module The names of the present build that programs depend on: exports and their members, commands and their flags,
+ * functions of the PKCS#11 module, settings, metrics, log events and codes. Each release lists its names, one on a line.
  */
+import { readFileSync } from "node:fs";
 import { readFile, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -10,15 +11,56 @@ import { succeed } from "../support/run.js";
 const dist = fileURLToPath(new URL("../../", import.meta.url));
 const thsm = join(dist, "programs/thsm.js");
 
-export async function surface(): Promise<ReadonlySet<string>> {
+/** Returns a test of whether the build still has a line of a release's list. */
+export async function surface(): Promise<(line: string) => boolean> {
   const exported = [...(await namesOf(join(dist, "src/index.d.ts")))];
   const scheme = [...(await namesOf(join(dist, "src/scheme/index.d.ts")))];
-  return new Set([
+  const lines = new Set([
     ...(await commands([])),
     ...exported.map((name) => `export ${name}`),
     ...scheme.map((name) => `export scheme ${name}`),
     ...(await functions()),
+    ...(await documentedNames()).map((name) => `name ${name}`),
   ]);
+  const types = await declaredTypes();
+  const hasMember = (type: string, member: string): boolean =>
+    (types.get(type) ?? []).some(
+      ({ bases, members }) =>
+        members.includes(member) || bases.some((base) => base !== type && hasMember(base, member)),
+    );
+  return (line) => {
+    const [kind, type = "", member = ""] = line.split(" ");
+    return kind === "member" ? hasMember(type, member) : lines.has(line);
+  };
+}
+
+/** The tests in test/docs keep the manual's tables equal to the code. Codes of errors and findings are in the programs. */
+async function documentedNames(): Promise<string[]> {
+  const manual = await textBelow(join(dist, "../docs"), ".md");
+  const code = await textBelow(join(dist, "src"), ".d.ts", ".js");
+  return [
+    ...(manual.match(/(?<=^\| `)[\w.-]+(?=`)/gm) ?? []),
+    ...(code.match(/(?<=")(?:ERR|AUDIT|ZONE)_[A-Z_]+(?=")/g) ?? []),
+  ];
+}
+
+/** Classes and interfaces by name. Unrelated types can share a name. */
+async function declaredTypes(): Promise<Map<string, { bases: string[]; members: string[] }[]>> {
+  const types = new Map<string, { bases: string[]; members: string[] }[]>();
+  const text = await textBelow(join(dist, "src"), ".d.ts");
+  const declaration = /^(?:export )?(?:declare class|interface) (\w+)([^\n]*)\{\n([^]*?)^\}/gm;
+  for (const [, name = "", heritage = "", body = ""] of text.matchAll(declaration)) {
+    const bases = heritage.match(/\b[A-Z]\w+/g) ?? [];
+    const members = body.match(/(?<=^ {2,4}(?:readonly |static |get )*)\w+(?=\??[:(<])/gm) ?? [];
+    types.set(name, [...(types.get(name) ?? []), { bases, members }]);
+  }
+  return types;
+}
+
+async function textBelow(folder: string, ...endings: string[]): Promise<string> {
+  const names = await readdir(folder, { recursive: true });
+  const files = names.filter((name) => endings.some((ending) => name.endsWith(ending)));
+  return files.map((name) => readFileSync(join(folder, name), "utf8")).join("\n");
 }
 
 async function commands(words: readonly string[]): Promise<string[]> {

@@ -1,6 +1,6 @@
 /**
  * @module A cluster of each released build is upgraded while Knot signs, in the order of docs/operations.md: nodes, the
- * daemon, the command line, the streams. `bin/setup --with-released` makes the builds: with SLOW=1 all, else the oldest.
+ * daemon, the command line, the streams. `bin/setup --with-released` makes the builds.
  */
 import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync } from "node:fs";
@@ -21,16 +21,23 @@ import {
 import { TestCluster } from "../e2e/cluster.js";
 import { Knot } from "../e2e/knot.js";
 import { until } from "../support/until.js";
+import { procedure } from "../support/steps.js";
 import { succeed, type Outcome } from "../support/run.js";
 
 const builds = join(packageFolder, ".tools/released");
-const commits = existsSync(builds) ? readdirSync(builds) : [];
+const commits = (existsSync(builds) ? readdirSync(builds) : []).filter(
+  // An interrupted build leaves its sources behind.
+  (name) => !name.endsWith(".source") && existsSync(join(builds, name, "dist/programs/thsm.js")),
+);
+/** Builds from 0.2.0 on have elliptic keys, and subject slots for requests. */
+const isBefore020 = (commit: string): boolean => ["9c22f56", "1149193"].includes(commit);
 const nodes = ["n1", "n2", "n3", "n4", "n5"];
 
 for (const commit of commits) {
   describe(`an upgrade from ${commit} while Knot signs`, function () {
     this.timeout(600_000);
     const old = join(builds, commit, "dist/programs/thsm.js");
+    const step = procedure();
     let cluster: TestCluster;
 
     const useOld = (...parameters: string[]): Promise<Outcome> =>
@@ -46,7 +53,15 @@ for (const commit of commits) {
     });
     after(() => cluster.close());
 
-    it("fails no signature, and leaves a clean history", async () => {
+    step("fails no signature, and leaves a clean history", async () => {
+      const elliptic = isBefore020(commit) ? [] : ["ed25519", "p256"];
+      for (const name of elliptic)
+        await useOld("key", "generate", "--label", name, "--algorithm", name);
+      await writeFile(cluster.path("file"), "signed by the old command line");
+      /** Nodes exchange messages for these keys, so old and new nodes must understand each other. */
+      const signElliptic = async (): Promise<void> => {
+        for (const name of elliptic) await useOld("sign", "--key", name, cluster.path("file"));
+      };
       const knot = await Knot.create(cluster, { kskSize: 1024, zskSize: 1024, delegations: 30 });
       knot.start();
       await knot.finishSigning();
@@ -66,6 +81,12 @@ for (const commit of commits) {
           await cluster.processes.stop(name);
           await cluster.startNode(name);
           await until(`${name} serves`, async () => (await serving(name)) > before);
+          if (name === "n2") {
+            // With two old nodes down, a quorum needs the two new nodes and an old one.
+            const down = await Promise.all(["n4", "n5"].map((one) => cluster.pidOf(one)));
+            for (const pid of down) process.kill(pid, "SIGSTOP");
+            await signElliptic().finally(() => down.map((pid) => process.kill(pid, "SIGCONT")));
+          }
         }
         await cluster.processes.stop("pkcs11d");
         await cluster.startDaemon();
@@ -80,14 +101,16 @@ for (const commit of commits) {
       expect(code, text).to.equal(0);
       expect(text).to.match(/^0 findings/m);
       // Whoever has yet to upgrade goes on, too.
-      await writeFile(cluster.path("file"), "signed by the old command line");
-      await useOld("sign", "--key", await anyKey(cluster), cluster.path("file"));
+      await useOld("sign", "--key", await rsaKey(cluster), cluster.path("file"));
+      await signElliptic();
     });
 
-    it("gives requests seats from then on, but while an older node is there", async () => {
+    if (!isBefore020(commit)) return;
+
+    step("gives requests seats from then on, but while an older node is there", async () => {
       const client = await cluster.client();
       const session = await client.openSession("dns", "seats");
-      const keyId = await anyKey(cluster);
+      const keyId = await rsaKey(cluster);
       const sign = async (): Promise<Subject> => {
         const data = randomBytes(32);
         await session.sign({ keyId, encoding: "pkcs1v15", hash: "sha256", data });
@@ -154,7 +177,7 @@ async function provisionAsToldTo(cluster: TestCluster): Promise<void> {
   expect((await provision()).text).to.not.include("--grow");
 }
 
-async function anyKey(cluster: TestCluster): Promise<string> {
-  const [key] = await cluster.thsmJson<{ keyId: string }[]>("key", "list");
-  return key?.keyId ?? "";
+async function rsaKey(cluster: TestCluster): Promise<string> {
+  const keys = await cluster.thsmJson<{ keyId: string; algorithm: string }[]>("key", "list");
+  return keys.find(({ algorithm }) => algorithm === "rsa")?.keyId ?? "";
 }
