@@ -1,11 +1,10 @@
 /** @module What a process of ours shows of its memory: nothing to a debugger that a signal opens, no core dump. */
 import { expect } from "chai";
-import { spawn, spawnSync } from "node:child_process";
+import { spawn, spawnSync, type ChildProcess } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { setTimeout as sleep } from "node:timers/promises";
 import { eventually } from "./support/eventually.js";
 
 const conceal = JSON.stringify(new URL("../src/conceal.js", import.meta.url));
@@ -13,26 +12,30 @@ const begin = `import { concealProcess } from ${conceal}; concealProcess();`;
 
 describe("a process with secrets", () => {
   it("opens no debugger on SIGUSR1, as Node.js does by itself", async () => {
-    const said = async (script: string): Promise<string> => {
+    const children: ChildProcess[] = [];
+    /** Starts a process and signals it. Returns what it has written to standard error so far. */
+    const signalled = async (script: string): Promise<() => string> => {
       const code = `${script} setInterval(() => {}, 1000); process.stdout.write("ready");`;
       const child = spawn(process.execPath, ["--input-type=module", "-e", code]);
+      children.push(child);
       let [out, error] = ["", ""];
       child.stdout.on("data", (text) => (out += String(text)));
       child.stderr.on("data", (text) => (error += String(text)));
-      try {
-        await eventually("its start", () => out === "ready");
-        child.kill("SIGUSR1");
-        // Long enough for the one that speaks; the other must not.
-        if (script === "") await eventually("the debugger", () => error !== "");
-        else await sleep(300);
-        expect(child.exitCode).to.equal(null);
-        return error;
-      } finally {
-        child.kill("SIGKILL");
-      }
+      await eventually("its start", () => out === "ready");
+      child.kill("SIGUSR1");
+      return () => error;
     };
-    expect(await said("")).to.match(/debugger|inspector/i);
-    expect(await said(begin)).to.equal("");
+    try {
+      const concealed = await signalled(begin);
+      // The concealed process has had its signal for as long as this one needs to start and to react.
+      const plain = await signalled("");
+      await eventually("the debugger", () => plain() !== "");
+      expect(plain()).to.match(/debugger|inspector/i);
+      expect(concealed()).to.equal("");
+      for (const child of children) expect(child.exitCode).to.equal(null);
+    } finally {
+      for (const child of children) child.kill("SIGKILL");
+    }
   });
 
   it("leaves no core dump", function () {

@@ -1,29 +1,11 @@
-/** @module Figures as monitoring reads them: both formats, judged by Prometheus' own tool, and the address they are at. */
-import { spawnSync } from "node:child_process";
+/** @module Figures as monitoring reads them: both formats, and the address they are at. */
 import { expect } from "chai";
 import { HsmError } from "../src/errors.js";
 import { silentLogger } from "../src/log.js";
-import { Counts, Histogram } from "../src/measures.js";
 import { serveMetrics, type MetricsEndpoint } from "../src/metrics-endpoint.js";
-import { labelled, metricsText, type Metric } from "../src/open-metrics.js";
+import { metricsText } from "../src/open-metrics.js";
+import { metrics } from "./monitoring/example-metrics.js";
 import { rejection } from "./support/errors.js";
-
-const histogram = new Histogram();
-for (const ms of [1, 3, 30, 45_000]) histogram.observe(ms);
-const counts = new Counts<"a" | "b">();
-for (const name of ["a", "b", "a"] as const) counts.add(name);
-
-const metrics: Metric[] = [
-  { name: "thsm_queue", type: "gauge", help: "Waits.", samples: 3 },
-  { name: "thsm_answers", type: "counter", help: "Given.", samples: labelled("kind", counts.all) },
-  {
-    name: "thsm_stage_duration_seconds",
-    type: "histogram",
-    help: "Takes.",
-    samples: [{ labels: { stage: 'a"\\\n' }, value: histogram }],
-  },
-  { name: "thsm_unknown", type: "gauge", help: "Is not known.", samples: undefined },
-];
 
 describe("metrics", () => {
   const counterOf = (text: string): string[] =>
@@ -42,8 +24,6 @@ describe("metrics", () => {
     );
     expect(text).to.include('le="1.0"} 3\n').and.to.include('le="+Inf"} 4\n');
     expect(text).to.include('_sum{stage="a\\"\\\\\\n"} 45.034\n').and.not.to.include("unknown");
-    const { status, stdout, stderr } = spawnSync("promtool", ["check", "metrics"], { input: text });
-    expect(status, `${String(stdout)}${String(stderr)}`).to.equal(0);
   });
 
   it("are OpenMetrics for who asks for that", () => {

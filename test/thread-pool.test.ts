@@ -29,12 +29,10 @@ describe("a pool of threads", () => {
         worker,
         `import {${names}} from "./names.mjs"; export const runTask = () => 1;`,
       );
-      const { text } = await run(process.execPath, [
-        "--input-type=module",
-        "--eval",
-        script,
-        worker,
-      ]);
+      // The tests' preload would change how a thread loads its modules, which is the subject here.
+      const { NODE_OPTIONS: _, ...env } = process.env;
+      const parameters = ["--input-type=module", "--eval", script, worker];
+      const { text } = await run(process.execPath, parameters, { env });
       expect(text).to.equal("alive");
     } finally {
       await rm(directory, { recursive: true });

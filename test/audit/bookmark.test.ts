@@ -92,10 +92,10 @@ describe("a bookmark's file", () => {
   const history = honestHistory();
   const owner = { cluster: history.cluster, auditor: "eva" };
   let dir = "";
-  before(async () => {
+  beforeEach(async () => {
     dir = await mkdtemp(join(tmpdir(), "thsm-bookmark-"));
   });
-  after(() => rm(dir, { recursive: true, force: true }));
+  afterEach(() => rm(dir, { recursive: true, force: true }));
 
   it("comes back, and leaves nothing beside it", async () => {
     const path = join(dir, "one");

@@ -3,7 +3,7 @@ import { mkdtempSync } from "node:fs";
 import { rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { setImmediate as turn, setTimeout as sleep } from "node:timers/promises";
+import { setImmediate as turn } from "node:timers/promises";
 import { promisify } from "node:util";
 import { jetstream, jetstreamManager, type StreamConfig } from "@nats-io/jetstream";
 import { createUser } from "@nats-io/nkeys";
@@ -62,6 +62,9 @@ async function those(
   const answers = await Promise.all(subjects.map(allowed));
   return subjects.filter((_, index) => answers[index]);
 }
+
+/** A subject with this prefix on which n1 may publish. */
+const ownSubject = (prefix: string): string => may.n1.find((one) => one.startsWith(prefix)) ?? "";
 
 const api = "$JS.API";
 const get = "$JS.API.DIRECT.GET";
@@ -252,6 +255,9 @@ for (const binary of natsServers) {
     }
 
     it("lets the archiver mirror all that is kept into the account AUDIT", async () => {
+      await jetstream(of("n1")).publish("thsm.v1.share.n1.alice.s1.mirrored", "share");
+      await jetstream(of("n1")).publish(ownSubject("thsm.v1.audit."), "event");
+      await jetstream(of("n1")).publish(ownSubject("thsm.v1.key."), "event");
       const manager = await jetstreamManager(of("arch"));
       const external = { api: "THSMJS.API", deliver: "thsm-mirror" };
       for (const name of ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT", "THSM_KEY"]) {
@@ -266,7 +272,10 @@ for (const binary of natsServers) {
       }
       expect(seen.at(-1)).to.equal("thsm.v1.req.alice.s1.mirrored");
       for (const name of ["THSM_SHARE", "THSM_AUDIT", "THSM_KEY"]) {
-        while ((await manager.streams.info(name)).state.messages === 0) await sleep(20);
+        await eventually(name, async () => (await manager.streams.info(name)).state.messages > 0);
+      }
+      for (const name of ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT", "THSM_KEY"]) {
+        await manager.streams.delete(name);
       }
     });
   });

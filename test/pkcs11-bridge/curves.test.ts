@@ -133,7 +133,8 @@ describe("elliptic keys with the module", function () {
     const { stderr } = await bench.pkcs11Tool("--keypairgen", "--key-type", "EC:secp384r1");
     expect(stderr).to.contain("0x140").and.contain("algorithms 13 and 15");
     const files = ["--input-file", bench.path("digest"), "--output-file", "/dev/null"];
-    const wrong = await bench.pkcs11Tool("--sign", "--id", "01", "-m", "RSA-PKCS", ...files);
+    await keygen("EC:secp256r1", "03");
+    const wrong = await bench.pkcs11Tool("--sign", "--id", "03", "-m", "RSA-PKCS", ...files);
     expect(wrong.stderr).to.contain("CKR_KEY_TYPE_INCONSISTENT");
   });
 });

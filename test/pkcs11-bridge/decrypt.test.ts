@@ -76,6 +76,7 @@ describe("decryption with the module", function () {
     const { stdout } = await bench.pkcs11Tool("--list-objects");
     expect(stdout).to.match(/opener[^]*?Usage:\s+(decrypt|encrypt)\n/);
     expect(stdout).to.match(/signer[^]*?Usage:\s+(sign|verify)\n/);
+    writeFileSync(bench.path("cipher"), Buffer.alloc(256, 1));
     const other = await decrypt("05", "RSA-PKCS", []);
     expect(other.stderr).to.contain("CKR_KEY_FUNCTION_NOT_PERMITTED");
   });

@@ -56,7 +56,7 @@ export interface FakeOptions {
   readonly keygenDelayMs?: number;
   /** So many keys on the first token that are only for show. */
   readonly keyCount?: number;
-  /** Each key generation that begins adds a line. */
+  /** Each key generation that begins adds the line "key", and each signature the line "sign". */
   readonly traceFile?: string;
 }
 
@@ -90,6 +90,7 @@ export class FakeClient implements HsmClient {
   readonly closedUnlocked: boolean[] = [];
   /** How long the end of a session takes until it is signed. */
   closeDelayMs = 0;
+  #held: Promise<void> | undefined;
   pin: string;
   /** Every call but lock() fails with this while it is set. */
   failure: HsmErrorCode | undefined;
@@ -163,6 +164,13 @@ export class FakeClient implements HsmClient {
   async keys(token: string): Promise<readonly KeyInfo[]> {
     this.#maybeFail();
     return this.#keys.filter(({ info }) => info.token === token).map(({ info }) => info);
+  }
+
+  /** Signatures stay in flight until the test calls the returned function. */
+  holdSignatures(): () => void {
+    let release = (): void => {};
+    this.#held = new Promise((resolve) => (release = resolve));
+    return release;
   }
 
   async generateKey(options: GenerateKeyOptions): Promise<KeyInfo> {
@@ -350,7 +358,9 @@ export class FakeClient implements HsmClient {
     this.inFlight++;
     this.maxInFlight = Math.max(this.maxInFlight, this.inFlight);
     try {
-      const { signDelayMs } = this.#options;
+      const { signDelayMs, traceFile } = this.#options;
+      if (traceFile !== undefined) appendFileSync(traceFile, "sign\n");
+      await this.#held;
       if (signDelayMs !== undefined) await delay(signDelayMs, undefined, options);
       const stored = this.#keys.find(({ info }) => info.keyId === input.keyId);
       if (stored === undefined) throw new HsmError("ERR_UNKNOWN_KEY", "no such key");

@@ -1,18 +1,18 @@
 /** @module Builds the C module and its test program, and runs programs and daemons around them. */
 import { execFile, spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { eventually } from "../support/eventually.js";
+import { fixture } from "../support/steps.js";
 import type { FakeDaemonOptions } from "./fake-daemon.js";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
-/** Each of mocha's processes builds its own: a program cannot be run while another writes it. */
-const build = join(root, `dist/test-module${process.env["MOCHA_WORKER_ID"] ?? ""}`);
+const build = join(root, "dist/test-module");
 const tests = join(root, "test/pkcs11-bridge");
 export const moduleSources: string = join(root, "src/pkcs11-bridge/module");
 const run = promisify(execFile);
@@ -21,29 +21,21 @@ export const pin = "1234";
 export const modulePath: string = join(build, "libthsm-pkcs11.so");
 export const asanModulePath: string = join(build, "asan/libthsm-pkcs11.so");
 
-let built: Promise<void> | undefined;
+/** Builds the module, module-test.c and guest.c, plain and with sanitizers. Warnings are errors. */
+export const buildModule: () => Promise<void> = fixture(async () => {
+  await make(moduleSources, ["all", "asan"]);
+  await buildPrograms("module-test", "guest");
+});
 
-/** Builds the module and the C programs of the tests, once in a process. Warnings are errors. */
-export function buildModule(): Promise<void> {
-  return (built ??= buildAll());
+export async function buildPrograms(...names: string[]): Promise<void> {
+  const targets = names.flatMap((name) => [join(build, name), join(build, "asan", name)]);
+  await make(tests, targets);
 }
 
-async function buildAll(): Promise<void> {
-  await run("make", ["-s", "-j2", "-C", moduleSources, `BUILD=${build}`, "all", "asan"]);
-  const { stdout } = await run("pkg-config", ["--cflags", "p11-kit-1"]);
-  const flags = ["-std=c11", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-g", stdout.trim()];
-  const conformance = readdirSync(join(tests, "conformance")).filter((name) => name.endsWith(".c"));
-  const programs = {
-    "module-test": [join(tests, "module-test.c")],
-    guest: [join(tests, "guest.c")],
-    conformance: conformance.map((name) => join(tests, "conformance", name)),
-  };
-  for (const [name, sources] of Object.entries(programs)) {
-    const link = ["-ldl", "-pthread"];
-    await run("cc", [...flags, ...sources, "-o", join(build, name), ...link]);
-    const sanitizers = "-fsanitize=address,undefined";
-    await run("cc", [...flags, sanitizers, ...sources, "-o", join(build, "asan", name), ...link]);
-  }
+/** Mocha's processes share one build. The lock keeps one from running a program that another still writes. */
+async function make(folder: string, targets: readonly string[]): Promise<void> {
+  const command = ["make", "-s", "-j2", "-C", folder, `BUILD=${build}`, ...targets];
+  await run("flock", [`${build}.lock`, ...command]);
 }
 
 export interface Outcome {
@@ -58,6 +50,7 @@ export class Bench {
   /** Where the daemon listens; the module's configuration has what it is at first. */
   socket: string = join(this.directory, "daemon.sock");
   readonly stateFile: string = join(this.directory, "state.json");
+  readonly traceFile: string = join(this.directory, "trace");
   readonly environment: NodeJS.ProcessEnv;
   /** When a program that hangs is ended. */
   programTimeoutMs = 50_000;
@@ -65,7 +58,7 @@ export class Bench {
   launcher: readonly string[] = ["env"];
   #daemon: ChildProcess | undefined;
 
-  constructor(timeoutSeconds = 10) {
+  constructor(timeoutSeconds = 30) {
     const conf = join(this.directory, "pkcs11.conf");
     writeFileSync(
       conf,
@@ -106,6 +99,16 @@ export class Bench {
     const status = readFileSync(`${proc}/status`, "utf8");
     const kilobytes = Number(/^VmRSS:\s+(\d+)/m.exec(status)?.[1]);
     return { descriptors: readdirSync(`${proc}/fd`).length, kilobytes };
+  }
+
+  /** Waits until the daemons have begun so many key generations or signatures. Needs the option `traceFile`. */
+  async begun(what: "key" | "sign", count = 1): Promise<void> {
+    const lines = (): string[] =>
+      existsSync(this.traceFile) ? readFileSync(this.traceFile, "utf8").split("\n") : [];
+    await eventually(
+      `${count} of "${what}"`,
+      () => lines().filter((line) => line === what).length >= count,
+    );
   }
 
   pauseDaemon(): void {

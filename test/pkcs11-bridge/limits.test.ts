@@ -16,7 +16,7 @@ import { opNumber } from "../../src/pkcs11-bridge/rpc/ops.js";
 import { Pkcs11Server } from "../../src/pkcs11-bridge/server.js";
 import { eventually } from "../support/eventually.js";
 import { FakeClient } from "./fake-client.js";
-import { Bench, buildModule, pin } from "./harness.js";
+import { Bench, buildModule, finished, pin } from "./harness.js";
 import { helloPayload, RawModule, type RawReply } from "./raw-module.js";
 
 const maxConnections = 16;
@@ -39,7 +39,7 @@ describe("the daemon's limits for one application and one user", function () {
     directory = mkdtempSync(join(tmpdir(), "thsm-p11-"));
     chmodSync(directory, 0o755);
     socketPath = join(directory, "daemon.sock");
-    client = new FakeClient({ tokens: ["dns"], signDelayMs: 500 });
+    client = new FakeClient({ tokens: ["dns"] });
     const log: Logger = { ...silentLogger, child: () => log };
     log.warn = (facts, event) => void logged.push(`${event} ${JSON.stringify(facts)}`);
     server = new Pkcs11Server({
@@ -91,6 +91,9 @@ describe("the daemon's limits for one application and one user", function () {
     return module.call("sign", body, timeoutMs);
   }
 
+  const inFlight = (count: number): Promise<unknown> =>
+    eventually(`${count} signatures in flight`, () => client.inFlight === count);
+
   it("give a greedy application its share of the connections, and say so once", async () => {
     const greedy = randomBytes(16);
     for (let i = 0; i < maxConnectionsPerApplication; i++) {
@@ -117,29 +120,28 @@ describe("the daemon's limits for one application and one user", function () {
     const greedy = await loggedIn(6);
     const [modest] = await loggedIn(1);
     if (modest === undefined) throw new Error("no module");
-    const order: string[] = [];
-    const crowd = greedy.map(async (module) => {
-      const { code } = await sign(module);
-      order.push("greedy");
-      return code;
-    });
-    const { code } = await sign(modest);
-    order.push("modest");
-    expect(code).to.equal(ckr.OK);
+    const release = client.holdSignatures();
+    const crowd = greedy.map(async (module) => (await sign(module)).code);
+    await eventually("the limit", () => logged.join().includes("maxCallsPerApplication"));
+    await inFlight(maxCallsPerApplication);
+    const signing = sign(modest);
+    // The modest call begins while no call of the greedy application has ended.
+    await inFlight(maxCallsPerApplication + 1);
+    release();
+    expect((await signing).code).to.equal(ckr.OK);
     expect(await Promise.all(crowd)).to.deep.equal(Array.from({ length: 6 }, () => ckr.OK));
-    // Three rounds of two calls: the modest one needed no more than the first.
-    expect(order.indexOf("modest")).to.be.below(4);
     expect(client.maxInFlight).to.equal(maxCallsPerApplication + 1);
-    expect(logged.join()).to.include("maxCallsPerApplication");
   });
 
   it("let a call wait for those of the user's other applications", async () => {
     const crowd = (await Promise.all([1, 2, 3].map(() => loggedIn(2)))).flat();
-    for (const { code } of await Promise.all(crowd.map((module) => sign(module)))) {
-      expect(code).to.equal(ckr.OK);
-    }
+    const release = client.holdSignatures();
+    const signing = crowd.map((module) => sign(module));
+    await eventually("the limit", () => logged.join().includes("maxCallsPerUser"));
+    await inFlight(maxCallsPerUser);
+    release();
+    for (const { code } of await Promise.all(signing)) expect(code).to.equal(ckr.OK);
     expect(client.maxInFlight).to.equal(maxCallsPerUser);
-    expect(logged.join()).to.include("maxCallsPerUser");
   });
 
   it("tell the client of a PIN whose program has hung up meanwhile", async () => {
@@ -178,10 +180,14 @@ describe("the daemon's limits for one application and one user", function () {
       modules.splice(0).forEach((module) => module.close());
 
       const crowd = (await Promise.all([1, 2, 3].map(() => loggedIn(2)))).flat();
+      const release = client.holdSignatures();
       const busy = crowd.map((module) => sign(module));
       const [modest] = await asNobody(() => loggedIn(1));
       if (modest === undefined) throw new Error("no module");
-      expect((await sign(modest)).code).to.equal(ckr.OK);
+      const signing = sign(modest);
+      await inFlight(maxCallsPerUser + 1);
+      release();
+      expect((await signing).code).to.equal(ckr.OK);
       expect(client.maxInFlight).to.equal(maxCallsPerUser + 1);
       await Promise.all(busy);
     });
@@ -241,15 +247,15 @@ describe("the daemon's limits for one application and one user", function () {
   });
 
   it("answer a call that got no turn in time, and give its turn to nobody's loss", async () => {
-    client = new FakeClient({ tokens: ["dns"], signDelayMs: 1000 });
-    const { keyId } = await client.generateKey({ token: "dns", label: "key", modulusBits: 1024 });
-    handle = handlesOf(keyId).privateKey;
     const [a, b, late, patient] = await loggedIn(4);
     if (!a || !b || !late || !patient) throw new Error("no module");
+    const release = client.holdSignatures();
     const first = [sign(a), sign(b)];
+    await inFlight(2);
     const refused = sign(late, 50);
     const waiting = sign(patient);
     expect(await refused).to.include({ kind: 0, code: ckr.DEVICE_MEMORY });
+    release();
     for (const { code } of await Promise.all([...first, waiting])) expect(code).to.equal(ckr.OK);
     expect(client.signs).to.equal(3);
   });
@@ -257,9 +263,11 @@ describe("the daemon's limits for one application and one user", function () {
   it("let an application log out while its signatures have all turns", async () => {
     const [a, b, other] = await loggedIn(3);
     if (!a || !b || !other) throw new Error("no module");
+    const release = client.holdSignatures();
     const signing = [sign(a), sign(b)];
-    await eventually("both sign", () => client.inFlight === 2);
-    expect((await other.call("logout", new Writer().text("dns"), 50)).code).to.equal(ckr.OK);
+    await inFlight(2);
+    expect((await other.call("logout", new Writer().text("dns"))).code).to.equal(ckr.OK);
+    release();
     expect((await sign(other)).code).to.equal(ckr.USER_NOT_LOGGED_IN);
     await Promise.all(signing);
   });
@@ -267,7 +275,9 @@ describe("the daemon's limits for one application and one user", function () {
   it("do not make a call whose caller has gone", async () => {
     const [a, b, gone, last] = await loggedIn(4);
     if (!a || !b || !gone || !last) throw new Error("no module");
+    const release = client.holdSignatures();
     const first = [sign(a), sign(b)];
+    await inFlight(2);
     gone.request(
       5,
       new Writer()
@@ -281,6 +291,9 @@ describe("the daemon's limits for one application and one user", function () {
     );
     gone.close();
     const after = sign(last);
+    // The daemon has seen the connection close when it has answered a later login.
+    await loggedIn(1);
+    release();
     for (const { code } of await Promise.all([...first, after])) expect(code).to.equal(ckr.OK);
     expect(client.signs).to.equal(3);
   });
@@ -313,8 +326,13 @@ describe("the module at the daemon's limit", function () {
 
   it("searches in the list that it has", async () => {
     bench = new Bench(30);
-    await bench.startDaemon({ maxConnectionsPerApplication: 1, signDelayMs: 2000 });
-    const { code, stderr } = await bench.scenario("plain", "search-while-signing");
+    const { traceFile } = bench;
+    await bench.startDaemon({ maxConnectionsPerApplication: 1, signDelayMs: 2000, traceFile });
+    const child = bench.spawnScenario("search-while-signing");
+    const outcome = finished(child);
+    await bench.begun("sign");
+    child.stdin?.write("\n");
+    const { code, stderr } = await outcome;
     expect(code, stderr).to.equal(0);
     // Nobody was refused anything, and a name server searches all the time.
     expect(stderr).to.equal("");

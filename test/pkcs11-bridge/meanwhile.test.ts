@@ -1,7 +1,6 @@
 /** @module What a program does while something else happens to its token; the daemon runs in this process. */
 import { expect } from "chai";
 import { once } from "node:events";
-import { setTimeout as delay } from "node:timers/promises";
 import { HsmError } from "../../src/errors.js";
 import { silentLogger } from "../../src/log.js";
 import { Pkcs11Server } from "../../src/pkcs11-bridge/server.js";
@@ -93,8 +92,10 @@ describe("a program with the module", function () {
 
   it("changes the PIN once the daemon is there", async () => {
     await server.close();
-    const changing = bench.scenario("asan", "set-pin");
-    await delay(1000);
+    const child = bench.spawnScenario("set-pin");
+    const changing = finished(child);
+    // The module reports that it finds no daemon.
+    await once(child.stderr ?? child, "data");
     await startServer();
     const { code, stderr } = await changing;
     expect(code, stderr).to.equal(0);

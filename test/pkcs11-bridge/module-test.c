@@ -526,7 +526,7 @@ static void test_finalize_during_calls(void)
   CK_SESSION_HANDLE session = open_session(CKF_RW_SESSION);
   shared_key = prepare_key(session);
   for (int i = 0; i < 4; i++) pthread_create(&threads[i], NULL, sign_into_the_void, NULL);
-  usleep(500000);
+  HOLDS(getchar() == '\n');
   EXPECT(p11->C_Finalize(NULL), CKR_OK);
   for (int i = 0; i < 4; i++) pthread_join(threads[i], NULL);
   HOLDS(open_descriptors() == before);
@@ -727,7 +727,7 @@ static void test_search_while_signing(void)
   shared_key = prepare_key(session);
   HOLDS(find(session, &private_class, NULL) == 1);
   pthread_create(&thread, NULL, sign_slowly, &other);
-  usleep(500000);
+  HOLDS(getchar() == '\n');
   HOLDS(find(session, &private_class, NULL) == 1);
   pthread_join(thread, NULL);
   EXPECT(p11->C_Finalize(NULL), CKR_OK);

@@ -15,7 +15,8 @@ if (process.geteuid?.() === 0) {
 
     before(buildModule);
     beforeEach(() => {
-      bench = new Bench(20);
+      // A module that waited for its timeout would never report an error.
+      bench = new Bench(3600);
       chmodSync(bench.directory, 0o755);
       // The build may lie below a directory that others cannot enter.
       cpSync(modulePath, bench.path("module.so"));
@@ -25,24 +26,21 @@ if (process.geteuid?.() === 0) {
     const login = async (
       gid: string,
       others = "--clear-groups",
-    ): Promise<{ code: number; text: string; ms: number }> => {
-      const started = performance.now();
+    ): Promise<{ code: number; text: string }> => {
       const user = [...nobody, "--regid", gid, others];
       const tool = ["pkcs11-tool", "--module", bench.path("module.so"), "--token-label", "dns"];
       const what = ["--login", "--pin", pin, "--list-objects"];
       const { code, stdout, stderr } = await bench.run("setpriv", [...user, ...tool, ...what]);
-      return { code, text: stdout + stderr, ms: performance.now() - started };
+      return { code, text: stdout + stderr };
     };
 
     it("are no strangers, though the socket lets everybody in", async () => {
       await bench.startDaemon({ socketMode: 0o666, peers: [] });
-      const { code, text, ms } = await login("65534");
+      const { code, text } = await login("65534");
       expect(code, text).to.not.equal(0);
       expect(text)
         .to.match(/refuses the user of this process/)
         .and.match(/CKR_DEVICE_ERROR/);
-      // At once, not after the module's patience of 20 s.
-      expect(ms).to.be.lessThan(15_000);
     });
 
     // Root gets in before the socket's mode lets anybody.

@@ -79,7 +79,7 @@ export class RawModule {
     }
   }
 
-  request(op: number, body: Uint8Array, timeoutMs = 5000): void {
+  request(op: number, body: Uint8Array, timeoutMs = 60_000): void {
     this.send(new Writer().u32(this.#nextId++).u8(op).u32(timeoutMs).fixed(body).finish());
   }
 

@@ -19,8 +19,13 @@ describe("the timer of refreshes", () => {
     const asked: string[] = [];
     let looks = 0;
     let running = 0;
+    let checks = 0;
+    let isUnlocked = false;
     const client = {
-      unlocked: false,
+      get unlocked(): boolean {
+        checks += 1;
+        return isUnlocked;
+      },
       connected: true,
       tokens: ["dns"],
       async keys() {
@@ -46,9 +51,9 @@ describe("the timer of refreshes", () => {
       lookMs: 1,
     });
     try {
-      await new Promise((resolve) => setTimeout(resolve, 20));
+      await eventually("it has seen the locked client often", () => checks > 10);
       expect(looks).to.equal(0);
-      client.unlocked = true;
+      isUnlocked = true;
       await eventually("it has looked often", () => looks > 50);
       expect(asked).to.deep.equal(["old", "failing"]);
     } finally {

@@ -74,8 +74,11 @@ export class ScriptedDaemon {
       () => void socket.write(frame(encodeReply(id, "working", 0))),
       signOfLifeMs,
     );
+    const stop = (): void => clearInterval(alive);
+    socket.once("close", stop);
     const answer = await (this.script[name]?.() ?? "good");
-    clearInterval(alive);
+    socket.off("close", stop);
+    stop();
     if (answer === "hang up") socket.destroy();
     else if (answer === "retry") socket.write(frame(encodeReply(id, "retry", 0)));
     else if (typeof answer === "number") socket.write(frame(encodeReply(id, "final", answer)));
@@ -98,6 +101,11 @@ export class ScriptedDaemon {
 /** An answer after so long. */
 export function after(ms: number, answer: Answer = "good"): () => Promise<Answer> {
   return async () => delay(ms, answer);
+}
+
+/** No answer, only signs of life. */
+export function never(): Promise<Answer> {
+  return new Promise(() => {});
 }
 
 /** Of a key pair, as little as will do. */

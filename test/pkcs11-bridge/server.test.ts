@@ -327,11 +327,14 @@ describe("the daemon", () => {
     });
 
     it("signs for many sockets at once", async () => {
-      client = new FakeClient({ tokens: ["dns"], signDelayMs: 500 });
       const handle = await makeKey();
       const crowd = await Promise.all(Array.from({ length: 8 }, () => open()));
       await Promise.all(crowd.map((module) => module.login("dns", "1234")));
-      await Promise.all(crowd.map((module) => module.call("sign", signBody(handle))));
+      const release = client.holdSignatures();
+      const signing = crowd.map((module) => module.call("sign", signBody(handle)));
+      await eventually("all sign", () => client.inFlight === 8);
+      release();
+      await Promise.all(signing);
       expect(client.maxInFlight).to.equal(8);
     });
 
@@ -361,12 +364,13 @@ describe("the daemon", () => {
     });
 
     it("shows that it lives during a long call", async () => {
-      client = new FakeClient({ tokens: ["dns"], signDelayMs: 1300 });
+      const release = client.holdSignatures();
       const handle = await makeKey();
       const module = await open();
       await module.login("dns", "1234");
       module.request(5, signBody(handle).finish());
       expect((await module.receive())?.[4]).to.equal(1);
+      release();
       expect((await module.receive())?.[4]).to.equal(0);
     });
 
@@ -401,9 +405,9 @@ describe("the daemon", () => {
   describe("when it ends", () => {
     it("finishes the call under way and takes no more", async () => {
       await server.close();
-      server = makeServer({ drainMs: 30_000 });
+      server = makeServer({ drainMs: 3_600_000 });
       await server.listen();
-      client = new FakeClient({ tokens: ["dns"], signDelayMs: 1000 });
+      const release = client.holdSignatures();
       const handle = await makeKey();
       const module = await open();
       await module.login("dns", "1234");
@@ -411,11 +415,10 @@ describe("the daemon", () => {
       await eventually("it signs", () => client.inFlight === 1);
       // Idle sockets, which a module leaves open, must not hold it up.
       await open();
-      const startedAt = Date.now();
       const closing = server.close();
+      release();
       expect((await signing).code).to.equal(ckr.OK);
       await closing;
-      expect(Date.now() - startedAt).to.be.below(20_000);
       expect(await RawModule.dial(socketPath).catch(() => "gone")).to.equal("gone");
     });
 

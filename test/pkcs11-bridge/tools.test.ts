@@ -1,8 +1,8 @@
 import { expect } from "chai";
 import { createHash, randomBytes } from "node:crypto";
+import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
-import { setTimeout as delay } from "node:timers/promises";
-import { Bench, buildModule, modulePath } from "./harness.js";
+import { Bench, buildModule, finished, modulePath, pin } from "./harness.js";
 
 describe("pkcs11-tool and p11tool with the module", function () {
   this.timeout(180_000);
@@ -299,7 +299,7 @@ describe("pkcs11-tool and p11tool with the module", function () {
 
   it("makes one key when the daemon dies in the middle of generating it", async () => {
     await bench.stopDaemon();
-    await bench.startDaemon({ keygenDelayMs: 1500 });
+    await bench.startDaemon({ keygenDelayMs: 3_600_000, traceFile: bench.traceFile });
     const generating = bench.pkcs11Tool(
       "--keypairgen",
       "--key-type",
@@ -309,9 +309,9 @@ describe("pkcs11-tool and p11tool with the module", function () {
       "--label",
       "once",
     );
-    await delay(700);
+    await bench.begun("key");
     await bench.stopDaemon();
-    await bench.startDaemon({ keygenDelayMs: 0 });
+    await bench.startDaemon({ allowSha1: true });
     const { code, stderr } = await generating;
     expect(code, stderr).to.equal(0);
     const { stdout } = await bench.pkcs11Tool("--list-objects", "--type", "privkey");
@@ -320,9 +320,12 @@ describe("pkcs11-tool and p11tool with the module", function () {
 
   it("waits for a daemon that is not there yet", async () => {
     await bench.stopDaemon();
-    const listing = bench.pkcs11Tool("--list-objects");
-    await delay(700);
-    await bench.startDaemon();
+    const login = ["--token-label", "dns", "--login", "--pin", pin];
+    const child = bench.spawn("pkcs11-tool", ["--module", modulePath, ...login, "--list-objects"]);
+    const listing = finished(child);
+    // The module reports that it finds no daemon.
+    await once(child.stderr ?? child, "data");
+    await bench.startDaemon({ allowSha1: true });
     expect((await listing).stdout).to.contain("Private Key Object");
   });
 });

@@ -4,6 +4,7 @@
  */
 import { join } from "node:path";
 import { packageFolder } from "../../src/package.js";
+import { seed } from "./random.js";
 import { run, succeed } from "./run.js";
 
 const mocha = join(packageFolder, "node_modules/mocha/bin/mocha.js");
@@ -13,6 +14,8 @@ if (files.length === 0) {
   process.exit(2);
 }
 
+// The seed chooses some cases, and their names with them.
+process.env["THSM_SEED"] = String(seed);
 const listing = ["--dry-run", "--reporter", "json", ...files];
 const { stdout } = await succeed(process.execPath, [mocha, ...listing]);
 const { tests } = JSON.parse(stdout.toString("utf8")) as {

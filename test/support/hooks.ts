@@ -7,8 +7,9 @@ import * as fc from "fast-check";
 import { packageFolder } from "../../src/package.js";
 import { seed } from "./random.js";
 
-const isFixed = process.env["CI"] !== undefined || process.env["THSM_SEED"] !== undefined;
-if (isFixed) fc.configureGlobal({ seed: seed | 0 });
+// Mocha's workers inherit the seed, so that one number repeats the whole run.
+process.env["THSM_SEED"] = String(seed);
+fc.configureGlobal({ seed: seed | 0 });
 
 const preloadName = "fixed-primes.mjs";
 // Mocha's workers inherit the preload from its main process.

@@ -3,6 +3,7 @@
  * count.
  */
 import Mocha from "mocha";
+import { seed } from "./random.js";
 
 const shown = 20;
 const leastMs = 5000;
@@ -19,7 +20,7 @@ class PlainTotals extends Mocha.reporters.Spec {
     };
     runner.on("test end", add);
     runner.on("hook end", add);
-    // The end of a run is half an hour away, and one that is cut off has none.
+    // A run that is cut off prints no summary.
     runner.on("fail", (_test, error: Error) => {
       Mocha.reporters.Base.consoleLog("%s", `FAILED: ${error.stack ?? error.message}`);
     });
@@ -34,6 +35,7 @@ class PlainTotals extends Mocha.reporters.Spec {
       .slice(0, shown);
     for (const [title, ms] of long) print(`  ${(ms / 1000).toFixed(0).padStart(4)} s  ${title}`);
     const { passes, failures, pending } = this.stats;
+    print(`THSM_SEED=${seed} repeats the random choices of this run`);
     print(`${passes} passed, ${failures} failed, ${pending} skipped`);
   }
 }

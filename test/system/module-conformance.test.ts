@@ -4,7 +4,7 @@
  */
 import { expect } from "chai";
 import { eventually } from "../support/eventually.js";
-import { Bench, buildModule, conformancePaths } from "../pkcs11-bridge/harness.js";
+import { Bench, buildModule, buildPrograms, conformancePaths } from "../pkcs11-bridge/harness.js";
 import { isSlow } from "../support/slow.js";
 
 const valgrind = [
@@ -20,6 +20,7 @@ describe("the PKCS#11 module's conformance", function () {
 
   before(async () => {
     await buildModule();
+    await buildPrograms("conformance");
     bench = new Bench(60);
     bench.programTimeoutMs = isSlow ? 800_000 : 150_000;
     await bench.startDaemon();

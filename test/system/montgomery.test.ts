@@ -23,7 +23,7 @@ import {
   isInstalled,
   output,
   tracer,
-} from "./montgomery/programs.js";
+} from "../scheme/montgomery/programs.js";
 import {
   argumentsOf,
   bitsFor,
@@ -34,7 +34,7 @@ import {
   unlikeTasks,
   vectors,
   type Task,
-} from "./montgomery/vectors.js";
+} from "../scheme/montgomery/vectors.js";
 import { isSlow } from "../support/slow.js";
 
 const isX64 = process.arch === "x64";

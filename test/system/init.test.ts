@@ -57,7 +57,7 @@ async function filesBelow(dir: string): Promise<string[]> {
 }
 
 describe("thsm init and thsm provision", function () {
-  this.timeout(60_000);
+  this.timeout(180_000);
   let dir: string;
   const servers: NatsServer[] = [];
 
@@ -74,7 +74,7 @@ describe("thsm init and thsm provision", function () {
     initCluster({ ...defaults, dir: at(), ...flags });
   const provision = (options: Partial<ProvisionOptions> = {}): Promise<Provisioned> => {
     const configFile = at("provisioner", "provisioner.toml");
-    return provisionCluster({ configFile, waitMs: 30_000, ...options });
+    return provisionCluster({ configFile, waitMs: 90_000, ...options });
   };
 
   it("makes a cluster that can be changed when its folders have gone to their machines", async () => {
@@ -381,7 +381,7 @@ describe("thsm init and thsm provision", function () {
     const before = await created();
     await provision();
     for (const server of servers) await server.restart();
-    const after = await eventually("streams", () => created().catch(() => undefined), 20_000);
+    const after = await eventually("streams", () => created().catch(() => undefined), 90_000);
     expect(after).to.deep.equal(before);
   });
 });

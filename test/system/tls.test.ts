@@ -18,7 +18,7 @@ import {
 } from "../../src/deployment/tls.js";
 import { startNatsServer, type NatsServer } from "../support/nats-server.js";
 import { reservePorts } from "../support/ports.js";
-import { exampleInput, keyPairs, type Member } from "./example-cluster.js";
+import { exampleInput, keyPairs, type Member } from "../cli/example-cluster.js";
 
 interface TlsCertificates {
   readonly ca: Certificate;
