@@ -87,7 +87,10 @@ describe("PKCS#11 functions on a cluster", function () {
     const writing = ["--write-object", certificate, "--type", "cert", "--id", "05"];
     const written = await cluster.pkcs11Tool(...writing, "--label", "certificate");
     expect(written.code, written.text).to.equal(0);
-    const data = ["--write-object", cluster.path("plain"), "--type", "data"];
+    // Data objects go on record, so this must differ from the message that other tests look for there.
+    const notes = randomBytes(20);
+    writeFileSync(cluster.path("notes"), notes);
+    const data = ["--write-object", cluster.path("notes"), "--type", "data"];
     const more = ["--label", "notes", "--application-label", "app"];
     const noted = await cluster.pkcs11Tool(...data, ...more);
     expect(noted.code, noted.text).to.equal(0);
@@ -107,7 +110,7 @@ describe("PKCS#11 functions on a cluster", function () {
     expect(readFileSync(back).equals(readFileSync(certificate))).to.equal(true);
     const dataBack = ["--read-object", "--type", "data", "--label", "notes", "-o", back];
     expect((await cluster.pkcs11Tool(...dataBack)).code).to.equal(0);
-    expect(readFileSync(back).equals(message)).to.equal(true);
+    expect(readFileSync(back).equals(notes)).to.equal(true);
     for (const which of [
       ["cert", "--id", "05"],
       ["data", "--label", "notes"],
