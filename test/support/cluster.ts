@@ -149,8 +149,19 @@ export async function startCluster(options: TestClusterOptions = {}): Promise<Te
     await writeFile(path, [own, files, ...lines].join("\n"));
     return path;
   };
-  if (options.isWriteOnce === true) await makeWriteOnce(await connect(provisioner), limits);
-  if (!isBare) await provisionWhenReady(await connect(provisioner), limits, nodes, copies);
+  const stop = async (): Promise<void> => {
+    for (const connection of connections) await connection.close();
+    for (const one of servers) await one.kill();
+    await rm(dir, { recursive: true, force: true, maxRetries: 5 });
+  };
+  try {
+    if (options.isWriteOnce === true) await makeWriteOnce(await connect(provisioner), limits);
+    if (!isBare) await provisionWhenReady(await connect(provisioner), limits, nodes, copies);
+  } catch (error) {
+    // A server that is left running keeps mocha from exiting.
+    await stop();
+    throw error;
+  }
   return {
     dir,
     server,
@@ -164,11 +175,7 @@ export async function startCluster(options: TestClusterOptions = {}): Promise<Te
     },
     clientConfig: (name, ...lines) => writeConfig(name, lines),
     configure: (name, ...lines) => writeConfig(name, [`dataDir = "data-${name}"`, ...lines]),
-    async stop() {
-      for (const connection of connections) await connection.close();
-      for (const one of servers) await one.kill();
-      await rm(dir, { recursive: true, force: true, maxRetries: 5 });
-    },
+    stop,
   };
 }
 
