@@ -195,7 +195,8 @@ export class Knot {
 
   #hasLoaded(): boolean {
     const log = readFileSync(this.#log, "utf8");
-    const isLoaded = log.includes("loaded, serial", this.#startedAt);
+    // Knot 3.5 logs "zone file loaded, serial" before it signs.
+    const isLoaded = log.includes("] loaded, serial", this.#startedAt);
     return isLoaded && existsSync(`${this.#dir}/run/knot.sock`);
   }
 
