@@ -32,8 +32,9 @@ export interface Lies {
 
 export class FrostLiar {
   lies: Lies = {};
-  /** Requests that asked it. */
-  asked = 0;
+  /** Requests that it has answered with shares. It sends none if it misses the other node's words. */
+  answered = 0;
+  #answering: Promise<unknown> = Promise.resolve();
   readonly #harness: Harness;
   readonly #connection: NatsConnection;
   readonly #signer: Signer;
@@ -70,6 +71,11 @@ export class FrostLiar {
     return liar;
   }
 
+  /** Waits until it has answered or abandoned each request that it has received. */
+  async idle(): Promise<void> {
+    await this.#answering;
+  }
+
   stop(): void {
     this.#stop.abort();
   }
@@ -94,7 +100,7 @@ export class FrostLiar {
       ignore: (_, junk) => junk.ack(),
       handle: ({ message, ack }) => {
         ack();
-        void this.#answer(message);
+        this.#answering = Promise.all([this.#answering, this.#answer(message)]);
       },
     });
   }
@@ -111,7 +117,6 @@ export class FrostLiar {
   async #answer(message: StoredMessage): Promise<void> {
     const body = readRequest(message);
     if (!body.parties.includes(party) || Date.parse(body.expires) < Date.now()) return;
-    this.asked += 1;
     const { told, heard = (words) => words, shares: change = (all) => all } = this.lies;
     const [boot = "b".repeat(22), otherBoot = boot] = this.lies.boots ?? [];
     const request = message.hash;
@@ -142,6 +147,7 @@ export class FrostLiar {
     const made = change(this.#signer.sign(messages, { request, parties }, inputs, 0));
     const receipts = [receiptOf(own), receiptOf(theirs)];
     this.#say(message, made, isFirst ? receipts : receipts.toReversed());
+    this.answered += 1;
   }
 
   async #wordsOf(name: string): Promise<SignedWords | undefined> {

@@ -75,7 +75,10 @@ describe("keys that custodians can open", function () {
     const client = await cluster.client();
     try {
       const session = await client.openSession("dns", "after the restore");
-      for (const key of await client.keys("dns")) await signText(session, key, key.label);
+      const keys = await client.keys("dns");
+      for (const key of keys) await signText(session, key, key.label);
+      const { keyId } = keys.find(({ label }) => label === "rsa") ?? expect.fail("no key rsa");
+      await run("sign", "--key", keyId, join(cluster.dir, "plan.toml"));
     } finally {
       await client.close();
     }

@@ -5,7 +5,9 @@
  * stdin; then prints for each call its name, what it returned and for how many milliseconds the module chose to wait.
  */
 #include <dlfcn.h>
+#include <errno.h>
 #include <poll.h>
+#include <pthread.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -27,9 +29,10 @@ static void require(CK_RV got, const char *what)
 }
 
 /*
- * The module reads its clock with clock_gettime() and waits with poll(), and this program replaces both. The clock
- * advances only within poll(), and by no more than the timeout that the module asked for. Time that a busy machine
- * adds is therefore not counted. The clock stands still until "ready", so no deadline expires during the set-up.
+ * The module reads its clock with clock_gettime() and waits with poll() or pthread_cond_timedwait(), and this program
+ * replaces all three. The clock advances only within a wait, and by no more than the timeout that the module asked for.
+ * Time that a busy machine adds is therefore not counted. Until "ready" a wait for the daemon takes no time, so no
+ * deadline expires during the set-up.
  */
 static long clock_ms = 1000000;
 static bool is_clock_running;
@@ -57,6 +60,16 @@ int poll(struct pollfd *entries, nfds_t count, int timeout_ms)
   /* A pause between two attempts has no descriptor, and would never end on a clock that stands still. */
   if (is_clock_running || count == 0) clock_ms += timeout_ms >= 0 && waited > timeout_ms ? timeout_ms : waited;
   return ready;
+}
+
+/* This program has one thread, so nothing signals the condition and the wait lasts until its deadline. */
+int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *lock, const struct timespec *until)
+{
+  (void)condition;
+  (void)lock;
+  long until_ms = until->tv_sec * 1000 + until->tv_nsec / 1000000;
+  if (until_ms > clock_ms) clock_ms = until_ms;
+  return ETIMEDOUT;
 }
 
 #define TIMED(function, ...)                                                    \

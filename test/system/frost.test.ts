@@ -157,20 +157,21 @@ describe("an Ed25519 key", function () {
     });
     after(() => running?.stop());
 
-    /** Signs until n2 was asked, and what becomes of that. */
+    /** Signs until n2 has answered once. A request that it misses leaves no evidence. */
     async function signWithLiar(lies: Lies): Promise<void> {
       const liar = await theLiar();
       // One that knows nothing yet of how n2 answers.
       await client.close();
       client = await SchemeClient.open(harness, frost);
       liar.lies = lies;
-      liar.asked = 0;
+      liar.answered = 0;
       const message = randomBytes(50);
-      for (let tries = 0; tries < 40 && liar.asked === 0; tries++) {
+      for (let tries = 0; tries < 40 && liar.answered === 0; tries++) {
         const signatures = await client.sign(record, how, [message]);
         expect(areRight(client, record, [message], signatures)).to.equal(true);
+        await liar.idle();
       }
-      expect(liar.asked).to.be.above(0);
+      expect(liar.answered).to.be.above(0);
     }
     const other = (words: readonly Uint8Array[]): Uint8Array[] =>
       words.map((word) => Buffer.concat([word.subarray(32), word.subarray(0, 32)]));
@@ -199,9 +200,8 @@ describe("an Ed25519 key", function () {
       step(
         `${what}: the signature is right${guilt === undefined ? "" : ", and it is proven guilty"}`,
         async () => {
-          // A liar that is late for the round signs nothing, and leaves no evidence of that request.
-          await eventually("a culprit", async () => {
-            await signWithLiar(lies);
+          await signWithLiar(lies);
+          await eventually("the verdict", async () => {
             await client.bus.book.idle();
             return guilt === undefined || client.bus.book.isCulprit("n2");
           });

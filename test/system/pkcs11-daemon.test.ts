@@ -7,7 +7,7 @@ import type { FrameProxy } from "../support/frame-proxy.js";
 import { Chance } from "../support/random.js";
 import { run } from "../support/run.js";
 import { TestCluster } from "../e2e/cluster.js";
-import { buildApplication, SignLoop } from "./sign-loop.js";
+import { buildApplication, SignLoop, type SignLoopOptions } from "./sign-loop.js";
 import { until } from "../support/until.js";
 import { isSlow } from "../support/slow.js";
 import { auditAndClose } from "./final-audit.js";
@@ -18,34 +18,59 @@ describe("an application of the PKCS#11 module", function () {
   let cluster: TestCluster;
   let program: string;
   let key: KeyInfo;
-  let proxy: FrameProxy | undefined;
+  let proxy: FrameProxy;
+  let throughProxy: NodeJS.ProcessEnv;
   let client: HsmClient;
 
   before(async () => {
     cluster = await TestCluster.start({ parties: 3, threshold: 2 });
     // Longer than a busy machine takes to start a daemon.
     cluster.env["THSM_PKCS11_TIMEOUT"] = "120";
+    ({ proxy, env: throughProxy } = await proxyDaemon(cluster));
     client = await cluster.client();
     [program, key] = await Promise.all([
       buildApplication(cluster, "sign-loop"),
       client.generateKey({ token: "dns", label: "demo", modulusBits: 1024 }),
     ]);
   });
+  afterEach(() => {
+    proxy.hooks = {};
+  });
   after("leaves a clean history", async () => {
-    proxy?.close();
+    proxy.close();
     await client.close();
     await auditAndClose(cluster);
   });
 
+  /** Starts an application that makes 200 signatures through the proxy, as `goOn` allows. */
+  function startWatched(file: string, options: SignLoopOptions = {}): SignLoop {
+    const usual = { ...cluster.env };
+    Object.assign(cluster.env, throughProxy);
+    const loop = new SignLoop(cluster, program, key, 200, file, { ...options, pauseMs: Infinity });
+    Object.assign(cluster.env, usual);
+    return loop;
+  }
+
   it("survives five deaths of the daemon during 200 signatures", async () => {
-    const loop = new SignLoop(cluster, program, key, 200, "signatures", { pauseMs: Infinity });
-    // It may run 30 signatures ahead of each death, so it is busy then and cannot finish early.
+    const loop = startWatched("signatures");
+    // It cannot pass the next death before that is prepared.
     loop.goOn(10);
-    for (const count of [10, 40, 70, 100, 130]) {
+    for (const [i, count] of [10, 40, 70, 100, 130].entries()) {
+      const pid = await cluster.pidOf("pkcs11d");
+      let isDead = false;
+      const survives = (op: OpName): boolean => {
+        if (isDead || op !== "sign" || loop.count < count) return true;
+        process.kill(pid, "SIGKILL");
+        isDead = true;
+        return false;
+      };
+      // The request and the answer get lost in turn.
+      proxy.hooks = i % 2 === 0 ? { onRequest: (op) => void survives(op) } : { onReply: survives };
       loop.goOn(30);
-      await loop.reaches(count);
+      await until("a signature is interrupted", () => isDead || loop.child.exitCode !== null);
       await cluster.kill("pkcs11d");
-      expect(loop.count).to.be.lessThan(200);
+      expect(loop.child.exitCode, loop.said).to.equal(null);
+      expect(loop.count, "the interrupted call still waits").to.equal(count);
       await cluster.startDaemon();
     }
     loop.goOn(40);
@@ -55,8 +80,6 @@ describe("an application of the PKCS#11 module", function () {
   });
 
   it("gets once what it asked for, wherever the daemon dies over it", async () => {
-    const { proxy: between, env: throughProxy } = await proxyDaemon(cluster);
-    proxy = between;
     writeFileSync(cluster.path("data"), "data");
     const login = ["--module", cluster.module, "--token-label", "dns", "--pin", cluster.pin];
     const env = { ...cluster.env, ...throughProxy };
@@ -72,7 +95,7 @@ describe("an application of the PKCS#11 module", function () {
         isDead = true;
         return false;
       };
-      between.hooks = {
+      proxy.hooks = {
         onRequest: (one) => {
           if (one !== op || isDead || after === "the answer") return;
           setTimeout(die, chance.below(op === "generate" ? 1500 : 60));
@@ -81,7 +104,7 @@ describe("an application of the PKCS#11 module", function () {
       };
       const running = run("pkcs11-tool", [...login, ...what], { env });
       await until(`${op} is interrupted`, () => isDead);
-      between.hooks = {};
+      proxy.hooks = {};
       // Until it is gone.
       await cluster.kill("pkcs11d");
       await cluster.startDaemon();
@@ -119,16 +142,23 @@ describe("an application of the PKCS#11 module", function () {
     await until("one is ready", () => one.said.includes("ready"));
     // Not sooner: the last program of the test before may still have been on its way out.
     const before = await locks();
-    const other = new SignLoop(cluster, program, key, 200, "other", {
-      pauseMs: Infinity,
-      logsOut: true,
-    });
-    other.goOn(100);
-    await other.reaches(6);
-    one.goOn();
-    await until("one is logged out", () => one.said.includes("out"));
-    expect(other.count).to.be.lessThan(200);
-    other.goOn(100);
+    const other = startWatched("other", { logsOut: true });
+    await other.signs(6);
+    // Stopped nodes keep the other's next request in flight throughout the logout.
+    const nodes = await Promise.all(["n1", "n2", "n3"].map((name) => cluster.pidOf(name)));
+    let hasAsked = false;
+    proxy.hooks = { onRequest: (op) => void (hasAsked ||= op === "sign") };
+    for (const pid of nodes) process.kill(pid, "SIGSTOP");
+    try {
+      other.goOn(194);
+      await until("the other asks for a signature", () => hasAsked);
+      one.goOn();
+      await until("one is logged out", () => one.said.includes("out"));
+      expect(other.child.exitCode, other.said).to.equal(null);
+      expect(other.count, "the other's call still waits").to.equal(6);
+    } finally {
+      for (const pid of nodes) process.kill(pid, "SIGCONT");
+    }
     // It is refused after its own logout (sign-loop.c), and the other is not.
     await until("the other has signed on", () => other.said.includes("ready"));
     expect(other.wrong).to.deep.equal([]);

@@ -67,10 +67,12 @@ describe("programs above the PKCS#11 module", function () {
   afterEach(() => knot.stop());
   after(() => cluster.close());
 
-  async function loadZone(env: NodeJS.ProcessEnv = {}): Promise<void> {
-    startKnot(cluster, knot, env);
+  /** Returns a function that reads the log of knotd's module. */
+  async function loadZone(env: NodeJS.ProcessEnv = {}): Promise<() => string> {
+    const moduleLog = startKnot(cluster, knot, env);
     await knot.waitFor(/DNSSEC, next signing/);
     await until("knotd takes commands", async () => (await knot.ctl("status")).code === 0);
+    return moduleLog;
   }
 
   it("lose no signature when the daemon is killed under eight threads and a Knot", async () => {
@@ -183,18 +185,21 @@ describe("programs above the PKCS#11 module", function () {
     const { proxy, env } = await proxyDaemon(cluster);
     try {
       // As installed a call waits for half a minute.
-      await loadZone({ ...env, THSM_PKCS11_TIMEOUT: isSlow ? undefined : "5" });
+      const moduleLog = await loadZone({ ...env, THSM_PKCS11_TIMEOUT: isSlow ? undefined : "5" });
       await cluster.processes.kill("nats");
       await knot.beginSigning();
       await knot.waitFor(/signing error|failed to/);
       const requests = (): number => proxy.requests.get("sign") ?? 0;
-      const earlier = requests();
+      const fullWaits = (): number => moduleLog().split("no answer within").length - 1;
+      const [earlier, earlierWaits] = [requests(), fullWaits()];
+      expect(earlierWaits, "the module logs a call that waits out its timeout").to.be.above(0);
       await knot.beginSigning();
       await until("knotd wants another signature", () => requests() > earlier);
       process.kill(knot.pid ?? expect.fail("knotd has no pid"), "SIGTERM");
       await until("knotd has ended", () => !knot.isRunning);
       expect(knot.logged).to.contain("shutting down");
-      // It does not wait out the timeout for each of the zone's 200 signatures. One call may send several requests.
+      expect(fullWaits() - earlierWaits, moduleLog()).to.be.at.most(1);
+      // It does not try each of the zone's 200 signatures either. One call may send several requests.
       expect(requests() - earlier).to.be.at.most(10);
 
       const sign = ["--sign", "--mechanism", "SHA256-RSA-PKCS", "-i", cluster.path("conf.xml")];

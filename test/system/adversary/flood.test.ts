@@ -39,6 +39,8 @@ interface Seen {
 }
 
 interface Stalled {
+  /** The state before these sockets were opened. */
+  readonly before: unknown;
   readonly sockets: readonly Socket[];
   readonly closed: Promise<unknown>;
   /** Of a program that used the daemon right after these sockets were opened. */
@@ -71,11 +73,11 @@ describe(`floods (THSM_SEED=${seed})`, function () {
     key = await client.generateKey({ token: "dns", label: "k", modulusBits: 1024 });
     pids = await pidsNow();
     frames = await recordFrames();
-    // The daemon drops these after ten seconds, which pass while the other tests run.
-    stalled = await stallSockets();
     const connection = await login("", "intruder");
     seen = (await overhear(connection)).filter(isAimable);
     await connection.close();
+    // The daemon drops these after ten seconds, which pass while the other tests run.
+    stalled = await stallSockets();
   });
   after(async () => {
     for (const socket of stalled.sockets) socket.destroy();
@@ -362,6 +364,7 @@ describe(`floods (THSM_SEED=${seed})`, function () {
 
   async function stallSockets(): Promise<Stalled> {
     const chance = new Chance("loris");
+    const before = await state();
     const sockets = await Promise.all(Array.from({ length: 40 }, open));
     const closed = Promise.all(sockets.map(end));
     for (const [i, socket] of sockets.entries()) {
@@ -375,14 +378,13 @@ describe(`floods (THSM_SEED=${seed})`, function () {
       }
       if (i % 3 !== 0) socket.resume();
     }
-    return { sockets, closed, meanwhile: await cluster.pkcs11Tool("--list-objects") };
+    return { before, sockets, closed, meanwhile: await cluster.pkcs11Tool("--list-objects") };
   }
 
   scenario(
     "on the daemon's socket: sockets that send a byte now and then, or nothing, or only half, or never read",
     async () => {
-      const before = await state();
-      const { sockets, closed, meanwhile } = stalled;
+      const { before, sockets, closed, meanwhile } = stalled;
       expect(meanwhile.code, "others are served meanwhile").to.equal(0);
       for (const socket of sockets) socket.resume();
       await closed;

@@ -137,6 +137,8 @@ describe(`a key's life, with a death at ${isSlow ? "each" : `some`} of its steps
     scenario(`${victim} dies when ${event} ${count} is ${when}`, async () => {
       const known = phase === "destroy" ? await deal() : undefined;
       wasServerKilled ||= victim === "nats";
+      // No sealed share of this scenario is older than this.
+      const beganMs = Date.now();
       const { so, asked } = await strike(crash, known);
       await stage.revive(victim);
       await asked;
@@ -147,6 +149,10 @@ describe(`a key's life, with a death at ${isSlow ? "each" : `some`} of its steps
       await until("a consistent state", isSettled, patienceMs).catch((cause: unknown) => {
         throw new Error(wrong, { cause });
       });
+      if (!wasServerKilled) {
+        const why = "the sealed shares may have expired instead of being deleted";
+        expect(Date.now() - beganMs, why).to.be.at.most(patienceMs);
+      }
       const record = await stage.recordOf(key);
       if (record?.state === "active") await expectSigns(record);
       rounds += 1;

@@ -29,6 +29,8 @@ const few = 4;
  * run is split with `--grep` instead, which concurrent lanes would ignore.
  */
 const lanes = isSlow ? 1 : 3;
+/** Concurrent lanes slow each other down, and the dealings that must succeed have to meet this deadline. */
+const enrollmentMs = lanes > 1 ? 20_000 : 10_000;
 
 const chosen = [redealPoints, refreshPoints].flatMap((pointsOf) => {
   const crashes = pointsOf(nodes.length, threshold).flatMap((point: Point): Crash[] =>
@@ -124,7 +126,9 @@ describe(`other shares for a key, with a death at ${isSlow ? "each" : "some"} of
 
   const places = Array.from({ length: lanes }, () =>
     fixture(async (): Promise<Place> => {
-      const stage = await clusters.start(() => Stage.set({ parties: nodes.length, threshold }));
+      const stage = await clusters.start(() =>
+        Stage.set({ parties: nodes.length, threshold }, enrollmentMs),
+      );
       used.push(stage);
       const made = await stage.ask({ op: "deal" });
       if (made?.key === undefined) throw new Error(`no key was made: ${made?.error}`);

@@ -32,7 +32,7 @@ function killNow(pid: number): void {
   process.kill(pid, "SIGKILL");
 }
 
-async function prepare(cluster: TestCluster): Promise<void> {
+async function prepare(cluster: TestCluster, enrollmentMs: number): Promise<void> {
   // Nobody but its node may see a sealed share go by; here the watcher must.
   const conf = join(cluster.dir, "nats/server.conf");
   const text = await readFile(conf, "utf8");
@@ -46,7 +46,7 @@ async function prepare(cluster: TestCluster): Promise<void> {
   if (open.split(deals).length !== 3) throw new Error("server.conf is another one");
   await writeFile(conf, open);
   const client = join(cluster.dir, "client/client.toml");
-  await writeFile(client, `${await readFile(client, "utf8")}\nenrollmentMs = 10000\n`);
+  await writeFile(client, `${await readFile(client, "utf8")}\nenrollmentMs = ${enrollmentMs}\n`);
 }
 
 export class Stage {
@@ -72,8 +72,13 @@ export class Stage {
     this.#lives = new KeyLives(members);
   }
 
-  static async set(options: ClusterOptions): Promise<Stage> {
-    const cluster = await TestCluster.start({ ...options, daemon: false, prepare });
+  /** A dead dealer's proposal expires after 1.5 times `enrollmentMs`, and its scenario waits for that. */
+  static async set(options: ClusterOptions, enrollmentMs = 10_000): Promise<Stage> {
+    const cluster = await TestCluster.start({
+      ...options,
+      daemon: false,
+      prepare: (fresh) => prepare(fresh, enrollmentMs),
+    });
     const members = await readCluster(join(cluster.dir, "auditor/cluster.toml"));
     const auditor = await connectBus({
       servers: members.servers,

@@ -139,6 +139,19 @@ async function expectRefusal(place: Place, what: RegExp): Promise<void> {
   expect(heard).to.match(what);
 }
 
+async function eraseKeysAndExpectRefusal(place: Place): Promise<void> {
+  await breakGlass(place, async (connection) => {
+    const manager = await jetstreamManager(connection, { checkAPI: false });
+    const change = { max_msgs: 1, discard: "old" } as const;
+    await manager.streams.update("THSM_KEY", change);
+  });
+  await until(
+    "a quorum has noticed",
+    async () => (await logging(place, /THSM_KEY begins with/)) >= threshold,
+  );
+  await expectRefusal(place, /THSM_KEY begins with message \d+: those before it are gone/);
+}
+
 async function acceptAll({ cluster }: Place): Promise<void> {
   for (const name of nodes) {
     await cluster.processes.stop(name);
@@ -186,16 +199,7 @@ describe("changed history", function () {
       const { cluster } = place;
       await marked(place);
       const shares = await shareFiles(place);
-      await breakGlass(place, async (connection) => {
-        const manager = await jetstreamManager(connection, { checkAPI: false });
-        const change = { max_msgs: 1, discard: "old" } as const;
-        await manager.streams.update("THSM_KEY", change);
-      });
-      await until(
-        "a quorum has noticed",
-        async () => (await logging(place, /THSM_KEY begins with/)) >= threshold,
-      );
-      await expectRefusal(place, /THSM_KEY begins with message \d+: those before it are gone/);
+      await eraseKeysAndExpectRefusal(place);
       await Promise.all(nodes.map((name) => cluster.processes.stop(name)));
       for (const name of nodes) await cluster.startNode(name);
       const again = /"starting"[^]*"starting"[^]*history broken/;
@@ -277,7 +281,10 @@ describe("changed history", function () {
         /THSM_REQ (is gone|was made at .*: it is another one|has held two requests)/,
       );
       await acceptAll(place);
-      await signingWorks(place);
+      await marked(place);
+      expect(await shareFiles(place)).to.deep.equal(shares);
+      // The operator has accepted one change, not every later one.
+      await eraseKeysAndExpectRefusal(place);
       expect(await shareFiles(place)).to.deep.equal(shares);
     },
   );

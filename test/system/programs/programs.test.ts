@@ -40,6 +40,8 @@ describe("programs of Debian", function () {
 
     it("go again, and take nothing of the administrator's along", async () => {
       const other = await site.install("purged");
+      // A program that has run may have left files that dpkg does not know.
+      expect((await other.succeed("thsm-pkcs11d", ["--check"])).text).not.to.contain("BAD");
       const names = ["threshold-hsm", "threshold-hsm-module"];
       const { text } = await other.succeed("dpkg", ["--listfiles", ...names]);
       await other.succeed("dpkg", ["--purge", ...names]);
