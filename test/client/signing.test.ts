@@ -155,8 +155,9 @@ describe("signing through five nodes, three of which are enough", () => {
     for (const node of nodes.slice(1)) node.behaviour = "silent";
     const heard = watchAnswers();
     const signature = session.sign(input(), { timeoutMs: 100_000 });
-    // The request is acknowledged by then.
-    await eventually("the only answer", () => heard.has("n1"));
+    // All attempts are acknowledged by then.
+    const areAllAsked = (): boolean => nodes.every(({ asked }) => asked.length > 0);
+    await eventually("the only answer", () => heard.has("n1") && areAllAsked());
     const { now } = Date;
     replace.value(Date, "now", () => now() - hourMs);
     reachDeadline();

@@ -72,7 +72,7 @@ describe("listening for a status", () => {
     expect(said().isTwice).to.equal(true);
   });
 
-  it("does not take a restart for a copy, even if a beat of the earlier boot is replayed", () => {
+  it("does not count an older beat of an earlier boot as evidence of a copy", () => {
     const { beat, said } = begin(false);
     beat(one, 4);
     beat(one, 6, "b");

@@ -15,11 +15,13 @@ import {
   startDaemon,
   startOneNode,
   takeDown,
+  type DevEnvironment,
 } from "../../src/cli/dev/cluster.js";
 import { Processes } from "../../src/cli/dev/processes.js";
 import { connect, type HsmClient, type KeyInfo } from "../../src/client/index.js";
 import { silentLogger, type Logger } from "../../src/log.js";
 import type { StreamLimits } from "../../src/streams/settings.js";
+import { withCheapPin } from "../support/cheap-pin.js";
 import { reservePort } from "../support/ports.js";
 import { run, succeed, type Outcome } from "../support/run.js";
 
@@ -39,6 +41,8 @@ export interface ClusterOptions {
   readonly prepare?: (cluster: TestCluster) => Promise<unknown>;
   /** False for tests that do not use PKCS#11: `up` then leaves the daemon out. */
   readonly daemon?: boolean;
+  /** False for tests of the recovery code, which programs open only at the product's scrypt cost. */
+  readonly cheapPin?: boolean;
 }
 
 const living = new Set<TestCluster>();
@@ -82,12 +86,19 @@ export class TestCluster {
 
   /** Starts what does not run. */
   async up(): Promise<void> {
-    const { parties = 5, threshold = 3, limits, prepare, daemon = true } = this.#options;
+    const {
+      parties = 5,
+      threshold = 3,
+      limits,
+      prepare,
+      daemon = true,
+      cheapPin = true,
+    } = this.#options;
     const sizes = limits === undefined ? {} : { limits };
     // `bringUp` hands its own environment on.
     process.env[mark] = this.root;
     const onStep = (): void => {};
-    const found = await bringUp({
+    const options = {
       dir: this.dir,
       parties,
       threshold,
@@ -97,8 +108,9 @@ export class TestCluster {
       daemon,
       port: await reservePort(),
       ...sizes,
-    });
-    Object.assign(this.env, found);
+    };
+    const start = (): Promise<DevEnvironment> => bringUp(options);
+    Object.assign(this.env, await (cheapPin ? withCheapPin(start) : start()));
   }
 
   async down(): Promise<void> {

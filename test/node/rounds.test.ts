@@ -93,7 +93,7 @@ describe("a round", function () {
     clock.install();
     bus = new Bus();
   });
-  /** Time passes only when no message is under way, so that nobody is late by chance. */
+  /** Time passes only when no message is in flight, so that nobody is late by chance. */
   const test = (title: string, body: () => Promise<void>): void =>
     void it(title, () => clock.run(body()));
 

@@ -137,9 +137,10 @@ describe("the PKCS#11 module in somebody else's process", function () {
 
   it("has one deadline for a call, whatever was tried before", async () => {
     // A daemon that was restarted, and takes its time to see that the login is good.
+    // The signature comes too late for the call's deadline, and in time for a renewed one.
     let asked = 0;
     const [value, ms] = await signOnce(0, {
-      sign: () => (asked++ === 0 ? ckr.USER_NOT_LOGGED_IN : never()),
+      sign: () => (asked++ === 0 ? ckr.USER_NOT_LOGGED_IN : after(2800)()),
       resume: after(2000),
     });
     expect(value).to.equal(deviceError);

@@ -168,7 +168,7 @@ describe("a connection to one of three servers", function () {
         await connection.flush();
       }
       expect([...isolated.links]).to.deep.equal([link]);
-      // The clock stands still from here on: the search for another server is under way.
+      // The clock stands still from here on: the search for another server has begun.
       reopen(...gates);
       await published;
       expect(present()).to.not.equal(undefined);

@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import { expect } from "chai";
 import { Dealer } from "../../src/client/keygen/dealer.js";
 import { openKey, rsaKeyOf } from "../../src/scheme/index.js";
+import { replacements } from "./replace.js";
 
 const file = readFileSync("test/vectors/safe-primes.json", "utf8");
 const published = (JSON.parse(file) as { 512: string[] })[512].map((hex) => BigInt(`0x${hex}`));
@@ -20,16 +21,19 @@ async function dealModulus(): Promise<bigint> {
 }
 
 describe("a dealer that a test starts", () => {
-  afterEach(() => delete process.env["THSM_TEST_PRIMES"]);
+  const replace = replacements();
+  const choose = (mode: string): void =>
+    replace.value(process, "env", { ...process.env, THSM_TEST_PRIMES: mode });
 
   it("takes published primes, and another pair than the dealers beside it", async () => {
+    choose("fixed");
     const moduli = await Promise.all([dealModulus(), dealModulus(), dealModulus()]);
     expect(new Set(moduli).size).to.equal(3);
     for (const modulus of moduli) expect(publishedFactors(modulus)).to.have.lengthOf(2);
   });
 
   it("searches for its own primes on request", async () => {
-    process.env["THSM_TEST_PRIMES"] = "search";
+    choose("search");
     expect(publishedFactors(await dealModulus())).to.deep.equal([]);
   });
 });

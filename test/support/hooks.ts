@@ -11,6 +11,12 @@ import { seed } from "./random.js";
 process.env["THSM_SEED"] = String(seed);
 fc.configureGlobal({ seed: seed | 0 });
 
+// With this variable, every Node.js process first parses all root certificates, which triples the time of its start.
+// Only the tests that install packages need it.
+const { NODE_EXTRA_CA_CERTS: certificates } = process.env;
+if (certificates !== undefined) process.env["THSM_TEST_CA_CERTS"] = certificates;
+delete process.env["NODE_EXTRA_CA_CERTS"];
+
 const preloadName = "fixed-primes.mjs";
 // Mocha's workers inherit the preload from its main process.
 if (process.env["NODE_OPTIONS"]?.includes(preloadName) !== true) await preloadFixedPrimes();

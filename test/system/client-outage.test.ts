@@ -34,7 +34,10 @@ describe("a client in an outage of NATS", () => {
   });
   beforeEach(async () => {
     for (const node of nodes) node.reset();
-    client = await connect({ configFile: await cluster.clientConfig("alice") });
+    // A call that used this default instead of its own timeout would outlast its test.
+    client = await connect({
+      configFile: await cluster.clientConfig("alice", "timeoutMs = 110000"),
+    });
     session = await client.openSession("zones", "test");
   });
   afterEach(async () => {
@@ -101,5 +104,5 @@ describe("a client in an outage of NATS", () => {
     const numbers = new Set(nodes.flatMap(({ asked }) => asked.map(({ seq }) => seq)));
     expect(await lastEvent()).to.include({ type: "session-closed", requests: numbers.size });
     expect(Math.max(...numbers)).to.equal(numbers.size);
-  }).timeout(120_000);
+  }).timeout(100_000);
 });

@@ -269,7 +269,7 @@ describe("bad members", function () {
       }
     }
 
-    /** Some tests need an earlier answer of the liar. */
+    /** Some tests need an earlier answer of the misbehaving node. */
     async function haveAnswered(): Promise<void> {
       if (liar.first === undefined) await signWith(honestly, () => true);
     }

@@ -25,10 +25,12 @@ describe("a package", function () {
   });
   afterEach(() => rm(dir, { recursive: true, force: true, maxRetries: 5 }));
 
-  // `npm test` hands the checkout's own settings down, which are not the user's.
+  // `npm run` hands the checkout's own settings down, which are not the user's.
   const env = Object.fromEntries(
     Object.entries(process.env).filter(([name]) => !name.toLowerCase().startsWith("npm_")),
   );
+  // The registry may need the certificates that `hooks.ts` keeps from other processes.
+  env["NODE_EXTRA_CA_CERTS"] = process.env["THSM_TEST_CA_CERTS"];
   const inDir = async (command: string, ...args: string[]): Promise<string> =>
     (await succeed(command, args, { cwd: dir, env, timeoutMs: 600_000 })).stdout.toString("utf8");
 

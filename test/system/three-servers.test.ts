@@ -73,7 +73,7 @@ for (const release of ["usual", "newest"] as const) {
         const session = await client.openSession("zones", "frozen server");
         const sign = (): Promise<unknown> =>
           session.sign({ keyId, encoding: "pkcs1v15", hash: "sha256", data: randomBytes(32) });
-        /** Signs without a break until `work` is done, and once more after that. Each signature must succeed. */
+        /** Signs continuously until `work` is done, and once more after that. Each signature must succeed. */
         const signDuring = async (work: Promise<void>): Promise<void> => {
           const done = work.then(() => true);
           const signing = async (): Promise<void> => {

@@ -24,6 +24,7 @@ describe("access", function () {
     cluster = await TestCluster.start({
       parties: 3,
       threshold: 2,
+      cheapPin: false,
       prepare: ({ dir }) =>
         appendFile(join(dir, "client/client.toml"), `pinAttemptsMax = ${pinAttemptsMax}\n`),
     });

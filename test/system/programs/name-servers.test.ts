@@ -245,7 +245,7 @@ printf '${records}\n' >/var/lib/knot/example.org.zone`;
         const text = await signZone("Sign with ECDSA P-256", "example.net");
         expect(text).to.match(/Zone fully signed:\s+Algorithm: ECDSAP256SHA256/);
         // Stopping takes about five seconds. Only the second attempt can fail the test.
-        if (!(await stops(15_000))) {
+        if (!(await stops(30_000))) {
           await machine.succeed("sh", ["-c", "ods-control start >/dev/null 2>&1"]);
           expect(await stops(60_000)).to.equal(true);
         }
