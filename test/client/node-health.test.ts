@@ -151,7 +151,7 @@ describe("a client's view of its nodes", () => {
     const say = (what: "beat" | "skills", boot: string): void => {
       const { subject: on = "", body: usual } = examples[what] ?? {};
       const beat = what === "beat" ? { beat: ++count } : {};
-      const time = new Date().toISOString();
+      const time = new Date(Date.now()).toISOString();
       const said = { ...usual, ...beat, boot: boot.repeat(22), time };
       const message = signMessage(keys.n1, "", on, said);
       send(message);
@@ -162,6 +162,8 @@ describe("a client's view of its nodes", () => {
       say("beat", "A");
       return health.haveAll("seats");
     });
+    // A heartbeat of another boot counts only if it is newer.
+    await clock.advance(1);
     say("beat", "B");
     expect(health.haveAll("seats"), "another life, of an earlier version").to.equal(false);
   });

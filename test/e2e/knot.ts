@@ -161,8 +161,12 @@ export class Knot {
   /** Waits for the end of a signing in which nothing failed, and lets two validators look at it. */
   async finishSigning(timeoutMs?: number): Promise<number> {
     // knotd schedules the next signing after it has begun to serve the new signatures.
-    await this.waitFor(/DNSSEC, successfully signed[^]*DNSSEC, next signing/, timeoutMs);
-    if (/ (error|warning): \[/.test(this.logged)) throw new Error(this.logged);
+    const [signed, failed] = [
+      /DNSSEC, successfully signed[^]*DNSSEC, next signing/,
+      / (error|warning): \[/,
+    ];
+    await this.waitFor(new RegExp(`${signed.source}|${failed.source}`), timeoutMs);
+    if (failed.test(this.logged)) throw new Error(this.logged);
     return await this.validate();
   }
 

@@ -73,8 +73,10 @@ async function commands(words: readonly string[]): Promise<string[]> {
   const below = [...listed.matchAll(/^ {2}([a-z][\w-]*)/gm)]
     .map(([, command = ""]) => command)
     .filter((command) => command !== "help");
-  const found = await Promise.all(below.map((command) => commands([...words, command])));
-  return [`command ${name}`, ...flags, ...found.flat()];
+  const found = [`command ${name}`, ...flags];
+  // One at a time: dozens of processes at once would starve the tests that run beside this one.
+  for (const command of below) found.push(...(await commands([...words, command])));
+  return found;
 }
 
 /** Exported by a module's declarations, by name and by `export *`. */

@@ -123,10 +123,11 @@ describe("Knot with the module", function () {
       await until("the daemon logs why", async () =>
         /[0-9] of 5 nodes [^"]*\(ERR_QUORUM_NOT_REACHED\)/.test(await cluster.log("pkcs11d")),
       );
-      knot.mark();
       await startServing(cluster, "n3");
-      // The zone that is served is signed: what Knot does by itself may find it up to date.
-      await knot.waitFor(/DNSSEC, (successfully signed|zone is up-to-date)/);
+      // Knot tries again by itself. The served zone is still signed, so it may find nothing to do, even before n3 is back.
+      await knot.waitFor(
+        /error: [^]*DNSSEC, (successfully signed|zone is up-to-date)[^]*next signing/,
+      );
       await knot.beginSigning();
       expect(await knot.finishSigning()).to.be.greaterThan(delegations);
     });

@@ -80,9 +80,12 @@ describe("programs above the PKCS#11 module", function () {
     const each = isSlow ? 200 : 80;
     const conf = cluster.path("conf.xml");
     const parameters = ["-c", conf, "-r", "thsm", "-i", String(each), "-s", "1024", "-t", "8"];
+    // Only an answered signature counts. If two daemons die during one login, the module does not send the PIN again.
     const signed = async (program: string): Promise<number> =>
-      (await cluster.log("pkcs11d")).split(`${program}[`).filter((line) => /"op":"sign"/.test(line))
-        .length;
+      (await cluster.log("pkcs11d"))
+        .split("\n")
+        .filter((line) => line.includes(`${program}[`) && line.includes('"op":"sign"'))
+        .filter((line) => line.includes("call answered")).length;
     let killed = 0;
 
     /** Runs ods-hsmspeed once, and kills daemons for as long as it runs and kills are due. */

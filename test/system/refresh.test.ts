@@ -124,6 +124,11 @@ describe("a key whose shares are refreshed", function () {
     await expectSigning();
     expect((await now()).epoch).to.equal(times);
     await startServing(cluster, "n5");
+    // The next step stops n5 at once, and a client proposes nothing while it takes a node for gone.
+    await until("the client hears n5", async () => {
+      const { signing } = await client.figures();
+      return signing?.nodes.some(({ node, isAlive }) => node === "n5" && isAlive) === true;
+    });
   });
 
   step("takes no piece that somebody sends in a dealer's name before it has dealt", async () => {
