@@ -72,7 +72,7 @@ export interface StreamCopies {
   readonly isMissing: boolean;
   /** Whether one server answers for all. */
   readonly isLed: boolean;
-  /** Absent for a server that stands alone. */
+  /** Absent for a server that stands alone, and while the copies have no leader. */
   readonly leader?: string | undefined;
   readonly replicas: readonly Replica[];
   readonly isFull: boolean;
@@ -191,15 +191,18 @@ function serversOf({ greetings, streams = [], isUnheard = false }: Facts): Serve
     ...streams.flatMap(({ leader }) => leader ?? []),
     ...copies.map(({ name }) => name),
   ];
+  // Only a leader hears from the copies. A server without one reports all of them as silent, including its own.
+  const watched = streams.flatMap(({ leader, replicas }) => (leader ? replicas : []));
   const away: string[] = [];
   const behind: string[] = [];
   const stopped: string[] = [];
   for (const name of [...new Set(names)].toSorted()) {
-    const own = copies.filter((one) => one.name === name);
+    const own = watched.filter((one) => one.name === name);
+    const isOffline = copies.some((one) => one.name === name && one.offline);
     const isSilent = own.some(({ current, silentMs }) => !current && silentMs > silenceMs);
     // cluster.toml need not name each server: one that it does not name is there until its leader misses it.
     if (!greetings.some((one) => one.name === name)) {
-      if (absent.length > 0 || isSilent || own.some(({ offline }) => offline)) away.push(name);
+      if (absent.length > 0 || isSilent || isOffline) away.push(name);
     } else if (isSilent) {
       stopped.push(name);
     } else if (own.some(({ current }) => !current)) {

@@ -76,6 +76,21 @@ describe("the standing of a cluster", () => {
       `SIGNING WORKS; ${threeNodes}; ${twoServers}, away: s3`,
     ],
     [
+      "the last server, which lists itself as silent once it has no leader",
+      {
+        greetings: [greet(1), greet(2, "refused"), greet(3, "refused")],
+        streams: [
+          copies({
+            leader: undefined,
+            replicas: ["s1", "s2", "s3"].map((name) =>
+              replica(name, { current: false, silentMs: 60_000 }),
+            ),
+          }),
+        ],
+      },
+      `NO SIGNING; ${threeNodes}; NATS servers: 1 of 3 work, 2 needed, away: s2 s3`,
+    ],
+    [
       "a server that only catches up",
       { streams: [copies({ replicas: [replica("s2"), replica("s3", { current: false })] })] },
       `SIGNING WORKS; ${threeNodes}; ${twoServers}, behind: s3`,
