@@ -4,7 +4,6 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { cp, readdir, readFile, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { expect } from "chai";
 import { HsmError } from "../../src/errors.js";
@@ -132,16 +131,19 @@ describe("the lock of a data directory", () => {
     await release();
     const boot = (await readFile("/proc/sys/kernel/random/boot_id", "utf8")).trim();
     // A shell that becomes a program which never waits for the child that it inherits.
-    const parent = spawn("sh", ["-c", "sleep 0 & echo $!; exec sleep 60"]);
+    const parent = spawn("sh", ["-c", "sleep 60 & echo $!; exec sleep 60"]);
     try {
       const [text] = (await once(parent.stdout, "data")) as [Buffer];
       const pid = text.toString().trim();
-      let stat: string[];
-      do {
+      // The shell itself would reap a child that ends before the exec.
+      const command = (): Promise<string> => readFile(`/proc/${parent.pid}/comm`, "utf8");
+      await eventually("the exec", async () => (await command()) === "sleep\n");
+      process.kill(Number(pid), "SIGKILL");
+      const stat = await eventually("the zombie", async () => {
         const line = await readFile(`/proc/${pid}/stat`, "utf8");
-        stat = line.slice(line.lastIndexOf(")") + 2).split(" ");
-        await sleep(10);
-      } while (stat[0] !== "Z");
+        const fields = line.slice(line.lastIndexOf(")") + 2).split(" ");
+        return fields[0] === "Z" ? fields : undefined;
+      });
       await writeFile(join(directory, "lock.1"), `${pid} ${stat[19]} ${boot}\n`);
       await lockDirectory(directory);
       expect(await readdir(directory)).to.deep.equal(["lock.2"]);

@@ -24,7 +24,7 @@ export function procedure(): Step {
     it(title, async function () {
       for (const step of earlier) {
         await step.run(this).catch((cause: unknown) => {
-          throw new Error(`the earlier step "${step.title}" failed`, { cause });
+          throw new Error(`the earlier step "${step.title}" failed: ${String(cause)}`, { cause });
         });
       }
       await run(this);

@@ -5,6 +5,7 @@
 import { mkdtemp, rm, stat } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { inspect } from "node:util";
 import { expect } from "chai";
 import { clusterStatus, connect, type ClusterStatus } from "../../src/client/index.js";
 import { startServing, type NodeProcess } from "../node/harness.js";
@@ -109,7 +110,8 @@ describe("the first line of thsm status, on the usual and the newest nats-server
   function onEach(title: string, body: (site: Site) => Promise<void>): void {
     const take = (site: Site): Promise<void> =>
       body(site).catch((cause: unknown) => {
-        throw new Error(`failed on ${site.binary}`, { cause });
+        // Mocha's workers do not pass a cause on.
+        throw new Error(`failed on ${site.binary}: ${inspect(cause)}`);
       });
     step(title, async () => void (await Promise.all(sites.map(take))));
   }
