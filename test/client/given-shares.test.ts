@@ -17,11 +17,12 @@ const key = "0".repeat(32);
 describe("shares that holders give for one key", function () {
   this.timeout(60_000);
   const { signal } = new AbortController();
-  const listener = new Redealer();
+  let listener: Redealer;
   let shares: GivenShares;
   let sealingKey: string;
 
   before(async () => {
+    listener = new Redealer();
     sealingKey = await listener.listen(key, signal);
     shares = new GivenShares({ key, record, listener, log: silentLogger, signal });
   });
