@@ -4,26 +4,34 @@
  */
 import { inspect } from "node:util";
 import { Command } from "commander";
-import { oneLine } from "../client/index.js";
 import { describeError } from "../errors.js";
-import { addAuditCommands } from "./audit.js";
-import { readDirectoriesOf } from "./audit-source.js";
-import { addClusterCommands } from "./cluster.js";
-import { addCustodianCommands } from "./custodian.js";
-import { addDevCommands } from "./dev/commands.js";
-import { addDoctorCommand } from "./doctor/command.js";
-import { developmentHistory } from "./dev/history.js";
-import { addIdentityCommands } from "./identity.js";
-import { addInitCommand } from "./init.js";
-import { addKeyCommands } from "./key.js";
-import { addKeyImport } from "./key-import.js";
-import { addPinCommands } from "./pin.js";
-import { addNodeCommands } from "./node.js";
-import { withDashedValues } from "./parse.js";
-import { addProvisionCommand } from "./provision.js";
-import { addSignCommand } from "./sign.js";
+import { oneLine } from "../one-line.js";
 import { softwareVersion } from "../package.js";
-import { addStatusCommand } from "./status.js";
+import { withDashedValues } from "./parse.js";
+
+/** The commands in the order of the help. A start loads only the one that it runs, which is much faster. */
+const commands: Record<string, (parent: Command) => Promise<unknown>> = {
+  key: async (parent) => {
+    const { addKeyCommands } = await import("./key.js");
+    (await import("./key-import.js")).addKeyImport(addKeyCommands(parent), parent);
+  },
+  sign: async (parent) => (await import("./sign.js")).addSignCommand(parent),
+  audit: async (parent) => {
+    const { developmentHistory } = await import("./dev/history.js");
+    (await import("./audit-source.js")).readDirectoriesOf(developmentHistory);
+    (await import("./audit.js")).addAuditCommands(parent);
+  },
+  dev: async (parent) => (await import("./dev/commands.js")).addDevCommands(parent),
+  identity: async (parent) => (await import("./identity.js")).addIdentityCommands(parent),
+  cluster: async (parent) => (await import("./cluster.js")).addClusterCommands(parent),
+  init: async (parent) => (await import("./init.js")).addInitCommand(parent),
+  provision: async (parent) => (await import("./provision.js")).addProvisionCommand(parent),
+  node: async (parent) => (await import("./node.js")).addNodeCommands(parent),
+  custodian: async (parent) => (await import("./custodian.js")).addCustodianCommands(parent),
+  status: async (parent) => (await import("./status.js")).addStatusCommand(parent),
+  doctor: async (parent) => (await import("./doctor/command.js")).addDoctorCommand(parent),
+  pin: async (parent) => (await import("./pin.js")).addPinCommands(parent),
+};
 
 const program = new Command("thsm")
   .version(softwareVersion)
@@ -45,23 +53,14 @@ A first signature:
   thsm audit verify                               who asked, who contributed, does it all fit
   thsm dev down --dir ./dev`,
   );
-addKeyImport(addKeyCommands(program), program);
-addSignCommand(program);
-readDirectoriesOf(developmentHistory);
-addAuditCommands(program);
-addDevCommands(program);
-addIdentityCommands(program);
-addClusterCommands(program);
-addInitCommand(program);
-addProvisionCommand(program);
-addNodeCommands(program);
-addCustodianCommands(program);
-addStatusCommand(program);
-addDoctorCommand(program);
-addPinCommands(program);
 
 try {
-  await program.parseAsync(withDashedValues(process.argv));
+  const argv = withDashedValues(process.argv);
+  const [name] = program.parseOptions(argv.slice(2)).operands;
+  const named = Object.entries(commands).filter(([one]) => one === name);
+  // The general help, and the suggestion for a misspelt command, need all commands.
+  for (const [, add] of named.length > 0 ? named : Object.entries(commands)) await add(program);
+  await program.parseAsync(argv);
 } catch (error) {
   // Some libraries' errors are several lines.
   const lines = describeError(error).split("\n").map(oneLine);
