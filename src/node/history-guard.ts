@@ -103,6 +103,11 @@ export class HistoryGuard {
     return this.#proof ?? this.#mismatch;
   }
 
+  /** Whether the last comparison found the history intact, with no mismatch awaiting confirmation. */
+  get isIntact(): boolean {
+    return this.#doubt === undefined && this.breach === undefined;
+  }
+
   /** @throws HsmError `ERR_AUDIT_MISMATCH` */
   require(): void {
     if (this.breach !== undefined) throw this.breach;
