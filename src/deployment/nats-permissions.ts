@@ -38,9 +38,11 @@ export function nodePermissions(name: string): NatsPermissions {
           `$JS.API.CONSUMER.INFO.${stream}.node-${name}`,
           `$JS.API.CONSUMER.MSG.NEXT.${stream}.node-${name}`,
           `$JS.ACK.${stream}.node-${name}.>`,
+          // From nats-server 2.16 on, the domain ("_" for none) and a hash of the account come first.
+          `$JS.ACK._.*.${stream}.node-${name}.>`,
         ]),
         ...keyDirectory,
-        // Requests that its consumer does not deliver, for it has no leader.
+        // Requests that its consumer does not deliver, for it has no leader, and the one that the history guard remembers.
         "$JS.API.DIRECT.GET.THSM_REQ",
         ...own.map((subject) => directGet(subject)),
         // A killed server can forget to deliver what its work queue holds.

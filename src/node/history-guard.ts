@@ -14,6 +14,7 @@ import { forgetCheckpoints } from "./checkpoint-state.js";
 import type { Logger } from "../log.js";
 import type { StoredMessage } from "../streams/envelope.js";
 import { IsCount, IsText } from "../streams/fields.js";
+import { ReadDenied } from "../streams/questions.js";
 import type { StreamReader, StreamState } from "../streams/read.js";
 import type { Room } from "../streams/room.js";
 import { streamNames, type StreamName } from "../streams/subjects.js";
@@ -32,9 +33,12 @@ const againMs = 500;
 class Mark {
   @IsText(64) readonly created!: string;
   @IsCount() readonly last!: number;
-  /** Empty where nodes may not read single messages. */
+  /** Of message `last`. Empty if unknown: 0.1.0 and 0.2.0 write none for THSM_REQ, and ignore it when they read. */
   @Matches(/^(?:[0-9a-f]{64})?$/) readonly hash!: string;
 }
+
+/** A message that this node remembers. Number 0 means none. */
+type Remembered = Pick<StoredMessage, "seq" | "hash">;
 
 type HistoryReader = Pick<StreamReader, "state" | "at">;
 
@@ -69,6 +73,10 @@ export class HistoryGuard {
   readonly #newest = new Map<number, StoredMessage>();
   /** Of what was delivered: a number that only the server named may be a lie, and would stay. */
   #lastRequest = 0;
+  /** The newest request that was delivered while the history was intact. The next comparison makes it the mark. */
+  #unmarked: Remembered | undefined;
+  /** False under a server.conf of 0.1.0, which does not let nodes read single requests. */
+  #mayReadRequests = true;
   /** Two requests of members under one number: that heals only with a new start. */
   #proof: HsmError | undefined;
   #mismatch: HsmError | undefined;
@@ -135,6 +143,7 @@ export class HistoryGuard {
     this.#requests.set(seq, hash);
     this.recall(seq, hash);
     this.#lastRequest = Math.max(this.#lastRequest, seq);
+    if (this.isIntact && seq > (this.#unmarked?.seq ?? 0)) this.#unmarked = { seq, hash };
     const [oldest = seq] = this.#requests.keys();
     if (this.#requests.size > rememberedRequests) this.#requests.delete(oldest);
     if (first !== undefined && first !== seq) return "copy";
@@ -231,46 +240,98 @@ export class HistoryGuard {
       if (state?.room !== undefined) this.rooms.set(stream, state.room);
       if (stream === streamNames.requests) this.isWriteOnce = state?.isWriteOnce !== false;
       const mark = this.#marks.get(stream);
-      const wrong = mark === undefined ? undefined : difference(stream, mark, state);
-      if (wrong !== undefined) return wrong;
-      if (state === undefined) throw new HsmError("ERR_BROKER_UNREACHABLE", `no ${stream} yet`);
-      // Keys are never forgotten; a key whose proposal is gone would look like none.
-      if (stream === streamNames.keys && state.first > 1) {
-        return mismatch(`${stream} begins with message ${state.first}: those before it are gone`);
+      if (state === undefined) {
+        if (mark !== undefined) return mismatch(`${stream} is gone`);
+        throw new HsmError("ERR_BROKER_UNREACHABLE", `no ${stream} yet`);
       }
-      const known = stream === streamNames.keys ? await this.#knownKey(reader, newestKey) : "";
-      if (known instanceof HsmError) return known;
-      const seen = stream === streamNames.keys ? (newestKey?.seq ?? 0) : this.#lastRequest;
-      const last = Math.max(mark?.last ?? 0, seen);
-      this.#marks.set(stream, { created: state.created, last, hash: known });
+      // A new creation time alone proves nothing: a single nats-server before 2.14.6 reports one after a restart, a
+      // STREAM.UPDATE and another restart. The remembered messages decide whether it is the same stream.
+      const { created } = state;
+      const isRedated = mark !== undefined && mark.created !== created;
+      const marked = { seq: mark?.last ?? 0, hash: mark?.hash ?? "" };
+      const known =
+        stream === streamNames.keys
+          ? await this.#knownKey(reader, state, isRedated, marked, newestKey)
+          : await this.#knownRequest(reader, state, isRedated, marked);
+      if (known instanceof HsmError) {
+        if (!isRedated) return known;
+        return mismatch(
+          `${stream} was made at ${created}, not at ${mark.created}: it is another one`,
+        );
+      }
+      if (isRedated) {
+        const facts = { stream, created, before: mark.created };
+        this.#options.log.info(facts, "stream creation time changed");
+      }
+      this.#marks.set(stream, { created, last: known.seq, hash: known.hash });
     }
     return undefined;
   }
 
-  /** The hash of the newest key event, after a look whether those known are where they were. */
+  /** Checks that the remembered key events are in their places. Returns the newest one. */
   async #knownKey(
     reader: HistoryReader,
-    newest: StoredMessage | undefined,
-  ): Promise<string | HsmError> {
-    const mark = this.#marks.get(streamNames.keys);
-    const seen = [
-      { seq: mark?.last ?? 0, hash: mark?.hash ?? "" },
-      { seq: newest?.seq ?? 0, hash: newest?.hash ?? "" },
-    ];
-    for (const { seq, hash } of seen) {
-      if (seq === 0) continue;
-      const entry = await reader.at(streamNames.keys, seq);
-      const now = entry !== undefined && "message" in entry ? entry.message.hash : "";
-      if (now !== hash)
-        return mismatch(`${streamNames.keys} has another message ${seq} than before`);
+    state: StreamState,
+    isRedated: boolean,
+    marked: Remembered,
+    newest: Remembered | undefined,
+  ): Promise<Remembered | HsmError> {
+    const stream = streamNames.keys;
+    const length = Math.max(marked.seq, isRedated ? (newest?.seq ?? 0) : 0);
+    if (state.last < length) return shortened(stream, state, length);
+    // Keys are never forgotten; a key whose proposal is gone would look like none.
+    if (state.first > 1) {
+      return mismatch(`${stream} begins with message ${state.first}: those before it are gone`);
+    }
+    for (const { seq, hash } of [marked, newest ?? { seq: 0, hash: "" }]) {
+      if (seq > 0 && (await hashAt(reader, stream, seq)) !== hash) return replaced(stream, seq);
     }
     // It is there, and the server showed something else when this life read the keys.
-    if (newest !== undefined && mark !== undefined && newest.seq < mark.last) {
-      return mismatch(
-        `${streamNames.keys} was read without message ${mark.last}: start this node again`,
-      );
+    if (newest !== undefined && newest.seq < marked.seq) {
+      return mismatch(`${stream} was read without message ${marked.seq}: start this node again`);
     }
-    return newest?.hash ?? mark?.hash ?? "";
+    return newest ?? marked;
+  }
+
+  /**
+   * Checks that the remembered requests are in their places. Returns the newest one. The length alone is not enough:
+   * refused requests fill a stream that was rolled back.
+   */
+  async #knownRequest(
+    reader: HistoryReader,
+    state: StreamState,
+    isRedated: boolean,
+    marked: Remembered,
+  ): Promise<Remembered | HsmError> {
+    const stream = streamNames.requests;
+    const unmarked = this.#unmarked;
+    let known = marked;
+    for (const one of isRedated && unmarked !== undefined ? [marked, unmarked] : [marked]) {
+      const { seq, hash } = one;
+      if (state.last < seq) return shortened(stream, state, seq);
+      // A rotation has removed it.
+      if (seq === 0 || seq < state.first) continue;
+      const stored = await this.#requestHashAt(reader, seq);
+      const isComparable = hash !== "" && stored !== "";
+      // If the request cannot be compared, the creation time is the only evidence.
+      if (isComparable ? stored !== hash : isRedated) return replaced(stream, seq);
+      if (hash === "") known = { seq, hash: stored };
+    }
+    // A request from just before a mismatch was found may belong to the wrong store.
+    if (this.#mismatch !== undefined) this.#unmarked = undefined;
+    else if (unmarked !== undefined && unmarked.seq > known.seq) known = unmarked;
+    return known;
+  }
+
+  async #requestHashAt(reader: HistoryReader, seq: number): Promise<string> {
+    if (!this.#mayReadRequests) return "";
+    try {
+      return await hashAt(reader, streamNames.requests, seq);
+    } catch (error) {
+      if (!(error instanceof ReadDenied)) throw error;
+      this.#mayReadRequests = false;
+      return "";
+    }
   }
 
   /** Not synced: older marks only notice less. */
@@ -288,19 +349,18 @@ export class HistoryGuard {
   }
 }
 
-function difference(
-  stream: StreamName,
-  { created, last }: Mark,
-  state: StreamState | undefined,
-): HsmError | undefined {
-  if (state === undefined) return mismatch(`${stream} is gone`);
-  if (state.created !== created) {
-    return mismatch(`${stream} was made at ${state.created}, not at ${created}: it is another one`);
-  }
-  if (state.last < last) {
-    return mismatch(`${stream} ends at ${state.last}, and had ${last} messages before`);
-  }
-  return undefined;
+/** Empty if the stream holds no message of ours at `seq`. */
+async function hashAt(reader: HistoryReader, stream: StreamName, seq: number): Promise<string> {
+  const entry = await reader.at(stream, seq);
+  return entry !== undefined && "message" in entry ? entry.message.hash : "";
+}
+
+function shortened(stream: StreamName, { last }: StreamState, before: number): HsmError {
+  return mismatch(`${stream} ends at ${last}, and had ${before} messages before`);
+}
+
+function replaced(stream: StreamName, seq: number): HsmError {
+  return mismatch(`${stream} has another message ${seq} than before`);
 }
 
 function mismatch(what: string): HsmError {

@@ -19,6 +19,13 @@ const patienceMs = 10_000;
 const electionMs = 100;
 const mostElectionMs = 500;
 
+/** The server's permissions do not let this login ask on the subject. */
+export class ReadDenied extends HsmError {
+  constructor(subject: string) {
+    super("ERR_BROKER", `not permitted to read ${subject}`);
+  }
+}
+
 /** What became of a question to the server. */
 type Reply = Msg | "denied" | "silence";
 
@@ -86,7 +93,7 @@ export class Questions {
     for (let attempt = 1; ; attempt++) {
       doubt?.asked();
       const reply = await this.#ask(subject, payload);
-      if (reply === "denied") throw new HsmError("ERR_BROKER", `not permitted to read ${subject}`);
+      if (reply === "denied") throw new ReadDenied(subject);
       if (reply !== "silence" && !isPassing(reply)) {
         doubt?.answered();
         return reply;

@@ -1,11 +1,12 @@
 import { expect } from "chai";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setImmediate as turn } from "node:timers/promises";
 import { silentLogger } from "../../src/log.js";
 import { acceptHistory, HistoryGuard } from "../../src/node/history-guard.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
+import { ReadDenied } from "../../src/streams/questions.js";
 import type { Entry, StreamReader, StreamState } from "../../src/streams/read.js";
 import { failure } from "../support/errors.js";
 import { VirtualClock } from "../support/virtual-clock.js";
@@ -31,6 +32,7 @@ describe("the guard of history", () => {
   let dataDir: string;
   let states: Record<string, StreamState | undefined>;
   let keys: Map<number, string>;
+  let requests: Map<number, string>;
   let newest: StoredMessage;
 
   beforeEach(() => {
@@ -38,6 +40,7 @@ describe("the guard of history", () => {
     const state = { created: "then", first: 1, last: 7 };
     states = { THSM_REQ: state, THSM_KEY: state };
     keys = new Map([[7, "seven"]]);
+    requests = new Map([[5, "a request"]]);
     newest = message(7, "seven");
   });
   afterEach(() => rmSync(dataDir, { recursive: true }));
@@ -45,8 +48,8 @@ describe("the guard of history", () => {
   // Only what the guard asks.
   const reader: Pick<StreamReader, "state" | "at"> = {
     state: (stream) => Promise.resolve(states[stream]),
-    at: (_, seq): Promise<Entry | undefined> => {
-      const text = keys.get(seq);
+    at: (stream, seq): Promise<Entry | undefined> => {
+      const text = (stream === "THSM_KEY" ? keys : requests).get(seq);
       return Promise.resolve(text === undefined ? undefined : { seq, message: message(seq, text) });
     },
   };
@@ -70,8 +73,113 @@ describe("the guard of history", () => {
 
   it("sees a stream that was made anew", async () => {
     const text = "THSM_REQ was made at now, not at then: it is another one";
-    const change = (): void => void (states["THSM_REQ"] = { created: "now", first: 1, last: 9 });
+    const change = (): void => {
+      states["THSM_REQ"] = { created: "now", first: 1, last: 9 };
+      requests.set(5, "other");
+    };
     expect(await breaches(change)).to.deep.equal([text, text]);
+  });
+
+  /** The guard's breach after one comparison. */
+  async function verdict(guard: HistoryGuard, by = reader): Promise<string | undefined> {
+    await guard.compare(by, newest);
+    await guard.sure();
+    return guard.breach?.message;
+  }
+  const redate = (first = 1): void => {
+    states["THSM_REQ"] = { created: "now", first, last: 7 };
+    states["THSM_KEY"] = { created: "now", first: 1, last: 7 };
+  };
+  const seenFile = (): unknown => JSON.parse(readFileSync(join(dataDir, "seen"), "utf8"));
+
+  it("accepts a new creation time while the remembered messages are in their places", async () => {
+    expect(await breaches(redate)).to.deep.equal([undefined, undefined]);
+    // Released nodes read this file after a downgrade, and refuse other fields.
+    expect(seenFile()).to.deep.equal({
+      THSM_REQ: { created: "now", last: 5, hash: hashOf("a request") },
+      THSM_KEY: { created: "now", last: 7, hash: hashOf("seven") },
+    });
+  });
+
+  it("accepts a new creation time after a rotation removed the remembered request", async () => {
+    const rotate = (): void => {
+      requests.clear();
+      redate(6);
+    };
+    expect(await breaches(rotate)).to.deep.equal([undefined, undefined]);
+  });
+
+  it("refuses a key stream with a new creation time and other events", async () => {
+    const text = "THSM_KEY was made at now, not at then: it is another one";
+    const change = (): void => {
+      redate();
+      keys.set(7, "other");
+    };
+    expect(await breaches(change)).to.deep.equal([text, text]);
+  });
+
+  for (const stream of ["THSM_REQ", "THSM_KEY"]) {
+    it(`refuses an empty new ${stream} whose messages were read after the last comparison`, async () => {
+      const guard = await open();
+      await guard.compare(reader, undefined);
+      guard.see(message(5, "a request"));
+      states[stream] = { created: "now", first: 0, last: 0 };
+      const text = `${stream} was made at now, not at then: it is another one`;
+      expect([await verdict(guard), await verdict(guard)]).to.deep.equal([text, text]);
+    });
+  }
+
+  it("keeps refusing when other requests refill a stream that was rolled back", async () => {
+    await breaches(() => void (states["THSM_REQ"] = { created: "then", first: 1, last: 4 }));
+    const guard = await open();
+    expect(await verdict(guard)).to.equal("THSM_REQ ends at 4, and had 5 messages before");
+    for (const seq of [5, 6]) {
+      requests.set(seq, `refused ${seq}`);
+      guard.see(message(seq, `refused ${seq}`));
+    }
+    states["THSM_REQ"] = { created: "then", first: 1, last: 6 };
+    const text = "THSM_REQ has another message 5 than before";
+    expect([await verdict(guard), await verdict(await open())]).to.deep.equal([text, text]);
+
+    // The right store is back. Requests of the wrong one must not be expected in it.
+    requests = new Map([[5, "a request"]]);
+    states["THSM_REQ"] = { created: "then", first: 1, last: 5 };
+    expect([await verdict(guard), await verdict(guard)]).to.deep.equal([undefined, undefined]);
+  });
+
+  it("forgets a request that the wrong store delivered before the mismatch was found", async () => {
+    await breaches(() => {});
+    const guard = await open();
+    requests.set(5, "other");
+    guard.see(message(9, "of the wrong store"));
+    expect(await verdict(guard)).to.equal("THSM_REQ has another message 5 than before");
+    requests.set(5, "a request");
+    expect([await verdict(guard), await verdict(guard)]).to.deep.equal([undefined, undefined]);
+  });
+
+  it("adds the request's hash to the file of a released node", async () => {
+    const mark = { created: "then", last: 5, hash: "" };
+    writeFileSync(join(dataDir, "seen"), JSON.stringify({ THSM_REQ: mark }));
+    expect(await verdict(await open())).to.equal(undefined);
+    expect(seenFile()).to.deep.include({ THSM_REQ: { ...mark, hash: hashOf("a request") } });
+  });
+
+  it("relies on length and creation time if it may not read requests, and asks only once", async () => {
+    await breaches(() => {});
+    let denials = 0;
+    const restricted: typeof reader = {
+      ...reader,
+      at: (stream, seq) => {
+        if (stream === "THSM_KEY") return reader.at(stream, seq);
+        denials += 1;
+        return Promise.reject(new ReadDenied("$JS.API.DIRECT.GET.THSM_REQ"));
+      },
+    };
+    const guard = await open();
+    expect(await verdict(guard, restricted)).to.equal(undefined);
+    redate();
+    expect(await verdict(guard, restricted)).to.match(/^THSM_REQ was made at now/);
+    expect(denials).to.equal(1);
   });
 
   it("sees a stream that became shorter than what was read of it", async () => {

@@ -247,7 +247,7 @@ describe("changed history", function () {
       await startServer(place);
       await expectRefusal(
         place,
-        /THSM_REQ (ends at \d+, and had \d+ messages before|has held two requests)/,
+        /THSM_REQ (ends at \d+, and had \d+ messages before|has another message \d+ than before|has held two requests)/,
       );
       expect(await shareFiles(place)).to.deep.equal(shares);
       // The operator finds the newest copy.
