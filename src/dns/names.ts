@@ -42,18 +42,30 @@ function labelText(character: string): string {
     .join("");
 }
 
+/** In wire form (RFC 1035 §2.3.4). */
+export const maxNameBytes = 255;
+
 /** A name in a record's wire form, from `at` on, and where it ends; undefined for bytes that are none. */
 export function nameInWire(data: Buffer, at: number): { name: string; end: number } | undefined {
+  const end = nameEnd(data, at);
+  if (end === undefined || end - at > maxNameBytes) return undefined;
   let name = "";
-  for (let next = at; next < data.length;) {
-    const length = data[next] ?? 0;
-    if (length === 0) return { name: name === "" ? "." : name, end: next + 1 };
-    // Names in these records are not compressed (RFC 4034 §3.1.7).
-    if (length > 63) return undefined;
-    const label = Array.from(data.subarray(next + 1, next + 1 + length), (byte) =>
+  for (let next = at; next < end - 1; next += 1 + (data[next] ?? 0)) {
+    const label = Array.from(data.subarray(next + 1, next + 1 + (data[next] ?? 0)), (byte) =>
       labelText(String.fromCharCode(byte)),
     );
     name += `${label.join("")}.`;
+  }
+  return { name: name === "" ? "." : name, end };
+}
+
+/** Where the labels that begin at `at` end, whatever their total length; undefined if the bytes are no labels. */
+export function nameEnd(data: Buffer, at: number): number | undefined {
+  for (let next = at; next < data.length;) {
+    const length = data[next] ?? 0;
+    if (length === 0) return next + 1;
+    // Names in these records are not compressed (RFC 4034 §3.1.7).
+    if (length > 63) return undefined;
     next += 1 + length;
   }
   return undefined;

@@ -2,7 +2,7 @@
  * @module What an RRSIG signs (RFC 4034 §3.1.8.1): its own data without the signature, then a record set in canonical form.
  * Ed25519 gets all of it to sign, so a signer can see what it is.
  */
-import { nameInWire } from "./names.js";
+import { maxNameBytes, nameEnd, nameInWire } from "./names.js";
 
 /** Before the signer's name: type covered, algorithm, labels, TTL, expiration, inception, key tag. */
 const headLength = 18;
@@ -11,8 +11,28 @@ const fieldsLength = 10;
 const internet = 1;
 const ed25519 = 15;
 
-/** What the bytes are instead of a record set of the zone that a key signs for it; undefined when they are one. */
-export function recordSetFault(bytes: Uint8Array, zone: string): string | undefined {
+/**
+ * The type is the first two bytes of what is signed. With any type allowed, a certificate (0x30…) or the signed attributes
+ * of CMS (0x31…) can also be a record set. These ranges cover IANA's assignments with room to grow, and private use.
+ */
+const typeRanges = [
+  [0x0001, 0x0fff],
+  [0x8000, 0x80ff],
+  [0xff00, 0xfffe],
+] as const;
+
+/** Nodes of 0.2.0 limit neither the type nor the length of the owner's name, so an audit cannot hold those against a node. */
+export type ZoneRules = "current" | "0.2.0";
+
+/**
+ * What the bytes are instead of a record set of the zone that a key signs for it; undefined when they are one.
+ * Runs on the main thread before any rate limit, so its time must be linear in the input.
+ */
+export function recordSetFault(
+  bytes: Uint8Array,
+  zone: string,
+  rules: ZoneRules = "current",
+): string | undefined {
   const data = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   const signer = data.length > headLength ? nameInWire(data, headLength) : undefined;
   if (signer === undefined || data[2] !== ed25519) return "no record set";
@@ -21,18 +41,18 @@ export function recordSetFault(bytes: Uint8Array, zone: string): string | undefi
   let owner: Buffer | undefined;
   let before: Buffer | undefined;
   for (let at = signer.end; at < data.length;) {
-    const name = nameInWire(data, at);
-    if (name === undefined || name.end + fieldsLength > data.length) return "no whole record set";
-    const own = data.subarray(at, name.end);
-    at = name.end + fieldsLength + data.readUInt16BE(name.end + 8);
+    const end = nameEnd(data, at);
+    if (end === undefined || end + fieldsLength > data.length) return "no whole record set";
+    const own = data.subarray(at, end);
+    at = end + fieldsLength + data.readUInt16BE(end + 8);
     if (at > data.length) return "no whole record set";
     const isOfSet =
       own.equals(owner ?? own) &&
-      data.readUInt16BE(name.end) === type &&
-      data.readUInt16BE(name.end + 2) === internet &&
-      data.readUInt32BE(name.end + 4) === ttl;
+      data.readUInt16BE(end) === type &&
+      data.readUInt16BE(end + 2) === internet &&
+      data.readUInt32BE(end + 4) === ttl;
     if (!isOfSet) return "records that are no set";
-    const record = data.subarray(name.end + fieldsLength, at);
+    const record = data.subarray(end + fieldsLength, at);
     // Each once, and in order: another one has another signature.
     if (before !== undefined && before.compare(record) >= 0) return "records in no canonical order";
     owner = own;
@@ -41,7 +61,12 @@ export function recordSetFault(bytes: Uint8Array, zone: string): string | undefi
   if (owner === undefined) return "a record set without records";
   const labels = labelsAbove(owner, data.subarray(headLength, signer.end));
   if (labels === undefined) return `records outside of ${zone}`;
-  return labels === data[3] ? undefined : "a record set with a wrong number of labels";
+  if (labels !== data[3]) return "a record set with a wrong number of labels";
+  if (rules === "0.2.0") return undefined;
+  if (owner.length > maxNameBytes)
+    return `a record set whose name is longer than ${maxNameBytes} bytes`;
+  const isKnownType = typeRanges.some(([least, most]) => type >= least && type <= most);
+  return isKnownType ? undefined : `a record set of the unassigned type ${type}`;
 }
 
 /** How many labels a name has as an RRSIG counts them: no `*` in front. Undefined for one that is not in the zone. */
@@ -51,7 +76,7 @@ function labelsAbove(name: Buffer, zone: Buffer): number | undefined {
   let labels = isWildcard ? -1 : 0;
   let isInside = false;
   for (let at = 0; ; at += 1 + (name[at] ?? 0)) {
-    isInside ||= lowerCase(name.subarray(at)).equals(wanted);
+    isInside ||= name.length - at === wanted.length && lowerCase(name.subarray(at)).equals(wanted);
     if ((name[at] ?? 0) === 0) return isInside ? labels : undefined;
     labels++;
   }

@@ -1,7 +1,7 @@
 /** @module What a key may be used for, as its proposal says: nodes refuse by it, and auditors judge nodes by it. */
 import { createHash } from "node:crypto";
 import { absolute } from "../dns/names.js";
-import { recordSetFault } from "../dns/signed-data.js";
+import { recordSetFault, type ZoneRules } from "../dns/signed-data.js";
 import { fromHex } from "../identity/encoding.js";
 import { schemeOf, type Scheme } from "../scheme/index.js";
 import type { Proposal } from "../streams/key-event.js";
@@ -80,10 +80,11 @@ export function policyObstacle(
 export function zoneObstacle(
   { kind, inputs }: Pick<SignRequest, "kind" | "inputs">,
   proposal: Pick<Proposal, "zone">,
+  rules?: ZoneRules,
 ): string | undefined {
   if (proposal.zone === undefined || kind === "test") return undefined;
   for (const input of inputs) {
-    const fault = zoneFault(fromHex(input, "input"), proposal);
+    const fault = zoneFault(fromHex(input, "input"), proposal, rules);
     if (fault !== undefined) return fault;
   }
   return undefined;
@@ -93,8 +94,9 @@ export function zoneObstacle(
 export function zoneFault(
   message: Uint8Array,
   { zone }: Pick<Proposal, "zone">,
+  rules?: ZoneRules,
 ): string | undefined {
-  const fault = zone === undefined ? undefined : recordSetFault(message, zone);
+  const fault = zone === undefined ? undefined : recordSetFault(message, zone, rules);
   return fault && `the key signs record sets of ${zone} only, and this is ${fault}`;
 }
 

@@ -2,10 +2,10 @@
  * @module What THSM_KEY says of backups: that there is one, and who can open it. The backup itself is a file that people
  * keep.
  */
-import { ArrayUnique, Equals, IsInt, Max, Min } from "class-validator";
+import { Equals, IsInt, Max, Min } from "class-validator";
 import { custodianKey, maxCustodians } from "../identity/custodian.js";
 import { memberName } from "../identity/names.js";
-import { IsList, IsMessageHash } from "./fields.js";
+import { IsList, IsMessageHash, IsUnique } from "./fields.js";
 import { ClientEvent } from "./key-event.js";
 
 export const IsCustodianNames = (): PropertyDecorator => IsDistinct(memberName, 64);
@@ -19,7 +19,7 @@ export const IsOpening = (): PropertyDecorator => (target, key) => {
 function IsDistinct(pattern: RegExp, longest: number): PropertyDecorator {
   return (target, key) => {
     IsList(pattern, 2, maxCustodians, longest)(target, key);
-    ArrayUnique()(target, key);
+    IsUnique()(target, key);
   };
 }
 

@@ -5,7 +5,6 @@
 import {
   ArrayMaxSize,
   ArrayMinSize,
-  ArrayUnique,
   Equals,
   IsArray,
   IsInt,
@@ -88,12 +87,22 @@ export const IsSealingKey = (): Decorator =>
   );
 export const IsText = (longest: number): Decorator => all(IsString(), MaxLength(longest));
 
+/** class-validator's own ArrayUnique takes quadratic time, and runs even if the array is already too long. */
+export const IsUnique = (): Decorator =>
+  ValidateBy({
+    name: "arrayUnique",
+    validator: {
+      validate: (value) => Array.isArray(value) && new Set(value).size === value.length,
+      defaultMessage: () => "All $property's elements must be unique",
+    },
+  });
+
 export const IsPartyList = (): Decorator =>
   all(
     IsArray(),
     ArrayMinSize(1),
     ArrayMaxSize(maxParties),
-    ArrayUnique(),
+    IsUnique(),
     IsInt({ each: true }),
     Min(1, { each: true }),
     Max(maxParties, { each: true }),
@@ -111,8 +120,7 @@ export const IsList = (pattern: RegExp, least: number, most: number, longest: nu
 
 /** As many base64url numbers as there are inputs. */
 export const IsNumberList = (): Decorator => IsList(canonical, 1, maxInputs, maxNumberLength);
-export const IsNameList = (): Decorator =>
-  all(IsList(memberName, 1, maxParties, 64), ArrayUnique());
+export const IsNameList = (): Decorator => all(IsList(memberName, 1, maxParties, 64), IsUnique());
 
 /** RFC 7748 takes any 32 bytes, ignores the highest bit, and counts modulo 2^255 - 19. */
 function isOfLowOrder(key: string): boolean {

@@ -3,6 +3,7 @@ import { expect } from "chai";
 import { recordSetFault } from "../../src/dns/signed-data.js";
 import { policyFault } from "../../src/keys/policy.js";
 import { Chance } from "../support/random.js";
+import { replacements } from "../support/replace.js";
 import { signedData, type RecordSet } from "./record-sets.js";
 
 const zone = "example.com.";
@@ -12,12 +13,21 @@ const www: RecordSet = {
   records: [Buffer.of(192, 0, 2, 1), Buffer.of(192, 0, 2, 2)],
 };
 
+/** A name in the zone with so many bytes in wire form. */
+const nameOf = (bytes: number): string =>
+  `${bytes % 2 === 0 ? "b" : ""}${"a.".repeat(Math.floor((bytes - 13) / 2))}${zone}`;
+
 describe("a key's zone", () => {
+  const replace = replacements();
   const right: Record<string, RecordSet> = {
     "a record set": www,
     "one at the top": { ...www, owner: zone },
     "a wildcard": { ...www, owner: "*.example.com." },
     "one with its name in capitals": { ...www, owner: "WWW.EXAMPLE.com." },
+    "a name of 255 bytes": { ...www, owner: nameOf(255) },
+    "a type that IANA may assign next": { ...www, type: 300 },
+    "the type DLV": { ...www, type: 32_769 },
+    "a type for private use": { ...www, type: 65_534 },
     "an empty record": { ...www, records: [Buffer.of()] },
   };
   for (const [name, set] of Object.entries(right)) {
@@ -59,6 +69,10 @@ describe("a key's zone", () => {
       Buffer.concat([whole, Buffer.from("and more")]),
       "no whole record set",
     ],
+    ["a name of 256 bytes", signedData({ ...www, owner: nameOf(256) }), "longer than 255 bytes"],
+    ["a signer of 256 bytes", signedData({ ...www, signer: nameOf(256) }), "no record set"],
+    ["what begins like a certificate", signedData({ ...www, type: 0x3082 }), "unassigned type"],
+    ["what begins like CMS attributes", signedData({ ...www, type: 0x3182 }), "unassigned type"],
     ["a part", whole.subarray(0, -1), "no whole record set"],
     [
       "two sets",
@@ -69,6 +83,27 @@ describe("a key's zone", () => {
   for (const [name, data, fault] of wrong) {
     it(`refuses ${name}`, () => expect(recordSetFault(data, zone)).to.contain(fault));
   }
+
+  it("lets an audit accept what honest nodes of 0.2.0 sign, and nothing else", () => {
+    const faults = [{ type: 0x3082 }, { owner: nameOf(256) }, { owner: "com." }].map((change) =>
+      recordSetFault(signedData({ ...www, ...change }), zone, "0.2.0"),
+    );
+    expect(faults).to.deep.equal([undefined, undefined, "records outside of example.com."]);
+  });
+
+  it("does not copy a long name once for each label", () => {
+    const data = signedData({ ...www, owner: nameOf(4001), records: [Buffer.of()] });
+    const from = Buffer.from.bind(Buffer) as (...all: unknown[]) => Buffer;
+    let copied = 0;
+    const counting = (...all: unknown[]): Buffer => {
+      const buffer = from(...all);
+      copied += buffer.length;
+      return buffer;
+    };
+    replace.value(Buffer, "from", counting as typeof Buffer.from);
+    expect(recordSetFault(data, zone)).to.contain("number of labels");
+    expect(copied).to.be.below(2 * data.length);
+  });
 
   it("has an answer to whatever bytes there are", () => {
     const chance = new Chance("zone policy");

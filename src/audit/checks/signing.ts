@@ -169,7 +169,7 @@ function checkKeyUse(
   const keepsToZone = n > (zoneKnownAt.get(party) ?? Infinity);
   const obstacle =
     policyObstacle(request, record) ??
-    (keepsToZone ? zoneObstacle(request, record.proposal) : undefined);
+    (keepsToZone ? zoneObstacle(request, record.proposal, "0.2.0") : undefined);
   if (obstacle !== undefined) {
     tell("AUDIT_SHARE_AGAINST_POLICY", `though the key's policy does not allow it: ${obstacle}`);
   }
