@@ -3,7 +3,7 @@
  * elsewhere: what people choose themselves can be guessed by who has the file. NAME.custodian.toml is public.
  */
 import { randomBytes } from "node:crypto";
-import { readFile, stat } from "node:fs/promises";
+import { access, constants, mkdir, readFile, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { Equals, IsInt, Matches, Max, Min } from "class-validator";
 import { asHsmError, HsmError, reasonOf } from "../errors.js";
@@ -48,8 +48,9 @@ export interface CreatedCustodian extends Custodian {
 }
 
 /**
- * `keep`: has the code before there is a file that it opens.
- * @throws HsmError `ERR_CONFLICT` when there is one of this name already; what `keep` throws
+ * Creates `dir` if it is missing. `keep`: has the code before there is a file that it opens.
+ * @throws HsmError `ERR_CONFLICT` when there is one of this name already, `ERR_INVALID_ARGUMENT` if `dir` is not a
+ * writable directory; what `keep` throws
  */
 export async function createCustodian(
   dir: string,
@@ -58,6 +59,7 @@ export async function createCustodian(
 ): Promise<CreatedCustodian> {
   const keyFile = join(dir, `${name}.custodian.key`);
   const publicFile = join(dir, `${name}.custodian.toml`);
+  await requireDirectory(dir);
   await requireNothingAt(keyFile);
   const code = newRecoveryCode();
   const seed = randomBytes(seedLength);
@@ -77,6 +79,16 @@ export async function createCustodian(
     return { name, key, fingerprint, keyFile, publicFile, code };
   } finally {
     seed.fill(0);
+  }
+}
+
+async function requireDirectory(dir: string): Promise<void> {
+  try {
+    await mkdir(dir, { recursive: true, mode: 0o700 });
+    await access(dir, constants.W_OK);
+  } catch (cause) {
+    const text = `cannot write to the directory ${dir} (${reasonOf(cause)}): choose another one`;
+    throw new HsmError("ERR_INVALID_ARGUMENT", text, { cause });
   }
 }
 
