@@ -77,6 +77,11 @@ export class SigningPool {
   readonly #waiting: FairRoom;
   /** By owner; the next one is first. */
   readonly #queues = new Map<string, QueuedJob[]>();
+  /**
+   * Keys with which a thread has found a fault. No thread signs with them until the node restarts: one wrong P-256
+   * answer can reveal the key, and the machine has shown that it makes them.
+   */
+  readonly #faults = new WeakMap<KeyMaterial, HsmError>();
   #signed = 0;
   #handles = 0;
 
@@ -198,7 +203,7 @@ export class SigningPool {
       if (thread.inWork >= portionsPerThread) return;
       const job = this.#dequeue();
       if (job === undefined) return;
-      const obstacle = job.obstacle();
+      const obstacle = this.#faults.get(job.key.material) ?? job.obstacle();
       if (obstacle !== undefined) {
         this.#drop(job, obstacle);
         continue;
@@ -253,7 +258,14 @@ export class SigningPool {
         (await thread.pool.run({ ...task, ...material })) ??
         (await thread.pool.run({ ...task, material: key.material }));
       if (signed === undefined) throw new HsmError("ERR_INTERNAL", "no result from a thread");
-      if ("code" in signed) throw errorOf(signed);
+      if ("code" in signed) {
+        const error = errorOf(signed);
+        if (error.code === "ERR_INVALID_KEY_SHARE") this.#faults.set(key.material, error);
+        throw error;
+      }
+      // Another thread may have found a fault while this one worked.
+      const fault = this.#faults.get(key.material);
+      if (fault !== undefined) throw fault;
       job.results[from] = signed;
       this.#signed += signed.shares.length;
     } catch (error) {

@@ -44,6 +44,8 @@ export function commonPoints(
   degree: number,
   scale: number,
 ): readonly Point[] | undefined {
+  // A party that was paused has forgotten its own word. That says nothing about its key share.
+  if (!published.some(({ party }) => party === own)) return undefined;
   let believed = published;
   while (believed.length > 2 * degree) {
     const found = valuesAtZero(believed, degree, scale);

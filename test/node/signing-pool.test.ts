@@ -81,6 +81,23 @@ describe("the signing pool", function () {
     );
   });
 
+  it("stops a key in every thread when one thread finds a fault, and no other key", async () => {
+    // Only the main thread sees the replacement.
+    replace.value(ShareSigner.prototype, "signAll", () => {
+      throw new HsmError("ERR_INVALID_KEY_SHARE", "a fault");
+    });
+    const [faulty, concurrent] = [pool.sign(job(1)), pool.sign(job(2))];
+    const errors = await Promise.all([faulty, concurrent].map((one) => rejection(one, HsmError)));
+    replace.restore();
+    errors.push(await rejection(pool.sign(job(2)), HsmError));
+    for (const error of errors) {
+      expect(error).to.include({ code: "ERR_INVALID_KEY_SHARE", message: "a fault" });
+    }
+    expect(pool.waiting).to.equal(0);
+    const other = pool.addKey(new ShoupKey(dealt.group), serializeKeyShare(share, dealt.group));
+    expect((await pool.sign(job(2, { key: other }))).shares).to.have.length(2);
+  });
+
   it("keeps the main thread free of what takes long", async () => {
     expect(await isAtOnce(pool.sign(job(2)))).to.equal(false);
     const proof = { keyId: "0".repeat(32), epoch: 1 };

@@ -208,6 +208,18 @@ describe("a P-256 nonce", () => {
     expectCode(() => signers[0]?.sign([message], attempt, [round], 0), "ERR_INVALID_KEY_SHARE");
   });
 
+  it("is not agreed on without the party's own word, which is no sign of a damaged share", () => {
+    const parties = [1, 2, 3, 4, 5];
+    const words = five.words([messageOf("text")], { request: newRequest(), parties });
+    const published = parties.map((party) => ({
+      party,
+      points: (words.get(party) ?? []).flatMap((word) => parsePoint(word.subarray(32)) ?? []),
+    }));
+    const scale = scaleOf(parties, 1);
+    expect(commonPoints(published, 1, 1, scale)).to.have.length(1);
+    expect(commonPoints(published.slice(1), 1, 1, scale)).to.equal(undefined);
+  });
+
   it("cannot be turned by a word from another request and a point that fits it", () => {
     const messages = [messageOf("text")];
     const attempt = { request: newRequest(), parties: [1, 2, 5] };
