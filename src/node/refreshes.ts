@@ -176,10 +176,15 @@ export class Refreshes {
         const [piece, own] = [pieces[i] ?? new Uint8Array(), commitments[i] ?? []];
         if (!(await math.isPiece(base.key(), entry.party, own, piece))) wrong.push(dealer);
       }
-      if (wrong.length === 0) {
+      if (wrong.length > 0) {
+        throw new PieceError(`a wrong piece came from ${namesOf(base, wrong)}`, { wrong });
+      }
+      if ((await rightShare(base, () => present)) === undefined) {
         throw new HsmError("ERR_INVALID_KEY_SHARE", "this node's present share is damaged");
       }
-      throw new PieceError(`a wrong piece came from ${namesOf(base, wrong)}`, { wrong });
+      const text =
+        "this node's share is intact, but the pieces do not turn it into a share of the next dealing";
+      throw new HsmError("ERR_INVALID_MESSAGE", text);
     } finally {
       present.fill(0);
       for (const piece of opened) piece?.fill(0);

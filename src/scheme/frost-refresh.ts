@@ -7,6 +7,7 @@ import { randomBytes } from "node:crypto";
 import { HsmError } from "../errors.js";
 import { elementLength, type Points } from "./edwards.js";
 import { scalarOf } from "./frost-numbers.js";
+import { isReduced } from "./frost-signer.js";
 import type { Contribution } from "./scheme.js";
 import { pointsNow, type Curve } from "./sodium.js";
 import type { RandomSource } from "./types.js";
@@ -94,7 +95,7 @@ export function addPieces(
 ): Uint8Array {
   const one = scalarOf(1n);
   return pieces.reduce((sum, piece) => {
-    if (piece.length !== elementLength) {
+    if (!isReduced(curve, piece)) {
       sum.fill(0);
       throw new HsmError("ERR_INVALID_KEY_SHARE", "a piece of a share is out of range");
     }
@@ -113,7 +114,8 @@ export function isFrostPiece(
   piece: Uint8Array,
 ): boolean {
   const isThere = Number.isInteger(party) && party >= 1 && party <= parties;
-  if (!isThere || piece.length !== elementLength || commitments.length !== threshold - 1) {
+  // libsodium's base multiplication ignores bit 255 of the piece, but its scalar addition does not.
+  if (!isThere || !isReduced(curve, piece) || commitments.length !== threshold - 1) {
     return false;
   }
   try {

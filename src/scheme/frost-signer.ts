@@ -3,8 +3,8 @@
  * a request, and signs once with them. Whoever got three shares that rest on one pair of nonces could compute the party's
  * secret: so they are overwritten before anything is computed with them, and there are no others for the same word.
  */
-import { randomBytes } from "node:crypto";
 import { HsmError, RoundError } from "../errors.js";
+import { hedgedRandom } from "../hedged-random.js";
 import { concatBytes } from "./bytes.js";
 import { elementLength, groupOrder } from "./edwards.js";
 import {
@@ -37,15 +37,15 @@ export class FrostSigner implements Signer {
   readonly #party: number;
   /** x_i */
   readonly #secret: Uint8Array;
-  readonly #random: RandomSource;
+  readonly #random: RandomSource | undefined;
 
-  /** Takes over `secret`, and overwrites it in `erase`. */
+  /** Takes over `secret`, and overwrites it in `erase`. `random` is for test vectors. */
   constructor(
     curve: Curve,
     group: FrostGroup,
     party: number,
     secret: Uint8Array,
-    random: RandomSource = randomBytes,
+    random?: RandomSource,
   ) {
     this.#curve = curve;
     this.#group = group;
@@ -57,11 +57,13 @@ export class FrostSigner implements Signer {
   open(messages: readonly Uint8Array[], attempt: Attempt): RoundOpening[] {
     this.#signersOf(attempt);
     const room = new Uint8Array(new SharedArrayBuffer(messages.length * secretLength));
-    return messages.map((_, i) => {
+    return messages.map((message, i) => {
       const secret = room.subarray(i * secretLength, (i + 1) * secretLength);
-      const nonces = [this.#nonce(), this.#nonce()];
+      // Section 4.1 asks for 32 fresh random bytes. These also differ between the copies of a memory snapshot.
+      const random = this.#random ?? hedgedRandom(Buffer.from(attempt.request), message);
+      const nonces = [0, elementLength].map((at) => secret.subarray(at, at + elementLength));
+      for (const nonce of nonces) this.#drawNonce(nonce, random);
       const word = concatBytes(nonces.map((nonce) => this.#curve.multiplyBase(nonce)));
-      secret.set(concatAndErase(nonces));
       secret.set(word, 2 * elementLength);
       return { word, secret };
     });
@@ -102,13 +104,12 @@ export class FrostSigner implements Signer {
   }
 
   /** Section 4.1: random, and hashed with the secret, should the random numbers be worth nothing. */
-  #nonce(): Uint8Array {
-    const random = this.#random(elementLength);
+  #drawNonce(into: Uint8Array, source: RandomSource): void {
+    const random = source(elementLength);
     const digest = hash("nonce", random, this.#secret);
     const nonce = this.#curve.reduce(digest);
-    random.fill(0);
-    digest.fill(0);
-    return nonce;
+    into.set(nonce);
+    for (const used of [random, digest, nonce]) used.fill(0);
   }
 
   /** z_i = d + ρ_i·e + λ_i·c·x_i, where R and c are computed here, of what the parties said. */
@@ -170,13 +171,15 @@ export function isSecretOf(
 
 /** Else it may fit its point, and make wrong shares: with L added, or the highest bit set. */
 export function isReduced(curve: Curve, scalar: Uint8Array): boolean {
+  if (scalar.length !== elementLength) return false;
   const long = new Uint8Array(2 * elementLength);
   long.set(scalar);
   const rest = curve.reduce(long);
   long.fill(0);
-  const isSame = Buffer.from(rest).equals(scalar);
+  // Not by `Buffer.from`, which would copy the secret into Node's shared pool.
+  const difference = rest.reduce((bits, byte, i) => bits | (byte ^ (scalar[i] ?? 0)), 0);
   rest.fill(0);
-  return isSame;
+  return difference === 0;
 }
 
 /** The nonces, which nobody finds there again. @throws RoundError when they were taken before */
@@ -189,10 +192,4 @@ function take(secret: Uint8Array): Uint8Array {
 
 function gone(): RoundError {
   return new RoundError([], "the nonces of this request are gone: ask anew");
-}
-
-function concatAndErase(parts: readonly Uint8Array[]): Uint8Array {
-  const joined = concatBytes(parts);
-  for (const part of parts) part.fill(0);
-  return joined;
 }

@@ -2,8 +2,8 @@
  * @module One party at work: signature shares and their proofs from one key share. Keeps
  * the secret exponent where it can be overwritten.
  */
-import { randomBytes } from "node:crypto";
 import { HsmError } from "../errors.js";
+import { hedgedRandom } from "../hedged-random.js";
 import { numberToBytes } from "./bytes.js";
 import { isParty } from "./group-key.js";
 import type { KeyShare } from "./key-share.js";
@@ -48,12 +48,16 @@ export class ShareSigner {
 
   /**
    * A proof that `sign(encodedMessage)` is right, in bytes. Public. Costs about five shares.
+   * Two proofs with one nonce reveal the key share.
    * @throws HsmError as `sign`.
    */
   prove(
     encodedMessage: Uint8Array,
     context: ProofContext,
-    random: RandomSource = randomBytes,
+    random: RandomSource = hedgedRandom(
+      Buffer.from(`${context.keyId} ${context.epoch}`),
+      encodedMessage,
+    ),
   ): Uint8Array {
     const [value = 0n] = this.#values([encodedMessage]);
     const share = { index: this.#share.index, value };

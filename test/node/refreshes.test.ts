@@ -24,6 +24,7 @@ import { formatSubject, streamNames } from "../../src/streams/subjects.js";
 import { eventually } from "../support/eventually.js";
 import { timeFromNow } from "../support/ids.js";
 import { numbersOf, testKey } from "../support/keys.js";
+import { replacements } from "../support/replace.js";
 import { examples } from "../streams/examples.js";
 import { memoryCluster, storedMessage, type MemberName } from "./memory-cluster.js";
 
@@ -152,6 +153,7 @@ async function startNode(dataDir: string, options: NodeOptions = {}): Promise<No
 }
 
 describe("a node whose key shares are refreshed", () => {
+  const replace = replacements();
   let dataDir: string;
   let node: Node;
   beforeEach(() => {
@@ -290,6 +292,20 @@ describe("a node whose key shares are refreshed", () => {
     const rejected = await first("refreshed-rejected");
     expect(rejected["reason"]).to.match(/present share is damaged/);
     expect(rejected).to.not.have.any.keys("wrong", "missing");
+  });
+
+  it("does not call an intact share damaged when the new share comes out wrong", async () => {
+    node = await startNode(dataDir);
+    const dealing = await deal();
+    const math = schemeOf({
+      algorithm: "rsa",
+      scheme: String(examples["proposed"]?.body["scheme"]),
+    })?.refresh;
+    if (math === undefined) throw new TypeError("unreachable");
+    replace.value(math, "renew", () => share(2));
+    await send(dealing);
+    node.hear(dealing.record);
+    expect((await first("refreshed-rejected"))["reason"]).to.match(/^this node's share is intact/);
   });
 
   it("names a dealer whose piece does not fit what it has committed to", async () => {

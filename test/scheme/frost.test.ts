@@ -8,9 +8,11 @@ import { expect } from "chai";
 import * as fc from "fast-check";
 import { RoundError } from "../../src/errors.js";
 import { dealFrostKey, frost, FrostKey } from "../../src/scheme/frost.js";
+import { numberOf, scalarOf } from "../../src/scheme/frost-numbers.js";
+import { addPieces, contributeFrost, isFrostPiece } from "../../src/scheme/frost-refresh.js";
 import { FrostSigner } from "../../src/scheme/frost-signer.js";
 import type { Attempt, Dealt, PublicRecord, Signer } from "../../src/scheme/index.js";
-import { publicPoints } from "../../src/scheme/edwards.js";
+import { groupOrder, publicPoints } from "../../src/scheme/edwards.js";
 import { loadCurve, openCurve, pointsNow, type Curve } from "../../src/scheme/sodium.js";
 import { fixedRandom } from "../support/keys.js";
 import { frostGroupOf } from "./frost-group.js";
@@ -132,6 +134,20 @@ describe("Ed25519 by FROST", function () {
     );
     const [signature] = key.combineAll([fromHex(vector.message)], [shares]);
     expect(toHex(signature ?? new Uint8Array())).to.equal(vector.signature);
+  });
+
+  it("refuses a piece of a refresh that is not below the group's order", () => {
+    const part = contributeFrost(curve, 2);
+    const isPiece = (bytes: Uint8Array): boolean =>
+      isFrostPiece(curve, { parties: 3, threshold: 2 }, 1, part.commitments, bytes);
+    const piece = part.pieceOf(1);
+    expect(isPiece(piece)).to.equal(true);
+    // libsodium multiplies both to the committed point.
+    for (const excess of [1n << 255n, groupOrder]) {
+      const wrong = scalarOf(numberOf(piece) + excess);
+      expect(isPiece(wrong)).to.equal(false);
+      expectCode(() => addPieces(curve, scalarOf(1n), [wrong]), "ERR_INVALID_KEY_SHARE");
+    }
   });
 
   it("is computed the same without machine code", async () => {
@@ -291,6 +307,16 @@ describe("Ed25519 by FROST", function () {
       secret.set(nonces);
       thrown(() => one?.signer.sign([message], attempt, [{ secret, words: words.slice(1) }], 0));
       expect(secret.every((byte) => byte === 0)).to.equal(true);
+    });
+
+    it("leaves no copy of its share in the pool that all small buffers share", () => {
+      const secret = dealt.secretOf(1);
+      const share = Buffer.from(secret.buffer, secret.byteOffset + secret.length - 32, 32);
+      const before = Buffer.allocUnsafe(1).buffer;
+      answersOf(parties, [message], attemptOf(asked));
+      for (const pool of [before, Buffer.allocUnsafe(1).buffer]) {
+        expect(Buffer.from(pool).includes(share)).to.equal(false);
+      }
     });
 
     it("commits to other nonces each time, whatever is asked, and whoever else has its share", async () => {
