@@ -3,12 +3,10 @@
  * for as long as the process lives.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { fromSeed } from "@nats-io/nkeys";
 import {
   AuthorizationError,
   connect,
   NatsConnectionImpl,
-  nkeyAuthenticator,
   PermissionViolationError,
   TimeoutError,
   type ConnectionOptions,
@@ -19,6 +17,7 @@ import { readSecretFile } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
 import { endingFiles, type TlsFiles } from "./certificates.js";
 import { dialMs, Link, linkOf } from "./link.js";
+import { readLogin } from "./login.js";
 import { knownHoles } from "./server-versions.js";
 
 export interface BusOptions {
@@ -51,7 +50,7 @@ export async function connectBus(options: BusOptions): Promise<NatsConnection> {
     servers: [...options.servers],
     name: `thsm ${name}`,
     inboxPrefix: `_INBOX_${name}`,
-    authenticator: nkeyAuthenticator(await readLogin(options.loginFile)),
+    authenticator: await readLogin(options.loginFile),
     ...(options.tls === undefined ? {} : { tls: options.tls }),
     maxReconnectAttempts: -1,
     reconnectTimeWait: retryMs,
@@ -150,20 +149,6 @@ async function firstConnection(
 function isSlowness(cause: unknown): boolean {
   if (cause instanceof TimeoutError) return true;
   return cause instanceof AuthorizationError && cause.message === "Authentication Timeout";
-}
-
-/** @throws HsmError `ERR_INVALID_CONFIG` for a file that holds no NKey seed */
-async function readLogin(path: string): Promise<Uint8Array> {
-  const bytes = await readSecretFile(path);
-  const seed = Uint8Array.from(Buffer.from(bytes.toString("utf8").trim(), "utf8"));
-  bytes.fill(0);
-  try {
-    // Clearing the pair erases its seed.
-    fromSeed(seed.slice()).clear();
-  } catch {
-    throw new HsmError("ERR_INVALID_CONFIG", `${path} does not hold the seed of an NKey`);
-  }
-  return seed;
 }
 
 function watch(connection: NatsConnection, { servers, log }: BusOptions): void {

@@ -1,0 +1,29 @@
+/**
+ * @module The NKey login to NATS. The library's authenticator computes Ed25519 in JavaScript, which costs each process a
+ * tenth of a second and does not run in constant time. This one uses the library's codec and OpenSSL's arithmetic.
+ */
+import { Codec } from "@nats-io/nkeys/lib/codec.js";
+import type { Authenticator } from "nats";
+import { HsmError } from "../errors.js";
+import { IdentityKey } from "../identity/identity-key.js";
+import { readSecretFile } from "../identity/secret-file.js";
+
+/** @throws HsmError `ERR_INVALID_CONFIG` for a file that holds no NKey seed, and what `readSecretFile` throws */
+export async function readLogin(path: string): Promise<Authenticator> {
+  const bytes = await readSecretFile(path);
+  try {
+    const { prefix, buf: seed } = Codec.decodeSeed(Buffer.from(bytes.toString("utf8").trim()));
+    const key = new IdentityKey(seed);
+    seed.fill(0);
+    const publicKey = Buffer.from(key.publicKey.text, "base64url");
+    const nkey = Buffer.from(Codec.encode(prefix, publicKey)).toString("utf8");
+    return (nonce) => ({
+      nkey,
+      sig: nonce ? Buffer.from(key.sign(Buffer.from(nonce))).toString("base64") : "",
+    });
+  } catch {
+    throw new HsmError("ERR_INVALID_CONFIG", `${path} does not hold the seed of an NKey`);
+  } finally {
+    bytes.fill(0);
+  }
+}

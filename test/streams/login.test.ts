@@ -1,0 +1,24 @@
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { createUser } from "@nats-io/nkeys";
+import { expect } from "chai";
+import { nkeyAuthenticator } from "nats";
+import { readLogin } from "../../src/streams/login.js";
+
+describe("the login to NATS", () => {
+  it("answers a server's nonce exactly as the library's authenticator does", async () => {
+    const dir = await mkdtemp(join(tmpdir(), "thsm-login-"));
+    try {
+      const seed = createUser().getSeed();
+      const file = join(dir, "login.nk");
+      await writeFile(file, `${Buffer.from(seed).toString()}\r\n`, { mode: 0o600 });
+      const ours = await readLogin(file);
+      for (const nonce of ["2VQ0kmSCdRRrnx4", "", undefined]) {
+        expect(ours(nonce)).to.deep.equal(nkeyAuthenticator(seed)(nonce));
+      }
+    } finally {
+      await rm(dir, { recursive: true });
+    }
+  });
+});
