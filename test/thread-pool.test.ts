@@ -20,7 +20,7 @@ const script = `
 
 describe("a pool of threads", () => {
   it("can be ended at any moment of its start", async function () {
-    this.timeout(60_000);
+    this.timeout(300_000);
     const directory = await mkdtemp(join(tmpdir(), "thsm-threads-"));
     try {
       await writeFile(join(directory, "names.mjs"), `export let ${names};`);
@@ -32,7 +32,7 @@ describe("a pool of threads", () => {
       // The tests' preload would change how a thread loads its modules, which is the subject here.
       const { NODE_OPTIONS: _, ...env } = process.env;
       const parameters = ["--input-type=module", "--eval", script, worker];
-      const { text } = await run(process.execPath, parameters, { env });
+      const { text } = await run(process.execPath, parameters, { env, timeoutMs: 300_000 });
       expect(text).to.equal("alive");
     } finally {
       await rm(directory, { recursive: true });

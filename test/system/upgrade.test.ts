@@ -65,35 +65,33 @@ for (const commit of commits) {
       const knot = await Knot.create(cluster, { kskSize: 1024, zskSize: 1024, delegations: 30 });
       knot.start();
       await knot.finishSigning();
-      const upgraded = new AbortController();
-      let signings = 0;
-      const signing = (async () => {
-        while (!upgraded.signal.aborted) {
-          await knot.beginSigning();
-          // Fails when knotd has logged a warning or an error, or a validator finds one.
-          await knot.finishSigning();
-          signings++;
-        }
-      })();
-      const upgrade = async (): Promise<void> => {
-        for (const name of nodes) {
-          const before = await serving(name);
-          await cluster.processes.stop(name);
+      const whileSigning = async (change: () => Promise<unknown>): Promise<void> => {
+        await knot.beginSigning();
+        // Fails when knotd has logged a warning or an error, or a validator finds one.
+        await Promise.all([knot.finishSigning(), change()]);
+      };
+      for (const name of nodes) {
+        const before = await serving(name);
+        await whileSigning(() => cluster.processes.stop(name));
+        await whileSigning(async () => {
           await cluster.startNode(name);
           await until(`${name} serves`, async () => (await serving(name)) > before);
-          if (name === "n2") {
-            // With two old nodes down, a quorum needs the two new nodes and an old one.
-            const down = await Promise.all(["n4", "n5"].map((one) => cluster.pidOf(one)));
-            for (const pid of down) process.kill(pid, "SIGSTOP");
-            await signElliptic().finally(() => down.map((pid) => process.kill(pid, "SIGCONT")));
-          }
+        });
+        if (name !== "n2") continue;
+        // With two old nodes down, a quorum needs the two new nodes and an old one.
+        const down = await Promise.all(["n4", "n5"].map((one) => cluster.pidOf(one)));
+        for (const pid of down) process.kill(pid, "SIGSTOP");
+        try {
+          await whileSigning(signElliptic);
+        } finally {
+          for (const pid of down) process.kill(pid, "SIGCONT");
         }
+      }
+      await whileSigning(async () => {
         await cluster.processes.stop("pkcs11d");
         await cluster.startDaemon();
-        const signed = signings;
-        await until("Knot has signed with all of them", () => signings > signed + 1);
-      };
-      await Promise.all([signing, upgrade().finally(() => upgraded.abort())]);
+      });
+      await whileSigning(() => Promise.resolve());
       await knot.stop();
 
       await provisionAsToldTo(cluster);
