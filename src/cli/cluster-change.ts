@@ -47,8 +47,8 @@ export function addChangeCommands(program: Command, cluster: Command): void {
     .argument("[public...]", "NAME.public.toml of who is new")
     .requiredOption("--dir <dir>", directory)
     .option(
-      "--retire <node>",
-      "one that never comes back; once for each node",
+      "--retire <name>",
+      "a node or client that never comes back, or was compromised (repeatable)",
       (name: string, before: readonly string[]) => [...before, name],
       [],
     )
@@ -65,7 +65,8 @@ export function addChangeCommands(program: Command, cluster: Command): void {
 The new member makes its keys on its own host with thsm identity create; only NAME.public.toml comes here.
 A node has no share of keys that are older than it until they are dealt anew: the last step says how, and thsm key list
 names who lacks a share. Do it before more nodes die than the keys can spare. Retired nodes stay in cluster.toml, because
-old keys name them, but cannot log in and get no new key.
+old keys name them, but cannot log in and get no new key. A retired client loses its login and all its tokens. Upgrade
+all members before you retire a client: releases up to 0.2.0 refuse such a cluster.toml.
 
   thsm cluster change --dir ./cluster --token dns=alice,bob bob.public.toml      a second name server
   thsm cluster change --dir ./cluster --retire n2 n6.public.toml                 a node in place of a dead one`,
@@ -96,16 +97,26 @@ export async function changeCluster(
     );
   }
   const nodes = [...parts, ...added].flatMap(({ role, name }) => (role === "node" ? [name] : []));
-  const stranger = flags.retire.find((name) => !nodes.includes(name));
+  const clients = parts.flatMap(({ role, name }) => (role === "client" ? [name] : []));
+  const stranger = flags.retire.find((name) => !nodes.includes(name) && !clients.includes(name));
   if (stranger !== undefined) {
-    throw new HsmError("ERR_INVALID_ARGUMENT", `--retire: no node is named ${stranger}`);
+    throw new HsmError(
+      "ERR_INVALID_ARGUMENT",
+      `--retire: no node is named ${stranger}, and no client`,
+    );
   }
   const retired = [...new Set([...(plan.retired ?? []), ...flags.retire])];
   const threshold = flags.threshold ?? plan.threshold;
-  const parties = nodes.length - retired.length;
+  const parties = nodes.filter((name) => !retired.includes(name)).length;
   if (threshold !== undefined) chooseThreshold({ parties, threshold });
   const named = flags.token.map(({ name }) => name);
-  const tokens = [...plan.tokens.filter(({ name }) => !named.includes(name)), ...flags.token];
+  const unchanged = plan.tokens
+    .filter(({ name }) => !named.includes(name))
+    .map((one) => ({
+      name: one.name,
+      clients: one.clients.filter((name) => !retired.includes(name)),
+    }));
+  const tokens = [...unchanged, ...flags.token];
   if (plan.tls) await requireAuthority(plan.dir);
   const next = { ...plan, tokens, retired, ...(threshold === undefined ? {} : { threshold }) };
   await extendCluster(next, parts, added);
@@ -134,7 +145,7 @@ export async function changeCluster(
     ...arrive(({ role }) => role !== "node"),
     ...redealSteps(
       added.flatMap(({ role, name }) => (role === "node" ? [name] : [])),
-      flags.retire,
+      flags.retire.filter((name) => nodes.includes(name)),
     ),
   ];
   return { dir: plan.dir, added: added.map(shown), retired, steps };

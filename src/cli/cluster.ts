@@ -9,7 +9,15 @@ import { assembleCluster } from "../deployment/cluster-files.js";
 import { fillDirectory } from "../deployment/new-directory.js";
 import type { TokenPlan } from "../deployment/cluster-plan.js";
 import { print, type GlobalOptions } from "./context.js";
-import { parseListen, parseMetrics, parseName, parsePort, parseToken } from "./parse.js";
+import {
+  destroyDelayOption,
+  productionDelayDays,
+  parseListen,
+  parseMetrics,
+  parseName,
+  parsePort,
+  parseToken,
+} from "./parse.js";
 import { chooseThreshold } from "./parties.js";
 import { fingerprintOf, readPart } from "../deployment/public-part.js";
 
@@ -24,6 +32,7 @@ export interface ClusterFlags {
   readonly storage?: number;
   readonly syncAlways: boolean;
   readonly metrics?: string;
+  readonly destroyDelay?: number;
 }
 
 export function addClusterCommands(program: Command): void {
@@ -51,6 +60,7 @@ export function addClusterCommands(program: Command): void {
       parseListen,
     )
     .option("--threshold <k>", "how many nodes sign with new keys (default: a majority)", Number)
+    .addOption(destroyDelayOption(productionDelayDays))
     .option("--storage <size>", "disk for the streams on a NATS server (default: 2GiB)", parseBytes)
     .option(
       "--no-sync-always",
@@ -127,6 +137,7 @@ export async function createCluster(
         syncAlways: flags.syncAlways,
         monitorPort: 8222,
         dataDir: "/var/lib/thsm",
+        destroyDelayDays: flags.destroyDelay ?? productionDelayDays,
         pinAttemptsFile: "/var/lib/thsm/pin.attempts",
         socket: "/run/thsm/pkcs11d.sock",
         ...(flags.metrics === undefined ? {} : { metrics: flags.metrics }),

@@ -14,7 +14,14 @@ import { createWholeCluster } from "../deployment/whole-cluster.js";
 import type { FolderOf } from "../deployment/cluster-plan.js";
 import { print, type GlobalOptions } from "./context.js";
 import { exampleZone, knotConfig } from "../deployment/knot-files.js";
-import { parseListen, parseMetrics, parseName, parsePort } from "./parse.js";
+import {
+  destroyDelayOption,
+  productionDelayDays,
+  parseListen,
+  parseMetrics,
+  parseName,
+  parsePort,
+} from "./parse.js";
 import { chooseThreshold, withParties, type PartiesFlags } from "./parties.js";
 
 interface Owner {
@@ -33,6 +40,7 @@ export interface InitFlags extends PartiesFlags {
   readonly storage?: number;
   readonly syncAlways: boolean;
   readonly metrics?: string;
+  readonly destroyDelay?: number;
   readonly compose?: true;
   readonly zone: string;
   readonly owner?: Owner;
@@ -73,6 +81,7 @@ export function addInitCommand(program: Command): void {
       parseListen,
     )
     .option("--no-tls", "no TLS; only when NATS listens on a loopback address")
+    .addOption(destroyDelayOption(productionDelayDays))
     .option("--storage <size>", "disk for the streams on a NATS server (default: 2GiB)", parseBytes)
     .option(
       "--no-sync-always",
@@ -171,6 +180,7 @@ async function writeFiles(dir: string, threshold: number, flags: InitFlags): Pro
     syncAlways,
     monitorPort,
     dataDir: "/var/lib/thsm",
+    destroyDelayDays: flags.destroyDelay ?? productionDelayDays,
     pinAttemptsFile: "/var/lib/thsm/pin.attempts",
     socket,
     ...(metrics === undefined ? {} : { metrics }),

@@ -7,7 +7,6 @@ import {
   oneLine,
   dnskeyOf,
   publicKeyObject,
-  type DestroyResult,
   type Encoding,
   type GenerateKeyOptions,
   type Hash,
@@ -21,7 +20,6 @@ import { dsOf } from "../dns/dnskey.js";
 import { custodianText } from "../identity/custodian.js";
 import { fromHex, toHex } from "../identity/encoding.js";
 import {
-  backupsOf,
   chooseKey,
   chooseToken,
   login,
@@ -33,6 +31,7 @@ import {
 } from "./context.js";
 import { aboutP256, kindOf, parseAlgorithm, warningFor } from "./key-kinds.js";
 import { showProgress } from "./progress.js";
+import { addKeyDestroy, addKeyKeep, listDestroyed } from "./key-destroy.js";
 import { addKeyRefresh } from "./key-refresh.js";
 import { backupIn, withBackupFlags, type BackupFlags } from "./backup-flags.js";
 import { addKeyBackup } from "./key-backup.js";
@@ -62,6 +61,7 @@ export interface WishFlags {
   readonly maxInputs?: number;
   readonly rate?: RateLimit;
   readonly zone?: string;
+  readonly undestroyable?: boolean;
 }
 
 interface ShowFlags {
@@ -75,7 +75,7 @@ export function addKeyCommands(program: Command): Command {
   const key = program
     .command("key")
     .description("make, list, show, refresh, re-deal and destroy keys");
-  addKeep(key, program);
+  addKeyKeep(key, program);
   addKeyRedeal(key, program);
   addKeyRefresh(key, program);
   addKeyBackup(key, program);
@@ -116,9 +116,11 @@ ${aboutP256}
     .command("list")
     .description("the active keys of this client's tokens")
     .option("--token <name>", "only this token's")
-    .action(async ({ token }: { token?: string }) => {
+    .option("--destroyed", "the destroyed keys instead, and until when each can be revived")
+    .action(async ({ token, destroyed }: { token?: string; destroyed?: boolean }) => {
       const options = program.opts<GlobalOptions>();
       await withClient(options, async (client) => {
+        if (destroyed === true) return await listDestroyed(options, client, token);
         const tokens = token === undefined ? client.tokens : [token];
         const keys = (await Promise.all(tokens.map((name) => client.keys(name)))).flat();
         const rows = keys.map(
@@ -158,46 +160,7 @@ ${aboutP256}
       });
     });
 
-  key
-    .command("destroy")
-    .description("end a key for ever: it signs no more, and every node erases its share")
-    .argument("<key>", "label, id, or the beginning of an id")
-    .option("--token <name>", "look only in this token")
-    .option("--wait [seconds]", "wait until every node has erased its share", parseCount)
-    .addHelpText(
-      "after",
-      `
-Takes effect at once. So few shares are left when n-k+1 nodes have erased theirs that the key can never
-sign again; nodes that are away erase when they return, before they serve. Again, with the key's whole
-id, it tells how far that is. Ends with 0 as soon as the destruction is on record.
-
-  thsm key destroy old-zsk --wait 3600`,
-    )
-    .action(async (wanted: string, flags: { token?: string; wait?: number | true }) => {
-      const options = program.opts<GlobalOptions>();
-      await withClient(options, async (client) => {
-        await login(options, client);
-        // What is destroyed already is no key of any token, but still has an id.
-        const isWhole = /^[0-9a-f]{32}$/.test(wanted);
-        const keyId = isWhole ? wanted : (await chooseKey(client, flags.token, wanted)).keyId;
-        const backups = (await backupsOf(client)).filter((one) => one.keyId === keyId);
-        const progress = showProgress();
-        const waitMs = flags.wait === undefined ? {} : { waitMs: secondsOf(flags.wait) * 1000 };
-        const onProgress = (so: DestroyResult): void => progress.update(describeEnd(so));
-        let result;
-        try {
-          result = await client.destroyKey(keyId, { ...waitMs, onProgress });
-        } catch (error) {
-          progress.end("no key was destroyed");
-          throw error;
-        }
-        progress.end(describeEnd(result));
-        print(options, result, `key ${keyId} is destroyed; ${describeEnd(result)}`);
-        if (backups.length > 0) {
-          say("its custodians can still bring it back: destroy every copy of its backup, too");
-        }
-      });
-    });
+  addKeyDestroy(key, program);
   return key;
 }
 
@@ -222,53 +185,13 @@ export function withWishFlags(command: Command): Command {
       "sign nothing but this zone's record sets; ed25519 alone shows nodes what it signs",
       parseZone,
     )
+    .option(
+      "--undestroyable",
+      "programs cannot destroy it, and only node administrators erase its shares",
+    )
     .option("--max-inputs <n>", "most signatures in one request, 1 to 64", parseCount)
     .option("--rate <n/seconds>", "most signatures of each node, as 1000/3600", parseRate)
     .option("--proofs <when>", "share proofs: on-failure or always", parseProofs, "on-failure");
-}
-
-/** What takes back the destruction of a key that other clients of the token still have. */
-function addKeep(key: Command, program: Command): void {
-  key
-    .command("keep")
-    .description("take back that a program has destroyed a key, while other clients still have it")
-    .argument("<key>", "label, id, or the beginning of an id")
-    .option("--token <name>", "look only in this token")
-    .addHelpText(
-      "after",
-      `
-A key that a program destroys is gone for all programs of its client at once. Other clients of the token keep
-it for the time that keepDestroyedDays in pkcs11d.toml gives them; thsm key list shows until when. After
-that nothing brings it back. To end it sooner: thsm key destroy.
-
-  thsm key keep old-zsk`,
-    )
-    .action(async (wanted: string, flags: { token?: string }) => {
-      const options = program.opts<GlobalOptions>();
-      await withClient(options, async (client) => {
-        await login(options, client);
-        const { keyId, letGo = [] } = await chooseKey(client, flags.token, wanted);
-        if (letGo.length > 0) await client.keepKey(keyId);
-        const text =
-          letGo.length > 0
-            ? `key ${keyId} stays, for ${letGo.join(", ")} too`
-            : `no program has destroyed key ${keyId}: it stays as it is`;
-        print(options, { keyId, letGo }, text);
-      });
-    });
-}
-
-/** Without a number: for as long as it takes. */
-function secondsOf(wait: number | true): number {
-  return wait === true ? Infinity : wait;
-}
-
-function describeEnd({ erased, pending, mayBeStolen, beyondRecovery }: DestroyResult): string {
-  if (pending.length === 0) return "every node has erased its share: it can never sign again";
-  const needed = erased.length + pending.length - mayBeStolen;
-  return beyondRecovery
-    ? `it can never sign again: ${erased.length} shares are erased; still to erase: ${pending.join(", ")}`
-    : `${erased.length} of the ${needed} erasures that end it for ever; still to erase: ${pending.join(", ")}`;
 }
 
 /** A dealing with its progress on the terminal; Ctrl-C ends it. */
@@ -302,12 +225,13 @@ export async function showDealing<T extends { readonly key: KeyInfo }>(
 export function wishOf(
   client: HsmClient,
   flags: WishFlags,
-): Pick<GenerateKeyOptions, "token" | "label" | "id" | "policy"> {
+): Pick<GenerateKeyOptions, "token" | "label" | "id" | "policy" | "isUndestroyable"> {
   return {
     token: chooseToken(client, flags.token),
     label: flags.label,
     ...(flags.id === undefined ? {} : { id: flags.id }),
     policy: policyOf(flags),
+    ...(flags.undestroyable === true ? { isUndestroyable: true } : {}),
   };
 }
 
@@ -411,6 +335,7 @@ export function plain(key: KeyInfo): Record<string, unknown> {
     ...(key.letGo === undefined ? {} : { letGo: key.letGo }),
     ...(key.ends === undefined ? {} : { ends: key.ends }),
     ...(key.owner === undefined ? {} : { isSessionKey: true }),
+    ...(key.isUndestroyable === true ? { isUndestroyable: true } : {}),
     ...(key.isImported === true ? { isImported: true } : {}),
     ...(key.backup === undefined
       ? {}

@@ -3,6 +3,7 @@ import type { Command } from "commander";
 import { clearNode } from "../client/index.js";
 import { operatorConfigOf, print, type GlobalOptions } from "./context.js";
 import { addConsoleCommands } from "./node-console.js";
+import { addErasureCommands } from "./node-erasures.js";
 import { addNodeReplace } from "./redeal.js";
 
 interface ClearFlags {
@@ -17,6 +18,7 @@ export function addNodeCommands(program: Command): void {
     .description("replace a node, approve on its own console, or let clients trust it again");
   addNodeReplace(command, program);
   addConsoleCommands(command, program);
+  addErasureCommands(command, program);
   command
     .command("clear")
     .description("let clients trust a culprit or suspect again")

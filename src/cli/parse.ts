@@ -1,10 +1,11 @@
 /** @module Values of flags that several commands take. */
 import { isIP } from "node:net";
-import { InvalidArgumentError } from "commander";
+import { InvalidArgumentError, Option } from "commander";
 import { absolute } from "../dns/names.js";
 import { memberName } from "../identity/names.js";
 import type { TokenPlan } from "../deployment/cluster-plan.js";
 import { metricsAddress } from "../metrics-endpoint.js";
+import { longestDestroyDelayDays } from "../streams/erasures.js";
 
 export function parseName(text: string): string {
   if (!memberName.test(text)) {
@@ -35,6 +36,17 @@ export function parseListen(text: string): string {
 export function parseMetrics(text: string): string {
   if (metricsAddress.test(text)) return text;
   throw new InvalidArgumentError("expected a port, or an address with one, as in 0.0.0.0:9748");
+}
+
+export const productionDelayDays = 7;
+
+export function destroyDelayOption(byDefault: number): Option {
+  const description =
+    "days that nodes keep the shares of a destroyed key, which can be revived meanwhile";
+  return new Option("--destroy-delay <days>", description).default(byDefault).argParser((text) => {
+    if (/^\d+(\.\d+)?$/.test(text) && Number(text) <= longestDestroyDelayDays) return Number(text);
+    throw new InvalidArgumentError(`expected 0 to ${longestDestroyDelayDays} days`);
+  });
 }
 
 /** Longer than any flag: an id or a signature in base64url, of which one in 64 begins with a dash. */

@@ -128,6 +128,8 @@ export interface KeyInfo {
   readonly isPublicRemoved?: boolean;
   /** It was made elsewhere: whoever has kept a copy signs without the nodes. */
   readonly isImported?: boolean;
+  /** Programs cannot destroy it, and only node administrators erase its shares. */
+  readonly isUndestroyable?: boolean;
   /** It ends with this session of a program. */
   readonly owner?: string;
   /** Clients for which it is gone: their programs have destroyed it. */
@@ -181,6 +183,11 @@ export interface GenerateKeyOptions extends CallOptions {
   /** A session key: absent for one that stays. */
   readonly bond?: KeyBond;
   /**
+   * After a destruction, the nodes keep their shares until their administrators erase them. That needs a deletion delay
+   * on every node. Without one, `true` is refused and "if-possible" is ignored.
+   */
+  readonly isUndestroyable?: boolean | "if-possible";
+  /**
    * 16 random bytes that name this wish. A second call with the same bytes, also from another
    * process, finds the first one's key instead of making another.
    */
@@ -212,7 +219,15 @@ export interface KeyBackup {
 /** A key that was made elsewhere. */
 export interface ImportKeyOptions extends Pick<
   GenerateKeyOptions,
-  "token" | "label" | "id" | "policy" | "publicNames" | "backup" | "onProgress" | keyof CallOptions
+  | "token"
+  | "label"
+  | "id"
+  | "policy"
+  | "publicNames"
+  | "isUndestroyable"
+  | "backup"
+  | "onProgress"
+  | keyof CallOptions
 > {
   /** With the private key: BIND's K*.private, PEM, or DER; "-" is standard input. This process never reads it. */
   readonly file: string;
@@ -430,9 +445,23 @@ export interface DestroyResult {
   readonly mayBeStolen: number;
   /** Node names that published an `erased` receipt before the call returned. */
   readonly erased: readonly string[];
+  /** Nodes that may still have a share, those of `scheduled` included. */
   readonly pending: readonly string[];
+  /** Nodes that keep their shares until `until` at least. Without `until`, only the administrator erases them. */
+  readonly scheduled: readonly { readonly node: string; readonly until?: string }[];
+  /** Nodes that a redeal declared lost. Nobody can erase their shares. */
+  readonly lost: readonly string[];
   /** Whether so many shares are gone that nobody can put the key together from the rest. */
   readonly beyondRecovery: boolean;
+  /** Whether enough shares are left for `keepKey`. */
+  readonly isRevivable: boolean;
+  /** RFC 3339: until when enough nodes have promised to keep their shares. Absent if they do so indefinitely, or not at all. */
+  readonly revivableUntil?: string;
+}
+
+export interface DestroyedKey extends DestroyResult {
+  readonly token: string;
+  readonly label: string;
 }
 
 /** One application's connection to one token; its requests are counted, so that a gap shows. */
@@ -529,10 +558,12 @@ export interface HsmClient {
    */
   restoreKeys(options: RestoreOptions): Promise<readonly RedealResult[]>;
   /**
-   * Ends a key for ever. Resolves when every node has erased its share, or after a while: absent
-   * nodes erase when they return. Again: waits for what is still missing.
+   * Stops a key from signing. Resolves when every node has erased its share or started its deletion delay, or after a
+   * while: absent nodes do so when they return. A second call waits for the nodes that are still missing.
    */
   destroyKey(keyId: string, options?: DestroyOptions): Promise<DestroyResult>;
+  /** The destroyed keys of a token, in order of proposal. */
+  destroyedKeys(token: string, options?: CallOptions): Promise<readonly DestroyedKey[]>;
 
   /** Gives an active key, or one half of it, other names. */
   relabelKey(keyId: string, names: Names, options?: RelabelOptions): Promise<void>;
@@ -543,7 +574,11 @@ export interface HsmClient {
    * Whoever says so first decides when that is.
    */
   letKeyGo(keyId: string, ends: Date, options?: CallOptions): Promise<void>;
-  /** Takes that back, for all who have let it go. */
+  /**
+   * Cancels that for all clients, or revives a destroyed key during its deletion delay.
+   * @throws HsmError `ERR_KEY_NOT_ACTIVE` if too few shares are left; `ERR_DEADLINE` if the key is active again, but a node
+   * has not confirmed that it keeps its share
+   */
   keepKey(keyId: string, options?: CallOptions): Promise<void>;
   /** Puts off the end of a session key. */
   extendKey(keyId: string, bond: KeyBond, options?: CallOptions): Promise<void>;

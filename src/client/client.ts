@@ -9,6 +9,7 @@ import { modulusSizes } from "../scheme/index.js";
 import type {
   CallOptions,
   KeyBond,
+  DestroyedKey,
   DestroyResult,
   GenerateKeyOptions,
   HsmClient,
@@ -36,7 +37,7 @@ import type { KeyRecord } from "../keys/key-life.js";
 import type { ObjectStored } from "../streams/objects.js";
 import { openBus, type Bus } from "./bus.js";
 import type { ReadyClientConfig } from "./config.js";
-import { destroyKey } from "./destroy.js";
+import { destroyKey, resultOf } from "./destroy.js";
 import { signingFigures, type ClientFigures } from "./figures.js";
 import { EndingKeys } from "./ending-keys.js";
 import { Following } from "./following.js";
@@ -53,6 +54,7 @@ import { redealKeys, type RedealContext } from "./redeal/redeal.js";
 import type { RestoreContext } from "./redeal/bring-back.js";
 import { restoreKeys } from "./redeal/restore.js";
 import { refreshKeys } from "./refresh/refresh.js";
+import { awaitRevival, reviveKey } from "./revive.js";
 import { Session } from "./session.js";
 import { track } from "./signing/session-record.js";
 import { objectOf, relabelObject, removeObject, storeObject } from "./token-objects.js";
@@ -328,6 +330,13 @@ export class Client implements HsmClient {
     return await destroyKey(bus, this.name, this.#record(bus, keyId), options);
   }
 
+  async destroyedKeys(token: string, options: CallOptions = {}): Promise<readonly DestroyedKey[]> {
+    this.#requireToken(token);
+    return [...(await this.#ready(options)).keys.all()]
+      .filter(({ state, proposal }) => state === "destroyed" && proposal.token === token)
+      .map((record) => Object.assign(resultOf(record), { token, label: record.label }));
+  }
+
   relabelKey(keyId: string, names: Names, options: RelabelOptions = {}): Promise<void> {
     return this.#careFor(keyId, (key) => relabelling(key, names, options.half), options);
   }
@@ -340,8 +349,18 @@ export class Client implements HsmClient {
     return this.#careFor(keyId, () => [{ type: "let-go", ends: ends.toISOString() }], options);
   }
 
-  keepKey(keyId: string, options: CallOptions = {}): Promise<void> {
-    return this.#careFor(keyId, () => [{ type: "kept" }], options);
+  async keepKey(keyId: string, options: CallOptions = {}): Promise<void> {
+    const bus = await this.#current(options);
+    if (this.#record(bus, keyId).state !== "destroyed") {
+      await this.#careFor(keyId, () => [{ type: "kept" }], options);
+    }
+    // Another client may have destroyed the key just before `kept` was stored.
+    const record = this.#record(bus, keyId);
+    if (record.state === "destroyed") {
+      bus.keys.requireMayDecide(this.name, record);
+      await reviveKey(bus, this.name, record, options);
+    }
+    await awaitRevival(bus, keyId, options);
   }
 
   extendKey(keyId: string, bond: KeyBond, options: CallOptions = {}): Promise<void> {
@@ -358,6 +377,7 @@ export class Client implements HsmClient {
     if (record.state !== "active") {
       throw new HsmError("ERR_KEY_NOT_ACTIVE", `key ${keyId} is ${record.state}`);
     }
+    bus.keys.requireMayDecide(this.name, record);
     await decideAll(bus, this.name, record, decisions(record), options);
   }
 

@@ -1,17 +1,21 @@
 /**
- * @module The end of a key: `destroyed` takes effect when it is stored. Each node erases its share
- * and says so, until so few shares are left that they tell nothing of the key.
+ * @module The end of a key: `destroyed` takes effect when it is stored. Each node then erases its share, or reports
+ * how long it keeps it.
  */
 import { describeError, HsmError } from "../errors.js";
+import { retentionOf, revived } from "../keys/destruction.js";
 import { mayBeStolen } from "../keys/group-key.js";
-import { dealingsOf, type KeyRecord } from "../keys/key-life.js";
+import { dealingsOf, type DealingRecord, type KeyRecord } from "../keys/key-life.js";
+import { holderNames } from "../keys/redeal-life.js";
 import type { DestroyOptions, DestroyResult } from "./api.js";
 import type { Bus } from "./bus.js";
-import { decide } from "./keygen/key-decisions.js";
+import { decideDestruction } from "./keygen/key-decisions.js";
 import { within } from "./within.js";
 
 const receiptsMs = 5000;
 const publishMs = 15_000;
+/** A destruction does not count if another decision on the key overtakes it. */
+const mostRaces = 5;
 /** What a timer can wait at most. */
 const longestMs = 2 ** 31 - 1;
 
@@ -29,12 +33,29 @@ export async function destroyKey(
   const deadlineMs = timeoutMs === undefined ? Infinity : Date.now() + timeoutMs;
   const left = (): number => Math.max(1, deadlineMs - Date.now());
   const { keyId, state } = record;
-  if (state === "active") {
+  if (state !== "active" && state !== "destroyed") {
+    throw new HsmError("ERR_KEY_NOT_ACTIVE", `key ${keyId} is ${state}`);
+  }
+  const isCurrent = (): Promise<boolean> =>
+    within(bus.keys.catchUp(), {
+      deadlineMs: Date.now() + left(),
+      signal,
+      late: () => new HsmError("ERR_DEADLINE", "the key directory is not up to date"),
+    }).then(
+      () => true,
+      () => false,
+    );
+  for (let now = record, races = 0; now.state === "active"; races++) {
+    if (races === mostRaces || now.destructions.length > record.destructions.length) {
+      const text = `key ${keyId} is still active: another client has revived it, or keeps changing its lifetime`;
+      throw new HsmError("ERR_CONFLICT", text);
+    }
+    bus.keys.requireMayDecide(client, now);
     const limits = { timeoutMs: Math.min(publishMs, left()) };
     const options = signal === undefined ? limits : { ...limits, signal };
-    await decide(bus, client, record, { type: "destroyed" }, options);
-  } else if (state !== "destroyed") {
-    throw new HsmError("ERR_KEY_NOT_ACTIVE", `key ${keyId} is ${state}`);
+    await decideDestruction(bus, client, now, "on request", options);
+    if (!(await isCurrent())) break;
+    now = bus.keys.record(keyId) ?? now;
   }
   const limit = AbortSignal.timeout(Math.ceil(Math.min(waitMs, left(), longestMs)));
   const isAwaited = (node: string): boolean => bus.cluster.find("node", node)?.retired !== true;
@@ -42,16 +63,13 @@ export async function destroyKey(
   const isOver = (one: KeyRecord | undefined): true | undefined => {
     if (one?.state !== "destroyed") return undefined;
     const result = resultOf(one);
-    if (result.erased.length > told) onProgress?.(result);
-    told = result.erased.length;
-    return result.pending.some(isAwaited) ? undefined : true;
+    const answers = result.erased.length + result.scheduled.length;
+    if (answers > told) onProgress?.(result);
+    told = answers;
+    const isSilent = (node: string): boolean => result.scheduled.every((so) => so.node !== node);
+    return result.pending.filter(isSilent).some(isAwaited) ? undefined : true;
   };
   try {
-    await within(bus.keys.catchUp(), {
-      deadlineMs: Date.now() + left(),
-      signal,
-      late: () => new HsmError("ERR_DEADLINE", "the key directory is not up to date"),
-    });
     const either = signal === undefined ? limit : AbortSignal.any([limit, signal]);
     await bus.keys.until(keyId, isOver, either);
   } catch (error) {
@@ -61,26 +79,43 @@ export async function destroyKey(
   return resultOf(bus.keys.record(keyId) ?? record);
 }
 
-/**
- * Every party of each of its dealings may hold a share until it says that it has none, whether it signs or not. One that was
- * declared lost never says so.
- */
-function resultOf(record: KeyRecord): DestroyResult {
+/** Every party of each of the key's dealings may hold a share until it reports that it has none. */
+export function resultOf(record: KeyRecord): DestroyResult {
   const dealings = dealingsOf(record);
   const nodes = [...new Set(dealings.flatMap(({ parties }) => parties))];
-  const has = (node: string): boolean =>
-    dealings.some(({ parties, erased, lost }) => {
+  const unerased = (node: string): DealingRecord[] =>
+    dealings.filter(({ parties, erased }) => {
       const party = parties.indexOf(node) + 1;
-      return party > 0 && !erased.has(party) && !lost.includes(node);
+      return party > 0 && !erased.has(party);
     });
+  const erased = nodes.filter((node) => unerased(node).length === 0);
+  const pending = nodes.filter((node) => unerased(node).some(({ lost }) => !lost.includes(node)));
+  const scheduled = pending.flatMap((node): DestroyResult["scheduled"] => {
+    const retention = retentionOf(record, node, record.lastDecision);
+    if (retention?.seconds === undefined) return retention === undefined ? [] : [{ node }];
+    const until = new Date(Date.parse(retention.time) + retention.seconds * 1000);
+    return Number.isNaN(until.getTime()) ? [{ node }] : [{ node, until: until.toISOString() }];
+  });
+  const { dealing } = revived(record) ?? {};
+  const holders = dealing === undefined ? [] : holderNames(dealing);
+  const ends = scheduled
+    .filter(({ node }) => holders.includes(node))
+    .map(({ until }) => (until === undefined ? Number.MAX_VALUE : Date.parse(until)))
+    .toSorted((one, other) => other - one);
+  // With fewer answers than the threshold, the earliest of them is all that is certain.
+  const end = ends[record.dealing.threshold - 1] ?? ends.at(-1) ?? Number.MAX_VALUE;
   return {
     keyId: record.keyId,
     threshold: record.dealing.threshold,
     mayBeStolen: mayBeStolen(record.dealing.proposal),
-    erased: nodes.filter((node) => !has(node)),
-    pending: nodes.filter(has),
+    erased,
+    pending,
+    scheduled,
+    lost: nodes.filter((node) => !erased.includes(node) && !pending.includes(node)),
     beyondRecovery: dealings.every(
-      ({ parties, erased, proposal }) => parties.length - erased.size <= mayBeStolen(proposal),
+      (one) => one.parties.length - one.erased.size <= mayBeStolen(one.proposal),
     ),
+    isRevivable: dealing !== undefined,
+    ...(end === Number.MAX_VALUE ? {} : { revivableUntil: new Date(end).toISOString() }),
   };
 }

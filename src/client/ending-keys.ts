@@ -5,7 +5,7 @@
 import { describeError } from "../errors.js";
 import type { KeyRecord } from "../keys/key-life.js";
 import type { Bus } from "./bus.js";
-import { decide } from "./keygen/key-decisions.js";
+import { decideDestruction } from "./keygen/key-decisions.js";
 
 const sweepMs = 1000;
 /** A decision that was not stored is tried again after so long. */
@@ -40,7 +40,7 @@ export class EndingKeys {
       this.#triedMs.set(key, performance.now());
       const reason = owner === undefined ? "it was let go" : "its program's session is over";
       try {
-        await decide(this.#bus, this.#client, record, { type: "destroyed", reason });
+        await decideDestruction(this.#bus, this.#client, record, reason);
         log.info({ key, ends, reason }, "key destroyed at its end");
       } catch (error) {
         log.warn({ key, reason: describeError(error) }, "key not destroyed at its end");

@@ -118,6 +118,24 @@ export class KeyRecords {
     return this.#lives.get(keyId);
   }
 
+  /** @throws HsmError `ERR_REFUSED_BY_POLICY` if a decision of this client on the key would not count */
+  requireMayDecide(client: string, record: KeyRecord): void {
+    if (this.#lives.mayDecide(client, record)) return;
+    const { keyId, proposal, dealing } = record;
+    throw new HsmError(
+      "ERR_REFUSED_BY_POLICY",
+      `the nodes of key ${keyId} do not list ${client} as a client of token ${proposal.token}:` +
+        ` restart at least ${dealing.threshold} of ${dealing.parties.join(", ")} with the current cluster.toml`,
+    );
+  }
+
+  /** The nodes that have announced no deletion delay. */
+  get nodesWithoutDelay(): string[] {
+    return this.#cluster.parties
+      .map(({ name }) => name)
+      .filter((node) => (this.#lives.settingsOf(node)?.destroyDelaySeconds ?? 0) === 0);
+  }
+
   /** The same as the parties of one dealing see it, by its hash. */
   recordIn(keyId: string, hash: string): KeyRecord | undefined {
     const record = this.record(keyId);
@@ -309,6 +327,7 @@ function backupOf(record: KeyRecord): Pick<KeyInfo, "backup"> {
 function careOf({
   publicNames: { label, id },
   isPublicRemoved,
+  isUndestroyable,
   owner,
   letGo,
   ends,
@@ -320,6 +339,7 @@ function careOf({
   return {
     ...(Object.keys(names).length === 0 ? {} : { publicNames: names }),
     ...(isPublicRemoved ? { isPublicRemoved } : {}),
+    ...(isUndestroyable ? { isUndestroyable } : {}),
     ...(owner === undefined ? {} : { owner }),
     ...(letGo.size === 0 ? {} : { letGo: [...letGo] }),
     ...(ends === undefined ? {} : { ends }),

@@ -150,6 +150,8 @@ async function writeConfigs(plan: ClusterPlan, parts: readonly PublicPart[]): Pr
   };
   const member = { ...login, identityFile: "identity.json" };
   const figures = plan.metrics === undefined ? {} : { metrics: plan.metrics };
+  const { destroyDelayDays = 0 } = plan;
+  const delay = destroyDelayDays === 0 ? {} : { destroyDelayDays };
   const daemon = { version: 1, client: "client.toml", socket: plan.socket, ...figures };
   const optional = { threshold, pinSource, pinAttemptsFile };
   const client = {
@@ -157,7 +159,9 @@ async function writeConfigs(plan: ClusterPlan, parts: readonly PublicPart[]): Pr
     ...Object.fromEntries(Object.entries(optional).filter(([, value]) => value !== undefined)),
   };
   const configs: Record<PartRole, (name: string) => Readonly<Record<string, object>>> = {
-    node: (name) => ({ "node.toml": { ...member, name, dataDir: plan.dataDir, ...figures } }),
+    node: (name) => ({
+      "node.toml": { ...member, name, dataDir: plan.dataDir, ...delay, ...figures },
+    }),
     client: (name) => ({ "client.toml": { ...client, name }, "pkcs11d.toml": daemon }),
     operator: (name) => ({ "operator.toml": { ...member, name } }),
     auditor: (name) => ({ "auditor.toml": { ...login, name } }),

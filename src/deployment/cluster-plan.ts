@@ -9,6 +9,7 @@ import {
   IsArray,
   IsBoolean,
   IsInt,
+  IsNumber,
   IsObject,
   IsOptional,
   IsString,
@@ -36,7 +37,7 @@ export interface ClusterPlan {
   /** How many nodes sign with new keys; the clients' default, a majority, when absent. */
   readonly threshold?: number;
   readonly tokens: readonly TokenPlan[];
-  /** Nodes that are gone for good: named for what they did, and let in no more. */
+  /** Nodes and clients that are gone for good: named for what they did, and let in no more. */
   readonly retired?: readonly string[];
   /** Where members find the NATS servers, when not at the first host of each, at `port`. */
   readonly servers?: readonly string[];
@@ -56,6 +57,8 @@ export interface ClusterPlan {
   readonly syncAlways?: boolean;
   /** Where nodes keep their data, on their machine or relative to their folder. */
   readonly dataDir: string;
+  /** What new nodes get as the setting of this name. */
+  readonly destroyDelayDays?: number;
   /** The daemon's socket, an absolute path. */
   readonly socket: string;
   /** Where a client counts wrong PINs; beside its identity when absent. */
@@ -84,6 +87,7 @@ class PlanFile {
   @IsOptional() @IsInt() readonly monitorPort?: number;
   @IsOptional() @IsBoolean() readonly syncAlways?: boolean;
   @IsString() readonly dataDir!: string;
+  @IsOptional() @IsNumber() readonly destroyDelayDays?: number;
   @IsString() readonly socket!: string;
   @IsOptional() @IsString() readonly pinAttemptsFile?: string;
   @IsOptional() @IsString() readonly pinSource?: string;

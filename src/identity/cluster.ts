@@ -33,7 +33,7 @@ export interface Member {
   readonly identity: IdentityPublicKey;
   /** Public NKey of its NATS login. */
   readonly login: string;
-  /** A node that is gone for good. Keys and messages of its time name it; nothing new does. */
+  /** A node or client that is gone for good. Keys and messages of its time name it; nothing new does. */
   readonly retired: boolean;
 }
 
@@ -112,6 +112,13 @@ export class NodeEntry extends MemberEntry {
   readonly retired?: boolean;
 }
 
+export class ClientEntry extends MemberEntry {
+  @Setting("it has no login and no token any more; its past decisions stay valid", "false")
+  @IsOptional()
+  @IsBoolean()
+  readonly retired?: boolean;
+}
+
 export class TokenEntry {
   // PKCS#11 pads labels to 32 bytes.
   @Setting("the token's label, at most 32 characters")
@@ -178,6 +185,9 @@ export class Cluster {
       for (const client of clients) {
         if (this.find("client", client) === undefined) {
           throw new HsmError("ERR_INVALID_CONFIG", `token ${name}: no client is named ${client}`);
+        }
+        if (this.find("client", client)?.retired === true) {
+          throw new HsmError("ERR_INVALID_CONFIG", `token ${name}: client ${client} is retired`);
         }
       }
     }
@@ -271,7 +281,7 @@ function at<T>(place: string, read: () => T): T {
 }
 
 function member(role: Role, entry: object): Member {
-  const type = role === "node" ? NodeEntry : MemberEntry;
+  const type = role === "node" ? NodeEntry : role === "client" ? ClientEntry : MemberEntry;
   const {
     name,
     identity,

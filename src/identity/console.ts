@@ -119,7 +119,8 @@ export class NodeConsole {
   }
 }
 
-class NodePlace {
+/** What a node's administrator needs of node.toml. */
+export class NodePlace {
   @IsPath() readonly dataDir!: string;
 }
 

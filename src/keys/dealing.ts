@@ -22,6 +22,10 @@ export interface DealingRecord {
   readonly kind: Dealing["type"];
   /** 0, 1, 2 …; no two dealings of a key have the same, not even one that was given up. */
   readonly epoch: number;
+  /** Hash of the dealing that it was made from. Undefined for a key's first dealing. */
+  readonly base: string | undefined;
+  /** It was made from a backup, without the approval of the holders of `base`. */
+  readonly isRestored: boolean;
   readonly state: DealingState;
   /** What kind of dealing has taken its place, once it is retired. */
   readonly retiredBy?: DealingRecord["kind"];
@@ -101,12 +105,19 @@ export function wordOf({ type }: Pick<PartyKeyEvent, "type">): Word {
   return words[type];
 }
 
-export function newDealing(proposal: Dealing, hash: string): DealingRecord {
+export function newDealing(
+  proposal: Dealing,
+  hash: string,
+  base?: string,
+  isRestored: boolean = false,
+): DealingRecord {
   const { type, epoch, threshold, parties } = proposal;
   return {
     hash,
     kind: type,
     epoch,
+    base,
+    isRestored,
     state: "proposed",
     proposal,
     threshold,
@@ -126,17 +137,20 @@ export function newDealing(proposal: Dealing, hash: string): DealingRecord {
 /** The dealing after a party's event; the same object when that is legal but says nothing new. */
 export function afterParty(
   dealing: DealingRecord,
-  isKeyDead: boolean,
+  key: { readonly isDestroyed: boolean; readonly wasDestroyed: boolean },
   event: PartyKeyEvent,
 ): DealingRecord | KeyRefusal {
   const { party, node } = event;
   const { state, epoch, parties, accepted, rejected, ready, holders, confirmed, erased } = dealing;
-  const isOver = isKeyDead || state === "abandoned" || state === "retired";
+  const isOver = state === "abandoned" || state === "retired";
   if (parties[party - 1] !== node) return stranger(`${node} is not party ${party} of this key`);
   const word = wordOf(event);
   if (word === "erased") {
     // It was shown that the dealing had failed, whatever is on record: no activation can count on it.
-    if (epoch > 0 && !isOver && !confirmed.has(party) && !erased.has(party)) {
+    const hasGivenUp = epoch > 0 && !confirmed.has(party);
+    // A receipt may also arrive after the key was revived.
+    const isLive = !isOver && !key.isDestroyed;
+    if (isLive && (hasGivenUp || key.wasDestroyed) && !erased.has(party)) {
       return {
         ...dealing,
         accepted: without(accepted, party),
@@ -146,11 +160,12 @@ export function afterParty(
       };
     }
     // A party that has withdrawn in time erases, whatever becomes of the key.
-    if (!isOver && !rejected.has(party)) return conflict(`the key is ${state}`);
-    return erased.has(party) ? dealing : { ...dealing, erased: new Set([...erased, party]) };
+    if (erased.has(party)) return dealing;
+    if (isLive && !rejected.has(party)) return conflict(`the key is ${state}`);
+    return { ...dealing, erased: new Set([...erased, party]) };
   }
   // A late word about a dealing that is over changes nothing, but is no offence either: it was
-  // under way when the decision was stored.
+  // under way when the decision was stored. Events on a destroyed key count, because it may be revived.
   if (isOver) return dealing;
   if (word === "zone-known") {
     return dealing.knowZone.has(party)
@@ -179,6 +194,7 @@ export function afterParty(
     return { ...dealing, accepted: without(accepted, party), rejected: reasons, complaints };
   }
   if (rejected.has(party)) return conflict(`party ${party} has rejected its share before`);
+  if (erased.has(party)) return dealing;
   return {
     ...dealing,
     accepted: new Set([...accepted, party]),

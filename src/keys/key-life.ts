@@ -2,7 +2,7 @@
  * @module The rules of a key's life: a state and an event in, the next state or a refusal out. Pure,
  * and the only place that decides: nodes, clients and auditors apply the same events by these rules,
  * so they agree on every key without asking anybody. What they read may differ only in what no rule
- * looks at: other parties' `ready`, and `erased` of a first dealing.
+ * looks at, such as other parties' `ready`.
  */
 import type { Cluster } from "../identity/cluster.js";
 import type { Proposal } from "../streams/key-event.js";
@@ -17,6 +17,7 @@ import type {
   PublicRemoved,
 } from "../streams/keys.js";
 import type { KeyBackedUp } from "../streams/backups.js";
+import type { KeyUndestroyable } from "../streams/erasures.js";
 import type { RedealEvent } from "../streams/redeals.js";
 import type { RefreshEvent } from "../streams/refreshes.js";
 import {
@@ -28,6 +29,7 @@ import {
   type PartyKeyEvent,
 } from "./dealing.js";
 import { recordBackup, type BackupRecord } from "./backups.js";
+import { destroy, later, retain, revive, type Retention } from "./destruction.js";
 import { policyFault } from "./policy.js";
 import { advanceRedeal, fallBack, isRedealStep, type RedealRecord } from "./redeal-life.js";
 import { advanceRefresh, isRefreshStep, type RefreshRecord } from "./refresh-life.js";
@@ -70,6 +72,15 @@ export interface KeyRecord {
   readonly letGo: ReadonlySet<string>;
   /** When any client of the token destroys it, as a session key or because it was let go. */
   readonly ends: string | undefined;
+  /** Only a node's administrator erases its share, also after `destroyed`. */
+  readonly isUndestroyable: boolean;
+  /** Hash of the newest decision on the key's lifetime, at first of its proposal. A `destroyed` event names it. */
+  readonly lastDecision: string;
+  /** When a client last cancelled the key's deletion. A `let-go` with an earlier time was delayed on its way. */
+  readonly keptAt: string | undefined;
+  /** Hashes of the `destroyed` events that counted, the newest last. */
+  readonly destructions: readonly string[];
+  readonly retentions: readonly Retention[];
   /** The one that signs: of those that became active, the newest. */
   readonly dealing: DealingRecord;
   /** All others, by epoch: those before it, those that were given up, and one that is being dealt. */
@@ -85,11 +96,18 @@ export interface KeyRecord {
 }
 
 export type Members = Pick<Cluster, "find" | "mayUse">;
-/** What changes neither whether the key signs nor who holds it, so that no node needs to know. */
-type Care = KeyRelabelled | PublicRelabelled | PublicRemoved | KeyBound | KeyLetGo | KeyKept;
+/** What changes neither whether the key signs nor who holds it. */
+type Care =
+  | KeyRelabelled
+  | PublicRelabelled
+  | PublicRemoved
+  | KeyBound
+  | KeyLetGo
+  | KeyKept
+  | KeyUndestroyable;
 type Decision = Exclude<
   KeyEvent,
-  PartyKeyEvent | KeyProposed | KeyBackedUp | RedealEvent | RefreshEvent
+  { node: string } | KeyProposed | KeyBackedUp | RedealEvent | RefreshEvent
 >;
 
 /** Records from before proposals said when they expire. */
@@ -118,7 +136,9 @@ export function advanceKey(
   if (isRedealStep(event)) return advanceRedeal(members, before, event, hash);
   if (isRefreshStep(event)) return advanceRefresh(before, event, hash);
   if (event.type === "backed-up") return recordBackup(before, event);
-  return event.proposal === before.hash ? decide(members, before, event) : baseless();
+  if (event.type === "node-settings") return baseless();
+  if ("node" in event) return retain(before, event);
+  return event.proposal === before.hash ? decide(members, before, event, hash) : baseless();
 }
 
 /** The key as the parties of one of its dealings see it: whether they sign with their shares of it, and by which record. */
@@ -174,6 +194,11 @@ function propose(members: Members, event: KeyProposed, hash: string): KeyRecord 
     owner: undefined,
     letGo: new Set(),
     ends: undefined,
+    isUndestroyable: false,
+    lastDecision: hash,
+    keptAt: undefined,
+    destructions: [],
+    retentions: [],
     dealing: newDealing(event, hash),
     others: [],
     redeals: [],
@@ -190,7 +215,9 @@ function byParty(before: KeyRecord, event: PartyKeyEvent): KeyRecord | KeyRefusa
   if (!isSaidOf(dealing, event)) {
     return conflict(`no party says ${event.type} of epoch ${dealing.epoch}`);
   }
-  const next = afterParty(dealing, isDead(before), event);
+  const isDestroyed = before.state === "destroyed";
+  const wasDestroyed = before.destructions.length > 0;
+  const next = afterParty(dealing, { isDestroyed, wasDestroyed }, event);
   if (isRefusal(next)) return next;
   if (next === dealing) return before;
   const isSettled = next.state === "active" && next.confirmed.size === next.parties.length;
@@ -217,26 +244,26 @@ function isSaidOf({ kind }: DealingRecord, event: PartyKeyEvent): boolean {
   return spokenOf === kind || (wordOf(event) === "erased" && spokenOf !== "proposed");
 }
 
-function decide(members: Members, before: KeyRecord, event: Decision): KeyRecord | KeyRefusal {
+function decide(
+  members: Members,
+  before: KeyRecord,
+  event: Decision,
+  hash: string,
+): KeyRecord | KeyRefusal {
   const { proposal, state, dealing } = before;
   const isProposer = event.client === proposal.client;
-  if (event.type === "destroyed") {
+  if (event.type !== "activated" && event.type !== "abandoned") {
     if (!members.mayUse(event.client, proposal.token)) {
       return stranger(`${event.client} may not use token ${proposal.token}`);
     }
-    if (state === "destroyed") return before;
-    return state === "active" ? { ...before, state: "destroyed" } : conflict(`the key is ${state}`);
-  }
-  if (isCare(event)) {
-    if (!members.mayUse(event.client, proposal.token)) {
-      return stranger(`${event.client} may not use token ${proposal.token}`);
-    }
+    if (event.type === "destroyed") return destroy(before, event, hash);
+    if (event.type === "revived") return revive(before, event, hash);
     // What belongs to a key from its first moment on is said before it is active.
-    const isEarly = event.type === "public-relabelled" || event.type === "bound";
+    const isEarly = ["public-relabelled", "bound", "undestroyable"].includes(event.type);
     if (state !== "active" && !(state === "proposed" && isProposer && isEarly)) {
       return conflict(`the key is ${state}`);
     }
-    return careFor(before, event);
+    return careFor(before, event, hash);
   }
   if (event.type === "abandoned") {
     const isOverdue =
@@ -262,12 +289,8 @@ function decide(members: Members, before: KeyRecord, event: Decision): KeyRecord
   return { ...before, state: "active", dealing: { ...dealing, state: "active", holders } };
 }
 
-function isCare(event: Decision): event is Care {
-  return !["activated", "abandoned", "destroyed"].includes(event.type);
-}
-
-function careFor(before: KeyRecord, event: Care): KeyRecord | KeyRefusal {
-  const { label, id, publicNames, owner, letGo, ends, state } = before;
+function careFor(before: KeyRecord, event: Care, hash: string): KeyRecord | KeyRefusal {
+  const { label, id, publicNames, owner, letGo, ends, state, keptAt } = before;
   switch (event.type) {
     case "relabelled":
       return { ...before, label: event.label ?? label, id: event.id ?? id };
@@ -280,20 +303,27 @@ function careFor(before: KeyRecord, event: Care): KeyRecord | KeyRefusal {
     }
     case "public-removed":
       return before.isPublicRemoved ? before : { ...before, isPublicRemoved: true };
+    case "undestroyable":
+      if (state !== "proposed") return conflict(`the key is ${state}`);
+      return { ...before, isUndestroyable: true };
     case "bound":
       // Nobody makes a session key of one that others may rely on.
       if (state === "active" && owner !== event.owner) return conflict("it is no such session's");
-      return { ...before, owner: event.owner, ends: event.ends };
+      return { ...before, owner: event.owner, ends: event.ends, lastDecision: hash };
     case "let-go": {
       if (owner !== undefined) return conflict("it is a session's");
+      if (later(keptAt, event.time) !== event.time) return before;
       // Who lets go later does not put off what the first one said.
       const isFirst = ends === undefined || event.ends < ends;
       const all = new Set([...letGo, event.client]);
-      return { ...before, letGo: all, ends: isFirst ? event.ends : ends };
+      return { ...before, letGo: all, ends: isFirst ? event.ends : ends, lastDecision: hash };
     }
-    case "kept":
-      if (letGo.size === 0) return before;
-      return { ...before, letGo: new Set(), ends: undefined };
+    case "kept": {
+      // The broker may deliver the `let-go` that it cancels only later.
+      const kept = { ...before, keptAt: later(keptAt, event.time) };
+      if (letGo.size === 0) return kept;
+      return { ...kept, letGo: new Set(), ends: undefined, lastDecision: hash };
+    }
   }
 }
 

@@ -2,31 +2,55 @@
 import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import type { StoredMessage, verifyMessage } from "../streams/envelope.js";
+import type { NodeSettings } from "../streams/erasures.js";
 import type { KeyEvent } from "../streams/keys.js";
 import { readKeyEvent, verifySender } from "../streams/open.js";
 import { parseJson } from "../validate.js";
-import { advanceKey, isRefusal, type KeyRecord } from "./key-life.js";
+import { advanceKey, isRefusal, type KeyRecord, type KeyRefusal } from "./key-life.js";
+import { TokenMembers } from "./token-members.js";
 
 /** An event that was legal, and the key as it is after it. */
 export interface KeyChange {
   readonly event: KeyEvent;
-  readonly record: KeyRecord;
+  /** Undefined for an event that concerns no key. */
+  readonly record: KeyRecord | undefined;
+}
+
+interface Applied {
+  readonly event: KeyEvent;
+  readonly hash: string;
+  readonly position: number;
+}
+
+/** The history of a key whose nodes have not all announced their tokens yet. */
+interface Provisional {
+  readonly events: Applied[];
+  /** Each tells whether a membership check of these events still has the same result. */
+  checks: (() => boolean)[];
 }
 
 export interface KeyLivesOptions {
   readonly verify?: typeof verifyMessage | undefined;
   /** Whether the reader needs a node's event, by what that claims. It does not pay for checking the others. */
   readonly needs?: (type: string, node: unknown) => boolean;
+  /** Called when a node's first announcement has changed how a key's earlier events are judged. */
+  readonly onRejudged?: (record: KeyRecord) => void;
 }
 
 export class KeyLives {
   readonly #cluster: Cluster;
   readonly #options: KeyLivesOptions;
   readonly #records = new Map<string, KeyRecord>();
+  readonly #members: TokenMembers;
+  /** Hashes of the clients' events. Anyone can store one again, so each is judged only where it first appears. */
+  readonly #judged = new Set<string>();
+  readonly #provisional = new Map<string, Provisional>();
+  #position = 0;
 
   constructor(cluster: Cluster, options: KeyLivesOptions = {}) {
     this.#options = options;
     this.#cluster = cluster;
+    this.#members = new TokenMembers(cluster);
   }
 
   get(keyId: string): KeyRecord | undefined {
@@ -36,6 +60,16 @@ export class KeyLives {
   /** In order of proposal. */
   all(): Iterable<KeyRecord> {
     return this.#records.values();
+  }
+
+  /** A node's newest announcement. Undefined for a node of a release up to 0.2.0. */
+  settingsOf(node: string): NodeSettings | undefined {
+    return this.#members.settingsOf(node);
+  }
+
+  /** Whether a decision of this client on the key would count now. */
+  mayDecide(client: string, { proposal, dealing }: KeyRecord): boolean {
+    return this.#members.includes(client, proposal.token, dealing, Infinity);
   }
 
   /**
@@ -69,11 +103,73 @@ export class KeyLives {
    * proposal (`ERR_UNKNOWN_KEY`) or out of turn (`ERR_CONFLICT`)
    */
   take(event: KeyEvent, hash: string): KeyChange {
-    const record = advanceKey(this.#cluster, this.get(event.key), event, hash);
-    if (isRefusal(record)) {
+    const record = this.judge(event, hash);
+    if (record !== undefined && isRefusal(record)) {
       throw new HsmError(record.code, `${event.type} of key ${event.key}: ${record.reason}`);
     }
-    this.#records.set(event.key, record);
     return { event, record };
+  }
+
+  /** As `take`, but returns the refusal. */
+  judge(event: KeyEvent, hash: string): KeyRecord | KeyRefusal | undefined {
+    const applied = { event, hash, position: ++this.#position };
+    if (event.type === "node-settings") {
+      this.#announce(event);
+      return undefined;
+    }
+    const before = this.get(event.key);
+    if (before !== undefined && "client" in event) {
+      if (this.#judged.has(hash)) return before;
+      this.#judged.add(hash);
+    }
+    const after = this.#advance(before, applied);
+    if (before === undefined && !isRefusal(after) && !this.#haveAllAnnounced()) {
+      this.#provisional.set(event.key, { events: [], checks: [] });
+    }
+    this.#provisional.get(event.key)?.events.push(applied);
+    return after;
+  }
+
+  #advance(before: KeyRecord | undefined, applied: Applied): KeyRecord | KeyRefusal {
+    const { event, hash, position } = applied;
+    const cluster = this.#cluster;
+    const mayUse = (client: string, token: string): boolean => {
+      // A proposal names its own parties, so they cannot vouch for its sender.
+      if (before === undefined) return cluster.mayUse(client, token);
+      const check = (): boolean => this.#members.includes(client, token, before.dealing, position);
+      const result = check();
+      this.#provisional.get(event.key)?.checks.push(() => check() === result);
+      return result;
+    };
+    const after = advanceKey(
+      { find: (...who) => cluster.find(...who), mayUse },
+      before,
+      event,
+      hash,
+    );
+    if (!isRefusal(after)) this.#records.set(event.key, after);
+    return after;
+  }
+
+  /** History from before the nodes' upgrade is judged by their first announcements, which come after it. */
+  #announce(settings: NodeSettings): void {
+    const isFirst = this.settingsOf(settings.node) === undefined;
+    this.#members.add(settings, this.#position);
+    if (!isFirst) return;
+    for (const history of this.#provisional.values()) {
+      if (history.checks.every((holds) => holds())) continue;
+      history.checks = [];
+      let record: KeyRecord | undefined;
+      for (const applied of history.events) {
+        const after = this.#advance(record, applied);
+        if (!isRefusal(after)) record = after;
+      }
+      if (record !== undefined) this.#options.onRejudged?.(record);
+    }
+    if (this.#haveAllAnnounced()) this.#provisional.clear();
+  }
+
+  #haveAllAnnounced(): boolean {
+    return this.#cluster.parties.every(({ name }) => this.settingsOf(name) !== undefined);
   }
 }

@@ -245,7 +245,7 @@ function deal(before: KeyRecord, event: KeyRedealt, hash: string): KeyRecord | K
   if (dealing === hash || event.epoch < nextEpoch(before)) return before;
   const fault = differenceOf(before, wish, event);
   if (fault !== undefined) return conflict(fault);
-  const next = newDealing(event, hash);
+  const next = newDealing(event, hash, wish.proposal, backup !== undefined);
   if (end !== undefined) {
     // It was under way when the wish ended. What its parties say of it is no offence either.
     const others = [...before.others, { ...next, state: "abandoned" as const }];

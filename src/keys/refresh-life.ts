@@ -176,7 +176,7 @@ function deal(
   if (dealing === hash || event.epoch < nextEpoch(before)) return before;
   const fault = differenceOf(before, before.dealing, event);
   if (fault !== undefined) return conflict(fault);
-  const next = newDealing(event, hash);
+  const next = newDealing(event, hash, wish.proposal);
   if (end !== undefined) {
     // It was under way when the attempt ended. What its parties say of it is no offence either.
     const others = [...before.others, { ...next, state: "abandoned" as const }];

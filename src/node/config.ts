@@ -1,5 +1,5 @@
 /** @module node.toml: where a node finds its identity, its cluster and its data. Holds no secret. */
-import { IsIn, IsInt, Matches, Max, Min } from "class-validator";
+import { IsIn, IsInt, IsNumber, Matches, Max, Min } from "class-validator";
 import { HsmError } from "../errors.js";
 import { LoginSettings } from "../identity/login-settings.js";
 import { memberName } from "../identity/names.js";
@@ -7,6 +7,7 @@ import { IsPath, readConfig, settingsError } from "../identity/settings-file.js"
 import { logLevels, type LogLevel } from "../log.js";
 import { MetricsAddress } from "../metrics-endpoint.js";
 import { Setting } from "../setting.js";
+import { longestDestroyDelayDays } from "../streams/erasures.js";
 
 export class NodeFile extends LoginSettings {
   @Setting("the node's name in cluster.toml")
@@ -48,6 +49,12 @@ export class NodeFile extends LoginSettings {
   @Min(1)
   @Max(86_400)
   readonly checkpointSeconds: number = 60;
+
+  @Setting("days that the node keeps its shares of a destroyed key, which can be revived meanwhile")
+  @IsNumber()
+  @Min(0)
+  @Max(longestDestroyDelayDays)
+  readonly destroyDelayDays: number = 0;
 
   @MetricsAddress()
   readonly metrics?: string;

@@ -5,46 +5,26 @@
  */
 import { describeError, HsmError, type HsmErrorCode } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
-import type { Logger } from "../log.js";
+import type { KeptShare } from "../identity/erasure-console.js";
 import type { Delivery } from "../streams/consume.js";
 import type { SealedShare } from "../streams/deals.js";
 import type { StoredMessage } from "../streams/envelope.js";
 import { readSealedShare, verifySender } from "../streams/open.js";
-import type { ActiveDealings } from "./active-dealings.js";
-import type { HistoryGuard } from "./history-guard.js";
+import { Erasures, type ErasuresOptions } from "./erasures.js";
 import type { IgnoredMessages } from "./ignored.js";
-import type { KeyDirectory, KeyEntry } from "./key-directory.js";
-import type { KeyStore } from "./key-store.js";
+import type { KeyEntry } from "./key-directory.js";
 import { KeyVoice } from "./key-voice.js";
-import type { NodeOutbox } from "./outbox.js";
 import type { Refreshes } from "./refreshes.js";
 import { openShare, ShareIntake } from "./share-intake.js";
 
-/** For so long nobody may have asked for the shares of a dealing that is over. */
-const quietMs = 3000;
-
-export interface CustodyOptions {
-  readonly node: string;
+export interface CustodyOptions extends ErasuresOptions {
   readonly cluster: Cluster;
-  readonly directory: KeyDirectory;
-  readonly store: KeyStore;
-  readonly active: ActiveDealings;
-  readonly outbox: NodeOutbox;
   readonly ignored: IgnoredMessages;
-  readonly log: Logger;
   readonly clockToleranceMs: number;
-  /** How far ahead a proposal may expire. */
-  readonly dealLifetimeMs: number;
-  /** Reads THSM_KEY to its end. */
-  readonly catchUp: () => Promise<void>;
   /** The newest sealed share of a key that waits in THSM_DEAL for this node. */
   readonly dealt: (key: string) => Promise<StoredMessage | undefined>;
-  readonly guard: Pick<HistoryGuard, "sure" | "breach">;
   /** Makes this node's share of a dealing that its parties deal themselves. */
   readonly refreshes: Pick<Refreshes, "renew" | "forget">;
-  /** These shares must not sign any more: forget what memory holds of them. */
-  readonly onDead: (entry: KeyEntry) => Promise<void>;
-  readonly now: () => number;
 }
 
 export class Custody {
@@ -55,49 +35,31 @@ export class Custody {
   readonly #steps = new Map<string, Promise<void>>();
   /** Keys that are being dealt: looked at again as time passes. */
   readonly #open = new Set<KeyEntry>();
-  /** Dealings that are over and still asked for → since when. */
-  readonly #retiring = new Map<KeyEntry, number>();
-  /** Dealings that have signed, and by what this node is told now never could. */
-  readonly #denied = new Set<KeyEntry>();
+  readonly #erasures: Erasures;
   #isLooking = false;
 
   constructor(options: CustodyOptions) {
     this.#options = options;
     this.#intake = new ShareIntake(options);
     this.#voice = new KeyVoice(options);
+    this.#erasures = new Erasures(options, (key, step) => this.#enqueue(key, step));
   }
 
-  /**
-   * Does what is missing for every known key, first of all erasing what was destroyed meanwhile.
-   * Resolves when no share of a dead key is left.
-   */
+  /** The shares on this disk that do not sign. */
+  get kept(): KeptShare[] {
+    return this.#erasures.kept;
+  }
+
+  get keptCounts(): ReadonlyMap<string, number> {
+    return this.#erasures.counts;
+  }
+
+  /** Does what is missing for every known key. Resolves when the erasures that are due are done. */
   async start(): Promise<void> {
-    const { directory, store, log } = this.#options;
-    for (const entry of directory.entries) this.consider(entry);
-    for (const key of store.keys) {
-      if (directory.find(key) === undefined) log.warn({ key }, "key share without a key on record");
-    }
+    await this.#erasures.start();
+    for (const entry of this.#options.directory.entries) this.consider(entry);
     await this.idle();
-    await this.#eraseStrays();
-  }
-
-  /**
-   * Shares of dealings that are not on record any more, and never signed: a server that came back from a backup has
-   * forgotten them, or a broker hides them. With later shares of its holder, a thief could make older ones of them.
-   */
-  async #eraseStrays(): Promise<void> {
-    const { directory, store, active, guard, log } = this.#options;
-    const known = new Set([...directory.entries].map(({ record }) => record.dealing.hash));
-    const strays = store.later.filter(
-      ({ proposal: hash }) => !known.has(hash) && !active.has(hash),
-    );
-    if (strays.length === 0) return;
-    await guard.sure();
-    if (guard.breach !== undefined) return;
-    for (const { key, proposal } of strays) {
-      await store.erase({ key, epoch: 1, proposal });
-      log.warn({ key }, "unknown share erased");
-    }
+    await this.#erasures.tick();
   }
 
   /** To be called whenever a key's state has changed. */
@@ -105,7 +67,7 @@ export class Custody {
     if (entry.party === 0) return;
     if (entry.state === "proposed") this.#open.add(entry);
     else this.#open.delete(entry);
-    this.#enqueue(entry.record.keyId, () => this.#step(entry));
+    void this.#enqueue(entry.record.keyId, () => this.#step(entry));
   }
 
   /** Takes a sealed share from the work queue, and acknowledges it when it is dealt with for good. */
@@ -119,7 +81,7 @@ export class Custody {
       delivery.ack();
       return;
     }
-    this.#enqueue(sealed.key, async () => {
+    void this.#enqueue(sealed.key, async () => {
       try {
         await this.#receive(delivery.message, sealed);
         delivery.ack();
@@ -140,10 +102,10 @@ export class Custody {
     while (this.#steps.size > 0) await Promise.all(this.#steps.values());
   }
 
-  /** To be called now and then: what nobody has finished in time, or asks for any more, is over for this node. */
-  endOverdue(): void {
-    const overdue = [...this.#open].filter((entry) => this.#intake.isOver(entry));
-    for (const entry of [...overdue, ...this.#retiring.keys()]) this.consider(entry);
+  /** Call this every second: it ends overdue dealings and advances the erasures. It never rejects. */
+  async tick(): Promise<void> {
+    for (const entry of this.#open) if (this.#intake.isOver(entry)) this.consider(entry);
+    await this.#erasures.tick();
   }
 
   /**
@@ -160,11 +122,11 @@ export class Custody {
     this.#isLooking = false;
   }
 
-  #enqueue(key: string, step: () => Promise<void>): void {
+  #enqueue(key: string, step: () => Promise<unknown>): Promise<void> {
     const { log } = this.#options;
     const before = this.#steps.get(key) ?? Promise.resolve();
     const after: Promise<void> = before
-      .then(step)
+      .then(async () => void (await step()))
       .catch((error: unknown) => {
         log.error({ key, error: describeError(error) }, "a step of a key's custody failed");
       })
@@ -172,63 +134,56 @@ export class Custody {
         if (this.#steps.get(key) === after) this.#steps.delete(key);
       });
     this.#steps.set(key, after);
+    return after;
   }
 
-  /** The next thing to do for a key, if there is any. */
+  /** Does what is due. The record may change during any await, so each action is followed by a new judgement. */
   async #step(entry: KeyEntry): Promise<void> {
-    const { store, active } = this.#options;
-    if (this.#isDenied(entry)) return;
-    if (entry.isDead || entry.isWithdrawn) {
-      if (!this.#isStillAsked(entry)) await this.#erase(entry);
-    } else if (store.has(entry.binding)) {
-      // Before it can sign, and after an upgrade.
-      const hasZone = entry.record.proposal.zone !== undefined;
-      if (hasZone && !entry.said.has("zone-known")) {
-        await this.#voice.say(entry, { type: "zone-known" });
-      }
-      if (!entry.said.has("accepted")) await this.#voice.say(entry, { type: "accepted" });
-      if (entry.state === "proposed") {
-        await this.#withdrawIfOver(entry);
+    do {
+      const isOver = await this.#erasures.handle(entry);
+      if (isOver || entry.isDead || entry.isWithdrawn) {
+        // The change that ended the dealing has queued another step.
+        this.#intake.forget(entry);
         return;
       }
-      const { hash, epoch } = entry.record.dealing;
-      await active.add(hash);
-      if (epoch > 0) await this.#confirm(entry);
-    } else if (entry.state === "proposed" && !entry.said.has("rejected")) {
-      if (entry.said.has("accepted")) {
+    } while (await this.#act(entry));
+  }
+
+  /** Takes one action for a dealing that is open or in use. Returns whether another may follow. */
+  async #act(entry: KeyEntry): Promise<boolean> {
+    const { store, active } = this.#options;
+    const { said, binding } = entry;
+    if (!store.has(binding)) {
+      if (entry.state !== "proposed" || said.has("rejected")) return false;
+      if (said.has("accepted")) {
         const text = "somebody else accepted a share in this node's name";
         await this.#voice.reject(entry, new HsmError("ERR_CONFLICT", text));
       } else if (this.#intake.isOver(entry)) this.#intake.forget(entry);
-      else if (entry.record.dealing.kind === "refreshed") await this.#renew(entry);
+      else if (entry.dealing.kind === "refreshed") return await this.#renew(entry);
       else if (!this.#intake.isPrepared(entry)) await this.#prepare(entry);
+      return false;
     }
-  }
-
-  /**
-   * Whether what NATS shows, or who is who by cluster.toml, contradicts what this node has known. The share stays then: one
-   * that has signed is erased when a client has destroyed the key, or all holders of a later dealing have theirs.
-   */
-  #isDenied(entry: KeyEntry): boolean {
-    const { active, log } = this.#options;
-    const { state, isRetired, isWithdrawn, record } = entry;
-    const isRight = state === "destroyed" || isRetired || (state === "active" && !isWithdrawn);
-    if (isRight || !active.has(record.dealing.hash)) return false;
-    if (!this.#denied.has(entry)) {
-      const text =
-        "share kept: the key was active, and NATS or cluster.toml says that it never was";
-      log.error({ key: record.keyId }, text);
+    if (!active.has(binding.proposal) && !(await store.holds(binding))) {
+      if (entry.state === "proposed" && entry.isAuthorised && !said.has("rejected")) {
+        const text =
+          "this node holds a share of another key with this id: restore THSM_KEY, or generate a new key";
+        await this.#voice.reject(entry, new HsmError("ERR_CONFLICT", text));
+      }
+      return false;
     }
-    this.#denied.add(entry);
-    return true;
-  }
-
-  /** Requests that were under way when a later dealing took over: none lives longer than a proposal may. */
-  #isStillAsked(entry: KeyEntry): boolean {
-    if (entry.state !== "active" || !entry.isRetired) return false;
-    const now = performance.now();
-    const since = this.#retiring.get(entry) ?? now;
-    this.#retiring.set(entry, since);
-    return now - entry.askedMs < quietMs && now - since < this.#options.dealLifetimeMs;
+    // Before it can sign, and after an upgrade.
+    if (entry.record.proposal.zone !== undefined && !said.has("zone-known")) {
+      await this.#voice.say(entry, { type: "zone-known" });
+      return true;
+    }
+    if (!said.has("accepted")) {
+      await this.#voice.say(entry, { type: "accepted" });
+      return true;
+    }
+    if (entry.state === "proposed") await this.#withdrawIfOver(entry);
+    // `Erasures` has recorded on disk that the dealing is active, or does so in the step that the activation queued.
+    else if (binding.epoch > 0 && active.has(binding.proposal)) await this.#confirm(entry);
+    return false;
   }
 
   /** From then on the others erase what came before: so the share is read back from the disk first. */
@@ -243,19 +198,6 @@ export class Custody {
       share.fill(0);
     }
     await this.#voice.say(entry, { type: "confirmed" });
-  }
-
-  async #erase(entry: KeyEntry): Promise<void> {
-    const { store, onDead } = this.#options;
-    const hasErased = entry.said.has("erased");
-    this.#retiring.delete(entry);
-    if (hasErased && !store.has(entry.binding)) return;
-    this.#intake.forget(entry);
-    await onDead(entry);
-    await store.erase(entry.binding);
-    // Who has rejected without ever holding a share has said all there is to say.
-    const isOwed = entry.isDead || entry.said.has("accepted");
-    if (isOwed && !hasErased) await this.#voice.say(entry, { type: "erased" });
   }
 
   /**
@@ -286,23 +228,23 @@ export class Custody {
   }
 
   /** Nothing happens as long as dealers' pieces are on their way: then this is called again. */
-  async #renew(entry: KeyEntry): Promise<void> {
+  async #renew(entry: KeyEntry): Promise<boolean> {
     const { refreshes, store } = this.#options;
     let share: Uint8Array | undefined;
     try {
       share = await refreshes.renew(entry);
-      if (share === undefined) return;
+      if (share === undefined) return false;
       this.#intake.requireAcceptable(entry);
       await store.save(entry.binding, share);
     } catch (error) {
       await this.#voice.reject(entry, error);
-      return;
+      return false;
     } finally {
       share?.fill(0);
       // With one piece that is left, the new share would tell the old one.
       if (share !== undefined) refreshes.forget(entry);
     }
-    await this.#step(entry);
+    return true;
   }
 
   /** Takes what THSM_DEAL holds for a key, delivered or not. What is wrong with it is counted on delivery. */
@@ -315,7 +257,7 @@ export class Custody {
       const message = await dealt(key);
       if (message === undefined) return;
       const sealed = readSealedShare(message);
-      this.#enqueue(key, async () => {
+      void this.#enqueue(key, async () => {
         if (this.#intake.isAwaited(sealed)) await this.#receive(message, sealed).catch(tell);
       });
     } catch (error) {

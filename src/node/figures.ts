@@ -9,6 +9,7 @@ import { softwareVersion } from "../package.js";
 import { isConnected } from "../streams/connection.js";
 import type { Skill } from "../streams/beats.js";
 import type { Room } from "../streams/room.js";
+import type { Custody } from "./custody.js";
 import type { HistoryGuard } from "./history-guard.js";
 import type { IgnoredMessages } from "./ignored.js";
 import type { Journal } from "./journal.js";
@@ -31,6 +32,8 @@ export interface NodeFigures {
   /** Active keys that it has a part in, and how many of them are of which epoch. */
   readonly activeKeys: number;
   readonly epochs: ReadonlyMap<number, number>;
+  /** Shares that it keeps although they do not sign, by the cause. */
+  readonly keptShares: ReadonlyMap<string, number>;
   /** Since it started: answers by their kind, of refusals by the code; and messages that were not worth one. */
   readonly answers: ReadonlyMap<string, number>;
   readonly ignored: ReadonlyMap<HsmErrorCode, number>;
@@ -52,6 +55,7 @@ export interface NodeParts {
   readonly connection: NatsConnection;
   readonly directory: Pick<KeyDirectory, "active">;
   readonly guard: Pick<HistoryGuard, "breach" | "rooms" | "isWriteOnce">;
+  readonly custody: Pick<Custody, "keptCounts">;
   readonly pool: Pick<SigningPool, "waiting" | "signed" | "signing">;
   readonly journal: Pick<Journal, "last">;
   readonly outbox: Pick<NodeOutbox, "published" | "isStuck" | "writing" | "publishing">;
@@ -72,6 +76,7 @@ export function figuresOf(parts: NodeParts): NodeFigures {
     signed: pool.signed,
     activeKeys: active.length,
     epochs: epochsOf(active),
+    keptShares: parts.custody.keptCounts,
     answers: handler.answers.all,
     ignored: ignored.total.all,
     unpublished: (journal.last?.n ?? 0) - outbox.published,

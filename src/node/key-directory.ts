@@ -12,6 +12,7 @@ import { isRedealStep } from "../keys/redeal-life.js";
 import { isRefreshStep } from "../keys/refresh-life.js";
 import type { ThresholdKey } from "../scheme/index.js";
 import type { SignedMessage, StoredMessage, verifyMessage } from "../streams/envelope.js";
+import type { NodeSettings } from "../streams/erasures.js";
 import type { KeyEvent } from "../streams/keys.js";
 import { readKeyEvent } from "../streams/open.js";
 import { parseSubject, streamNames } from "../streams/subjects.js";
@@ -115,6 +116,7 @@ export class KeyDirectory {
   /** Hashes of what this node has journaled in this life, or had not published before. */
   readonly #journaled = new Set<string>();
   #isWhole = false;
+  #ownSettings: NodeSettings | undefined;
   #lastOwn: StoredMessage | undefined;
   #last: StoredMessage | undefined;
 
@@ -123,6 +125,10 @@ export class KeyDirectory {
     this.#lives = new KeyLives(options.cluster, {
       verify: options.verify,
       needs: (type, node) => ofAll.has(type) || (ofOneself.has(type) && node === options.node),
+      onRejudged: (record) => {
+        this.#update(record);
+        for (const entry of this.#entriesOf(record)) options.onChange(entry);
+      },
     });
   }
 
@@ -136,6 +142,15 @@ export class KeyDirectory {
     return wanted === undefined ? undefined : this.#entries.get(wanted.hash);
   }
 
+  entryOf(dealing: string): KeyEntry | undefined {
+    return this.#entries.get(dealing);
+  }
+
+  /** What this node last announced, on the stream or in its journal. */
+  get ownSettings(): NodeSettings | undefined {
+    return this.#ownSettings;
+  }
+
   /** One for each dealing of each key. */
   get entries(): Iterable<KeyEntry> {
     return this.#entries.values();
@@ -145,7 +160,7 @@ export class KeyDirectory {
     return this.#lives.all();
   }
 
-  /** Whether this node has said so of the wish with this hash. */
+  /** Whether this node has published this step for the redeal request, or the cause of erasure, with this hash. */
   hasTaken(step: KeyEvent["type"], hash: string): boolean {
     return this.#steps.has(`${hash} ${step}`);
   }
@@ -196,6 +211,10 @@ export class KeyDirectory {
     if ("party" in event) this.#entries.get(event.proposal)?.said.add(wordOf(event));
     else if (isRedealStep(event) && "node" in event) {
       this.#steps.add(`${event.proposal} ${event.type}`);
+    } else if (event.type === "erasure-scheduled" || event.type === "closed") {
+      this.#steps.add(`${event.id} ${event.type}`);
+    } else if (event.type === "node-settings" && event.n > (this.#ownSettings?.n ?? -1)) {
+      this.#ownSettings = event;
     }
   }
 
@@ -210,13 +229,15 @@ export class KeyDirectory {
     if (isOwn) this.#lastOwn = message;
     if (isOwn && this.#isWhole && !this.#journaled.has(message.hash)) onCopy?.(event);
     const { record } = this.#lives.take(event, message.hash);
+    if (isOwn) this.#remember(event);
+    if (record === undefined) return;
     const changed = this.#update(record);
     if (event.type === "proposed" && !record.isAuthorised) {
       this.#ignore("ERR_UNKNOWN_SENDER", `${event.client} has no token ${event.token}`);
     }
-    if (isOwn) this.#remember(event);
-    // Another party's word gives this node nothing to do, unless it was the last one that a dealing waited for.
-    const isForAll = isOwn || !("node" in event);
+    // Another party's word gives this node nothing to do, unless it may have settled a dealing.
+    const isSettling = "party" in event && wordOf(event) === "confirmed";
+    const isForAll = isOwn || isSettling || !("node" in event);
     for (const entry of isForAll ? this.#entriesOf(record) : changed) onChange(entry);
     if (isRedealStep(event)) onRedeal?.(record);
     if (isRefreshStep(event)) onRefresh?.(record);
@@ -258,6 +279,8 @@ export class KeyDirectory {
 const ofAll: ReadonlySet<string> = new Set<KeyEvent["type"]>([
   "accepted",
   "rejected",
+  "erased",
+  "node-settings",
   "redeal-approved",
   "redeal-vetoed",
   "redeal-released",
@@ -274,7 +297,8 @@ const ofAll: ReadonlySet<string> = new Set<KeyEvent["type"]>([
   "refreshed-erased",
 ]);
 const ofOneself: ReadonlySet<string> = new Set<KeyEvent["type"]>([
-  "erased",
+  "erasure-scheduled",
+  "closed",
   "zone-known",
   "redeal-seen",
 ]);

@@ -36,6 +36,12 @@ export interface ShareBinding {
   readonly proposal: string;
 }
 
+/** A file in the store. That of a first dealing has no hash in its name. */
+export interface StoredShare {
+  readonly key: string;
+  readonly proposal: string | undefined;
+}
+
 type Dealt = Pick<ShareBinding, "key" | "epoch" | "proposal">;
 
 export class KeyStore {
@@ -99,16 +105,37 @@ export class KeyStore {
     return [...this.#present].flatMap((name) => shareFile.exec(name)?.[1] ?? []);
   }
 
-  /** Those of later dealings than the keys' first ones. */
-  get later(): readonly Pick<ShareBinding, "key" | "proposal">[] {
+  get shares(): readonly StoredShare[] {
     return [...this.#present].flatMap((name) => {
       const [, key, proposal] = shareFile.exec(name) ?? [];
-      return key === undefined || proposal === undefined ? [] : [{ key, proposal }];
+      return key === undefined ? [] : [{ key, proposal }];
     });
   }
 
+  hasShareOf(key: string): boolean {
+    for (const name of this.#present) if (name.startsWith(key)) return true;
+    return false;
+  }
+
+  /** Whether a file has this dealing's name. All proposals of one key id share the name of the first dealing. */
   has(share: Dealt): boolean {
     return this.#present.has(nameOf(share));
+  }
+
+  /** As `has`, but the file of a first dealing must also open under this binding. */
+  async holds(binding: ShareBinding): Promise<boolean> {
+    if (binding.epoch > 0 || !this.has(binding)) return this.has(binding);
+    try {
+      (await this.load(binding)).fill(0);
+      return true;
+    } catch (error) {
+      if (!(error instanceof HsmError)) throw error;
+      const bytes = await readIfPresent(this.#path(binding));
+      // Zeros remain when the node is killed between overwriting and removing a file.
+      if (bytes === undefined || bytes.every((byte) => byte === 0)) await this.erase(binding);
+      else if (error.code !== "ERR_INVALID_KEY_SHARE") throw error;
+      return false;
+    }
   }
 
   /** Stores a share durably and atomically. `share` is secret; the caller erases it. */
@@ -160,8 +187,8 @@ export class KeyStore {
 
   /** Overwrites and removes the share of a dealing. Does nothing when there is none. */
   async erase(share: Dealt): Promise<void> {
-    this.#present.delete(nameOf(share));
     await eraseFile(this.#path(share));
+    this.#present.delete(nameOf(share));
   }
 
   #path(share: Dealt): string {

@@ -3,6 +3,7 @@ import { describeError, HsmError, PieceError } from "../errors.js";
 import type { Logger } from "../log.js";
 import { formatVersion } from "../streams/fields.js";
 import type { Word } from "../keys/dealing.js";
+import type { ErasureClosed, ErasureScheduled, NodeSettings } from "../streams/erasures.js";
 import type { RedealEvent } from "../streams/redeals.js";
 import type { RefreshedRejected, RefreshEvent } from "../streams/refreshes.js";
 import { formatSubject, streamNames } from "../streams/subjects.js";
@@ -14,7 +15,7 @@ const longestReason = 400;
 export interface KeyVoiceOptions {
   readonly node: string;
   readonly outbox: NodeOutbox;
-  readonly directory: Pick<KeyDirectory, "hasSaid">;
+  readonly directory: Pick<KeyDirectory, "hasSaid" | "hasTaken">;
   readonly log: Logger;
   readonly now: () => number;
 }
@@ -29,7 +30,7 @@ type Said =
     >);
 /** What a node says of the wish to deal a key anew, or to refresh its shares. */
 type Step = Exclude<
-  Extract<RedealEvent | RefreshEvent, { node: string }>,
+  Extract<RedealEvent | RefreshEvent | NodeSettings, { node: string }>,
   { party: number }
 >["type"];
 
@@ -56,6 +57,15 @@ export class KeyVoice {
   /** The same, of the wish with this hash to deal a key anew, or to refresh its shares. */
   async take(step: Step, keyId: string, hash: string, more: object = {}): Promise<void> {
     await this.#speak(keyId, hash, { type: step, ...more });
+  }
+
+  /** Reports once that this node keeps shares of the key. */
+  async report(
+    { record }: KeyEntry,
+    event: Pick<ErasureScheduled, "type" | "id" | "seconds"> | Pick<ErasureClosed, "type" | "id">,
+  ): Promise<void> {
+    if (this.#options.directory.hasTaken(event.type, event.id)) return;
+    await this.#speak(record.keyId, record.hash, event);
   }
 
   async #speak(

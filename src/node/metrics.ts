@@ -85,6 +85,12 @@ function metricsOf(figures: NodeFigures): Metric[] {
       samples: labelled("epoch", figures.epochs),
     },
     {
+      name: "thsm_node_kept_shares",
+      type: "gauge",
+      help: "Shares that the node keeps although they do not sign, by the cause that thsm node erase shows.",
+      samples: labelled("cause", figures.keptShares),
+    },
+    {
       name: "thsm_stream_size_bytes",
       type: "gauge",
       help: "What a stream holds.",

@@ -1,6 +1,6 @@
 /**
  * @module The running node: everything put together, in the order in which it must come up. Nothing
- * is signed before THSM_KEY is read to its end and the shares of dead keys are erased.
+ * is signed before THSM_KEY is read to its end and the erasures that are due are done.
  */
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
@@ -23,6 +23,7 @@ import { Answers } from "./answers.js";
 import { connectUnlessStopped, persist, watchConnection, type BrokerOptions } from "./broker.js";
 import { Checkpoints } from "./checkpoints.js";
 import { Custody } from "./custody.js";
+import { ErasureState } from "./erasure-state.js";
 import { figuresOf, type NodeFigures } from "./figures.js";
 import { HistoryGuard, rememberedRequests } from "./history-guard.js";
 import { IgnoredMessages } from "./ignored.js";
@@ -37,6 +38,7 @@ import { Redeals } from "./redeals.js";
 import { Refreshes } from "./refreshes.js";
 import { RequestHandler } from "./request-handler.js";
 import { Rounds } from "./rounds.js";
+import { announceSettings } from "./settings-announcement.js";
 import { SigningKeys } from "./signing-keys.js";
 import { SigningPool } from "./signing-pool.js";
 import { reconcile } from "./reconcile.js";
@@ -264,6 +266,8 @@ interface Signer {
   readonly redeals: Redeals;
   readonly refreshes: Refreshes;
   readonly handler: RequestHandler;
+  /** Announces the node's settings, once, when the history is intact. */
+  readonly announce: () => Promise<void>;
 }
 
 /** Who takes key shares into custody, deals them anew, and signs with them. */
@@ -283,6 +287,13 @@ async function makeSigner(
   const { directory, ignored } = history;
   const rounds = new Rounds({ node, boot, key, cluster, connection, ignored });
   const shared = { ...history, node, cluster, store, outbox, log, now, clockToleranceMs };
+  const destroyDelaySeconds = Math.ceil(config.destroyDelayDays * 86_400);
+  let announcing: Promise<void> | undefined;
+  const announce = async (): Promise<void> => {
+    if (!history.guard.isIntact) return;
+    await (announcing ??= announceSettings({ ...shared, destroyDelaySeconds }));
+  };
+  await announce();
   const refreshes = new Refreshes({
     ...shared,
     key,
@@ -293,10 +304,14 @@ async function makeSigner(
   const custody = new Custody({
     ...shared,
     refreshes,
+    dataDir,
+    destroyDelaySeconds,
     active: await ActiveDealings.open(dataDir),
+    state: await ErasureState.open(dataDir),
     dealLifetimeMs: maxRequestLifetimeMs,
     dealt: (dealt) =>
       reader.last(streamNames.deals, formatSubject({ kind: "deal", node, key: dealt })),
+    onSuspended: (entry) => keys.unload(entry),
     onDead: async (dead) => {
       await keys.erase(dead);
       const { keyId } = dead.record;
@@ -319,7 +334,7 @@ async function makeSigner(
     requestsBefore,
     maxRequestLifetimeMs,
   });
-  return { boot, pool, rounds, custody, redeals, refreshes, handler };
+  return { boot, pool, rounds, custody, redeals, refreshes, handler, announce };
 }
 
 interface Parts extends Files, BusParts, History, Signer {
@@ -341,7 +356,8 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
   const timers = [
     setInterval(() => voice.beat(), beatMs),
     setInterval(() => void custody.lookForShares(), beatMs),
-    setInterval(() => custody.endOverdue(), beatMs),
+    setInterval(() => void custody.tick(), beatMs),
+    setInterval(() => void parts.announce().catch(logFailure), beatMs),
     setInterval(() => void redeals.tick(), beatMs),
     setInterval(() => refreshes.tick(), beatMs),
     setInterval(() => checkpoints.tick(), beatMs),

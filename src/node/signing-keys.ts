@@ -17,11 +17,13 @@ export class SigningKeys {
     this.#pool = pool;
   }
 
-  /** @throws HsmError `ERR_KEY_NOT_ACTIVE` from `erase` on, and what `KeyStore.load` throws */
+  /** @throws HsmError `ERR_KEY_NOT_ACTIVE` for a destroyed key and from `erase` on, and what `KeyStore.load` throws */
   async get(entry: KeyEntry): Promise<PoolKey> {
-    const { keyId, dealing } = entry.record;
+    const { keyId, dealing, state } = entry.record;
     const { hash } = dealing;
     if (this.#erased.has(hash)) throw new HsmError("ERR_KEY_NOT_ACTIVE", `key ${keyId} is erased`);
+    if (state === "destroyed")
+      throw new HsmError("ERR_KEY_NOT_ACTIVE", `key ${keyId} is destroyed`);
     let loaded = this.#loaded.get(hash);
     if (loaded === undefined) {
       loaded = this.#load(entry);
@@ -32,12 +34,17 @@ export class SigningKeys {
     return await loaded;
   }
 
-  /** Resolves when neither memory nor a thread holds the share. */
-  async erase({ record }: KeyEntry): Promise<void> {
-    const { hash } = record.dealing;
-    this.#erased.add(hash);
-    const loaded = await this.#loaded.get(hash)?.catch(() => undefined);
+  /** As `unload`, for good. */
+  async erase(entry: KeyEntry): Promise<void> {
+    this.#erased.add(entry.dealing.hash);
+    await this.unload(entry);
+  }
+
+  /** Resolves when neither memory nor a thread holds the share. A revived key is loaded again. */
+  async unload({ dealing: { hash } }: KeyEntry): Promise<void> {
+    const loading = this.#loaded.get(hash);
     this.#loaded.delete(hash);
+    const loaded = await loading?.catch(() => undefined);
     if (loaded !== undefined) await this.#pool.eraseKey(loaded);
   }
 

@@ -178,7 +178,8 @@ function common(
     .bytes(cka.END_DATE, empty)
     .bools(key.owner === undefined, cka.TOKEN)
     .bools(key.isImported !== true, cka.LOCAL)
-    .bools(true, cka.MODIFIABLE, cka.DESTROYABLE)
+    .bools(true, cka.MODIFIABLE)
+    .bools(key.isUndestroyable !== true, cka.DESTROYABLE)
     .bools(false, cka.DERIVE);
 }
 

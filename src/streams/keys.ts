@@ -8,6 +8,13 @@ import { Equals, Matches } from "class-validator";
 import { IsPartyList, IsRandomId, IsText, IsTime, MayBeAbsent } from "./fields.js";
 import { ClientEvent, PartyEvent, Proposal, ReadyEvent, RejectedEvent } from "./key-event.js";
 import { KeyBackedUp } from "./backups.js";
+import {
+  ErasureClosed,
+  ErasureScheduled,
+  KeyRevived,
+  KeyUndestroyable,
+  NodeSettings,
+} from "./erasures.js";
 import { redealEvents, type RedealEvent } from "./redeals.js";
 import { refreshEvents, type RefreshEvent } from "./refreshes.js";
 
@@ -88,7 +95,7 @@ export class KeyKept extends ClientEvent {
   @Equals("kept") readonly type = "kept";
 }
 
-/** The end of a key: takes effect at once, completes when absent nodes return. */
+/** The key stops signing at once. Each node erases its share after its deletion delay. See `reasonAfter`. */
 export class KeyDestroyed extends ClientEvent {
   @Equals("destroyed") readonly type = "destroyed";
   @MayBeAbsent() @IsText(400) readonly reason?: string;
@@ -115,6 +122,11 @@ export type KeyEvent =
   | KeyKept
   | KeyDestroyed
   | KeyErased
+  | KeyUndestroyable
+  | KeyRevived
+  | ErasureScheduled
+  | ErasureClosed
+  | NodeSettings
   | KeyBackedUp
   | RedealEvent
   | RefreshEvent;
@@ -137,6 +149,11 @@ export const keyEvents: {
   kept: KeyKept,
   destroyed: KeyDestroyed,
   erased: KeyErased,
+  undestroyable: KeyUndestroyable,
+  revived: KeyRevived,
+  "erasure-scheduled": ErasureScheduled,
+  closed: ErasureClosed,
+  "node-settings": NodeSettings,
   "backed-up": KeyBackedUp,
   ...redealEvents,
   ...refreshEvents,

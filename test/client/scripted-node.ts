@@ -132,7 +132,7 @@ export class ScriptedNode {
       log: silentLogger,
       apply: (message) => {
         const change = this.#lives.apply(message);
-        if (change !== undefined) void this.#onKey(change.event.type, change.record);
+        if (change?.record !== undefined) void this.#onKey(change.event.type, change.record);
       },
     });
     this.#timer = setInterval(() => this.beat(), 500);

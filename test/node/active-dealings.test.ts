@@ -3,22 +3,16 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { silentLogger } from "../../src/log.js";
-import { ActiveDealings } from "../../src/node/active-dealings.js";
-import { Custody } from "../../src/node/custody.js";
-import { IgnoredMessages } from "../../src/node/ignored.js";
-import { Journal } from "../../src/node/journal.js";
-import { KeyDirectory } from "../../src/node/key-directory.js";
 import { KeyStore } from "../../src/node/key-store.js";
-import { NodeOutbox } from "../../src/node/outbox.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import { streamNames } from "../../src/streams/subjects.js";
 import { examples } from "../streams/examples.js";
 import { timeFromNow } from "../support/ids.js";
 import { numbersOf, testKey } from "../support/keys.js";
+import { startCustody } from "./custody-rig.js";
 import { memoryCluster, storedMessage, type MemberName } from "./memory-cluster.js";
 
-const { cluster, keys } = memoryCluster();
+const { keys } = memoryCluster();
 const hourMs = 3_600_000;
 
 const say = (signer: MemberName, type: string, more: object): StoredMessage => {
@@ -49,53 +43,7 @@ describe("a share of a key that was active", () => {
 
   /** Whether n1 has its share still, when it has started so much later and read these messages. */
   async function keeps(messages: readonly StoredMessage[], laterMs: number): Promise<boolean> {
-    const log = silentLogger;
-    const ignored = new IgnoredMessages(log);
-    const told: { custody?: Custody } = {};
-    const directory = new KeyDirectory({
-      cluster,
-      node: "n1",
-      ignored,
-      onChange: (entry) => told.custody?.consider(entry),
-    });
-    for (const message of messages) directory.apply(message);
-    const own = { directory: join(dataDir, "journal"), key: keys.n1, cluster, log };
-    const journal = await Journal.open({ ...own, onFailure: () => undefined });
-    const outbox = new NodeOutbox({
-      journal,
-      publisher: {
-        publish(message) {
-          directory.apply({ ...message, seq: 1, time: timeFromNow() });
-          return Promise.resolve({ seq: 1 });
-        },
-      },
-      markerPath: join(dataDir, "published"),
-      published: 0,
-      log,
-    });
-    const store = await KeyStore.open(dataDir);
-    const custody = new Custody({
-      node: "n1",
-      cluster,
-      directory,
-      store,
-      active: await ActiveDealings.open(dataDir),
-      outbox,
-      ignored,
-      log,
-      clockToleranceMs: 0,
-      dealLifetimeMs: 120_000,
-      catchUp: () => Promise.resolve(),
-      dealt: () => Promise.resolve(undefined),
-      guard: { sure: () => Promise.resolve(), breach: undefined },
-      refreshes: { renew: () => Promise.resolve(undefined), forget: () => undefined },
-      onDead: () => Promise.resolve(),
-      now: () => Date.now() + laterMs,
-    });
-    told.custody = custody;
-    await custody.start();
-    await outbox.close();
-    await journal.close();
+    const { store } = await startCustody(dataDir, messages, { laterMs });
     return store.has(binding);
   }
 

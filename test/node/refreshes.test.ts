@@ -11,6 +11,7 @@ import { proposedNumbers, thresholdKeyOf } from "../../src/keys/group-key.js";
 import { silentLogger } from "../../src/log.js";
 import { ActiveDealings } from "../../src/node/active-dealings.js";
 import { Custody } from "../../src/node/custody.js";
+import { ErasureState } from "../../src/node/erasure-state.js";
 import { IgnoredMessages } from "../../src/node/ignored.js";
 import { Journal } from "../../src/node/journal.js";
 import { KeyDirectory } from "../../src/node/key-directory.js";
@@ -113,7 +114,12 @@ async function startNode(dataDir: string, options: NodeOptions = {}): Promise<No
     },
   } as unknown as NatsConnection;
   const { breach } = options;
-  const guard = { sure: () => Promise.resolve(), require: () => undefined, breach };
+  const guard = {
+    sure: () => Promise.resolve(),
+    require: () => undefined,
+    breach,
+    isIntact: breach === undefined,
+  };
   const disk = { store, outbox, guard };
   const shared = { node: "n1", cluster, directory, ...disk, ignored, log, now: Date.now };
   const refreshes = new Refreshes({
@@ -131,6 +137,11 @@ async function startNode(dataDir: string, options: NodeOptions = {}): Promise<No
     catchUp: () => Promise.resolve(),
     dealt: () => Promise.resolve(undefined),
     refreshes,
+    dataDir,
+    state: await ErasureState.open(dataDir),
+    destroyDelaySeconds: 0,
+    requireHistory: () => Promise.resolve(),
+    onSuspended: () => Promise.resolve(),
     onDead: () => Promise.resolve(),
   });
   told.custody = custody;

@@ -284,7 +284,12 @@ export class FakeClient implements HsmClient {
     this.#keys.splice(index, 1);
     this.#changed();
     const erased = ["a", "b", "c"];
-    return { keyId, threshold: 2, mayBeStolen: 1, erased, pending: [], beyondRecovery: true };
+    const none = { pending: [], scheduled: [], lost: [], isRevivable: false };
+    return { keyId, threshold: 2, mayBeStolen: 1, erased, ...none, beyondRecovery: true };
+  }
+
+  destroyedKeys(): Promise<never[]> {
+    return Promise.resolve([]);
   }
 
   async relabelKey(keyId: string, names: Names, { half }: RelabelOptions = {}): Promise<void> {

@@ -148,6 +148,24 @@ export const examples: Readonly<Record<string, Example>> = {
   },
   "let-go": { subject: keySubject, body: { ...byClient, type: "let-go", ends: time } },
   kept: { subject: keySubject, body: { ...byClient, type: "kept" } },
+  undestroyable: { subject: keySubject, body: { ...byClient, type: "undestroyable" } },
+  revived: { subject: keySubject, body: { ...byClient, type: "revived", after: hash } },
+  "erasure-scheduled": {
+    subject: keySubject,
+    body: { ...ofNode, type: "erasure-scheduled", id: hash, seconds: 604_800 },
+  },
+  closed: { subject: keySubject, body: { ...ofNode, type: "closed", id: hash } },
+  "node-settings": {
+    subject: `thsm.v1.key.${"0".repeat(32)}`,
+    body: {
+      ...ofNode,
+      type: "node-settings",
+      key: "0".repeat(32),
+      proposal: "0".repeat(64),
+      members: ["other/eve", "zones/alice", "zones/bob"],
+      destroyDelaySeconds: 604_800,
+    },
+  },
   "redeal-proposed": {
     subject: keySubject,
     body: {

@@ -14,13 +14,8 @@ import {
   type DealingRecord,
   type Word,
 } from "../../keys/dealing.js";
-import {
-  advanceKey,
-  dealingsOf,
-  isRefusal,
-  recordIn,
-  type KeyRecord,
-} from "../../keys/key-life.js";
+import { dealingsOf, isRefusal, recordIn, type KeyRecord } from "../../keys/key-life.js";
+import { KeyLives } from "../../keys/key-lives.js";
 import type { Proposal } from "../../streams/key-event.js";
 import type { KeyActivated, KeyEvent } from "../../streams/keys.js";
 import type { RedealtActivated } from "../../streams/redeals.js";
@@ -49,7 +44,7 @@ export interface AuditedKey {
 export class KeyHistory {
   readonly #cluster: Cluster;
   readonly #report: Reporter;
-  readonly #records = new Map<string, KeyRecord>();
+  readonly #lives: KeyLives;
   /** Those whose numbers a dealer can have made: by dealing, the hash of its proposal. */
   readonly #dealings = new Map<string, AuditedKey>();
   readonly #seen = new Set<string>();
@@ -57,6 +52,7 @@ export class KeyHistory {
   constructor(cluster: Cluster, report: Reporter) {
     this.#cluster = cluster;
     this.#report = report;
+    this.#lives = new KeyLives(cluster, { onRejudged: (record) => this.#updateDealings(record) });
   }
 
   get size(): number {
@@ -81,7 +77,7 @@ export class KeyHistory {
 
   /** What nodes and clients see. */
   record(key: string): KeyRecord | undefined {
-    return this.#records.get(key);
+    return this.#lives.get(key);
   }
 
   /** Every activation, with its key: whether the test signature is there, the signings tell. */
@@ -95,13 +91,14 @@ export class KeyHistory {
     return this.#cluster.mayUse(client, token);
   }
 
-  /** "repeat" for bytes that were stored before: they are no offence twice, but may count only now. */
+  /** "repeat" for bytes that were stored before: they are no offence twice, but a node's event may count only now. */
   add(event: Read<KeyEvent>): "new" | "repeat" {
     const { message, body } = event;
     const isRepeat = this.#seen.has(message.hash);
     this.#seen.add(message.hash);
     const before = this.record(body.key);
-    const after = advanceKey(this.#cluster, before, body, message.hash);
+    const after = this.#lives.judge(body, message.hash);
+    if (after === undefined) return isRepeat ? "repeat" : "new";
     const wrong = isRefusal(after) ? after.reason : this.#take(event, before, after);
     if (isRepeat) return "repeat";
     if (wrong !== undefined) {
@@ -123,17 +120,20 @@ export class KeyHistory {
     after: KeyRecord,
   ): string | undefined {
     const { body } = event;
-    this.#records.set(body.key, after);
-    for (const dealing of dealingsOf(after)) {
-      const known = this.#dealings.get(dealing.hash);
-      if (known !== undefined) known.dealing = dealing;
-    }
+    this.#updateDealings(after);
     if (before === undefined) return this.#register(after);
     if (isDealing(body) && after !== before) {
       return this.#register(dealt(after, event.message.hash)) ?? this.#inventionOf(before, body);
     }
     this.#remember(event);
     return oddAnswer(before, body);
+  }
+
+  #updateDealings(record: KeyRecord): void {
+    for (const dealing of dealingsOf(record)) {
+      const known = this.#dealings.get(dealing.hash);
+      if (known !== undefined) known.dealing = dealing;
+    }
   }
 
   /** Returns what is wrong with a proposal though it has the right shape. */
@@ -148,7 +148,7 @@ export class KeyHistory {
       erasedAt: new Map(),
       zoneKnownAt: new Map(),
     };
-    const records = this.#records;
+    const records = this.#lives;
     this.#dealings.set(dealing.hash, {
       dealing,
       key,

@@ -167,6 +167,24 @@ function saying(admitted: Admitted, names: TailContext): Saying {
     case "destroyed":
     case "erased":
       return { type, text: `key ${type}` };
+    case "revived":
+      return { type, text: "key revived: its destruction is cancelled" };
+    case "undestroyable":
+      return { type, text: "key is undestroyable: only node administrators erase its shares" };
+    case "erasure-scheduled": {
+      const when =
+        body.seconds === undefined
+          ? "its administrator erases them"
+          : `${body.seconds} s have passed`;
+      return { type, text: `keeps its shares until ${when}` };
+    }
+    case "closed":
+      return { type, text: "has cancelled the erasure of its shares" };
+    case "node-settings":
+      return {
+        type,
+        text: `runs with a deletion delay of ${body.destroyDelaySeconds} s and the clients ${body.members.join(",")}`,
+      };
     case "zone-known":
       return { type, text: "keeps to the key's zone" };
     case "redeal-proposed": {

@@ -50,6 +50,8 @@ export interface DevOptions {
   readonly onStep: (text: string) => void;
   /** For a longer history than the usual sizes hold. */
   readonly limits?: StreamLimits;
+  /** The deletion delay of a new cluster. Default: none. */
+  readonly destroyDelayDays?: number;
   /** The NATS port of a new cluster. Default: a free port. */
   readonly port?: number;
   /** Runs once the files of a new cluster exist, before any process starts. */
@@ -217,7 +219,7 @@ export async function startDaemon(
 }
 
 async function create(options: DevOptions, dir: string): Promise<void> {
-  const { parties, threshold, token, limits } = options;
+  const { parties, threshold, token, limits, destroyDelayDays = 0 } = options;
   const port = options.port ?? (await freePort());
   const socket = join(dir, "pkcs11d.sock");
   await fillDirectory(dir, async () => {
@@ -235,6 +237,7 @@ async function create(options: DevOptions, dir: string): Promise<void> {
       ...(limits === undefined ? {} : { natsBytes: sumOf(limits) }),
       memberDir: (part) => join(dir, folderOf(part)),
       dataDir: "data",
+      ...(destroyDelayDays === 0 ? {} : { destroyDelayDays }),
       socket,
       pinSource: "pin",
       tls: false,

@@ -2,6 +2,7 @@
 import { once } from "node:events";
 import type { Command } from "commander";
 import { print, say, type GlobalOptions } from "../context.js";
+import { destroyDelayOption } from "../parse.js";
 import { chooseThreshold, withParties, type PartiesFlags } from "../parties.js";
 import {
   bringUp,
@@ -18,6 +19,7 @@ const defaultDir = "./thsm-dev";
 interface UpFlags extends PartiesFlags {
   readonly dir: string;
   readonly token: string;
+  readonly destroyDelay: number;
   readonly detach?: boolean;
 }
 
@@ -33,17 +35,25 @@ export function addDevCommands(program: Command): void {
     .description("start NATS, the nodes and the PKCS#11 daemon; again: start what does not run")
     .option(...dirFlag)
     .option("--token <name>", "name of the token", "dns")
+    .addOption(destroyDelayOption(0))
     .option("--detach", "return when all is up, instead of staying until Ctrl-C")
     .addHelpText(
       "after",
       '\nPrints shell lines that tell programs where everything is:\n  eval "$(thsm dev up --detach)"',
     )
     .action(async (flags: UpFlags) => {
-      const { dir, parties, token } = flags;
+      const { dir, parties, token, destroyDelay: destroyDelayDays } = flags;
       const threshold = chooseThreshold(flags);
       let environment;
       try {
-        environment = await bringUp({ dir, parties, threshold, token, onStep: say });
+        environment = await bringUp({
+          dir,
+          parties,
+          threshold,
+          token,
+          destroyDelayDays,
+          onStep: say,
+        });
       } catch (error) {
         await takeDown(dir);
         throw error;

@@ -1,7 +1,9 @@
 /** @module What a client decides about a key, as signed events on THSM_KEY. */
 import { describeError } from "../../errors.js";
 import { signMessage } from "../../streams/envelope.js";
+import { reasonAfter } from "../../streams/erasures.js";
 import { formatVersion } from "../../streams/fields.js";
+import { later } from "../../keys/destruction.js";
 import type { KeyRecord } from "../../keys/key-life.js";
 import type { KeyEvent, KeyProposed } from "../../streams/keys.js";
 import type { KeyRedealt, RedealProposed } from "../../streams/redeals.js";
@@ -11,7 +13,7 @@ import { formatSubject, streamNames, type StreamName } from "../../streams/subje
 import type { Bus } from "../bus.js";
 
 /** A key, and the message that is decided on: its first proposal, or what was said of dealing it anew. */
-export type DecidedKey = Pick<KeyRecord, "keyId" | "hash">;
+export type DecidedKey = Pick<KeyRecord, "keyId" | "hash"> & Partial<Pick<KeyRecord, "keptAt">>;
 
 type Decided<T> = T extends unknown
   ? Omit<T, "version" | "key" | "client" | "proposal" | "time">
@@ -41,7 +43,7 @@ export async function publishSigned(
 export async function decide(
   bus: Bus,
   client: string,
-  { keyId, hash }: DecidedKey,
+  { keyId, hash, keptAt }: DecidedKey,
   event: Decision,
   options?: PublishLimits,
 ): Promise<void> {
@@ -51,9 +53,22 @@ export async function decide(
     client,
     proposal: hash,
     ...event,
-    time: new Date().toISOString(),
+    // A `let-go` counts only if it is not dated before the last `kept`, whatever the two clocks say.
+    time: later(event.type === "let-go" ? keptAt : undefined, new Date().toISOString()),
   };
   await publishSigned(bus, streamNames.keys, keySubject(keyId), body, options);
+}
+
+/** The destruction counts only if no other decision on the key's lifetime follows those that `record` shows. */
+export async function decideDestruction(
+  bus: Bus,
+  client: string,
+  record: KeyRecord,
+  why: string,
+  options?: PublishLimits,
+): Promise<void> {
+  const reason = reasonAfter(record.lastDecision, why);
+  await decide(bus, client, record, { type: "destroyed", reason }, options);
 }
 
 /** Tells the nodes to erase what they have of a key that will never be active. */

@@ -40,6 +40,8 @@ export async function dealKeyOut(
   const tell = (progress: KeygenProgress): void => options.onProgress?.(progress);
   const parties = cluster.parties.map(({ name }) => name);
 
+  const isUndestroyable = isMadeUndestroyable(bus, options);
+
   const tellOfPrimes = (done: number): void => {
     if ((options.algorithm ?? "rsa") === "rsa") tell({ step: "primes", done, total: 2 });
   };
@@ -54,6 +56,7 @@ export async function dealKeyOut(
     await bus.keys.catchUp();
     const record = await bus.keys.until(keyId, (one) => one, signal);
     const words = firstWords(options.publicNames, options.bond);
+    if (isUndestroyable) words.push({ type: "undestroyable" });
     await decideAll(bus, client, record, words, { signal });
     if (options.backup !== undefined) {
       backup = await backUp(context, record, options.backup, signal);
@@ -95,6 +98,18 @@ export async function testKey(
   } finally {
     await session.close();
   }
+}
+
+/** @throws HsmError `ERR_REFUSED_BY_POLICY`, `ERR_INVALID_ARGUMENT` */
+function isMadeUndestroyable(bus: Bus, { isUndestroyable = false, bond }: KeyWish): boolean {
+  const { nodesWithoutDelay: nodes } = bus.keys;
+  if (isUndestroyable !== true) return isUndestroyable !== false && !bond && nodes.length === 0;
+  if (bond) throw new HsmError("ERR_INVALID_ARGUMENT", "a session key cannot be undestroyable");
+  if (nodes.length === 0) return true;
+  throw new HsmError(
+    "ERR_REFUSED_BY_POLICY",
+    `an undestroyable key needs a deletion delay on every node: set destroyDelayDays in the node.toml of ${nodes.join(", ")}, and restart them`,
+  );
 }
 
 function activeOrOver(record: KeyRecord | undefined): KeyRecord | undefined {

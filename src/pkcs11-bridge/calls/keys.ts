@@ -48,7 +48,9 @@ export function keyCalls(
       application.log.info({ token, algorithm, ...size, decrypts }, "key generation started");
       const policy = policyOf(algorithm, decrypts);
       const wish = { token, label, id, ...size, operationId, policy, ...more };
-      generation = client.generateKey({ ...options, ...wish });
+      // Clusters without a deletion delay have always ignored the attribute.
+      const isUndestroyable = request.isUndestroyable && "if-possible";
+      generation = client.generateKey({ ...options, ...wish, isUndestroyable });
       generations.set(operation, generation);
       void report(generation, { token, ...size }, context).finally(() =>
         generations.delete(operation),

@@ -97,6 +97,9 @@ export function objectCalls(
       }
       const { key, half } = found;
       const { keyId } = key;
+      if (key.isUndestroyable === true) {
+        throw new CkrError(ckr.ACTION_PROHIBITED, "the key was generated as undestroyable");
+      }
       if (half === "public") {
         await client.removePublicHalf(keyId, options);
         application.log.info({ token, key: keyId }, "public half removed");

@@ -10,6 +10,7 @@
 #include "template.h"
 
 enum { ID_MAX = 255, LABEL_MAX = 255, DEFAULT_ID_SIZE = 20, OPERATION_SIZE = 16 };
+enum { FLAG_DECRYPTS = 1, FLAG_UNDESTROYABLE = 2 };
 
 /* What both templates together ask for. */
 struct wish {
@@ -18,6 +19,7 @@ struct wish {
   bool has_params;
   CK_ULONG bits;
   bool in_session;
+  bool is_undestroyable;
   enum { UNSAID, NO, YES } signs, decrypts;
   /* Of the private half, and of the public one; what only one of them is given both have. */
   struct names {
@@ -148,6 +150,10 @@ static CK_RV take_private(struct wish *wish, const CK_ATTRIBUTE *attribute)
     if (!attribute_bool(attribute, &value)) return CKR_ATTRIBUTE_VALUE_INVALID;
     wish->decrypts = value ? YES : NO;
     return CKR_OK;
+  case CKA_DESTROYABLE:
+    if (!attribute_bool(attribute, &value)) return CKR_ATTRIBUTE_VALUE_INVALID;
+    wish->is_undestroyable = !value;
+    return CKR_OK;
   case CKA_EXTRACTABLE:
   case CKA_ALWAYS_AUTHENTICATE:
   case CKA_WRAP_WITH_TRUSTED:
@@ -220,7 +226,9 @@ static bool write_wish(struct writer *body, const struct wish *wish, const char 
   else write_bytes(body, id, sizeof id);
   write_u16(body, (uint16_t)wish->bits);
   /* A key is for one of the two. Whoever asks for both, as Knot does for every key, wants to sign. */
-  write_u8(body, wish->decrypts == YES && wish->signs != YES);
+  bool decrypts = wish->decrypts == YES && wish->signs != YES;
+  bool is_undestroyable = wish->is_undestroyable && hello_offers(FEATURE_UNDESTROYABLE);
+  write_u8(body, (uint8_t)((decrypts ? FLAG_DECRYPTS : 0) | (is_undestroyable ? FLAG_UNDESTROYABLE : 0)));
   return !body->failed;
 }
 

@@ -6,6 +6,7 @@ import { Reader, Writer } from "./codec.js";
 export const protocolVersion = 2;
 /** What a daemon can beyond the first one of its protocol version: GENERATE-PAIR and END-SESSION, and keys on curves. */
 const pairs = 1;
+const undestroyableKeys = 8;
 const curves: Readonly<Partial<Record<KeyAlgorithm, number>>> = { p256: 2, ed25519: 4 };
 const magic: Buffer = Buffer.from("thsm-p11", "ascii");
 const maxProgramBytes = 64;
@@ -58,7 +59,10 @@ export function parseHello(payload: Uint8Array): Hello {
 
 /** The daemon's answer to a hello. `algorithms`: which keys it makes. */
 export function encodeWelcome(welcome: Welcome, algorithms: readonly KeyAlgorithm[] = []): Buffer {
-  const features = algorithms.reduce((bits, one) => bits | (curves[one] ?? 0), pairs);
+  const features = algorithms.reduce(
+    (bits, one) => bits | (curves[one] ?? 0),
+    pairs | undestroyableKeys,
+  );
   const writer = new Writer().fixed(magic).u16(protocolVersion).u32(features);
   return writer.u8(welcomes[welcome]).finish();
 }

@@ -1,4 +1,5 @@
 /** @module The protocol's calls: their numbers, and the bodies of their requests. */
+import { HsmError } from "../../errors.js";
 import type { KeyAlgorithm } from "../../client/index.js";
 import {
   readCurve,
@@ -69,6 +70,8 @@ export interface Requests {
     readonly modulusBits: number;
     /** A key for decryption and nothing else, in place of one that signs. */
     readonly decrypts: boolean;
+    /** The private template has CKA_DESTROYABLE = FALSE. */
+    readonly isUndestroyable: boolean;
   };
   /** As `generate`, for whoever wants more than one name, or a session key. */
   readonly "generate-pair": Requests["generate"] & {
@@ -205,8 +208,14 @@ function readWish(reader: Reader): Requests["generate"] {
     label: reader.bytes(),
     id: reader.bytes(),
     modulusBits: reader.u16(),
-    decrypts: reader.bool(),
+    ...readKeyFlags(reader),
   };
+}
+
+function readKeyFlags(reader: Reader): Pick<Requests["generate"], "decrypts" | "isUndestroyable"> {
+  const flags = reader.u8();
+  if (flags > 3) throw new HsmError("ERR_INVALID_MESSAGE", `${flags} has an unknown key flag`);
+  return { decrypts: (flags & 1) !== 0, isUndestroyable: (flags & 2) !== 0 };
 }
 
 function readPair(reader: Reader): Requests["generate-pair"] {

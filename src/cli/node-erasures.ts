@@ -1,0 +1,111 @@
+/** @module `thsm node erase` and `thsm node keep`: a node's administrator ends or cancels a deletion delay, without NATS. */
+import { createInterface } from "node:readline/promises";
+import { setTimeout as delay } from "node:timers/promises";
+import type { Command } from "commander";
+import { oneLine, quoted, readConfig } from "../client/index.js";
+import { HsmError } from "../errors.js";
+import { NodePlace } from "../identity/console.js";
+import {
+  ErasureConsole,
+  type ErasureCause,
+  type ErasureOrder,
+  type KeptShare,
+} from "../identity/erasure-console.js";
+import { print, say, type GlobalOptions } from "./context.js";
+
+const defaultConfig = "/etc/thsm/node.toml";
+/** The node looks every second. */
+const takenMs = 5000;
+
+const causes: Readonly<Record<ErasureCause, string>> = {
+  destroyed: "the key was destroyed",
+  restored: "the key was restored from a backup",
+  superseded: "the key signs with shares that were not made from this one",
+  contradicted: "it has signed, but THSM_KEY says that it never did: restore THSM_KEY first",
+  unrecorded: "THSM_KEY has no record of it: it may belong to a key that you still need",
+};
+
+export function addErasureCommands(node: Command, program: Command): void {
+  const run = async (action: ErasureOrder["action"], key?: string, yes = false): Promise<void> => {
+    const options = program.opts<GlobalOptions>();
+    const { dataDir } = await readConfig(NodePlace, options.config ?? defaultConfig, true);
+    const console = new ErasureConsole(dataDir);
+    const all = await console.shares();
+    if (key === undefined) {
+      const text = all.map(describe).join("\n") || "this node keeps no share that does not sign";
+      print(options, { shares: all }, text);
+      return;
+    }
+    const shares = all.filter((one) => one.key === key);
+    if (shares.length === 0) {
+      const text = `this node keeps no unused share of key ${quoted(key)}, and never erases a share that signs. thsm node ${action} lists the ids`;
+      throw new HsmError("ERR_UNKNOWN_KEY", text);
+    }
+    if (action === "erase" && !yes) await confirm(shares);
+    await console.order(key, { action, shares });
+    const endsMs = performance.now() + takenMs;
+    while ((await console.hasOrder(key)) && performance.now() < endsMs) await delay(100);
+    const isDone = !(await console.hasOrder(key));
+    const left = (await console.shares()).filter((one) => one.key === key);
+    const text = isDone
+      ? left.map(describe).join("\n") || `this node keeps no unused share of key ${key} any more`
+      : `the node has not answered; it will ${action} the shares as soon as it runs`;
+    print(options, { key, action, isDone, shares: left }, text);
+  };
+  const example = (command: string): string =>
+    `  runuser -u thsm-node -- thsm node ${command} --config ${defaultConfig}`;
+  node
+    .command("erase")
+    .description("on a node's own machine: list the shares that do not sign, or erase a key's now")
+    .argument("[key]", "the key's whole id; without it, the command lists the shares")
+    .option("--yes", "do not ask for confirmation")
+    .addHelpText(
+      "after",
+      `
+A node keeps the shares of a destroyed key for its destroyDelayDays. It keeps a share until you erase it if
+the key is undestroyable, or if THSM_KEY does not explain why the share is unused. An erasure is final.
+${example("erase KEYID")}`,
+    )
+    .action((key: string | undefined, { yes }: { yes?: boolean }) => run("erase", key, yes));
+  node
+    .command("keep")
+    .description(
+      "on a node's own machine: stop the deletion delay of a key, so that its shares stay",
+    )
+    .argument("[key]", "the key's whole id; without it, the command lists the shares")
+    .addHelpText(
+      "after",
+      `
+Use this if thsm key keep cannot reach this node, or if a key was destroyed or restored without your consent.
+The shares then stay until thsm node erase. To let a destroyed key sign again, run thsm key keep on a client.
+${example("keep KEYID")}`,
+    )
+    .action((key: string | undefined) => run("keep", key));
+}
+
+function describe({ key, label, epoch, publicKey, cause, secondsLeft }: KeptShare): string {
+  const names =
+    label === undefined
+      ? ""
+      : `  ${quoted(label)}, epoch ${epoch}, public key SHA-256 ${publicKey}`;
+  const fate =
+    secondsLeft === undefined
+      ? "it stays until thsm node erase"
+      : `it is erased after ${(secondsLeft / 3600).toFixed(1)} more hours`;
+  return `${oneLine(key + names)}\n    ${causes[cause]}; ${fate}`;
+}
+
+/** @throws HsmError `ERR_ABORTED`, `ERR_INVALID_ARGUMENT` */
+async function confirm(shares: readonly KeptShare[]): Promise<void> {
+  say(shares.map(describe).join("\n"));
+  if (!process.stdin.isTTY) {
+    throw new HsmError("ERR_INVALID_ARGUMENT", "nothing was erased: confirm with --yes");
+  }
+  const terminal = createInterface({ input: process.stdin, output: process.stderr });
+  try {
+    const answer = await terminal.question('Erase these shares permanently? Type "yes": ');
+    if (answer.trim() !== "yes") throw new HsmError("ERR_ABORTED", "nothing was erased");
+  } finally {
+    terminal.close();
+  }
+}

@@ -1,0 +1,118 @@
+/** @module The rules for destroying a key, for the time in which its nodes keep their shares, and for reviving it. */
+import {
+  decisionBefore,
+  type ErasureClosed,
+  type ErasureScheduled,
+  type KeyRevived,
+} from "../streams/erasures.js";
+import type { KeyDestroyed } from "../streams/keys.js";
+import type { DealingRecord } from "./dealing.js";
+import type { KeyRecord } from "./key-life.js";
+import { fallBack } from "./redeal-life.js";
+import { baseless, conflict, stranger, type KeyRefusal } from "./refusal.js";
+
+/** A node reports that it keeps shares for which it has a cause of erasure. */
+export interface Retention {
+  readonly node: string;
+  /** Hash of a `destroyed` event, or of the dealing that was replaced. */
+  readonly id: string;
+  /** By the node's clock. */
+  readonly time: string;
+  /** Undefined if only the node's administrator erases them. */
+  readonly seconds: number | undefined;
+  /** The node's disk records that this cause never erases a share. */
+  readonly isClosed: boolean;
+}
+
+export function destroy(
+  before: KeyRecord,
+  event: KeyDestroyed,
+  hash: string,
+): KeyRecord | KeyRefusal {
+  const { state, others, redeals, refreshes, lastDecision } = before;
+  if (state === "destroyed") return before;
+  if (state !== "active") return conflict(`the key is ${state}`);
+  // Its sender had not seen a later decision, such as `kept`. That is a race and no offence.
+  if ((decisionBefore(event) ?? lastDecision) !== lastDecision) return before;
+  const ended = <T extends { readonly end: string | undefined }>(one: T): T =>
+    one.end === undefined ? { ...one, end: "the key was destroyed" } : one;
+  return {
+    ...before,
+    state: "destroyed",
+    lastDecision: hash,
+    destructions: [...before.destructions, hash],
+    others: others.map((one) => (one.state === "proposed" ? { ...one, state: "abandoned" } : one)),
+    redeals: redeals.map(ended),
+    refreshes: refreshes.map(ended),
+  };
+}
+
+export function revive(before: KeyRecord, event: KeyRevived, hash: string): KeyRecord | KeyRefusal {
+  if (!before.destructions.includes(event.after)) return baseless();
+  // Two clients may revive a key at once.
+  if (before.state !== "destroyed" || event.after !== before.lastDecision) return before;
+  return (
+    revived({ ...before, lastDecision: hash, keptAt: later(before.keptAt, event.time) }) ??
+    conflict("too few of its shares are left")
+  );
+}
+
+/** The destroyed key as it would be after its revival. Undefined if too few shares are left. */
+export function revived(before: KeyRecord): KeyRecord | undefined {
+  const active: KeyRecord = {
+    ...before,
+    state: "active",
+    isPublicRemoved: false,
+    // With these, clients would destroy it again within seconds.
+    owner: undefined,
+    letGo: new Set(),
+    ends: undefined,
+    dealing: withoutErased(before.dealing),
+    others: before.others.map(withoutErased),
+  };
+  const after = hasQuorum(active.dealing) ? active : fallBack(active);
+  return hasQuorum(after.dealing) ? after : undefined;
+}
+
+/** The `destroyed` events that a revival has cancelled. */
+export function cancelledDestructions({ state, destructions }: KeyRecord): readonly string[] {
+  return state === "destroyed" ? destructions.slice(0, -1) : destructions;
+}
+
+export function retain(
+  before: KeyRecord,
+  event: ErasureScheduled | ErasureClosed,
+): KeyRecord | KeyRefusal {
+  const { node, id, time } = event;
+  const dealings = [before.dealing, ...before.others];
+  const isKnown = before.destructions.includes(id) || dealings.some(({ hash }) => hash === id);
+  if (event.proposal !== before.hash || !isKnown) return baseless();
+  if (!dealings.some(({ parties }) => parties.includes(node))) {
+    return stranger(`${node} has no share of this key`);
+  }
+  const isClosed = event.type === "closed";
+  const known = retentionOf(before, node, id);
+  if (known !== undefined && (known.isClosed || !isClosed)) return before;
+  const seconds = isClosed ? undefined : event.seconds;
+  const others = before.retentions.filter((one) => one !== known);
+  return { ...before, retentions: [...others, { node, id, time, seconds, isClosed }] };
+}
+
+export function retentionOf(record: KeyRecord, node: string, id: string): Retention | undefined {
+  return record.retentions.find((one) => one.node === node && one.id === id);
+}
+
+/** Of two times in RFC 3339. */
+export function later(one: string | undefined, other: string): string {
+  return one !== undefined && Date.parse(one) > Date.parse(other) ? one : other;
+}
+
+function withoutErased(dealing: DealingRecord): DealingRecord {
+  const { state, holders, erased } = dealing;
+  if (state !== "active" || erased.size === 0) return dealing;
+  return { ...dealing, holders: holders.filter((party) => !erased.has(party)) };
+}
+
+function hasQuorum({ holders, threshold }: DealingRecord): boolean {
+  return holders.length >= threshold;
+}

@@ -1,0 +1,121 @@
+/** @module The real custody code of node n1 on a real directory, with a stream and a monotonic clock that the test controls. */
+import { join } from "node:path";
+import { HsmError } from "../../src/errors.js";
+import { silentLogger } from "../../src/log.js";
+import { ActiveDealings } from "../../src/node/active-dealings.js";
+import { Custody } from "../../src/node/custody.js";
+import { ErasureState } from "../../src/node/erasure-state.js";
+import { IgnoredMessages } from "../../src/node/ignored.js";
+import { KeyDirectory } from "../../src/node/key-directory.js";
+import { KeyStore } from "../../src/node/key-store.js";
+import type { NodeOutbox } from "../../src/node/outbox.js";
+import type { StoredMessage } from "../../src/streams/envelope.js";
+import type { StreamName } from "../../src/streams/subjects.js";
+import { memoryCluster, storedMessage } from "./memory-cluster.js";
+
+const { cluster, keys } = memoryCluster();
+let chain = 100;
+
+export interface RigOptions {
+  /** How far the wall clock is ahead. */
+  readonly laterMs?: number;
+  readonly destroyDelaySeconds?: number;
+  readonly isIntact?: boolean;
+}
+
+export interface CustodyRig {
+  readonly custody: Custody;
+  readonly store: KeyStore;
+  readonly published: Record<string, unknown>[];
+  /** On the stream, but not delivered until the node reads it to its end. */
+  readonly unread: StoredMessage[];
+  readonly link: { isIntact: boolean; isConnected: boolean };
+  hear(...messages: StoredMessage[]): Promise<void>;
+  /** Advances the monotonic clock, with a tick after each step. */
+  pass(ms: number, stepMs?: number): Promise<void>;
+}
+
+/** `onPublish` runs while the node waits for its journal. */
+export async function startCustody(
+  dataDir: string,
+  messages: readonly StoredMessage[],
+  { laterMs = 0, destroyDelaySeconds = 0, isIntact = true }: RigOptions = {},
+  onPublish: (type: unknown, hear: (message: StoredMessage) => void) => void = () => undefined,
+): Promise<CustodyRig> {
+  const log = silentLogger;
+  const ignored = new IgnoredMessages(log);
+  const started: Custody[] = [];
+  const directory = new KeyDirectory({
+    cluster,
+    node: "n1",
+    ignored,
+    onChange: (entry) => started[0]?.consider(entry),
+  });
+  for (const message of messages) directory.apply(message);
+  const published: Record<string, unknown>[] = [];
+  const unread: StoredMessage[] = [];
+  const link = { isIntact, isConnected: true };
+  const say = (stream: StreamName, subject: string, body: Record<string, unknown>): object => {
+    const place = { n: chain++, prev: "0".repeat(64) };
+    const message = storedMessage(keys.n1, stream, subject, { ...body, ...place });
+    published.push(body);
+    onPublish(body["type"], (one) => directory.apply(one));
+    directory.apply(message);
+    return Promise.resolve({ entry: { message } });
+  };
+  let monotonicMs = 0;
+  const store = await KeyStore.open(dataDir);
+  const custody = new Custody({
+    node: "n1",
+    cluster,
+    directory,
+    store,
+    dataDir,
+    active: await ActiveDealings.open(dataDir),
+    state: await ErasureState.open(dataDir),
+    outbox: { say } as unknown as NodeOutbox,
+    ignored,
+    log,
+    destroyDelaySeconds,
+    clockToleranceMs: 0,
+    dealLifetimeMs: 120_000,
+    catchUp: () => {
+      if (!link.isConnected) return Promise.reject(new HsmError("ERR_BROKER_UNREACHABLE", "down"));
+      for (const message of unread.splice(0)) directory.apply(message);
+      return Promise.resolve();
+    },
+    requireHistory: () => Promise.resolve(),
+    dealt: () => Promise.resolve(undefined),
+    guard: link,
+    refreshes: { renew: () => Promise.resolve(undefined), forget: () => undefined },
+    onSuspended: () => Promise.resolve(),
+    onDead: () => Promise.resolve(),
+    now: () => Date.now() + laterMs,
+    monotonic: () => monotonicMs,
+  });
+  started.push(custody);
+  await custody.start();
+  await custody.idle();
+  return {
+    custody,
+    store,
+    published,
+    unread,
+    link,
+    async hear(...more) {
+      for (const message of more) directory.apply(message);
+      await custody.idle();
+    },
+    async pass(ms, stepMs = 60_000) {
+      for (let left = ms; left > 0; left -= stepMs) {
+        monotonicMs += Math.min(left, stepMs);
+        await custody.tick();
+        await custody.idle();
+      }
+    },
+  };
+}
+
+export function sharePath(dataDir: string, key: string): string {
+  return join(dataDir, "keys", `${key}.share`);
+}
