@@ -64,9 +64,18 @@ async function refresh(program: Command, wanted: string[], flags: RefreshFlags):
         `left out, as thsm key redeal renews them: ${others.map(({ label }) => label).join(", ")}`,
       );
     }
+    const imported = known.filter(
+      ({ algorithm, isImported }) => algorithm === "rsa" && isImported === true,
+    );
+    if (imported.length > 0) {
+      const labels = imported.map(({ label }) => label).join(", ");
+      say(
+        `imported RSA keys are refreshed only if you name them (docs/threat-model.md): ${labels}`,
+      );
+    }
     const keys =
       all === true
-        ? known.filter((one) => !others.includes(one))
+        ? known.filter((one) => !others.includes(one) && !imported.includes(one))
         : await Promise.all(wanted.map((one) => chooseKey(client, token, one)));
     const due = keys.filter(({ dealtAt }) => Date.parse(dealtAt) <= Date.now() - olderThan * dayMs);
     if (due.length === 0) {

@@ -8,6 +8,7 @@ import type { Command } from "commander";
 import { oneLine, quoted } from "../client/index.js";
 import { HsmError } from "../errors.js";
 import {
+  approvalFingerprint,
   OperatorConsole,
   type ConsoleState,
   type ShownRedeal,
@@ -25,26 +26,43 @@ export function addConsoleCommands(node: Command, program: Command): void {
   node
     .command("approve")
     .description("on a node's own machine: show who wants keys dealt anew, and give its shares")
-    .option("--yes <hashes...>", "approve these wishes without asking, by their whole hashes")
+    .option(
+      "--fingerprint <text>",
+      "approve without asking: the fingerprint that the requester reads to you",
+    )
+    .option(
+      "--yes <hashes...>",
+      "approve without asking: whole hashes, copied from the requester's screen",
+    )
     .addHelpText(
       "after",
       `
 Run it as the node's user, with the node's configuration:
   runuser -u thsm-node -- thsm node approve --config ${defaultConfig}
-Whoever gets k operators to approve nodes of his own has the key. So compare the identity of each node that comes with
-what this command shows on that node itself, and ask who it was that wished it.`,
+Warning: anyone who gets k node administrators to approve a request obtains its keys. Call the requester on a number that
+you already know, and type the fingerprint that they read from their screen. This command does not show it. Never take
+the hashes for --yes from this command's own list. Compare the identity of each new node with what this command shows on
+that node.`,
     )
-    .action(async ({ yes }: { yes?: string[] }) => {
+    .action(async ({ yes, fingerprint }: { yes?: string[]; fingerprint?: string }) => {
       const options = program.opts<GlobalOptions>();
       const console = await openConsole();
       const state = await console.state();
-      if (yes !== undefined) {
+      if (yes !== undefined && fingerprint !== undefined) {
+        throw new HsmError("ERR_INVALID_ARGUMENT", "give either --fingerprint or --yes");
+      } else if (fingerprint !== undefined) {
+        await decide(options, console, state, coveredBy(fingerprint, state), "approve");
+      } else if (yes !== undefined) {
         await decide(options, console, state, yes, "approve");
       } else if (options.json === true || !process.stdin.isTTY) {
-        print(options, state, [headOf(state), ...changesOf(state).map(describe)].join("\n\n"));
+        print(
+          options,
+          state,
+          [headOf(state), ...changesOf(state.redeals).map(describe)].join("\n\n"),
+        );
       } else {
         say(headOf(state));
-        for (const change of changesOf(state)) await ask(options, console, state, change);
+        for (const run of runsOf(state.redeals)) await ask(options, console, state, run);
       }
     });
   node
@@ -67,8 +85,38 @@ function headOf({ node, fingerprint, redeals }: ConsoleState): string {
   return [`node ${node}, identity ${fingerprint}`, ...(count === "" ? [] : [count])].join("\n");
 }
 
-/** Wishes of one run differ in nothing but their keys: they are one question. */
-function changesOf({ redeals }: ConsoleState): ShownRedeal[][] {
+/** The requests that may come from one command. Only the fingerprint shows that they do. */
+function runsOf(redeals: readonly ShownRedeal[]): ShownRedeal[][] {
+  const runs = new Map<string, ShownRedeal[]>();
+  for (const one of redeals) {
+    const name = JSON.stringify([one.client, one.reason]);
+    runs.set(name, [...(runs.get(name) ?? []), one]);
+  }
+  return [...runs.values()];
+}
+
+function awaitingApproval(run: readonly ShownRedeal[], node: string): string[] {
+  return run
+    .filter(({ approved, isRestore }) => isRestore !== true && !approved.includes(node))
+    .map(({ hash }) => hash);
+}
+
+/** The hashes of the requests that the fingerprint identifies. @throws HsmError `ERR_INVALID_ARGUMENT` */
+function coveredBy(fingerprint: string, { node, redeals }: ConsoleState): string[] {
+  const bare = (text: string): string => text.toLowerCase().replaceAll(/[\s:-]/g, "");
+  const covered = runsOf(redeals)
+    .map((run) => awaitingApproval(run, node))
+    .find((hashes) => hashes.length > 0 && bare(approvalFingerprint(hashes)) === bare(fingerprint));
+  if (covered !== undefined) return covered;
+  throw new HsmError(
+    "ERR_INVALID_ARGUMENT",
+    `nothing was approved: that is not the fingerprint of the requests on node ${node}. Ask for the newest one on the` +
+      " requester's screen. If it differs too, someone else may be using the client's identity: do not approve",
+  );
+}
+
+/** Requests that differ only in their keys are described together. */
+function changesOf(redeals: readonly ShownRedeal[]): ShownRedeal[][] {
   const changes = new Map<string, ShownRedeal[]>();
   for (const one of redeals) {
     const { client, reason, token, threshold, nextThreshold, holders, next, lost } = one;
@@ -85,6 +133,7 @@ function changesOf({ redeals }: ConsoleState): ShownRedeal[][] {
       one.custodians,
       one.opening,
       one.isRestore,
+      one.clients,
     ]);
     changes.set(name, [...(changes.get(name) ?? []), one]);
   }
@@ -95,7 +144,7 @@ function describe(change: readonly ShownRedeal[]): string {
   const [first] = change;
   if (first === undefined) return "";
   const { client, reason, token, expires, holders, next, fingerprints, lost, needed } = first;
-  const { custodians = [], opening, isRestore = false } = first;
+  const { custodians = [], clients, opening, isRestore = false } = first;
   const comes = next.flatMap((node, index) =>
     holders.includes(node) ? [] : [`comes      ${node}, identity ${fingerprints[index]}`],
   );
@@ -116,6 +165,7 @@ function describe(change: readonly ShownRedeal[]): string {
       : [
           `approve    ${needed} of ${holders.join(", ")}; so far ${approved.join(", ") || "nobody"}`,
         ]),
+    ...(clients === undefined ? [] : [`CLIENTS    ${clients.join(", ")} may sign from then on`]),
     ...custodians.map((one) => `custodian  ${one}`),
     ...(isRestore || opening === undefined
       ? []
@@ -131,23 +181,36 @@ async function ask(
   options: GlobalOptions,
   console: OperatorConsole,
   state: ConsoleState,
-  change: readonly ShownRedeal[],
+  run: readonly ShownRedeal[],
 ): Promise<void> {
-  say(`\n${describe(change)}`);
-  if (change.some(({ isRestore }) => isRestore === true)) return;
-  if (change.every(({ approved }) => approved.includes(state.node))) {
+  for (const change of changesOf(run)) say(`\n${describe(change)}`);
+  const asked = run.filter(({ isRestore }) => isRestore !== true);
+  if (asked.length === 0) return;
+  if (awaitingApproval(asked, state.node).length === 0) {
     say(`node ${state.node} has approved it`);
     return;
   }
   const terminal = createInterface({ input: process.stdin, output: process.stderr });
   try {
-    const answer = await terminal.question(
-      `Give the shares of node ${state.node} for that? "yes", "reject" to end it for all, anything else to leave it: `,
-    );
-    const verdict = ({ yes: "approve", reject: "reject" } as const)[answer.trim()];
-    const hashes = change.map(({ hash }) => hash);
-    if (verdict === undefined) say("left as it is");
-    else await decide(options, console, state, hashes, verdict);
+    const question =
+      `To give the shares of node ${state.node}, type the fingerprint that the requester reads to you.\n` +
+      'Type "reject" to cancel the request for all nodes, or nothing to leave it: ';
+    const answer = (await terminal.question(question)).trim();
+    if (answer === "") say("left as it is");
+    else if (answer === "reject") {
+      await decide(
+        options,
+        console,
+        state,
+        asked.map(({ hash }) => hash),
+        "reject",
+      );
+    } else {
+      // Other administrators may have completed some requests while this one was typing.
+      const now = await console.state();
+      const seen = now.redeals.filter(({ hash }) => asked.some((one) => one.hash === hash));
+      await decide(options, console, now, coveredBy(answer, { ...now, redeals: seen }), "approve");
+    }
   } finally {
     terminal.close();
   }
@@ -167,6 +230,12 @@ async function decide(
       "ERR_INVALID_ARGUMENT",
       `node ${node} shows no wish ${unknown}: give the whole hash, as thsm node approve shows it`,
     );
+  }
+  const keys = redeals.filter(({ hash }) => hashes.includes(hash)).map(({ key }) => key);
+  const twice = keys.find((key, index) => keys.indexOf(key) !== index);
+  if (verdict === "approve" && twice !== undefined) {
+    const text = `nothing was approved: two of these requests are for key ${twice}, and each would obtain it. Ask the requester which one is theirs`;
+    throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   for (const hash of hashes) await console.say(hash, verdict);
   const isTaken = async (): Promise<boolean> => {

@@ -35,6 +35,7 @@ export interface RedealFlags {
 
 interface KeyRedealFlags extends RedealFlags, BackupFlags {
   readonly all?: boolean;
+  readonly client?: readonly string[];
   readonly nodes?: readonly string[];
   readonly lost: readonly string[];
 }
@@ -42,7 +43,8 @@ interface KeyRedealFlags extends RedealFlags, BackupFlags {
 const howItGoes = `
 The operators of the nodes that hold a key now have to approve, k of them, each on the node's own console with
   thsm node approve --config /etc/thsm/node.toml
-and all of them when fewer nodes shall sign than now. Then a process on this machine puts the key together, deals it,
+and all of them when fewer nodes shall sign than now. Read them the fingerprint that this command shows: they must type it.
+Then a process on this machine puts the key together, deals it,
 and ends. Signing goes on all the while, and the public key stays. Ctrl-C ends it; nothing has changed then.`;
 
 export function addKeyRedeal(key: Command, program: Command): void {
@@ -54,6 +56,11 @@ export function addKeyRedeal(key: Command, program: Command): void {
       )
       .argument("[keys...]", "labels, ids, or beginnings of ids")
       .option("--all", "all keys of the token, or of all this client's tokens")
+      .option(
+        "--client <name>",
+        "only this client may sign from then on (repeatable); all holders must approve",
+        (name: string, before: readonly string[] = []) => [...before, name],
+      )
       .option(
         "--nodes <names>",
         "who shall hold them, as n1,n2,n3 (default: all nodes)",
@@ -89,7 +96,9 @@ That custodians can open a key, all its holders have to approve.
             : await Promise.all(wanted.map((one) => chooseKey(client, flags.token, one)));
         const all = await servingNodes(program);
         const nodes = flags.nodes ?? all;
-        return keys.map(({ keyId }) => ({ keyId, nodes, ...thresholdIn(flags) }));
+        const clients = flags.client === undefined ? {} : { clients: [...new Set(flags.client)] };
+        const terms = { nodes, ...thresholdIn(flags), ...clients };
+        return keys.map(({ keyId }) => Object.assign({ keyId }, terms));
       };
       await redeal(program, flags, wishesOf, backup);
     });
@@ -168,7 +177,7 @@ export async function showRedeal(
   program: Command,
   deal: (
     client: HsmClient,
-    run: Pick<RedealOptions, "signal" | "onProgress">,
+    run: Pick<RedealOptions, "signal" | "onProgress" | "onFingerprint">,
   ) => Promise<readonly RedealResult[]>,
 ): Promise<void> {
   const options = program.opts<GlobalOptions>();
@@ -179,6 +188,8 @@ export async function showRedeal(
     const results = await deal(client, {
       signal: untilInterrupted(),
       onProgress: (so) => say(lines(describeProgress(so, nameOf(so.keyId)))),
+      onFingerprint: ({ nodes, fingerprint }) =>
+        say(`fingerprint for the administrators of ${nodes.join(", ")}: ${fingerprint}`),
     });
     // Some may be new.
     labels = await labelsOf(client);
@@ -254,7 +265,7 @@ function describeResult(
   }
   if (formerly !== undefined) {
     return failure === undefined
-      ? `key ${name} is back as ${keyId}, with the same public key; it signs by ${holders}`
+      ? `key ${name} is back as ${keyId}, with the same public key; it signs by ${holders}. Its label and CKA_ID are those of the day of the backup`
       : `key ${name} did not come back: ${failure}`;
   }
   if (failure !== undefined) {

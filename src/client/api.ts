@@ -272,6 +272,14 @@ export interface RedealWish {
   readonly nodes: readonly string[];
   /** How many of them sign; default as now, or a majority where that is no choice for so many. */
   readonly threshold?: number;
+  /** The clients of the token that may sign from then on; default as now. All holders must approve a change. */
+  readonly clients?: readonly string[];
+}
+
+/** What the administrators of these nodes type to approve the requests that await them. */
+export interface ApprovalFingerprint {
+  readonly nodes: readonly string[];
+  readonly fingerprint: string;
 }
 
 export interface RedealOptions extends CallOptions {
@@ -287,6 +295,8 @@ export interface RedealOptions extends CallOptions {
   /** How long holders have to approve; default an hour. */
   readonly timeoutMs?: number;
   readonly onProgress?: (progress: RedealProgress) => void;
+  /** Called when the requests are published, and again when a node has fewer of them left to approve. */
+  readonly onFingerprint?: (approval: ApprovalFingerprint) => void;
 }
 
 /** What custodians are asked, as it went to a file. */

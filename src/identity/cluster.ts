@@ -105,15 +105,9 @@ class MemberEntry {
   readonly login!: string;
 }
 
+/** Also a client's entry. */
 export class NodeEntry extends MemberEntry {
-  @Setting("it never comes back: its old keys name it, new ones do not", "false")
-  @IsOptional()
-  @IsBoolean()
-  readonly retired?: boolean;
-}
-
-export class ClientEntry extends MemberEntry {
-  @Setting("it has no login and no token any more; its past decisions stay valid", "false")
+  @Setting("it never comes back: the history names it, but it gets no login, key or token", "false")
   @IsOptional()
   @IsBoolean()
   readonly retired?: boolean;
@@ -281,7 +275,7 @@ function at<T>(place: string, read: () => T): T {
 }
 
 function member(role: Role, entry: object): Member {
-  const type = role === "node" ? NodeEntry : role === "client" ? ClientEntry : MemberEntry;
+  const type = role === "node" || role === "client" ? NodeEntry : MemberEntry;
   const {
     name,
     identity,

@@ -47,6 +47,8 @@ export class ShownRedeal {
   /** Who opens the key together with others, by name and fingerprint, and how many it takes; absent without custodians. */
   @IsOptional() @IsString({ each: true }) readonly custodians?: string[];
   @IsOptional() @IsInt() readonly opening?: number;
+  /** The clients that may sign from then on. Absent if that does not change. */
+  @IsOptional() @IsString({ each: true }) readonly clients?: string[];
   /** It comes out of their backup: no holder is asked. */
   @IsOptional() @IsBoolean() readonly isRestore?: boolean;
 }
@@ -73,6 +75,15 @@ const verdictFile = /^[0-9a-f]{64}$/;
 /** Of an identity key in base64url: SHA-256 in groups. It begins with the key's id. */
 export function identityFingerprint(identity: string): string {
   return inGroups(createHash("sha256").update(fromBase64url(identity, "identity")).digest("hex"));
+}
+
+/**
+ * Identifies exactly these redeal requests, with the one-time keys that receive the shares. The requester reads it out,
+ * and the node's administrator types it.
+ */
+export function approvalFingerprint(hashes: readonly string[]): string {
+  const text = ["thsm/v1 approval", ...hashes.toSorted()].join("\0");
+  return inGroups(createHash("sha256").update(text).digest("hex"));
 }
 
 /** The console as its node has it. */

@@ -85,6 +85,8 @@ export interface KeyRecord {
   readonly dealing: DealingRecord;
   /** All others, by epoch: those before it, those that were given up, and one that is being dealt. */
   readonly others: readonly DealingRecord[];
+  /** The highest epoch that a client has claimed for a dealing without having the key. */
+  readonly claimedEpoch: number;
   /** Wishes to deal it anew, those that are over too. */
   readonly redeals: readonly RedealRecord[];
   /** Attempts to refresh its shares, those that are over too. */
@@ -201,6 +203,7 @@ function propose(members: Members, event: KeyProposed, hash: string): KeyRecord 
     retentions: [],
     dealing: newDealing(event, hash),
     others: [],
+    claimedEpoch: 0,
     redeals: [],
     refreshes: [],
     followers: new Set(),

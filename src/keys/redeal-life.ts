@@ -23,7 +23,7 @@ import type {
 } from "../streams/redeals.js";
 import type { KeyRefreshed } from "../streams/refreshes.js";
 import { guardFault, guardOf, isFinished, type BackupRecord, type Guard } from "./backups.js";
-import { ascending, newDealing, type DealingRecord } from "./dealing.js";
+import { ascending, newDealing, nodesWithShare, type DealingRecord } from "./dealing.js";
 import type { KeyRecord, Members } from "./key-life.js";
 import { baseless, conflict, stranger, type KeyRefusal } from "./refusal.js";
 
@@ -134,17 +134,22 @@ function propose(
   if (!isSharing || identities.length !== parties.length) {
     return conflict("threshold, parties and identities do not fit together");
   }
-  const other = lost.find((node) => !base.parties.includes(node) || parties.includes(node));
+  const sharing = [...base.parties, ...dealing.parties];
+  const other = lost.find((node) => !sharing.includes(node) || parties.includes(node));
   if (other !== undefined) return conflict(`${other} has no share to lose, or is to have another`);
   const { restores, guard } = custodyIn(wish);
   const fault = guard && guardFault(guard);
   if (fault !== undefined) return conflict(fault);
   // One that never went with a dealing that signed was perhaps never approved, or is somebody's own.
   const backup = backups.find((one) => one.hash === restores && isFinished(before, one));
-  if (restores !== undefined && (backup === undefined || guard !== undefined)) {
+  if (
+    restores !== undefined &&
+    (backup === undefined || guard !== undefined || clientsIn(wish) !== undefined)
+  ) {
     return conflict("it takes the key out of a backup that there is not, or makes another one");
   }
-  const isWeaker = threshold < base.threshold || guard !== undefined;
+  const isWeaker =
+    threshold < base.threshold || guard !== undefined || clientsIn(wish) !== undefined;
   const approvals = isWeaker ? base.holders.length : base.threshold;
   const redeal: RedealRecord = {
     hash,
@@ -157,12 +162,34 @@ function propose(
     vouched: new Set(),
     dealing: undefined,
     // Two may wish at once: the second one has not seen what the first one did.
-    end: base === dealing ? undefined : overtaken,
+    end:
+      base === dealing || (backup === undefined && canReplace(before, base, lost))
+        ? undefined
+        : overtaken,
   };
   return { ...before, redeals: [...redeals, redeal] };
 }
 
 const overtaken = "the key's shares were changed meanwhile";
+
+/** Whether an earlier dealing may be the base of a redeal: without the lost nodes it has a quorum, and the present one has none. */
+export function canReplace(
+  { dealing }: KeyRecord,
+  earlier: DealingRecord,
+  lost: readonly string[],
+): boolean {
+  const hasQuorum = (one: DealingRecord): boolean => {
+    const left = nodesWithShare(one).filter((node) => !lost.includes(node));
+    return left.length >= one.threshold;
+  };
+  const hasSigned = earlier.state === "active" || earlier.state === "retired";
+  return hasSigned && hasQuorum(earlier) && !hasQuorum(dealing);
+}
+
+/** The clients that may sign after the redeal. Undefined if they stay the same. */
+export function clientsIn(wish: Wish): string[] | undefined {
+  return wish.type === "redeal-wished" ? wish.clients : undefined;
+}
 
 /** What a wish has to do with custodians. */
 export function custodyIn(wish: Wish): { restores?: string; guard?: Guard } {
@@ -242,27 +269,40 @@ function deal(before: KeyRecord, event: KeyRedealt, hash: string): KeyRecord | K
   const { wish, released, backup, vouched, dealing, end } = redeal;
   if (event.client !== wish.client) return stranger(`only ${wish.client} deals it`);
   // Two may deal at once: the second one has not seen the first one's epoch.
-  if (dealing === hash || event.epoch < nextEpoch(before)) return before;
-  const fault = differenceOf(before, wish, event);
+  if (dealing === hash || event.epoch < firstFreeEpoch(before)) return before;
+  const fault = differenceOf(before, wish, event, clientsIn(wish));
   if (fault !== undefined) return conflict(fault);
   const next = newDealing(event, hash, wish.proposal, backup !== undefined);
+  const isBacked =
+    backup === undefined
+      ? released.size >= baseOf(before, wish).threshold
+      : vouched.size >= backup.opening;
+  if (end !== undefined && !isBacked) {
+    // Any client can publish this without an approval, so it must not take the epoch of an approved dealing.
+    if (dealing !== undefined || event.epoch < nextEpoch(before)) return before;
+    return after({ ...before, claimedEpoch: event.epoch }, redeal, { dealing: hash });
+  }
   if (end !== undefined) {
     // It was under way when the wish ended. What its parties say of it is no offence either.
     const others = [...before.others, { ...next, state: "abandoned" as const }];
     return dealing === undefined ? after({ ...before, others }, redeal, { dealing: hash }) : before;
   }
   if (dealing !== undefined) return conflict("it is dealt already");
-  if (backup === undefined && released.size < baseOf(before, wish).threshold) {
-    return conflict("it is not on record that enough holders gave their shares for it");
-  }
-  if (backup !== undefined && vouched.size < backup.opening) {
-    return conflict("it is not on record that enough custodians gave their parts for it");
+  if (!isBacked) {
+    const givers =
+      backup === undefined ? "holders gave their shares" : "custodians gave their parts";
+    return conflict(`it is not on record that enough ${givers} for it`);
   }
   return after({ ...before, others: [...before.others, next] }, redeal, { dealing: hash });
 }
 
-/** Which number the key's next dealing has. */
-export function nextEpoch({ dealing, others }: Pick<KeyRecord, "dealing" | "others">): number {
+/** The epoch that a client gives the key's next dealing. Releases up to 0.2.0 accept no other. */
+export function nextEpoch(record: KeyRecord): number {
+  return Math.max(firstFreeEpoch(record), record.claimedEpoch + 1);
+}
+
+/** The lowest epoch that the key's next dealing may have. */
+export function firstFreeEpoch({ dealing, others }: KeyRecord): number {
   return 1 + Math.max(...[dealing, ...others].map(({ epoch }) => epoch));
 }
 
@@ -289,11 +329,13 @@ export function differenceOf(
   before: KeyRecord,
   wish: Pick<DealingRecord, "threshold" | "parties">,
   event: KeyRedealt | KeyRefreshed,
+  clients?: readonly string[],
 ): string | undefined {
   const { epoch, threshold, parties, minimum, verificationKeys } = event;
-  const { proposal } = before;
+  const proposal =
+    clients === undefined ? before.proposal : Object.assign({}, before.proposal, { clients });
   const next = nextEpoch(before);
-  if (epoch !== next) return `its epoch is ${epoch}, and not ${next}`;
+  if (epoch > next) return `its epoch is ${epoch}, and not ${next}`;
   if (threshold !== wish.threshold || parties.join() !== wish.parties.join()) {
     return "its holders approved other parties, or another threshold";
   }

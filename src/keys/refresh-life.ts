@@ -18,7 +18,7 @@ import type {
 } from "../streams/refreshes.js";
 import { newDealing, type DealingRecord } from "./dealing.js";
 import type { KeyRecord } from "./key-life.js";
-import { differenceOf, nextEpoch, takeOver } from "./redeal-life.js";
+import { differenceOf, firstFreeEpoch, takeOver } from "./redeal-life.js";
 import { baseless, conflict, stranger, type KeyRefusal } from "./refusal.js";
 
 /** An attempt to refresh a key's shares, and how far it has come. */
@@ -173,7 +173,7 @@ function deal(
   const { wish, isDealt, dealing, end } = refresh;
   if (event.client !== wish.client) return stranger(`only ${wish.client} says so`);
   if (!isDealt) return conflict("not all dealers have committed themselves");
-  if (dealing === hash || event.epoch < nextEpoch(before)) return before;
+  if (dealing === hash || event.epoch < firstFreeEpoch(before)) return before;
   const fault = differenceOf(before, before.dealing, event);
   if (fault !== undefined) return conflict(fault);
   const next = newDealing(event, hash, wish.proposal);

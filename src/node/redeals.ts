@@ -14,6 +14,7 @@ import type { KeyRecord } from "../keys/key-life.js";
 import {
   askedHolders,
   baseOf,
+  clientsIn,
   custodyIn,
   holderNames,
   isExpired,
@@ -209,6 +210,7 @@ export class Redeals {
     { hash, wish, backup, needed, approved }: RedealRecord,
     base: DealingRecord,
   ): ShownRedeal {
+    const clients = clientsIn(wish);
     const guard = backup ?? custodyIn(wish).guard;
     const { key, client, reason, expires, threshold, parties, identities, lost = [] } = wish;
     return {
@@ -233,6 +235,7 @@ export class Redeals {
             custodians: guard.custodians.map((one) => `${one.name}, ${custodianFingerprint(one)}`),
             opening: guard.opening,
           }),
+      ...(clients === undefined ? {} : { clients }),
       ...(backup === undefined ? {} : { isRestore: true }),
     };
   }

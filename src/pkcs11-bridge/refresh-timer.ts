@@ -59,7 +59,9 @@ export class RefreshTimer {
     }
   }
 
-  #isDue({ keyId, algorithm, owner, dealtAt }: KeyInfo): boolean {
+  #isDue({ keyId, algorithm, owner, dealtAt, isImported }: KeyInfo): boolean {
+    // A compromised node that knows the primes of an imported RSA key could spoil its refresh and lose the key.
+    if (algorithm === "rsa" && isImported === true) return false;
     // Those are renewed by operators; a program's session key ends with the program.
     if (algorithm === "p256" || owner !== undefined || this.#closing.signal.aborted) return false;
     const isOld = Date.now() - Date.parse(dealtAt) >= this.#options.days * dayMs;

@@ -51,7 +51,7 @@ export class RedealProposed extends Wish {
   @Equals("redeal-proposed") readonly type = "redeal-proposed";
 }
 
-/** A wish that custodians have a part in: they get a backup of the key, or it comes out of one. Never both. */
+/** A request that gives custodians a backup, restores the key from one, or changes the key's clients. */
 export class RedealWished extends Wish {
   @Equals("redeal-wished") readonly type = "redeal-wished";
   /** Who shall be able to open the key, and how many together: all holders have to approve that. */
@@ -59,6 +59,8 @@ export class RedealWished extends Wish {
   /** Their public keys, in the same order. */
   @IsAbsentUnless("opening") @IsCustodianKeys() readonly custodianKeys?: string[];
   @IsAbsentUnless("custodians") @IsOpening() readonly opening?: number;
+  /** The clients that may sign from then on. All holders must approve that. Release 0.2.0 refuses the field. */
+  @MayBeAbsent() @IsNameList() readonly clients?: string[];
   /** SHA-256 of the backup that the key comes out of: its custodians are asked instead of the holders. */
   @MayBeAbsent() @IsMessageHash() readonly restores?: string;
 }

@@ -8,7 +8,7 @@ import { expect } from "chai";
 import { ProvisionerConfig } from "../../src/cli/provision.js";
 import { ClientConfig } from "../../src/client/config.js";
 import { MemberConfig } from "../../src/members/member.js";
-import { ClientEntry, ClusterFile, NodeEntry, TokenEntry } from "../../src/identity/cluster.js";
+import { ClusterFile, NodeEntry, TokenEntry } from "../../src/identity/cluster.js";
 import { NodeFile } from "../../src/node/config.js";
 import { DaemonConfig } from "../../src/pkcs11-bridge/config.js";
 import { settingsOf, type SettingText } from "../../src/setting.js";
@@ -27,7 +27,6 @@ const tables: Readonly<Record<string, () => readonly SettingText[]>> = {
   "provisioner.toml": () => settingsOf(ProvisionerConfig),
   "cluster.toml": () => settingsOf(ClusterFile),
   "cluster.toml, node": () => settingsOf(NodeEntry),
-  "cluster.toml, client": () => settingsOf(ClientEntry),
   "cluster.toml, token": () => settingsOf(TokenEntry),
   "pkcs11.conf": moduleSettings,
 };

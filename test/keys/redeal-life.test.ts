@@ -6,6 +6,8 @@ import { HsmError } from "../../src/errors.js";
 import { nodesWithShare } from "../../src/keys/dealing.js";
 import { dealingsOf, type KeyRecord } from "../../src/keys/key-life.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
+import { canReplace } from "../../src/keys/redeal-life.js";
+import { erasureOf } from "../../src/node/erasure-rule.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import { failure } from "../support/errors.js";
 import { examples } from "../streams/examples.js";
@@ -233,6 +235,78 @@ describe("a key that is dealt anew", () => {
       "1 abandoned",
       "2 active",
     ]);
+  });
+
+  it("loses no epoch to a client that claims one without any approval", () => {
+    const claim = course(first.hash, 1, [], ["n1", "n2", "n4"]);
+    const claimed = [claim.wish, byClient("redeal-ended", claim.wish.hash), claim.dealt];
+    const record = recordAfter(...made, ...claimed, ...next.whole);
+    expect(record.dealing).to.include({ epoch: 1, hash: next.dealt.hash });
+    // Release 0.2.0 counted the claim, so its histories continue with epoch 2.
+    const released = course(first.hash, 2, ["n1", "n3"], ["n1", "n3", "n4"]);
+    expect(recordAfter(...made, ...claimed, ...released.whole).dealing.epoch).to.equal(2);
+  });
+
+  it("starts from its old shares if too many new holders are lost before they confirm", () => {
+    const failed = course(first.hash, 1, ["n1", "n2"], ["n2", "n3"]);
+    const before = recordAfter(...made, ...failed.whole);
+    expect(canReplace(before, before.others[0]!, [])).to.equal(false);
+    const rescue = course(first.hash, 2, ["n1", "n2"], ["n1", "n2"], { lost: ["n3"] });
+    const record = recordAfter(...made, ...failed.whole, ...rescue.whole, ...rescue.confirmed);
+    expect(record.dealing).to.include({ epoch: 2, base: first.hash });
+    const erasures = record.others.map((dealing) => {
+      const shown = { record, dealing, party: 1 };
+      const unprotected = {
+        isUndestroyable: false,
+        isClosed: () => false,
+        lacksShareOf: () => false,
+      };
+      return erasureOf({ hash: dealing.hash, shown, wasActive: true, ...unprotected }).when;
+    });
+    // The new shares do not descend from those of the failed handover.
+    expect(erasures).to.deep.equal(["now", "by-administrator"]);
+  });
+
+  it("gets other clients only if all of its holders approve", async () => {
+    const { parties, identities } = JSON.parse(Buffer.from(next.wish.payload).toString()) as Record<
+      string,
+      unknown
+    >;
+    const none = {
+      custodians: undefined,
+      custodianKeys: undefined,
+      opening: undefined,
+      restores: undefined,
+      lost: undefined,
+    };
+    const terms = {
+      ...none,
+      parties,
+      identities,
+      threshold: 2,
+      expires: at(60_000),
+      clients: ["bob"],
+    };
+    const wish = byClient("redeal-wished", first.hash, "alice", terms);
+    const steps = (type: string, ...nodes: string[]): StoredMessage[] =>
+      nodes.map((node) => byNode(type, node, wish.hash));
+    const [release] = steps("redeal-released", "n1");
+    await refused("ERR_CONFLICT", [wish, ...steps("redeal-approved", "n1", "n2")], release!);
+    const given = [
+      wish,
+      ...steps("redeal-approved", "n1", "n2", "n3"),
+      ...steps("redeal-released", "n1", "n2"),
+    ];
+    const dealt = (clients: string[]): StoredMessage =>
+      say("alice", {
+        ...(JSON.parse(Buffer.from(next.dealt.payload).toString()) as object),
+        redeal: wish.hash,
+        clients,
+      });
+    await refused("ERR_CONFLICT", given, dealt(["alice", "bob"]));
+    expect(
+      recordAfter(...made, ...given, dealt(["bob"])).others[0]?.proposal.clients,
+    ).to.deep.equal(["bob"]);
   });
 
   it("is won by the first of two that are dealt at once", () => {

@@ -14,8 +14,9 @@ describe("the timer of refreshes", () => {
       { keyId: "young", algorithm: "rsa", dealtAt: daysAgo(6) },
       { keyId: "failing", algorithm: "ed25519", dealtAt: daysAgo(80) },
       { keyId: "ecdsa", algorithm: "p256", dealtAt: daysAgo(80) },
+      { keyId: "imported", algorithm: "rsa", dealtAt: daysAgo(80), isImported: true },
       { keyId: "session", algorithm: "rsa", dealtAt: daysAgo(80), owner: "a program" },
-    ] as KeyInfo[];
+    ] as unknown as KeyInfo[];
     const asked: string[] = [];
     let looks = 0;
     let running = 0;

@@ -111,6 +111,7 @@ const absent: Readonly<Record<string, readonly string[]>> = {
   relabelled: ["label", "id"],
   "redeal-proposed": ["lost"],
   "redeal-wished": ["lost", "restores"],
+  "erasure-scheduled": ["seconds"],
   redealt: ["expires"],
   refreshed: ["expires", "verificationRoot"],
   "refreshed-rejected": ["missing", "wrong"],
@@ -162,6 +163,7 @@ describe("messages", () => {
           for (const value of hostile) {
             if (free.has(field) && typeof value === "string" && value.length < 200) continue;
             if (value === "" && empty[name]?.includes(field) === true) continue;
+            if (field === "members" && JSON.stringify(value) === "[]") continue;
             await refused({ ...example.body, [field]: value });
           }
         }

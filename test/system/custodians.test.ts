@@ -231,6 +231,8 @@ describe("keys that custodians can open", function () {
       expect(code, text).to.equal(2);
       expect(text).to.contain("destroyed, and left as it is");
     }
+    const narrower = await cluster.thsm(...restore, "--as-new", "--nodes", "n1,n2", ...files);
+    expect(narrower.text).to.match(/gives shares to all nodes.*ERR_INVALID_ARGUMENT/);
     await answer([...restore, "--as-new", ...files], exchange);
     const now = await listed();
     for (const { label, modulus, keyId } of gone) {

@@ -13,6 +13,7 @@ import { fillDirectory } from "../../src/deployment/new-directory.js";
 import { initCluster, type InitFlags, type Initialised } from "../../src/cli/init.js";
 import { provisionCluster, type ProvisionOptions } from "../../src/cli/provision.js";
 import { readCluster } from "../../src/identity/cluster.js";
+import { readNodeConfig } from "../../src/node/config.js";
 import { describeError } from "../../src/errors.js";
 import { silentLogger } from "../../src/log.js";
 import { connectBus } from "../../src/streams/connection.js";
@@ -210,6 +211,21 @@ describe("thsm init and thsm provision", function () {
       token: [{ name: "other", clients: ["c1"] }],
     });
     expect(await conf()).to.include('listen: "10.0.0.5:4222"');
+  });
+
+  it("gives nodes a deletion delay of seven days, and retires a client", async () => {
+    await init({ parties: 3 });
+    expect((await readNodeConfig(at("n1", "node.toml"))).destroyDelayDays).to.equal(7);
+    const { login = "" } = (await readCluster(at("n1", "cluster.toml"))).find("client", "c1") ?? {};
+    const conf = (): Promise<string> => readFile(at("nats", "server.conf"), "utf8");
+    expect(await conf()).to.include(login);
+    await changeCluster([], { dir: at(), retire: ["c1"], token: [] });
+    const cluster = await readCluster(at("n1", "cluster.toml"));
+    expect(cluster.find("client", "c1")?.retired).to.equal(true);
+    expect(cluster.mayUse("c1", "dns")).to.equal(false);
+    expect(await conf()).to.not.include(login);
+    const back = { dir: at(), retire: [], token: [{ name: "dns", clients: ["c1"] }] };
+    expect(await failure(changeCluster([], back))).to.include("client c1 is retired");
   });
 
   it("leaves a directory that is not empty as it was", async () => {

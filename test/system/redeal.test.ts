@@ -82,7 +82,12 @@ describe("a key that outlives its nodes", function () {
     expect(mistyped.code).to.equal(2);
     expect(mistyped.text).to.contain("no key has a share on a node n0 (ERR_UNKNOWN_KEY)");
     await destroyNode(cluster, "n2");
-    const replacing = cluster.thsm("node", "replace", "n2", "n6", "--lost");
+    let screen = "";
+    const onScreen = (text: string): void => void (screen += text);
+    const replacing = cluster.thsmOnScreen(onScreen, "node", "replace", "n2", "n6", "--lost");
+    const fingerprint = (): string | undefined =>
+      /administrators of .*: ([0-9a-f ]{39})/.exec(screen)?.[1];
+    await until("the fingerprint is shown", () => fingerprint() !== undefined);
     for (const node of ["n1", "n3", "n4"]) {
       await shownAt(configOf(cluster, node), "n6 in place of n2");
       const console = ["--config", configOf(cluster, node), "node"];
@@ -94,7 +99,10 @@ describe("a key that outlives its nodes", function () {
       const [hash = ""] = hashes;
       const early = await cluster.thsm(...console, "approve", "--yes", hash.slice(0, 16));
       expect(early.text).to.match(/give the whole hash/);
-      const said = await cluster.thsm(...console, "approve", "--yes", ...hashes);
+      expect(asked.text).to.not.include(fingerprint());
+      const approval =
+        node === "n1" ? ["--yes", ...hashes] : ["--fingerprint", fingerprint() ?? ""];
+      const said = await cluster.thsm(...console, "approve", ...approval);
       expect(said.text).to.equal(`approved by node ${node}\n`);
     }
     const { code, text } = await replacing;

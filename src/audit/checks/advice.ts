@@ -182,4 +182,8 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
     "Do not use the key before it has signed something that you verified; ask its dealer.",
   ),
   AUDIT_KEY_EVENT_REPEATED: of("A step of a key's life that had been taken before.", nothing),
+  AUDIT_SHARES_RELEASED_UNUSED: of(
+    "Nodes gave a client enough shares to reconstruct a key, and the redeal was not completed.",
+    "Ask who ran the redeal and why it ended. If nobody did, treat the key as compromised.",
+  ),
 };

@@ -114,6 +114,7 @@ export const severities = {
   /** A key was activated without a recorded test signature. */
   AUDIT_KEY_UNTESTED: "finding",
   AUDIT_KEY_EVENT_REPEATED: "note",
+  AUDIT_SHARES_RELEASED_UNUSED: "note",
 } as const;
 
 export type FindingCode = keyof typeof severities;

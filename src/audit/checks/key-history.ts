@@ -16,6 +16,7 @@ import {
 } from "../../keys/dealing.js";
 import { dealingsOf, isRefusal, recordIn, type KeyRecord } from "../../keys/key-life.js";
 import { KeyLives } from "../../keys/key-lives.js";
+import { baseOf } from "../../keys/redeal-life.js";
 import type { Proposal } from "../../streams/key-event.js";
 import type { KeyActivated, KeyEvent } from "../../streams/keys.js";
 import type { RedealtActivated } from "../../streams/redeals.js";
@@ -100,6 +101,7 @@ export class KeyHistory {
     const after = this.#lives.judge(body, message.hash);
     if (after === undefined) return isRepeat ? "repeat" : "new";
     const wrong = isRefusal(after) ? after.reason : this.#take(event, before, after);
+    if (before !== undefined && !isRefusal(after)) this.#tellUnusedShares(event, before, after);
     if (isRepeat) return "repeat";
     if (wrong !== undefined) {
       this.#tell("AUDIT_KEY_EVENT_ILLEGAL", event, `which is not right: ${wrong}`);
@@ -127,6 +129,18 @@ export class KeyHistory {
     }
     this.#remember(event);
     return oddAnswer(before, body);
+  }
+
+  /** A requester who obtains the shares and never deals may have wanted only the key. */
+  #tellUnusedShares(event: Read<KeyEvent>, before: KeyRecord, after: KeyRecord): void {
+    if (before.redeals === after.redeals) return;
+    for (const [index, { end, released, dealing, wish }] of after.redeals.entries()) {
+      const hasEnded = end !== undefined && before.redeals[index]?.end === undefined;
+      if (!hasEnded || dealing === after.dealing.hash) continue;
+      if (released.size < baseOf(after, wish).threshold) continue;
+      const what = `which ended a redeal after ${[...released].join(", ")} had given their shares to client ${wish.client}`;
+      this.#tell("AUDIT_SHARES_RELEASED_UNUSED", event, what);
+    }
   }
 
   #updateDealings(record: KeyRecord): void {

@@ -194,7 +194,11 @@ function saying(admitted: Admitted, names: TailContext): Saying {
     case "redeal-wished": {
       const to = `${body.threshold} of ${body.parties.join(",")}`;
       const guard = guardOf(body);
-      const how = guard === undefined ? "out of a backup" : `and open to ${guardText(guard)}`;
+      const how = [
+        ...(body.restores === undefined ? [] : ["out of a backup"]),
+        ...(guard === undefined ? [] : [`and open to ${guardText(guard)}`]),
+        ...(body.clients === undefined ? [] : [`for the clients ${body.clients.join(",")}`]),
+      ].join(", ");
       return { type, text: `wishes the key dealt anew to ${to}, ${how}: ${body.reason}` };
     }
     case "redeal-vouched":

@@ -46,6 +46,7 @@ export async function bringBack(
   // Before anybody troubles his custodians.
   for (const backup of backups) {
     requireNew(context.bus, backup);
+    requireDefaultSharing(context, backup, options);
     const { backup: copy } = wishOf(context, backup, options);
     if (copy !== undefined) await requireBackup(copy);
   }
@@ -80,6 +81,25 @@ function requireNew({ keys }: Bus, { file }: OpenedBackup): void {
   if (known === undefined) return;
   const text = `key ${known.label} (${known.keyId}) is the one in the backup: it needs no restoring`;
   throw new HsmError("ERR_CONFLICT", text);
+}
+
+/** @throws HsmError `ERR_INVALID_ARGUMENT` for a choice of nodes or a threshold that a new key cannot have */
+function requireDefaultSharing(
+  context: RestoreContext,
+  backup: OpenedBackup,
+  options: RestoreOptions,
+): void {
+  const all = context.cluster.parties.map(({ name }) => name);
+  const { threshold: usual } = context.check(wishOf(context, backup, options));
+  const { nodes = all, lost = [], threshold = usual } = options;
+  const isAll =
+    nodes.toSorted().join() === all.toSorted().join() && !lost.some((node) => all.includes(node));
+  if (isAll && threshold === usual) return;
+  throw new HsmError(
+    "ERR_INVALID_ARGUMENT",
+    `--as-new gives shares to all nodes (${usual} of ${all.join(", ")}). To leave a node out, first retire it with` +
+      " thsm cluster change --retire. For another threshold, set threshold in client.toml",
+  );
 }
 
 /** It is on no stream, for no key there is dealt by it. Custodians see the same all the same. */

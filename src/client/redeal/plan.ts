@@ -4,8 +4,8 @@ import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { guardFields, type Guard } from "../../keys/backups.js";
 import { proposedNumbers, thresholdKeyOf } from "../../keys/group-key.js";
-import type { KeyRecord } from "../../keys/key-life.js";
-import { holderNames, nextEpoch, type Wish } from "../../keys/redeal-life.js";
+import { recordIn, type KeyRecord } from "../../keys/key-life.js";
+import { canReplace, holderNames, nextEpoch, type Wish } from "../../keys/redeal-life.js";
 import { isValidThreshold, schemeOf, type PublicRecord } from "../../scheme/index.js";
 import { formatVersion } from "../../streams/fields.js";
 import { RedealProposed, RedealWished } from "../../streams/redeals.js";
@@ -25,6 +25,7 @@ export interface Plan {
   /** Present holders that can give their shares, and how many it takes. */
   readonly able: readonly string[];
   readonly needed: number;
+  readonly clients?: readonly string[];
   /** Who shall be able to open the key without them. */
   readonly guard?: Guard;
   /** What the key comes out of, in place of shares. */
@@ -41,11 +42,18 @@ export interface OpenedBackup {
 /** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_UNSUPPORTED_MECHANISM` for what no node would approve */
 export function planOf(
   cluster: Cluster,
-  record: KeyRecord,
+  present: KeyRecord,
   wish: RedealWish,
   { lost: named = [], guard, backup }: Pick<RedealOptions, "lost"> & Pick<Plan, "guard" | "backup">,
 ): Plan {
-  const { nodes } = wish;
+  const { nodes, clients } = wish;
+  const isLost = (node: string): boolean =>
+    named.includes(node) || cluster.find("node", node)?.retired === true;
+  const gone = cluster.nodes.map(({ name }) => name).filter(isLost);
+  // After a failed handover or a forged restore, only an earlier dealing has enough shares.
+  const earlier = present.others.findLast((one) => canReplace(present, one, gone));
+  const record =
+    earlier === undefined || backup !== undefined ? present : recordIn(present, earlier);
   const { keyId, label, dealing, proposal } = record;
   const refuse = (text: string): never => {
     throw new HsmError("ERR_INVALID_ARGUMENT", `key ${label} (${keyId.slice(0, 8)}): ${text}`);
@@ -75,28 +83,37 @@ export function planOf(
   if (scheme.canDeal?.(thresholdKeyOf(proposal), nodes.length) === false) {
     refuse(`${nodes.length} nodes cannot sign with its public exponent: name fewer, or roll it`);
   }
+  const outsider = clients?.find((client) => !cluster.mayUse(client, proposal.token));
+  if (outsider !== undefined) refuse(`${outsider} is no client of token ${proposal.token}`);
   const holders = holderNames(dealing);
-  const isLost = (node: string): boolean =>
-    named.includes(node) || cluster.find("node", node)?.retired === true;
-  const lost = dealing.parties.filter((node) => isLost(node));
+  const lost = [...new Set([...dealing.parties, ...present.dealing.parties])].filter(isLost);
   const back = lost.find((node) => nodes.includes(node));
   if (back !== undefined) refuse(`${back} is lost, and cannot have a share again: leave it out`);
   const able = holders.filter((node) => !isLost(node));
-  const plan = { nodes, threshold, record, lost, able };
+  const plan = {
+    nodes,
+    threshold,
+    record,
+    lost,
+    able,
+    ...(clients === undefined ? {} : { clients }),
+  };
   if (backup !== undefined) return { ...plan, needed: 0, backup };
-  const isWeaker = threshold < dealing.threshold || guard !== undefined;
+  const isWeaker = threshold < dealing.threshold || guard !== undefined || clients !== undefined;
   const needed = isWeaker ? holders.length : dealing.threshold;
   if (able.length < dealing.threshold) {
     refuse(`${able.length} nodes have a share, and it takes ${dealing.threshold} to deal it anew`);
   }
   if (able.length < needed) {
     const [what, first] =
-      guard === undefined
-        ? [
-            `${threshold} nodes sign instead of ${dealing.threshold}`,
-            `with ${dealing.threshold} as now`,
-          ]
-        : ["custodians can open the key", "without custodians"];
+      clients !== undefined
+        ? ["other clients may sign", "without other clients"]
+        : guard === undefined
+          ? [
+              `${threshold} nodes sign instead of ${dealing.threshold}`,
+              `with ${dealing.threshold} as now`,
+            ]
+          : ["custodians can open the key", "without custodians"];
     refuse(
       `all ${holders.length} holders have to approve that ${what}, and ${lost.join(", ")} cannot: replace them first, ${first}`,
     );
@@ -108,7 +125,7 @@ export function planOf(
 export function wishBody(
   cluster: Cluster,
   client: string,
-  { nodes, threshold, record, lost, guard, backup }: Plan,
+  { nodes, threshold, record, lost, guard, backup, clients }: Plan,
   sealingKey: string,
   reason: string,
   lifetimeMs: number,
@@ -129,12 +146,13 @@ export function wishBody(
     time: new Date(now).toISOString(),
     expires: new Date(now + lifetimeMs).toISOString(),
   };
-  if (guard === undefined && backup === undefined) {
+  if (guard === undefined && backup === undefined && clients === undefined) {
     return validated(RedealProposed, body, "ERR_INVALID_ARGUMENT");
   }
   const custody = {
     type: "redeal-wished",
     ...(guard === undefined ? {} : guardFields(guard)),
+    ...(clients === undefined ? {} : { clients }),
     ...(backup === undefined ? {} : { restores: backupHash(backup.bytes) }),
   };
   return validated(RedealWished, { ...body, ...custody }, "ERR_INVALID_ARGUMENT");
@@ -143,7 +161,7 @@ export function wishBody(
 /** The body of `redealt`: the key as it is, with the numbers of its new shares. */
 export function redealtBody(
   client: string,
-  { nodes, threshold }: Plan,
+  { nodes, threshold, clients }: Plan,
   record: KeyRecord,
   redeal: string,
   dealt: PublicRecord,
@@ -157,6 +175,7 @@ export function redealtBody(
     verificationRoot: undefined,
     refresh: undefined,
     ...proposedNumbers(dealt),
+    ...(clients === undefined ? {} : { clients }),
     type: "redealt",
     redeal,
     epoch: nextEpoch(record),

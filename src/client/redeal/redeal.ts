@@ -27,6 +27,7 @@ import { testKey } from "../keygen/keygen.js";
 import { awaitReceipts, openReceipts } from "../receipts.js";
 import type { Session } from "../session.js";
 import { absenceOf, Exchange, type TakenPart } from "./exchange.js";
+import { fingerprintsOf } from "./fingerprints.js";
 import { GivenShares } from "./given-shares.js";
 import { planOf, redealtBody, wishBody, type OpenedBackup, type Plan } from "./plan.js";
 import { Redealer } from "./redealer.js";
@@ -111,6 +112,7 @@ class Run {
   /** Right ones that are not on record yet. */
   readonly #parts: TakenPart[] = [];
   readonly #remarks = new Set<string>();
+  readonly #fingerprints = new Set<string>();
 
   constructor(context: RedealContext, options: RunOptions, signal: AbortSignal) {
     this.#context = context;
@@ -223,6 +225,7 @@ class Run {
     const { isRehearsal = false } = this.#options;
     for (;;) {
       await this.#takeParts();
+      await this.#requireNoImpostor();
       for (const said of this.#open.values()) {
         const { shares, taken, enough, needed, backup } = said;
         const redeal = this.#redealOf(said.record.keyId, said.hash);
@@ -247,7 +250,40 @@ class Run {
         await this.#end(said, missing);
         return [said, missing];
       }
+      this.#showFingerprints();
       await this.#pause();
+    }
+  }
+
+  #showFingerprints(): void {
+    const requests = [...this.#open.values()].flatMap(({ hash, record, able, backup }) => {
+      const approved = this.#redealOf(record.keyId, hash)?.approved;
+      const awaited = able.filter((node) => approved?.has(node) !== true);
+      return backup === undefined ? [{ hash, awaited }] : [];
+    });
+    for (const approval of fingerprintsOf(requests)) {
+      if (this.#fingerprints.has(approval.fingerprint)) continue;
+      this.#fingerprints.add(approval.fingerprint);
+      this.#options.onFingerprint?.(approval);
+    }
+  }
+
+  /**
+   * Another process of this client ends this run's request before it publishes its own.
+   * @throws HsmError `ERR_CONFLICT` if a second request in this client's name is open beside one of this run
+   */
+  async #requireNoImpostor(): Promise<void> {
+    const { bus, client } = this.#context;
+    for (const { record, hash } of this.#open.values()) {
+      const open = (bus.keys.record(record.keyId)?.redeals ?? []).filter(
+        ({ wish, end }) => wish.client === client && end === undefined,
+      );
+      const other = open.find((one) => one.hash !== hash);
+      if (other === undefined || open.length < 2) continue;
+      const text = `another process has requested a redeal of key ${record.keyId} as client ${client}`;
+      await this.#end({ record, hash: other.hash }, text);
+      const advice = `If that was not you, the client is compromised: retire it with thsm cluster change --retire ${client}`;
+      throw new HsmError("ERR_CONFLICT", `${text}, so the redeal was cancelled. ${advice}`);
     }
   }
 

@@ -41,6 +41,14 @@ export async function restoreKeys(
     const backups = chosen.map(({ backup }) => backup);
     return await bringBack(context, backups, options, signal);
   }
+  const isMoved = chosen.some(
+    ({ record }) => (options.token ?? record?.proposal.token) !== record?.proposal.token,
+  );
+  if (isMoved || options.clients !== undefined) {
+    const text =
+      "a key that is on record keeps its token and clients: --token and --client need --as-new";
+    throw new HsmError("ERR_INVALID_ARGUMENT", text);
+  }
   const isLost = (node: string): boolean => options.lost?.includes(node) === true;
   const others = cluster.parties.map(({ name }) => name).filter((node) => !isLost(node));
   const wishes = chosen.map(({ backup, record }) => ({
@@ -99,7 +107,9 @@ function keyOf({ keys }: Bus, { bytes, file }: OpenedBackup): KeyRecord | undefi
   const found = records.find(({ state }) => state === "active") ?? records[0];
   const known = keys.record(file.key);
   if (found !== undefined || known?.state !== "active") return found;
-  const text = `backup ${hash.slice(0, 16)} of key ${known.label} is not on record: it is damaged, or somebody else's`;
+  const text =
+    `backup ${hash.slice(0, 16)} of key ${known.label} is not on record: it is damaged, or somebody else's, or newer than THSM_KEY. ` +
+    `If the NATS store was restored, run thsm cluster recover. If the nodes have lost key ${known.keyId}, destroy it and restore this file with --as-new`;
   throw new HsmError("ERR_CONFLICT", text);
 }
 

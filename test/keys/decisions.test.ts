@@ -1,0 +1,145 @@
+/** @module A client's decision on a key cannot be replayed, and keeps its meaning when the token's clients change. */
+import { expect } from "chai";
+import { resultOf } from "../../src/client/destroy.js";
+import type { KeyRecord } from "../../src/keys/key-life.js";
+import { KeyLives } from "../../src/keys/key-lives.js";
+import { HsmError } from "../../src/errors.js";
+import { signMessage, type StoredMessage } from "../../src/streams/envelope.js";
+import { reasonAfter } from "../../src/streams/erasures.js";
+import { examples } from "../streams/examples.js";
+import { cluster, keyOf, say } from "./members.js";
+
+const keyId = String(examples["proposed"]?.body["key"]);
+const start = Date.parse(String(examples["proposed"]?.body["time"]));
+const at = (ms: number): string => new Date(start + ms).toISOString();
+const proposed = say("alice", { ...examples["proposed"]?.body });
+const proposal = proposed.hash;
+const byClient = (type: string, client: string, more: object = {}): StoredMessage =>
+  say(client, { ...examples[type]?.body, proposal, client, ...more });
+const byNode = (type: string, party: number, more: object = { party }): StoredMessage =>
+  say(`n${party}`, { ...examples[type]?.body, proposal, node: `n${party}`, ...more });
+const accepted = [1, 2, 3].map((party) => byNode("accepted", party));
+const active = [proposed, ...accepted, byClient("activated", "alice")];
+
+/** The reader's cluster.toml always has alice and bob in the token. */
+function announce(nodes: readonly string[], n: number, ...clients: string[]): StoredMessage[] {
+  const { subject = "", body } = examples["node-settings"] ?? {};
+  const members = clients.map((client) => `zones/${client}`);
+  return nodes.map((node) => {
+    const message = signMessage(keyOf(node), "THSM_KEY", subject, { ...body, node, n, members });
+    return Object.assign(message, { seq: 0, time: at(0) });
+  });
+}
+const all = ["n1", "n2", "n3", "n4"];
+
+function after(...messages: readonly StoredMessage[]): KeyRecord {
+  const lives = new KeyLives(cluster);
+  for (const message of messages) {
+    try {
+      lives.apply(message);
+    } catch (error) {
+      if (!(error instanceof HsmError) || error.code === "ERR_INVALID_MESSAGE") throw error;
+    }
+  }
+  const record = lives.get(keyId);
+  if (record === undefined) throw new TypeError("no key");
+  return record;
+}
+
+describe("a decision on a key", () => {
+  const letGo = byClient("let-go", "bob");
+  const kept = byClient("kept", "alice");
+  const destroyed = byClient("destroyed", "bob");
+  const revived = byClient("revived", "alice", { after: destroyed.hash });
+
+  it("counts only where it first appears", () => {
+    expect(after(...active, letGo, kept, letGo).ends).to.equal(undefined);
+    expect(after(...active, destroyed, revived, destroyed).state).to.equal("active");
+    const [one, two] = ["one", "two"].map((label) => byClient("relabelled", "bob", { label }));
+    expect(after(...active, one!, two!, one!).label).to.equal("two");
+    // It was refused there, because the key was not active yet.
+    expect(after(proposed, destroyed, ...active.slice(1), destroyed).state).to.equal("active");
+  });
+
+  it("to destroy it counts only directly after the decision that it names", () => {
+    const due = byClient("destroyed", "bob", { reason: reasonAfter(letGo.hash, "it was let go") });
+    expect(after(...active, letGo, due).state).to.equal("destroyed");
+    expect(after(...active, letGo, kept, due).state).to.equal("active");
+    expect(after(...active, due).state).to.equal("active");
+  });
+
+  it("to let it go does not count if the broker has held it back beyond a later `kept`", () => {
+    const later = byClient("kept", "alice", { time: at(1000) });
+    expect(after(...active, later, letGo).ends).to.equal(undefined);
+    const again = byClient("let-go", "bob", { time: at(1000) });
+    expect([...after(...active, later, again).letGo]).to.deep.equal(["bob"]);
+  });
+
+  it("stays valid after its client has left the token, and later ones do not count", () => {
+    const before = [...announce(all, 1, "bob", "eve"), ...active, letGo, byClient("kept", "eve")];
+    const left = [...before, ...announce(all, 2, "bob")];
+    expect(after(...left).ends).to.equal(undefined);
+    expect(after(...left, byClient("destroyed", "eve")).state).to.equal("active");
+    // Anyone can store the earlier announcements again.
+    const replayed = [...left, ...announce(all, 1, "bob", "eve"), byClient("destroyed", "eve")];
+    expect(after(...replayed).state).to.equal("active");
+  });
+
+  it("of an outsider stays void after that client has joined the token", () => {
+    const joined = [
+      ...announce(all, 1, "alice"),
+      ...active,
+      destroyed,
+      ...announce(all, 2, "alice", "bob"),
+    ];
+    expect(after(...joined, destroyed).state).to.equal("active");
+    expect(after(...joined, byClient("destroyed", "bob", { time: at(1) })).state).to.equal(
+      "destroyed",
+    );
+  });
+
+  it("from before the upgrade is judged by the nodes' first announcements", () => {
+    const old = [...active, letGo, byClient("kept", "eve")];
+    expect(after(...old).ends).to.not.equal(undefined);
+    const upgraded = [...old, ...announce(all, 1, "bob", "eve"), ...announce(all, 2, "bob")];
+    expect(after(...upgraded).ends).to.equal(undefined);
+    expect(after(...active, destroyed, ...announce(all, 1, "alice")).state).to.equal("active");
+  });
+
+  it("needs k of the key's nodes to admit its client, and k to exclude it", () => {
+    const history = [...announce(all, 1, "alice"), ...active];
+    const by = (client: string, ...changes: StoredMessage[]): string =>
+      after(...history, ...changes, byClient("destroyed", client)).state;
+    expect(by("eve", ...announce(["n1", "n4"], 2, "eve"))).to.equal("active");
+    expect(by("eve", ...announce(["n1", "n2"], 2, "eve"))).to.equal("destroyed");
+    expect(by("alice", ...announce(["n1"], 2))).to.equal("destroyed");
+    expect(by("alice", ...announce(["n1", "n2"], 2))).to.equal("active");
+  });
+
+  it("to revive it restores the key without the reasons for its end", () => {
+    const record = after(...active, letGo, byClient("public-removed", "bob"), destroyed, revived);
+    expect(record).to.include({ state: "active", ends: undefined, isPublicRemoved: false });
+    expect(record.letGo.size).to.equal(0);
+    const outsider = byClient("revived", "eve", { after: destroyed.hash });
+    expect(after(...active, destroyed, outsider).state).to.equal("destroyed");
+  });
+
+  it("to revive it counts only the shares that are left, also if a receipt is late", () => {
+    const [first, second] = [byNode("erased", 1), byNode("erased", 2)];
+    expect(after(...active, destroyed, first, revived).dealing.holders).to.deep.equal([2, 3]);
+    expect(after(...active, destroyed, revived, first).dealing.holders).to.deep.equal([2, 3]);
+    expect(after(...active, destroyed, first, second, revived).state).to.equal("destroyed");
+  });
+
+  it("to destroy it reports until when k nodes keep their shares", () => {
+    const scheduled = [100, 300, 200].map((seconds, i) =>
+      byNode("erasure-scheduled", i + 1, { id: destroyed.hash, seconds }),
+    );
+    expect(resultOf(after(...active, destroyed, ...scheduled))).to.deep.include({
+      pending: ["n1", "n2", "n3"],
+      beyondRecovery: false,
+      isRevivable: true,
+      revivableUntil: at(200_000),
+    });
+  });
+});

@@ -1,0 +1,193 @@
+/** @module When a node erases a share: the deletion delay, revival, and histories that would make it erase too much. */
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { ErasureConsole } from "../../src/identity/erasure-console.js";
+import { KeyStore } from "../../src/node/key-store.js";
+import type { StoredMessage } from "../../src/streams/envelope.js";
+import { examples } from "../streams/examples.js";
+import { timeFromNow } from "../support/ids.js";
+import { numbersOf, testKey } from "../support/keys.js";
+import { sharePath, startCustody, type CustodyRig, type RigOptions } from "./custody-rig.js";
+import { memoryCluster, storedMessage, type MemberName } from "./memory-cluster.js";
+
+const { keys } = memoryCluster();
+const hourMs = 3_600_000;
+const delay = { destroyDelaySeconds: 3600 };
+const key = String(examples["proposed"]?.body["key"]);
+
+function say(signer: MemberName, type: string, more: object): StoredMessage {
+  const { subject = "", body = {} } = examples[type] ?? {};
+  const sender = "node" in body ? { node: signer } : { client: signer };
+  return storedMessage(keys[signer], "THSM_KEY", subject, { ...body, ...sender, ...more });
+}
+const terms = { ...numbersOf(testKey(1024)), time: timeFromNow(), expires: timeFromNow(60_000) };
+const proposed = say("alice", "proposed", terms);
+const { hash: proposal } = proposed;
+const nodes = ["n1", "n2", "n3"] as const;
+const accepted = nodes.map((node, i) => say(node, "accepted", { party: i + 1, proposal }));
+const activated = say("alice", "activated", { proposal, accepted: [1, 2, 3] });
+const active = [proposed, ...accepted, activated];
+const destroyed = say("bob", "destroyed", { proposal });
+const revived = say("alice", "revived", { proposal, after: destroyed.hash });
+const binding = { key, epoch: 0, party: 1, proposal };
+
+describe("the erasure of a share", () => {
+  let dataDir: string;
+  beforeEach(async () => {
+    dataDir = mkdtempSync(join(tmpdir(), "thsm-erasures-"));
+    await (await KeyStore.open(dataDir)).save(binding, new Uint8Array(100).fill(1));
+  });
+  afterEach(() => rmSync(dataDir, { recursive: true }));
+
+  const start = (messages: readonly StoredMessage[], options?: RigOptions): Promise<CustodyRig> =>
+    startCustody(dataDir, messages, options);
+  const typesOf = ({ published }: CustodyRig): unknown[] => published.map(({ type }) => type);
+  async function order(node: CustodyRig, action: "erase" | "keep"): Promise<void> {
+    const console = new ErasureConsole(dataDir);
+    await node.pass(1);
+    await console.order(key, { action, shares: await console.shares() });
+    await node.pass(1);
+  }
+
+  it("waits for the deletion delay, which continues after a restart", async () => {
+    const node = await start(active, delay);
+    await node.hear(destroyed);
+    expect(node.published).to.have.length(1);
+    expect(node.published[0]).to.include({
+      type: "erasure-scheduled",
+      id: destroyed.hash,
+      seconds: 3600,
+    });
+    await node.pass(hourMs / 2);
+    // A shorter setting does not shorten a delay that has started.
+    const again = await start([...active, destroyed]);
+    await again.pass(hourMs / 2 - 60_000);
+    expect(again.store.has(binding)).to.equal(true);
+    await again.pass(60_000);
+    expect(again.store.has(binding)).to.equal(false);
+    expect(typesOf(again).at(-1)).to.equal("erased");
+  });
+
+  it("counts no time while the node is cut off, doubts its history or is frozen, and ignores the wall clock", async () => {
+    const node = await start([...active, destroyed], { ...delay, laterMs: 1000 * hourMs });
+    node.link.isConnected = false;
+    await node.pass(2 * hourMs);
+    Object.assign(node.link, { isConnected: true, isIntact: false });
+    await node.pass(2 * hourMs);
+    node.link.isIntact = true;
+    await node.pass(2 * hourMs, 2 * hourMs);
+    expect(node.custody.kept).to.have.length(1);
+    expect(node.custody.kept[0]).to.include({ cause: "destroyed", secondsLeft: 3540 });
+  });
+
+  it("never follows a destruction that was revived, even if the store is rolled back to it", async () => {
+    const node = await start([...active, destroyed], delay);
+    await node.hear(revived);
+    expect(typesOf(node)).to.deep.equal(["erasure-scheduled", "closed"]);
+    expect(node.custody.kept).to.deep.equal([]);
+    const rolledBack = await start([...active, destroyed]);
+    await rolledBack.pass(2 * hourMs);
+    expect(rolledBack.store.has(binding)).to.equal(true);
+  });
+
+  it("starts its delay again if the destruction left the history meanwhile", async () => {
+    await (await start([...active, destroyed], delay)).pass(hourMs - 300_000);
+    await start(active, delay);
+    const node = await start([...active, destroyed], delay);
+    expect(node.custody.kept[0]?.secondsLeft).to.equal(3600);
+  });
+
+  it("follows a last look at the stream, which may show a revival", async () => {
+    const node = await start(active);
+    node.unread.push(revived);
+    await node.hear(destroyed);
+    await node.pass(60_000);
+    expect(node.store.has(binding)).to.equal(true);
+  });
+
+  it("waits while the history is in doubt, also without a delay", async () => {
+    const node = await start([...active, destroyed], { isIntact: false });
+    await node.pass(60_000);
+    expect(node.store.has(binding)).to.equal(true);
+    node.link.isIntact = true;
+    await node.pass(1000);
+    expect(node.store.has(binding)).to.equal(false);
+  });
+
+  it("is left to the administrator for an undestroyable key, even if the broker later hides that", async () => {
+    const marked = [proposed, say("alice", "undestroyable", { proposal }), ...accepted, activated];
+    await start(marked, delay);
+    const node = await start([...active, destroyed], delay);
+    await node.pass(2 * hourMs);
+    expect(node.store.has(binding)).to.equal(true);
+    node.link.isConnected = false;
+    await order(node, "erase");
+    expect(node.store.has(binding)).to.equal(false);
+    expect(typesOf(node)).to.deep.equal(["erasure-scheduled", "erased"]);
+  });
+
+  it("is cancelled by the administrator, also while the node is down", async () => {
+    await (await start([...active, destroyed], delay)).pass(1);
+    const console = new ErasureConsole(dataDir);
+    await console.order(key, { action: "keep", shares: await console.shares() });
+    const node = await start([...active, destroyed], delay);
+    await node.pass(2 * hourMs);
+    expect(node.store.has(binding)).to.equal(true);
+    expect(typesOf(node)).to.deep.equal(["closed"]);
+  });
+
+  it("does not follow an order once the key signs again", async () => {
+    await (await start([...active, destroyed], delay)).pass(1);
+    const console = new ErasureConsole(dataDir);
+    await console.order(key, { action: "erase", shares: await console.shares() });
+    const node = await start([...active, destroyed, revived], delay);
+    expect(await console.hasOrder(key)).to.equal(false);
+    expect(node.store.has(binding)).to.equal(true);
+  });
+
+  for (const client of ["alice", "eve"] as const) {
+    it(`does not follow another proposal with the same key id, by ${client}`, async () => {
+      const other = say(client, "proposed", { ...terms, label: "other" });
+      const node = await start([other]);
+      await node.hear(say(client, "abandoned", { proposal: other.hash }));
+      await node.pass(60_000);
+      expect(await node.store.holds(binding)).to.equal(true);
+      expect(typesOf(node)).to.not.include("accepted");
+      expect(node.custody.kept.map(({ cause }) => cause)).to.deep.equal(["unrecorded"]);
+    });
+  }
+
+  it("of a key without a record needs the administrator's order", async () => {
+    const node = await start([]);
+    await node.pass(2 * hourMs);
+    expect(node.store.has(binding)).to.equal(true);
+    await order(node, "erase");
+    expect(node.store.shares).to.deep.equal([]);
+  });
+
+  it("follows a dealing that is abandoned while the node publishes its acceptance", async () => {
+    const abandoned = say("alice", "abandoned", { proposal });
+    const node = await startCustody(dataDir, [proposed], {}, (type, hear) => {
+      if (type === "accepted") hear(abandoned);
+    });
+    expect(typesOf(node)).to.deep.equal(["accepted", "erased"]);
+    expect(node.store.has(binding)).to.equal(false);
+  });
+
+  it("is completed after a crash between overwriting and removing the file", async () => {
+    writeFileSync(sharePath(dataDir, key), Buffer.alloc(150));
+    const node = await start([...active, destroyed]);
+    expect(node.store.shares).to.deep.equal([]);
+    expect(typesOf(node)).to.deep.equal(["erased"]);
+  });
+
+  it("is not reported while a damaged file remains", async () => {
+    writeFileSync(sharePath(dataDir, key), Buffer.alloc(150, 1));
+    const node = await start([...active, destroyed]);
+    expect(typesOf(node)).to.deep.equal([]);
+    await order(node, "erase");
+    expect(typesOf(node)).to.deep.equal(["erased"]);
+  });
+});
