@@ -48,7 +48,7 @@ export class KeyRecords {
     this.#lives = new KeyLives(cluster);
     this.#reader = reader;
     this.#log = log;
-    this.objects = new TokenObjects(cluster);
+    this.objects = new TokenObjects(this.#lives);
     this.#changes.setMaxListeners(0);
     this.#follower = new StreamFollower({
       connection,

@@ -5,6 +5,7 @@ import type { StoredMessage, verifyMessage } from "../streams/envelope.js";
 import type { NodeSettings } from "../streams/erasures.js";
 import type { KeyEvent } from "../streams/keys.js";
 import { readKeyEvent, verifySender } from "../streams/open.js";
+import { majorityOf } from "../threshold.js";
 import { parseJson } from "../validate.js";
 import { advanceKey, isRefusal, type KeyRecord, type KeyRefusal } from "./key-life.js";
 import { TokenMembers } from "./token-members.js";
@@ -70,6 +71,22 @@ export class KeyLives {
   /** Whether a decision of this client on the key would count now. */
   mayDecide(client: string, { proposal, dealing }: KeyRecord): boolean {
     return this.#members.includes(client, proposal.token, dealing, Infinity);
+  }
+
+  /**
+   * For what concerns no existing key: whether the client is in the token today, or by most nodes' announcements at this
+   * position. So the objects and proposals of a client stay valid after it has left.
+   */
+  mayUse(client: string, token: string): boolean {
+    if (this.#cluster.mayUse(client, token)) return true;
+    const parties = this.#cluster.nodes.map(({ name }) => name);
+    const threshold = majorityOf(this.#cluster.parties.length);
+    return this.#members.includes(client, token, { parties, threshold }, Infinity);
+  }
+
+  /** Whether a client that is not in the token today was in it when the node answered it. */
+  wasServedRightly(client: string, { proposal, dealing }: KeyRecord, node: string, n: number): boolean {
+    return this.#members.wasServedRightly(client, proposal.token, dealing, node, n);
   }
 
   /**

@@ -45,6 +45,16 @@ export class TokenMembers {
     this.#announcements.set(node, all);
   }
 
+  /** Whether a node served this client rightly with message `n` of its chain: it listed the client then, as k nodes once did. */
+  wasServedRightly(client: string, token: string, electorate: Electorate, node: string, n: number): boolean {
+    const own = this.#announcements.get(node) ?? [];
+    const last = own.findLast(({ settings }) => settings.n < n) ?? own[0];
+    if (last?.members.has(`${token}/${client}`) !== true) return false;
+    return [...this.#announcements.values()]
+      .flat()
+      .some(({ position }) => this.includes(client, token, electorate, position));
+  }
+
   /**
    * The newest votes count first, and the side that reaches the threshold wins. So fewer than k nodes can neither admit
    * nor keep a client, and the old vote of a dead node blocks nothing. For a node that has announced nothing, the

@@ -116,6 +116,17 @@ describe("a decision on a key", () => {
     expect(by("alice", ...announce(["n1", "n2"], 2))).to.equal("active");
   });
 
+  it("leaves the past signatures and objects of a former client valid, and no later ones", () => {
+    const lives = new KeyLives(cluster);
+    for (const message of [...announce(all, 10, "alice", "eve"), ...active]) lives.apply(message);
+    expect(lives.mayUse("eve", "zones")).to.equal(true);
+    const left = [...announce(all, 20, "alice"), ...announce(["n1"], 30, "alice", "mallory")];
+    for (const message of left) lives.apply(message);
+    expect(lives.mayUse("eve", "zones")).to.equal(false);
+    const served = (client: string, n: number): boolean => lives.wasServedRightly(client, lives.get(keyId)!, "n1", n);
+    expect([served("eve", 15), served("eve", 25), served("mallory", 35)]).to.deep.equal([true, false, false]);
+  });
+
   it("to revive it restores the key without the reasons for its end", () => {
     const record = after(...active, letGo, byClient("public-removed", "bob"), destroyed, revived);
     expect(record).to.include({ state: "active", ends: undefined, isPublicRemoved: false });

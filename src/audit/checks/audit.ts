@@ -75,7 +75,7 @@ export class Audit {
       new SequenceCheck(stream, bounds[stream], report);
     this.#sequences = byStream(sequence);
     this.#keys = new KeyHistory(cluster, report);
-    this.#objects = new TokenObjects(cluster);
+    this.#objects = new TokenObjects(this.#keys);
     this.#chains = new Chains(report);
     this.#sessions = new Sessions(report);
     this.#blames = new Blames(cluster, report);

@@ -21,6 +21,7 @@ import type { Proposal } from "../../streams/key-event.js";
 import type { KeyActivated, KeyEvent } from "../../streams/keys.js";
 import type { RedealtActivated } from "../../streams/redeals.js";
 import type { RefreshedActivated } from "../../streams/refreshes.js";
+import type { ShareMessage } from "../../streams/shares.js";
 import { schemeOf, type ThresholdKey } from "../../scheme/index.js";
 import type { Read } from "./admit.js";
 import type { FindingCode, Reporter } from "./findings.js";
@@ -87,9 +88,15 @@ export class KeyHistory {
       if (activation !== undefined) yield activation;
   }
 
-  /** Whether the client may use keys of the token. */
+  /** Whether the client belongs to the token, today or at the position that has been read. */
   mayUse(client: string, token: string): boolean {
-    return this.#cluster.mayUse(client, token);
+    return this.#lives.mayUse(client, token);
+  }
+
+  /** Whether the node had the right to answer this client. */
+  mayServe(client: string, record: KeyRecord, { node, n }: Pick<ShareMessage, "node" | "n">): boolean {
+    const isMember = this.#cluster.mayUse(client, record.proposal.token);
+    return isMember || this.#lives.wasServedRightly(client, record, node, n);
   }
 
   /** "repeat" for bytes that were stored before: they are no offence twice, but a node's event may count only now. */
@@ -172,7 +179,8 @@ export class KeyHistory {
         return recordIn(records.get(keyId) ?? record, this.dealing);
       },
     });
-    return isAuthorised ? undefined : `it has no right to token ${proposal.token}`;
+    const hadRight = isAuthorised || this.mayUse(proposal.client, proposal.token);
+    return hadRight ? undefined : `it has no right to token ${proposal.token}`;
   }
 
   /** What is wrong with the record of refreshed shares: everybody can compute it. */

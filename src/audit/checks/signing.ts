@@ -118,7 +118,7 @@ export function checkAnswer(
     tell("AUDIT_SIGNED_WITH_INACTIVE_KEY", `with ${what}`);
     return false;
   }
-  if (!keys.mayUse(request.client, key.record.proposal.token)) {
+  if (!keys.mayServe(request.client, key.record, body)) {
     tell(
       "AUDIT_SHARE_AGAINST_POLICY",
       `though it has no right to token ${key.record.proposal.token}`,
