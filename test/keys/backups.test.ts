@@ -112,7 +112,7 @@ describe("the custodians of a key", () => {
     const wish = wishFor(first.hash, guard);
     const ended = byClient("redeal-ended", wish.hash);
     const dealt = dealtFor(wish);
-    await refused("ERR_CONFLICT", [...made, wish, ended, dealt], backedUp({}, dealt.hash));
+    await refused("ERR_UNKNOWN_KEY", [...made, wish, ended, dealt], backedUp({}, dealt.hash));
 
     // Approved, and given up before it signed: then the key has no such backup.
     const said = ["approved", "released"].flatMap((step) =>

@@ -54,7 +54,8 @@ describe("the life of a key", () => {
             ? say("alice", bodyOf("proposed", { label: "again" }))
             : parties.includes(type)
               ? byParty(type, 1)
-              : byClient(type);
+              : // The same bytes again would be ignored, and not judged.
+                byClient(type, "alice", { time: "2026-01-02T03:04:06.000Z" });
         if (legal[state].includes(type)) expect(lives.apply(message)).to.not.equal(undefined);
         else await failure(() => lives.apply(message), "ERR_CONFLICT");
       }

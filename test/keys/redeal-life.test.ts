@@ -166,7 +166,15 @@ describe("a key that is dealt anew", () => {
     const all = [...approvals, ...releases, dealt, ...accepted, activated];
     // What follows was under way: it changes nothing, and nobody is blamed for it.
     for (let come = 0; come < all.length; come++) {
-      const record = recordAfter(...made, wish, ...all.slice(0, come), veto, ...all.slice(come));
+      // Without k released shares there is no dealing that a node could accept.
+      const end = come < all.indexOf(dealt) ? all.indexOf(dealt) + 1 : all.length;
+      const record = recordAfter(
+        ...made,
+        wish,
+        ...all.slice(0, come),
+        veto,
+        ...all.slice(come, end),
+      );
       expect(record.dealing.epoch, `after ${come} steps`).to.equal(0);
       expect(record.redeals[0]?.end).to.match(/operator of n3/);
       for (const one of record.others) expect(one.state).to.equal("abandoned");

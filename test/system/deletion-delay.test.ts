@@ -6,6 +6,7 @@ import type { DestroyedKey } from "../../src/client/index.js";
 import { TestCluster } from "../e2e/cluster.js";
 import { procedure } from "../support/steps.js";
 import { until } from "../support/until.js";
+import { buildApplication } from "./sign-loop.js";
 
 const nodes = ["n1", "n2", "n3"];
 const dayMs = 86_400_000;
@@ -79,8 +80,10 @@ describe("a KSK on nodes with a deletion delay of seven days", function () {
   });
 
   it("cannot be destroyed by a program if it is undestroyable, and then only administrators erase it", async () => {
-    const id = await generate("fixed", "--undestroyable");
-    expect(await destroy("fixed")).to.match(/CKR_ACTION_PROHIBITED|0x1b/);
+    const program = await buildApplication(cluster, "undestroyable");
+    const tried = await cluster.run(program, cluster.module, cluster.pin, "fixed");
+    expect(tried.text).to.equal("prohibited\n");
+    const { keyId: id } = await cluster.thsmJson<{ keyId: string }>("key", "show", "fixed");
     const { text } = await cluster.thsm("key", "destroy", "--wait", "fixed");
     expect(text).to.include("until their administrators erase them");
     const console = ["--config", folderOf("n1", "node.toml"), "node", "erase"];
