@@ -9,6 +9,17 @@ export const mostPatienceMs = 5000;
 /** An answer is late when it takes so many times the recent 95th percentile. */
 const lateFactor = 3;
 
+/** The limit below never cuts a wait shorter than this. */
+const leastLimitMs = 1000;
+
+/**
+ * The longest wait for one attempt when so much time is left. Hostile nodes can raise the patience by answering slowly,
+ * so an attempt gets at most a quarter of the remaining time: the six that two nodes of five can waste then fit in 25 s.
+ */
+export function waitLimitMs(leftMs: number): number {
+  return Math.min(mostPatienceMs, Math.max(leastLimitMs, leftMs / 4));
+}
+
 export class Patience {
   readonly #recent: number[] = [];
 

@@ -8,7 +8,7 @@ import { describeError, HsmError, RoundError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { toBase64url } from "../identity/encoding.js";
 import type { IdentityKey } from "../identity/identity-key.js";
-import { mostPatienceMs, Patience } from "../patience.js";
+import { mostPatienceMs, Patience, waitLimitMs } from "../patience.js";
 import { messageHeaders, type SignedMessage } from "../streams/envelope.js";
 import { verifySender } from "../streams/open.js";
 import { readWords, signWords, type SignedWords } from "../streams/rounds.js";
@@ -18,11 +18,12 @@ import type { IgnoredMessages } from "./ignored.js";
 
 /** In how many parts a node waits; at the end of each but the last it asks for what is missing. */
 const parts = 3;
-/** Of words that others have said, those of one node half of them: most come before their request has been read here. */
+/** For words that arrive before their request has been read here. One sender gets at most half of it. */
 const maxBytes = 32 << 20;
 /** How long words are kept at most, for requests that have not come yet and for whoever still asks. */
 const keptMs = 30_000;
-const mostQuestions = 100;
+/** Per round and asker, so that one node cannot use up the questions of the others. */
+const mostQuestions = 10;
 
 export interface RoundsOptions {
   readonly node: string;
@@ -50,13 +51,18 @@ export interface RoundCall {
 /** All that is known here about one request. Times are of the clock that nobody sets. */
 interface RoundState {
   readonly words: Map<string, SignedWords>;
+  /** Sender → the room that its early words take. */
+  readonly charged: Map<string, number>;
+  /** The nodes that the request asks, once this node has opened the round. */
+  parties: ReadonlySet<string> | undefined;
   /** When this node has said its own: it does so once. */
   openedMs: number | undefined;
   isFailed: boolean;
   /** What is kept is forgotten then; that this node has spoken, only with the request. */
   keptUntilMs: number;
   untilMs: number;
-  questions: number;
+  readonly questions: Map<string, number>;
+  /** Set while `exchange` waits. */
   onWords: (() => void) | undefined;
 }
 
@@ -95,6 +101,7 @@ export class Rounds {
     const openedMs = performance.now();
     const keptUntilMs = openedMs + keptMs;
     Object.assign(round, {
+      parties: new Set(nodes.values()),
       openedMs,
       keptUntilMs,
       untilMs: Math.max(keptUntilMs, openedMs + leftMs),
@@ -110,7 +117,7 @@ export class Rounds {
       return one?.body.words.length === words.length ? one : undefined;
     };
     const said = (): SignedWords[] => [...nodes.values()].flatMap((name) => wordsOf(name) ?? []);
-    const waitMs = Math.min(this.#patience.ms, leftMs);
+    const waitMs = Math.min(this.#patience.ms, waitLimitMs(leftMs), leftMs);
     tell("say");
     for (let part = 1; said().length < nodes.size; part++) {
       if (part > 1 && said().length >= enough) break;
@@ -131,10 +138,11 @@ export class Rounds {
   forgetExpired(): void {
     const now = performance.now();
     for (const [request, round] of this.#rounds) {
-      if (round.keptUntilMs < now && round.words.size > 0) {
-        for (const [node, { message }] of round.words) {
-          if (node !== this.#options.node) this.#room.give(node, sizeOf(message));
-        }
+      // After a long pause of this process, a round that is still under way needs its words, above all its own.
+      if (round.onWords !== undefined) continue;
+      if (round.keptUntilMs < now) {
+        for (const [sender, size] of round.charged) this.#room.give(sender, size);
+        round.charged.clear();
         round.words.clear();
       }
       if (Math.max(round.keptUntilMs, round.untilMs) < now) this.#rounds.delete(request);
@@ -151,7 +159,7 @@ export class Rounds {
       const isNews = node !== this.#options.node && !this.#rounds.get(request)?.words.has(node);
       if (isNews) {
         verifySender(cluster, words.message, words.body, "node");
-        this.#take(words);
+        this.#take(words, subject.node);
       }
       if (subject.how === "ask") this.#answer(subject.node, request);
     } catch (error) {
@@ -160,11 +168,26 @@ export class Rounds {
     }
   }
 
-  /** The first words of a node about a request count. */
-  #take(words: SignedWords): void {
+  /**
+   * The first words of a node about a request count. Words never expire, so anybody can replay them: they are taken from
+   * another `sender` than their author only for a round that this node has opened. Such a round needs no room, because
+   * the requests that this node works on are limited already.
+   * @throws HsmError for words that are dropped
+   */
+  #take(words: SignedWords, sender: string): void {
     const { body, message } = words;
-    if (!this.#room.take(body.node, sizeOf(message))) return;
+    const { parties } = this.#rounds.get(body.request) ?? {};
+    const isEarly = parties === undefined;
+    if (isEarly ? sender !== body.node : !parties.has(body.node)) {
+      const text = `${sender} sent words of ${body.node} that no round of this node waits for`;
+      throw new HsmError("ERR_INVALID_MESSAGE", text);
+    }
+    if (isEarly && !this.#room.take(sender, sizeOf(message))) {
+      const text = `${sender} sent too many words about requests that this node has not read`;
+      throw new HsmError("ERR_RATE_LIMITED", text);
+    }
     const round = this.#roundOf(body.request);
+    if (isEarly) round.charged.set(sender, sizeOf(message));
     round.words.set(body.node, words);
     // Who comes too late shows how long to wait the next time.
     if (round.isFailed) this.#patience.learn(performance.now() - (round.openedMs ?? 0));
@@ -175,10 +198,11 @@ export class Rounds {
   #answer(to: string, request: string): void {
     const round = this.#rounds.get(request);
     if (round === undefined || to === this.#options.node) return;
-    round.questions += 1;
-    if (round.questions > mostQuestions) return;
+    const questions = (round.questions.get(to) ?? 0) + 1;
+    round.questions.set(to, questions);
+    if (questions > mostQuestions) return;
     for (const [node, { message }] of round.words) {
-      if (node !== to) this.#tell(to, message, "say");
+      if (node !== to && round.parties?.has(node) !== false) this.#tell(to, message, "say");
     }
   }
 
@@ -193,11 +217,13 @@ export class Rounds {
     if (round === undefined) {
       round = {
         words: new Map(),
+        charged: new Map(),
+        parties: undefined,
         openedMs: undefined,
         isFailed: false,
         keptUntilMs: performance.now() + keptMs,
         untilMs: 0,
-        questions: 0,
+        questions: new Map(),
         onWords: undefined,
       };
       this.#rounds.set(request, round);

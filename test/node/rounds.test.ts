@@ -6,12 +6,14 @@ import type { Msg, MsgHdrs, NatsConnection } from "nats";
 import { RoundError } from "../../src/errors.js";
 import { toBase64url, toHex } from "../../src/identity/encoding.js";
 import { silentLogger } from "../../src/log.js";
+import { FairRoom } from "../../src/node/fair-room.js";
 import { IgnoredMessages } from "../../src/node/ignored.js";
 import { Rounds } from "../../src/node/rounds.js";
 import { messageHeaders, signMessage } from "../../src/streams/envelope.js";
 import { bootOf, receiptOf, signWords, type SignedWords } from "../../src/streams/rounds.js";
 import { parseSubject } from "../../src/streams/subjects.js";
 import { rejection } from "../support/errors.js";
+import { replacements } from "../support/replace.js";
 import { memoryCluster, type MemberName } from "./memory-cluster.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 
@@ -89,6 +91,7 @@ describe("a round", function () {
   this.timeout(30_000);
   let bus: Bus;
   const clock = new VirtualClock();
+  const replace = replacements();
   beforeEach(() => {
     clock.install();
     bus = new Bus();
@@ -214,6 +217,59 @@ describe("a round", function () {
     say("n3", "n3", anyRequest());
     await all(request);
     expect(bus.ignored.get("n1")?.take()).to.deep.equal(["ERR_UNKNOWN_SENDER 3"]);
+  });
+
+  /** n2 sends words of `author` to n3. */
+  const sendFromN2 = (author: MemberName, request: string, count: number, how = "say"): void => {
+    const words = Array.from({ length: count }, () => "A".repeat(256));
+    const { message } = signWords(keys[author], {
+      node: author,
+      boot: "b".repeat(22),
+      request,
+      words,
+    });
+    const [data, headers] = [message.payload, messageHeaders(message)];
+    bus.deliver({
+      from: "n2",
+      to: "n3",
+      how,
+      data,
+      headers,
+      subject: `thsm.v1.round.n2.n3.${how}`,
+    });
+  };
+
+  test("keeps no replayed words, and counts them", async () => {
+    const request = anyRequest();
+    sendFromN2("n1", request, 2);
+    await nextTurn();
+    await all(request);
+    expect(bus.ignored.get("n3")?.take()).to.deep.equal(["ERR_INVALID_MESSAGE 1"]);
+  });
+
+  test("hears its parties when there is no room for early words, and counts what it drops", async () => {
+    replace.value(FairRoom.prototype, "take", () => false);
+    sendFromN2("n2", anyRequest(), 1);
+    await all(anyRequest());
+    expect(bus.ignored.get("n3")?.take()).to.deep.equal(["ERR_RATE_LIMITED 1"]);
+  });
+
+  test("answers a node's question although another node has asked too often", async () => {
+    const request = anyRequest();
+    bus.way = (sent) => (sent.from === "n2" && sent.to === "n1" ? [] : [sent]);
+    const ended = all(request);
+    for (let i = 0; i < 101; i++) sendFromN2("n2", request, 1, "ask");
+    await ended;
+  });
+
+  test("keeps its own words when the process pauses for a minute", async () => {
+    const request = anyRequest();
+    const paused = bus.exchange("n1", request, undefined, 2);
+    clock.elapsedMs += 60_000;
+    bus.rounds.get("n1")?.forgetExpired();
+    const others = ["n2", "n3"].map((node) => bus.exchange(node, request, undefined, 2));
+    const [said] = await Promise.all([paused, ...others]);
+    expect(said.map(({ body }) => body.node)).to.deep.equal(names);
   });
 
   test("rests on nothing whose receipt proves nothing: who signs other bytes makes nobody look guilty", async () => {
