@@ -88,7 +88,7 @@ export async function openBus(
     log,
     onChange: (node, isAvoided) => health.avoid(node, isAvoided),
   });
-  const storedCheck = new StoredCheck(reader, book, log);
+  const storedCheck = new StoredCheck(cluster, reader, book, log);
   const chains = new ChainWatch((charge) => book.charge(charge));
   collector.onAnswer = (answer) => {
     chains.see(answer);

@@ -4,12 +4,14 @@ import { StoredCheck } from "../../src/client/blame/stored-check.js";
 import type { Answer } from "../../src/client/signing/collector.js";
 import { Seats, type Seat } from "../../src/client/signing/seats.js";
 import { silentLogger } from "../../src/log.js";
-import { assembleMessage, type StoredMessage } from "../../src/streams/envelope.js";
+import { assembleMessage, signMessage, type StoredMessage } from "../../src/streams/envelope.js";
 import { examples } from "../streams/examples.js";
+import { memoryCluster, type MemberName } from "../node/memory-cluster.js";
 import { replacements } from "../support/replace.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 import { fixedRandom } from "../support/keys.js";
 
+const { cluster, keys } = memoryCluster();
 const secondMs = 1000;
 const perSecond = 16;
 const signature = `ed25519 ${"ab".repeat(8)} ${"A".repeat(86)}`;
@@ -51,7 +53,7 @@ describe("the look for shares that were used", () => {
         return true;
       },
     };
-    check = new StoredCheck(reader, book, silentLogger, () => nowMs);
+    check = new StoredCheck(cluster, reader, book, silentLogger, () => nowMs);
   });
   afterEach(() => check.close());
 
@@ -166,6 +168,33 @@ describe("the look for shares that were used", () => {
     again.leave();
     expect(take().number).to.equal(0);
   });
+
+  for (const [what, signer, n, expected] of [
+    [
+      "suspects a node whose earlier answer is at the seat, unseen so far",
+      "n3",
+      6,
+      ["n3 suspect not-stored"],
+    ],
+    ["does not take a later answer at the seat for a withheld share", "n3", 8, []],
+    ["does not take a forged earlier answer at the seat for a withheld share", "n2", 6, []],
+  ] as const) {
+    it(what, async () => {
+      const answer = (by: MemberName, number: number): Answer => {
+        const body = { ...examples["shares"]?.body, node: "n3", n: number } as Answer["body"];
+        const subject = `thsm.v1.share.n3.${body.client}.${body.session}.0`;
+        const message = signMessage(keys[by], "THSM_SHARE", subject, body);
+        return { body, hash: message.hash, message };
+      };
+      store([{ ...answer(signer, n).message, seq: ++count, time: "" }]);
+      const used = answer("n3", 7);
+      check.watch(used, used.message, new Seats().take());
+      nowMs += secondMs;
+      store(use("n3", 1));
+      for (let i = 0; i < 10; i++) await pass(5);
+      expect(said).to.deep.equal(expected);
+    });
+  }
 
   it("suspects nobody for good for a share that was spared, and whose seat another has had since", async () => {
     const seats = new Seats();

@@ -4,8 +4,11 @@
  * every share while there are few, and for some of them, which nobody can foresee, when there are many.
  */
 import { setTimeout as delay } from "node:timers/promises";
+import { HsmError } from "../../errors.js";
+import type { Cluster } from "../../identity/cluster.js";
 import type { Logger } from "../../log.js";
 import type { SignedMessage } from "../../streams/envelope.js";
+import { readShare, verifySender } from "../../streams/open.js";
 import type { StreamReader } from "../../streams/read.js";
 import { streamNames } from "../../streams/subjects.js";
 import type { Answer } from "../signing/collector.js";
@@ -17,6 +20,8 @@ interface Used {
   readonly node: string;
   readonly subject: string;
   readonly hash: string;
+  /** Its number in the chain of its node. */
+  readonly n: number;
   readonly seenMs: number;
   /** Others have been on its subject before, or come there when nobody looks for this one. */
   readonly isAtSeat: boolean;
@@ -63,6 +68,7 @@ const mostSpared = 256;
 const mostBefore = 4096;
 
 export class StoredCheck {
+  readonly #cluster: Cluster;
   readonly #reader: Pick<StreamReader, "lastEntry" | "isClosed">;
   readonly #book: Pick<BlameBook, "charge" | "withdraw">;
   readonly #log: Logger;
@@ -83,11 +89,13 @@ export class StoredCheck {
   readonly #owing = new Set<string>();
 
   constructor(
+    cluster: Cluster,
     reader: Pick<StreamReader, "lastEntry" | "isClosed">,
     book: Pick<BlameBook, "charge" | "withdraw">,
     log: Logger,
     now: () => number = Date.now,
   ) {
+    this.#cluster = cluster;
     this.#reader = reader;
     this.#book = book;
     this.#log = log;
@@ -98,9 +106,9 @@ export class StoredCheck {
 
   /** A share that was used, the request that it answers, and whose seat it has if not its own subject. */
   watch({ body, hash, message }: Answer, request: SignedMessage, seat?: Seat): void {
-    const { node, rid, key, party } = body;
+    const { node, rid, key, party, n } = body;
     const { subject } = message;
-    const used = { node, subject, hash, seenMs: this.#now(), isAtSeat: seat !== undefined };
+    const used = { node, subject, hash, n, seenMs: this.#now(), isAtSeat: seat !== undefined };
     if (this.#isSpared(used.seenMs)) {
       this.#remember(used);
       return;
@@ -196,13 +204,27 @@ export class StoredCheck {
         return;
       }
       // The next one has come to a seat that was not held for it: nobody can look behind it here.
-      if (wasThere && (!isAtSeat || due.seat !== undefined)) return;
+      const isReserved = !isAtSeat || due.seat !== undefined;
+      if (wasThere && isReserved) return;
+      if (isAtSeat && "message" in entry && this.#isEarlierAnswer(entry.message, due)) return;
       // Anybody may have put it there: it says nothing about the node. The audit looks behind it.
-      if (!isAtSeat) this.#log.warn({ node, subject }, "something hides a share on its stream");
+      if (isReserved) this.#log.warn({ node, subject }, "something hides a share on its stream");
       this.#drop(due);
     } catch {
       // The broker does not answer: nothing was seen.
       due.tries -= 1;
+    }
+  }
+
+  /** Whether the node signed this message before the share. Then the share has not been stored after it. */
+  #isEarlierAnswer(message: SignedMessage, { n }: Used): boolean {
+    try {
+      const body = readShare(message);
+      verifySender(this.#cluster, message, body, "node");
+      return body.n < n;
+    } catch (error) {
+      if (error instanceof HsmError) return false;
+      throw error;
     }
   }
 
