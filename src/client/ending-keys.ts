@@ -49,12 +49,13 @@ export class EndingKeys {
   }
 
   /** By the clocks of the nodes: one host whose clock is ahead must not cost anybody a key. */
-  #isDue({ keyId, state, ends, proposal }: KeyRecord): boolean {
+  #isDue({ keyId, state, ends, proposal, dealing }: KeyRecord): boolean {
     if (ends === undefined || state !== "active") {
       this.#triedMs.delete(keyId);
       return false;
     }
-    if (!this.#tokens.includes(proposal.token) || !this.#bus.health.isPast(ends)) return false;
+    if (!this.#tokens.includes(proposal.token) || !this.#bus.health.isPast(ends, dealing.threshold))
+      return false;
     return performance.now() >= (this.#triedMs.get(keyId) ?? -Infinity) + againMs;
   }
 }

@@ -7,6 +7,7 @@ import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import type { Attempt, ThresholdKey } from "../scheme/index.js";
 import type { SignedMessage } from "../streams/envelope.js";
+import { mayBeStolen } from "../keys/group-key.js";
 import type { KeyRecord } from "../keys/key-life.js";
 import { readKeyEvent } from "../streams/open.js";
 import type { SignRequest } from "../streams/requests.js";
@@ -41,6 +42,8 @@ export interface Weighed {
   readonly text: string;
   /** Hashes of the node's messages that show it; of all of its messages when nothing is proven. */
   readonly shown: readonly string[];
+  /** Set if the proof holds only while at most this many nodes are hostile. See `limitOfProof`. */
+  readonly maxHostile?: number;
   readonly key: string | undefined;
   /** What was looked at, in its order. */
   readonly messages: readonly Looked[];
@@ -50,6 +53,20 @@ interface Conviction {
   readonly guilt: Guilt;
   readonly text: string;
   readonly shown: readonly string[];
+  readonly maxHostile?: number;
+}
+
+/**
+ * A proof by other nodes' shares assumes that no more nodes are hostile than the key tolerates. A P-256 key tolerates
+ * fewer than the RSA and Ed25519 keys of the same nodes, and a coalition that these tolerate can forge such a proof.
+ * Returns the key's limit in that case, with a clause that states it.
+ */
+export function limitOfProof(
+  key: ThresholdKey,
+): { maxHostile: number; unless: string } | undefined {
+  const maxHostile = mayBeStolen(key);
+  if (maxHostile >= Math.floor(key.parties / 2)) return undefined;
+  return { maxHostile, unless: `, unless at least ${maxHostile + 1} other nodes lie together` };
 }
 
 /** What the messages prove against a node. Never throws for what they are. */
@@ -210,10 +227,12 @@ function arithmeticVerdict(
   for (const index of indices) {
     const { culprits, suspects } = judge(jobOfInput({ ...base, answers: bare }, index));
     if (culprits.includes(party)) {
+      const { maxHostile, unless = "" } = limitOfProof(key) ?? {};
       return {
         guilt: "wrong-share",
-        text: `${about} with a wrong share of input ${index + 1}, as the other nodes' shares prove`,
+        text: `${about} with a wrong share of input ${index + 1}, as the other nodes' shares prove${unless}`,
         shown: [hash],
+        ...(maxHostile === undefined ? {} : { maxHostile }),
       };
     }
     if (suspects.includes(party)) off ??= index;

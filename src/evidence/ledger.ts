@@ -17,6 +17,8 @@ import { weigh } from "./evidence.js";
 export interface StandingBlame {
   readonly node: string;
   readonly verdict: Exclude<BlameVerdict, "withdrawn">;
+  /** Set for a suspect that is proven guilty as long as at most this many nodes are hostile. */
+  readonly maxHostile?: number;
   readonly body: Misbehaviour;
   /** Entry of THSM_AUDIT. */
   readonly seq: number;
@@ -59,7 +61,7 @@ export class Ledger {
       }
       // It is read again later.
       if (body.messages !== undefined && !isOurs && this.#isResting(name)) return undefined;
-      this.#blames.set(name, { node: body.node, verdict: this.#judge(name, body), body, seq });
+      this.#blames.set(name, { node: body.node, ...this.#judge(name, body), body, seq });
       return body.node;
     }
     if (body?.type === "node-cleared") {
@@ -88,15 +90,18 @@ export class Ledger {
     return (this.#rests.get(name)?.untilMs ?? 0) > this.#now();
   }
 
-  #judge(name: string, body: Misbehaviour): BlameVerdict {
-    if (body.verdict !== "culprit") return body.verdict;
-    const { guilt } = weigh(this.#cluster, body.node, messagesOf(body));
+  #judge(name: string, body: Misbehaviour): { verdict: BlameVerdict; maxHostile?: number } {
+    const { verdict, code } = body;
+    const claimsProof = verdict === "culprit" || (verdict === "suspect" && code === "wrong-share");
+    if (!claimsProof) return { verdict };
+    const { guilt, maxHostile } = weigh(this.#cluster, body.node, messagesOf(body));
     if (body.messages !== undefined) {
       const before = guilt === undefined ? this.#rests.get(name)?.ms : undefined;
       const ms = before === undefined ? firstRestMs : Math.min(mostRestMs, 2 * before);
       this.#rests.set(name, { ms, untilMs: this.#now() + ms });
     }
-    return guilt === undefined ? "suspect" : "culprit";
+    if (maxHostile !== undefined) return { verdict: "suspect", maxHostile };
+    return { verdict: guilt === undefined ? "suspect" : "culprit" };
   }
 }
 

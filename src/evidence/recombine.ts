@@ -5,7 +5,7 @@
 import { HsmError } from "../errors.js";
 import { toBase64url } from "../identity/encoding.js";
 import { encodedInputs } from "../keys/inputs.js";
-import type { Judgement, PartyShare } from "../scheme/index.js";
+import type { PartyShare } from "../scheme/index.js";
 import { recordedQuorums } from "./recorded-quorum.js";
 import { bytesOf, setsOf, type PartyShares, type SigningJob } from "./signing-job.js";
 
@@ -19,12 +19,16 @@ export interface Verdict {
   readonly recombined: number;
   /** Those of them that no result has, base64url. */
   readonly unrecorded: readonly string[];
+  /** Further signatures that no result has: with an elliptic key, each complete attempt makes its own. */
+  readonly surplus: readonly string[];
   /** Recorded signatures that do not verify: input numbers from 1. */
   readonly wrongSignatures: readonly number[];
-  /** Inputs for which not the recorded quorum, but another one, makes the signature. */
+  /** Inputs whose recorded signature is not what the recorded quorum's shares make. */
   readonly otherQuorum: readonly number[];
-  /** Inputs of whose shares no k make a signature, though k are there. */
+  /** Inputs with k shares that should go together, of which no k make a signature. Another attempt may have signed them. */
   readonly inconsistent: readonly number[];
+  /** Request hashes of the attempts with such shares, for keys whose attempts do not mix. */
+  readonly spoiled: readonly string[];
   readonly culprits: readonly number[];
   readonly suspects: readonly number[];
   readonly wrongProofs: readonly number[];
@@ -71,6 +75,8 @@ class Tally {
   valid = 0;
   recombined = 0;
   readonly unrecorded: string[] = [];
+  readonly surplus: string[] = [];
+  readonly spoiled = new Set<string>();
   readonly wrongSignatures = new Set<number>();
   readonly otherQuorum = new Set<number>();
   readonly inconsistent = new Set<number>();
@@ -88,9 +94,11 @@ class Tally {
       valid: this.valid,
       recombined: this.recombined,
       unrecorded: this.unrecorded,
+      surplus: this.surplus,
       wrongSignatures: [...this.wrongSignatures],
       otherQuorum: [...this.otherQuorum],
       inconsistent: [...this.inconsistent],
+      spoiled: [...this.spoiled],
       culprits: [...this.culprits],
       suspects: [...this.suspects],
       wrongProofs: [...this.wrongProofs],
@@ -116,28 +124,36 @@ function judgeInput(job: SigningJob, index: number, encoded: Uint8Array, tally: 
       (one, other) => Number(wanted.includes(other.index)) - Number(wanted.includes(one.index)),
     );
     const judgement = key.judge(encoded, inOrder);
-    isUndecided ||= judgement === undefined && shares.length >= key.threshold;
+    if (judgement === undefined && shares.length >= key.threshold) {
+      isUndecided = true;
+      tally.inconsistent.add(index + 1);
+      if (!key.mixesAttempts) tally.spoiled.add(answers[0]?.attempt.request ?? "");
+    }
     return judgement ?? [];
   });
   for (const { culprits, suspects } of judgements) {
     for (const party of culprits) tally.culprits.add(party);
     for (const party of suspects) tally.suspects.add(party);
   }
-  const isWanted = ({ quorum }: Judgement): boolean =>
+  const made = judgements.flatMap(({ signature, quorum }) =>
+    signature === undefined ? [] : [{ signature: toBase64url(signature), quorum }],
+  );
+  const isWanted = ({ quorum }: (typeof made)[number]): boolean =>
     quorum.every((party) => wanted.includes(party));
-  const whole = judgements.filter(({ signature }) => signature !== undefined);
-  // Where attempts do not mix, one may fail and another make the signature.
-  if (isUndecided && whole.length === 0) tally.inconsistent.add(index + 1);
-  const found = whole.find(isWanted) ?? whole[0];
-  if (found?.signature === undefined) return;
-  tally.recombined++;
+  // With an elliptic key a message has many valid signatures, so only the bytes show that these shares made this one.
+  const candidates = isValid ? made.filter(({ signature }) => signature === text) : made;
+  const found = candidates.find(isWanted) ?? candidates[0];
+  tally.surplus.push(...made.filter((one) => one !== found).map(({ signature }) => signature));
+  if (found !== undefined) tally.recombined++;
   if (result === undefined) {
+    if (found === undefined) return;
     tally.valid++;
-    tally.unrecorded.push(toBase64url(found.signature));
+    tally.unrecorded.push(found.signature);
     return;
   }
-  // Not compared with the recorded signature: y^e = x has one solution below N, so a valid one is this one.
-  if (!isWanted(found)) tally.otherQuorum.add(index + 1);
+  // Too few RSA shares are a gap in the record, which is reported by itself.
+  const isOther = found === undefined ? isUndecided || !key.mixesAttempts : !isWanted(found);
+  if (isOther) tally.otherQuorum.add(index + 1);
 }
 
 function sharesOf(

@@ -83,7 +83,10 @@ function contradiction(
   return {
     guilt: "two-words",
     isProven: proof !== undefined,
-    text: "told other nodes different things about one request",
+    text:
+      proof === undefined
+        ? "told other nodes different things about one request from two processes, which a restart can explain"
+        : "told other nodes different things about one request",
     shown: [one.shown, other.shown],
   };
 }

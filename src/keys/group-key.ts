@@ -24,7 +24,9 @@ export function isFromElsewhere({ algorithm, scheme, imported }: Proposal): bool
 }
 
 /** How many nodes may be stolen, and the key stays secret. None for all that this version knows of a later scheme. */
-export function mayBeStolen(proposal: Proposal): number {
+export function mayBeStolen(
+  proposal: Pick<Proposal, "algorithm" | "scheme" | "threshold">,
+): number {
   const { threshold } = proposal;
   const scheme = schemeOf(proposal);
   return scheme === undefined ? 0 : (scheme.maxStolen?.(threshold) ?? threshold - 1);

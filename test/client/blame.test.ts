@@ -67,6 +67,7 @@ describe("a lying node among five", function () {
   beforeEach(async () => {
     patienceMs = hourMs;
     replace.getter(NodeHealth.prototype, "patienceMs", () => patienceMs);
+    replace.value(NodeHealth.prototype, "patienceWithin", () => patienceMs);
     for (const node of nodes) node.reset();
     said.length = 0;
     await clear();

@@ -51,7 +51,8 @@ describe("parts of the client on a bus", () => {
     await publisher.publish(answer("n1", { n: 1 }));
     // The live copy has passed by when the answer is awaited.
     await alice.flush();
-    collector.expect(asked, rid, (one) => got.push(one));
+    const take = (one: Answer): void => void got.push(one);
+    collector.expect(asked, rid, take);
     await collector.fetch("n1", asked);
     expect(got.map((one) => one.body.n)).to.deep.equal([1]);
     await publisher.publish(answer("n2"));
@@ -65,7 +66,7 @@ describe("parts of the client on a bus", () => {
       ERR_INVALID_MESSAGE: 1,
       ERR_INVALID_SIGNATURE: 2,
     });
-    collector.forget(asked);
+    collector.forget(asked, take);
     await publisher.publish(answer("n1", { n: 4 }));
     expect(got).to.have.lengthOf(2);
     end();

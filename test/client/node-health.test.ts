@@ -140,10 +140,25 @@ describe("a client's view of its nodes", () => {
       health.gaveUp("n2", 1, 2000, 2000);
       health.asked("n3", 1);
       health.answered("n3", 1, 20);
+      health.contributed(20);
     }
     expect(health.rank(["n2", "n3"])).to.deep.equal(["n3", "n2"]);
     expect(health.patienceMs).to.equal(250);
     expect(health.rank(["unknown", "n3"])[0]).to.equal("n3");
+  });
+
+  it("takes a time for past only if its own clock and k nodes agree", async () => {
+    const ends = new Date(Date.now() + 1000).toISOString();
+    const beat = (node: MemberName): void => {
+      const body = { ...examples["beat"]?.body, node, time: ends };
+      send(signMessage(keys[node], "", formatSubject({ kind: "beat", node }), body));
+    };
+    beat("n1");
+    expect(health.isPast(ends, 1), "before its own clock").to.equal(false);
+    await clock.advance(2000);
+    expect(health.isPast(ends, 2), "by the only node that it hears").to.equal(false);
+    beat("n2");
+    expect(health.isPast(ends, 2)).to.equal(true);
   });
 
   it("knows what all nodes can that live, in their present lives", async () => {
@@ -194,6 +209,7 @@ describe("a client's view of its nodes", () => {
     for (let i = 0; i < 8; i++) {
       health.asked("n3", 1);
       health.answered("n3", 1, 20);
+      health.contributed(20);
     }
     health.asked("n2", 1);
     health.gaveUp("n2", 1, 2000, 2000);

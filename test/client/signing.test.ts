@@ -44,6 +44,7 @@ describe("signing through five nodes, three of which are enough", () => {
   beforeEach(async () => {
     patienceMs = hourMs;
     replace.getter(NodeHealth.prototype, "patienceMs", () => patienceMs);
+    replace.value(NodeHealth.prototype, "patienceWithin", () => patienceMs);
     for (const node of nodes) node.reset();
     await clearNodes(cluster);
     client = await connect({ configFile: await cluster.clientConfig("alice") });

@@ -1,5 +1,11 @@
 import { expect } from "chai";
-import { anotherQuorum, whomToAsk, type Choice } from "../../src/client/signing/whom-to-ask.js";
+import {
+  anotherQuorum,
+  whomToAsk,
+  type Choice,
+  type NewStart,
+} from "../../src/client/signing/whom-to-ask.js";
+import { Chance } from "../support/random.js";
 
 const namesIn = (text: string): string[] => text.match(/\w+/g) ?? [];
 
@@ -33,13 +39,24 @@ describe("whom to ask next", () => {
 
 describe("whom to ask together", () => {
   const isCulprit = (node: string): boolean => node.startsWith("bad");
-  const choose = (open: string, tried: readonly string[], anyQuorum: boolean): readonly string[] =>
+  const choose = (
+    open: string,
+    tried: readonly string[],
+    anyQuorum: boolean,
+    more: Partial<NewStart> = {},
+  ): readonly string[] =>
     anotherQuorum({
       open: namesIn(open),
       threshold: 3,
       tried: tried.map(namesIn),
+      busy: [],
+      disputes: tried.map(namesIn),
+      recent: [],
       isCulprit,
+      isAlive: (node) => !node.startsWith("dead"),
+      isReady: (node) => !node.startsWith("dead"),
       anyQuorum,
+      ...more,
     });
 
   const cases: [what: string, open: string, tried: string[], any: boolean, expected: string][] = [
@@ -61,4 +78,43 @@ describe("whom to ask together", () => {
   for (const [what, open, tried, any, expected] of cases) {
     it(what, () => expect(choose(open, tried, any)).to.deep.equal(namesIn(expected)));
   }
+
+  const ab = [["a", "b"]];
+  const disputed: [what: string, open: string, more: Partial<NewStart>, expected: string][] = [
+    ["separates the accuser from the accused", "a b c d", { disputes: ab }, "a c d"],
+    ["separates them in later runs too", "a b c d", { recent: ab }, "a c d"],
+    ["prefers an earlier run's dispute to a dead node", "a b c dead", { recent: ab }, "a b c"],
+    ["waits for a busy node that completes a quorum", "a b c", { disputes: ab, busy: ["d"] }, ""],
+    ["waits for a busy node rather than ask a culprit", "a b bad", { busy: ["d"] }, ""],
+    ["asks both again when no other quorum exists", "a b c", { disputes: ab }, "a b c"],
+  ];
+  for (const [what, open, more, expected] of disputed) {
+    it(what, () => expect(choose(open, [], false, more)).to.deep.equal(namesIn(expected)));
+  }
+
+  it("lets f hostile nodes waste at most f(n-k+1) attempts, whomever they accuse", () => {
+    const chance = new Chance("wasted attempts");
+    for (const [count, threshold] of [
+      [3, 2],
+      [5, 3],
+      [7, 4],
+      [9, 5],
+      [9, 7],
+      [15, 8],
+    ] as const) {
+      for (let i = 0; i < 20; i++) {
+        const nodes = Array.from({ length: count }, (_, n) => `n${n}`);
+        const hostile = chance.shuffled(nodes).slice(threshold);
+        const disputes: string[][] = [];
+        for (;;) {
+          const quorum = choose(chance.shuffled(nodes).join(), [], false, { threshold, disputes });
+          expect(quorum).to.have.lengthOf(threshold);
+          const liar = quorum.find((node) => hostile.includes(node));
+          if (liar === undefined) break;
+          disputes.push([liar, chance.pick(quorum.filter((node) => node !== liar))]);
+          expect(disputes.length).to.be.at.most(hostile.length * (count - threshold + 1));
+        }
+      }
+    }
+  });
 });

@@ -95,9 +95,10 @@ describe("a P-256 key", function () {
     const { book } = client.bus;
     const isNamed = async (): Promise<true | undefined> => {
       await sign(4);
-      return book.isCulprit("n2") || undefined;
+      return book.isCulprit("n2", 1) || undefined;
     };
     await eventually("a culprit", isNamed, 60_000);
+    expect(book.isCulprit("n2"), "for keys that tolerate two hostile nodes").to.equal(false);
     await sign(20);
     const others = names.filter((name) => name !== "n2");
     await eventually("the end of all inquiries", () => {
@@ -116,7 +117,14 @@ describe("a P-256 key", function () {
     await client.bus.book.idle();
     const history = liveHistory(await harness.connect("aud"));
     const { findings, codes, summary } = await auditedSource(history, harness.cluster);
-    expect(codes).to.deep.equal(["AUDIT_NODE_CULPRIT", "AUDIT_WRONG_SHARE"]);
+    // A spoiled attempt is reported by itself if the next attempt did not ask the liar.
+    const spoiled = findings.filter(({ code }) => code === "AUDIT_SUSPECT_SHARE");
+    for (const { text } of spoiled) expect(text).to.match(/at least one of .*n2/);
+    expect(codes.filter((code) => code !== "AUDIT_SUSPECT_SHARE")).to.deep.equal([
+      "AUDIT_WRONG_SHARE",
+    ]);
+    const proof = findings.find(({ code }) => code === "AUDIT_NODE_SUSPECT");
+    expect(proof?.text).to.contain("unless at least 2 other nodes lie together");
     expect(findings.every(({ node }) => node === undefined || node === "n2")).to.equal(true);
     expect(summary.signaturesRecombined).to.equal(signed + 1);
   });

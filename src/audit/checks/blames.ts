@@ -63,10 +63,11 @@ export class Blames {
       tell("AUDIT_NODE_SUSPECT", `node ${node} is suspected by ${said}`, client);
       return;
     }
-    const { guilt, text: proven } = weigh(this.#cluster, node, messages);
+    const { guilt, text: proven, maxHostile } = weigh(this.#cluster, node, messages);
     if (guilt !== undefined) {
       this.#proven.set(node, message.seq);
-      tell("AUDIT_NODE_CULPRIT", `${proven} (proven by ${said})`, client);
+      const kind = maxHostile === undefined ? "AUDIT_NODE_CULPRIT" : "AUDIT_NODE_SUSPECT";
+      tell(kind, `${proven} (proven by ${said})`, client);
     }
     // Too large a proof stays in the streams, and the audit finds there what it is about.
     else if (body.messages === undefined) {

@@ -4,6 +4,7 @@ import type { SigningResult } from "../../streams/audit-events.js";
 import type { Blames } from "./blames.js";
 import type { FindingCode, FindingFacts, Reporter } from "./findings.js";
 import type { AuditedKey } from "./key-history.js";
+import { limitOfProof } from "../../evidence/evidence.js";
 import type { Verdict } from "../../evidence/recombine.js";
 import { timeNear } from "./scope.js";
 import { judgeWords, type WordsVerdict } from "../../evidence/round-words.js";
@@ -84,13 +85,23 @@ export function tellSigning(
     const text = `${subject} was answered with shares though there is nothing to sign: ${verdict.unencodable}`;
     report({ ...atRequest, code: "AUDIT_SHARE_AGAINST_POLICY", text });
   }
-  if (result === undefined && verdict.inconsistent.length > 0) {
+  for (const hash of verdict.spoiled) {
+    const together = signing.answers.filter(({ attempt }) => attempt.request === hash);
+    // A node that another attempt has convicted explains this one too.
+    if (together.some(({ party }) => verdict.culprits.includes(party))) continue;
+    const nodes = together.map(({ node }) => node).join(", ");
+    const text = `${subject} has an attempt whose shares make no signature: at least one of ${nodes} answered wrongly`;
+    const seq = together.map((one) => one.seq);
+    report({ ...about, code: "AUDIT_SUSPECT_SHARE", stream: "THSM_SHARE", seq, text });
+  }
+  if (result === undefined && verdict.inconsistent.length > 0 && verdict.spoiled.length === 0) {
     const nodes = signing.answers.map(({ node }) => node).join(", ");
     const text = `${subject} has shares of ${nodes} of which no quorum makes a signature of input ${verdict.inconsistent.join(", ")}`;
     report({ ...atRequest, code: "AUDIT_SUSPECT_SHARE", text });
   }
   const words = wordsOf(signing, key, verdict, cluster);
-  tellShares(signing, verdict, words, about, report);
+  const { unless = "" } = (key?.key && limitOfProof(key.key)) ?? {};
+  tellShares(signing, verdict, { words, unless }, about, report);
   if (result !== undefined) tellFalseBlame(signing, verdict, result, { blames, about, report });
 }
 
@@ -143,10 +154,7 @@ function tellResult(facts: ResultFacts): void {
         isShown ? node : undefined,
       );
     }
-  } else if (
-    verdict !== undefined &&
-    [...verdict.otherQuorum, ...verdict.inconsistent].length > 0
-  ) {
+  } else if (verdict !== undefined && verdict.otherQuorum.length > 0) {
     tell(
       "AUDIT_RESULT_WITHOUT_QUORUM",
       "names nodes whose stored shares do not make its signatures",
@@ -181,7 +189,7 @@ function wordsOf(
 function tellShares(
   { answers }: Signing,
   { culprits, suspects, wrongProofs }: Verdict,
-  words: readonly WordsVerdict[] | undefined,
+  { words, unless }: { words: readonly WordsVerdict[] | undefined; unless: string },
   about: About,
   report: Reporter,
 ): void {
@@ -197,12 +205,13 @@ function tellShares(
   );
   const nodes = [...new Set(right.map(({ node }) => node))].join(", ");
   for (const party of culprits) {
-    tell(party, "AUDIT_WRONG_SHARE", `a wrong share, as the shares of ${nodes} prove`);
+    tell(party, "AUDIT_WRONG_SHARE", `a wrong share, as the shares of ${nodes} prove${unless}`);
   }
-  for (const { node, text, shown } of words ?? []) {
+  for (const { node, text, shown, isProven } of words ?? []) {
     const seq = answers.flatMap((one) => (shown.includes(one.hash) ? [one.seq] : []));
     const what = `node ${node} ${text}: request ${about.rid} of client ${about.client}`;
-    report({ ...about, code: "AUDIT_FALSE_WORDS", stream: "THSM_SHARE", seq, node, text: what });
+    const code = isProven ? "AUDIT_FALSE_WORDS" : "AUDIT_SUSPECT_SHARE";
+    report({ ...about, code, stream: "THSM_SHARE", seq, node, text: what });
   }
   for (const party of words === undefined ? suspects : []) {
     tell(

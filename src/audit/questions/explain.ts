@@ -99,7 +99,8 @@ export async function explainSignings(
         history.push(item.finding);
       } else if (item.type === "signing") {
         const [request] = item.signing.attempts;
-        const made = (item.verdict?.unrecorded ?? []).filter((one) => signatures.includes(one));
+        const { unrecorded: first = [], surplus = [] } = item.verdict ?? {};
+        const made = [...first, ...surplus].filter((one) => signatures.includes(one));
         if (request !== undefined && made.length > 0) yield { request: request.body, made };
       }
     }

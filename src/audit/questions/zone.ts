@@ -129,13 +129,13 @@ class Log {
       const request = signing.attempts[0]?.body;
       if (request?.kind !== "sign") return;
       const tally = this.#tallyOf(request.key);
+      // Its client may have died between the answer to its program and the record.
+      const unrecorded = [...(verdict?.unrecorded ?? []), ...(verdict?.surplus ?? [])];
+      const made = unrecorded.flatMap((one) => this.#zone.wanted.get(nameOf(one)) ?? []);
+      for (const record of made) record.state = "found";
+      tally.inZone += made.length;
       if (closing?.type !== "result") {
-        // Its client may have died between the answer to its program and the record.
-        const unrecorded = (verdict?.unrecorded ?? []).map(nameOf);
-        const records = unrecorded.flatMap((name) => this.#zone.wanted.get(name) ?? []);
-        for (const record of records) record.state = "found";
-        tally.inZone += records.length;
-        if (records.length === 0) tally.failed++;
+        if (made.length === 0) tally.failed++;
         return;
       }
       for (const [index, signature] of closing.signatures.entries()) {

@@ -7,7 +7,7 @@ import type { NatsConnection, Subscription } from "nats";
 import { describeError, HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { Logger } from "../../log.js";
-import { mostEvidence, type BlameVerdict } from "../../streams/audit-events.js";
+import { mostEvidence, type BlameVerdict, type Misbehaviour } from "../../streams/audit-events.js";
 import { carry } from "../../streams/carried.js";
 import { signMessage, type SignedMessage } from "../../streams/envelope.js";
 import { formatVersion } from "../../streams/fields.js";
@@ -28,6 +28,8 @@ import { Ledger, ledgerSubjects, readLedger } from "../../evidence/ledger.js";
 export interface Charge {
   readonly node: string;
   readonly verdict: BlameVerdict;
+  /** Set for a suspect whom the messages prove guilty as long as at most this many nodes are hostile. */
+  readonly maxHostile?: number | undefined;
   readonly code: string;
   readonly text: string;
   /** Hashes of the messages that show it. */
@@ -64,6 +66,9 @@ const recordMs = 600_000;
 const leastSilenceMs = 60_000;
 /** Charges that a result may still name. */
 const mostRecent = 256;
+
+/** Suspicions that the ranking of nodes already reflects, and that end when the node works again. */
+const transientCodes: ReadonlySet<string> = new Set(["silent", "refuses", "disputed"]);
 
 type Recent = Pick<Charge, "node" | "verdict" | "evidence"> & { readonly rid: string | undefined };
 
@@ -130,8 +135,15 @@ export class BlameBook {
     }
   }
 
-  isCulprit(node: string): boolean {
-    return this.#verdictOn(node) === "culprit";
+  /** Whether the node is proven guilty. `tolerated`: the number of hostile nodes against which the proof must hold. */
+  isCulprit(node: string, tolerated: number = Infinity): boolean {
+    const holds = ({ maxHostile = -1 }: Pick<Charge, "maxHostile">): boolean =>
+      maxHostile >= tolerated;
+    return (
+      this.#verdictOn(node) === "culprit" ||
+      holds(this.#pending.get(node) ?? {}) ||
+      this.#ledger.of(node).some(holds)
+    );
   }
 
   /** Whom this client has charged over these requests, for their result to name. */
@@ -145,11 +157,7 @@ export class BlameBook {
     const { node, verdict, code, evidence, rid, text } = charge;
     this.#recent.push({ node, verdict, evidence, rid });
     if (this.#recent.length > mostRecent) this.#recent.shift();
-    const isNews =
-      verdict === "culprit"
-        ? !this.isCulprit(node)
-        : this.#verdictOn(node) === undefined && !this.#hasSaid(node, code);
-    if (!isNews) return;
+    if (!this.#isNews(charge)) return;
     log.error(
       { node, rid, code, evidence: evidence[0], reason: text },
       verdict === "culprit" ? "culprit" : "suspect",
@@ -179,16 +187,15 @@ export class BlameBook {
     return true;
   }
 
-  /** The node answers in time again: what this client said of its silence is over. All else stands. */
+  /** The node works again: this client withdraws a transient suspicion of it. All else stands. */
   answered(node: string): void {
-    const { client, silenceMs = leastSilenceMs } = this.#options;
+    const { silenceMs = leastSilenceMs } = this.#options;
     if (this.#publishing.size > 0) return;
-    const body = this.#ledger
-      .of(node)
-      .find(({ body: { client: by, code } }) => by === client && code === "silent")?.body;
-    if (body === undefined || Date.now() - Date.parse(body.time) < silenceMs) return;
+    const body = this.#ownWordOn(node);
+    if (body === undefined || !transientCodes.has(body.code)) return;
+    if (Date.now() - Date.parse(body.time) < silenceMs) return;
     const text = `node ${node} answers in time again`;
-    this.withdraw({ node, verdict: "suspect", code: "silent", text, evidence: [], messages: [] });
+    this.withdraw({ node, verdict: "suspect", code: body.code, text, evidence: [], messages: [] });
   }
 
   /** What was charged is on the stream. */
@@ -233,21 +240,31 @@ export class BlameBook {
     }
   }
 
-  #hasSaid(node: string, code: string): boolean {
-    const { client } = this.#options;
-    return this.#ledger.of(node).some(({ body }) => body.client === client && body.code === code);
+  #isNews({ node, verdict, code, maxHostile }: Charge): boolean {
+    if (verdict === "culprit" || maxHostile !== undefined) return !this.isCulprit(node, maxHostile);
+    if (this.#verdictOn(node) !== undefined) return false;
+    // The ledger keeps one word of a client on a node. A transient suspicion must not replace another word.
+    const said = this.#pending.get(node) ?? this.#ownWordOn(node);
+    return said === undefined || (said.code !== code && !transientCodes.has(code));
   }
 
+  #ownWordOn(node: string): Misbehaviour | undefined {
+    return this.#ledger.of(node).find(({ body }) => body.client === this.#options.client)?.body;
+  }
+
+  /** The verdict for which the node is avoided with all keys. */
   #verdictOn(node: string): BlameVerdict | undefined {
     const pending = this.#pending.get(node);
-    if (pending !== undefined && pending.code !== "silent") return pending.verdict;
+    if (pending !== undefined && isForAllKeys(pending.code, pending.maxHostile)) {
+      return pending.verdict;
+    }
     const { client } = this.#options;
     // What another client cannot prove is its own affair.
     return this.#ledger
       .of(node)
       .find(
-        ({ verdict, body }) =>
-          verdict === "culprit" || (body.client === client && body.code !== "silent"),
+        ({ verdict, body, maxHostile }) =>
+          verdict === "culprit" || (body.client === client && isForAllKeys(body.code, maxHostile)),
       )?.verdict;
   }
 
@@ -275,6 +292,10 @@ export class BlameBook {
     }, bellMs);
     this.#bell.unref();
   }
+}
+
+function isForAllKeys(code: string, maxHostile: number | undefined): boolean {
+  return !transientCodes.has(code) && maxHostile === undefined;
 }
 
 function named(charges: readonly Recent[]): Named {

@@ -7,6 +7,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { toBase64url } from "../../identity/encoding.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { SignedMessage } from "../../streams/envelope.js";
+import { mayBeStolen } from "../../keys/group-key.js";
 import type { KeyRecord } from "../../keys/key-life.js";
 import type { Answer, Collector } from "../signing/collector.js";
 import type { KeyRecords } from "../key-records.js";
@@ -87,9 +88,12 @@ class Inquiry {
 
   /** A culprit already: its share is one more that does not fit. */
   #isKnownLiar(party: number): boolean {
-    const isKnown = this.#context.book.isCulprit(this.#nodeOf(party));
-    if (isKnown) this.#charge(party, "culprit", "wrong-share", "one more share that does not fit");
-    return isKnown;
+    const { book, keys } = this.#context;
+    const node = this.#nodeOf(party);
+    if (book.isCulprit(node)) {
+      this.#charge(party, "culprit", "wrong-share", "one more share that does not fit");
+    }
+    return book.isCulprit(node, mayBeStolen(keys.key(this.#trouble.record)));
   }
 
   async #ask(open: readonly number[]): Promise<void> {
@@ -163,17 +167,18 @@ class Inquiry {
           !this.#answers.some(({ body }) => body.request === message.hash && body.party === party),
       );
     const untilMs = Date.now() + hearMs;
-    collector.expect(message, rid, (answer) => {
+    const take = (answer: Answer): void => {
       if (answer.body.request === message.hash && missing().includes(answer.body.party)) {
         this.#late.push(answer);
       }
-    });
+    };
+    collector.expect(message, rid, take);
     while (missing().length > 0 && Date.now() < untilMs && !signal.aborted) {
       const fetched = missing().map((party) => collector.fetch(this.#nodeOf(party), message));
       await Promise.allSettled(fetched);
       if (missing().length > 0) await delay(tickMs);
     }
-    collector.forget(message);
+    collector.forget(message, take);
   }
 
   /** All that came over it with shares. */
@@ -189,11 +194,12 @@ class Inquiry {
     const parties = answers.map(({ body }) => body.party).toSorted((a, b) => a - b);
     const untilMs = Date.now() + explainMs;
     const expires = new Date(untilMs).toISOString();
+    const take = (answer: Answer): void => this.#take(answer, parties);
     try {
       const fields = { ...terms, kind: "explain", rid, parties, expires, attempt: 1, of } as const;
       const { message, stored } = publish(fields, untilMs);
       this.#explainRequest = message;
-      collector.expect(message, rid, (answer) => this.#take(answer, message, parties));
+      collector.expect(message, rid, take);
       await stored;
       let searchAtMs = Date.now() + searchMs;
       while (this.#explanations.size < parties.length && Date.now() < untilMs && !signal.aborted) {
@@ -209,14 +215,16 @@ class Inquiry {
     } catch {
       return false;
     } finally {
-      if (this.#explainRequest !== undefined) collector.forget(this.#explainRequest);
+      if (this.#explainRequest !== undefined) collector.forget(this.#explainRequest, take);
     }
   }
 
-  #take(answer: Answer, request: SignedMessage, parties: readonly number[]): void {
+  #take(answer: Answer, parties: readonly number[]): void {
     const { party, node, request: bound, shares } = answer.body;
     const isOurs =
-      bound === request.hash && parties.includes(party) && this.#nodeOf(party) === node;
+      bound === this.#explainRequest?.hash &&
+      parties.includes(party) &&
+      this.#nodeOf(party) === node;
     // A refusal proves nothing: it is no explanation.
     if (isOurs && shares !== undefined && !this.#explanations.has(party)) {
       this.#explanations.set(party, answer);
@@ -250,11 +258,13 @@ class Inquiry {
       : [...own.map((one) => [one]), ...attempts];
     for (const used of sets) {
       const messages = withRequests(charter, [...requests, this.#explainRequest], used);
-      const { guilt, text, shown } = weigh(cluster, node, messages);
+      const { guilt, text, shown, maxHostile } = weigh(cluster, node, messages);
       if (guilt === undefined) continue;
       book.charge({
         node,
-        verdict: "culprit",
+        // Released clients would avoid a culprit for all keys.
+        verdict: maxHostile === undefined ? "culprit" : "suspect",
+        maxHostile,
         code: guilt,
         text,
         evidence: shown,

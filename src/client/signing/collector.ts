@@ -21,20 +21,14 @@ export interface Answer {
 
 type Waiter = (answer: Answer) => void;
 
-interface Expected {
-  /** Who had the request's seat before may be answered late. */
-  readonly rid: string;
-  readonly waiter: Waiter;
-}
-
 export class Collector {
   readonly #cluster: Cluster;
   readonly #client: string;
   readonly #connection: NatsConnection;
   readonly #reader: StreamReader;
   readonly #log: Logger;
-  /** By the subjects of the requests. */
-  readonly #expected = new Map<string, Expected>();
+  /** Request subject → waiter → request id. The id is needed because a seat's previous request may be answered late. */
+  readonly #expected = new Map<string, Map<Waiter, string>>();
   /** Nodes that may answer yet what nobody waits for, by the same, and who waits for the end of that. */
   readonly #owing = new Map<string, { readonly nodes: Set<string>; readonly end: () => void }>();
   /** Refused messages by error code: what junk reached us. */
@@ -70,11 +64,14 @@ export class Collector {
 
   /** From now on answers to the request with this id go to `waiter`, until `forget`. */
   expect({ subject }: SignedMessage, rid: string, waiter: Waiter): void {
-    this.#expected.set(subject, { rid, waiter });
+    const waiters = this.#expected.get(subject) ?? new Map<Waiter, string>();
+    this.#expected.set(subject, waiters.set(waiter, rid));
   }
 
-  forget({ subject }: SignedMessage): void {
-    this.#expected.delete(subject);
+  forget({ subject }: SignedMessage, waiter: Waiter): void {
+    const waiters = this.#expected.get(subject);
+    waiters?.delete(waiter);
+    if (waiters?.size === 0) this.#expected.delete(subject);
   }
 
   /** Looks into the stream for an answer that the subscription may have missed. */
@@ -109,11 +106,9 @@ export class Collector {
 
   #receive(received: Msg): void {
     const asked = answeredSubject(received.subject);
-    if (!this.#expected.has(asked)) {
-      // It is late: the quorum is complete. It costs no verification.
-      this.#hearLate(asked, received.subject);
-      return;
-    }
+    this.#hearLate(asked, received.subject);
+    // It is late: the quorum is complete. It costs no verification.
+    if (!this.#expected.has(asked)) return;
     try {
       const message = assembleMessage(
         streamNames.shares,
@@ -148,7 +143,7 @@ export class Collector {
     }
     const answer = { body, hash: message.hash, message };
     this.onAnswer(answer);
-    if (body.rid === expected.rid) expected.waiter(answer);
+    for (const [waiter, rid] of expected) if (body.rid === rid) waiter(answer);
   }
 
   #refuse(error: unknown, subject: string): void {

@@ -156,6 +156,7 @@ export class Lanes {
       return published;
     };
     const run = new SigningRun(work, {
+      cluster: bus.cluster,
       session: this.#session,
       collector: bus.collector,
       health: bus.health,

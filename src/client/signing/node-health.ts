@@ -6,9 +6,10 @@ import type { NatsConnection, Subscription } from "nats";
 import type { Cluster } from "../../identity/cluster.js";
 import { Counts } from "../../measures.js";
 import type { Heartbeat, NodeSkills, Skill } from "../../streams/beats.js";
-import { Patience } from "../../patience.js";
+import { Patience, waitLimitMs } from "../../patience.js";
 import { listenForBeats } from "../../streams/heartbeats.js";
 import type { AnswerKind } from "../../streams/shares.js";
+import { Disputes, type Dispute } from "./disputes.js";
 
 /** A node beats every second. Its silence is counted in half seconds that this process was there to listen. */
 const listenMs = 500;
@@ -24,8 +25,6 @@ const goneAfter = silentAfter + 20;
 const halfLifeMs = 2000;
 /** The weight of an answer time that comes soon after others. */
 const newestWeight = 1 / 8;
-
-const lackedMs = 30_000;
 
 const missesToTell = 3;
 /**
@@ -53,8 +52,6 @@ interface NodeState {
   /** Times in a row that it was waited for in vain, and until when (of the monotonic clock) it is not asked for that. */
   misses: number;
   restsUntilMs: number;
-  /** Nodes that waited for it in vain when they should sign with it, and until when (of the monotonic clock) that counts. */
-  readonly lackedBy: Map<string, number>;
   /** Since when it lives and leaves what it is asked without an answer, and whether somebody has heard of that. */
   silentSinceMs: number;
   isTold: boolean;
@@ -79,6 +76,7 @@ export interface NodeSeen {
 }
 
 export class NodeHealth {
+  readonly disputes: Disputes;
   readonly #states = new Map<string, NodeState>();
   readonly #patience = new Patience();
   readonly #avoided = new Set<string>();
@@ -93,6 +91,7 @@ export class NodeHealth {
     now: () => number = () => performance.now(),
   ) {
     this.#now = now;
+    this.disputes = new Disputes(now);
     for (const { name } of cluster.parties) {
       this.#states.set(name, {
         silence: silentAfter,
@@ -104,7 +103,6 @@ export class NodeHealth {
         outstanding: 0,
         misses: 0,
         restsUntilMs: 0,
-        lackedBy: new Map(),
         silentSinceMs: 0,
         isTold: false,
         clockMs: undefined,
@@ -128,7 +126,8 @@ export class NodeHealth {
 
   /** Node names, best first: alive, honest so far, quick, and not busy with our own requests. */
   rank(nodes: readonly string[]): string[] {
-    const scores = new Map(nodes.map((node) => [node, this.#score(node)]));
+    const { recent } = this.disputes;
+    const scores = new Map(nodes.map((node) => [node, this.#score(node, recent)]));
     return nodes.toSorted((a, b) => (scores.get(a) ?? 0) - (scores.get(b) ?? 0));
   }
 
@@ -136,6 +135,16 @@ export class NodeHealth {
     const { silence = silentAfter } = this.#states.get(node) ?? {};
     // Before the first beat of anybody, silence says nothing.
     return !this.#heardAny || silence < silentAfter;
+  }
+
+  /** Alive, and neither avoided nor resting. */
+  isReady(node: string): boolean {
+    return !this.#avoided.has(node) && this.#isAvailable(node);
+  }
+
+  /** Whether its heartbeats explain why it does not sign: they have stopped, or they say that it has halted. */
+  isOutOfService(node: string): boolean {
+    return !this.isAlive(node) || this.#states.get(node)?.isHalted === true;
   }
 
   /** Whether all nodes that live have said so. One of an earlier version says nothing. */
@@ -162,15 +171,17 @@ export class NodeHealth {
     return (this.#states.get(node)?.silence ?? goneAfter) >= goneAfter;
   }
 
-  /** Whether most nodes that are there say so. False while there is none. */
-  isPast(time: string): boolean {
-    const there = [...this.#states.values()].filter(({ silence }) => silence < silentAfter);
-    return 2 * there.filter((state) => state.time >= time).length > there.length;
+  /** Whether the time has passed by this host's clock and by the clocks of `threshold` live nodes. */
+  isPast(time: string, threshold: number): boolean {
+    const agreeing = [...this.#states.values()].filter(
+      (state) => state.silence < silentAfter && state.time >= time,
+    );
+    return agreeing.length >= threshold && Date.now() >= Date.parse(time);
   }
 
-  /** It was not waited for in vain since its last answer. */
+  /** It was not waited for in vain since its last answer, and no dispute is held against it. */
   isInTime(node: string): boolean {
-    return this.#states.get(node)?.misses === 0;
+    return this.#states.get(node)?.misses === 0 && !this.disputes.isReported(node);
   }
 
   /** From now on the node is asked last, or like any other again. */
@@ -199,7 +210,17 @@ export class NodeHealth {
     state.misses = 0;
     state.restsUntilMs = 0;
     state.isTold = false;
+  }
+
+  /** An answer that became part of a signature took so long. Only such answers set the patience. */
+  contributed(elapsedMs: number): void {
     this.#patience.learn(elapsedMs);
+  }
+
+  /** The node has not answered yet, so it takes at least this long. */
+  overdue(node: string, waitedMs: number): void {
+    const state = this.#states.get(node);
+    if (state !== undefined && waitedMs > state.meanMs) learn(state, waitedMs, this.#now());
   }
 
   /**
@@ -212,7 +233,7 @@ export class NodeHealth {
     const state = this.#release(node, inputs);
     if (state === undefined || othersMs === undefined) return false;
     const now = this.#now();
-    if (waitedMs > state.meanMs) learn(state, waitedMs, now);
+    this.overdue(node, waitedMs);
     // After a pause of everything answers come one behind the other.
     if (waitedMs < this.patienceMs || othersMs < this.patienceMs / 2) return false;
     if (state.misses === 0) state.silentSinceMs = Math.max(state.silentSinceMs, now - waitedMs);
@@ -225,17 +246,14 @@ export class NodeHealth {
     return true;
   }
 
-  /**
-   * Another node says that this one did not speak to it, or a request has failed in which it took part. Who is to blame
-   * nobody can know; who is named several times is asked after the others.
-   */
-  lacked(node: string, by: string): void {
-    this.#states.get(node)?.lackedBy.set(by, this.#now() + lackedMs);
-  }
-
   /** How long to wait for an answer before others are asked. */
   get patienceMs(): number {
     return this.#patience.ms;
+  }
+
+  /** The patience for a request that was sent when its run had so much time left. */
+  patienceWithin(leftMs: number): number {
+    return Math.min(this.patienceMs, waitLimitMs(leftMs));
   }
 
   close(): void {
@@ -243,13 +261,16 @@ export class NodeHealth {
     this.#subscription.unsubscribe();
   }
 
-  #score(node: string): number {
+  #isAvailable(node: string): boolean {
+    return this.isAlive(node) && this.#now() >= (this.#states.get(node)?.restsUntilMs ?? 0);
+  }
+
+  #score(node: string, disputes: readonly Dispute[]): number {
     const state = this.#states.get(node);
     if (state === undefined) return Number.POSITIVE_INFINITY;
-    const isReady = this.isAlive(node) && this.#now() >= state.restsUntilMs;
-    const lackedBy = [...state.lackedBy.values()].filter((untilMs) => untilMs > this.#now());
-    const burden =
-      (isReady ? 0 : 1e9) + (this.#avoided.has(node) ? 1e12 : 0) + 1e6 * lackedBy.length;
+    const isReady = this.#isAvailable(node);
+    const disputed = disputes.filter((nodes) => nodes.includes(node)).length;
+    const burden = (isReady ? 0 : 1e9) + (this.#avoided.has(node) ? 1e12 : 0) + 1e6 * disputed;
     // A little chance spreads equal nodes.
     const spread = 1 + Math.random() / 4;
     // Who has rested is tried, however long it was waited for: else nobody would ever learn that it is well again,

@@ -1,13 +1,16 @@
 /**
  * @module One request until its signatures: ask the k parties that should be fastest, and when one
  * is late, refuses or lies, ask others by a second request. Nothing is asked twice of a node that
- * may still answer: its durable consumer keeps the request for it.
+ * may still answer: its durable consumer keeps the request for it. No unproven statement of a node is believed: it becomes a
+ * dispute, which costs the accuser as much as the accused.
  */
 import { randomBytes } from "node:crypto";
 import { HsmError } from "../../errors.js";
 import { fromBase64url, toBase64url, toHex } from "../../identity/encoding.js";
 import { requestedDealing } from "../../keys/dealing.js";
+import { mayBeStolen } from "../../keys/group-key.js";
 import type { KeyRecord } from "../../keys/key-life.js";
+import { mostPatienceMs, waitLimitMs } from "../../patience.js";
 import {
   QuorumTracker,
   type Accusation,
@@ -19,6 +22,8 @@ import type { ShareMessage } from "../../streams/shares.js";
 import type { Trouble } from "../blame/inquiry.js";
 import { compareClocks } from "../clocks.js";
 import type { Answer } from "./collector.js";
+import { disputeCharge, disputesOfRefusal, disputesOfShares } from "./attempt-disputes.js";
+import type { Dispute } from "./disputes.js";
 import { quorumError, shortfallError, type Refusal, type Shortfall } from "./shortfall.js";
 import { anotherQuorum, whomToAsk } from "./whom-to-ask.js";
 import type { Outcome, RunContext, Work } from "./work.js";
@@ -34,19 +39,30 @@ interface SentAttempt {
   heardMs: number;
   /** One for all attempts, if their answers go together. */
   readonly tracker: QuorumTracker;
+  /** When it is replaced, because it expires before the run does. */
+  readonly renewAtMs: number;
 }
 
 const tickMs = 50;
 /** How often the stream is searched for answers that the subscription may have missed. */
 const searchMs = 1000;
 const roundFailed = "ERR_ROUND_FAILED";
+/** Time for a node to store and send its refusal after it has stopped waiting for a peer. */
+const refusalMs = 1000;
+/** How far the clocks of client and nodes may differ. */
+const clocksMs = 10_000;
+/** By default, nodes refuse a request that expires more than 120 s ahead. */
+const lifetimeMs = 120_000 - clocksMs;
 
 export class SigningRun {
   readonly #work: Work;
   readonly #context: RunContext;
   readonly #attempts: SentAttempt[] = [];
   readonly #refusals = new Map<number, Refusal>();
-  readonly #waitingFor = new Map<number, number>();
+  /** Party → the attempt whose answer it owes. */
+  readonly #waitingFor = new Map<number, SentAttempt>();
+  readonly #disputes = new Map<Dispute, SentAttempt>();
+  readonly #tookMs = new Map<Answer, number>();
   /** When each attempt had its first answer, by its request id. */
   readonly #servedMs = new Map<string, number>();
   /** Each party's first answer with shares, to each attempt if their answers do not go together. */
@@ -60,6 +76,7 @@ export class SigningRun {
   #finish!: (combined: Combined) => void;
   #fail!: (error: Error) => void;
   #isDone = false;
+  #onAllAnswered: (() => void) | undefined;
   #unstored: Promise<unknown>[] = [];
   /** A request of this run is acknowledged. */
   #isRecorded = false;
@@ -86,7 +103,8 @@ export class SigningRun {
    * no quorum is left; `ERR_STREAM_FULL`, `ERR_BROKER_UNREACHABLE` of the publication
    */
   async run(): Promise<Outcome> {
-    const { signal, collector } = this.#context;
+    const { signal, health } = this.#context;
+    let quorum: readonly number[] | undefined;
     const abort = (): void => this.#fail(new HsmError("ERR_ABORTED", "the session was closed"));
     signal.addEventListener("abort", abort);
     if (signal.aborted) abort();
@@ -96,6 +114,10 @@ export class SigningRun {
       const combined = await this.#done;
       // The signature counts only when its requests are on record.
       await Promise.all(this.#unstored);
+      ({ quorum } = combined);
+      for (const [answer] of this.contributions(quorum)) {
+        health.contributed(this.#tookMs.get(answer) ?? 0);
+      }
       return {
         ...combined,
         rid: this.rid,
@@ -105,8 +127,7 @@ export class SigningRun {
       this.#isDone = true;
       clearInterval(this.#timer);
       signal.removeEventListener("abort", abort);
-      for (const { message } of this.#attempts) collector.forget(message);
-      this.#stopWaiting();
+      void this.#conclude(quorum);
     }
   }
 
@@ -147,12 +168,12 @@ export class SigningRun {
 
   /** Asks `count` more parties. With nobody left to ask, the run waits for those already asked. */
   #ask(count: number): void {
-    const { health, collector, publish, book, log } = this.#context;
+    const { health, collector, publish, log } = this.#context;
     const { record, kind, inputs, deadlineMs } = this.#work;
     const open = this.#open();
     if (count === 0 || open.length === 0) return;
     const ranked = health.rank(open.map((party) => this.#nodeOf(party)));
-    const isCulprit = (node: string): boolean => book.isCulprit(node);
+    const isCulprit = (node: string): boolean => this.#isCulprit(node);
     const chosen = this.#work.key.mixesAttempts
       ? whomToAsk({
           open: ranked,
@@ -163,9 +184,16 @@ export class SigningRun {
         })
       : anotherQuorum({
           open: ranked,
+          busy: this.#busy(),
           threshold: this.#work.key.threshold,
-          tried: this.#attempts.map((one) => one.parties.map((party) => this.#nodeOf(party))),
+          tried: this.#attempts
+            .filter(({ renewAtMs }) => Date.now() < renewAtMs)
+            .map((one) => one.parties.map((party) => this.#nodeOf(party))),
+          disputes: [...this.#disputes.keys()],
+          recent: health.disputes.recent,
           isCulprit,
+          isAlive: (node) => health.isAlive(node),
+          isReady: (node) => health.isReady(node),
           anyQuorum: this.#work.key.anyQuorum,
         });
     if (chosen.length === 0) return;
@@ -173,15 +201,16 @@ export class SigningRun {
       .map((node) => record.dealing.parties.indexOf(node) + 1)
       .toSorted((a, b) => a - b);
     const rid = toBase64url(randomBytes(16));
-    for (const node of chosen.filter((one) => book.isCulprit(one))) {
+    for (const node of chosen.filter(isCulprit)) {
       log.warn({ node, rid }, "a culprit is asked: there is no quorum without it");
     }
+    const expiresMs = Math.min(deadlineMs, Date.now() + lifetimeMs);
     const fields = {
       ...this.#terms(),
       kind,
       rid,
       parties,
-      expires: new Date(deadlineMs).toISOString(),
+      expires: new Date(expiresMs).toISOString(),
       attempt: this.#attempts.length + 1,
       of: this.#attempts[0]?.rid,
     };
@@ -194,17 +223,18 @@ export class SigningRun {
       return;
     }
     const { message, stored } = published;
-    collector.expect(message, rid, (answer) => this.#take(answer));
+    collector.expect(message, rid, this.#take);
     this.#unstored.push(stored);
     const atMs = Date.now();
     const tracker = this.#trackerOfNext();
     const silent = new Set(parties);
-    const attempt = { rid, message, parties, silent, atMs, heardMs: atMs, tracker };
+    const renewAtMs = expiresMs < deadlineMs ? expiresMs - clocksMs : Infinity;
+    const attempt = { rid, message, parties, silent, atMs, heardMs: atMs, tracker, renewAtMs };
     this.#attempts.push(attempt);
     void this.#awaitRecord(stored, attempt);
     for (const party of parties) {
       this.#refusals.delete(party);
-      this.#waitingFor.set(party, atMs);
+      this.#waitingFor.set(party, attempt);
       health.asked(this.#nodeOf(party), inputs.length);
     }
   }
@@ -235,7 +265,7 @@ export class SigningRun {
     };
   }
 
-  #take(answer: Answer): void {
+  readonly #take = (answer: Answer): void => {
     const { body } = answer;
     const { record } = this.#work;
     const attempt = this.#attempts.find(({ rid }) => rid === body.rid);
@@ -246,45 +276,60 @@ export class SigningRun {
       body.key === record.keyId &&
       body.epoch === record.dealing.epoch &&
       this.#nodeOf(body.party) === body.node;
-    if (isOurs) attempt.silent.delete(body.party);
-    if (this.#isDone) return;
     if (!isOurs) {
+      if (this.#isDone) return;
       this.#context.log.warn({ node: body.node, rid: body.rid }, "answer to another question");
       this.#suspect(answer, attempt?.message);
       return;
     }
-    if (!this.#servedMs.has(body.rid)) this.#servedMs.set(body.rid, Date.now());
-    // A party's first answer counts.
-    if (this.#hasRefused(body.party) || attempt.tracker.hasAnswered(body.party)) return;
-    if (this.#waitingFor.delete(body.party)) {
-      const elapsedMs = Date.now() - attempt.heardMs;
-      this.#context.health.answered(body.node, this.#work.inputs.length, elapsedMs);
+    // Only a party's first answer to an attempt counts.
+    if (!attempt.silent.delete(body.party)) return;
+    const now = Date.now();
+    const isRefusal = body.kind === "refusal";
+    // The party is asked again, because this request has expired or is about to.
+    if (isRefusal && now >= attempt.renewAtMs) return;
+    if (!this.#servedMs.has(body.rid)) this.#servedMs.set(body.rid, now);
+    const owed = this.#waitingFor.get(body.party);
+    if (owed?.tracker === attempt.tracker) {
+      this.#waitingFor.delete(body.party);
+      this.#context.health.answered(body.node, this.#work.inputs.length, now - attempt.heardMs);
     }
-    if (body.kind === "refusal") this.#refused(body);
-    else {
+    if (isRefusal) this.#refused(body, attempt);
+    if (this.#isDone) {
+      if (this.#waitingFor.size === 0) this.#onAllAnswered?.();
+      return;
+    }
+    if (!isRefusal && !attempt.tracker.hasAnswered(body.party)) {
       this.#answers.push(answer);
+      this.#tookMs.set(answer, now - attempt.heardMs);
       const { request } = body;
       attempt.tracker.add(body.party, sharesIn(answer), { request, parties: attempt.parties });
     }
     this.#advance(attempt);
-  }
+  };
 
-  /** For good: who could not sign in one attempt may in the next. */
+  /** Whether the party's refusal is final. Only a failed round can succeed in another attempt. */
   #hasRefused(party: number): boolean {
-    return (this.#refusals.get(party)?.code ?? roundFailed) !== roundFailed;
+    const refusal = this.#refusals.get(party);
+    return refusal !== undefined && !(this.#work.key.needsRound && refusal.code === roundFailed);
   }
 
-  #refused({ party, missing = [], ...said }: ShareMessage): void {
-    const { code = "ERR_INTERNAL", reason = "", time } = said;
-    const node = this.#nodeOf(party);
-    const { health } = this.#context;
-    for (const other of missing) health.lacked(this.#nodeOf(other), node);
-    // Where it takes all who are asked, or as many as are asked at first, it has cost the others' work, too.
-    if (!this.#work.key.mixesAttempts && code !== roundFailed) health.lacked(node, node);
+  #refused(refusal: ShareMessage, attempt: SentAttempt): void {
+    const { party, node, code = "ERR_INTERNAL", reason = "", time } = refusal;
     let text = reason === "" ? "no reason given" : reason;
     if (code === "ERR_EXPIRED") text += `; ${compareClocks(node, Date.parse(time) - Date.now())}`;
     this.#refusals.set(party, { code, reason: text });
     this.#context.log.warn({ node, rid: this.rid, code, reason: text }, "node refused");
+    const missing = this.#hasRefused(party) ? [] : (refusal.missing ?? []);
+    this.#addDisputes(disputesOfRefusal(this.#work, attempt.parties, party, missing), attempt);
+  }
+
+  #addDisputes(disputes: readonly Dispute[], attempt: SentAttempt): void {
+    for (const nodes of disputes) {
+      this.#disputes.set(nodes, attempt);
+      // Where attempts mix, a refusal wastes nobody's work, and other runs need not avoid the node.
+      if (!this.#work.key.mixesAttempts) this.#context.health.disputes.add(nodes);
+    }
   }
 
   /** After an answer to this attempt. */
@@ -317,9 +362,12 @@ export class SigningRun {
   }
 
   /** One of those whose answers do not go together lies. Until it is known who, they are asked together no more. */
-  #learnFrom({ tracker, parties, rid }: SentAttempt): void {
+  #learnFrom(attempt: SentAttempt): void {
+    const { tracker, parties, message } = attempt;
     if (this.#work.key.mixesAttempts || tracker.suspects.length < parties.length) return;
-    for (const party of parties) this.#context.health.lacked(this.#nodeOf(party), rid);
+    const answers = this.#answers.filter(({ body }) => body.request === message.hash);
+    const disputes = disputesOfShares(this.#context.cluster, this.#work, parties, answers);
+    this.#addDisputes(disputes, attempt);
   }
 
   #failWrongly(): void {
@@ -374,6 +422,20 @@ export class SigningRun {
     );
   }
 
+  /** Live nodes that owe an answer, and may still be waiting for a peer. */
+  #busy(): string[] {
+    const now = Date.now();
+    return [...this.#waitingFor].flatMap(([party, { atMs }]) => {
+      const node = this.#nodeOf(party);
+      const isInTime = now - atMs < waitLimitMs(this.#work.deadlineMs - atMs) + refusalMs;
+      return isInTime && this.#context.health.isAlive(node) ? [node] : [];
+    });
+  }
+
+  #isCulprit(node: string): boolean {
+    return this.#context.book.isCulprit(node, mayBeStolen(this.#work.key));
+  }
+
   /** How many more parties to ask while answers of those who are `coming` are expected. */
   #missing(coming: readonly number[]): number {
     const { mixesAttempts, threshold } = this.#work.key;
@@ -400,26 +462,29 @@ export class SigningRun {
       if (this.#isRecorded) this.#fail(quorumError(this.#shortfall));
       return;
     }
+    const owing = this.#waitingFor.size;
+    this.#stopWaiting((_, { renewAtMs }) => now >= renewAtMs);
     const coming = [...this.#waitingFor.keys()].filter((party) => !this.#isLate(party, now));
-    if (coming.length < this.#waitingFor.size) this.#ask(this.#missing(coming));
+    if (coming.length < owing) this.#ask(this.#missing(coming));
     if (now >= this.#nextSearchMs) this.#search(now);
   }
 
   #isLate(party: number, now: number): boolean {
     const { health } = this.#context;
-    const waitedMs = now - (this.#waitingFor.get(party) ?? now);
+    const { atMs = now } = this.#waitingFor.get(party) ?? {};
+    const waitedMs = now - atMs;
     const isDead = waitedMs > tickMs && !health.isAlive(this.#nodeOf(party));
-    return isDead || waitedMs > health.patienceMs;
+    return isDead || waitedMs > health.patienceWithin(this.#work.deadlineMs - atMs);
   }
 
   /** Parties asked that are still worth waiting for before a culprit is: until half of the time is over. */
   #hopeful(): number {
-    const { health, book } = this.#context;
+    const { health } = this.#context;
     const now = Date.now();
     const isEarly = now - this.#startedMs < this.#work.deadlineMs - now;
     return [...this.#waitingFor.keys()].filter((party) => {
       const node = this.#nodeOf(party);
-      if (book.isCulprit(node)) return !this.#isLate(party, now);
+      if (this.#isCulprit(node)) return !this.#isLate(party, now);
       return isEarly && health.isAlive(node);
     }).length;
   }
@@ -427,24 +492,82 @@ export class SigningRun {
   #search(now: number): void {
     this.#nextSearchMs = now + searchMs;
     const { collector } = this.#context;
-    for (const { message, parties } of this.#attempts) {
-      for (const party of parties) {
-        if (!this.#waitingFor.has(party)) continue;
-        // An unreachable broker is the deadline's business.
-        collector.fetch(this.#nodeOf(party), message).catch(() => undefined);
-      }
+    for (const [party, { message }] of this.#waitingFor) {
+      // An unreachable broker is the deadline's business.
+      collector.fetch(this.#nodeOf(party), message).catch(() => undefined);
     }
   }
 
-  #stopWaiting(): void {
+  /**
+   * Judges the nodes after the caller has its outcome. A node that is silent in a failed round may be waiting for a peer
+   * that withholds its words, so its silence counts against it only after its refusal is overdue.
+   */
+  async #conclude(quorum: readonly number[] | undefined): Promise<void> {
+    const { health, collector, signal } = this.#context;
+    const now = Date.now();
+    const mayBeBlocked = (party: number, attempt: SentAttempt): boolean =>
+      this.#work.key.needsRound &&
+      attempt !== this.#won &&
+      now < dueMs(attempt) &&
+      health.isAlive(this.#nodeOf(party));
+    this.#stopWaiting((party, attempt) => !mayBeBlocked(party, attempt));
+    if (this.#waitingFor.size > 0 && !signal.aborted) {
+      for (const [party, { atMs }] of this.#waitingFor) {
+        health.overdue(this.#nodeOf(party), now - atMs);
+      }
+      await this.#allAnswered(Math.max(...[...this.#waitingFor.values()].map(dueMs)) - now);
+    }
+    // A closed session hears no answers, so silence means nothing.
+    if (signal.aborted) this.#servedMs.clear();
+    this.#stopWaiting(() => true);
+    for (const { message } of this.#attempts) collector.forget(message, this.#take);
+    if (quorum !== undefined) this.#reportDisputes(quorum);
+  }
+
+  /** Also resolves after `waitMs`, and when the session closes. */
+  #allAnswered(waitMs: number): Promise<void> {
+    const { signal } = this.#context;
+    return new Promise((resolve) => {
+      const end = (): void => {
+        clearTimeout(timer);
+        signal.removeEventListener("abort", end);
+        resolve();
+      };
+      const timer = setTimeout(end, waitMs).unref();
+      signal.addEventListener("abort", end);
+      this.#onAllAnswered = end;
+    });
+  }
+
+  #stopWaiting(isOver: (party: number, attempt: SentAttempt) => boolean): void {
     const now = Date.now();
     const { health } = this.#context;
-    for (const [party, atMs] of this.#waitingFor) {
-      const [node, inputs] = [this.#nodeOf(party), this.#work.inputs.length];
+    for (const [party, attempt] of this.#waitingFor) {
+      if (!isOver(party, attempt)) continue;
+      this.#waitingFor.delete(party);
+      const [node, inputs, { atMs }] = [this.#nodeOf(party), this.#work.inputs.length, attempt];
       const isTold = health.gaveUp(node, inputs, now - atMs, this.#othersMs(atMs, now));
-      if (isTold) this.#chargeSilent(party);
+      if (isTold) this.#chargeSilent(party, attempt);
     }
-    this.#waitingFor.clear();
+  }
+
+  /** Reports the nodes that keep failing while others sign. */
+  #reportDisputes(quorum: readonly number[]): void {
+    const { health, book } = this.#context;
+    const { key, record } = this.#work;
+    const isExplained = (node: string): boolean =>
+      health.isOutOfService(node) || this.#isCulprit(node);
+    const disputes = [...this.#disputes].filter(([nodes]) => !nodes.some(isExplained));
+    const reported = health.disputes.settle({
+      scheme: key.scheme,
+      quorum: quorum.map((party) => this.#nodeOf(party)),
+      disputes: disputes.map(([nodes]) => nodes),
+      tolerated: Math.min(key.parties - key.threshold, mayBeStolen(key)),
+    });
+    for (const one of reported) {
+      const [, attempt] = disputes.find(([nodes]) => nodes.includes(one.node)) ?? [];
+      if (attempt !== undefined) book.charge(disputeCharge(one, record, attempt));
+    }
   }
 
   /** How long ago somebody answered what was asked at `atMs` or later; undefined when nobody did. */
@@ -455,10 +578,8 @@ export class SigningRun {
   }
 
   /** By a request that it left without an answer: provable to nobody, for the answer may have been lost on its way. */
-  #chargeSilent(party: number): void {
+  #chargeSilent(party: number, asked: SentAttempt): void {
     const node = this.#nodeOf(party);
-    const asked = this.#attempts.find(({ parties }) => parties.includes(party));
-    if (asked === undefined) return;
     this.#context.book.charge({
       node,
       verdict: "suspect",
@@ -511,6 +632,11 @@ export class SigningRun {
       waitedMs: Date.now() - this.#startedMs,
     };
   }
+}
+
+/** By then an honest node has answered, even if it waited for a peer in vain. */
+function dueMs({ heardMs }: SentAttempt): number {
+  return heardMs + mostPatienceMs + refusalMs;
 }
 
 function holdersOf({ state, dealing }: KeyRecord): readonly number[] {

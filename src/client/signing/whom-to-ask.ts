@@ -3,6 +3,7 @@
  * quorum any more. Who refused, lied, or beats no more cannot; who is merely late still can.
  */
 import { maxQuorumsTried, subsets } from "../../scheme/index.js";
+import { findCover, type Dispute } from "./disputes.js";
 
 export interface Choice {
   /** Nodes that may be asked, best first. */
@@ -25,10 +26,18 @@ export function whomToAsk({ open, wanted, missing, hopeful, isCulprit }: Choice)
 export interface NewStart {
   /** Nodes that may be asked, best first. */
   readonly open: readonly string[];
+  /** Live nodes that may still be waiting for a peer in an earlier attempt. If they are honest, they will be open soon. */
+  readonly busy: readonly string[];
   readonly threshold: number;
   /** Who was asked together before, as often as that was so. */
   readonly tried: readonly (readonly string[])[];
+  /** The disputes of this run, and those that the client has seen lately in any run. */
+  readonly disputes: readonly Dispute[];
+  readonly recent: readonly Dispute[];
   readonly isCulprit: (node: string) => boolean;
+  readonly isAlive: (node: string) => boolean;
+  /** Alive, and neither suspected nor resting. */
+  readonly isReady: (node: string) => boolean;
   /** Will any `threshold` of the answers do? Then all are asked once an attempt has failed: so many find out who fails it. */
   readonly anyQuorum: boolean;
 }
@@ -37,32 +46,65 @@ export interface NewStart {
 const mostTries = 3;
 
 /**
- * For keys whose attempts do not mix: as many as it takes, with culprits only if it takes them. The best of those who
- * were tried least; none when all were tried often enough.
+ * For keys whose attempts do not mix: as many as it takes, with culprits only if it takes them. None when the run should
+ * wait, or when all were tried often enough.
+ *
+ * The members of a dispute are not asked together while another quorum exists. This bounds the attempts that f hostile
+ * nodes can waste at f·(n−k+1): each failure excludes a hostile node or puts it in a new dispute, and a node that is in
+ * dispute with n−k+1 others fits in no quorum. ROAST (Ruffing et al., CCS 2022) wastes only f, because its coordinator
+ * relays the commitments and so sees who withholds them. Here the nodes exchange them directly.
  */
-export function anotherQuorum({
-  open,
-  threshold,
-  tried,
-  isCulprit,
-  anyQuorum,
-}: NewStart): readonly string[] {
-  const trusted = open.filter((node) => !isCulprit(node));
+export function anotherQuorum(start: NewStart): readonly string[] {
+  const { open, busy, threshold, tried, disputes, recent, isCulprit, isAlive, isReady } = start;
+  const isTrusted = (node: string): boolean => !isCulprit(node);
+  const trusted = open.filter(isTrusted);
   const tries = new Map<string, number>();
   for (const nodes of tried) {
     const name = nodes.toSorted().join();
     tries.set(name, (tries.get(name) ?? 0) + 1);
   }
-  const ofAll = tries.get(trusted.toSorted().join()) ?? 0;
-  if (anyQuorum && tried.length > 0 && trusted.length > threshold && ofAll < mostTries) {
-    return trusted;
-  }
+  const triesOf = (nodes: readonly string[]): number => tries.get(nodes.toSorted().join()) ?? 0;
+  const isEscalation = start.anyQuorum && tried.length > 0 && trusted.length > threshold;
+  if (isEscalation && triesOf(trusted) < mostTries) return trusted;
+
+  const needsCulprits = trusted.length + busy.filter(isTrusted).length < threshold;
+  const [now, soon] = needsCulprits ? [open, busy] : [trusted, busy.filter(isTrusted)];
+  const alive = now.filter(isAlive);
+  const undisputed =
+    undisputedQuorum(alive.filter(isReady), threshold, [...disputes, ...recent]) ??
+    undisputedQuorum(alive, threshold, disputes);
+  if (undisputed !== undefined && triesOf(undisputed) < mostTries) return undisputed;
+  // Otherwise hostile nodes could keep some honest node busy at all times.
+  const isWorthWaiting =
+    soon.length > 0 && undisputedQuorum([...alive, ...soon], threshold, disputes) !== undefined;
+  return isWorthWaiting ? [] : leastTried(now, threshold, triesOf);
+}
+
+/** The best `threshold` nodes that do not include all members of any dispute. */
+function undisputedQuorum(
+  ranked: readonly string[],
+  threshold: number,
+  disputes: readonly Dispute[],
+): string[] | undefined {
+  if (ranked.length < threshold) return undefined;
+  const worstFirst = disputes
+    .filter((nodes) => nodes.every((node) => ranked.includes(node)))
+    .map((nodes) => nodes.toSorted((a, b) => ranked.indexOf(b) - ranked.indexOf(a)));
+  const omitted = findCover(worstFirst, ranked.length - threshold);
+  return omitted && ranked.filter((node) => !omitted.includes(node)).slice(0, threshold);
+}
+
+function leastTried(
+  ranked: readonly string[],
+  threshold: number,
+  triesOf: (nodes: readonly string[]) => number,
+): readonly string[] {
   let best: { readonly quorum: readonly string[]; readonly count: number } | undefined;
   let left = maxQuorumsTried;
-  for (const quorum of subsets(trusted.length < threshold ? open : trusted, threshold)) {
-    const count = tries.get(quorum.toSorted().join()) ?? 0;
+  for (const quorum of subsets(ranked, threshold)) {
+    const count = triesOf(quorum);
     if (count === 0) return quorum;
-    if (count < mostTries && count < (best?.count ?? mostTries)) best = { quorum, count };
+    if (count < (best?.count ?? mostTries)) best = { quorum, count };
     if (--left === 0) break;
   }
   return best?.quorum ?? [];

@@ -1,4 +1,5 @@
 /** @module What a signing run is given, and what comes of it. */
+import type { Cluster } from "../../identity/cluster.js";
 import type { Logger } from "../../log.js";
 import type { Combined, ThresholdKey } from "../../scheme/index.js";
 import type { SignedMessage } from "../../streams/envelope.js";
@@ -33,6 +34,7 @@ export interface RequestFields extends Readonly<Record<string, unknown>> {
 
 /** What a run needs of its session. */
 export interface RunContext {
+  readonly cluster: Cluster;
   readonly session: string;
   readonly collector: Collector;
   readonly health: NodeHealth;

@@ -1,0 +1,65 @@
+/** @module The disputes that the answers to a failed attempt imply, and the charge for a dispute that lasts. */
+import { judgeWords } from "../../evidence/round-words.js";
+import type { Cluster } from "../../identity/cluster.js";
+import type { KeyRecord } from "../../keys/key-life.js";
+import type { SignedMessage } from "../../streams/envelope.js";
+import type { Charge } from "../blame/blame-book.js";
+import type { Answer } from "./collector.js";
+import type { Dispute, Reported } from "./disputes.js";
+import type { Work } from "./work.js";
+
+/** The refusing party is a member of each dispute. It can accuse only the other parties of the attempt. */
+export function disputesOfRefusal(
+  { key, record }: Work,
+  parties: readonly number[],
+  party: number,
+  missing: readonly number[],
+): Dispute[] {
+  const accused = parties.filter((other) => other !== party && missing.includes(other));
+  // Where any quorum will do, an honest node names all others when their words do not fit together.
+  if (key.anyQuorum || accused.length === 0) return [nodesOf(record, [party, ...accused])];
+  return accused.map((other) => nodesOf(record, [party, other]));
+}
+
+/** For shares that make no signature. If they carry the words of their round, the receipts single out who lied. */
+export function disputesOfShares(
+  cluster: Cluster,
+  { key, record }: Work,
+  parties: readonly number[],
+  answers: readonly Answer[],
+): Dispute[] {
+  const worded = answers.map(({ hash, body: { party, shares = [], heard, request } }) => ({
+    party,
+    shares,
+    heard,
+    hash,
+    attempt: { request, parties },
+  }));
+  const liars = judgeWords(cluster, key, record.dealing.parties, worded);
+  return liars.length > 0 ? liars.map(({ node }) => [node]) : [nodesOf(record, parties)];
+}
+
+export function disputeCharge(
+  { node, others }: Reported,
+  { keyId, dealing }: KeyRecord,
+  { rid, message }: { readonly rid: string; readonly message: SignedMessage },
+): Charge {
+  const isAlone = others.length === 0;
+  return {
+    node,
+    verdict: "suspect",
+    code: isAlone ? "refuses" : "disputed",
+    text: isAlone
+      ? `node ${node} has refused or spoiled requests for at least a minute while other nodes signed them`
+      : `node ${node} repeatedly fails to sign together with ${others.join(", ")}; any of them, or the link between them, may be at fault`,
+    evidence: [message.hash],
+    messages: [message],
+    rid,
+    key: keyId,
+    party: dealing.parties.indexOf(node) + 1,
+  };
+}
+
+function nodesOf({ dealing }: KeyRecord, parties: readonly number[]): Dispute {
+  return parties.map((party) => dealing.parties[party - 1] ?? "");
+}
