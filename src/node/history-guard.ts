@@ -84,6 +84,8 @@ export class HistoryGuard {
   /** Settles when a mismatch that was seen is confirmed, or was none. */
   #doubt: Promise<void> | undefined;
   #written = "";
+  /** `save` may come during a comparison, and both use one temporary file. */
+  #writing: Promise<void> = Promise.resolve();
 
   private constructor(options: HistoryGuardOptions, marks: Map<StreamName, Mark>) {
     this.#options = options;
@@ -186,6 +188,17 @@ export class HistoryGuard {
       this.#comparing = undefined;
     });
     return this.#comparing;
+  }
+
+  /** Call it when the node stops: without it, the requests since the last comparison could be rolled back unnoticed. */
+  async save(): Promise<void> {
+    const [mark, unmarked] = [this.#marks.get(streamNames.requests), this.#unmarked];
+    if (!this.isIntact || mark === undefined || unmarked === undefined) return;
+    if (unmarked.seq > mark.last) {
+      const { seq: last, hash } = unmarked;
+      this.#marks.set(streamNames.requests, { created: mark.created, last, hash });
+    }
+    await this.#write();
   }
 
   async #look(reader: HistoryReader, newestKey: StoredMessage | undefined): Promise<void> {
@@ -334,8 +347,13 @@ export class HistoryGuard {
     }
   }
 
+  #write(): Promise<void> {
+    this.#writing = this.#writing.then(() => this.#writeNow());
+    return this.#writing;
+  }
+
   /** Not synced: older marks only notice less. */
-  async #write(): Promise<void> {
+  async #writeNow(): Promise<void> {
     const text = JSON.stringify(Object.fromEntries(this.#marks));
     if (text === this.#written) return;
     const path = fileIn(this.#options.dataDir);

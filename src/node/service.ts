@@ -220,6 +220,7 @@ async function readHistory(
   const catchUp = (): Promise<void> => follower.catchUp();
   await persist(options, catchUp);
   const guard = await HistoryGuard.open({ dataDir: config.dataDir, log });
+  undo.push(() => guard.save());
   const requireHistory = (): Promise<void> => guard.compare(reader, directory.last);
   await persist(options, requireHistory);
   let requestsBefore = 0;

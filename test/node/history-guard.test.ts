@@ -157,6 +157,15 @@ describe("the guard of history", () => {
     expect([await verdict(guard), await verdict(guard)]).to.deep.equal([undefined, undefined]);
   });
 
+  it("remembers a request that came between the last comparison and the stop", async () => {
+    const guard = await open();
+    await guard.compare(reader, newest);
+    guard.see(message(5, "a request"));
+    await guard.save();
+    states["THSM_REQ"] = { created: "then", first: 1, last: 4 };
+    expect(await verdict(await open())).to.equal("THSM_REQ ends at 4, and had 5 messages before");
+  });
+
   it("adds the request's hash to the file of a released node", async () => {
     const mark = { created: "then", last: 5, hash: "" };
     writeFileSync(join(dataDir, "seen"), JSON.stringify({ THSM_REQ: mark }));
