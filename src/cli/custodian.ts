@@ -232,16 +232,12 @@ async function requireSame(
       "on a terminal the fingerprint is typed, as the operator reads it to you: leave it out";
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
-  if (bare(given ?? (await askFingerprint())) === bare(fingerprint)) return;
+  if (bareFingerprint(given ?? (await askFingerprint())) === bareFingerprint(fingerprint)) return;
   const text = "that is not the fingerprint of this request: do not answer it, before you know why";
   throw new HsmError("ERR_INVALID_ARGUMENT", text);
 }
 
 /** As it may be read out. */
-function bare(text: string): string {
-  return text.replace(/\s/g, "").toLowerCase();
-}
-
 async function askFingerprint(): Promise<string> {
   if (!process.stdin.isTTY) {
     const text = "the request's fingerprint is needed: --fingerprint, or run this on a terminal";

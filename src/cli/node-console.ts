@@ -15,6 +15,7 @@ import {
   type ConsoleVerdict,
 } from "../identity/console.js";
 import { print, say, type GlobalOptions } from "./context.js";
+import { bareFingerprint } from "./parse.js";
 
 const defaultConfig = "/etc/thsm/node.toml";
 /** The node looks every second. */
@@ -103,10 +104,13 @@ function awaitingApproval(run: readonly ShownRedeal[], node: string): string[] {
 
 /** The hashes of the requests that the fingerprint identifies. @throws HsmError `ERR_INVALID_ARGUMENT` */
 function coveredBy(fingerprint: string, { node, redeals }: ConsoleState): string[] {
-  const bare = (text: string): string => text.toLowerCase().replaceAll(/[\s:-]/g, "");
   const covered = runsOf(redeals)
     .map((run) => awaitingApproval(run, node))
-    .find((hashes) => hashes.length > 0 && bare(approvalFingerprint(hashes)) === bare(fingerprint));
+    .find(
+      (hashes) =>
+        hashes.length > 0 &&
+        bareFingerprint(approvalFingerprint(hashes)) === bareFingerprint(fingerprint),
+    );
   if (covered !== undefined) return covered;
   throw new HsmError(
     "ERR_INVALID_ARGUMENT",

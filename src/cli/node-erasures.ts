@@ -52,8 +52,6 @@ export function addErasureCommands(node: Command, program: Command): void {
       : `the node has not answered; it will ${action} the shares as soon as it runs`;
     print(options, { key, action, isDone, shares: left }, text);
   };
-  const example = (command: string): string =>
-    `  runuser -u thsm-node -- thsm node ${command} --config ${defaultConfig}`;
   node
     .command("erase")
     .description("on a node's own machine: list the shares that do not sign, or erase a key's now")
@@ -81,6 +79,10 @@ The shares then stay until thsm node erase. To let a destroyed key sign again, r
 ${example("keep KEYID")}`,
     )
     .action((key: string | undefined) => run("keep", key));
+}
+
+function example(command: string): string {
+  return `  runuser -u thsm-node -- thsm node ${command} --config ${defaultConfig}`;
 }
 
 function describe({ key, label, epoch, publicKey, cause, secondsLeft }: KeptShare): string {

@@ -73,3 +73,8 @@ export function parseToken(text: string, before: readonly TokenPlan[]): readonly
   }
   return [...before, { name, clients }];
 }
+
+/** A fingerprint as it is compared, however it was typed. */
+export function bareFingerprint(text: string): string {
+  return text.replace(/\s/g, "").toLowerCase();
+}

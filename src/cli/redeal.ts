@@ -35,7 +35,7 @@ export interface RedealFlags {
 
 interface KeyRedealFlags extends RedealFlags, BackupFlags {
   readonly all?: boolean;
-  readonly client?: readonly string[];
+  readonly client: readonly string[];
   readonly nodes?: readonly string[];
   readonly lost: readonly string[];
 }
@@ -59,7 +59,8 @@ export function addKeyRedeal(key: Command, program: Command): void {
       .option(
         "--client <name>",
         "only this client may sign from then on (repeatable); all holders must approve",
-        (name: string, before: readonly string[] = []) => [...before, name],
+        collect,
+        [],
       )
       .option(
         "--nodes <names>",
@@ -96,7 +97,7 @@ That custodians can open a key, all its holders have to approve.
             : await Promise.all(wanted.map((one) => chooseKey(client, flags.token, one)));
         const all = await servingNodes(program);
         const nodes = flags.nodes ?? all;
-        const clients = flags.client === undefined ? {} : { clients: [...new Set(flags.client)] };
+        const clients = flags.client.length === 0 ? {} : { clients: [...new Set(flags.client)] };
         const terms = { nodes, ...thresholdIn(flags), ...clients };
         return keys.map(({ keyId }) => Object.assign({ keyId }, terms));
       };

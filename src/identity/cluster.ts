@@ -105,13 +105,15 @@ class MemberEntry {
   readonly login!: string;
 }
 
-/** Also a client's entry. */
 export class NodeEntry extends MemberEntry {
   @Setting("it never comes back: the history names it, but it gets no login, key or token", "false")
   @IsOptional()
   @IsBoolean()
   readonly retired?: boolean;
 }
+
+/** Errors name the class. */
+class ClientEntry extends NodeEntry {}
 
 export class TokenEntry {
   // PKCS#11 pads labels to 32 bytes.
@@ -275,7 +277,7 @@ function at<T>(place: string, read: () => T): T {
 }
 
 function member(role: Role, entry: object): Member {
-  const type = role === "node" || role === "client" ? NodeEntry : MemberEntry;
+  const type = role === "node" ? NodeEntry : role === "client" ? ClientEntry : MemberEntry;
   const {
     name,
     identity,

@@ -34,8 +34,6 @@ export function destroy(
   if (state !== "active") return conflict(`the key is ${state}`);
   // Its sender had not seen a later decision, such as `kept`. That is a race and no offence.
   if ((decisionBefore(event) ?? lastDecision) !== lastDecision) return before;
-  const ended = <T extends { readonly end: string | undefined }>(one: T): T =>
-    one.end === undefined ? { ...one, end: "the key was destroyed" } : one;
   return {
     ...before,
     state: "destroyed",
@@ -105,6 +103,10 @@ export function retentionOf(record: KeyRecord, node: string, id: string): Retent
 /** Of two times in RFC 3339. */
 export function later(one: string | undefined, other: string): string {
   return one !== undefined && Date.parse(one) > Date.parse(other) ? one : other;
+}
+
+function ended<T extends { readonly end: string | undefined }>(one: T): T {
+  return one.end === undefined ? { ...one, end: "the key was destroyed" } : one;
 }
 
 function withoutErased(dealing: DealingRecord): DealingRecord {

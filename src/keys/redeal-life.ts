@@ -182,8 +182,8 @@ export function canReplace(
     const left = nodesWithShare(one).filter((node) => !lost.includes(node));
     return left.length >= one.threshold;
   };
-  const hasSigned = earlier.state === "active" || earlier.state === "retired";
-  return hasSigned && hasQuorum(earlier) && !hasQuorum(dealing);
+  const wasActive = earlier.state === "active" || earlier.state === "retired";
+  return wasActive && hasQuorum(earlier) && !hasQuorum(dealing);
 }
 
 /** The clients that may sign after the redeal. Undefined if they stay the same. */

@@ -308,7 +308,6 @@ export class Erasures {
     const { directory, state, store, log } = this.#options;
     for (const { key, dealing, cause, id } of shares) {
       const entry = directory.entryOf(dealing);
-      let failure: unknown;
       const step = async (): Promise<void> => {
         if (action === "keep") {
           if (cause !== "unrecorded") await state.close(key, [id]);
@@ -326,8 +325,10 @@ export class Erasures {
         const affected = entry ?? directory.find(key, 0);
         if (affected !== undefined && affected.party > 0) await this.handle(affected);
       };
-      await this.#enqueue(key, () => step().catch((error: unknown) => (failure = error)));
-      if (failure !== undefined) throw failure;
+      // The queue would only log a failure, and the order must stay until it has been carried out.
+      await new Promise(
+        (resolve, reject) => void this.#enqueue(key, () => step().then(resolve, reject)),
+      );
     }
     await this.#show();
   }

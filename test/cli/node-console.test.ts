@@ -10,13 +10,13 @@ import { NodeConsole, type ShownRedeal } from "../../src/identity/console.js";
 import { failure } from "../support/errors.js";
 import { eventually } from "../support/eventually.js";
 
-const request = (name: string, key: string): ShownRedeal => ({
+const request = (name: string, key: string, reason = "yearly renewal"): ShownRedeal => ({
   hash: name.repeat(64),
   key: key.repeat(32),
   label: key,
   token: "dns",
   client: "ns1",
-  reason: "yearly renewal",
+  reason,
   expires: "2030-01-01T00:00:00.000Z",
   threshold: 2,
   nextThreshold: 2,
@@ -28,9 +28,8 @@ const request = (name: string, key: string): ShownRedeal => ({
   approved: [],
 });
 const honest = [request("a", "1"), request("b", "2")];
-const [{ fingerprint = "" } = {}] = fingerprintsOf(
-  honest.map(({ hash }) => ({ hash, awaited: ["n1", "n2"] })),
-);
+const requests = honest.map(({ hash }) => ({ hash, awaited: ["n1", "n2"] }));
+const fingerprint = fingerprintsOf(requests)[0]?.fingerprint ?? "";
 
 describe("thsm node approve", () => {
   let dataDir: string;
@@ -52,7 +51,7 @@ describe("thsm node approve", () => {
   }
 
   it("approves the requests of the fingerprint, and not those of another run", async () => {
-    await show([...honest, { ...request("c", "3"), reason: "another run" }]);
+    await show([...honest, request("c", "3", "another run")]);
     const approving = approve("--fingerprint", fingerprint.toUpperCase());
     await eventually("both are approved", async () => (await console.verdicts()).size >= 2);
     await show([]);

@@ -371,6 +371,9 @@ describe("generating and destroying a key", () => {
         mayBeStolen: 2,
         erased: ["n1", "n2", "n3", "n4", "n5"],
         pending: [],
+        scheduled: [],
+        lost: [],
+        isRevivable: false,
         beyondRecovery: true,
       });
       expect((await client.keys("zones")).map(({ keyId }) => keyId)).to.not.include(one.keyId);

@@ -213,7 +213,7 @@ describe("cluster.toml", () => {
     "no address": [good.replace('"tls://a:4222"', ""), "servers must contain at least 1"],
     "a name that is none": [good.replace('"n2"', '"n.2"'), "node 2: NodeEntry: name must match"],
     "a short key": [good.replace(key(2), "AA"), "node 2: NodeEntry: identity must match"],
-    "an unknown field": [good.replace("[[client]]", "[[client]]\nx = 1"), "client 1: MemberEntry"],
+    "an unknown field": [good.replace("[[client]]", "[[client]]\nx = 1"), "client 1: ClientEntry"],
     "a name twice": [good.replace('"n2"', '"n1"'), "member name n1 occurs twice"],
     "a name in two roles": [good.replace('"alice"\n', '"n1"\n'), "member name n1 occurs twice"],
     "an identity twice": [good.replace(key(2), key(1)), "node n2: identity used twice"],

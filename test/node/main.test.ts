@@ -82,6 +82,7 @@ describe("thsm-node", function () {
       clockToleranceMs: 30_000,
       maxRequestLifetimeMs: 120_000,
       checkpointSeconds: 60,
+      destroyDelayDays: 0,
     });
     await writeFile(path, "version = 1");
     const { message } = await rejection(readNodeConfig(path), HsmError);
@@ -95,7 +96,7 @@ describe("thsm-node", function () {
     const node = await startServing(config);
     const check = spawnNode(config, "--check");
     expect(await check.ended()).to.equal(0);
-    expect(check.output()).to.contain("journal of 1 messages good");
+    expect(check.output()).to.contain("journal of 2 messages good");
     expect(await node.stop()).to.equal(0);
   });
 

@@ -340,6 +340,9 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
         expect(destroyed).to.deep.include({
           erased: doomed.parties,
           pending: [],
+          scheduled: [],
+          lost: [],
+          isRevivable: false,
           beyondRecovery: true,
         });
         const failure: unknown = await session.sign(input).then(
