@@ -22,7 +22,7 @@ import { custodianFingerprint, guardText } from "../identity/custodian.js";
 import { writeFileDurably, writeSecretFile } from "../identity/secret-file.js";
 import { backupFiles } from "./backup-flags.js";
 import { print, readSecretText, say, type GlobalOptions } from "./context.js";
-import { parseName, parseZone } from "./parse.js";
+import { bareFingerprint, parseName, parseZone } from "./parse.js";
 import { describeRequest } from "./restore-request.js";
 
 interface KeyFlags {
