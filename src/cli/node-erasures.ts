@@ -75,7 +75,8 @@ ${example("erase KEYID")}`,
       "after",
       `
 Use this if thsm key keep cannot reach this node, or if a key was destroyed or restored without your consent.
-The shares then stay until thsm node erase. To let a destroyed key sign again, run thsm key keep on a client.
+From then on, only thsm node erase removes this node's share of the key, also after a later destruction.
+To let a destroyed key sign again, run thsm key keep on a client.
 ${example("keep KEYID")}`,
     )
     .action((key: string | undefined) => run("keep", key));

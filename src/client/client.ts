@@ -357,7 +357,7 @@ export class Client implements HsmClient {
     // Another client may have destroyed the key just before `kept` was stored.
     const record = this.#record(bus, keyId);
     if (record.state === "destroyed") {
-      bus.keys.requireMayDecide(this.name, record);
+      bus.keys.requireMayDecide(this.name, record, "revived");
       await reviveKey(bus, this.name, record, options);
     }
     await awaitRevival(bus, keyId, options);

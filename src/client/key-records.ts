@@ -119,8 +119,8 @@ export class KeyRecords {
   }
 
   /** @throws HsmError `ERR_REFUSED_BY_POLICY` if a decision of this client on the key would not count */
-  requireMayDecide(client: string, record: KeyRecord): void {
-    if (this.#lives.mayDecide(client, record)) return;
+  requireMayDecide(client: string, record: KeyRecord, type?: "revived"): void {
+    if (this.#lives.mayDecide(client, record, type)) return;
     const { keyId, proposal, dealing } = record;
     throw new HsmError(
       "ERR_REFUSED_BY_POLICY",

@@ -2,13 +2,12 @@
  * @module The shares that a node keeps although they no longer sign, and its administrator's orders about them. Both are
  * files in the node's data directory, so neither needs NATS.
  */
-import { readdir } from "node:fs/promises";
+import { readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { IsArray, IsIn, IsInt, IsOptional, IsString, Matches } from "class-validator";
 import { HsmError } from "../errors.js";
 import { parseJson, validated } from "../validate.js";
 import {
-  eraseFile,
   readIfPresent,
   readSecretFile,
   requireSafeDirectory,
@@ -76,9 +75,9 @@ export class ErasureConsole {
     for (const name of await readdir(this.#directory)) {
       if (!orderFile.test(name)) continue;
       const path = join(this.#directory, name);
-      const order = validated(Order, parseJson(await readSecretFile(path)), "ERR_INVALID_CONFIG");
+      const order = await readOrder(path);
       await obey({ action: order.action, shares: sharesIn(order) });
-      await eraseFile(path);
+      await rm(path, { force: true });
     }
   }
 
@@ -104,6 +103,19 @@ export class ErasureConsole {
 
   async hasOrder(key: string): Promise<boolean> {
     return (await readdir(this.#directory)).includes(`${key}.order`);
+  }
+}
+
+async function readOrder(path: string): Promise<Order> {
+  const bytes = await readSecretFile(path);
+  try {
+    return validated(Order, parseJson(bytes), "ERR_INVALID_CONFIG");
+  } catch (cause) {
+    throw new HsmError(
+      "ERR_INVALID_CONFIG",
+      `${path} is damaged: remove it, and repeat the order`,
+      { cause },
+    );
   }
 }
 

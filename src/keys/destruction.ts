@@ -33,11 +33,13 @@ export function destroy(
   if (state === "destroyed") return before;
   if (state !== "active") return conflict(`the key is ${state}`);
   // Its sender had not seen a later decision, such as `kept`. That is a race and no offence.
-  if ((decisionBefore(event) ?? lastDecision) !== lastDecision) return before;
+  if ((decisionBefore(event) ?? lastDecision) !== lastDecision)
+    return { ...before, destroyer: event.client };
   return {
     ...before,
     state: "destroyed",
     lastDecision: hash,
+    destroyer: event.client,
     destructions: [...before.destructions, hash],
     others: others.map((one) => (one.state === "proposed" ? { ...one, state: "abandoned" } : one)),
     redeals: redeals.map(ended),

@@ -80,6 +80,8 @@ export interface KeyRecord {
   readonly keptAt: string | undefined;
   /** Hashes of the `destroyed` events that counted, the newest last. */
   readonly destructions: readonly string[];
+  /** The client that last destroyed the key, or tried to. Nodes of release 0.2.0 also obey a destruction that is stale. */
+  readonly destroyer: string | undefined;
   readonly retentions: readonly Retention[];
   /** The one that signs: of those that became active, the newest. */
   readonly dealing: DealingRecord;
@@ -200,6 +202,7 @@ function propose(members: Members, event: KeyProposed, hash: string): KeyRecord 
     lastDecision: hash,
     keptAt: undefined,
     destructions: [],
+    destroyer: undefined,
     retentions: [],
     dealing: newDealing(event, hash),
     others: [],
@@ -219,7 +222,7 @@ function byParty(before: KeyRecord, event: PartyKeyEvent): KeyRecord | KeyRefusa
     return conflict(`no party says ${event.type} of epoch ${dealing.epoch}`);
   }
   const isDestroyed = before.state === "destroyed";
-  const wasDestroyed = before.destructions.length > 0;
+  const wasDestroyed = before.destroyer !== undefined;
   const next = afterParty(dealing, { isDestroyed, wasDestroyed }, event);
   if (isRefusal(next)) return next;
   if (next === dealing) return before;

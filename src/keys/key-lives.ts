@@ -7,7 +7,14 @@ import type { KeyEvent } from "../streams/keys.js";
 import { readKeyEvent, verifySender } from "../streams/open.js";
 import { majorityOf } from "../threshold.js";
 import { parseJson } from "../validate.js";
-import { advanceKey, isRefusal, type KeyRecord, type KeyRefusal } from "./key-life.js";
+import {
+  advanceKey,
+  isRefusal,
+  type DealingRecord,
+  type KeyRecord,
+  type KeyRefusal,
+} from "./key-life.js";
+import { isUsable } from "./redeal-life.js";
 import { TokenMembers } from "./token-members.js";
 
 /** An event that was legal, and the key as it is after it. */
@@ -69,8 +76,8 @@ export class KeyLives {
   }
 
   /** Whether a decision of this client on the key would count now. */
-  mayDecide(client: string, { proposal, dealing }: KeyRecord): boolean {
-    return this.#members.includes(client, proposal.token, dealing, Infinity);
+  mayDecide(client: string, record: KeyRecord, type?: KeyEvent["type"]): boolean {
+    return this.#counts(client, record, type, Infinity);
   }
 
   /**
@@ -85,7 +92,12 @@ export class KeyLives {
   }
 
   /** Whether a client that is not in the token today was in it when the node answered it. */
-  wasServedRightly(client: string, { proposal, dealing }: KeyRecord, node: string, n: number): boolean {
+  wasServedRightly(
+    client: string,
+    { proposal, dealing }: KeyRecord,
+    node: string,
+    n: number,
+  ): boolean {
     return this.#members.wasServedRightly(client, proposal.token, dealing, node, n);
   }
 
@@ -153,7 +165,7 @@ export class KeyLives {
     const mayUse = (client: string, token: string): boolean => {
       // A proposal names its own parties, so they cannot vouch for its sender.
       if (before === undefined) return cluster.mayUse(client, token);
-      const check = (): boolean => this.#members.includes(client, token, before.dealing, position);
+      const check = (): boolean => this.#counts(client, before, event.type, position);
       const result = check();
       this.#provisional.get(event.key)?.checks.push(() => check() === result);
       return result;
@@ -166,6 +178,22 @@ export class KeyLives {
     );
     if (!isRefusal(after)) this.#records.set(event.key, after);
     return after;
+  }
+
+  #counts(
+    client: string,
+    record: KeyRecord,
+    type: KeyEvent["type"] | undefined,
+    position: number,
+  ): boolean {
+    const { proposal, dealing, others } = record;
+    const isListed = (by: DealingRecord): boolean =>
+      this.#members.includes(client, proposal.token, by, position);
+    if (isListed(dealing)) return true;
+    // If an old `kept` stopped counting, clients would destroy the key. Its sender may have left before the upgrade.
+    if (type === "kept") return !this.#members.isKnown(dealing, position);
+    // After a forged restore, the present holders are the attacker's.
+    return type === "revived" && others.some((one) => isUsable(one, []) && isListed(one));
   }
 
   /** History from before the nodes' upgrade is judged by their first announcements, which come after it. */

@@ -148,9 +148,8 @@ function propose(
   ) {
     return conflict("it takes the key out of a backup that there is not, or makes another one");
   }
-  const isWeaker =
-    threshold < base.threshold || guard !== undefined || clientsIn(wish) !== undefined;
-  const approvals = isWeaker ? base.holders.length : base.threshold;
+  const isWidening = guard !== undefined || clientsIn(wish) !== undefined;
+  const approvals = approvalsFor(base, dealing, threshold, isWidening);
   const redeal: RedealRecord = {
     hash,
     wish,
@@ -178,12 +177,27 @@ export function canReplace(
   earlier: DealingRecord,
   lost: readonly string[],
 ): boolean {
-  const hasQuorum = (one: DealingRecord): boolean => {
-    const left = nodesWithShare(one).filter((node) => !lost.includes(node));
-    return left.length >= one.threshold;
-  };
-  const wasActive = earlier.state === "active" || earlier.state === "retired";
-  return wasActive && hasQuorum(earlier) && !hasQuorum(dealing);
+  return isUsable(earlier, lost) && !isUsable(dealing, lost);
+}
+
+/** Whether a dealing has signed, and has a quorum without these nodes. Its own `lost` does not count: a restore sets it without approval. */
+export function isUsable(dealing: DealingRecord, lost: readonly string[]): boolean {
+  const wasActive = dealing.state === "active" || dealing.state === "retired";
+  return wasActive && nodesWithShare({ ...dealing, lost }).length >= dealing.threshold;
+}
+
+/**
+ * How many holders of `base` must approve. That is never less than the present threshold: fewer nodes than that may be
+ * compromised, and they may be a quorum of an earlier dealing.
+ */
+export function approvalsFor(
+  base: DealingRecord,
+  present: DealingRecord,
+  threshold: number,
+  isWidening: boolean,
+): number {
+  const least = Math.max(base.threshold, present.threshold);
+  return threshold < least || isWidening ? Math.max(least, base.holders.length) : least;
 }
 
 /** The clients that may sign after the redeal. Undefined if they stay the same. */

@@ -7,7 +7,9 @@ import type { NodeSettings } from "../streams/erasures.js";
 import type { DealingRecord } from "./dealing.js";
 
 interface Announcement {
+  /** From where on it votes. */
   readonly position: number;
+  readonly storedAt: number;
   readonly settings: NodeSettings;
   readonly members: ReadonlySet<string>;
 }
@@ -41,12 +43,29 @@ export class TokenMembers {
     if (n <= (this.settingsOf(node)?.n ?? -1)) return;
     const all = this.#announcements.get(node) ?? [];
     // A node's first announcement also covers the history from before its upgrade.
-    all.push({ position: all.length === 0 ? 0 : position, settings, members: new Set(members) });
+    all.push({
+      storedAt: position,
+      position: all.length === 0 ? 0 : position,
+      settings,
+      members: new Set(members),
+    });
     this.#announcements.set(node, all);
   }
 
+  /** Whether k nodes had announced their tokens at that position. Before that, the vote is partly a guess. */
+  isKnown({ parties, threshold }: Electorate, position: number): boolean {
+    const firsts = parties.map((node) => this.#announcements.get(node)?.[0]?.storedAt ?? Infinity);
+    return firsts.filter((at) => at < position).length >= threshold;
+  }
+
   /** Whether a node served this client rightly with message `n` of its chain: it listed the client then, as k nodes once did. */
-  wasServedRightly(client: string, token: string, electorate: Electorate, node: string, n: number): boolean {
+  wasServedRightly(
+    client: string,
+    token: string,
+    electorate: Electorate,
+    node: string,
+    n: number,
+  ): boolean {
     const own = this.#announcements.get(node) ?? [];
     const last = own.findLast(({ settings }) => settings.n < n) ?? own[0];
     if (last?.members.has(`${token}/${client}`) !== true) return false;

@@ -4,7 +4,6 @@
  * short at any instant and taken up again.
  */
 import { describeError, HsmError, type HsmErrorCode } from "../errors.js";
-import type { Cluster } from "../identity/cluster.js";
 import type { KeptShare } from "../identity/erasure-console.js";
 import type { Delivery } from "../streams/consume.js";
 import type { SealedShare } from "../streams/deals.js";
@@ -18,7 +17,6 @@ import type { Refreshes } from "./refreshes.js";
 import { openShare, ShareIntake } from "./share-intake.js";
 
 export interface CustodyOptions extends ErasuresOptions {
-  readonly cluster: Cluster;
   readonly ignored: IgnoredMessages;
   readonly clockToleranceMs: number;
   /** The newest sealed share of a key that waits in THSM_DEAL for this node. */

@@ -14,7 +14,10 @@ export interface ShareFacts {
   };
   /** The remaining facts come from the node's own disk, because the broker can hide, reorder and insert events. */
   readonly wasActive: boolean;
+  /** The key is undestroyable, or the administrator has ordered the node to keep it. */
   readonly isUndestroyable: boolean;
+  /** Whether the node's own cluster.toml lists that client in the key's token. */
+  readonly isClient: (client: string) => boolean;
   readonly isClosed: (id: string) => boolean;
   /** Whether the node is a party of that dealing and has no share of it. */
   readonly lacksShareOf: (dealing: DealingRecord) => boolean;
@@ -30,7 +33,7 @@ export interface PendingErasure {
 export type Erasure = { readonly when: "never" } | { readonly when: "now" } | PendingErasure;
 
 export function erasureOf(facts: ShareFacts): Erasure {
-  const { hash, shown, wasActive, isUndestroyable, isClosed } = facts;
+  const { hash, shown, wasActive, isUndestroyable, isClosed, isClient } = facts;
   if (shown === undefined) {
     // Together with a later share of this node, a share that never signed would reveal an earlier one.
     if (hash !== undefined && !wasActive) return { when: "now" };
@@ -48,7 +51,11 @@ export function erasureOf(facts: ShareFacts): Erasure {
     cause,
     id,
   });
-  if (record.state === "destroyed") return delayed("destroyed", record.lastDecision);
+  if (record.state === "destroyed") {
+    const erasure = delayed("destroyed", record.lastDecision);
+    // The broker can hide that the other nodes have removed the client too.
+    return isClient(record.destroyer ?? "") ? erasure : { ...erasure, when: "by-administrator" };
+  }
   // No holder approves a restore. An inserted `backed-up` event lets two compromised nodes and a client stage one.
   if (successor === "restore") return delayed("restored", dealing.hash);
   if (dealing.state === "active" && !isWithdrawn) return { when: "never" };

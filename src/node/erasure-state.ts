@@ -1,5 +1,5 @@
 /** @module What protects a node's shares, on its own disk: running delays, cancelled causes and undestroyable keys. */
-import { mkdir, readdir, readFile } from "node:fs/promises";
+import { mkdir, readdir, readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { IsBoolean, Matches } from "class-validator";
 import { HsmError } from "../errors.js";
@@ -8,6 +8,7 @@ import { eraseDrafts, eraseFile, readIfPresent, writeSecretFile } from "../ident
 import { parseJson, validated } from "../validate.js";
 
 class KeyState {
+  /** Also set by `thsm node keep`. */
   @IsBoolean() readonly isUndestroyable: boolean = false;
   /** Causes for which this node never erases a share. */
   @Matches(/^[0-9a-f]{64}$/, { each: true }) readonly closed: string[] = [];
@@ -72,8 +73,9 @@ export class ErasureState {
   }
 
   async close(key: string, ids: readonly string[]): Promise<void> {
-    const added = ids.filter((id) => !this.isClosed(key, id));
-    if (added.length > 0) await this.#update(key, { closed: [...this.#of(key).closed, ...added] });
+    const before = this.#of(key).closed;
+    const closed = [...new Set([...before, ...ids])];
+    if (closed.length > before.length) await this.#update(key, { closed });
   }
 
   /** Starts the share's delay, or discards it if `delay` is absent. A delay for another cause is discarded either way. */
@@ -86,9 +88,16 @@ export class ErasureState {
     } else if (others.length < before.length) await this.#update(key, { delays: others });
   }
 
+  async discardDelays(isGone: (dealing: string) => boolean): Promise<void> {
+    for (const [key, { delays }] of this.#keys) {
+      const dealings = delays.map((one) => one.split(" ")[0] ?? "");
+      for (const dealing of dealings.filter(isGone)) await this.setDelay(key, dealing);
+    }
+  }
+
   /** Call this when the node holds no share of the key any more. */
   async forget(key: string): Promise<void> {
-    await eraseFile(join(this.#directory, `${key}.state`));
+    await rm(join(this.#directory, `${key}.state`), { force: true });
     this.#keys.delete(key);
   }
 
@@ -110,8 +119,6 @@ export class ErasureState {
 
 async function readState(path: string): Promise<KeyState> {
   const bytes = await readFile(path);
-  // The node was killed between overwriting and removing the file.
-  if (bytes.every((byte) => byte === 0)) return none;
   try {
     return validated(KeyState, parseJson(bytes), "ERR_JOURNAL");
   } catch (cause) {

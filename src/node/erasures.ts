@@ -4,6 +4,7 @@
  */
 import { hash as digestOf } from "node:crypto";
 import { describeError, HsmError } from "../errors.js";
+import type { Cluster } from "../identity/cluster.js";
 import { ErasureConsole, type ErasureOrder, type KeptShare } from "../identity/erasure-console.js";
 import { cancelledDestructions } from "../keys/destruction.js";
 import { publicNumbersOf } from "../keys/group-key.js";
@@ -25,6 +26,7 @@ const longestCountMs = 60_000;
 const saveEveryMs = 300_000;
 
 export interface ErasuresOptions extends KeyVoiceOptions {
+  readonly cluster: Cluster;
   readonly directory: KeyDirectory;
   readonly store: KeyStore;
   readonly active: ActiveDealings;
@@ -99,11 +101,13 @@ export class Erasures {
 
   /** Call this once THSM_KEY is read, and before the first `handle`. */
   async start(): Promise<void> {
-    const { store, log } = this.#options;
+    const { store, state, directory, log } = this.#options;
+    // Nobody can revive a key that the history lacks, so its delay must not run.
+    await state.discardDelays((dealing) => directory.entryOf(dealing) === undefined);
     this.#unrecorded = await this.#withoutRecord(store.shares);
     for (const { key } of this.#unrecorded) log.warn({ key }, "key share without a key on record");
-    // An order to keep a share precedes the end of its delay.
-    await this.#console.takeOrders((order) => this.#obey(order));
+    // An order to keep a share precedes the end of its delay. The next tick logs a failure, and counts no time meanwhile.
+    await this.#console.takeOrders((order) => this.#obey(order)).catch(() => undefined);
   }
 
   /** Call this every second. It never rejects. */
@@ -139,6 +143,7 @@ export class Erasures {
     if (erasure.when === "never") {
       this.#setPending(entry, undefined);
       await state.setDelay(key, proposal);
+      if (!store.has(entry.binding)) await this.#reportErased(entry);
       return false;
     }
     if (entry.state === "destroyed") await onSuspended(entry);
@@ -156,19 +161,21 @@ export class Erasures {
     if (isNewlyActive && (await store.holds(binding))) await active.add(dealing.hash);
     if (record.isUndestroyable) await state.markUndestroyable(binding.key);
     const cancelled = cancelledDestructions(record);
-    await state.close(binding.key, cancelled);
     const last = cancelled.at(-1);
-    if (last !== undefined) await this.#voice.report(entry, { type: "closed", id: last });
+    if (last === undefined) return;
+    if (!state.isClosed(binding.key, last)) await state.close(binding.key, cancelled);
+    await this.#voice.report(entry, { type: "closed", id: last });
   }
 
   #erasureOf({ life: { record }, dealing, party }: KeyEntry): Erasure {
-    const { node, active, state, store } = this.#options;
+    const { node, cluster, active, state, store } = this.#options;
     const key = record.keyId;
     return erasureOf({
       hash: dealing.hash,
       shown: { record, dealing, party },
       wasActive: active.has(dealing.hash),
       isUndestroyable: state.isUndestroyable(key) || record.isUndestroyable,
+      isClient: (client) => cluster.mayUse(client, record.proposal.token),
       isClosed: (id) => state.isClosed(key, id),
       lacksShareOf: ({ parties, epoch, hash }) =>
         parties.includes(node) && !store.has({ key, epoch, proposal: hash }),
@@ -252,7 +259,10 @@ export class Erasures {
 
   async #reportErased(entry: KeyEntry): Promise<void> {
     // A node that rejected the dealing before it held a share owes no receipt.
-    const isOwed = entry.isDead || (entry.isWithdrawn && entry.said.has("accepted"));
+    // The key may also have been revived between the erasure and its receipt.
+    const wasDestroyed = entry.state === "active" && entry.record.destructions.length > 0;
+    const isOwed =
+      entry.isDead || ((entry.isWithdrawn || wasDestroyed) && entry.said.has("accepted"));
     if (isOwed && !entry.said.has("erased")) await this.#voice.say(entry, { type: "erased" });
   }
 
@@ -310,6 +320,8 @@ export class Erasures {
       const entry = directory.entryOf(dealing);
       const step = async (): Promise<void> => {
         if (action === "keep") {
+          // Closing one cause would not do: a compromised client can revive the key and destroy it again.
+          if (store.hasShareOf(key)) await state.markUndestroyable(key);
           if (cause !== "unrecorded") await state.close(key, [id]);
         } else if (cause === "unrecorded") {
           const named = (one: StoredShare): boolean =>
@@ -341,7 +353,7 @@ export class Erasures {
     for (const share of left) {
       const { key, proposal: hash } = share;
       const wasActive = hash !== undefined && active.has(hash);
-      const unprotected = { isUndestroyable: false, isClosed: () => false };
+      const unprotected = { isUndestroyable: false, isClosed: () => false, isClient: () => false };
       const { when } = erasureOf({ hash, wasActive, ...unprotected, lacksShareOf: () => true });
       if (when !== "now") continue;
       await this.#enqueue(key, () => this.#eraseFile(share));

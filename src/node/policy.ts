@@ -57,6 +57,11 @@ export function requireAllowed(request: SignRequest, key: KeyEntry, cluster: Clu
   requireState(key, request.kind === "test" ? ["proposed", "active"] : ["active"]);
   const obstacle = policyObstacle(request, key.record) ?? zoneObstacle(request, proposal);
   if (obstacle !== undefined) throw new HsmError("ERR_REFUSED_BY_POLICY", obstacle);
+  // A redeal may have removed the client, and one node can keep the earlier shares from being erased.
+  const { clients } = key.life.record.proposal;
+  if (request.kind !== "test" && clients?.includes(request.client) === false) {
+    throw new HsmError("ERR_REFUSED_BY_POLICY", `the key does not sign for ${request.client}`);
+  }
 }
 
 /** @throws HsmError `ERR_KEY_NOT_ACTIVE` */

@@ -206,7 +206,7 @@ export class Redeals {
   }
 
   #shownOf(
-    { label, proposal }: KeyRecord,
+    { label, proposal, dealing: present }: KeyRecord,
     { hash, wish, backup, needed, approved }: RedealRecord,
     base: DealingRecord,
   ): ShownRedeal {
@@ -221,9 +221,10 @@ export class Redeals {
       client,
       reason,
       expires,
-      threshold: base.threshold,
+      // A request may start from an earlier dealing. The administrator must see which present holders it removes.
+      threshold: present.threshold,
       nextThreshold: threshold,
-      holders: holderNames(base),
+      holders: [...new Set([...holderNames(base), ...holderNames(present)])],
       next: parties,
       fingerprints: identities.map(identityFingerprint),
       lost,

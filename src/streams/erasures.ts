@@ -1,5 +1,5 @@
 /** @module THSM_KEY: the events of the deletion delay, and the settings that each node announces. */
-import { ArrayUnique, Equals, IsInt, Max, Min } from "class-validator";
+import { Equals, IsInt, Max, Min } from "class-validator";
 import { IsList, IsMessageHash, MayBeAbsent } from "./fields.js";
 import { ClientEvent, NodeEvent } from "./key-event.js";
 
@@ -12,7 +12,7 @@ export const settingsKey: string = "0".repeat(32);
 export class NodeSettings extends NodeEvent {
   @Equals("node-settings") readonly type = "node-settings";
   /** `token/client` for each client of each token in the node's cluster.toml. */
-  @IsList(/^[\w-]+\/[\w-]+$/, 0, 8192, 97) @ArrayUnique() readonly members!: string[];
+  @IsList(/^[\w-]+\/[\w-]+$/, 0, 8192, 97) readonly members!: string[];
   @IsInt() @Min(0) @Max(longestDelaySeconds) readonly destroyDelaySeconds!: number;
 }
 

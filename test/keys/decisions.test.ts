@@ -99,11 +99,23 @@ describe("a decision on a key", () => {
   });
 
   it("from before the upgrade is judged by the nodes' first announcements", () => {
-    const old = [...active, letGo, byClient("kept", "eve")];
-    expect(after(...old).ends).to.not.equal(undefined);
+    const old = [...active, byClient("relabelled", "eve", { label: "new" })];
+    expect(after(...old).label).to.not.equal("new");
     const upgraded = [...old, ...announce(all, 1, "bob", "eve"), ...announce(all, 2, "bob")];
-    expect(after(...upgraded).ends).to.equal(undefined);
+    expect(after(...upgraded).label).to.equal("new");
     expect(after(...active, destroyed, ...announce(all, 1, "alice")).state).to.equal("active");
+  });
+
+  it("to keep it counts also if its client left the token before the upgrade", () => {
+    const upgraded = announce(all, 1, "bob");
+    expect(after(...active, letGo, kept, ...upgraded).ends).to.equal(undefined);
+    expect(after(...active, letGo, ...upgraded, kept).ends).to.not.equal(undefined);
+  });
+
+  it("that came too late still erases the shares of released nodes, and their receipts count", () => {
+    const due = byClient("destroyed", "bob", { reason: reasonAfter(letGo.hash, "it was let go") });
+    const record = after(...active, letGo, kept, due, byNode("erased", 1));
+    expect([record.state, record.dealing.holders]).to.deep.equal(["active", [2, 3]]);
   });
 
   it("needs k of the key's nodes to admit its client, and k to exclude it", () => {
@@ -123,8 +135,13 @@ describe("a decision on a key", () => {
     const left = [...announce(all, 20, "alice"), ...announce(["n1"], 30, "alice", "mallory")];
     for (const message of left) lives.apply(message);
     expect(lives.mayUse("eve", "zones")).to.equal(false);
-    const served = (client: string, n: number): boolean => lives.wasServedRightly(client, lives.get(keyId)!, "n1", n);
-    expect([served("eve", 15), served("eve", 25), served("mallory", 35)]).to.deep.equal([true, false, false]);
+    const served = (client: string, n: number): boolean =>
+      lives.wasServedRightly(client, lives.get(keyId)!, "n1", n);
+    expect([served("eve", 15), served("eve", 25), served("mallory", 35)]).to.deep.equal([
+      true,
+      false,
+      false,
+    ]);
   });
 
   it("to revive it restores the key without the reasons for its end", () => {

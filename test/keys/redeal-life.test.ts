@@ -8,6 +8,9 @@ import { dealingsOf, type KeyRecord } from "../../src/keys/key-life.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
 import { canReplace } from "../../src/keys/redeal-life.js";
 import { erasureOf } from "../../src/node/erasure-rule.js";
+import { KeyEntry } from "../../src/node/key-directory.js";
+import { requireAllowed } from "../../src/node/policy.js";
+import { signRequest } from "../support/requests.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import { failure } from "../support/errors.js";
 import { examples } from "../streams/examples.js";
@@ -267,12 +270,29 @@ describe("a key that is dealt anew", () => {
       const unprotected = {
         isUndestroyable: false,
         isClosed: () => false,
+        isClient: () => true,
         lacksShareOf: () => false,
       };
       return erasureOf({ hash: dealing.hash, shown, wasActive: true, ...unprotected }).when;
     });
     // The new shares do not descend from those of the failed handover.
     expect(erasures).to.deep.equal(["now", "by-administrator"]);
+  });
+
+  it("is not taken over by an earlier quorum that is smaller than the present threshold", async () => {
+    const grown = course(first.hash, 1, ["n1", "n2"], ["n1", "n2", "n3", "n4"], { threshold: 3 });
+    const theft = course(first.hash, 2, ["n1", "n2"], ["n1", "n2"], { lost: ["n3", "n4"] });
+    await refused(
+      "ERR_CONFLICT",
+      [...grown.whole, theft.wish, ...theft.approvals],
+      theft.releases[0]!,
+    );
+  });
+
+  it("may start from old shares whose holders an earlier request has declared lost", () => {
+    const moved = course(first.hash, 1, ["n1", "n3"], ["n3", "n4"], { lost: ["n2"] });
+    const record = recordAfter(...made, ...moved.whole);
+    expect(canReplace(record, record.others[0]!, ["n3", "n4"])).to.equal(true);
   });
 
   it("gets other clients only if all of its holders approve", async () => {
@@ -312,9 +332,28 @@ describe("a key that is dealt anew", () => {
         clients,
       });
     await refused("ERR_CONFLICT", given, dealt(["alice", "bob"]));
-    expect(
-      recordAfter(...made, ...given, dealt(["bob"])).others[0]?.proposal.clients,
-    ).to.deep.equal(["bob"]);
+    const { hash } = dealt(["bob"]);
+    const accepted = next.accepted.map((_, i) =>
+      byNode("redealt-accepted", ["n1", "n3", "n4"][i] ?? "", hash, { party: i + 1 }),
+    );
+    const record = recordAfter(
+      ...made,
+      ...given,
+      dealt(["bob"]),
+      ...accepted,
+      byClient("redealt-activated", hash),
+    );
+    expect(record.proposal.clients).to.deep.equal(["bob"]);
+    // The earlier shares are still there, and no longer sign for the client that was removed.
+    const earlier = new KeyEntry({ record }, record.others[0]!, "n1");
+    const ask = (client: string) => (): void =>
+      requireAllowed(
+        signRequest({ client, key: keyId, inputs: ["00".repeat(32)] }),
+        earlier,
+        cluster,
+      );
+    expect(ask("bob")).to.not.throw();
+    await failure(ask("alice"), "ERR_REFUSED_BY_POLICY");
   });
 
   it("is won by the first of two that are dealt at once", () => {

@@ -138,6 +138,46 @@ describe("the erasure of a share", () => {
     expect(typesOf(node)).to.deep.equal(["closed"]);
   });
 
+  it("stays cancelled if the client then revives the key and destroys it again", async () => {
+    const node = await start([...active, destroyed], delay);
+    await order(node, "keep");
+    await node.hear(revived, say("bob", "destroyed", { proposal, reason: "again" }));
+    await node.pass(2 * hourMs);
+    expect(node.store.has(binding)).to.equal(true);
+  });
+
+  it("discards its delay while the history lacks the key", async () => {
+    await (await start([...active, destroyed], delay)).pass(1);
+    await start([], delay);
+    // Another key's delay has run meanwhile.
+    writeFileSync(join(dataDir, "erasures/counted"), String(2 * hourMs));
+    const node = await start([...active, destroyed], delay);
+    expect(node.custody.kept[0]?.secondsLeft).to.equal(3600);
+  });
+
+  it("waits, and lets the node start, while an order is damaged", async () => {
+    await start([...active, destroyed], delay);
+    writeFileSync(join(dataDir, "erasures", `${key}.order`), Buffer.alloc(9), { mode: 0o600 });
+    const node = await start([...active, destroyed], delay);
+    await node.pass(2 * hourMs);
+    expect(node.store.has(binding)).to.equal(true);
+  });
+
+  it("is reported also if the key was revived before the receipt", async () => {
+    rmSync(sharePath(dataDir, key));
+    expect(typesOf(await start([...active, destroyed, revived]))).to.deep.equal(["erased"]);
+  });
+
+  it("is left to the administrator if only the other nodes list the destroying client", async () => {
+    const { subject = "", body } = examples["node-settings"] ?? {};
+    const outdated = (["n2", "n3"] as const).map((node) =>
+      storedMessage(keys[node], "THSM_KEY", subject, { ...body, node, members: ["zones/eve"] }),
+    );
+    const node = await start([...outdated, ...active, say("eve", "destroyed", { proposal })]);
+    await node.pass(60_000);
+    expect(node.custody.kept.map(({ cause }) => cause)).to.deep.equal(["destroyed"]);
+  });
+
   it("does not follow an order once the key signs again", async () => {
     await (await start([...active, destroyed], delay)).pass(1);
     const console = new ErasureConsole(dataDir);

@@ -172,7 +172,8 @@ describe("keys that custodians can open", function () {
   });
 
   step("keep their backups when their shares are refreshed, or dealt anew", async () => {
-    await run("key", "refresh", "--all");
+    expect(await run("key", "refresh", "--all")).to.match(/only if you name them.*: imported$/m);
+    await run("key", "refresh", "imported");
     const redealing = run("key", "redeal", "ec", "--reason", "newer shares");
     for (const node of ["n1", "n2", "n3"]) await sayAt(configOf(cluster, node), "newer shares");
     await redealing;

@@ -5,7 +5,13 @@ import type { Cluster } from "../../identity/cluster.js";
 import { guardFields, type Guard } from "../../keys/backups.js";
 import { proposedNumbers, thresholdKeyOf } from "../../keys/group-key.js";
 import { recordIn, type KeyRecord } from "../../keys/key-life.js";
-import { canReplace, holderNames, nextEpoch, type Wish } from "../../keys/redeal-life.js";
+import {
+  approvalsFor,
+  canReplace,
+  holderNames,
+  nextEpoch,
+  type Wish,
+} from "../../keys/redeal-life.js";
 import { isValidThreshold, schemeOf, type PublicRecord } from "../../scheme/index.js";
 import { formatVersion } from "../../streams/fields.js";
 import { RedealProposed, RedealWished } from "../../streams/redeals.js";
@@ -99,8 +105,11 @@ export function planOf(
     ...(clients === undefined ? {} : { clients }),
   };
   if (backup !== undefined) return { ...plan, needed: 0, backup };
-  const isWeaker = threshold < dealing.threshold || guard !== undefined || clients !== undefined;
-  const needed = isWeaker ? holders.length : dealing.threshold;
+  const isWidening = guard !== undefined || clients !== undefined;
+  const needed = approvalsFor(dealing, present.dealing, threshold, isWidening);
+  if (dealing !== present.dealing && able.length < needed) {
+    refuse(`${needed} holders of its earlier shares have to approve, and ${able.length} are left`);
+  }
   if (able.length < dealing.threshold) {
     refuse(`${able.length} nodes have a share, and it takes ${dealing.threshold} to deal it anew`);
   }
