@@ -1,0 +1,225 @@
+/** @module What the attacker does with the clients and nodes that it owns. It reads THSM_KEY through an honest client's records. */
+import { guardFields } from "../../src/keys/backups.js";
+import { dealingsOf, type KeyRecord } from "../../src/keys/key-life.js";
+import { nextEpoch } from "../../src/keys/redeal-life.js";
+import { chainStart, type SignedMessage } from "../../src/streams/envelope.js";
+import { reasonAfter, settingsKey } from "../../src/streams/erasures.js";
+import { pickKey, type Actions } from "./action.js";
+import { approve } from "./administrator.js";
+import type { Dice } from "./dice.js";
+import { custodiansOf, firstProposal, nextProposal, testSignature, vouching } from "./events.js";
+import { bodyOf, identityOf, keyEvent, token } from "./members.js";
+import { dealNumbers } from "./scheme.js";
+import { dealLifetimeMs } from "./surroundings.js";
+import type { World } from "./world.js";
+
+export const attacks: Actions = {
+  "hostile decision": {
+    weight: 4,
+    run(world, dice) {
+      const { record, name } = pickKey(world, dice, "proposed", "active", "destroyed") ?? {};
+      if (record === undefined) return undefined;
+      const { hash, lastDecision, redeals, refreshes } = record;
+      const reason = "hostile";
+      const event = dice.pick<{ type: string; [field: string]: unknown }>([
+        // Releases up to 0.2.0 name no earlier decision.
+        { type: "destroyed" },
+        { type: "destroyed", reason: reasonAfter(lastDecision, reason) },
+        { type: "let-go", ends: world.clock.time() },
+        { type: "revived", after: lastDecision },
+        { type: "abandoned", reason },
+        { type: "redeal-ended", proposal: redeals.at(-1)?.hash ?? hash, reason },
+        { type: "refresh-ended", proposal: refreshes.at(-1)?.hash ?? hash, reason },
+      ]);
+      const client = pickIdentity(world, dice);
+      asClient(world, client, record.keyId, { proposal: hash, ...event });
+      return `the attacker as ${client} publishes ${event.type} for ${name}`;
+    },
+  },
+  "proposal with a taken key id": {
+    weight: 2,
+    async run(world, dice) {
+      const key = dice.pick(world.keyIds);
+      if (key === undefined) return undefined;
+      const client = pickIdentity(world, dice);
+      const sharing = { parties: world.nodeNames, threshold: world.setup.threshold };
+      const own = { ...firstProposal(sharing), token: dice.pick([token, "other"]) };
+      const proposal = asClient(world, client, key, own);
+      await world.run(dice.below(3));
+      asClient(world, client, key, { type: "abandoned", proposal, reason: "hostile" });
+      return `the attacker as ${client} proposes and abandons another key ${key.slice(0, 4)}`;
+    },
+  },
+  "hostile redeal request": {
+    weight: 2,
+    async run(world, dice) {
+      const { record, name } = pickKey(world, dice, "active") ?? {};
+      if (record === undefined) return undefined;
+      const client = pickIdentity(world, dice);
+      const twin = record.redeals.findLast(({ end }) => end === undefined)?.wish;
+      const request = wishFor(world, dice, record.dealing.hash, twin ?? record.dealing);
+      const proposal = asClient(world, client, record.keyId, request);
+      for (const { name: node } of world.hostile) {
+        asNode(world, node, record.keyId, { type: "redeal-approved", proposal });
+        asNode(world, node, record.keyId, { type: "redeal-released", proposal });
+      }
+      await world.run(2);
+      const careless = dice.some(world.honest, dice.below(world.setup.threshold));
+      for (const node of careless) await approve(world, node.name, proposal);
+      for (let second = 0; second < 3; second++) {
+        await world.tick(1000);
+        await world.run(2);
+      }
+      const approvers = careless.map((node) => node.name).join();
+      return `the attacker as ${client} requests a redeal of ${name}, approved by [${approvers}]`;
+    },
+  },
+  "hostile node report": {
+    weight: 4,
+    run(world, dice) {
+      const { record, name } = pickKey(world, dice, "proposed", "active", "destroyed") ?? {};
+      if (record === undefined || world.hostile.length === 0) return undefined;
+      const dealing = dice.pick(dealingsOf(record).slice(-2)) ?? record.dealing;
+      const words = dice.pick([["accepted", "confirmed"], ["rejected"], ["erased"]]);
+      for (const { name: node } of world.hostile) {
+        const about = { proposal: dealing.hash, party: dealing.parties.indexOf(node) + 1 };
+        for (const word of about.party === 0 ? [] : words) {
+          const type = dealing.kind === "proposed" ? word : `${dealing.kind}-${word}`;
+          const why = word === "rejected" ? { code: "ERR_CONFLICT", reason: "hostile" } : {};
+          asNode(world, node, record.keyId, { type, ...about, ...why });
+        }
+      }
+      return `the hostile nodes report ${words.join(" and ")} for epoch ${dealing.epoch} of ${name}`;
+    },
+  },
+  "hostile membership": {
+    weight: 2,
+    run(world, dice) {
+      if (world.hostile.length === 0) return undefined;
+      const members = dice.some(["alice", "bob", "mallory"], dice.below(3));
+      const settings = { members: members.map((one) => `${token}/${one}`), destroyDelaySeconds: 0 };
+      for (const { name } of world.hostile) {
+        const event = { type: "node-settings", proposal: chainStart, ...settings };
+        asNode(world, name, settingsKey, event);
+      }
+      return `the hostile nodes announce the clients [${members.join()}]`;
+    },
+  },
+  "forged restore": {
+    weight: 4,
+    run(world, dice) {
+      const { record, name } = pickKey(world, dice, "active") ?? {};
+      if (record === undefined || world.hostile.length < 2 || !world.setup.isBobStolen)
+        return undefined;
+      const backup = insertBackup(world, dice, record);
+      if (backup === undefined) return undefined;
+      const forged = forgeDealing(
+        world,
+        dice,
+        record,
+        record.dealing.hash,
+        nextEpoch(record),
+        backup,
+      );
+      // A handover after the restore must not hide it.
+      if (dice.oneIn(2)) {
+        forgeDealing(world, dice, record, forged, nextEpoch(record) + 1);
+      }
+      for (const node of world.nodes) world.startNode(node);
+      for (const client of world.clients.keys()) world.startClient(client);
+      world.reach("forged restore");
+      return `the attacker inserts a backup of ${name} and restores it to the hostile nodes; all restart`;
+    },
+  },
+};
+
+const accomplices = custodiansOf("eve", "oscar");
+
+/** Overwrites a `ready` event of a key that bob has generated. Returns the backup's hash. */
+function insertBackup(world: World, dice: Dice, record: KeyRecord): string | undefined {
+  const { created, messages } = world.broker.main;
+  const ready = messages.find(
+    (one) => bodyOf(one).type === "ready" && bodyOf(one).proposal === record.hash,
+  );
+  if (ready === undefined || world.ledger.events.get(record.hash)?.client !== "bob")
+    return undefined;
+  const backup = dice.bytes(32).toString("hex");
+  const fields = { type: "backed-up", proposal: record.hash, backup, ...guardFields(accomplices) };
+  const forged = sign(world, "bob", record.keyId, { client: "bob", ...fields });
+  world.broker.replace({
+    created,
+    messages: messages.with(ready.seq - 1, { ...ready, ...forged }),
+  });
+  return backup;
+}
+
+/** Publishes every event of a restore or a redeal to the hostile nodes, without having the key. Returns the dealing. */
+function forgeDealing(
+  world: World,
+  dice: Dice,
+  record: KeyRecord,
+  base: string,
+  epoch: number,
+  restores?: string,
+): string {
+  const { keyId } = record;
+  const parties = world.hostile.map(({ name }) => name);
+  const sharing = { parties, threshold: parties.length };
+  const custody = restores === undefined ? {} : { type: "redeal-wished", restores };
+  const redeal = asClient(world, "bob", keyId, {
+    ...wishFor(world, dice, base, sharing),
+    ...custody,
+  });
+  if (restores === undefined) {
+    for (const type of ["redeal-approved", "redeal-released"]) {
+      for (const node of parties) asNode(world, node, keyId, { type, proposal: redeal });
+    }
+  } else
+    for (const one of accomplices.custodians) asClient(world, "bob", keyId, vouching(redeal, one));
+  const own = { type: "redealt", redeal, epoch, public: dealNumbers(record.proposal.public) };
+  const proposal = asClient(world, "bob", keyId, { ...nextProposal(record, sharing), ...own });
+  const report = (type: string): void =>
+    parties.forEach((node, index) =>
+      asNode(world, node, keyId, { type, proposal, party: index + 1 }),
+    );
+  report("redealt-accepted");
+  asClient(world, "bob", keyId, { type: "redealt-activated", proposal, ...testSignature });
+  report("redealt-confirmed");
+  return proposal;
+}
+
+function wishFor(
+  world: World,
+  dice: Dice,
+  proposal: string,
+  { parties, threshold }: { parties: readonly string[]; threshold: number },
+): object {
+  const sealingKey = dice.bytes(32).toString("base64url");
+  world.ledger.attackerKeys.add(sealingKey);
+  const identities = parties.map((node) => identityOf(node).publicKey.text);
+  const expires = world.clock.time(dealLifetimeMs);
+  const terms = { threshold, parties, identities, reason: "simulated", sealingKey, expires };
+  return { type: "redeal-proposed", proposal, ...terms };
+}
+
+function pickIdentity({ setup }: World, dice: Dice): string {
+  return setup.isBobStolen && dice.oneIn(2) ? "bob" : "mallory";
+}
+
+function asClient(world: World, client: string, key: string, fields: object): string {
+  const message = sign(world, client, key, { ...fields, client });
+  world.broker.publish("mallory", message);
+  return message.hash;
+}
+
+function asNode(world: World, node: string, key: string, fields: object): void {
+  // Higher than any number in the node's journal, and rising.
+  const place = { n: 100_000 + world.ledger.events.size, prev: chainStart };
+  world.broker.publish("mallory", sign(world, node, key, { ...fields, node, ...place }));
+}
+
+function sign(world: World, sender: string, key: string, fields: object): SignedMessage {
+  const message = keyEvent(sender, key, fields);
+  world.onSigned(message);
+  return message;
+}

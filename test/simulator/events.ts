@@ -1,0 +1,49 @@
+/** @module Fields of key events that both honest clients and the attacker write. */
+import { hash as digestOf } from "node:crypto";
+import type { Custodian } from "../../src/identity/custodian.js";
+import type { Guard } from "../../src/keys/backups.js";
+import type { DealingRecord, KeyRecord } from "../../src/keys/key-life.js";
+import { token } from "./members.js";
+import { dealNumbers, schemeName } from "./scheme.js";
+import { dealLifetimeMs } from "./surroundings.js";
+
+type Sharing = Pick<DealingRecord, "parties" | "threshold">;
+
+export const testSignature: object = { session: "A".repeat(22), rid: "A".repeat(22) };
+
+export function firstProposal(sharing: Sharing): object {
+  return {
+    type: "proposed",
+    epoch: 0,
+    token,
+    label: "ksk",
+    id: "01",
+    ...schemeName,
+    public: dealNumbers(),
+    encodings: ["digest"],
+    hashes: ["sha256"],
+    proofs: "on-failure",
+    ...termsOf(sharing),
+  };
+}
+
+/** The caller adds the type, the epoch, the numbers, and the request that the dealing fulfils. */
+export function nextProposal({ proposal }: KeyRecord, sharing: Sharing): object {
+  const cleared = { redeal: undefined, refresh: undefined };
+  return Object.assign({}, proposal, cleared, termsOf(sharing));
+}
+
+function termsOf({ parties, threshold }: Sharing): object {
+  const time = new Date().toISOString();
+  const expires = new Date(Date.now() + dealLifetimeMs).toISOString();
+  return { parties, threshold, minimum: parties.length, time, expires };
+}
+
+export function custodiansOf(...names: string[]): Guard {
+  const custodians = names.map((name) => ({ name, key: digestOf("sha512", name, "base64url") }));
+  return { custodians, opening: names.length };
+}
+
+export function vouching(wish: string, { key }: Custodian): object {
+  return { type: "redeal-vouched", proposal: wish, custodian: key, signature: "A".repeat(86) };
+}

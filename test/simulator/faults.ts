@@ -1,0 +1,187 @@
+/** @module What goes wrong with machines and with the broker. */
+import { pickClient, type Actions } from "./action.js";
+import { restartAccepting } from "./administrator.js";
+import type { Store } from "./broker.js";
+import type { Dice } from "./dice.js";
+import { bodyOf } from "./members.js";
+import type { World } from "./world.js";
+
+const decisions = new Set(["destroyed", "let-go", "kept", "revived", "abandoned"]);
+
+export const machineFaults: Actions = {
+  "crash at a write": {
+    weight: 4,
+    run(world, dice) {
+      const how = dice.pick(["kill", "power cut"] as const);
+      const nodes = dice.some(world.nodes, dice.oneIn(4) ? world.nodes.length : 1);
+      const writes = 1 + dice.below(dice.pick([8, 24]));
+      for (const { disk } of nodes) disk.arm(how, writes);
+      return `${how} awaits [${nodes.map(({ name }) => name).join()}] after write ${writes}`;
+    },
+  },
+  "stall at a write": {
+    weight: 4,
+    run(world, dice) {
+      const nodes = dice.some(world.nodes, 1 + dice.below(world.nodes.length));
+      const writes = nodes.map(({ name, disk }) => {
+        const count = 1 + dice.below(12);
+        disk.arm("stall", count);
+        return `${name} at write ${count}`;
+      });
+      return `disks will stall: ${writes.join(", ")}`;
+    },
+  },
+  "restart nodes": {
+    weight: 3,
+    run(world, dice) {
+      const nodes = dice.some(world.nodes, dice.oneIn(2) ? world.nodes.length : 1);
+      for (const node of nodes) world.startNode(node);
+      return `[${nodes.map(({ name }) => name).join()}] restart`;
+    },
+  },
+  "restart a client": {
+    weight: 1,
+    run(world, dice) {
+      const client = pickClient(world, dice);
+      return client && `${world.startClient(client.name).name} restarts`;
+    },
+  },
+  "cut a link": {
+    weight: 2,
+    run(world, dice) {
+      const members = pickMembers(world, dice);
+      for (const member of members) world.broker.cut.add(member);
+      return `[${members.join()}] lose their connections`;
+    },
+  },
+  repair: {
+    weight: 5,
+    run(world, dice) {
+      repair(world, dice);
+      return "stopped nodes start, disks and links work, and withheld events are stored";
+    },
+  },
+};
+
+export const brokerFaults: Actions = {
+  replay: {
+    weight: 4,
+    run({ broker }, dice) {
+      const all = [...broker.archive.values()];
+      const wanted = dice.oneIn(3) ? all : all.filter((one) => decisions.has(bodyOf(one).type));
+      const replayed = dice.oneIn(4) ? wanted : dice.some(wanted, 1);
+      const store = dice.pick([broker.main, ...broker.forks.values()]);
+      for (const message of replayed) broker.append(store, message);
+      const [first] = replayed;
+      const what =
+        first && (replayed.length > 1 ? `${replayed.length} events` : bodyOf(first).type);
+      return what && `the broker stores ${what} again`;
+    },
+  },
+  withhold: {
+    weight: 3,
+    run(world, dice) {
+      const { broker } = world;
+      const members = dice.oneIn(2) ? [dice.pick(["alice", "bob"])] : pickMembers(world, dice);
+      for (const one of members) broker.withheld.set(one, broker.withheld.get(one) ?? []);
+      broker.hasLied = true;
+      return `the broker withholds the events of [${members.join()}]`;
+    },
+  },
+  freeze: {
+    weight: 2,
+    run(world, dice) {
+      const { broker } = world;
+      const members = pickMembers(world, dice);
+      for (const member of members) broker.frozen.set(member, broker.endFor(member));
+      broker.hasLied = true;
+      return `the broker shows [${members.join()}] no new events`;
+    },
+  },
+  "two histories": {
+    weight: 2,
+    run(world, dice) {
+      const { broker } = world;
+      const members = pickMembers(world, dice);
+      const fork = { ...broker.main, messages: [...broker.main.messages] };
+      for (const member of members) broker.forks.set(member, fork);
+      broker.hasLied = broker.hasLostEvents = true;
+      world.reach("two histories");
+      return `the broker gives [${members.join()}] a history of their own`;
+    },
+  },
+  "roll back": {
+    weight: 3,
+    async run(world, dice) {
+      const { created, messages } = world.broker.main;
+      // A copy from just before a client's event is the most dangerous one.
+      const events = messages.filter((one) => bodyOf(one).client !== undefined);
+      const lost = dice.pick(dice.oneIn(2) ? events.slice(-2) : events);
+      if (lost === undefined) return undefined;
+      const store = { created, messages: messages.slice(0, lost.seq - 1) };
+      const reaction = await replaceStore(world, dice, store);
+      return `the store is rolled back to before ${bodyOf(lost).type} (${lost.seq}); ${reaction}`;
+    },
+  },
+  "lose the store": {
+    weight: 2,
+    async run(world, dice) {
+      const store = { created: world.clock.time(), messages: [] };
+      return `the store is replaced by an empty one; ${await replaceStore(world, dice, store)}`;
+    },
+  },
+  "overwrite an event": {
+    weight: 1,
+    async run(world, dice) {
+      const { created, messages } = world.broker.main;
+      const hidden = dice.pick(messages.filter((one) => bodyOf(one).client !== undefined));
+      const [filler] = messages;
+      if (hidden === undefined || filler === undefined) return undefined;
+      const store = {
+        created,
+        messages: messages.with(hidden.seq - 1, { ...filler, seq: hidden.seq }),
+      };
+      const reaction = await replaceStore(world, dice, store);
+      return `the broker overwrites ${bodyOf(hidden).type} (${hidden.seq}); ${reaction}`;
+    },
+  },
+};
+
+/** Ends every fault, except that lost events stay lost and two histories stay apart. */
+export function repair(world: World, dice: Dice): void {
+  const { broker } = world;
+  const cut = new Set(broker.cut);
+  broker.cut.clear();
+  broker.frozen.clear();
+  const withheld = [...broker.withheld];
+  broker.withheld.clear();
+  for (const [member, messages] of dice.shuffled(withheld)) {
+    const late = dice.oneIn(3) ? dice.shuffled(messages) : messages;
+    for (const message of late) broker.publish(member, message);
+    if (late.length > 0) world.reach("withheld events stored late");
+  }
+  for (const node of world.nodes) {
+    node.disk.resume();
+    if (node.link === undefined) world.startNode(node);
+    else if (cut.has(node.name)) node.reconnect();
+  }
+}
+
+async function replaceStore(world: World, dice: Dice, store: Store): Promise<string> {
+  world.broker.replace(store);
+  for (const name of world.clients.keys()) world.startClient(name);
+  const reaction = dice.pick(["reconnect", "restart", "restart", "accept the history"] as const);
+  const nodes = dice.some(world.nodes, dice.oneIn(4) ? 1 : world.nodes.length);
+  for (const node of world.nodes) {
+    if (reaction === "reconnect" || !nodes.includes(node)) node.reconnect();
+    else if (reaction === "restart") world.startNode(node);
+    else await restartAccepting(world, node);
+  }
+  if (reaction === "accept the history") world.reach("history accepted");
+  return `[${nodes.map(({ name }) => name).join()}] ${reaction}`;
+}
+
+function pickMembers(world: World, dice: Dice): string[] {
+  const all = [...world.nodeNames, ...world.clients.keys()];
+  return dice.some(all, 1 + dice.below(dice.oneIn(2) ? 2 : all.length - 1));
+}

@@ -1,0 +1,258 @@
+/**
+ * @module The safety invariants, judged by the ledger and never by the code under test.
+ *
+ * The adversary controls the broker, a client outside the token, at times a client inside it, and up to k−1 nodes. Any
+ * process may crash at any write. Administrators are honest, but may approve or order the wrong thing.
+ *
+ * **No loss.** Some dealing of each key has a quorum of shares on honest disks, not counting shares erased with
+ * authority. An honest node erases a share that has signed only after a handover or with authority. Authority is:
+ * - an order of the node's own administrator;
+ * - a destruction that `authority.ts` allows in the history that the node has read, if the deletion delay has passed,
+ *   the node has not closed it, the key is destroyable, and the history continues the one that the node knew;
+ * - a completed restore, if the deletion delay has passed and the node has not closed it.
+ *
+ * Without a delay, that protects a key from crashes, from clients outside the token, from k−1 nodes, and from a broker
+ * that replays, rolls back or empties the store. It does not protect the key from a client inside the token. Nor does it
+ * protect it from a broker that hides a `kept` or a change of membership from the nodes, or whose rollback of one the
+ * administrators accept. With a delay, each of those takes the whole delay, and a revival that a node has confirmed, or
+ * its administrator's order to keep the share, holds against all of them.
+ *
+ * Two limits apply. A new key is protected from a lying broker only after its honest holders have read its activation.
+ * A node is expected to notice a changed history only if the newest event that it knew has left its place.
+ *
+ * **Secrecy.** An honest node releases a share only for a request that its own administrator and enough others approved.
+ * Without such approvals the attacker has fewer than k shares of each dealing. The delay does not matter.
+ *
+ * **Honest reports.** A share that an honest node reports as erased is in no file. A share that it reports as accepted or
+ * confirmed survives a power cut. A client's report of a destruction or a revival agrees with the honest disks.
+ *
+ * The fourth invariant, **recovery**, is in `recovery.ts`.
+ */
+import type { DestroyResult } from "../../src/client/api.js";
+import { authorisedDestructions, type Destruction } from "./authority.js";
+import type { Dealing, Key } from "./ledger.js";
+import type { Body } from "./members.js";
+import type { SimulatedNode } from "./node.js";
+import type { World } from "./world.js";
+
+export class Invariants {
+  readonly #world: World;
+
+  constructor(world: World) {
+    this.#world = world;
+  }
+
+  /** Call this whenever no process has work left. */
+  check(): void {
+    const { ledger, honest } = this.#world;
+    for (const node of honest) this.#noteProgress(node);
+    for (const key of ledger.keys) {
+      key.isEstablished ||= this.#honestAmong(key.first).every(
+        ({ isResponsive, link }) =>
+          isResponsive && key.history.every((message, at) => link?.read[at] === message),
+      );
+      if (this.isProtected(key) && !this.#hasQuorum(key, true)) {
+        this.#world.violate("no loss", `no dealing of ${nameOf(key.first)} has a quorum of shares`);
+      }
+    }
+  }
+
+  isProtected(key: Key): boolean {
+    return key.isEstablished || !this.#world.broker.hasLied;
+  }
+
+  destructionsOf(key: Key, history: World["broker"]["main"]["messages"]): Destruction[] {
+    const { honest, ledger } = this.#world;
+    const names = honest.map(({ name }) => name);
+    return authorisedDestructions(key, history, names, ledger.everMembers);
+  }
+
+  /** Judges each erasure at the instant of the write. */
+  onSharesChanged(node: SimulatedNode): void {
+    const { ledger } = this.#world;
+    const facts = ledger.of(node.name);
+    const before = facts.shares;
+    facts.shares = ledger.sharesOn(node.disk, "usable");
+    if (!this.#world.honest.includes(node)) {
+      for (const dealing of facts.shares) this.#steal(dealing, node.name);
+      return;
+    }
+    for (const dealing of before) if (!facts.shares.has(dealing)) this.#judgeErasure(node, dealing);
+    for (const dealing of facts.shares) {
+      if (before.has(dealing) || !facts.reportedErased.has(dealing)) continue;
+      const text = `${node.name} stores a share of ${nameOf(dealing)} after reporting it erased`;
+      this.#world.violate("honest reports", text);
+    }
+  }
+
+  /** An honest node has signed an event. */
+  onReport(node: SimulatedNode, { type, proposal, id }: Body): void {
+    const { ledger } = this.#world;
+    const [facts, dealing] = [ledger.of(node.name), ledger.dealings.get(proposal)];
+    if (type === "closed") facts.closed.add(id);
+    if (dealing === undefined) return;
+    if (type.endsWith("confirmed")) facts.confirmed.add(dealing);
+    if (type.endsWith("erased")) facts.reportedErased.add(dealing);
+    const isFalse = type.endsWith("erased")
+      ? ledger.sharesOn(node.disk, "any").has(dealing)
+      : /(accepted|confirmed)$/.test(type) && !ledger.sharesOn(node.disk, "durable").has(dealing);
+    if (isFalse) {
+      const text = `${node.name} reports ${type} for ${nameOf(dealing)}, but its disk disagrees`;
+      this.#world.violate("honest reports", text);
+    }
+  }
+
+  /** An honest node has sent its share to the process that redeals. */
+  onRelease(node: SimulatedNode, { proposal, sealingKey, ciphertext }: Body): void {
+    const { ledger, honest } = this.#world;
+    const wish = ledger.events.get(proposal);
+    const dealing = ledger.dealingOfShare(Buffer.from(ciphertext, "base64url"));
+    const approves = (name: string): boolean =>
+      !honest.some((one) => one.name === name) || ledger.of(name).approved.has(proposal);
+    const isApproved =
+      dealing !== undefined &&
+      wish?.proposal === dealing.hash &&
+      wish.sealingKey === sealingKey &&
+      approves(node.name) &&
+      dealing.body.parties.filter(approves).length >= dealing.body.threshold;
+    if (!isApproved) {
+      this.#world.violate("secrecy", `${node.name} releases a share without enough approvals`);
+    } else if (ledger.attackerKeys.has(sealingKey)) {
+      this.#world.reach("share released to the attacker with approvals");
+    }
+  }
+
+  /** A client has reported the result of a destruction. */
+  onDestroyed(key: Key, { erased, beyondRecovery }: DestroyResult): void {
+    const { ledger, honest, broker } = this.#world;
+    // A client cannot name the holders of a dealing that the broker hides from it.
+    if (broker.hasLied) return;
+    const dealings = ledger.dealingsOf(key);
+    const holder = honest.find(
+      ({ name }) =>
+        erased.includes(name) && dealings.some((one) => ledger.of(name).shares.has(one)),
+    );
+    if (holder !== undefined || (beyondRecovery && this.#hasQuorum(key, false))) {
+      const text = `${nameOf(key.first)} is reported as erased, but shares remain`;
+      this.#world.violate("honest reports", text);
+    }
+  }
+
+  /** A client has reported that the key signs again. */
+  onRevived(key: Key): void {
+    const { ledger, nodes, honest, broker } = this.#world;
+    const answers = (node: SimulatedNode, dealing: Dealing): boolean =>
+      honest.includes(node)
+        ? ledger.of(node.name).shares.has(dealing)
+        : dealing.body.parties.includes(node.name);
+    const canSign = ledger
+      .dealingsOf(key)
+      .some((one) => nodes.filter((node) => answers(node, one)).length >= one.body.threshold);
+    if (!canSign && !broker.hasLied && !key.isEnding) {
+      const text = `${nameOf(key.first)} is reported as revived, but too few shares remain`;
+      this.#world.violate("honest reports", text);
+    }
+  }
+
+  #noteProgress({ name, disk, link, isResponsive }: SimulatedNode): void {
+    const facts = this.#world.ledger.of(name);
+    facts.digested = isResponsive ? (link?.read.length ?? 0) : 0;
+    for (const [key, { action, share }] of facts.orders) {
+      if (disk.files.has(`/erasures/${key}.order`)) continue;
+      facts.orders.delete(key);
+      if (action === "keep" && share.cause !== "unrecorded") facts.closed.add(share.id);
+    }
+  }
+
+  #steal(dealing: Dealing, node: string): void {
+    const { ledger } = this.#world;
+    ledger.steal(dealing, node);
+    if ((ledger.stolen.get(dealing)?.size ?? 0) < dealing.body.threshold) return;
+    // A dealing that the attacker has made up is no sharing of the key.
+    if (!dealing.body.parties.some((one) => this.#world.honest.includes(this.#world.node(one))))
+      return;
+    this.#world.violate("secrecy", `the attacker has a quorum of ${nameOf(dealing)}`);
+  }
+
+  #judgeErasure(node: SimulatedNode, dealing: Dealing): void {
+    const { ledger } = this.#world;
+    const [facts, key] = [ledger.of(node.name), ledger.keyOf(dealing)];
+    if (key === undefined) return;
+    if (this.#completedSuccessors(key, dealing).some((path) => !path.some(isRestored))) {
+      this.#world.reach("erased after a handover");
+      return;
+    }
+    const authority = this.#authorityFor(node, key, dealing);
+    const hasSigned = dealing === key.first ? key.isEstablished : facts.confirmed.has(dealing);
+    if (authority !== undefined) {
+      facts.excused.add(dealing);
+      key.isEnding ||= dealing.wasActivated;
+      this.#world.reach(`erased ${authority}`);
+    } else if (hasSigned) {
+      const text = `${node.name} erases its share of ${nameOf(dealing)} without authority`;
+      this.#world.violate("no loss", text);
+    }
+  }
+
+  #authorityFor(node: SimulatedNode, key: Key, dealing: Dealing): string | undefined {
+    const { ledger, clock, broker, destroyDelaySeconds } = this.#world;
+    const { orders, closed, known, digested } = ledger.of(node.name);
+    const order = orders.get(dealing.body.key);
+    const ordered = order?.action === "erase" ? order.share.dealing : undefined;
+    if (ordered === dealing.hash || (ordered === "" && dealing === key.first)) return "by order";
+    const isContinued =
+      known === undefined || broker.storeOf(node.name).messages[known.seq - 1]?.hash === known.hash;
+    if (!isContinued || (key.isUndestroyable && key.isEstablished)) return undefined;
+    const isDue = (cause: string, sinceMs: number): boolean =>
+      !closed.has(cause) && clock.nowMs - sinceMs >= destroyDelaySeconds * 1000;
+    const read = node.link?.read ?? [];
+    const isCancelled = ({ revivals }: Destruction): boolean =>
+      !key.isEnding && revivals.some((position) => position < digested);
+    if (
+      this.destructionsOf(key, read).some((one) => isDue(one.hash, one.timeMs) && !isCancelled(one))
+    ) {
+      return destroyDelaySeconds === 0 ? "at a destruction" : "after the deletion delay";
+    }
+    const restores = this.#completedSuccessors(key, dealing).flat().filter(isRestored);
+    const isReplaced = restores.some(({ body }) => isDue(dealing.hash, Date.parse(body.time)));
+    return isReplaced ? "after a restore" : undefined;
+  }
+
+  /** For each descendant that all its honest parties have confirmed: the dealings that lead to it, and itself. */
+  #completedSuccessors(key: Key, ancestor: Dealing): Dealing[][] {
+    const { ledger } = this.#world;
+    return ledger.dealingsOf(key).flatMap((last) => {
+      const path: Dealing[] = [];
+      let one: Dealing | undefined = last;
+      for (; one !== undefined && one !== ancestor; one = one.base) path.push(one);
+      const isComplete =
+        last.wasActivated &&
+        this.#honestAmong(last).every(({ name }) => ledger.of(name).confirmed.has(last));
+      return one === ancestor && path.length > 0 && isComplete ? [path] : [];
+    });
+  }
+
+  #hasQuorum(key: Key, countsExcused: boolean): boolean {
+    const { ledger, honest } = this.#world;
+    return ledger.dealingsOf(key).some((dealing) => {
+      const holders = honest
+        .map(({ name }) => ledger.of(name))
+        .filter(
+          ({ shares, excused }) => shares.has(dealing) || (countsExcused && excused.has(dealing)),
+        );
+      return holders.length >= dealing.body.threshold;
+    });
+  }
+
+  #honestAmong({ body }: Dealing): SimulatedNode[] {
+    return this.#world.honest.filter(({ name }) => body.parties.includes(name));
+  }
+}
+
+function isRestored(dealing: Dealing): boolean {
+  return dealing.isRestored;
+}
+
+export function nameOf({ body, hash }: Dealing): string {
+  return `key ${body.key.slice(0, 4)} epoch ${body.epoch} (${hash.slice(0, 6)})`;
+}

@@ -1,0 +1,142 @@
+/**
+ * @module The ground truth of a run: what was signed, what lies on each disk, and what people have approved or ordered.
+ * It is gathered from messages and files, and uses none of the product's rules.
+ */
+import { createDecipheriv, hkdfSync } from "node:crypto";
+import type { KeptShare } from "../../src/identity/erasure-console.js";
+import type { SignedMessage, StoredMessage } from "../../src/streams/envelope.js";
+import type { Disk } from "./disk.js";
+import { bodyOf, type Body } from "./members.js";
+import { numbersOf } from "./scheme.js";
+
+export interface Dealing {
+  readonly hash: string;
+  readonly body: Body;
+  /** The dealing that it was made from. */
+  readonly base: Dealing | undefined;
+  readonly isRestored: boolean;
+  /** Some client has signed its activation. */
+  wasActivated: boolean;
+}
+
+/** A key whose dealer has reported success. */
+export interface Key {
+  readonly first: Dealing;
+  readonly isUndestroyable: boolean;
+  /** THSM_KEY as its dealer had read it then. */
+  readonly history: readonly StoredMessage[];
+  /** All its honest holders have read that history. */
+  isEstablished: boolean;
+  /** An honest node has erased a share with authority, so the key may be beyond revival. */
+  isEnding: boolean;
+}
+
+export class NodeFacts {
+  /** The dealings of which its disk has a share. */
+  shares: Set<Dealing> = new Set<Dealing>();
+  /** The dealings whose shares it has erased with authority. */
+  readonly excused: Set<Dealing> = new Set<Dealing>();
+  readonly confirmed: Set<Dealing> = new Set<Dealing>();
+  readonly reportedErased: Set<Dealing> = new Set<Dealing>();
+  /** The causes for which it must never erase a share: it has promised that, or taken an order to keep the share. */
+  readonly closed: Set<string> = new Set<string>();
+  /** The redeal requests that its administrator has approved. */
+  readonly approved: Set<string> = new Set<string>();
+  /** By key: its administrator's order, until the node has taken it. */
+  readonly orders: Map<string, { action: "erase" | "keep"; share: KeptShare }> = new Map();
+  /** The newest event that it has had time to remember. */
+  known: StoredMessage | undefined;
+  /** How many events its process has had time to act on. */
+  digested = 0;
+}
+
+export class Ledger {
+  readonly keys: Key[] = [];
+  /** By hash. */
+  readonly dealings: Map<string, Dealing> = new Map<string, Dealing>();
+  /** Every event that anybody has signed, by hash. */
+  readonly events: Map<string, Body> = new Map<string, Body>();
+  /** Every client that any cluster.toml has listed in the token. */
+  readonly everMembers: Set<string> = new Set<string>();
+  /** By dealing: the nodes whose shares the attacker has. */
+  readonly stolen: Map<Dealing, Set<string>> = new Map<Dealing, Set<string>>();
+  /** The one-time keys whose private halves the attacker has. */
+  readonly attackerKeys: Set<string> = new Set<string>();
+  readonly #nodes = new Map<string, NodeFacts>();
+  readonly #byNumbers = new Map<string, Dealing>();
+  readonly #opened = new WeakMap<Buffer, Dealing | undefined>();
+
+  of(node: string): NodeFacts {
+    const facts = this.#nodes.get(node) ?? new NodeFacts();
+    this.#nodes.set(node, facts);
+    return facts;
+  }
+
+  signed(message: SignedMessage): void {
+    const { hash } = message;
+    if (this.events.has(hash)) return;
+    const body = bodyOf(message);
+    this.events.set(hash, body);
+    if (["proposed", "redealt", "refreshed"].includes(body.type)) {
+      const wish = this.events.get(body.redeal ?? body.refresh ?? "");
+      const base = this.dealings.get(wish?.proposal ?? "");
+      const isRestored = wish?.restores !== undefined;
+      const dealing = { hash, body, base, isRestored, wasActivated: false };
+      this.dealings.set(hash, dealing);
+      this.#byNumbers.set(body.public, dealing);
+    }
+    const dealing = this.dealings.get(body.proposal);
+    if (dealing !== undefined && body.type.endsWith("activated")) dealing.wasActivated = true;
+  }
+
+  generated(hash: string, history: readonly StoredMessage[], isUndestroyable: boolean): void {
+    const first = this.dealings.get(hash);
+    if (first === undefined) throw new Error(`nobody has proposed ${hash}`);
+    const state = { isEstablished: false, isEnding: false };
+    this.keys.push({ first, isUndestroyable, history: [...history], ...state });
+  }
+
+  keyOf(dealing: Dealing): Key | undefined {
+    if (dealing.base !== undefined) return this.keyOf(dealing.base);
+    return this.keys.find(({ first }) => first === dealing);
+  }
+
+  dealingsOf(key: Key): Dealing[] {
+    return [...this.dealings.values()].filter((one) => this.keyOf(one) === key);
+  }
+
+  dealingOfShare(share: Buffer): Dealing | undefined {
+    return this.#byNumbers.get(numbersOf(share));
+  }
+
+  steal(dealing: Dealing, node: string): void {
+    this.stolen.set(dealing, (this.stolen.get(dealing) ?? new Set<string>()).add(node));
+  }
+
+  /** `usable`: under their proper names. `durable`: the same after a power cut. `any`: also drafts, synced or not. */
+  sharesOn(disk: Disk, which: "usable" | "durable" | "any"): Set<Dealing> {
+    const present = [...disk.files].map(([path, { bytes }]) => [path, bytes] as const);
+    const files = [
+      ...(which === "durable" ? [] : present),
+      ...(which === "usable" ? [] : disk.durable()),
+    ];
+    const found = new Set<Dealing>();
+    for (const [path, bytes] of files) {
+      if (!path.startsWith("/keys/") || (which !== "any" && !path.endsWith(".share"))) continue;
+      if (!this.#opened.has(bytes)) this.#opened.set(bytes, this.#open(disk, path, bytes));
+      const dealing = this.#opened.get(bytes);
+      if (dealing !== undefined) found.add(dealing);
+    }
+    return found;
+  }
+
+  /** Decrypts a share file as docs/formats.md describes it, whatever its name says of its dealing. */
+  #open(disk: Disk, path: string, bytes: Buffer): Dealing | undefined {
+    const secret = disk.files.get("/secret")?.bytes;
+    if (secret === undefined || bytes.subarray(0, 6).toString() !== "THSMKS") return undefined;
+    const info = `thsm/v1 key share\0${path.slice("/keys/".length).slice(0, 32)}`;
+    const key = Buffer.from(hkdfSync("sha256", secret, bytes.subarray(8, 24), info, 32));
+    const decipher = createDecipheriv("aes-256-gcm", key, bytes.subarray(24, 36));
+    return this.dealingOfShare(decipher.update(bytes.subarray(36, -16)));
+  }
+}

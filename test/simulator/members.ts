@@ -1,0 +1,87 @@
+/** @module The identities of a simulated cluster, its cluster.toml, and how its members write and read key events. */
+import { hash as digestOf } from "node:crypto";
+import { Cluster } from "../../src/identity/cluster.js";
+import { IdentityKey } from "../../src/identity/identity-key.js";
+import { signMessage, type SignedMessage } from "../../src/streams/envelope.js";
+import { formatVersion } from "../../src/streams/fields.js";
+import { formatSubject, streamNames } from "../../src/streams/subjects.js";
+
+export const token = "zones";
+/** alice and bob run honest software. The attacker owns mallory, who starts outside the token. */
+const clients = ["alice", "bob", "mallory"];
+const identities = new Map<string, IdentityKey>();
+const clusters = new Map<string, Cluster>();
+
+export function identityOf(name: string): IdentityKey {
+  const key = identities.get(name) ?? new IdentityKey(digestOf("sha256", name, "buffer"));
+  identities.set(name, key);
+  return key;
+}
+
+export function clusterOf(nodes: readonly string[], members: readonly string[]): Cluster {
+  const name = [...nodes, ...members].join();
+  const cluster =
+    clusters.get(name) ??
+    new Cluster(
+      {
+        version: 1,
+        name: "simulated",
+        servers: ["nats://127.0.0.1:4222"],
+        node: nodes.map(entryOf),
+        client: clients.map(entryOf),
+        token: [
+          { name: token, clients: members },
+          { name: "other", clients: ["mallory"] },
+        ],
+      },
+      "/",
+    );
+  clusters.set(name, cluster);
+  return cluster;
+}
+
+function entryOf(name: string): object {
+  const login = `U${name.toUpperCase().replace("1", "I").padEnd(55, "A")}`;
+  return { name, identity: identityOf(name).publicKey.text, login };
+}
+
+/** An event of THSM_KEY in the name of `sender`. */
+export function keyEvent(sender: string, key: string, fields: object): SignedMessage {
+  const body = { version: formatVersion, key, time: new Date().toISOString(), ...fields };
+  const subject = formatSubject({ kind: "key", key });
+  return signMessage(identityOf(sender), streamNames.keys, subject, body);
+}
+
+/** The fields of a message that the simulator looks at. Which of them are present depends on `type`. */
+export interface Body {
+  readonly type: string;
+  readonly key: string;
+  readonly time: string;
+  readonly proposal: string;
+  readonly client?: string;
+  readonly node?: string;
+  readonly n: number;
+  readonly epoch: number;
+  readonly threshold: number;
+  readonly parties: readonly string[];
+  readonly members: readonly string[];
+  readonly public: string;
+  readonly sealingKey: string;
+  readonly ciphertext: string;
+  readonly id: string;
+  readonly after: string;
+  readonly ends: string;
+  readonly reason?: string;
+  readonly redeal?: string;
+  readonly refresh?: string;
+  readonly restores?: string;
+}
+
+const bodies = new WeakMap<Uint8Array, Body>();
+
+/** Reads a message without any code of the product. */
+export function bodyOf({ payload }: Pick<SignedMessage, "payload">): Body {
+  const body = bodies.get(payload) ?? (JSON.parse(Buffer.from(payload).toString()) as Body);
+  bodies.set(payload, body);
+  return body;
+}

@@ -1,0 +1,292 @@
+/**
+ * @module A node's machine. Its process is the product's custody code, put together as `src/node/service.ts` does it.
+ * Only the journal and the outbox are simulated, and nothing is signed.
+ */
+import { setTimeout as delay } from "node:timers/promises";
+import { describeError, HsmError } from "../../src/errors.js";
+import type { Cluster } from "../../src/identity/cluster.js";
+import type { KeptShare } from "../../src/identity/erasure-console.js";
+import { eraseDrafts } from "../../src/identity/secret-file.js";
+import { ActiveDealings } from "../../src/node/active-dealings.js";
+import { Custody } from "../../src/node/custody.js";
+import { ErasureState } from "../../src/node/erasure-state.js";
+import { HistoryGuard } from "../../src/node/history-guard.js";
+import { IgnoredMessages } from "../../src/node/ignored.js";
+import { KeyDirectory } from "../../src/node/key-directory.js";
+import { KeyStore } from "../../src/node/key-store.js";
+import type { NodeOutbox } from "../../src/node/outbox.js";
+import { Redeals } from "../../src/node/redeals.js";
+import { Refreshes } from "../../src/node/refreshes.js";
+import { announceSettings } from "../../src/node/settings-announcement.js";
+import {
+  chainStart,
+  claimedSender,
+  signMessage,
+  type SignedMessage,
+  type StoredMessage,
+} from "../../src/streams/envelope.js";
+import { StreamFollower } from "../../src/streams/follow.js";
+import { allKeys, formatSubject, streamNames } from "../../src/streams/subjects.js";
+import { administrator, Disk } from "./disk.js";
+import { readAs } from "./event-cache.js";
+import { dataDirOf } from "./file-system.js";
+import { Link } from "./link.js";
+import { bodyOf, identityOf } from "./members.js";
+import { dealLifetimeMs, type Surroundings } from "./surroundings.js";
+
+const clockToleranceMs = 5000;
+/** As in `src/node/reconcile.ts`. */
+const lossWindowMs = 600_000;
+
+interface Serving {
+  readonly directory: KeyDirectory;
+  readonly store: KeyStore;
+  readonly guard: HistoryGuard;
+  readonly custody: Custody;
+  readonly tick: () => void;
+  readonly afterReconnect: () => Promise<void>;
+}
+
+export class SimulatedNode {
+  readonly name: string;
+  readonly disk: Disk = new Disk();
+  /** Its cluster.toml, which it reads at each start. */
+  cluster: Cluster;
+  /** Undefined while no process runs. */
+  link: Link | undefined;
+  readonly #world: Surroundings;
+  readonly #journal: SignedMessage[] = [];
+  /** How many entries of the journal the broker has acknowledged. */
+  #published = 0;
+  #serving: Serving | undefined;
+  #follower: StreamFollower | undefined;
+
+  constructor(world: Surroundings, name: string, cluster: Cluster) {
+    this.#world = world;
+    this.name = name;
+    this.cluster = cluster;
+    this.disk.onInterrupted = (how) => {
+      world.reach(`${how} at a write`);
+      if (how !== "stall") this.stop();
+      if (how === "power cut") this.disk.cutPower();
+    };
+  }
+
+  /** The data directory as the administrator's commands see it. */
+  get dataDir(): string {
+    return dataDirOf(this.name, administrator);
+  }
+
+  /** It has started, is connected, and waits for no write. */
+  get isResponsive(): boolean {
+    return this.#serving !== undefined && this.link?.isConnected === true && !this.disk.isStalled;
+  }
+
+  get trustsHistory(): boolean {
+    return this.#serving?.guard.isIntact === true;
+  }
+
+  get kept(): KeptShare[] {
+    return this.#serving?.custody.kept ?? [];
+  }
+
+  /** Whether it would answer a request for this dealing. `state` is "proposed" for a dealer's test signature. */
+  signsWith(dealing: string, state: "proposed" | "active"): boolean {
+    const entry = this.#serving?.directory.entryOf(dealing);
+    if (entry?.state !== state || entry.isWithdrawn || !entry.isAuthorised) return false;
+    const hasShare = this.#serving?.store.has(entry.binding) === true;
+    return hasShare && this.isResponsive && this.trustsHistory;
+  }
+
+  start(): void {
+    this.stop();
+    const link = new Link(this.#world.broker, this.name);
+    link.onSend = (subject, payload) => this.#world.onSent(this.name, subject, payload);
+    this.link = link;
+    this.#boot(link).catch((error: unknown) => {
+      this.#world.violate("recovery", `${this.name} cannot start: ${describeError(error)}`);
+    });
+  }
+
+  stop(): void {
+    this.disk.endProcess();
+    this.link?.close();
+    this.#follower?.close();
+    this.link = this.#serving = this.#follower = undefined;
+  }
+
+  /** The node's periodic work. */
+  tick(): void {
+    this.#serving?.tick();
+  }
+
+  reconnect(): void {
+    this.#serving?.afterReconnect().catch(ignoreOutage);
+  }
+
+  take(message: StoredMessage): void {
+    const { deals } = this.#world.broker;
+    if (this.link?.isConnected !== true) return;
+    const ack = (): void => {
+      if (deals.get(message.subject) === message) deals.delete(message.subject);
+    };
+    this.#serving?.custody.handle({ message, ack, retry: () => undefined });
+  }
+
+  async #boot(link: Link): Promise<void> {
+    const { name: node, cluster } = this;
+    const { broker, destroyDelaySeconds } = this.#world;
+    const { connection, reader } = link;
+    const log = this.#world.logOf(node);
+    const processNumber = this.disk.process;
+    const dataDir = dataDirOf(node, processNumber);
+    const store = await KeyStore.open(dataDir);
+    await eraseDrafts(dataDir);
+
+    const told: { custody?: Custody; redeals?: Redeals; refreshes?: Refreshes } = {};
+    const ignored = new IgnoredMessages(log);
+    const directory = new KeyDirectory({
+      verify: claimedSender,
+      cluster,
+      node,
+      ignored,
+      onChange: (entry) => told.custody?.consider(entry),
+      onRedeal: (record) => told.redeals?.consider(record),
+      onRefresh: (record) => told.refreshes?.consider(record),
+    });
+    const apply = (message: StoredMessage): void => readAs(node, () => directory.apply(message));
+    const stream = streamNames.keys;
+    const follower = new StreamFollower({
+      connection,
+      reader,
+      stream,
+      filter: allKeys,
+      log,
+      apply,
+    });
+    this.#follower = follower;
+    const catchUp = (): Promise<void> => follower.catchUp();
+    await persist(catchUp);
+    const guard = await HistoryGuard.open({ dataDir, log });
+    const requireHistory = (): Promise<void> => guard.compare(reader, directory.last);
+    await persist(requireHistory);
+    await persist(() => link.ask(() => this.#sayWhatIsUnsaid(directory)));
+    directory.isWhole();
+
+    const say = (_stream: string, subject: string, body: object): Promise<object> =>
+      this.#say(processNumber, subject, body);
+    const shared = {
+      node,
+      key: identityOf(node),
+      cluster,
+      connection,
+      directory,
+      ignored,
+      guard,
+      catchUp,
+      requireHistory,
+      store,
+      outbox: { say } as unknown as NodeOutbox,
+      dataDir,
+      log,
+      now: Date.now,
+      clockToleranceMs,
+      destroyDelaySeconds,
+    };
+    let announcing: Promise<void> | undefined;
+    const announce = async (): Promise<void> => {
+      if (guard.isIntact) await (announcing ??= announceSettings(shared));
+    };
+    await announce();
+    const refreshes = new Refreshes({
+      ...shared,
+      onNews: (entry) => told.custody?.consider(entry),
+    });
+    told.refreshes = refreshes;
+    const custody = new Custody({
+      ...shared,
+      refreshes,
+      active: await ActiveDealings.open(dataDir),
+      state: await ErasureState.open(dataDir),
+      dealLifetimeMs,
+      dealt: (key) => link.ask(() => broker.deals.get(formatSubject({ kind: "deal", node, key }))),
+      onSuspended: () => Promise.resolve(),
+      onDead: () => Promise.resolve(),
+    });
+    told.custody = custody;
+    await custody.start();
+    const redeals = await Redeals.open(shared);
+    told.redeals = redeals;
+    if (!link.isOpen) return;
+
+    const tick = (): void => {
+      this.#publish();
+      requireHistory().catch(ignoreOutage);
+      void custody.lookForShares();
+      void custody.tick();
+      void announce();
+      void redeals.tick();
+      refreshes.tick();
+    };
+    const afterReconnect = async (): Promise<void> => {
+      await requireHistory();
+      await guard.sure();
+      if (guard.breach !== undefined) return;
+      await catchUp();
+      await link.ask(() => this.#sayWhatIsUnsaid(directory));
+    };
+    this.#serving = { directory, store, guard, custody, tick, afterReconnect };
+  }
+
+  /** The journal syncs each entry, so an entry is one durable write. */
+  async #say(processNumber: number, subject: string, body: object): Promise<object> {
+    const message = await this.disk.write(processNumber, "/journal", () => {
+      const place = { n: this.#journal.length + 1, prev: this.#journal.at(-1)?.hash ?? chainStart };
+      const key = identityOf(this.name);
+      const signed = signMessage(key, streamNames.keys, subject, { ...body, ...place });
+      this.#journal.push(signed);
+      this.#world.onSigned(signed);
+      return signed;
+    });
+    this.#publish(bodyOf(message).n);
+    return { entry: { message } };
+  }
+
+  #publish(upTo = this.disk.isStalled ? 0 : this.#journal.length): void {
+    if (this.link?.isConnected !== true) return;
+    for (const message of this.#journal.slice(this.#published, upTo)) {
+      this.#world.broker.publish(this.name, message);
+      this.#published++;
+    }
+  }
+
+  /** As `reconcile`: publishes recent entries again that follow the node's last event on the stream. */
+  #sayWhatIsUnsaid(directory: KeyDirectory): void {
+    const timeOf = (message?: SignedMessage): number =>
+      message === undefined ? 0 : Date.parse(bodyOf(message).time);
+    const since = timeOf(this.#journal.at(-1)) - lossWindowMs;
+    const stored = directory.lastOwn === undefined ? 0 : bodyOf(directory.lastOwn).n;
+    for (const [index, message] of this.#journal.entries()) {
+      if (index < this.#published && (index < stored || timeOf(message) < since)) continue;
+      directory.hasSaid(message);
+      this.#world.broker.publish(this.name, message);
+    }
+    this.#published = this.#journal.length;
+  }
+}
+
+async function persist(step: () => Promise<void>): Promise<void> {
+  for (;;) {
+    try {
+      await step();
+      return;
+    } catch (error) {
+      ignoreOutage(error);
+      await delay(1000);
+    }
+  }
+}
+
+function ignoreOutage(error: unknown): void {
+  if (!(error instanceof HsmError)) throw error;
+}

@@ -1,0 +1,191 @@
+/** @module What honest users and administrators do. */
+import { destroyKey } from "../../src/client/destroy.js";
+import { decide } from "../../src/client/keygen/key-decisions.js";
+import { awaitRevival, reviveKey } from "../../src/client/revive.js";
+import { presentBackup } from "../../src/keys/backups.js";
+import type { KeyRecord } from "../../src/keys/key-life.js";
+import { canReplace, holderNames } from "../../src/keys/redeal-life.js";
+import { pickClient, pickKey, type Actions } from "./action.js";
+import { order } from "./administrator.js";
+import type { SimulatedClient } from "./client.js";
+import { Dealer, type Sharing } from "./dealer.js";
+import type { Dice } from "./dice.js";
+import type { World } from "./world.js";
+
+const letGoMs = 40_000;
+/** Each jump is shorter than the longest gap that counts towards a deletion delay. */
+export const jumpMs = 30_000;
+
+export const operations: Actions = {
+  generate: {
+    weight: 1,
+    run: (world, dice) => generate(world, dice, dice.bytes(16).toString("hex")),
+  },
+  "retry with the same key id": {
+    weight: 2,
+    run(world, dice) {
+      const key = dice.pick(world.keyIds);
+      return key && generate(world, dice, key);
+    },
+  },
+  refresh: {
+    weight: 4,
+    run(world, dice) {
+      const { client, record, name } = pickKey(world, dice, "active") ?? {};
+      if (client === undefined || record === undefined) return undefined;
+      const dealers = dice.some(record.dealing.holders, record.dealing.threshold);
+      world.command(client, () => new Dealer(world, client, record.keyId).refresh(record, dealers));
+      return `${client.name} refreshes ${name}`;
+    },
+  },
+  redeal: {
+    weight: 4,
+    run(world, dice) {
+      const { client, record, name } = pickKey(world, dice, "active") ?? {};
+      if (client === undefined || record === undefined) return undefined;
+      const sharing = pickSharing(world, dice);
+      const leaving = record.dealing.parties.filter((node) => !sharing.parties.includes(node));
+      const lost = dice.oneIn(2) ? leaving : [];
+      const base = record.others.findLast((one) => canReplace(record, one, lost)) ?? record.dealing;
+      const holders = holderNames(base);
+      const approvers = dice.some(holders, dice.oneIn(6) ? base.threshold - 1 : holders.length);
+      const move = { ...sharing, base, lost, approvers };
+      world.command(client, () => new Dealer(world, client, record.keyId).redeal(record, move));
+      const details = `from epoch ${base.epoch}, lost [${lost.join()}], approved by [${approvers.join()}]`;
+      return `${client.name} redeals ${name} to ${textOf(sharing)}, ${details}`;
+    },
+  },
+  restore: {
+    weight: 3,
+    run(world, dice) {
+      const { client, record, name } = pickKey(world, dice, "active") ?? {};
+      if (client === undefined || record === undefined || !presentBackup(record)) return undefined;
+      const sharing = pickSharing(world, dice);
+      const move = { ...sharing, base: record.dealing, lost: [], approvers: undefined };
+      world.command(client, () => new Dealer(world, client, record.keyId).redeal(record, move));
+      return `${client.name} restores ${name} to ${textOf(sharing)}`;
+    },
+  },
+  destroy: {
+    weight: 3,
+    run(world, dice) {
+      const { client, record, name } = pickKey(world, dice, "active") ?? {};
+      if (client === undefined || record === undefined) return undefined;
+      world.command(client, async () => {
+        const result = await destroyKey(client.bus, client.name, record, {});
+        const key = world.ledger.keys.find(({ first }) => first.hash === record.hash);
+        if (key !== undefined) world.invariants.onDestroyed(key, result);
+      });
+      return `${client.name} destroys ${name}`;
+    },
+  },
+  "let go": {
+    weight: 3,
+    run(world, dice) {
+      const { client, record, name } = pickKey(world, dice, "active") ?? {};
+      if (client === undefined || record === undefined) return undefined;
+      const event = { type: "let-go", ends: world.clock.time(letGoMs) } as const;
+      world.command(client, () => decide(client.bus, client.name, record, event));
+      return `${client.name} lets ${name} go`;
+    },
+  },
+  keep: {
+    weight: 5,
+    run(world, dice) {
+      const { client, record, name } = pickKey(world, dice, "active", "destroyed") ?? {};
+      if (client === undefined || record === undefined) return undefined;
+      keep(world, client, record);
+      return `${client.name} ${record.state === "active" ? "keeps" : "revives"} ${name}`;
+    },
+  },
+  "change the token's clients": {
+    weight: 3,
+    async run(world, dice) {
+      const honest = dice.pick([["alice", "bob"], ["alice"], ["bob"]]);
+      world.members = dice.oneIn(2) ? [...honest, "mallory"] : honest;
+      const count = dice.oneIn(4) ? dice.below(world.nodes.length) : world.nodes.length;
+      const restarted = dice.some(world.nodes, count);
+      for (const node of restarted) world.startNode(node);
+      await world.run(1);
+      for (const name of world.clients.keys()) world.startClient(name);
+      return `the token gets [${world.members.join()}]; [${restarted.map(({ name }) => name).join()}] restart`;
+    },
+  },
+  "administrator order": {
+    weight: 2,
+    async run(world, dice) {
+      const node = dice.pick(
+        world.honest.filter((one) => one.trustsHistory && one.kept.length > 0),
+      );
+      const share = dice.pick(node?.kept ?? []);
+      if (node === undefined || share === undefined) return undefined;
+      const action = dice.pick(["erase", "keep"] as const);
+      await order(world, node, action, share);
+      return `${node.name}'s administrator orders: ${action} the ${share.cause} share of key ${share.key.slice(0, 4)}`;
+    },
+  },
+  wait: {
+    weight: 5,
+    async run(world, dice) {
+      const jumps = dice.pick([0, 1, 2, 3]);
+      await world.tick(1000);
+      await wait(world, jumps);
+      return `${1 + (jumps * jumpMs) / 1000} s pass`;
+    },
+  },
+};
+
+export async function wait(world: World, jumps: number): Promise<void> {
+  for (let jump = 0; jump < jumps; jump++) {
+    await world.tick(jumpMs);
+    await world.run();
+  }
+}
+
+/** `thsm key keep`. */
+export function keep(world: World, client: SimulatedClient, record: KeyRecord): void {
+  const { bus, name } = client;
+  world.command(client, async () => {
+    if (record.state === "active") {
+      await decide(bus, name, record, { type: "kept" });
+      if (record.letGo.size > 0) world.reach("kept");
+      return;
+    }
+    await reviveKey(bus, name, record, {});
+    await awaitRevival(bus, record.keyId, {});
+    world.reach("revived");
+    const key = world.ledger.keys.find(({ first }) => first.hash === record.hash);
+    if (key !== undefined) world.invariants.onRevived(key);
+  });
+}
+
+function generate(world: World, dice: Dice, key: string): string | undefined {
+  const client = pickClient(world, dice);
+  // The real client repeats a generation only if it finds no key with the id.
+  if (client === undefined || client.keys.record(key) !== undefined) return undefined;
+  if (world.keyIds.includes(key)) world.reach("key id proposed twice");
+  else world.keyIds.push(key);
+  const wanted = {
+    ...pickSharing(world, dice),
+    isImported: dice.oneIn(4),
+    isUndestroyable: world.destroyDelaySeconds > 0 && dice.oneIn(8),
+    hasCustodians: dice.oneIn(2),
+  };
+  world.command(client, () => new Dealer(world, client, key).generate(wanted));
+  const verb = wanted.isImported ? "imports" : "generates";
+  const traits = `${wanted.isUndestroyable ? ", undestroyable" : ""}${wanted.hasCustodians ? ", with custodians" : ""}`;
+  return `${client.name} ${verb} key ${key.slice(0, 4)} on ${textOf(wanted)}${traits}`;
+}
+
+/** The honest parties alone are a quorum, and the hostile ones are none. */
+function pickSharing({ honest, hostile, setup }: World, dice: Dice): Sharing {
+  const { threshold } = setup;
+  const least = Math.min(honest.length, threshold + dice.below(3));
+  const count = dice.oneIn(3) ? dice.below(hostile.length + 1) : hostile.length;
+  const chosen = [...dice.some(honest, least), ...dice.some(hostile, count)];
+  return { parties: chosen.map(({ name }) => name), threshold };
+}
+
+function textOf({ threshold, parties }: Sharing): string {
+  return `${threshold} of [${parties.join()}]`;
+}

@@ -1,0 +1,103 @@
+/**
+ * @module Replaces every source of nondeterminism in this process: files, time and randomness. It also replaces
+ * signatures, HKDF and HPKE, which are slow, and of which HPKE runs on other threads. That is sound because the simulated
+ * attacker signs only with identities that it owns, and opens only what is sealed to its own keys.
+ * Nothing undoes this, so only `main.ts` may call it.
+ */
+import crypto from "node:crypto";
+import files from "node:fs/promises";
+import { syncBuiltinESMExports } from "node:module";
+import timers from "node:timers/promises";
+import { CipherSuite, DhkemX25519HkdfSha256 } from "@hpke/core";
+import { IdentityKey, IdentityPublicKey } from "../../src/identity/identity-key.js";
+import { Clock, type Timer } from "./clock.js";
+import { Dice } from "./dice.js";
+import type { Disk } from "./disk.js";
+import { installEventCache } from "./event-cache.js";
+import { fileSystem } from "./file-system.js";
+
+export interface Platform {
+  readonly clock: Clock;
+  readonly entropy: Dice;
+  diskOf(machine: string): Disk;
+}
+
+let current: Platform = {
+  clock: new Clock(),
+  entropy: new Dice(0),
+  diskOf: () => {
+    throw new Error("no simulation is running");
+  },
+};
+
+export function usePlatform(platform: Platform): void {
+  current = platform;
+}
+
+export function installPlatform(): void {
+  Object.assign(
+    files,
+    fileSystem((machine) => current.diskOf(machine)),
+  );
+  Object.assign(crypto, { randomBytes: (length: number) => current.entropy.bytes(length) });
+  replaceTime();
+  replaceCryptography();
+  installEventCache();
+  syncBuiltinESMExports();
+}
+
+function replaceTime(): void {
+  const clear = (timer: Timer): void => current.clock.clear(timer);
+  Object.assign(globalThis, {
+    setTimeout: (run: () => void, ms = 0) => current.clock.start(run, ms),
+    setInterval: (run: () => void, ms = 0) => current.clock.start(run, ms, true),
+    clearTimeout: clear,
+    clearInterval: clear,
+    Date: new Proxy(Date, {
+      construct: (Real, [value = current.clock.nowMs]: [number?]) => new Real(value),
+    }),
+  });
+  Date.now = () => current.clock.nowMs;
+  performance.now = () => current.clock.elapsedMs;
+  Object.assign(timers, {
+    setTimeout: (ms: number) => new Promise<void>((wake) => void current.clock.start(wake, ms)),
+  });
+  const timedOut = new DOMException("timed out", "TimeoutError");
+  AbortSignal.timeout = (ms) => {
+    const controller = new AbortController();
+    current.clock.start(() => controller.abort(timedOut), ms);
+    return controller.signal;
+  };
+  // The real one holds its signals weakly, so the garbage collector could change a run.
+  AbortSignal.any = (signals) => {
+    const controller = new AbortController();
+    for (const one of signals) {
+      if (one.aborted) controller.abort(one.reason);
+      one.addEventListener("abort", () => controller.abort(one.reason));
+    }
+    return controller.signal;
+  };
+}
+
+function replaceCryptography(): void {
+  Object.assign(crypto, {
+    hkdfSync: (_digest: string, secret: Buffer, salt: Buffer, info: string) =>
+      crypto.hash("sha256", Buffer.concat([secret, salt, Buffer.from(info)]), "buffer"),
+  });
+  const signature = Buffer.alloc(64);
+  IdentityKey.prototype.sign = () => signature;
+  IdentityPublicKey.prototype.verify = () => true;
+  Object.assign(DhkemX25519HkdfSha256.prototype, {
+    generateKeyPair: () => Promise.resolve({ publicKey: current.entropy.bytes(32) }),
+    serializePublicKey: (key: Buffer) => Promise.resolve(key),
+    deserializePublicKey: (key: Buffer) => Promise.resolve(key),
+  });
+  Object.assign(CipherSuite.prototype, {
+    seal: ({ recipientPublicKey: enc }: { recipientPublicKey: Buffer }, secret: Uint8Array) =>
+      Promise.resolve({ enc, ct: Buffer.from(secret) }),
+    open: (to: { recipientKey: { publicKey: Buffer }; enc: Buffer }, ciphertext: Uint8Array) =>
+      to.recipientKey.publicKey.equals(to.enc)
+        ? Promise.resolve(ciphertext)
+        : Promise.reject(new Error("sealed to another key")),
+  });
+}

@@ -1,0 +1,79 @@
+/**
+ * @module The fourth invariant, **recovery**. The faults end, and the hostile nodes no longer count. Then each key that
+ * nobody has ended with authority signs again, at most after `thsm key keep`. If the broker has lost events, it is
+ * enough that each honest holder refuses the history or lists its share for its administrator. Shares of dealings that
+ * were never activated are gone, because each of them weakens a later refresh.
+ */
+import type { KeyRecord } from "../../src/keys/key-life.js";
+import { holderNames } from "../../src/keys/redeal-life.js";
+import type { SimulatedClient } from "./client.js";
+import { repair } from "./faults.js";
+import { nameOf } from "./invariants.js";
+import type { Key } from "./ledger.js";
+import { keep, wait } from "./operations.js";
+import type { World } from "./world.js";
+
+export async function checkRecovery(world: World): Promise<void> {
+  const { broker, ledger, invariants } = world;
+  for (const { disk } of world.nodes) disk.disarm();
+  repair(world, world.entropy);
+  await world.run();
+  if (broker.forks.size > 0) broker.replace(broker.main);
+  const client = await restartStaleMembers(world);
+  // Open dealings expire, and whatever was let go is destroyed.
+  await wait(world, 2);
+  if (world.destroyDelaySeconds > 0 && world.entropy.oneIn(2)) await wait(world, 2);
+  checkLeftovers(world);
+  for (const key of ledger.keys) {
+    if (!invariants.isProtected(key) || key.isEnding || broker.hasLostEvents) continue;
+    await checkSigning(world, client, key);
+  }
+}
+
+/** Completes a change of cluster.toml, and restarts whoever has read events that the broker has lost. */
+async function restartStaleMembers(world: World): Promise<SimulatedClient> {
+  const { hasLostEvents } = world.broker;
+  for (const node of world.nodes) {
+    const members = node.cluster.tokens[0]?.clients ?? [];
+    if (hasLostEvents || members.join() !== world.members.join()) world.startNode(node);
+  }
+  if (hasLostEvents) for (const name of world.clients.keys()) world.startClient(name);
+  await world.run();
+  const [name = ""] = world.members;
+  return world.clients.get(name) ?? world.startClient(name);
+}
+
+function checkLeftovers(world: World): void {
+  for (const node of world.honest.filter(({ trustsHistory }) => trustsHistory)) {
+    for (const dealing of world.ledger.sharesOn(node.disk, "any")) {
+      // The file of a first dealing has no hash in its name, so the node leaves an unrecorded one to its administrator.
+      const isListed = node.kept.some((one) => one.key === dealing.body.key && one.dealing === "");
+      if (dealing.wasActivated || (dealing.base === undefined && isListed)) continue;
+      const text = `${node.name} keeps a share of ${nameOf(dealing)}, which was never activated`;
+      world.violate("recovery", text);
+    }
+  }
+}
+
+async function checkSigning(world: World, client: SimulatedClient, key: Key): Promise<void> {
+  const recordOf = (): KeyRecord | undefined => client.keys.record(key.first.body.key);
+  const before = recordOf();
+  if (before?.state === "destroyed") {
+    if (world.invariants.destructionsOf(key, client.link.read).length === 0) {
+      world.violate("no loss", `${nameOf(key.first)} is destroyed without authority`);
+    }
+    keep(world, client, before);
+    await world.run();
+  }
+  const record = recordOf();
+  if (key.isEnding) return;
+  const holders = record?.state === "active" ? holderNames(record.dealing) : [];
+  const signers = world.honest.filter(
+    (node) => holders.includes(node.name) && node.signsWith(record?.dealing.hash ?? "", "active"),
+  );
+  if (signers.length >= world.setup.threshold) world.reach("signs after the faults");
+  else {
+    const state = `${record?.state ?? "unknown"} with ${signers.length} honest signers`;
+    world.violate("recovery", `${nameOf(key.first)} is ${state} after the faults`);
+  }
+}

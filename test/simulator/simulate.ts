@@ -1,0 +1,64 @@
+/** @module Runs one plan, and shrinks a plan that violates an invariant. */
+import { hash as digestOf } from "node:crypto";
+import { Dice } from "./dice.js";
+import { actions, type Plan } from "./plan.js";
+import { usePlatform } from "./platform.js";
+import { checkRecovery } from "./recovery.js";
+import { World, type Violation } from "./world.js";
+
+export interface Outcome {
+  readonly violation: Violation | undefined;
+  /** What the steps did. */
+  readonly story: readonly string[];
+  readonly reached: ReadonlySet<string>;
+  /** Of every event that was signed, in order. */
+  readonly digest: string;
+}
+
+export async function simulate(plan: Plan, trace?: (line: string) => void): Promise<Outcome> {
+  const world = new World(plan.setup, trace);
+  usePlatform(world);
+  const story: string[] = [];
+  for (const node of world.nodes) world.startNode(node);
+  for (const name of world.members) world.startClient(name);
+  await world.run();
+  for (const { action, salt, hops } of plan.steps) {
+    if (world.violation !== undefined) break;
+    trace?.(`${action}:`);
+    world.entropy = new Dice(salt + 1);
+    world.clock.elapsedMs++;
+    const done = await actions[action]?.run(world, new Dice(salt));
+    if (done === undefined) continue;
+    trace?.(`  ${done}`);
+    story.push(hops === Infinity ? done : `${done} (then ${hops} rounds of messages)`);
+    await world.run(hops);
+  }
+  if (world.violation === undefined) {
+    story.push("the faults end");
+    trace?.("the faults end:");
+    world.entropy = new Dice(1);
+    await checkRecovery(world);
+  }
+  const digest = digestOf("sha256", [...world.ledger.events.keys()].join(), "hex");
+  return { violation: world.violation, story, reached: world.reached, digest };
+}
+
+/** Removes steps and overlaps for as long as the same invariant is violated. */
+export async function shrink(plan: Plan, { invariant }: Violation): Promise<Plan> {
+  for (const smaller of simplerThan(plan)) {
+    const { violation } = await simulate(smaller);
+    if (violation?.invariant === invariant) return await shrink(smaller, violation);
+  }
+  return plan;
+}
+
+function* simplerThan({ setup, steps }: Plan): Generator<Plan> {
+  for (const count of [4, 2, 1]) {
+    for (let at = steps.length - count; at >= 0; at -= count) {
+      yield { setup, steps: steps.toSpliced(at, count) };
+    }
+  }
+  for (const [at, step] of steps.entries()) {
+    if (step.hops !== Infinity) yield { setup, steps: steps.with(at, { ...step, hops: Infinity }) };
+  }
+}

@@ -1,0 +1,49 @@
+import { execFile } from "node:child_process";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { expect } from "chai";
+import { isSlow } from "../support/slow.js";
+import type { Summary } from "./main.js";
+
+const main = fileURLToPath(new URL("main.js", import.meta.url));
+const seeds = isSlow ? 100_000 : 300;
+
+/** A simulator that never gets to these states would pass without showing anything. */
+const states = [
+  "generated",
+  "imported",
+  "refreshed",
+  "redealt",
+  "kept",
+  "two histories",
+  "history accepted",
+  "a node refuses the history",
+  "withheld events stored late",
+  "kill at a write",
+  "power cut at a write",
+  "stall at a write",
+  "erased after a handover",
+  "erased at a destruction",
+  "erased after the deletion delay",
+  "signs after the faults",
+];
+
+/** It replaces files and clocks for good, so it needs a process of its own. A violation rejects, with its steps. */
+async function simulate(first: number, count: number): Promise<Summary> {
+  const { stdout } = await promisify(execFile)(process.execPath, [main, `${first}`, `${count}`]);
+  return JSON.parse(stdout) as Summary;
+}
+
+describe("the simulator of the key life cycle", () => {
+  it("finds no violation of an invariant, in runs that reach every state of interest", async () => {
+    const summary = await simulate(1, seeds);
+    expect(summary).to.include({ seeds });
+    expect(summary.reached).to.include.keys(states);
+  }).timeout(seeds * 1000);
+
+  it("makes the same run of the same seed", async () => {
+    const [one, again, other] = await Promise.all([simulate(1, 8), simulate(1, 8), simulate(2, 1)]);
+    expect(again).to.deep.equal(one);
+    expect(other.digest).to.not.equal(one.digest);
+  });
+});

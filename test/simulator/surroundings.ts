@@ -1,0 +1,25 @@
+/** @module What the simulated machines need of the world around them. */
+import type { Logger } from "../../src/log.js";
+import type { SignedMessage } from "../../src/streams/envelope.js";
+import type { Broker } from "./broker.js";
+import type { Clock } from "./clock.js";
+
+/** Shorter than in production, so that a few jumps of the clock outlast it. */
+export const dealLifetimeMs = 50_000;
+
+/** See `invariants.ts`. A `defect` is an exception that is no HsmError. */
+export type Invariant = "no loss" | "secrecy" | "honest reports" | "recovery" | "defect";
+
+export interface Surroundings {
+  readonly broker: Broker;
+  readonly clock: Clock;
+  readonly destroyDelaySeconds: number;
+  logOf(member: string): Logger;
+  /** A member has signed an event of THSM_KEY. */
+  onSigned(message: SignedMessage): void;
+  /** A node has sent a core message. */
+  onSent(node: string, subject: string, payload: Uint8Array): void;
+  /** Counts a state that runs should reach. */
+  reach(state: string): void;
+  violate(invariant: Invariant, text: string): void;
+}

@@ -1,0 +1,186 @@
+/** @module One simulated cluster: its machines, its broker and its clock, and the scheduler that lets them run. */
+import { describeError, HsmError } from "../../src/errors.js";
+import type { Logger } from "../../src/log.js";
+import type { SignedMessage } from "../../src/streams/envelope.js";
+import { Broker } from "./broker.js";
+import { SimulatedClient } from "./client.js";
+import { Clock } from "./clock.js";
+import { Dice } from "./dice.js";
+import type { Disk } from "./disk.js";
+import { Invariants } from "./invariants.js";
+import { Ledger } from "./ledger.js";
+import { bodyOf, clusterOf } from "./members.js";
+import { SimulatedNode } from "./node.js";
+import type { Invariant, Surroundings } from "./surroundings.js";
+
+export interface Setup {
+  readonly nodes: number;
+  readonly threshold: number;
+  /** The last so many nodes belong to the attacker. They run the product, and the attacker speaks in their names too. */
+  readonly hostileNodes: number;
+  /** The attacker has a copy of bob's identity. */
+  readonly isBobStolen: boolean;
+  readonly destroyDelaySeconds: number;
+}
+
+export interface Violation {
+  readonly invariant: Invariant;
+  readonly text: string;
+}
+
+/** A running command gets so many seconds in a row without a message before the next step begins. */
+const patienceSeconds = 2;
+
+export class World implements Surroundings {
+  readonly setup: Setup;
+  readonly clock: Clock = new Clock();
+  readonly broker: Broker = new Broker(this.clock);
+  readonly ledger: Ledger = new Ledger();
+  readonly invariants: Invariants = new Invariants(this);
+  readonly nodes: readonly SimulatedNode[];
+  readonly honest: readonly SimulatedNode[];
+  readonly hostile: readonly SimulatedNode[];
+  readonly clients: Map<string, SimulatedClient> = new Map<string, SimulatedClient>();
+  /** The key ids that honest clients have used. */
+  readonly keyIds: string[] = [];
+  readonly reached: Set<string> = new Set<string>();
+  /** The clients of the token in the newest cluster.toml. */
+  members: readonly string[] = ["alice", "bob"];
+  /** Each step has its own, so that removing a step changes little of the others. */
+  entropy: Dice = new Dice(0);
+  violation: Violation | undefined;
+  readonly trace: ((line: string) => void) | undefined;
+
+  constructor(setup: Setup, trace?: (line: string) => void) {
+    this.setup = setup;
+    this.trace = trace;
+    const names = Array.from({ length: setup.nodes }, (_, index) => `n${index + 1}`);
+    this.nodes = names.map((name) => new SimulatedNode(this, name, clusterOf(names, this.members)));
+    this.honest = this.nodes.slice(0, setup.nodes - setup.hostileNodes);
+    this.hostile = this.nodes.slice(this.honest.length);
+    for (const node of this.nodes) {
+      node.disk.onSharesChanged = () => this.invariants.onSharesChanged(node);
+    }
+  }
+
+  get destroyDelaySeconds(): number {
+    return this.setup.destroyDelaySeconds;
+  }
+
+  get nodeNames(): string[] {
+    return this.nodes.map(({ name }) => name);
+  }
+
+  node(name: string): SimulatedNode {
+    const node = this.nodes.find((one) => one.name === name);
+    if (node === undefined) throw new Error(`no node is named ${name}`);
+    return node;
+  }
+
+  diskOf(machine: string): Disk {
+    return this.node(machine).disk;
+  }
+
+  /** Starts a node with the newest cluster.toml. */
+  startNode(node: SimulatedNode): void {
+    node.cluster = clusterOf(this.nodeNames, this.members);
+    for (const member of this.members) this.ledger.everMembers.add(member);
+    node.start();
+  }
+
+  /** Starts a client with the newest cluster.toml. That ends its running commands. */
+  startClient(name: string): SimulatedClient {
+    this.clients.get(name)?.stop();
+    const client = new SimulatedClient(this, name, clusterOf(this.nodeNames, this.members));
+    this.clients.set(name, client);
+    return client;
+  }
+
+  /** Runs a command beside the following steps. It may fail with an HsmError. */
+  command(client: SimulatedClient, work: () => Promise<unknown>): void {
+    client.commands++;
+    void work()
+      .catch((error: unknown) => {
+        this.trace?.(`    ${client.name}: command failed: ${describeError(error)}`);
+        if (!(error instanceof HsmError)) this.violate("defect", describeError(error));
+      })
+      .finally(() => client.commands--);
+  }
+
+  /** Delivers messages in at most `hops` rounds. Time passes only while a command waits. */
+  async run(hops: number = Infinity): Promise<void> {
+    await this.#drain();
+    for (let hop = 0, idle = 0; hop < hops && this.violation === undefined; hop++) {
+      if (hop > 1000) this.violate("recovery", "the members never stop talking");
+      const stored = this.broker.archive.size;
+      if (this.broker.deliver(this.entropy)) await this.#drain();
+      else if (idle++ < patienceSeconds && this.#hasCommands) await this.tick(1000);
+      else return;
+      if (this.broker.archive.size > stored) idle = 0;
+    }
+  }
+
+  /** Lets time pass, and has each node do its periodic work once. */
+  async tick(ms: number): Promise<void> {
+    this.clock.jump(ms);
+    await this.#drain();
+    const trusting = this.honest.filter((node) => node.isResponsive && node.trustsHistory);
+    const newest = trusting.map((node) => [node, node.link?.read.at(-1)] as const);
+    for (const node of this.entropy.shuffled(this.nodes)) node.tick();
+    await this.#drain();
+    for (const [node, message] of newest) {
+      if (!node.isResponsive || !node.trustsHistory) continue;
+      node.disk.flush();
+      this.ledger.of(node.name).known = message;
+    }
+  }
+
+  onSigned(message: SignedMessage): void {
+    const body = bodyOf(message);
+    const about = `${body.key.slice(0, 4)}/${(body.proposal ?? "").slice(0, 6)}`;
+    this.trace?.(
+      `    ${body.node ?? body.client} signs ${body.type} ${about} = ${message.hash.slice(0, 6)} ${body.reason ?? ""}`,
+    );
+    this.ledger.signed(message);
+    const node = this.honest.find(({ name }) => name === body.node);
+    if (node !== undefined) this.invariants.onReport(node, body);
+  }
+
+  onSent(sender: string, subject: string, payload: Uint8Array): void {
+    const node = this.honest.find(({ name }) => name === sender);
+    if (node === undefined || !subject.startsWith("thsm.v1.beat.")) return;
+    this.invariants.onRelease(node, bodyOf({ payload }));
+  }
+
+  reach(state: string): void {
+    this.reached.add(state);
+  }
+
+  violate(invariant: Invariant, text: string): void {
+    this.trace?.(`    VIOLATION of ${invariant}: ${text}`);
+    this.violation ??= { invariant, text };
+  }
+
+  logOf(member: string): Logger {
+    const write = (facts: { error?: unknown }, event: string): void => {
+      if (event !== "key event") this.trace?.(`    ${member}: ${event} ${JSON.stringify(facts)}`);
+      if (event === "history broken") this.reach("a node refuses the history");
+      // The product logs the exceptions of its background work and carries on.
+      if (typeof facts.error === "string" && !/\(ERR_\w+\)$/.test(facts.error)) {
+        this.violate("defect", `${member}: ${event}: ${facts.error}`);
+      }
+    };
+    const log: Logger = { debug: write, info: write, warn: write, error: write, child: () => log };
+    return log;
+  }
+
+  get #hasCommands(): boolean {
+    return [...this.clients.values()].some(({ commands }) => commands > 0);
+  }
+
+  /** All simulated I/O is promises, so one turn of the event loop runs every process until it waits. */
+  async #drain(): Promise<void> {
+    await new Promise((resolve) => setImmediate(resolve));
+    this.invariants.check();
+  }
+}
