@@ -97,3 +97,4 @@ export { planCuts, type Cut, type KeepOptions } from "./history/cuts.js";
 export { readyToRotate, rotate, type RotationStep } from "./history/rotate.js";
 export { formatTailLine, type TailLine } from "./questions/tail-line.js";
 export { tailHistory, type TailFilter, type TailOptions } from "./questions/tail.js";
+export { recoverKeys, type RecoveredKeys, type RecoverOptions } from "./history/recover.js";

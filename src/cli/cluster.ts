@@ -4,6 +4,7 @@ import type { Command } from "commander";
 import { HsmError } from "../errors.js";
 import { parseBytes } from "./bytes.js";
 import { addChangeCommands } from "./cluster-change.js";
+import { addRecoverCommand } from "./cluster-recover.js";
 import { caFolder } from "../deployment/cluster-certificates.js";
 import { assembleCluster } from "../deployment/cluster-files.js";
 import { fillDirectory } from "../deployment/new-directory.js";
@@ -93,6 +94,7 @@ Then take ${made.dir} offline: with its ${caFolder}/ and provisioner/ you change
       print(program.opts<GlobalOptions>(), made, text);
     });
   addChangeCommands(program, cluster);
+  addRecoverCommand(program, cluster);
 }
 
 export interface CreatedCluster {

@@ -3,7 +3,7 @@ import { addressOf, type Greeting } from "../streams/greetings.js";
 import { knownHoles } from "../streams/server-versions.js";
 import { compareClocks } from "./clocks.js";
 import { isBehind, type Standing } from "./standing.js";
-import type { ClusterStatus } from "./status.js";
+import type { ClusterStatus, OlderShares } from "./status.js";
 
 const alarmShare = 0.8;
 /** Far below what nodes allow, and far above what a busy host takes to hear a beat. */
@@ -56,14 +56,7 @@ export function warningsOf({
       Math.abs(clockMs) > clockAlarmMs ? [compareClocks(node, clockMs)] : [],
     ),
     ...blames.map(({ node, verdict, code }) => `node ${node} is a ${verdict} (${code})`),
-    ...olderShares.map(
-      ({ keyId, label, epoch, nodes: holders, unconfirmed }) =>
-        `key ${label} (${keyId.slice(0, 8)}) has newer shares, and ` +
-        (unconfirmed.length === 0
-          ? `${holders.join(", ")} still has one of epoch ${epoch}: start it, or replace it if it never comes back`
-          : `those of epoch ${epoch} stay until ${unconfirmed.join(", ")} has confirmed its new one: start it, or replace it`) +
-        " (docs/members.md, “A dead node”)",
-    ),
+    ...olderShares.flatMap(warningsOfOlder),
     ...[...new Set(streams.flatMap(({ away = [] }) => away))].map(
       (server) => `NATS server ${server} is away: without another one nothing is signed`,
     ),
@@ -72,6 +65,27 @@ export function warningsOf({
         ? [`${stream} is ${Math.floor((100 * bytes) / maxBytes)} % full`]
         : [],
     ),
+  ];
+}
+
+function warningsOfOlder({
+  keyId,
+  label,
+  epoch,
+  nodes,
+  unconfirmed,
+  keeping = [],
+}: OlderShares): string[] {
+  const start = `key ${label} (${keyId.slice(0, 8)}) has newer shares, and`;
+  const others = nodes.filter((node) => !keeping.includes(node));
+  const waiting =
+    unconfirmed.length === 0
+      ? `${others.join(", ")} still has one of epoch ${epoch}: start it, or replace it if it never comes back`
+      : `those of epoch ${epoch} stay until ${unconfirmed.join(", ")} has confirmed its new one: start it, or replace it`;
+  const kept = `${keeping.join(", ")} keeps one of epoch ${epoch} on purpose: if the newer shares were dealt with your consent, run there: thsm node erase ${keyId}`;
+  return [
+    ...(others.length === 0 ? [] : [`${start} ${waiting} (docs/members.md, “A dead node”)`]),
+    ...(keeping.length === 0 ? [] : [`${start} ${kept}`]),
   ];
 }
 
@@ -90,7 +104,7 @@ function warningsOfServers({
     ...(missing.length === 0
       ? []
       : [
-          `there is no ${missing.join(", ")}: thsm provision makes the streams of a new cluster; one that has signed before has lost them (docs/troubleshooting.md, “When history was changed”)`,
+          `there is no ${missing.join(", ")}: thsm provision makes the streams of a new cluster; one that has signed before has lost them and needs thsm cluster recover (docs/recovery.md)`,
         ]),
     ...leaderless.map(
       (stream) =>

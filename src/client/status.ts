@@ -13,7 +13,8 @@ import type { Role } from "../identity/cluster.js";
 import { endingFiles, endingServers } from "../streams/certificates.js";
 import { greetings, type Greeting } from "../streams/greetings.js";
 import { nodesWithShare, unconfirmedNodes } from "../keys/dealing.js";
-import type { KeyState } from "../keys/key-life.js";
+import { retentionOf } from "../keys/destruction.js";
+import type { KeyRecord, KeyState } from "../keys/key-life.js";
 import { KeyLives } from "../keys/key-lives.js";
 import { StreamReader } from "../streams/read.js";
 import { lastsMs } from "../streams/room.js";
@@ -22,15 +23,11 @@ import { readShare } from "../streams/open.js";
 import { allKeys, answeredSubject, streamNames } from "../streams/subjects.js";
 import { Ledger, ledgerSubjects, readLedger } from "../evidence/ledger.js";
 import { openMember, readMember, type OpenMember } from "../members/member.js";
-import {
-  needsOf,
-  standingOf,
-  type KeyNeeds,
-  type Standing,
-  type StreamCopies,
-} from "./standing.js";
+import { standingOf, type Standing, type StreamCopies } from "./standing.js";
 import { custodyOf, type KeyCustody, type KeyGuard } from "./status-backups.js";
 import { listen, saidBy, type Heard } from "./status-beats.js";
+import { deletionNotesOf } from "./status-deletions.js";
+import { sharesOf } from "./status-shares.js";
 import { notesOf, warningsOf } from "./status-warnings.js";
 
 export interface NodeStatus {
@@ -83,6 +80,8 @@ export interface OlderShares {
   readonly nodes: readonly string[];
   /** Nodes for whom these wait: they have not confirmed their newest shares. */
   readonly unconfirmed: readonly string[];
+  /** Those of `nodes` that keep the share on purpose, for their deletion delay or until `thsm node erase`. */
+  readonly keeping?: readonly string[];
 }
 
 export interface StreamStatus {
@@ -187,7 +186,7 @@ async function look(
 ): Promise<ClusterStatus> {
   const { connection, name, role } = member;
   const reader = new StreamReader(connection);
-  const { heard: beats, settled } = listen(member, isQuick && role !== "auditor");
+  const { heard: beats, gaps, settled } = listen(member, isQuick && role !== "auditor");
   const [blames, lives, infos, endings] = await Promise.all([
     unlessAway(blamesOf(member, reader)),
     unlessAway(keysOf(member, reader)),
@@ -196,6 +195,7 @@ async function look(
     settled,
   ]);
   const nodes = await nodesOf(member, beats, lives === undefined ? undefined : reader);
+  const shares = lives === undefined ? undefined : sharesOf(lives.records, gaps, member.cluster);
   const standing = standingOf({
     nodes: nodes.map(({ node, alive, halted, lacks, lag }) => ({
       node,
@@ -206,7 +206,7 @@ async function look(
     })),
     greetings: greeted,
     isConnected: true,
-    keys: lives?.needs,
+    keys: shares?.needs,
     streams: infos?.map(copiesOf),
     isUnheard: nodes.some(({ lacks }) => lacks === "streams"),
   });
@@ -222,10 +222,16 @@ async function look(
   const olderShares = lives?.older ?? [];
   const seen = { ...found, olderShares, standing, greetings: greeted };
   const custody = lives?.custody;
-  const warnings = [...warningsOf(seen), ...(custody?.warnings ?? []), ...endings];
+  const warnings = [
+    ...warningsOf(seen),
+    ...(shares?.warnings ?? []),
+    ...(custody?.warnings ?? []),
+    ...endings,
+  ];
   const without = custody?.without ?? [];
   const notes = [
     ...notesOf({ ...found, greetings: greeted }),
+    ...(lives?.deletions ?? []),
     ...(without.length === 0
       ? []
       : [`no custodian can bring these keys back, as others: ${without.join(", ")}`]),
@@ -314,7 +320,8 @@ async function keysOf(
   reader: StreamReader,
 ): Promise<{
   counts: Record<KeyState, number>;
-  needs: KeyNeeds[];
+  records: KeyRecord[];
+  deletions: string[];
   older: OlderShares[];
   custody: KeyCustody;
 }> {
@@ -330,19 +337,23 @@ async function keysOf(
     }
   }
   const counts = { ...noKeys };
-  const needs: KeyNeeds[] = [];
+  const records = [...lives.all()];
   const older: OlderShares[] = [];
-  for (const { keyId, label, state, dealing, others } of lives.all()) {
+  for (const record of records) {
+    const { keyId, label, state, dealing, others } = record;
     counts[state] += 1;
     if (state !== "active") continue;
-    needs.push(needsOf(dealing));
     const unconfirmed = unconfirmedNodes(dealing);
     for (const one of others) {
       const nodes = one.state === "proposed" ? [] : nodesWithShare(one);
-      if (nodes.length > 0) older.push({ keyId, label, epoch: one.epoch, nodes, unconfirmed });
+      if (nodes.length === 0) continue;
+      const keeping = nodes.filter((node) => retentionOf(record, node, one.hash) !== undefined);
+      const kept = keeping.length === 0 ? {} : { keeping };
+      older.push({ keyId, label, epoch: one.epoch, nodes, unconfirmed, ...kept });
     }
   }
-  return { counts, needs, older, custody: custodyOf(lives.all(), Date.now()) };
+  const deletions = deletionNotesOf(records, (node) => lives.settingsOf(node)?.destroyDelaySeconds);
+  return { counts, records, deletions, older, custody: custodyOf(records, Date.now()) };
 }
 
 interface Looked {

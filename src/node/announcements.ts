@@ -1,5 +1,6 @@
 /** @module What a node says of itself: that it has started, that it lives, what it ignored. */
 import type { NodeIgnored, NodeStarted } from "../streams/audit-events.js";
+import type { ShareGaps } from "../streams/beats.js";
 import type { SignedMessage } from "../streams/envelope.js";
 import { formatVersion } from "../streams/fields.js";
 import { formatSubject, rollCall, streamNames } from "../streams/subjects.js";
@@ -12,6 +13,7 @@ export interface AnnouncementOptions extends PulseOptions {
   readonly outbox: NodeOutbox;
   readonly ignored: IgnoredMessages;
   readonly figures: () => NodeFigures;
+  readonly gaps: () => ShareGaps | undefined;
 }
 
 /** Who has just come hears after so many seconds what a node can do. */
@@ -52,6 +54,8 @@ export class Announcements {
   beat(): void {
     const figures = this.#options.figures();
     const { isUnheard, skills } = figures;
+    // First, so that whoever has heard the beat has heard this too.
+    this.#pulse.showGaps(this.#options.gaps());
     this.#lastTwo = [...this.#lastTwo.slice(-1), this.#pulse.beat(conditionOf(figures))];
     this.#calls = 0;
     // Beside the other, for it lives.
@@ -72,6 +76,7 @@ export class Announcements {
   #answer(): void {
     const [earlier] = this.#lastTwo;
     const figures = this.#options.figures();
+    this.#pulse.showGaps(this.#options.gaps());
     if (earlier !== undefined) this.#pulse.send(earlier);
     if (figures.isUnheard) this.#pulse.beatBetween({ ...conditionOf(figures), lacks: "streams" });
     this.#pulse.beatBetween(conditionOf(figures));

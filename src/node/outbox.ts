@@ -49,6 +49,8 @@ export interface NodeOutboxOptions {
   /** Everything up to this number is published, as `readMarker` told. */
   readonly published: number;
   readonly log: Logger;
+  /** Must resolve before the node confirms a dealing. If it rejects, the node says nothing. */
+  readonly beforeConfirming?: () => Promise<void>;
 }
 
 /** Up to which number everything had been published, some time before the last stop. */
@@ -95,7 +97,12 @@ export class NodeOutbox {
    * Says something: resolves when it is in the journal, from where it is published.
    * @throws HsmError `ERR_JOURNAL`
    */
-  async say(stream: StreamName, subject: string, body: { time: string }): Promise<Said> {
+  async say(
+    stream: StreamName,
+    subject: string,
+    body: { time: string; type?: string },
+  ): Promise<Said> {
+    if (body.type?.endsWith("-confirmed") === true) await this.#options.beforeConfirming?.();
     const entry = await this.writing.during(this.#options.journal.speak(stream, subject, body));
     return { entry, stored: this.publish(entry) };
   }

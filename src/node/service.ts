@@ -11,6 +11,7 @@ import { toBase64url } from "../identity/encoding.js";
 import type { IdentityKey } from "../identity/identity-key.js";
 import { eraseDrafts } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
+import type { ShareGaps } from "../streams/beats.js";
 import { consume, type Junk } from "../streams/consume.js";
 import { StreamFollower } from "../streams/follow.js";
 import { Publisher } from "../streams/publish.js";
@@ -30,6 +31,7 @@ import { IgnoredMessages } from "./ignored.js";
 import { allOf, Journal } from "./journal.js";
 import type { WrittenEntry } from "./journal-segments.js";
 import { KeyDirectory } from "./key-directory.js";
+import { KeyLog } from "./key-log.js";
 import { KeyStore } from "./key-store.js";
 import { NodeOutbox, readMarker } from "./outbox.js";
 import { beatMs } from "./pulse.js";
@@ -39,11 +41,11 @@ import { Refreshes } from "./refreshes.js";
 import { RequestHandler } from "./request-handler.js";
 import { Rounds } from "./rounds.js";
 import { announceSettings } from "./settings-announcement.js";
+import { shareGapsOf } from "./share-gaps.js";
 import { SigningKeys } from "./signing-keys.js";
 import { SigningPool } from "./signing-pool.js";
 import { reconcile } from "./reconcile.js";
 import { UndeliveredRequests } from "./undelivered.js";
-import { VerifiedEvents } from "./verified-events.js";
 
 const ignoredMs = 60_000;
 const forgetMs = 5000;
@@ -85,7 +87,7 @@ async function start(options: NodeOptions, undo: Undo): Promise<RunningNode> {
   const files = await openFiles(options, undo);
   const bus = await connectToBus(options, files, undo);
   const told: Told = {};
-  const history = await readHistory(options, bus, told, undo);
+  const history = await readHistory(options, files, bus, told, undo);
   for await (const { seq, hash } of files.checkpoints.newestRequests(rememberedRequests)) {
     if (hash !== "") history.guard.recall(seq, hash);
   }
@@ -103,6 +105,7 @@ interface Told {
 
 interface Files {
   readonly store: KeyStore;
+  readonly keyLog: KeyLog;
   readonly rates: RateLimits;
   readonly journal: Journal;
   readonly answers: Answers;
@@ -121,6 +124,8 @@ async function openFiles(options: NodeOptions, undo: Undo): Promise<Files> {
   const answerLifetimeMs = config.maxRequestLifetimeMs + config.clockToleranceMs;
   const store = await KeyStore.open(dataDir);
   await eraseDrafts(dataDir);
+  const keyLog = await KeyLog.open(dataDir, log);
+  undo.push(() => keyLog.close());
   const rates = await RateLimits.open(dataDir, now);
   const markerPath = join(dataDir, "published");
   const published = await readMarker(markerPath);
@@ -141,7 +146,17 @@ async function openFiles(options: NodeOptions, undo: Undo): Promise<Files> {
     intervalMs: checkpointSeconds * 1000,
   });
   undo.push(() => checkpoints.close());
-  return { store, rates, journal, answers, checkpoints, published, markerPath, unpublished };
+  return {
+    store,
+    keyLog,
+    rates,
+    journal,
+    answers,
+    checkpoints,
+    published,
+    markerPath,
+    unpublished,
+  };
 }
 
 interface BusParts {
@@ -152,7 +167,7 @@ interface BusParts {
 
 async function connectToBus(
   options: NodeOptions,
-  { journal, checkpoints, markerPath, published }: Files,
+  { journal, keyLog, checkpoints, markerPath, published }: Files,
   undo: Undo,
 ): Promise<BusParts> {
   const { config, log } = options;
@@ -161,7 +176,16 @@ async function connectToBus(
   const reader = new StreamReader(connection);
   const publisher = new Publisher(connection, reader, config.name);
   undo.push(() => publisher.close());
-  const outbox = new NodeOutbox({ journal, publisher, markerPath, published, log });
+  // After a confirmation the other nodes erase their earlier shares, so the dealing's record must be on this disk.
+  const beforeConfirming = (): Promise<void> => keyLog.sync();
+  const outbox = new NodeOutbox({
+    journal,
+    publisher,
+    markerPath,
+    published,
+    log,
+    beforeConfirming,
+  });
   undo.push(() => outbox.close());
   checkpoints.speakBy(outbox);
   return { connection, reader, outbox };
@@ -181,20 +205,15 @@ interface History {
 /** THSM_KEY to its end: which keys there are, and which are dead. */
 async function readHistory(
   options: NodeOptions,
+  { keyLog }: Files,
   { connection, reader }: BusParts,
   told: Told,
   undo: Undo,
 ): Promise<History> {
   const { config, cluster, log } = options;
   const ignored = new IgnoredMessages(log);
-  const verified = await VerifiedEvents.open(config.dataDir);
-  const saving = setInterval(() => void verified.save(), saveMs);
-  undo.push(() => {
-    clearInterval(saving);
-    return verified.save();
-  });
   const directory = new KeyDirectory({
-    verify: verified.verify,
+    verify: keyLog.verify,
     cluster,
     node: config.name,
     ignored,
@@ -214,7 +233,10 @@ async function readHistory(
     filter: allKeys,
     log,
     end: () => endOfKeys(reader),
-    apply: (message) => directory.apply(message),
+    apply: (message) => {
+      keyLog.add(cluster, message);
+      directory.apply(message);
+    },
   });
   undo.push(() => follower.close());
   const catchUp = (): Promise<void> => follower.catchUp();
@@ -274,7 +296,7 @@ interface Signer {
 /** Who takes key shares into custody, deals them anew, and signs with them. */
 async function makeSigner(
   { config, cluster, key, log, now = Date.now }: NodeOptions,
-  { store, rates, answers, checkpoints }: Files,
+  { store, keyLog, rates, answers, checkpoints }: Files,
   { connection, reader, outbox }: BusParts,
   { requestsBefore, ...history }: History,
   told: Told,
@@ -314,6 +336,8 @@ async function makeSigner(
       reader.last(streamNames.deals, formatSubject({ kind: "deal", node, key: dealt })),
     onSuspended: (entry) => keys.unload(entry),
     onDead: async (dead) => {
+      // The events that justify an erasure must outlive the NATS store.
+      await keyLog.sync();
       await keys.erase(dead);
       const { keyId } = dead.record;
       // The key may sign on with the shares of another dealing.
@@ -349,7 +373,23 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
   const { boot, rounds, redeals, refreshes } = parts;
   const { name: node } = config;
   const figures = (): NodeFigures => figuresOf({ ...parts, node });
-  const voice = new Announcements({ node, boot, key, connection, outbox, ignored, figures, now });
+  const gaps = (): ShareGaps | undefined => shareGapsOf(parts);
+  const voice = new Announcements({
+    node,
+    boot,
+    key,
+    connection,
+    outbox,
+    ignored,
+    figures,
+    gaps,
+    now,
+  });
+  const resumeKeyLog = async (): Promise<void> => {
+    if (!(await parts.keyLog.resume())) return;
+    // Confirmations and erasures have waited for it.
+    for (const entry of directory.entries) custody.consider(entry);
+  };
   await voice.sayStarted();
   const logFailure = (error: unknown): void => {
     log.error({ error: describeError(error) }, "a periodic task failed");
@@ -359,6 +399,7 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
     setInterval(() => void custody.lookForShares(), beatMs),
     setInterval(() => void custody.tick(), beatMs),
     setInterval(() => void parts.announce().catch(logFailure), beatMs),
+    setInterval(() => void resumeKeyLog(), saveMs),
     setInterval(() => void redeals.tick(), beatMs),
     setInterval(() => refreshes.tick(), beatMs),
     setInterval(() => checkpoints.tick(), beatMs),

@@ -52,3 +52,20 @@ export class NodeSkills {
   @IsList(/^[a-z-]{1,40}$/, 1, 64, 40) readonly skills!: string[];
   @IsTime() readonly time!: string;
 }
+
+/** Each list of `NodeShares` has at most this many key ids, because every client receives it every second. */
+export const mostListedKeys = 256;
+
+/** Where a node's disk and THSM_KEY disagree. A node sends it before each heartbeat, and only while they disagree. */
+export class NodeShares {
+  @IsVersion() readonly version: number = formatVersion;
+  @IsName() readonly node!: string;
+  @IsRandomId() readonly boot!: string;
+  /** Active keys whose record names this node as a holder, although it has no share of that dealing. */
+  @IsList(/^[0-9a-f]{32}$/, 0, mostListedKeys, 32) readonly missing!: string[];
+  /** Keys of which it has a share that THSM_KEY has no record of. */
+  @IsList(/^[0-9a-f]{32}$/, 0, mostListedKeys, 32) readonly unrecorded!: string[];
+  @IsTime() readonly time!: string;
+}
+
+export type ShareGaps = Pick<NodeShares, "missing" | "unrecorded">;

@@ -12,7 +12,7 @@ import type { IdentityKey } from "../identity/identity-key.js";
 import type { StreamName } from "./subjects.js";
 
 const domain = Buffer.from("thsm/v1\0");
-const signatureHeader = "Thsm-Sig";
+export const signatureHeader = "Thsm-Sig";
 const signatureForm = /^ed25519 ([0-9a-f]{16}) ([A-Za-z0-9_-]{86})$/;
 
 /** The `prev` of the first message of a chain. */

@@ -1,25 +1,27 @@
 /** @module What nodes say and nobody stores, as it comes: heartbeats, and shares for a key that is dealt anew. */
 import type { NatsConnection, Subscription } from "nats";
 import type { Cluster } from "../identity/cluster.js";
-import { Heartbeat, type NodeSkills } from "./beats.js";
+import { Heartbeat, NodeSkills, type NodeShares } from "./beats.js";
 import type { SealedShare } from "./deals.js";
 import { assembleMessage, signatureOf, type SignedMessage } from "./envelope.js";
 import { readHeartbeat, readReleasedShare, verifySender } from "./open.js";
 import { allBeats } from "./subjects.js";
 
 /**
- * Tells of each heartbeat that its node has signed, and of what it can do. `heard` and `learnt` must not throw. The caller
- * unsubscribes.
+ * Reports each signed heartbeat, each list of skills and each report on shares. The callbacks must not throw. The
+ * caller unsubscribes.
  */
 export function listenForBeats(
   cluster: Cluster,
   connection: Pick<NatsConnection, "subscribe">,
   heard: (beat: Heartbeat) => void,
   learnt?: (skills: NodeSkills) => void,
+  reported?: (shares: NodeShares) => void,
 ): Subscription {
   return listen(cluster, connection, readHeartbeat, (body) => {
     if (body instanceof Heartbeat) heard(body);
-    else learnt?.(body);
+    else if (body instanceof NodeSkills) learnt?.(body);
+    else reported?.(body);
   });
 }
 

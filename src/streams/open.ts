@@ -6,7 +6,7 @@ import { HsmError } from "../errors.js";
 import type { Cluster, Member, Role } from "../identity/cluster.js";
 import { parseJson, validated } from "../validate.js";
 import { auditEvents, type AuditEvent } from "./audit-events.js";
-import { Heartbeat, NodeSkills } from "./beats.js";
+import { Heartbeat, NodeShares, NodeSkills } from "./beats.js";
 import { SealedShare } from "./deals.js";
 import { verifyMessage, type SignedMessage } from "./envelope.js";
 import { maxInputBytes } from "./fields.js";
@@ -139,10 +139,11 @@ export function readPiece(message: SignedMessage): SealedShare {
 }
 
 /** @see readRequest */
-export function readHeartbeat(message: SignedMessage): Heartbeat | NodeSkills {
+export function readHeartbeat(message: SignedMessage): Heartbeat | NodeSkills | NodeShares {
   const plain = parseJson(message.payload);
-  const hasSkills = typeof plain === "object" && plain !== null && "skills" in plain;
-  const body = validated<Heartbeat | NodeSkills>(hasSkills ? NodeSkills : Heartbeat, plain, code);
+  const has = (field: string): boolean => Object.hasOwn(Object(plain), field);
+  const type = has("skills") ? NodeSkills : has("missing") ? NodeShares : Heartbeat;
+  const body = validated<Heartbeat | NodeSkills | NodeShares>(type, plain, code);
   const { node } = subjectOf(message, "beat");
   requireAgreement(message, { node }, body);
   return body;

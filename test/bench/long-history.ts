@@ -15,7 +15,7 @@ import {
 import { GrowingTree } from "../../src/checkpoint/merkle.js";
 import { formatNote } from "../../src/checkpoint/note.js";
 import { byStream } from "../../src/audit/history/sources.js";
-import { formatEntry } from "../../src/audit/history/ndjson.js";
+import { formatEntry } from "../../src/streams/entry-line.js";
 import { assembleMessage } from "../../src/streams/envelope.js";
 import { SignRequest } from "../../src/streams/requests.js";
 import { HistoryBuilder, type HistoryOptions, type Stored } from "../audit/history.js";

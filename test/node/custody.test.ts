@@ -1,9 +1,11 @@
-import { readdir, readFile, stat } from "node:fs/promises";
+import { mkdir, readdir, readFile, rename, rmdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import { toBase64url } from "../../src/identity/encoding.js";
 import { groupKeyBytes } from "../../src/scheme/index.js";
 import type { KeyProposed, KeyRejected } from "../../src/streams/keys.js";
+import { keyLogName } from "../../src/streams/key-log.js";
+import { eventually } from "../support/eventually.js";
 import { testKey } from "../support/keys.js";
 import { shareOf, type FakeClient } from "./fake-client.js";
 import { timeFromNow } from "../support/ids.js";
@@ -166,6 +168,33 @@ describe("enrolment", function () {
       expect(await filesOf(proposed.id)).to.have.length(1);
       expect((await alice.ask(proposed.id)).share.kind).to.equal("shares");
     });
+  });
+
+  it("signs while its key log cannot be written, and erases a share only when the log has the cause", async () => {
+    const [doomed, other] = [
+      await alice.establish(dealt, ["n1"]),
+      await alice.establish(dealt, ["n1"]),
+    ];
+    const path = join(harness.dataDir("n1"), keyLogName);
+    await eventually("the activation in the key log", async () => {
+      const lines = (await readFile(path, "utf8")).split("\n");
+      return lines.some((line) => line.includes(other.id) && line.includes("activated"));
+    });
+    await rename(path, `${path}.aside`);
+    await mkdir(path);
+    try {
+      await alice.decide("destroyed", doomed);
+      await eventually("the erasure to be refused", () =>
+        /erases no share.*custody failed/.test(node.output()),
+      );
+      expect((await alice.ask(other.id)).share.kind).to.equal("shares");
+      expect(await filesOf(doomed.id)).to.have.length(1);
+    } finally {
+      await rmdir(path);
+      await rename(`${path}.aside`, path);
+    }
+    await alice.event(doomed.id, "n1", "erased");
+    expect(await readFile(path, "utf8")).to.match(new RegExp(`${doomed.id}.*destroyed`));
   });
 
   it("erases the share of a key that is abandoned", async () => {

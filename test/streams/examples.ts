@@ -347,6 +347,10 @@ export const examples: Readonly<Record<string, Example>> = {
     subject: "thsm.v1.beat.n1",
     body: { version: 1, node: "n1", boot: id, skills: ["seats"], time },
   },
+  "share-gaps": {
+    subject: "thsm.v1.beat.n1",
+    body: { version: 1, node: "n1", boot: id, missing: [key], unrecorded: [], time },
+  },
   beat: {
     subject: "thsm.v1.beat.n1",
     body: {

@@ -163,7 +163,10 @@ describe("messages", () => {
           for (const value of hostile) {
             if (free.has(field) && typeof value === "string" && value.length < 200) continue;
             if (value === "" && empty[name]?.includes(field) === true) continue;
-            if (field === "members" && JSON.stringify(value) === "[]") continue;
+            const mayBeEmpty =
+              ["members", "unrecorded"].includes(field) ||
+              (name === "share-gaps" && field === "missing");
+            if (mayBeEmpty && JSON.stringify(value) === "[]") continue;
             await refused({ ...example.body, [field]: value });
           }
         }

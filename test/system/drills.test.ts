@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { run } from "../support/run.js";
 import { procedure } from "../support/steps.js";
-import { thsmProgram } from "../e2e/cluster.js";
+import { nodeProgram, thsmProgram } from "../e2e/cluster.js";
 import { until } from "../support/until.js";
 
 const page = fileURLToPath(new URL("../../../docs/drills.md", import.meta.url));
@@ -19,7 +19,7 @@ const sections = readFileSync(page, "utf8")
     script: [...text.matchAll(/^```sh\n(.*?)^```$/gms)].map(([, block]) => block).join(""),
   }));
 // If the page's format changes, the drills must not silently go untested.
-expect(sections.filter(({ script }) => script !== "")).to.have.length.at.least(7);
+expect(sections.filter(({ script }) => script !== "")).to.have.length.at.least(9);
 
 describe("the drills of the manual", function () {
   this.timeout(600_000);
@@ -30,9 +30,11 @@ describe("the drills of the manual", function () {
   before(() => {
     dir = mkdtempSync(join(tmpdir(), "thsm-drill-"));
     mkdirSync(join(dir, "bin"));
-    const thsm = join(dir, "bin/thsm");
-    writeFileSync(thsm, `#!/bin/sh\nexec '${process.execPath}' '${thsmProgram}' "$@"\n`);
-    chmodSync(thsm, 0o755);
+    for (const [name, program] of Object.entries({ thsm: thsmProgram, "thsm-node": nodeProgram })) {
+      const file = join(dir, "bin", name);
+      writeFileSync(file, `#!/bin/sh\nexec '${process.execPath}' '${program}' "$@"\n`);
+      chmodSync(file, 0o755);
+    }
     const env = { ...process.env, PATH: `${join(dir, "bin")}:${process.env["PATH"]}` };
     shell = spawn("sh", ["-eu"], { cwd: dir, env, stdio: "pipe" });
     for (const stream of [shell.stdout, shell.stderr]) {

@@ -14,13 +14,12 @@ import { Equals, IsInt, IsObject, Matches, Min } from "class-validator";
 import { HsmError, reasonOf } from "../../errors.js";
 import { parseJson, validated } from "../../validate.js";
 import type { Entry } from "../../streams/read.js";
-import { longestLine } from "./lines.js";
+import { formatEntry, parseEntry } from "../../streams/entry-line.js";
+import { longestLine } from "../../streams/lines.js";
 import {
   exportedHistory,
   fileOf,
-  formatEntry,
   openLines,
-  parseEntry,
   readBounds,
   readExported,
   unreadable,

@@ -4,7 +4,7 @@
  * audit finds a number twice.
  */
 import type { Entry } from "../../streams/read.js";
-import { formatEntry } from "./ndjson.js";
+import { formatEntry } from "../../streams/entry-line.js";
 import {
   byStream,
   type Damage,

@@ -6,7 +6,7 @@ import { createReadStream } from "node:fs";
 import { fromDer } from "../../ecdsa-der.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { toBase64url } from "../../identity/encoding.js";
-import { linesOf } from "../history/lines.js";
+import { linesOf } from "../../streams/lines.js";
 import { absolute, algorithmName, typeName } from "../../dns/names.js";
 import { isOurs, rrsigOf, zoneRecords, type Rrsig } from "../../dns/master-file.js";
 

@@ -23,7 +23,7 @@ export async function lookAtCluster(round: Round, configFile: string): Promise<v
   }
   const { missing, stopped } = standing.servers;
   if (missing.length > 0) {
-    const text = `there is no ${missing.join(", ")}; if there was, see docs/troubleshooting.md, “When history was changed”`;
+    const text = `there is no ${missing.join(", ")}; if there was, thsm cluster recover rebuilds THSM_KEY afterwards (docs/recovery.md)`;
     round.find("STREAM_MISSING", text, "thsm provision --dir ./cluster");
   }
   for (const server of stopped) {

@@ -2,7 +2,7 @@
  * @module The lines of a file that anybody may have written. One without an end must not fill the memory, as it would
  * with `node:readline`: a packed megabyte unpacks to a thousand.
  */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../errors.js";
 
 /** A message has at most 512 KiB (nats-config), of which JSON makes at most six times as many. */
 export const longestLine: number = 4 << 20;

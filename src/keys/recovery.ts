@@ -1,0 +1,293 @@
+/**
+ * @module Decides what to append to THSM_KEY so that it tells the history that the nodes have logged. Pure. Signatures
+ * prove who said an event, but not where it stood, and up to k−1 logs may be truncated, reordered or padded. So the
+ * order counts as far as k logs agree on it, and beyond that only if it changes no key.
+ */
+import { isDeepStrictEqual } from "node:util";
+import { HsmError } from "../errors.js";
+import type { Cluster } from "../identity/cluster.js";
+import { verifyMessage, type StoredMessage } from "../streams/envelope.js";
+import { mostCopies } from "../streams/key-log.js";
+import type { KeyEvent } from "../streams/keys.js";
+import { parseSubject, streamNames } from "../streams/subjects.js";
+import type { KeyRecord } from "./key-life.js";
+import { KeyLives } from "./key-lives.js";
+
+/** A node's key log, or THSM_KEY of an export. It is not trusted. */
+export interface KeySource {
+  readonly name: string;
+  readonly messages: readonly StoredMessage[];
+}
+
+export interface RecoveryPlan {
+  /** In this order. Empty if the store lacks nothing. */
+  readonly append: readonly StoredMessage[];
+  /** Every key as it is afterwards. */
+  readonly keys: readonly KeyRecord[];
+  readonly warnings: readonly string[];
+}
+
+/** One occurrence of a verified message. Sources share these objects, so they compare by identity. */
+interface Item {
+  readonly message: StoredMessage;
+  /** Undefined for objects, and for messages that no rule reads. */
+  readonly event: KeyEvent | undefined;
+  /** The id of the certificate or data object. */
+  readonly object: string | undefined;
+}
+
+type Keys = ReadonlyMap<string, KeyRecord>;
+
+interface Log {
+  readonly name: string;
+  readonly items: readonly Item[];
+  readonly hashes: ReadonlySet<string>;
+  /** By this log alone. */
+  readonly keys: Keys;
+}
+
+/** THSM_KEY takes 64 KiB, of which the signature header needs 135 bytes. */
+const longestPayload = 64 * 1024 - 135;
+const leaveOut =
+  "Nothing was published. Ask the nodes' administrators which is true, and repeat the command without the false or outdated files";
+
+/**
+ * @param stored what THSM_KEY holds now
+ * @throws HsmError `ERR_CONFLICT` if the sources disagree about a key, or if appending cannot repair the store
+ */
+export function planRecovery(
+  cluster: Cluster,
+  sources: readonly KeySource[],
+  stored: readonly StoredMessage[],
+): RecoveryPlan {
+  const read = itemReader(cluster);
+  const keysAfter = (items: Iterable<Item>): Keys => {
+    const lives = new KeyLives(cluster);
+    for (const { event, message } of items)
+      if (event !== undefined) lives.judge(event, message.hash);
+    return new Map([...lives.all()].map((record) => [record.keyId, record]));
+  };
+  const warnings: string[] = [];
+  const logs = sources.map(({ name, messages }): Log => {
+    const { items, invalid } = read(messages);
+    if (invalid > 0)
+      warnings.push(`${name}: no member in cluster.toml has signed ${invalid} of its messages`);
+    return { name, items, hashes: hashesOf(items), keys: keysAfter(items) };
+  });
+  const quorum = Math.min(logs.length, highestThreshold(logs));
+  const merged = merge(logs, quorum, keysAfter);
+  warnings.push(...checkEndings(keysAfter(merged), logs, quorum));
+
+  const store = read(stored).items;
+  // What only the store has was published after everything in the logs.
+  const wanted = keysAfter(new Set([...merged, ...store]));
+  const present = hashesOf(store);
+  const isWhole =
+    merged.every(({ object, message }) => object !== undefined || present.has(message.hash)) &&
+    isDeepStrictEqual(keysAfter(store), wanted);
+  const append = missingFrom(store, merged).filter(
+    ({ object }) => !isWhole || object !== undefined,
+  );
+  const keys = keysAfter([...store, ...append]);
+  const spoilt = firstDifference(wanted, keys);
+  if (spoilt !== undefined) {
+    throw new HsmError(
+      "ERR_CONFLICT",
+      `THSM_KEY holds later events that would precede the missing ones: key ${nameOf(spoilt)} would be ${fateOf(keys.get(spoilt.keyId))}, but should be ${fateOf(wanted.get(spoilt.keyId))}. ` +
+        "Nothing was published. Stop all nodes and clients, move the store of every NATS server aside, run thsm provision, and repeat this command",
+    );
+  }
+  return { append: append.map(({ message }) => message), keys: [...keys.values()], warnings };
+}
+
+/** Verifies and parses each message once, however many sources have it. */
+function itemReader(
+  cluster: Cluster,
+): (messages: readonly StoredMessage[]) => { items: Item[]; invalid: number } {
+  const opener = new KeyLives(cluster);
+  const known = new Map<string, Item[] | undefined>();
+  const open = (message: StoredMessage): Item | undefined => {
+    const subject = unlessRefused(() => parseSubject(message.subject));
+    // A member can sign any subject, and the command must not publish elsewhere.
+    if (subject?.kind !== "key" && subject?.kind !== "object") return undefined;
+    if (message.stream !== streamNames.keys || message.payload.length > longestPayload)
+      return undefined;
+    const object = subject.kind === "object" ? subject.object : undefined;
+    const event = object === undefined ? unlessRefused(() => opener.open(message)) : undefined;
+    const isSigned =
+      event !== undefined || unlessRefused(() => verifyMessage(cluster, message)) !== undefined;
+    return isSigned ? { message, event, object } : undefined;
+  };
+  return (messages) => {
+    const counts = new Map<string, number>();
+    const items: Item[] = [];
+    let invalid = 0;
+    for (const message of messages) {
+      const name = `${message.hash} ${message.signature}`;
+      if (!known.has(name)) {
+        const item = open(message);
+        known.set(name, item && [item]);
+      }
+      const copies = known.get(name);
+      const count = counts.get(name) ?? 0;
+      counts.set(name, count + 1);
+      if (copies?.[0] === undefined) invalid++;
+      else if (count < mostCopies) items.push((copies[count] ??= { ...copies[0] }));
+    }
+    return { items, invalid };
+  };
+}
+
+function highestThreshold(logs: readonly Log[]): number {
+  let highest = 1;
+  for (const { keys } of logs) {
+    for (const { state, dealing } of keys.values()) {
+      if (state === "active" || state === "destroyed")
+        highest = Math.max(highest, dealing.threshold);
+    }
+  }
+  return highest;
+}
+
+/**
+ * Continues the agreed order with each log in turn. One of these versions is the true history followed by padding,
+ * which a dishonest node could publish at any time. So if all versions give the same keys, any of them will do.
+ */
+function merge(
+  logs: readonly Log[],
+  quorum: number,
+  keysAfter: (items: Iterable<Item>) => Keys,
+): Item[] {
+  const agreed = agreedOrder(logs, quorum);
+  const longestFirst = logs.toSorted((one, other) => other.items.length - one.items.length);
+  const everything = longestFirst.flatMap(({ items }) => items);
+  const versions = longestFirst.map(({ name, items }) => {
+    const order = [...new Set([...agreed, ...items, ...everything])];
+    return { name, order, keys: keysAfter(order) };
+  });
+  const [first] = versions;
+  for (const { keys } of versions) {
+    const disputed = firstDifference(first?.keys ?? keys, keys);
+    if (disputed === undefined) continue;
+    const claims = logs.map((log) => `${fateOf(log.keys.get(disputed.keyId))} by ${log.name}`);
+    throw new HsmError(
+      "ERR_CONFLICT",
+      `the files disagree about the order of events, and fewer than ${quorum} support one order: key ${nameOf(disputed)} is ${claims.join("; ")}. ${leaveOut}`,
+    );
+  }
+  return first?.order ?? [];
+}
+
+/** Takes the next event as long as a quorum of the logs, and so an honest one, has it next. */
+function agreedOrder(logs: readonly Log[], quorum: number): Set<Item> {
+  const agreed = new Set<Item>();
+  const cursors = logs.map(({ items }) => ({ items, at: 0 }));
+  for (;;) {
+    const votes = new Map<Item, number>();
+    for (const cursor of cursors) {
+      let next = cursor.items[cursor.at];
+      while (next !== undefined && agreed.has(next)) next = cursor.items[++cursor.at];
+      if (next !== undefined) votes.set(next, (votes.get(next) ?? 0) + 1);
+    }
+    const [winner, another] = [...votes].filter(([, count]) => count >= quorum);
+    if (winner === undefined || another !== undefined) return agreed;
+    agreed.add(winner[0]);
+  }
+}
+
+/** A key that one log shows in use must not end on the word of fewer than k logs, nor without a warning. */
+function checkEndings(keys: Keys, logs: readonly Log[], quorum: number): string[] {
+  return [...keys.values()].flatMap((record) => {
+    const { keyId, state, ends, owner, lastDecision } = record;
+    if (owner !== undefined || (state === "active" && ends === undefined)) return [];
+    const objectors = logs.filter((log) => {
+      const own = log.keys.get(keyId);
+      return own?.state === "active" && (state !== "active" || own.ends === undefined);
+    });
+    if (objectors.length === 0) return [];
+    const fate = `key ${nameOf(record)} is ${fateOf(record)}`;
+    const witnesses = logs.filter(({ hashes }) => hashes.has(lastDecision));
+    if (witnesses.length < quorum) {
+      throw new HsmError(
+        "ERR_CONFLICT",
+        `${fate} only by ${namesOf(witnesses)}, and in use by ${namesOf(objectors)}. ${leaveOut}`,
+      );
+    }
+    // A log that ends before the decision is merely outdated.
+    const informed = objectors.filter((log) => witnesses.includes(log));
+    if (informed.length === 0) return [];
+    return `${fate}, but in use by ${namesOf(informed)}: if you need it, run thsm key keep ${keyId} before you start the nodes`;
+  });
+}
+
+/**
+ * What must follow so that the store has all of `wanted` in order. An event that the store has too early is published
+ * again. Each object has an order of its own, because another client's login may have to publish it later.
+ */
+function missingFrom(store: readonly Item[], wanted: readonly Item[]): Item[] {
+  const positions = new Map<string, number[]>();
+  for (const [position, { message }] of store.entries()) {
+    positions.set(message.hash, [...(positions.get(message.hash) ?? []), position]);
+  }
+  const reached = new Map<string | undefined, number>();
+  return wanted.filter(({ message, object }) => {
+    const after = reached.get(object) ?? -1;
+    const position = positions.get(message.hash)?.find((one) => one > after);
+    reached.set(object, position ?? Infinity);
+    return position === undefined;
+  });
+}
+
+function firstDifference(one: Keys, other: Keys): KeyRecord | undefined {
+  return [...one.values(), ...other.values()].find(
+    ({ keyId }) => !isDeepStrictEqual(essenceOf(one.get(keyId)), essenceOf(other.get(keyId))),
+  );
+}
+
+/** What decides whether, how and for how long a key signs. Nodes repeat their receipts by themselves. */
+function essenceOf(record: KeyRecord | undefined): unknown[] {
+  if (record === undefined || record.state === "proposed" || record.state === "abandoned")
+    return [];
+  const { hash, state, dealing, lastDecision, ends, label, id, isUndestroyable, backups } = record;
+  return [
+    hash,
+    state,
+    dealing.hash,
+    dealing.holders,
+    lastDecision,
+    ends,
+    label,
+    id,
+    isUndestroyable,
+    backups,
+  ];
+}
+
+export function fateOf(record: KeyRecord | undefined): string {
+  if (record?.state !== "active") return record?.state ?? "unknown";
+  const { epoch, parties, holders } = record.dealing;
+  const nodes = holders.map((party) => parties[party - 1]).join(" ");
+  const end = record.ends === undefined ? "" : `, to be destroyed at ${record.ends}`;
+  return `active (epoch ${epoch} on ${nodes}${end})`;
+}
+
+function nameOf({ label, keyId }: KeyRecord): string {
+  return `${JSON.stringify(label)} (${keyId.slice(0, 8)})`;
+}
+
+function namesOf(logs: readonly Log[]): string {
+  return logs.map(({ name }) => name).join(", ");
+}
+
+function hashesOf(items: readonly Item[]): Set<string> {
+  return new Set(items.map(({ message }) => message.hash));
+}
+
+function unlessRefused<T>(action: () => T): T | undefined {
+  try {
+    return action();
+  } catch (error) {
+    if (error instanceof HsmError) return undefined;
+    throw error;
+  }
+}

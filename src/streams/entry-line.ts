@@ -1,0 +1,78 @@
+/** @module One entry of a stream as a line of JSON. Exports and the nodes' key logs share this format. */
+import { IsIn, IsInt, IsOptional, IsString, Min } from "class-validator";
+import { HsmError, type HsmErrorCode } from "../errors.js";
+import { fromBase64url, toBase64url } from "../identity/encoding.js";
+import { validated } from "../validate.js";
+import { assembleMessage } from "./envelope.js";
+import type { Entry } from "./replies.js";
+import { parseSubject, type KeptStream } from "./subjects.js";
+
+/** A line of an export. */
+class Line {
+  @IsInt() @Min(1) readonly seq!: number;
+  @IsOptional() @IsString() readonly time?: string;
+  @IsOptional() @IsString() readonly subject?: string;
+  @IsOptional() @IsString() readonly payload?: string;
+  /** Instead of `payload` for bytes that are not UTF-8. */
+  @IsOptional() @IsString() readonly payloadBase64url?: string;
+  @IsOptional() @IsString() readonly signature?: string;
+  /** Instead of all others: why the bytes at this place are no message. */
+  @IsOptional() @IsString() readonly junk?: string;
+  /** With `junk`: what kind of error that is, if not ERR_INVALID_MESSAGE. */
+  @IsOptional() @IsIn(["ERR_INVALID_SIGNATURE", "ERR_BROKER"]) readonly code?: HsmErrorCode;
+}
+
+const plainJunk = "ERR_INVALID_MESSAGE";
+const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+
+/** One line of an export, with its line feed. */
+export function formatEntry(entry: Entry): string {
+  const { seq } = entry;
+  if ("junk" in entry) {
+    const { message: junk, code } = entry.junk;
+    return `${JSON.stringify({ seq, junk, ...(code === plainJunk ? {} : { code }) })}\n`;
+  }
+  const { time, subject, payload, signature } = entry.message;
+  const line = JSON.stringify({ seq, time, subject, ...payloadFields(payload), signature });
+  // JSON leaves these two alone, but readers of lines may take them for ends.
+  return `${line.replaceAll("\u2028", "\\u2028").replaceAll("\u2029", "\\u2029")}\n`;
+}
+
+/** The entry in a line of an export. @throws HsmError `ERR_INVALID_ARGUMENT` for anything else, with the line's `name`. */
+export function parseEntry(stream: KeptStream, line: string, name = "the line"): Entry {
+  const fields = validated(Line, plainOf(line, name), "ERR_INVALID_ARGUMENT");
+  const { seq, time = "", subject = "", signature = "", junk } = fields;
+  if (junk !== undefined) return { seq, junk: new HsmError(fields.code ?? plainJunk, junk) };
+  try {
+    if (Number.isNaN(Date.parse(time))) throw new HsmError("ERR_BROKER", "no time of storage");
+    parseSubject(subject);
+    const signed = assembleMessage(stream, subject, payloadOf(fields), signature);
+    return { seq, message: { ...signed, seq, time } };
+  } catch (error) {
+    if (error instanceof HsmError) return { seq, junk: error };
+    throw error;
+  }
+}
+
+function payloadFields(payload: Uint8Array): { payload: string } | { payloadBase64url: string } {
+  try {
+    return { payload: utf8.decode(payload) };
+  } catch {
+    return { payloadBase64url: toBase64url(payload) };
+  }
+}
+
+function payloadOf({ payload, payloadBase64url }: Line): Uint8Array {
+  return payloadBase64url === undefined
+    ? Buffer.from(payload ?? "", "utf8")
+    : fromBase64url(payloadBase64url, "payload");
+}
+
+function plainOf(line: string, name: string): unknown {
+  try {
+    return JSON.parse(line);
+  } catch (cause) {
+    const text = `${name} is not JSON; is the file whole?`;
+    throw new HsmError("ERR_INVALID_ARGUMENT", text, { cause });
+  }
+}

@@ -1,0 +1,40 @@
+/** @module The file in which a node keeps the signed messages of THSM_KEY, in the line format of an export. */
+import { createReadStream } from "node:fs";
+import { stat } from "node:fs/promises";
+import { HsmError } from "../errors.js";
+import { parseEntry } from "./entry-line.js";
+import type { StoredMessage } from "./envelope.js";
+import { linesOf } from "./lines.js";
+import { streamNames } from "./subjects.js";
+
+/** In a node's data directory. */
+export const keyLogName: string = `${streamNames.keys}.ndjson`;
+
+/**
+ * A node's event that came too early counts when it is stored again, as after a recovery, so a log keeps repeats.
+ * Anyone can repeat a message, so it keeps only this many.
+ */
+export const mostCopies = 8;
+
+/**
+ * The messages of a key log in order, not verified. Yields undefined for a torn or damaged line.
+ * @throws HsmError `ERR_INVALID_ARGUMENT`, and what `node:fs` throws
+ */
+export async function* readKeyLog(path: string): AsyncGenerator<StoredMessage | undefined> {
+  if (!(await stat(path)).isFile()) {
+    throw new HsmError("ERR_INVALID_ARGUMENT", `${path} is not a regular file`);
+  }
+  for await (const line of linesOf(createReadStream(path))) {
+    if (line !== "") yield messageIn(line);
+  }
+}
+
+function messageIn(line: string): StoredMessage | undefined {
+  try {
+    const entry = parseEntry(streamNames.keys, line);
+    return "message" in entry ? entry.message : undefined;
+  } catch (error) {
+    if (error instanceof HsmError) return undefined;
+    throw error;
+  }
+}

@@ -1,0 +1,184 @@
+/** @module What `thsm cluster recover` appends to THSM_KEY, given honest and dishonest key logs. */
+import { expect } from "chai";
+import * as fc from "fast-check";
+import { HsmError } from "../../src/errors.js";
+import { planRecovery, type RecoveryPlan } from "../../src/keys/recovery.js";
+import { signMessage, type StoredMessage } from "../../src/streams/envelope.js";
+import { reasonAfter } from "../../src/streams/erasures.js";
+import { examples } from "../streams/examples.js";
+import { cluster, keyOf, say } from "./members.js";
+
+type Messages = readonly StoredMessage[];
+
+const proposed = say("alice", { ...examples["proposed"]?.body });
+const proposal = proposed.hash;
+const byClient = (type: string, client: string, more: object = {}): StoredMessage =>
+  say(client, { ...examples[type]?.body, proposal, client, ...more });
+const byNode = (type: string, party: number): StoredMessage =>
+  say(`n${party}`, { ...examples[type]?.body, proposal, node: `n${party}`, party });
+const on = (subject: string, who: string, body: object): StoredMessage => ({
+  ...proposed,
+  ...signMessage(keyOf(who), "THSM_KEY", subject, body),
+});
+const announce = (n: number, ...clients: string[]): StoredMessage[] =>
+  ["n1", "n2", "n3"].map((node) => {
+    const { subject = "", body } = examples["node-settings"] ?? {};
+    return on(subject, node, { ...body, node, n, members: clients.map((one) => `zones/${one}`) });
+  });
+
+const accepted = [1, 2, 3].map((party) => byNode("accepted", party));
+const active = [proposed, ...accepted, byClient("activated", "alice")];
+const letGo = byClient("let-go", "bob");
+const kept = byClient("kept", "alice");
+const due = byClient("destroyed", "bob", { reason: reasonAfter(letGo.hash, "it was let go") });
+const destroyed = byClient("destroyed", "bob");
+const revived = byClient("revived", "alice", { after: destroyed.hash });
+const history = [...active, letGo, kept, due, destroyed, revived];
+
+function plan(logs: readonly Messages[], stored: Messages = []): RecoveryPlan {
+  const sources = logs.map((messages, i) => ({ name: `log${i + 1}`, messages }));
+  return planRecovery(cluster, sources, stored);
+}
+const hashes = (messages: Messages): string[] => messages.map(({ hash }) => hash);
+const isInUse = ({ keys: [key] }: RecoveryPlan): boolean =>
+  key?.state === "active" && key.ends === undefined;
+
+describe("the recovery of THSM_KEY", () => {
+  const honest = [history, history, history];
+
+  it("continues wherever the store ends, so it can be repeated after a crash", () => {
+    for (let length = 0; length <= history.length; length++) {
+      const { append } = plan(honest, history.slice(0, length));
+      expect(hashes(append)).to.deep.equal(hashes(history.slice(length)));
+    }
+  });
+
+  it("publishes nothing on a store that is ahead of the logs, or that has their events in another harmless order", () => {
+    expect(plan([active, active], history).append).to.deep.equal([]);
+    const other = [proposed, ...accepted.toReversed(), ...history.slice(4)];
+    expect(plan(honest, other).append).to.deep.equal([]);
+  });
+
+  it("keeps a `kept` or a `revived` that only one log has", () => {
+    for (const last of [kept, revived]) {
+      const whole = history.slice(0, history.indexOf(last) + 1);
+      expect(isInUse(plan([whole.slice(0, -1), whole, whole.slice(0, -1)]))).to.equal(true);
+    }
+  });
+
+  it("outvotes a log that moves a void destruction or a rejection forward", () => {
+    const whole = [...active, letGo, kept, due];
+    const early = [...active, letGo, due, kept];
+    const rejecting = [...active.slice(0, -1), byNode("rejected", 3), ...whole.slice(4)];
+    for (const hostile of [early, rejecting]) {
+      expect(isInUse(plan([hostile, whole, whole]))).to.equal(true);
+      expect(() => plan([hostile, whole, [proposed]])).to.throw(
+        /disagree about the order.* by log1; active .* by log2/,
+      );
+    }
+  });
+
+  it("ends no key on the word of one log, and ends it on the word of two", () => {
+    for (const end of [destroyed, letGo]) {
+      const ended = [...active, end];
+      expect(() => plan([ended, active, active])).to.throw(
+        /only by log1, and in use by log2, log3/,
+      );
+      const agreed = plan([ended, ended, active]);
+      expect([isInUse(agreed), agreed.warnings]).to.deep.equal([false, []]);
+    }
+  });
+
+  it("notices a log that voids a revival and hides that behind a second destruction", () => {
+    const hostile = [...active, revived, destroyed, byClient("destroyed", "alice"), ...accepted];
+    expect(() => plan([hostile, active, [...active, destroyed, revived]])).to.throw(/disagree/);
+  });
+
+  it("warns when it follows two logs against one in which the key was kept in time", () => {
+    const late = [...active, letGo, due, kept];
+    const { warnings } = plan([late, late, [...active, letGo, kept, due]]);
+    expect(warnings.join()).to.match(/is destroyed, but in use by log3: .*thsm key keep/);
+  });
+
+  it("keeps the key in use or refuses, whatever one log holds and however outdated another is", () => {
+    const pool = [
+      ...history,
+      byNode("rejected", 3),
+      byClient("destroyed", "alice"),
+      byClient("abandoned", "alice"),
+    ];
+    const lengths = fc.integer({ min: 0, max: history.length });
+    const forgery = fc.tuple(lengths, fc.shuffledSubarray(pool));
+    let recovered = 0;
+    const property = fc.property(forgery, lengths, ([agreeing, rest], outdated) => {
+      const hostile = [...history.slice(0, agreeing), ...rest];
+      let result;
+      try {
+        result = plan([hostile, history.slice(0, outdated), history]);
+      } catch (error) {
+        return error instanceof HsmError && error.code === "ERR_CONFLICT";
+      }
+      recovered++;
+      return isInUse(result);
+    });
+    fc.assert(property, { numRuns: 150 });
+    expect(recovered).to.be.above(0);
+  });
+
+  it("leaves out forged messages, other subjects, oversized messages and endless repeats", () => {
+    const forged = { ...destroyed, payload: kept.payload };
+    const elsewhere = on("thsm.v1.beat.n3", "n3", {});
+    const long = on(proposed.subject, "n3", { type: "later", more: "x".repeat(66_000) });
+    const repeats = Array.from({ length: 1000 }, () => proposed);
+    const { append, warnings } = plan([
+      [...active, forged, elsewhere, long, ...repeats],
+      active,
+      active,
+    ]);
+    expect(new Set(hashes(append))).to.deep.equal(new Set(hashes(active)));
+    expect(append.length).to.be.below(20);
+    expect(warnings.join()).to.match(/^log1: .* 3 of its messages/);
+  });
+
+  it("repeats events that nodes have published too early, and a later recovery keeps the repeats", () => {
+    const first = plan(honest, accepted);
+    expect(isInUse(first)).to.equal(true);
+    // The log of a node that joins afterwards.
+    const joined = [...accepted, ...first.append];
+    expect(isInUse(plan([joined, joined]))).to.equal(true);
+    expect(isInUse(plan([joined, [...history, ...accepted]]))).to.equal(true);
+  });
+
+  it("refuses a store on which a client has destroyed a key for lack of its `kept`, and recovers on an empty one", () => {
+    const logged = [...active, letGo, kept, due];
+    expect(() => plan([logged, logged], [...active, letGo, due])).to.throw(
+      /would be destroyed, but should be active.*move the store/,
+    );
+    expect(isInUse(plan([logged, logged]))).to.equal(true);
+  });
+
+  it("refuses a store whose early announcements would void a former client's `kept`, and accepts harmless ones", () => {
+    const newest = announce(2, "alice", "bob");
+    const former = [
+      ...announce(1, "alice", "bob", "eve"),
+      ...active,
+      letGo,
+      byClient("kept", "eve"),
+      ...newest,
+    ];
+    expect(() => plan([former, former], newest)).to.throw(/to be destroyed at .*move the store/);
+    expect(isInUse(plan([former, former]))).to.equal(true);
+    const same = [...announce(1, "alice", "bob"), ...history];
+    expect(isInUse(plan([same, same], newest))).to.equal(true);
+  });
+
+  it("restores objects in their places, and those that an earlier run has left out", () => {
+    const object = (client: string, type: string): StoredMessage =>
+      on(`thsm.v1.key.object.${client}.zones.${"1".repeat(32)}`, client, { type });
+    const [stored, removed] = [object("alice", "object-stored"), object("bob", "object-removed")];
+    const whole = [stored, ...active, removed];
+    expect(hashes(plan([whole, whole]).append)).to.deep.equal(hashes(whole));
+    expect(hashes(plan([whole, whole], active).append)).to.deep.equal(hashes([stored, removed]));
+    expect(plan([whole, whole], [...active, stored, removed]).append).to.deep.equal([]);
+  });
+});
