@@ -21,7 +21,8 @@ const causes: Readonly<Record<ErasureCause, string>> = {
   destroyed: "the key was destroyed",
   restored: "the key was restored from a backup",
   superseded: "the key signs with shares that were not made from this one",
-  contradicted: "it has signed, but THSM_KEY says that it never did: restore THSM_KEY first",
+  contradicted:
+    "it has signed, but THSM_KEY says that it never did: run thsm cluster recover first",
   unrecorded: "THSM_KEY has no record of it: it may belong to a key that you still need",
 };
 

@@ -164,7 +164,7 @@ export class Custody {
     if (!active.has(binding.proposal) && !(await store.holds(binding))) {
       if (entry.state === "proposed" && entry.isAuthorised && !said.has("rejected")) {
         const text =
-          "this node holds a share of another key with this id: restore THSM_KEY, or generate a new key";
+          "this node holds a share of another key with this id: run thsm cluster recover, or generate a new key";
         await this.#voice.reject(entry, new HsmError("ERR_CONFLICT", text));
       }
       return false;

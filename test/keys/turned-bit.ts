@@ -11,6 +11,9 @@ import { P256Key, prss } from "../../src/scheme/prss.js";
 import { loadCurve } from "../../src/scheme/sodium.js";
 import { frostGroupOf } from "../scheme/frost-group.js";
 
+// Loading it during the first round could take longer than the other nodes wait.
+await loadCurve();
+
 /** Both kinds of shares: five bytes of magic, the party, and the number first. */
 const head = 6;
 
