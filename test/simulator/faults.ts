@@ -55,7 +55,7 @@ export const machineFaults: Actions = {
     },
   },
   repair: {
-    weight: 5,
+    weight: 2,
     run(world, dice) {
       repair(world, dice);
       return "stopped nodes start, disks and links work, and withheld events are stored";
@@ -82,7 +82,7 @@ export const brokerFaults: Actions = {
     weight: 3,
     run(world, dice) {
       const { broker } = world;
-      const members = dice.oneIn(2) ? [dice.pick(["alice", "bob"])] : pickMembers(world, dice);
+      const members = pickMembers(world, dice);
       for (const one of members) broker.withheld.set(one, broker.withheld.get(one) ?? []);
       broker.hasLied = true;
       return `the broker withholds the events of [${members.join()}]`;
@@ -182,6 +182,7 @@ async function replaceStore(world: World, dice: Dice, store: Store): Promise<str
 }
 
 function pickMembers(world: World, dice: Dice): string[] {
+  if (dice.oneIn(3)) return dice.some([...world.clients.keys()], 1);
   const all = [...world.nodeNames, ...world.clients.keys()];
   return dice.some(all, 1 + dice.below(dice.oneIn(2) ? 2 : all.length - 1));
 }

@@ -125,7 +125,7 @@ export const operations: Actions = {
     },
   },
   wait: {
-    weight: 5,
+    weight: 3,
     async run(world, dice) {
       const jumps = dice.pick([0, 1, 2, 3]);
       await world.tick(1000);

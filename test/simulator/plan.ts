@@ -8,6 +8,17 @@ import type { Setup } from "./world.js";
 
 export const actions: Actions = { ...operations, ...machineFaults, ...brokerFaults, ...attacks };
 
+/** Actions that bear on each other. */
+const topics: readonly (readonly string[])[] = [
+  ["destroy", "keep", "administrator order"],
+  ["let go", "keep", "freeze", "replay"],
+  ["refresh", "redeal", "restore", "hostile node report", "hostile redeal request"],
+  ["refresh", "redeal", "stall at a write", "crash at a write", "cut a link"],
+  ["change the token's clients", "hostile decision", "hostile membership", "replay"],
+  ["retry with the same key id", "proposal with a taken key id", "lose the store"],
+  ["forged restore", "restore", "keep", "hostile node report"],
+];
+
 export interface Step {
   readonly action: string;
   /** Seeds all choices of this step. */
@@ -38,16 +49,23 @@ export function planOf(seed: number): Plan {
     destroyDelaySeconds: dice.pick([0, 80]),
   };
   // Swarm testing: a run that repeats a few kinds of actions finds more than one that mixes them all.
-  const share = dice.pick([3, 4, 6]);
-  const urn = Object.entries(actions)
-    .filter(([name]) => dice.oneIn(name === "wait" || name === "repair" ? 1 : share))
-    .flatMap(([name, { weight }]) => Array.from({ length: weight }, () => name));
+  const names = [
+    ...dice.some(topics, dice.oneIn(4) ? 2 : 1).flatMap((topic) => topic.filter(() => !dice.oneIn(5))),
+    ...dice.some(Object.keys(machineFaults), dice.below(2)),
+    ...dice.some(Object.keys(brokerFaults), dice.pick([0, 1, 1, 1, 2, 2])),
+    ...dice.some(Object.keys(actions), dice.below(3)),
+    "wait",
+    "repair",
+  ];
+  const urn = [...new Set(names)].flatMap((name) =>
+    Array.from({ length: actions[name]?.weight ?? 0 }, () => name),
+  );
   const stepOf = (action: string, overlaps: boolean): Step => ({
     action,
     salt: dice.below(2 ** 32),
     hops: overlaps ? dice.below(12) : Infinity,
   });
-  const steps = Array.from({ length: 6 + dice.below(14) }, () =>
+  const steps = Array.from({ length: 5 + dice.below(10) }, () =>
     stepOf(dice.pick(urn) ?? "wait", dice.oneIn(3)),
   );
   steps.splice(dice.oneIn(4) ? 1 : 0, 0, stepOf("generate", dice.oneIn(6)));

@@ -22,7 +22,8 @@ export async function checkRecovery(world: World): Promise<void> {
   const client = await restartStaleMembers(world);
   // Open dealings expire, and whatever was let go is destroyed.
   await wait(world, 2);
-  if (world.destroyDelaySeconds > 0 && world.entropy.oneIn(2)) await wait(world, 2);
+  const hasDelays = world.honest.some(({ kept }) => kept.some((one) => "secondsLeft" in one));
+  if (hasDelays && (broker.hasLostEvents || world.entropy.oneIn(2))) await wait(world, 2);
   checkLeftovers(world);
   for (const key of ledger.keys) {
     if (!invariants.isProtected(key) || key.isEnding || broker.hasLostEvents) continue;

@@ -36,7 +36,7 @@ export async function simulate(plan: Plan, trace?: (line: string) => void): Prom
   if (world.violation === undefined) {
     story.push("the faults end");
     trace?.("the faults end:");
-    world.entropy = new Dice(1);
+    world.entropy = new Dice((plan.steps[0]?.salt ?? 0) + 2);
     await checkRecovery(world);
   }
   const digest = digestOf("sha256", [...world.ledger.events.keys()].join(), "hex");

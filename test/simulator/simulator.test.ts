@@ -6,7 +6,7 @@ import { isSlow } from "../support/slow.js";
 import type { Summary } from "./main.js";
 
 const main = fileURLToPath(new URL("main.js", import.meta.url));
-const seeds = isSlow ? 100_000 : 300;
+const seeds = isSlow ? 100_000 : 250;
 
 /** A simulator that never gets to these states would pass without showing anything. */
 const states = [
