@@ -14,7 +14,7 @@ export const machineFaults: Actions = {
     run(world, dice) {
       const how = dice.pick(["kill", "power cut"] as const);
       const nodes = dice.some(world.nodes, dice.oneIn(4) ? world.nodes.length : 1);
-      const writes = 1 + dice.below(dice.pick([8, 24]));
+      const writes = 1 + dice.below(dice.pick([10, 40]));
       for (const { disk } of nodes) disk.arm(how, writes);
       return `${how} awaits [${nodes.map(({ name }) => name).join()}] after write ${writes}`;
     },
@@ -24,11 +24,23 @@ export const machineFaults: Actions = {
     run(world, dice) {
       const nodes = dice.some(world.nodes, 1 + dice.below(world.nodes.length));
       const writes = nodes.map(({ name, disk }) => {
-        const count = 1 + dice.below(12);
+        const count = 1 + dice.below(20);
         disk.arm("stall", count);
         return `${name} at write ${count}`;
       });
       return `disks will stall: ${writes.join(", ")}`;
+    },
+  },
+  "interrupt after a report": {
+    weight: 4,
+    run(world, dice) {
+      const node = dice.pick(world.honest);
+      if (node === undefined) return undefined;
+      const word = dice.pick(["ready", "accepted", "accepted", "confirmed", "erased", "scheduled"]);
+      const how = dice.pick(["kill", "power cut", "stall"] as const);
+      const writes = 1 + dice.below(how === "stall" ? 1 : 6);
+      node.trap = { word, how, writes };
+      return `${how} awaits ${node.name} at write ${writes}, counted from its next ${word}`;
     },
   },
   "restart nodes": {
@@ -89,7 +101,7 @@ export const brokerFaults: Actions = {
     },
   },
   freeze: {
-    weight: 2,
+    weight: 3,
     run(world, dice) {
       const { broker } = world;
       const members = pickMembers(world, dice);

@@ -90,7 +90,7 @@ class Place {
 
 async function open(at: Place, flags: string | number) {
   const { disk, path } = at;
-  const isCreating = flags === "wx" || flags === "a";
+  const isCreating = ["wx", "a", "a+"].includes(String(flags));
   if (isCreating && !disk.files.has(path)) {
     await at.write(() => disk.files.set(path, { bytes: empty, synced: empty }));
   }
@@ -110,6 +110,8 @@ async function open(at: Place, flags: string | number) {
   return {
     stat: () => at.read(() => statsOf(inode?.bytes ?? empty)),
     readFile: () => at.read(() => Buffer.from(inode?.bytes ?? empty)),
+    read: (into: Buffer, offset: number, length: number, position: number) =>
+      at.read(() => inode?.bytes.copy(into, offset, position, position + length)),
     writeFile: append,
     appendFile: append,
     write: (data: Buffer, offset: number, length: number, position: number) =>

@@ -24,7 +24,8 @@
  * Without such approvals the attacker has fewer than k shares of each dealing. The delay does not matter.
  *
  * **Honest reports.** A share that an honest node reports as erased is in no file. A share that it reports as accepted or
- * confirmed survives a power cut. A client's report of a destruction or a revival agrees with the honest disks.
+ * confirmed survives a power cut. A holder that lacks its share says so. A client's report of a destruction or a revival
+ * agrees with the honest disks, unless the broker has lied to that client.
  *
  * The fourth invariant, **recovery**, is in `recovery.ts`.
  */
@@ -53,6 +54,18 @@ export class Invariants {
       );
       if (this.isProtected(key) && !this.#hasQuorum(key, true)) {
         this.#world.violate("no loss", `no dealing of ${nameOf(key.first)} has a quorum of shares`);
+      }
+    }
+  }
+
+  /** Call this after each step. */
+  checkStatus(): void {
+    const { ledger, honest } = this.#world;
+    for (const node of honest.filter((one) => one.isResponsive && one.trustsHistory)) {
+      for (const dealing of node.countedOn.flatMap((hash) => ledger.dealings.get(hash) ?? [])) {
+        if (ledger.of(node.name).shares.has(dealing)) continue;
+        const text = `${node.name} does not report that it lacks its share of ${nameOf(dealing)}`;
+        this.#world.violate("honest reports", text);
       }
     }
   }

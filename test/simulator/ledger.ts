@@ -62,6 +62,9 @@ export class Ledger {
   readonly stolen: Map<Dealing, Set<string>> = new Map<Dealing, Set<string>>();
   /** The one-time keys whose private halves the attacker has. */
   readonly attackerKeys: Set<string> = new Set<string>();
+  /** Honest nodes have read different events at one position of THSM_KEY. */
+  haveDiverged = false;
+  readonly #firstRead: string[] = [];
   readonly #nodes = new Map<string, NodeFacts>();
   readonly #byNumbers = new Map<string, Dealing>();
   readonly #opened = new WeakMap<Buffer, Dealing | undefined>();
@@ -87,6 +90,11 @@ export class Ledger {
     }
     const dealing = this.dealings.get(body.proposal);
     if (dealing !== undefined && body.type.endsWith("activated")) dealing.wasActivated = true;
+  }
+
+  /** An honest node has read this event. */
+  read({ seq, hash }: StoredMessage): void {
+    if ((this.#firstRead[seq] ??= hash) !== hash) this.haveDiverged = true;
   }
 
   generated(hash: string, history: readonly StoredMessage[], isUndestroyable: boolean): void {

@@ -7,17 +7,20 @@ import { describeError, HsmError } from "../../src/errors.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import type { KeptShare } from "../../src/identity/erasure-console.js";
 import { eraseDrafts } from "../../src/identity/secret-file.js";
+import { holderNames } from "../../src/keys/redeal-life.js";
 import { ActiveDealings } from "../../src/node/active-dealings.js";
 import { Custody } from "../../src/node/custody.js";
 import { ErasureState } from "../../src/node/erasure-state.js";
 import { HistoryGuard } from "../../src/node/history-guard.js";
 import { IgnoredMessages } from "../../src/node/ignored.js";
 import { KeyDirectory } from "../../src/node/key-directory.js";
+import { KeyLog } from "../../src/node/key-log.js";
 import { KeyStore } from "../../src/node/key-store.js";
 import type { NodeOutbox } from "../../src/node/outbox.js";
 import { Redeals } from "../../src/node/redeals.js";
 import { Refreshes } from "../../src/node/refreshes.js";
 import { announceSettings } from "../../src/node/settings-announcement.js";
+import { shareGapsOf } from "../../src/node/share-gaps.js";
 import {
   chainStart,
   claimedSender,
@@ -27,7 +30,7 @@ import {
 } from "../../src/streams/envelope.js";
 import { StreamFollower } from "../../src/streams/follow.js";
 import { allKeys, formatSubject, streamNames } from "../../src/streams/subjects.js";
-import { administrator, Disk } from "./disk.js";
+import { administrator, Disk, type Interruption } from "./disk.js";
 import { readAs } from "./event-cache.js";
 import { dataDirOf } from "./file-system.js";
 import { Link } from "./link.js";
@@ -54,6 +57,8 @@ export class SimulatedNode {
   cluster: Cluster;
   /** Undefined while no process runs. */
   link: Link | undefined;
+  /** Interrupts it at the given write, counted from its next event whose type ends with `word`. */
+  trap: { readonly word: string; readonly how: Interruption; readonly writes: number } | undefined;
   readonly #world: Surroundings;
   readonly #journal: SignedMessage[] = [];
   /** How many entries of the journal the broker has acknowledged. */
@@ -88,6 +93,18 @@ export class SimulatedNode {
 
   get kept(): KeptShare[] {
     return this.#serving?.custody.kept ?? [];
+  }
+
+  /** The dealings whose shares `thsm status` counts on: the node is a holder, and does not report the share missing. */
+  get countedOn(): string[] {
+    if (this.#serving === undefined) return [];
+    const { missing = [] } = shareGapsOf(this.#serving) ?? {};
+    return this.#serving.directory.active
+      .filter(
+        ({ keyId, dealing }) =>
+          holderNames(dealing).includes(this.name) && !missing.includes(keyId),
+      )
+      .map(({ dealing }) => dealing.hash);
   }
 
   /** Whether it would answer a request for this dealing. `state` is "proposed" for a dealer's test signature. */
@@ -142,6 +159,7 @@ export class SimulatedNode {
     const dataDir = dataDirOf(node, processNumber);
     const store = await KeyStore.open(dataDir);
     await eraseDrafts(dataDir);
+    const keyLog = await KeyLog.open(dataDir, log);
 
     const told: { custody?: Custody; redeals?: Redeals; refreshes?: Refreshes } = {};
     const ignored = new IgnoredMessages(log);
@@ -154,7 +172,11 @@ export class SimulatedNode {
       onRedeal: (record) => told.redeals?.consider(record),
       onRefresh: (record) => told.refreshes?.consider(record),
     });
-    const apply = (message: StoredMessage): void => readAs(node, () => directory.apply(message));
+    const apply = (message: StoredMessage): void => {
+      this.#world.onRead(node, message);
+      keyLog.add(cluster, message);
+      readAs(node, () => directory.apply(message));
+    };
     const stream = streamNames.keys;
     const follower = new StreamFollower({
       connection,
@@ -173,8 +195,14 @@ export class SimulatedNode {
     await persist(() => link.ask(() => this.#sayWhatIsUnsaid(directory)));
     directory.isWhole();
 
-    const say = (_stream: string, subject: string, body: object): Promise<object> =>
-      this.#say(processNumber, subject, body);
+    const say = async (
+      _stream: string,
+      subject: string,
+      body: { type: string },
+    ): Promise<object> => {
+      if (body.type.endsWith("-confirmed")) await keyLog.sync();
+      return await this.#say(processNumber, subject, body);
+    };
     const shared = {
       node,
       key: identityOf(node),
@@ -211,7 +239,7 @@ export class SimulatedNode {
       dealLifetimeMs,
       dealt: (key) => link.ask(() => broker.deals.get(formatSubject({ kind: "deal", node, key }))),
       onSuspended: () => Promise.resolve(),
-      onDead: () => Promise.resolve(),
+      onDead: () => keyLog.sync(),
     });
     told.custody = custody;
     await custody.start();
@@ -239,7 +267,11 @@ export class SimulatedNode {
   }
 
   /** The journal syncs each entry, so an entry is one durable write. */
-  async #say(processNumber: number, subject: string, body: object): Promise<object> {
+  async #say(processNumber: number, subject: string, body: { type: string }): Promise<object> {
+    if (this.trap !== undefined && body.type.endsWith(this.trap.word)) {
+      this.disk.arm(this.trap.how, this.trap.writes);
+      this.trap = undefined;
+    }
     const message = await this.disk.write(processNumber, "/journal", () => {
       const place = { n: this.#journal.length + 1, prev: this.#journal.at(-1)?.hash ?? chainStart };
       const key = identityOf(this.name);

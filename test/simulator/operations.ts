@@ -14,7 +14,7 @@ import type { World } from "./world.js";
 
 const letGoMs = 40_000;
 /** Each jump is shorter than the longest gap that counts towards a deletion delay. */
-export const jumpMs = 30_000;
+const jumpMs = 30_000;
 
 export const operations: Actions = {
   generate: {
@@ -45,7 +45,7 @@ export const operations: Actions = {
       if (client === undefined || record === undefined) return undefined;
       const sharing = pickSharing(world, dice);
       const leaving = record.dealing.parties.filter((node) => !sharing.parties.includes(node));
-      const lost = dice.oneIn(2) ? leaving : [];
+      const lost = leaving.filter((node) => !world.node(node).isResponsive || dice.oneIn(3));
       const base = record.others.findLast((one) => canReplace(record, one, lost)) ?? record.dealing;
       const holders = holderNames(base);
       const approvers = dice.some(holders, dice.oneIn(6) ? base.threshold - 1 : holders.length);
@@ -94,6 +94,8 @@ export const operations: Actions = {
     run(world, dice) {
       const { client, record, name } = pickKey(world, dice, "active", "destroyed") ?? {};
       if (client === undefined || record === undefined) return undefined;
+      if (record.state === "active" && record.ends === undefined && !dice.oneIn(4))
+        return undefined;
       keep(world, client, record);
       return `${client.name} ${record.state === "active" ? "keeps" : "revives"} ${name}`;
     },
@@ -122,6 +124,19 @@ export const operations: Actions = {
       const action = dice.pick(["erase", "keep"] as const);
       await order(world, node, action, share);
       return `${node.name}'s administrator orders: ${action} the ${share.cause} share of key ${share.key.slice(0, 4)}`;
+    },
+  },
+  "wait for a deadline": {
+    weight: 1,
+    async run(world) {
+      const records = [...world.clients.values()].flatMap(({ keys }) => [...keys.all()]);
+      const isDue = ({ state, ends }: KeyRecord): boolean =>
+        state === "active"
+          ? ends !== undefined
+          : state === "destroyed" && world.destroyDelaySeconds > 0;
+      if (!records.some(isDue)) return undefined;
+      await wait(world, 4);
+      return `${(4 * jumpMs) / 1000} s pass`;
     },
   },
   wait: {
@@ -182,7 +197,9 @@ function pickSharing({ honest, hostile, setup }: World, dice: Dice): Sharing {
   const { threshold } = setup;
   const least = Math.min(honest.length, threshold + dice.below(3));
   const count = dice.oneIn(3) ? dice.below(hostile.length + 1) : hostile.length;
-  const chosen = [...dice.some(honest, least), ...dice.some(hostile, count)];
+  const running = honest.filter(({ isResponsive }) => isResponsive);
+  const candidates = running.length >= threshold && !dice.oneIn(4) ? running : honest;
+  const chosen = [...dice.some(candidates, least), ...dice.some(hostile, count)];
   return { parties: chosen.map(({ name }) => name), threshold };
 }
 

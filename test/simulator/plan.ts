@@ -11,9 +11,11 @@ export const actions: Actions = { ...operations, ...machineFaults, ...brokerFaul
 /** Actions that bear on each other. */
 const topics: readonly (readonly string[])[] = [
   ["destroy", "keep", "administrator order"],
-  ["let go", "keep", "freeze", "replay"],
+  ["destroy", "keep", "roll back"],
+  ["let go", "keep", "freeze"],
   ["refresh", "redeal", "restore", "hostile node report", "hostile redeal request"],
   ["refresh", "redeal", "stall at a write", "crash at a write", "cut a link"],
+  ["redeal", "interrupt after a report"],
   ["change the token's clients", "hostile decision", "hostile membership", "replay"],
   ["retry with the same key id", "proposal with a taken key id", "lose the store"],
   ["forged restore", "restore", "keep", "hostile node report"],
@@ -50,7 +52,9 @@ export function planOf(seed: number): Plan {
   };
   // Swarm testing: a run that repeats a few kinds of actions finds more than one that mixes them all.
   const names = [
-    ...dice.some(topics, dice.oneIn(4) ? 2 : 1).flatMap((topic) => topic.filter(() => !dice.oneIn(5))),
+    ...dice
+      .some(topics, dice.oneIn(4) ? 2 : 1)
+      .flatMap((topic) => topic.filter(() => !dice.oneIn(8))),
     ...dice.some(Object.keys(machineFaults), dice.below(2)),
     ...dice.some(Object.keys(brokerFaults), dice.pick([0, 1, 1, 1, 2, 2])),
     ...dice.some(Object.keys(actions), dice.below(3)),
@@ -69,5 +73,6 @@ export function planOf(seed: number): Plan {
     stepOf(dice.pick(urn) ?? "wait", dice.oneIn(3)),
   );
   steps.splice(dice.oneIn(4) ? 1 : 0, 0, stepOf("generate", dice.oneIn(6)));
+  if (!dice.oneIn(3)) steps.push(stepOf("wait for a deadline", false));
   return { setup, steps };
 }

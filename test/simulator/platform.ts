@@ -5,6 +5,7 @@
  * Nothing undoes this, so only `main.ts` may call it.
  */
 import crypto from "node:crypto";
+import syncFiles from "node:fs";
 import files from "node:fs/promises";
 import { syncBuiltinESMExports } from "node:module";
 import timers from "node:timers/promises";
@@ -40,6 +41,11 @@ export function installPlatform(): void {
     fileSystem((machine) => current.diskOf(machine)),
   );
   Object.assign(crypto, { randomBytes: (length: number) => current.entropy.bytes(length) });
+  Object.assign(syncFiles, {
+    async *createReadStream(path: string) {
+      yield await files.readFile(path);
+    },
+  });
   replaceTime();
   replaceCryptography();
   installEventCache();

@@ -1,7 +1,7 @@
 /**
  * @module The fourth invariant, **recovery**. The faults end, and the hostile nodes no longer count. Then each key that
- * nobody has ended with authority signs again, at most after `thsm key keep`. If the broker has lost events, it is
- * enough that each honest holder refuses the history or lists its share for its administrator. Shares of dealings that
+ * nobody has ended with authority signs again, at most after `thsm cluster recover` and `thsm key keep`.
+ * The recovery may instead refuse and ask which history is true, but only if honest nodes have read different ones. Shares of dealings that
  * were never activated are gone, because each of them weakens a later refresh.
  */
 import type { KeyRecord } from "../../src/keys/key-life.js";
@@ -11,34 +11,42 @@ import { repair } from "./faults.js";
 import { nameOf } from "./invariants.js";
 import type { Key } from "./ledger.js";
 import { keep, wait } from "./operations.js";
+import { recoverStore } from "./store-recovery.js";
 import type { World } from "./world.js";
 
 export async function checkRecovery(world: World): Promise<void> {
   const { broker, ledger, invariants } = world;
-  for (const { disk } of world.nodes) disk.disarm();
+  for (const node of world.nodes) {
+    node.trap = undefined;
+    node.disk.disarm();
+  }
   repair(world, world.entropy);
   await world.run();
-  if (broker.forks.size > 0) broker.replace(broker.main);
-  const client = await restartStaleMembers(world);
+  const isRecovered = !broker.hasLostEvents || (await recoverStore(world, world.entropy));
+  if (!isRecovered && !ledger.haveDiverged) {
+    world.violate(
+      "recovery",
+      "thsm cluster recover refuses, although the honest nodes have read one history",
+    );
+  }
+  const client = await completeChange(world);
   // Open dealings expire, and whatever was let go is destroyed.
   await wait(world, 2);
   const hasDelays = world.honest.some(({ kept }) => kept.some((one) => "secondsLeft" in one));
   if (hasDelays && (broker.hasLostEvents || world.entropy.oneIn(2))) await wait(world, 2);
   checkLeftovers(world);
+  invariants.checkStatus();
   for (const key of ledger.keys) {
-    if (!invariants.isProtected(key) || key.isEnding || broker.hasLostEvents) continue;
+    if (!invariants.isProtected(key) || key.isEnding || !isRecovered) continue;
     await checkSigning(world, client, key);
   }
 }
 
-/** Completes a change of cluster.toml, and restarts whoever has read events that the broker has lost. */
-async function restartStaleMembers(world: World): Promise<SimulatedClient> {
-  const { hasLostEvents } = world.broker;
+/** Restarts the nodes that run with an earlier cluster.toml. Returns a client of the token. */
+async function completeChange(world: World): Promise<SimulatedClient> {
   for (const node of world.nodes) {
-    const members = node.cluster.tokens[0]?.clients ?? [];
-    if (hasLostEvents || members.join() !== world.members.join()) world.startNode(node);
+    if (node.cluster.tokens[0]?.clients.join() !== world.members.join()) world.startNode(node);
   }
-  if (hasLostEvents) for (const name of world.clients.keys()) world.startClient(name);
   await world.run();
   const [name = ""] = world.members;
   return world.clients.get(name) ?? world.startClient(name);

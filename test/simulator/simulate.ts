@@ -32,6 +32,7 @@ export async function simulate(plan: Plan, trace?: (line: string) => void): Prom
     trace?.(`  ${done}`);
     story.push(hops === Infinity ? done : `${done} (then ${hops} rounds of messages)`);
     await world.run(hops);
+    world.invariants.checkStatus();
   }
   if (world.violation === undefined) {
     story.push("the faults end");

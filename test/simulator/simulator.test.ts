@@ -6,7 +6,7 @@ import { isSlow } from "../support/slow.js";
 import type { Summary } from "./main.js";
 
 const main = fileURLToPath(new URL("main.js", import.meta.url));
-const seeds = isSlow ? 100_000 : 250;
+const seeds = isSlow ? 100_000 : 200;
 
 /** A simulator that never gets to these states would pass without showing anything. */
 const states = [
@@ -14,7 +14,12 @@ const states = [
   "imported",
   "refreshed",
   "redealt",
+  "restored",
   "kept",
+  "revived",
+  "key id proposed twice",
+  "store recovered",
+  "erased after a restore",
   "two histories",
   "history accepted",
   "a node refuses the history",

@@ -1,6 +1,6 @@
 /** @module What the simulated machines need of the world around them. */
 import type { Logger } from "../../src/log.js";
-import type { SignedMessage } from "../../src/streams/envelope.js";
+import type { SignedMessage, StoredMessage } from "../../src/streams/envelope.js";
 import type { Broker } from "./broker.js";
 import type { Clock } from "./clock.js";
 
@@ -17,6 +17,7 @@ export interface Surroundings {
   logOf(member: string): Logger;
   /** A member has signed an event of THSM_KEY. */
   onSigned(message: SignedMessage): void;
+  onRead(node: string, message: StoredMessage): void;
   /** A node has sent a core message. */
   onSent(node: string, subject: string, payload: Uint8Array): void;
   /** Counts a state that runs should reach. */

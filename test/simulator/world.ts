@@ -1,7 +1,7 @@
 /** @module One simulated cluster: its machines, its broker and its clock, and the scheduler that lets them run. */
 import { describeError, HsmError } from "../../src/errors.js";
 import type { Logger } from "../../src/log.js";
-import type { SignedMessage } from "../../src/streams/envelope.js";
+import type { SignedMessage, StoredMessage } from "../../src/streams/envelope.js";
 import { Broker } from "./broker.js";
 import { SimulatedClient } from "./client.js";
 import { Clock } from "./clock.js";
@@ -144,6 +144,10 @@ export class World implements Surroundings {
     this.ledger.signed(message);
     const node = this.honest.find(({ name }) => name === body.node);
     if (node !== undefined) this.invariants.onReport(node, body);
+  }
+
+  onRead(node: string, message: StoredMessage): void {
+    if (this.honest.some(({ name }) => name === node)) this.ledger.read(message);
   }
 
   onSent(sender: string, subject: string, payload: Uint8Array): void {
