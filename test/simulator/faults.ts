@@ -128,7 +128,7 @@ export const brokerFaults: Actions = {
       const { created, messages } = world.broker.main;
       // A copy from just before a client's event is the most dangerous one.
       const events = messages.filter((one) => bodyOf(one).client !== undefined);
-      const lost = dice.pick(dice.oneIn(2) ? events.slice(-2) : events);
+      const lost = dice.pick(events.slice(dice.pick([-1, -2, 0])));
       if (lost === undefined) return undefined;
       const store = { created, messages: messages.slice(0, lost.seq - 1) };
       const reaction = await replaceStore(world, dice, store);
@@ -194,7 +194,7 @@ async function replaceStore(world: World, dice: Dice, store: Store): Promise<str
 }
 
 function pickMembers(world: World, dice: Dice): string[] {
-  if (dice.oneIn(3)) return dice.some([...world.clients.keys()], 1);
+  if (dice.oneIn(2)) return dice.some([...world.clients.keys()], 1);
   const all = [...world.nodeNames, ...world.clients.keys()];
   return dice.some(all, 1 + dice.below(dice.oneIn(2) ? 2 : all.length - 1));
 }

@@ -16,6 +16,7 @@ const topics: readonly (readonly string[])[] = [
   ["refresh", "redeal", "restore", "hostile node report", "hostile redeal request"],
   ["refresh", "redeal", "stall at a write", "crash at a write", "cut a link"],
   ["redeal", "interrupt after a report"],
+  ["refresh", "redeal", "roll back"],
   ["change the token's clients", "hostile decision", "hostile membership", "replay"],
   ["retry with the same key id", "proposal with a taken key id", "lose the store"],
   ["forged restore", "restore", "keep", "hostile node report"],
@@ -48,7 +49,7 @@ export function planOf(seed: number): Plan {
     threshold,
     hostileNodes: dice.oneIn(nodes === 5 ? 4 : 2) ? 0 : threshold - 1,
     isBobStolen: dice.oneIn(nodes === 5 ? 2 : 4),
-    destroyDelaySeconds: dice.pick([0, 80]),
+    destroyDelaySeconds: dice.pick([0, 80, 80]),
   };
   // Swarm testing: a run that repeats a few kinds of actions finds more than one that mixes them all.
   const names = [

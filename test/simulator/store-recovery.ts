@@ -18,12 +18,18 @@ export async function recoverStore(world: World, dice: Dice): Promise<boolean> {
   const honest = await Promise.all(world.honest.map(logOf));
   const hostile = (await Promise.all(world.hostile.map(logOf))).map((one) => forged(one, dice));
   const empty: Store = { created: clock.time(), messages: [] };
-  // The refusals advise moving the store aside, and leaving out false logs.
+  // The refusals advise moving the store aside, and leaving out false or outdated logs.
   const attempts: [KeySource[], Store][] = [
     [[...honest, ...hostile], { ...broker.main, messages: [...broker.main.messages] }],
     [[...honest, ...hostile], empty],
     [honest, empty],
   ];
+  if (!world.ledger.haveDiverged) {
+    const newestFirst = honest.toSorted(
+      (one, other) => other.messages.length - one.messages.length,
+    );
+    attempts.push([newestFirst.slice(0, 1), empty]);
+  }
   let isRecovered = false;
   for (const [sources, store] of attempts) {
     const plan = unlessRefused(world, sources, store);
