@@ -37,6 +37,8 @@ export class Broker {
   hasLied = false;
   /** It has dropped, replaced or forked stored events. */
   hasLostEvents = false;
+  /** Called before each new event is stored. */
+  beforeStoring: ((message: SignedMessage) => void) | undefined;
   readonly #clock: Clock;
   #inFlight: (() => void)[] = [];
 
@@ -57,6 +59,7 @@ export class Broker {
   /** Stores a member's event, unless its history has that event already. */
   publish(member: string, message: SignedMessage): void {
     const isKnown = this.archive.has(message.hash);
+    if (!isKnown) this.beforeStoring?.(message);
     this.archive.set(message.hash, message);
     const store = this.storeOf(member);
     const withheld = this.withheld.get(member);

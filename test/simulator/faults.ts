@@ -4,6 +4,7 @@ import { restartAccepting } from "./administrator.js";
 import type { Store } from "./broker.js";
 import type { Dice } from "./dice.js";
 import { bodyOf } from "./members.js";
+import { wait } from "./operations.js";
 import type { World } from "./world.js";
 
 const decisions = new Set(["destroyed", "let-go", "kept", "revived", "abandoned"]);
@@ -110,6 +111,24 @@ export const brokerFaults: Actions = {
       return `the broker shows [${members.join()}] no new events`;
     },
   },
+  "hide the next decision": {
+    weight: 4,
+    run(world, dice) {
+      const { broker } = world;
+      const isCut = dice.oneIn(2);
+      const members = isCut ? dice.some(world.nodeNames, 1) : pickMembers(world, dice);
+      broker.beforeStoring = (message) => {
+        if (!/(-activated|kept|revived|destroyed)$/.test(bodyOf(message).type)) return;
+        broker.beforeStoring = undefined;
+        broker.hasLied ||= !isCut;
+        for (const member of members) {
+          if (isCut) broker.cut.add(member);
+          else broker.frozen.set(member, broker.endFor(member));
+        }
+      };
+      return `from the next decision on, [${members.join()}] will ${isCut ? "be cut off" : "see no new events"}`;
+    },
+  },
   "two histories": {
     weight: 2,
     run(world, dice) {
@@ -190,7 +209,10 @@ async function replaceStore(world: World, dice: Dice, store: Store): Promise<str
     else await restartAccepting(world, node);
   }
   if (reaction === "accept the history") world.reach("history accepted");
-  return `[${nodes.map(({ name }) => name).join()}] ${reaction}`;
+  const jumps = dice.pick([0, 0, 4]);
+  await wait(world, jumps);
+  const neglect = jumps > 0 ? "; nobody acts for 2 minutes" : "";
+  return `[${nodes.map(({ name }) => name).join()}] ${reaction}${neglect}`;
 }
 
 function pickMembers(world: World, dice: Dice): string[] {

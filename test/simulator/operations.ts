@@ -151,6 +151,7 @@ export const operations: Actions = {
 };
 
 export async function wait(world: World, jumps: number): Promise<void> {
+  if (jumps > 0) await world.run();
   for (let jump = 0; jump < jumps; jump++) {
     await world.tick(jumpMs);
     await world.run();
@@ -195,7 +196,7 @@ function generate(world: World, dice: Dice, key: string): string | undefined {
 /** The honest parties alone are a quorum, and the hostile ones are none. */
 function pickSharing({ honest, hostile, setup }: World, dice: Dice): Sharing {
   const { threshold } = setup;
-  const least = Math.min(honest.length, threshold + dice.below(3));
+  const least = Math.min(honest.length, threshold + dice.pick([0, 0, 1, 2]));
   const count = dice.oneIn(3) ? dice.below(hostile.length + 1) : hostile.length;
   const running = honest.filter(({ isResponsive }) => isResponsive);
   const candidates = running.length >= threshold && !dice.oneIn(4) ? running : honest;

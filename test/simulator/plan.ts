@@ -12,10 +12,10 @@ export const actions: Actions = { ...operations, ...machineFaults, ...brokerFaul
 const topics: readonly (readonly string[])[] = [
   ["destroy", "keep", "administrator order"],
   ["destroy", "keep", "roll back"],
-  ["let go", "keep", "freeze"],
+  ["let go", "keep", "hide the next decision"],
   ["refresh", "redeal", "restore", "hostile node report", "hostile redeal request"],
   ["refresh", "redeal", "stall at a write", "crash at a write", "cut a link"],
-  ["redeal", "interrupt after a report"],
+  ["redeal", "interrupt after a report", "hide the next decision"],
   ["refresh", "redeal", "roll back"],
   ["change the token's clients", "hostile decision", "hostile membership", "replay"],
   ["retry with the same key id", "proposal with a taken key id", "lose the store"],
