@@ -8,7 +8,7 @@ import type { Setup } from "./world.js";
 
 export const actions: Actions = { ...operations, ...machineFaults, ...brokerFaults, ...attacks };
 
-/** Actions that bear on each other. */
+/** Actions that bear on each other, each list in its natural order. */
 const topics: readonly (readonly string[])[] = [
   ["destroy", "keep", "administrator order"],
   ["destroy", "keep", "roll back"],
@@ -52,10 +52,11 @@ export function planOf(seed: number): Plan {
     destroyDelaySeconds: dice.pick([0, 80, 80]),
   };
   // Swarm testing: a run that repeats a few kinds of actions finds more than one that mixes them all.
+  const chosen = dice
+    .some(topics, dice.oneIn(4) ? 2 : 1)
+    .flatMap((topic) => topic.filter(() => !dice.oneIn(8)));
   const names = [
-    ...dice
-      .some(topics, dice.oneIn(4) ? 2 : 1)
-      .flatMap((topic) => topic.filter(() => !dice.oneIn(8))),
+    ...chosen,
     ...dice.some(Object.keys(machineFaults), dice.below(2)),
     ...dice.some(Object.keys(brokerFaults), dice.pick([0, 1, 1, 1, 2, 2])),
     ...dice.some(Object.keys(actions), dice.below(3)),
@@ -75,5 +76,7 @@ export function planOf(seed: number): Plan {
   );
   steps.splice(dice.oneIn(4) ? 1 : 0, 0, stepOf("generate", dice.oneIn(6)));
   if (!dice.oneIn(3)) steps.push(stepOf("wait for a deadline", false));
+  // Most actions apply only after certain others, so some runs begin with their topics in order.
+  if (dice.oneIn(4)) steps.splice(1, 0, ...chosen.map((action) => stepOf(action, dice.oneIn(4))));
   return { setup, steps };
 }

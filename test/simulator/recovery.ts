@@ -68,11 +68,6 @@ function checkLeftovers(world: World): void {
 async function checkSigning(world: World, client: SimulatedClient, key: Key): Promise<void> {
   const recordOf = (): KeyRecord | undefined => client.keys.record(key.first.body.key);
   const before = recordOf();
-  // A known gap: of two proposals with one id in different histories, `thsm cluster recover` keeps the earlier one.
-  if (world.broker.hasLostEvents && before !== undefined && before.hash !== key.first.hash) {
-    world.reach("recovery keeps another proposal of the key id");
-    return;
-  }
   if (before?.state === "destroyed") {
     if (world.invariants.destructionsOf(key, client.link.read).length === 0) {
       world.violate("no loss", `${nameOf(key.first)} is destroyed without authority`);
