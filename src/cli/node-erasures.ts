@@ -76,7 +76,7 @@ ${example("erase KEYID")}`,
       "after",
       `
 Use this if thsm key keep cannot reach this node, or if a key was destroyed or restored without your consent.
-From then on, only thsm node erase removes this node's share of the key, also after a later destruction.
+From then on, no destruction or restore erases this node's share of the key; only thsm node erase does.
 To let a destroyed key sign again, run thsm key keep on a client.
 ${example("keep KEYID")}`,
     )

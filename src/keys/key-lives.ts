@@ -191,7 +191,7 @@ export class KeyLives {
       this.#members.includes(client, proposal.token, by, position);
     if (isListed(dealing)) return true;
     // If an old `kept` stopped counting, clients would destroy the key. Its sender may have left before the upgrade.
-    if (type === "kept") return !this.#members.isKnown(dealing, position);
+    if (type === "kept") return record.letGo.size > 0 && !this.#members.isKnown(dealing, position);
     // After a forged restore, the present holders are the attacker's.
     return type === "revived" && others.some((one) => isUsable(one, []) && isListed(one));
   }

@@ -7,10 +7,10 @@ import { isDeepStrictEqual } from "node:util";
 import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { verifyMessage, type StoredMessage } from "../streams/envelope.js";
-import { mostCopies } from "../streams/key-log.js";
 import type { KeyEvent } from "../streams/keys.js";
 import { parseSubject, streamNames } from "../streams/subjects.js";
-import type { KeyRecord } from "./key-life.js";
+import { wordOf } from "./dealing.js";
+import { dealingsOf, type KeyRecord } from "./key-life.js";
 import { KeyLives } from "./key-lives.js";
 
 /** A node's key log, or THSM_KEY of an export. It is not trusted. */
@@ -46,6 +46,8 @@ interface Log {
   readonly keys: Keys;
 }
 
+/** Anyone can repeat a message. Beyond this many copies, only those that change a key are kept. */
+const mostCopies = 8;
 /** THSM_KEY takes 64 KiB, of which the signature header needs 135 bytes. */
 const longestPayload = 64 * 1024 - 135;
 const leaveOut =
@@ -76,7 +78,8 @@ export function planRecovery(
   });
   const quorum = Math.min(logs.length, highestThreshold(logs));
   const merged = merge(logs, quorum, keysAfter);
-  warnings.push(...checkEndings(keysAfter(merged), logs, quorum));
+  const logged = keysAfter(merged);
+  warnings.push(...checkEndings(logged, logs, quorum));
 
   const store = read(stored).items;
   // What only the store has was published after everything in the logs.
@@ -97,6 +100,7 @@ export function planRecovery(
         "Nothing was published. Stop all nodes and clients, move the store of every NATS server aside, run thsm provision, and repeat this command",
     );
   }
+  warnings.push(...endingsInStore(keys, logged), ...lostDealings(keys, merged));
   return { append: append.map(({ message }) => message), keys: [...keys.values()], warnings };
 }
 
@@ -120,6 +124,7 @@ function itemReader(
   };
   return (messages) => {
     const counts = new Map<string, number>();
+    const lives = new KeyLives(cluster);
     const items: Item[] = [];
     let invalid = 0;
     for (const message of messages) {
@@ -131,8 +136,16 @@ function itemReader(
       const copies = known.get(name);
       const count = counts.get(name) ?? 0;
       counts.set(name, count + 1);
-      if (copies?.[0] === undefined) invalid++;
-      else if (count < mostCopies) items.push((copies[count] ??= { ...copies[0] }));
+      if (copies?.[0] === undefined) {
+        invalid++;
+        continue;
+      }
+      // A node's event that was refused as too early counts when it is stored again.
+      const { event } = copies[0];
+      const before = event && lives.get(event.key);
+      if (event !== undefined) lives.judge(event, message.hash);
+      const hasChanged = event !== undefined && lives.get(event.key) !== before;
+      if (count < mostCopies || hasChanged) items.push((copies[count] ??= { ...copies[0] }));
     }
     return { items, invalid };
   };
@@ -202,7 +215,7 @@ function checkEndings(keys: Keys, logs: readonly Log[], quorum: number): string[
     if (owner !== undefined || (state === "active" && ends === undefined)) return [];
     const objectors = logs.filter((log) => {
       const own = log.keys.get(keyId);
-      return own?.state === "active" && (state !== "active" || own.ends === undefined);
+      return own?.state === "active" && endsEarlier(record, own);
     });
     if (objectors.length === 0) return [];
     const fate = `key ${nameOf(record)} is ${fateOf(record)}`;
@@ -218,6 +231,40 @@ function checkEndings(keys: Keys, logs: readonly Log[], quorum: number): string[
     if (informed.length === 0) return [];
     return `${fate}, but in use by ${namesOf(informed)}: if you need it, run thsm key keep ${keyId} before you start the nodes`;
   });
+}
+
+function endsEarlier({ state, ends }: KeyRecord, other: KeyRecord): boolean {
+  return (
+    state !== "active" || (ends !== undefined && (other.ends === undefined || ends < other.ends))
+  );
+}
+
+/** The nodes protect their shares only until their administrators accept the store. */
+function endingsInStore(keys: Keys, logged: Keys): string[] {
+  return [...keys.values()].flatMap((record) => {
+    const own = logged.get(record.keyId);
+    if (own?.state !== "active" || own.owner !== undefined || !endsEarlier(record, own)) return [];
+    return `key ${nameOf(record)} is ${fateOf(record)} by the store alone: if you need it, run thsm key keep ${record.keyId} before you start the nodes`;
+  });
+}
+
+/** Nodes erase their earlier shares after they have confirmed a dealing, so a result without it cannot sign. */
+function lostDealings(keys: Keys, items: readonly Item[]): string[] {
+  const confirmers = new Map<string, Set<string>>();
+  const warnings = new Set<string>();
+  for (const { event } of items) {
+    if (event === undefined || !("party" in event) || wordOf(event) !== "confirmed") continue;
+    const record = keys.get(event.key);
+    const nodes = (confirmers.get(event.proposal) ?? new Set()).add(event.node);
+    confirmers.set(event.proposal, nodes);
+    if (record?.state !== "active" || nodes.size !== record.dealing.threshold) continue;
+    const { state } = dealingsOf(record).find(({ hash }) => hash === event.proposal) ?? {};
+    if (state === "active" || state === "retired") continue;
+    warnings.add(
+      `key ${nameOf(record)} is ${fateOf(record)}, but its nodes have confirmed shares that this history lacks: erase nothing, and try their other key logs`,
+    );
+  }
+  return [...warnings];
 }
 
 /**

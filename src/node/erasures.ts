@@ -143,7 +143,6 @@ export class Erasures {
     if (erasure.when === "never") {
       this.#setPending(entry, undefined);
       await state.setDelay(key, proposal);
-      if (!store.has(entry.binding)) await this.#reportErased(entry);
       return false;
     }
     if (entry.state === "destroyed") await onSuspended(entry);
@@ -236,7 +235,11 @@ export class Erasures {
     this.#setPending(entry, undefined);
     await state.setDelay(key, proposal);
     await this.#forget(key);
-    await this.#reportErased(entry);
+    // The key may have been revived during the erasure.
+    await this.#reportErased(
+      entry,
+      entry.state === "active" && entry.record.destructions.length > 0,
+    );
   }
 
   /** The node has no share of this dealing. A file under its name is damaged, or belongs to another proposal. */
@@ -257,12 +260,10 @@ export class Erasures {
     await this.#reportErased(entry);
   }
 
-  async #reportErased(entry: KeyEntry): Promise<void> {
+  async #reportErased(entry: KeyEntry, hasJustErased = false): Promise<void> {
     // A node that rejected the dealing before it held a share owes no receipt.
-    // The key may also have been revived between the erasure and its receipt.
-    const wasDestroyed = entry.state === "active" && entry.record.destructions.length > 0;
     const isOwed =
-      entry.isDead || ((entry.isWithdrawn || wasDestroyed) && entry.said.has("accepted"));
+      entry.isDead || (entry.said.has("accepted") && (entry.isWithdrawn || hasJustErased));
     if (isOwed && !entry.said.has("erased")) await this.#voice.say(entry, { type: "erased" });
   }
 

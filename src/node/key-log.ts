@@ -1,9 +1,9 @@
 /**
  * @module This node's own copy of the signed messages of THSM_KEY, from which `thsm cluster recover` rebuilds the
- * stream. The file only grows: a shorter history adds nothing, and a different one adds its messages at the end. It
+ * stream. It follows one history: it takes nothing while the history is in doubt, and `setKeyLogAside` starts a new file. It
  * holds only verified messages, so a start need not verify them again.
  */
-import { open } from "node:fs/promises";
+import { open, rename } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { describeError, HsmError, reasonOf } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
@@ -16,7 +16,7 @@ import {
   type SignedMessage,
   type StoredMessage,
 } from "../streams/envelope.js";
-import { keyLogName, mostCopies, readKeyLog } from "../streams/key-log.js";
+import { keyLogName, readKeyLog } from "../streams/key-log.js";
 import { parseJson } from "../validate.js";
 
 /** How often a message is in the log, and how often this process has read it from the stream. */
@@ -25,7 +25,26 @@ interface Copies {
   read: number;
 }
 
+/** A history that is accepted may contradict the logged one, and two histories in one file would be replayed as one. */
+export async function setKeyLogAside(dataDir: string): Promise<void> {
+  const time = new Date().toISOString().replaceAll(/[-:.]/g, "");
+  try {
+    await rename(join(dataDir, keyLogName), join(dataDir, `${keyLogName}.${time}`));
+  } catch (error) {
+    if (isMissing(error)) return;
+    throw error;
+  }
+  await syncDirectory(dataDir);
+}
+
+const inDoubt = new HsmError(
+  "ERR_JOURNAL",
+  "the key log takes nothing while the history is in doubt",
+);
+
 export class KeyLog {
+  /** While this returns false, messages wait in memory, and `sync` fails. */
+  isHistoryIntact: () => boolean = () => true;
   readonly #path: string;
   readonly #log: Logger;
   readonly #copies = new Map<string, Copies>();
@@ -64,7 +83,7 @@ export class KeyLog {
   add(cluster: Cluster, message: StoredMessage): void {
     if (!this.#copies.has(nameOf(message)) && !isSignedJson(cluster, message)) return;
     const copies = this.#copiesOf(message);
-    if (++copies.read <= copies.logged || copies.logged >= mostCopies) return;
+    if (++copies.read <= copies.logged) return;
     copies.logged++;
     this.#unwritten.push(formatEntry({ seq: message.seq, message }));
     this.#added++;
@@ -99,16 +118,21 @@ export class KeyLog {
   }
 
   async #write(): Promise<void> {
+    if (!this.isHistoryIntact()) {
+      this.#failure ??= inDoubt;
+      return;
+    }
+    const hasFailed = this.#failure !== undefined && this.#failure !== inDoubt;
     const count = this.#unwritten.length;
     try {
       await this.#append(this.#unwritten.join(""));
     } catch (cause) {
-      const text = `cannot write ${this.#path}: ${reasonOf(cause)}; until it can, this node confirms no dealing and erases no share`;
-      if (this.#failure === undefined) this.#log.error({ error: text }, "cannot write the key log");
+      const text = `cannot write ${this.#path}: ${reasonOf(cause)}; until it can, this node confirms no refresh or redeal, and erases no share of a recorded key`;
+      if (!hasFailed) this.#log.error({ error: text }, "cannot write the key log");
       this.#failure = new HsmError("ERR_JOURNAL", text, { cause });
       return;
     }
-    if (this.#failure !== undefined) this.#log.info({}, "the key log is written again");
+    if (hasFailed) this.#log.info({}, "the key log is written again");
     this.#failure = undefined;
     this.#unwritten.splice(0, count);
     this.#synced = this.#added - this.#unwritten.length;

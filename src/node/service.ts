@@ -125,6 +125,7 @@ async function openFiles(options: NodeOptions, undo: Undo): Promise<Files> {
   const store = await KeyStore.open(dataDir);
   await eraseDrafts(dataDir);
   const keyLog = await KeyLog.open(dataDir, log);
+  keyLog.isHistoryIntact = () => false;
   undo.push(() => keyLog.close());
   const rates = await RateLimits.open(dataDir, now);
   const markerPath = join(dataDir, "published");
@@ -245,6 +246,8 @@ async function readHistory(
   undo.push(() => guard.save());
   const requireHistory = (): Promise<void> => guard.compare(reader, directory.last);
   await persist(options, requireHistory);
+  keyLog.isHistoryIntact = () => guard.isIntact;
+  await keyLog.resume();
   let requestsBefore = 0;
   await persist(options, async () => {
     requestsBefore = (await reader.state(streamNames.requests))?.last ?? 0;

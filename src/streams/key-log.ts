@@ -11,12 +11,6 @@ import { streamNames } from "./subjects.js";
 export const keyLogName: string = `${streamNames.keys}.ndjson`;
 
 /**
- * A node's event that came too early counts when it is stored again, as after a recovery, so a log keeps repeats.
- * Anyone can repeat a message, so it keeps only this many.
- */
-export const mostCopies = 8;
-
-/**
  * The messages of a key log in order, not verified. Yields undefined for a torn or damaged line.
  * @throws HsmError `ERR_INVALID_ARGUMENT`, and what `node:fs` throws
  */

@@ -8,6 +8,7 @@ import { sealable } from "../../src/scheme/shoup.js";
 import { loadCurve } from "../../src/scheme/sodium.js";
 import { testKey } from "../support/keys.js";
 import { Chance, seed } from "../support/random.js";
+import { replacements } from "../support/replace.js";
 import { isSlow } from "../support/slow.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 import {
@@ -91,12 +92,16 @@ function arbitrary(chance: Chance): Hostility {
 describe("hostile nodes among five", function () {
   this.timeout(120_000);
   const clock = new VirtualClock();
+  const replace = replacements();
   let nodes: SimulatedNodes;
 
   async function start(kind: keyof typeof dealers): Promise<void> {
     const dealt = await dealers[kind]();
     clock.uninstall();
     clock.install();
+    // The client breaks ties at random. That decides whether the same honest node happens to be in every dispute.
+    let state = 1;
+    replace.value(Math, "random", () => (state = (state * 48_271) % 0x7fff_ffff) / 0x7fff_ffff);
     nodes = await SimulatedNodes.create(dealt);
   }
   /** The number of attempts that a signature takes. */

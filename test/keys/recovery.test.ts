@@ -149,6 +149,30 @@ describe("the recovery of THSM_KEY", () => {
     expect(isInUse(plan([joined, [...history, ...accepted]]))).to.equal(true);
   });
 
+  it("keeps the copy of an event that counted, however many early ones a node has published", () => {
+    const early = Array.from({ length: 20 }, () => byNode("accepted", 3));
+    const log = [...early, ...active];
+    expect(isInUse(plan([log, log, log]))).to.equal(true);
+  });
+
+  it("brings no key's end forward on the word of one log, nor of the store without a warning", () => {
+    const later = [...active, byClient("let-go", "alice", { ends: "2099-01-01T00:00:00.000Z" })];
+    expect(() => plan([[...later, letGo], later, later])).to.throw(/only by log1/);
+    const { warnings } = plan([active, active, active], [...active, destroyed]);
+    expect(warnings.join()).to.match(/is destroyed by the store alone/);
+  });
+
+  it("warns if k nodes have confirmed a dealing that the result lacks", () => {
+    const confirmed = [1, 2].map((party) => {
+      const own = { proposal: "1".repeat(64), node: `n${party}`, party };
+      return say(own.node, { ...examples["refreshed-confirmed"]?.body, ...own });
+    });
+    const log = [...active, ...confirmed];
+    expect(plan([log, log, log]).warnings.join()).to.match(
+      /confirmed shares that this history lacks/,
+    );
+  });
+
   it("refuses a store on which a client has destroyed a key for lack of its `kept`, and recovers on an empty one", () => {
     const logged = [...active, letGo, kept, due];
     expect(() => plan([logged, logged], [...active, letGo, due])).to.throw(

@@ -21,6 +21,8 @@ export interface RigOptions {
   readonly laterMs?: number;
   readonly destroyDelaySeconds?: number;
   readonly isIntact?: boolean;
+  /** Arrives just before a share is overwritten. */
+  readonly duringErasure?: StoredMessage;
 }
 
 export interface CustodyRig {
@@ -39,7 +41,7 @@ export interface CustodyRig {
 export async function startCustody(
   dataDir: string,
   messages: readonly StoredMessage[],
-  { laterMs = 0, destroyDelaySeconds = 0, isIntact = true }: RigOptions = {},
+  { laterMs = 0, destroyDelaySeconds = 0, isIntact = true, duringErasure }: RigOptions = {},
   onPublish: (type: unknown, hear: (message: StoredMessage) => void) => void = () => undefined,
 ): Promise<CustodyRig> {
   const log = silentLogger;
@@ -89,7 +91,7 @@ export async function startCustody(
     guard: link,
     refreshes: { renew: () => Promise.resolve(undefined), forget: () => undefined },
     onSuspended: () => Promise.resolve(),
-    onDead: () => Promise.resolve(),
+    onDead: () => Promise.resolve(duringErasure && directory.apply(duringErasure)),
     now: () => Date.now() + laterMs,
     monotonic: () => monotonicMs,
   });

@@ -163,9 +163,14 @@ describe("the erasure of a share", () => {
     expect(node.store.has(binding)).to.equal(true);
   });
 
-  it("is reported also if the key was revived before the receipt", async () => {
+  it("is reported also if the key is revived meanwhile", async () => {
+    const node = await start([...active, destroyed], { duringErasure: revived });
+    expect(typesOf(node)).to.deep.equal(["erased"]);
+  });
+
+  it("is not reported because the file of a revived key is missing at one start", async () => {
     rmSync(sharePath(dataDir, key));
-    expect(typesOf(await start([...active, destroyed, revived]))).to.deep.equal(["erased"]);
+    expect(typesOf(await start([...active, destroyed, revived]))).to.deep.equal([]);
   });
 
   it("is left to the administrator if only the other nodes list the destroying client", async () => {

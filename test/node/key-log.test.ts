@@ -1,15 +1,25 @@
-import { appendFile, mkdir, mkdtemp, readFile, rename, rm, writeFile } from "node:fs/promises";
+import {
+  appendFile,
+  mkdir,
+  mkdtemp,
+  readdir,
+  readFile,
+  rename,
+  rm,
+  writeFile,
+} from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { HsmError } from "../../src/errors.js";
 import { silentLogger } from "../../src/log.js";
 import { Journal } from "../../src/node/journal.js";
+import { acceptHistory } from "../../src/node/history-guard.js";
 import { KeyLog } from "../../src/node/key-log.js";
 import { NodeOutbox } from "../../src/node/outbox.js";
 import { formatEntry } from "../../src/streams/entry-line.js";
 import { assembleMessage, type StoredMessage } from "../../src/streams/envelope.js";
-import { keyLogName, mostCopies, readKeyLog } from "../../src/streams/key-log.js";
+import { keyLogName, readKeyLog } from "../../src/streams/key-log.js";
 import { streamNames } from "../../src/streams/subjects.js";
 import { memoryCluster, storedMessage } from "./memory-cluster.js";
 
@@ -72,9 +82,30 @@ describe("a node's key log", () => {
     expect(await logged()).to.equal("abc");
   });
 
-  it("keeps a repeated message where it was repeated, but only a few times", async () => {
+  it("keeps a repeated message wherever it was repeated", async () => {
     for (let i = 0; i < 2; i++) await run(b, a, ...Array.from({ length: 100 }, () => b));
-    expect(await logged()).to.equal(`ba${"b".repeat(mostCopies - 1)}`);
+    expect(await logged()).to.equal(`ba${"b".repeat(100)}`);
+  });
+
+  it("takes nothing from a history that is in doubt", async () => {
+    await run(a);
+    const log = await KeyLog.open(dir, silentLogger);
+    log.isHistoryIntact = () => false;
+    log.add(cluster, b);
+    expect(await log.sync().catch(codeOf)).to.equal("ERR_JOURNAL");
+    expect([await log.resume(), await logged()]).to.deep.equal([false, "a"]);
+    log.isHistoryIntact = () => true;
+    expect([await log.resume(), await logged()]).to.deep.equal([true, "ab"]);
+  });
+
+  it("is set aside when another history is accepted", async () => {
+    await run(a, b);
+    const before = await readFile(file(), "utf8");
+    await acceptHistory(dir);
+    await run(a, c);
+    expect(await logged()).to.equal("ac");
+    const aside = (await readdir(dir)).find((name) => name.startsWith(`${keyLogName}.`)) ?? "";
+    expect(await readFile(join(dir, aside), "utf8")).to.equal(before);
   });
 
   it("spares a second verification", async () => {

@@ -94,7 +94,11 @@ export class KeyHistory {
   }
 
   /** Whether the node had the right to answer this client. */
-  mayServe(client: string, record: KeyRecord, { node, n }: Pick<ShareMessage, "node" | "n">): boolean {
+  mayServe(
+    client: string,
+    record: KeyRecord,
+    { node, n }: Pick<ShareMessage, "node" | "n">,
+  ): boolean {
     const isMember = this.#cluster.mayUse(client, record.proposal.token);
     return isMember || this.#lives.wasServedRightly(client, record, node, n);
   }

@@ -124,8 +124,10 @@ async function recover(
 
 async function readSources(paths: readonly string[]): Promise<KeySource[]> {
   const sources = new Map<string, KeySource>();
+  const exports = new Set<string>();
   for (const name of paths) {
     try {
+      if ((await stat(name)).isDirectory()) exports.add(name);
       // A file that is named twice must not vote twice.
       sources.set(await realpath(name), { name, messages: await messagesIn(name) });
     } catch (cause) {
@@ -135,6 +137,11 @@ async function readSources(paths: readonly string[]): Promise<KeySource[]> {
     }
   }
   const all = [...sources.values()];
+  if (exports.size > 0 && all.some(({ name }) => !exports.has(name))) {
+    const text =
+      "name either key logs or exports: an export comes from the NATS servers, and must not vote as a node";
+    throw new HsmError("ERR_INVALID_ARGUMENT", text);
+  }
   if (all.some(({ messages }) => messages.length > 0)) return all;
   const text = `${paths.join(", ")}: no message of THSM_KEY; name the nodes' THSM_KEY.ndjson, or the directory of an export`;
   throw new HsmError("ERR_INVALID_ARGUMENT", text);
