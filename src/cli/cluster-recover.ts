@@ -1,5 +1,5 @@
 /** @module `thsm cluster recover`: rebuilds THSM_KEY after the NATS store was lost or put back. */
-import { existsSync, statSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { Matches } from "class-validator";
@@ -111,16 +111,9 @@ async function loginsIn(dir: string): Promise<string[]> {
 /** Retired nodes have no vote: one of them may have been stolen. */
 async function keyLogsIn(dir: string): Promise<string[]> {
   const { parties } = await readCluster(join(dir, "provisioner", "cluster.toml"));
-  const logs = await Promise.all(
-    parties.map(async ({ name }) => {
-      const data = join(dir, "nodes", name, "data");
-      const names = await readdir(data).catch(() => []);
-      const files = names.filter((one) => one.startsWith(keyLogName)).map((one) => join(data, one));
-      // If the empty store was accepted too early, the log that was set aside is the longest.
-      return files.toSorted((one, other) => statSync(other).size - statSync(one).size).slice(0, 1);
-    }),
-  );
-  return logs.flat();
+  return parties
+    .map(({ name }) => join(dir, "nodes", name, "data", keyLogName))
+    .filter((file) => existsSync(file));
 }
 
 function describe(

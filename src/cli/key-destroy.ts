@@ -41,10 +41,10 @@ the key's whole id to see which nodes have erased their shares.
         // A destroyed key is in no token, but still has an id.
         const isWhole = wholeId.test(wanted);
         const keyId = isWhole ? wanted : (await chooseKey(client, flags.token, wanted)).keyId;
-        const backups = (await backupsOf(client)).filter((one) => one.keyId === keyId);
+        const hasBackup = (await backupsOf(client)).some((one) => one.keyId === keyId);
         const progress = showProgress();
         const waitMs = seconds === undefined ? {} : { waitMs: seconds * 1000 };
-        const onProgress = (so: DestroyResult): void => progress.update(describeEnd(so));
+        const onProgress = (so: DestroyResult): void => progress.update(describeEnd(so, hasBackup));
         let result;
         try {
           result = await client.destroyKey(keyId, { ...waitMs, onProgress });
@@ -52,10 +52,13 @@ the key's whole id to see which nodes have erased their shares.
           progress.end("no key was destroyed");
           throw error;
         }
-        progress.end(describeEnd(result));
-        print(options, result, `key ${keyId} is destroyed; ${describeEnd(result)}`);
-        if (backups.length > 0) {
+        progress.end(describeEnd(result, hasBackup));
+        print(options, result, `key ${keyId} is destroyed; ${describeEnd(result, hasBackup)}`);
+        if (hasBackup) {
           say("its custodians can still bring it back: destroy every copy of its backup, too");
+          say(
+            "if it was restored with --as-new, thsm status names the nodes that have earlier shares",
+          );
         }
       });
     });
@@ -158,11 +161,17 @@ export async function listDestroyed(
   token: string | undefined,
 ): Promise<void> {
   const keys = await destroyedKeys(client, token);
-  const rows = keys.map((one) => `${one.keyId}  ${one.token}  ${one.label} (${describeEnd(one)})`);
+  const backedUp = new Set((await backupsOf(client, token)).map(({ keyId }) => keyId));
+  const rows = keys.map(
+    (one) =>
+      `${one.keyId}  ${one.token}  ${one.label} (${describeEnd(one, backedUp.has(one.keyId))})`,
+  );
   print(options, keys, rows.length > 0 ? rows.map(oneLine).join("\n") : "no destroyed key");
 }
 
-function describeEnd(result: DestroyResult): string {
+/** A key with a backup can be restored, and one that was restored as a new key may have left shares under its earlier id. */
+function describeEnd(result: DestroyResult, hasBackup: boolean): string {
+  const never = hasBackup ? "these shares can sign no more" : "it can never sign again";
   const { keyId, erased, pending, lost, scheduled, mayBeStolen, beyondRecovery } = result;
   const ofLost =
     lost.length === 0 ? "" : `; nobody can erase the share of ${lost.join(", ")} (lost)`;
@@ -174,14 +183,12 @@ function describeEnd(result: DestroyResult): string {
     return `${nodes} keep their shares${ofLost}. To undo this, ${period}: thsm key keep ${keyId}`;
   }
   if (pending.length === 0) {
-    if (lost.length === 0) return "every node has erased its share: it can never sign again";
-    const outcome = beyondRecovery
-      ? "it can never sign again"
-      : "anyone who obtains the lost shares can still sign";
+    if (lost.length === 0) return `every node has erased its share: ${never}`;
+    const outcome = beyondRecovery ? never : "anyone who obtains the lost shares can still sign";
     return `${outcome}: every other node has erased its share${ofLost}`;
   }
   const needed = erased.length + pending.length + lost.length - mayBeStolen;
   return beyondRecovery
-    ? `it can never sign again: ${erased.length} shares are erased; still to erase: ${pending.join(", ")}${ofLost}`
+    ? `${never}: ${erased.length} shares are erased; still to erase: ${pending.join(", ")}${ofLost}`
     : `${erased.length} of the ${needed} erasures that end it for ever; still to erase: ${pending.join(", ")}${ofLost}`;
 }

@@ -376,7 +376,8 @@ export class Erasures {
     for (const share of shares) {
       const { key, proposal } = share;
       const entry = proposal === undefined ? directory.find(key, 0) : directory.entryOf(proposal);
-      const isInUse = entry?.state === "active" && active.has(entry.dealing.hash);
+      const isInUse =
+        entry?.state === "active" && !entry.isRetired && active.has(entry.dealing.hash);
       const isRecorded = entry !== undefined && (isInUse || (await store.holds(entry.binding)));
       if (!isRecorded) found.push(share);
     }

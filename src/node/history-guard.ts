@@ -11,7 +11,6 @@ import { setTimeout as delay } from "node:timers/promises";
 import { Matches } from "class-validator";
 import { describeError, HsmError } from "../errors.js";
 import { forgetCheckpoints } from "./checkpoint-state.js";
-import { setKeyLogAside } from "./key-log.js";
 import type { Logger } from "../log.js";
 import type { StoredMessage } from "../streams/envelope.js";
 import { IsCount, IsText } from "../streams/fields.js";
@@ -56,7 +55,6 @@ function fileIn(dataDir: string): string {
 
 /** Takes whatever the streams hold at the next start for the history. */
 export async function acceptHistory(dataDir: string): Promise<void> {
-  await setKeyLogAside(dataDir);
   await rm(fileIn(dataDir), { force: true });
   await forgetCheckpoints(dataDir);
 }

@@ -1,9 +1,10 @@
 /**
  * @module This node's own copy of the signed messages of THSM_KEY, from which `thsm cluster recover` rebuilds the
- * stream. It follows one history: it takes nothing while the history is in doubt, and `setKeyLogAside` starts a new file. It
+ * stream. The file only grows, and takes nothing while the history is in doubt. Where the stream differs from it, the stream is
+ * logged again from that number on: see `keys/histories.ts`. It
  * holds only verified messages, so a start need not verify them again.
  */
-import { open, rename } from "node:fs/promises";
+import { open } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { describeError, HsmError, reasonOf } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
@@ -19,24 +20,6 @@ import {
 import { keyLogName, readKeyLog } from "../streams/key-log.js";
 import { parseJson } from "../validate.js";
 
-/** How often a message is in the log, and how often this process has read it from the stream. */
-interface Copies {
-  logged: number;
-  read: number;
-}
-
-/** A history that is accepted may contradict the logged one, and two histories in one file would be replayed as one. */
-export async function setKeyLogAside(dataDir: string): Promise<void> {
-  const time = new Date().toISOString().replaceAll(/[-:.]/g, "");
-  try {
-    await rename(join(dataDir, keyLogName), join(dataDir, `${keyLogName}.${time}`));
-  } catch (error) {
-    if (isMissing(error)) return;
-    throw error;
-  }
-  await syncDirectory(dataDir);
-}
-
 const inDoubt = new HsmError(
   "ERR_JOURNAL",
   "the key log takes nothing while the history is in doubt",
@@ -47,7 +30,9 @@ export class KeyLog {
   isHistoryIntact: () => boolean = () => true;
   readonly #path: string;
   readonly #log: Logger;
-  readonly #copies = new Map<string, Copies>();
+  readonly #verified = new Set<string>();
+  /** The newest history in the log, by sequence number. */
+  readonly #history: (string | undefined)[] = [];
   readonly #unwritten: string[] = [];
   /** The file's length after the last complete write. Undefined until the first write of this process. */
   #size: number | undefined;
@@ -67,7 +52,7 @@ export class KeyLog {
     const keyLog = new KeyLog(join(dataDir, keyLogName), log);
     try {
       for await (const message of readKeyLog(keyLog.#path)) {
-        if (message !== undefined) keyLog.#copiesOf(message).logged++;
+        if (message !== undefined) keyLog.#remember(message);
       }
     } catch (error) {
       if (!isMissing(error)) log.error({ error: describeError(error) }, "cannot read the key log");
@@ -77,14 +62,14 @@ export class KeyLog {
 
   /** As `verifyMessage`, but skips the arithmetic for a message that is in the log. */
   readonly verify: typeof verifyMessage = (cluster, message) =>
-    (this.#copies.has(nameOf(message)) ? claimedSender : verifyMessage)(cluster, message);
+    (this.#verified.has(nameOf(message)) ? claimedSender : verifyMessage)(cluster, message);
 
   /** Takes the next message of the stream, and starts to write it. Skips junk. */
   add(cluster: Cluster, message: StoredMessage): void {
-    if (!this.#copies.has(nameOf(message)) && !isSignedJson(cluster, message)) return;
-    const copies = this.#copiesOf(message);
-    if (++copies.read <= copies.logged) return;
-    copies.logged++;
+    const name = nameOf(message);
+    if (this.#history[message.seq] === name) return;
+    if (!this.#verified.has(name) && !isSignedJson(cluster, message)) return;
+    this.#remember(message);
     this.#unwritten.push(formatEntry({ seq: message.seq, message }));
     this.#added++;
     this.sync().catch(() => undefined);
@@ -157,11 +142,11 @@ export class KeyLog {
     }
   }
 
-  #copiesOf(message: SignedMessage): Copies {
+  #remember(message: StoredMessage): void {
     const name = nameOf(message);
-    const copies = this.#copies.get(name) ?? { logged: 0, read: 0 };
-    this.#copies.set(name, copies);
-    return copies;
+    this.#verified.add(name);
+    this.#history.length = Math.min(this.#history.length, message.seq);
+    this.#history[message.seq] = name;
   }
 }
 

@@ -2,6 +2,7 @@
 import { expect } from "chai";
 import * as fc from "fast-check";
 import { HsmError } from "../../src/errors.js";
+import { oneHistory } from "../../src/keys/histories.js";
 import { planRecovery, type RecoveryPlan } from "../../src/keys/recovery.js";
 import { signMessage, type StoredMessage } from "../../src/streams/envelope.js";
 import { reasonAfter } from "../../src/streams/erasures.js";
@@ -204,5 +205,30 @@ describe("the recovery of THSM_KEY", () => {
     expect(hashes(plan([whole, whole]).append)).to.deep.equal(hashes(whole));
     expect(hashes(plan([whole, whole], active).append)).to.deep.equal(hashes([stored, removed]));
     expect(plan([whole, whole], [...active, stored, removed]).append).to.deep.equal([]);
+  });
+});
+
+const numbered = (messages: Messages): Messages =>
+  messages.map((one, i) => Object.assign({}, one, { seq: i + 1 }));
+const reduced = (...histories: Messages[]): string[] =>
+  hashes(oneHistory(cluster, histories.flatMap(numbered)));
+
+describe("a key log with several histories", () => {
+  const other = say("bob", { ...examples["proposed"]?.body, client: "bob" });
+
+  it("keeps the proposal that was activated, whichever history has it", () => {
+    expect(reduced([other], active)).to.deep.equal(hashes(active));
+    expect(reduced(active, [other])).to.deep.equal(hashes(active));
+  });
+
+  it("keeps a `kept` that a rollback has lost, and drops a destruction that it has undone", () => {
+    const whole = [...active, letGo, kept];
+    expect(reduced(whole, [...active, letGo, due])).to.deep.equal(hashes(whole));
+    expect(reduced([...active, destroyed], active)).to.deep.equal(hashes(active));
+  });
+
+  it("follows a later history that continues the earlier one", () => {
+    const ended = [...active, destroyed];
+    expect(reduced(active, ended)).to.deep.equal(hashes(ended));
   });
 });

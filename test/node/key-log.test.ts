@@ -1,20 +1,10 @@
-import {
-  appendFile,
-  mkdir,
-  mkdtemp,
-  readdir,
-  readFile,
-  rename,
-  rm,
-  writeFile,
-} from "node:fs/promises";
+import { appendFile, mkdir, mkdtemp, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { HsmError } from "../../src/errors.js";
 import { silentLogger } from "../../src/log.js";
 import { Journal } from "../../src/node/journal.js";
-import { acceptHistory } from "../../src/node/history-guard.js";
 import { KeyLog } from "../../src/node/key-log.js";
 import { NodeOutbox } from "../../src/node/outbox.js";
 import { formatEntry } from "../../src/streams/entry-line.js";
@@ -45,8 +35,8 @@ describe("a node's key log", () => {
   /** One process reads these messages from the stream. Returns the sender of each, or its error. */
   async function run(...messages: StoredMessage[]): Promise<string[]> {
     const log = await KeyLog.open(dir, silentLogger);
-    const senders = messages.map((message) => {
-      log.add(cluster, message);
+    const senders = messages.map((message, index) => {
+      log.add(cluster, { ...message, seq: index + 1 });
       try {
         return log.verify(cluster, message).name;
       } catch (error) {
@@ -78,8 +68,8 @@ describe("a node's key log", () => {
   it("loses nothing to a shorter or a different history", async () => {
     await run(a, b);
     await run();
-    await run(c, a);
-    expect(await logged()).to.equal("abc");
+    for (let i = 0; i < 2; i++) await run(c, a);
+    expect(await logged()).to.equal("abca");
   });
 
   it("keeps a repeated message wherever it was repeated", async () => {
@@ -96,16 +86,6 @@ describe("a node's key log", () => {
     expect([await log.resume(), await logged()]).to.deep.equal([false, "a"]);
     log.isHistoryIntact = () => true;
     expect([await log.resume(), await logged()]).to.deep.equal([true, "ab"]);
-  });
-
-  it("is set aside when another history is accepted", async () => {
-    await run(a, b);
-    const before = await readFile(file(), "utf8");
-    await acceptHistory(dir);
-    await run(a, c);
-    expect(await logged()).to.equal("ac");
-    const aside = (await readdir(dir)).find((name) => name.startsWith(`${keyLogName}.`)) ?? "";
-    expect(await readFile(join(dir, aside), "utf8")).to.equal(before);
   });
 
   it("spares a second verification", async () => {

@@ -160,6 +160,7 @@ export class SimulatedNode {
     const store = await KeyStore.open(dataDir);
     await eraseDrafts(dataDir);
     const keyLog = await KeyLog.open(dataDir, log);
+    keyLog.isHistoryIntact = () => false;
 
     const told: { custody?: Custody; redeals?: Redeals; refreshes?: Refreshes } = {};
     const ignored = new IgnoredMessages(log);
@@ -192,6 +193,8 @@ export class SimulatedNode {
     const guard = await HistoryGuard.open({ dataDir, log });
     const requireHistory = (): Promise<void> => guard.compare(reader, directory.last);
     await persist(requireHistory);
+    keyLog.isHistoryIntact = () => guard.isIntact;
+    await keyLog.resume();
     await persist(() => link.ask(() => this.#sayWhatIsUnsaid(directory)));
     directory.isWhole();
 
@@ -247,12 +250,16 @@ export class SimulatedNode {
     told.redeals = redeals;
     if (!link.isOpen) return;
 
+    const resumeKeyLog = async (): Promise<void> => {
+      if (await keyLog.resume()) for (const entry of directory.entries) custody.consider(entry);
+    };
     const tick = (): void => {
       this.#publish();
       requireHistory().catch(ignoreOutage);
       void custody.lookForShares();
       void custody.tick();
       void announce();
+      void resumeKeyLog();
       void redeals.tick();
       refreshes.tick();
     };

@@ -1,6 +1,7 @@
 /** @module An operator follows docs/recovery.md: `thsm cluster recover` with the nodes' key logs, then `--accept-history`. */
 import { join } from "node:path";
 import { HsmError } from "../../src/errors.js";
+import { oneHistory } from "../../src/keys/histories.js";
 import { planRecovery, type KeySource, type RecoveryPlan } from "../../src/keys/recovery.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import { keyLogName, readKeyLog } from "../../src/streams/key-log.js";
@@ -15,8 +16,10 @@ import type { World } from "./world.js";
 export async function recoverStore(world: World, dice: Dice): Promise<boolean> {
   const { broker, clock } = world;
   for (const node of world.nodes) node.stop();
-  const honest = await Promise.all(world.honest.map(logOf));
-  const hostile = (await Promise.all(world.hostile.map(logOf))).map((one) => forged(one, dice));
+  const honest = await Promise.all(world.honest.map((node) => logOf(world, node)));
+  const hostile = (await Promise.all(world.hostile.map((node) => logOf(world, node)))).map((one) =>
+    forged(one, dice),
+  );
   const empty: Store = { created: clock.time(), messages: [] };
   // The refusals advise moving the store aside, and leaving out false or outdated logs.
   const attempts: [KeySource[], Store][] = [
@@ -49,12 +52,12 @@ export async function recoverStore(world: World, dice: Dice): Promise<boolean> {
   return isRecovered;
 }
 
-async function logOf({ name, dataDir }: SimulatedNode): Promise<KeySource> {
+async function logOf(world: World, { name, dataDir }: SimulatedNode): Promise<KeySource> {
   const messages: StoredMessage[] = [];
   for await (const message of readKeyLog(join(dataDir, keyLogName))) {
     if (message !== undefined) messages.push(message);
   }
-  return { name, messages };
+  return { name, messages: oneHistory(clusterOf(world.nodeNames, world.members), messages) };
 }
 
 function forged({ name, messages }: KeySource, dice: Dice): KeySource {

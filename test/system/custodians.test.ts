@@ -221,6 +221,7 @@ describe("keys that custodians can open", function () {
     for (const { label } of gone) {
       const destroyed = await run("key", "destroy", label);
       expect(destroyed).to.contain("its custodians can still bring it back");
+      expect(destroyed).to.not.contain("never sign again");
     }
     expect((await cluster.thsm("key", "backup", "verify", backups)).text).to.match(/^DESTROYED/m);
     const exchange = exchangeIn("again");

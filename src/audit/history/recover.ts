@@ -7,6 +7,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { headers } from "nats";
 import { HsmError, reasonOf } from "../../errors.js";
 import { revived } from "../../keys/destruction.js";
+import { oneHistory } from "../../keys/histories.js";
 import { fateOf, planRecovery, type KeySource } from "../../keys/recovery.js";
 import { openMember, type OpenMember } from "../../members/member.js";
 import { readAck } from "../../streams/acks.js";
@@ -73,7 +74,11 @@ async function recover(
 ): Promise<RecoveredKeys> {
   const { cluster } = first;
   const { last, stored } = await readStream(first);
-  const plan = planRecovery(cluster, sources, stored);
+  const plan = planRecovery(
+    cluster,
+    sources.map(({ name, messages }) => ({ name, messages: oneHistory(cluster, messages) })),
+    stored,
+  );
   const append = isDryRun ? [] : plan.append;
   if (append.some(({ subject }) => parseSubject(subject).kind === "key"))
     await requireStoppedNodes(first);

@@ -1,0 +1,124 @@
+/**
+ * @module Reduces a node's key log to one history. The node may have read several, because the store was rolled back or
+ * replaced. The newest is not always the right one: it may be an empty store that was accepted by mistake.
+ */
+import { HsmError } from "../errors.js";
+import type { Cluster } from "../identity/cluster.js";
+import { claimedSender, type StoredMessage } from "../streams/envelope.js";
+import { parseSubject } from "../streams/subjects.js";
+import { dealingsOf, type KeyRecord } from "./key-life.js";
+import { KeyLives } from "./key-lives.js";
+
+/** Bounds the work for a forged log. */
+const mostHistories = 32;
+
+/** One key in one history. */
+interface Version {
+  readonly record: KeyRecord;
+  readonly messages: readonly StoredMessage[];
+  /** Hashes of the clients' events. */
+  readonly decisions: ReadonlySet<string>;
+}
+
+/** For each key, keeps the events of one history. It verifies no signature: `planRecovery` does. */
+export function oneHistory(cluster: Cluster, log: readonly StoredMessage[]): StoredMessage[] {
+  const histories = historiesIn(log);
+  if (histories.length < 2) return [...log];
+  const chosen = new Map<string, Version>();
+  for (const history of histories) {
+    for (const [subject, version] of versionsIn(cluster, history)) {
+      const earlier = chosen.get(subject);
+      if (earlier === undefined || !isBetter(earlier, version)) chosen.set(subject, version);
+    }
+  }
+  // Each event stays where it was first read, because the nodes' announcements around it decide whether it counts.
+  const places = new Map<string, number>();
+  const others = new Set<string>();
+  return histories.flat().filter(({ subject, hash }) => {
+    const version = chosen.get(subject);
+    if (version === undefined) return !others.has(hash) && Boolean(others.add(hash));
+    const place = places.get(subject) ?? 0;
+    if (version.messages[place]?.hash !== hash) return false;
+    places.set(subject, place + 1);
+    return true;
+  });
+}
+
+/** An entry whose number is not above its predecessor's replaces the entries from that number on. */
+function historiesIn(log: readonly StoredMessage[]): StoredMessage[][] {
+  interface Link {
+    readonly message: StoredMessage;
+    readonly before: Link | undefined;
+  }
+  const ends: (Link | undefined)[] = [];
+  let last: Link | undefined;
+  for (const message of log) {
+    if (last !== undefined && last.message.seq >= message.seq) ends.push(last);
+    while (last !== undefined && last.message.seq >= message.seq) last = last.before;
+    last = { message, before: last };
+  }
+  return [...ends, last].slice(-mostHistories).map((end) => {
+    const history: StoredMessage[] = [];
+    for (let link = end; link !== undefined; link = link.before) history.push(link.message);
+    return history.toReversed();
+  });
+}
+
+/** By the key's subject. */
+function versionsIn(cluster: Cluster, history: readonly StoredMessage[]): Map<string, Version> {
+  const lives = new KeyLives(cluster, { verify: claimedSender });
+  const found = new Map<
+    string,
+    { key: string; messages: StoredMessage[]; decisions: Set<string> }
+  >();
+  for (const message of history) {
+    try {
+      const subject = parseSubject(message.subject);
+      if (subject.kind !== "key") continue;
+      const own = found.get(message.subject) ?? {
+        key: subject.key,
+        messages: [],
+        decisions: new Set(),
+      };
+      found.set(message.subject, own);
+      own.messages.push(message);
+      const event = lives.open(message);
+      if (event === undefined) continue;
+      lives.judge(event, message.hash);
+      if ("client" in event) own.decisions.add(message.hash);
+    } catch (error) {
+      if (!(error instanceof HsmError)) throw error;
+    }
+  }
+  const versions = new Map<string, Version>();
+  for (const [subject, { key, messages, decisions }] of found) {
+    const record = lives.get(key);
+    if (record !== undefined) versions.set(subject, { record, messages, decisions });
+  }
+  return versions;
+}
+
+/** Whether the earlier history of a key is preferred to the later one. */
+function isBetter(earlier: Version, later: Version): boolean {
+  const [old, next] = [earlier.record, later.record];
+  if (!wasActive(old) || !wasActive(next)) return wasActive(old);
+  // The nodes hold the shares of the dealing that they activated last.
+  if (old.dealing.hash !== next.dealing.hash) return hasReplaced(old, next);
+  if ([...earlier.decisions].every((hash) => later.decisions.has(hash))) return false;
+  // The later history has lost decisions. In doubt the key stays, because a client can destroy it again.
+  if (isInUse(old) !== isInUse(next)) return isInUse(old);
+  return [...later.decisions].every((hash) => earlier.decisions.has(hash));
+}
+
+function wasActive({ state }: KeyRecord): boolean {
+  return state === "active" || state === "destroyed";
+}
+
+function isInUse({ state, ends }: KeyRecord): boolean {
+  return state === "active" && ends === undefined;
+}
+
+function hasReplaced(record: KeyRecord, { dealing }: KeyRecord): boolean {
+  const same = dealingsOf(record).find(({ hash }) => hash === dealing.hash);
+  return same?.state === "active" || same?.state === "retired";
+}
