@@ -1,8 +1,8 @@
 /**
  * @module This node's own copy of the signed messages of THSM_KEY, from which `thsm cluster recover` rebuilds the
- * stream. The file only grows, and takes nothing while the history is in doubt. Where the stream differs from it, the stream is
- * logged again from that number on: see `keys/histories.ts`. It
- * holds only verified messages, so a start need not verify them again.
+ * stream. The file only grows, and takes nothing while the history is in doubt. Where the stream differs from the file,
+ * it is logged again from that number on: see `keys/histories.ts`. The file holds only verified messages, so a start
+ * need not verify them again.
  */
 import { open } from "node:fs/promises";
 import { dirname, join } from "node:path";
