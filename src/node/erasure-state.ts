@@ -4,7 +4,13 @@ import { join } from "node:path";
 import { IsBoolean, Matches } from "class-validator";
 import { HsmError } from "../errors.js";
 import { erasuresDirectory, keptSharesFile } from "../identity/erasure-console.js";
-import { eraseDrafts, eraseFile, readIfPresent, writeSecretFile } from "../identity/secret-file.js";
+import {
+  eraseDrafts,
+  eraseFile,
+  readIfPresent,
+  syncDirectory,
+  writeSecretFile,
+} from "../identity/secret-file.js";
 import { parseJson, validated } from "../validate.js";
 
 class KeyState {
@@ -45,6 +51,8 @@ export class ErasureState {
       if (draftOf !== undefined) await eraseFile(join(directory, name));
     }
     await eraseDrafts(directory, keptSharesFile);
+    // A killed process may have renamed a state file without syncing.
+    await syncDirectory(directory);
     const counted = (await readIfPresent(join(directory, "counted")))?.toString("utf8") ?? "";
     // A lost counter only lengthens the delays.
     return new ErasureState(directory, keys, /^\d{1,15}$/.test(counted) ? Number(counted) : 0);

@@ -15,6 +15,7 @@ import {
   readSecretFile,
   requireSafeDirectory,
   requireSecretFiles,
+  syncDirectory,
   writeSecretFile,
 } from "../identity/secret-file.js";
 
@@ -65,6 +66,8 @@ export class KeyStore {
     const directory = join(dataDir, "keys");
     await mkdir(directory, { recursive: true, mode: 0o700 });
     await eraseDrafts(directory);
+    // A killed process may have renamed or removed a share without syncing, and this one will report on what it finds.
+    await syncDirectory(directory);
     const names = await readdir(directory);
     const present = new Set(names.filter((name) => shareFile.test(name)));
     const path = join(dataDir, "secret");

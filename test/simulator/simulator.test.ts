@@ -53,6 +53,15 @@ describe("the simulator of the key life cycle", () => {
     expect(summary.reached).to.include.keys(states);
   }).timeout(seeds * 1000);
 
+  for (const [seed, defect] of [
+    [321, "a share of a second proposal that no list showed"],
+    [2687, "a share that was accepted before its directory was synced"],
+  ] as const) {
+    it(`no longer finds ${defect}`, async () => {
+      expect(await simulate(seed, 1)).to.deep.include({ seeds: 1, failed: [] });
+    });
+  }
+
   it("makes the same run of the same seed", async () => {
     const [one, again] = await Promise.all([simulate(1, 5), simulate(1, 5)]);
     expect(one.reached).to.include.keys("generated");
