@@ -49,10 +49,6 @@ const built = await Promise.all(
       define: { __dirname: "import.meta.dirname" },
       // It would name each closure anew, each time that one is made: a twentieth of a node's start.
       keepNames: false,
-      // V8 scans less text at each start. Names stay, for stack traces, and lines stay short, as a crash prints its line.
-      minifyWhitespace: true,
-      minifySyntax: true,
-      lineLimit: 160,
       sourcemap: true,
       sourcesContent: false,
       metafile: true,
