@@ -48,6 +48,16 @@ export function remark(text: string): void {
   if (process.stderr.isTTY) say(text);
 }
 
+/** Asks on the terminal. The question goes to stderr, so that stdout carries only the command's result. */
+export async function prompted(question: string): Promise<string> {
+  const terminal = createInterface({ input: process.stdin, output: process.stderr });
+  try {
+    return await terminal.question(question);
+  } finally {
+    terminal.close();
+  }
+}
+
 export function configFile(options: GlobalOptions): string {
   return options.config ?? process.env["THSM_CONFIG"] ?? defaultConfig;
 }

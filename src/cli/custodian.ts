@@ -4,7 +4,6 @@
  */
 import { readFile } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import { createInterface } from "node:readline/promises";
 import type { Command } from "commander";
 import { oneLine } from "../client/index.js";
 import {
@@ -21,7 +20,7 @@ import { describeError, HsmError, reasonOf } from "../errors.js";
 import { custodianFingerprint, guardText } from "../identity/custodian.js";
 import { writeFileDurably, writeSecretFile } from "../identity/secret-file.js";
 import { backupFiles } from "./backup-flags.js";
-import { print, readSecretText, say, type GlobalOptions } from "./context.js";
+import { print, prompted, readSecretText, say, type GlobalOptions } from "./context.js";
 import { bareFingerprint, parseName, parseZone } from "./parse.js";
 import { describeRequest } from "./restore-request.js";
 
@@ -243,12 +242,7 @@ async function askFingerprint(): Promise<string> {
     const text = "the request's fingerprint is needed: --fingerprint, or run this on a terminal";
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
-  const terminal = createInterface({ input: process.stdin, output: process.stderr });
-  try {
-    return await terminal.question(
-      "Call the operator, at a number that you had before. Which fingerprint does his screen show? ",
-    );
-  } finally {
-    terminal.close();
-  }
+  return await prompted(
+    "Call the operator, at a number that you had before. Which fingerprint does his screen show? ",
+  );
 }

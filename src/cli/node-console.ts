@@ -2,7 +2,6 @@
  * @module `thsm node approve` and `thsm node reject`: what only the operator of a node can say, on that node's own machine.
  * Neither speaks to NATS: the word is a file in the node's data directory, and the node says it.
  */
-import { createInterface } from "node:readline/promises";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
 import { oneLine, quoted } from "../client/index.js";
@@ -14,16 +13,23 @@ import {
   type ShownRedeal,
   type ConsoleVerdict,
 } from "../identity/console.js";
-import { print, say, type GlobalOptions } from "./context.js";
+import { print, prompted, say, type GlobalOptions } from "./context.js";
 import { bareFingerprint } from "./parse.js";
 
-const defaultConfig = "/etc/thsm/node.toml";
+export const defaultNodeConfig = "/etc/thsm/node.toml";
 /** The node looks every second. */
 const takenMs = 5000;
 
+/** Waits until the node has read an order from its data directory. Returns false if it has not done so in time. */
+export async function waitForNode(isTaken: () => Promise<boolean>): Promise<boolean> {
+  const endsMs = performance.now() + takenMs;
+  while (!(await isTaken()) && performance.now() < endsMs) await delay(100);
+  return await isTaken();
+}
+
 export function addConsoleCommands(node: Command, program: Command): void {
   const openConsole = (): Promise<OperatorConsole> =>
-    OperatorConsole.open(program.opts<GlobalOptions>().config ?? defaultConfig);
+    OperatorConsole.open(program.opts<GlobalOptions>().config ?? defaultNodeConfig);
   node
     .command("approve")
     .description("on a node's own machine: show who wants keys dealt anew, and give its shares")
@@ -39,7 +45,7 @@ export function addConsoleCommands(node: Command, program: Command): void {
       "after",
       `
 Run it as the node's user, with the node's configuration:
-  runuser -u thsm-node -- thsm node approve --config ${defaultConfig}
+  runuser -u thsm-node -- thsm node approve --config ${defaultNodeConfig}
 Warning: anyone who gets k node administrators to approve a request obtains its keys. Call the requester on a number that
 you already know, and type the fingerprint that they read from their screen. This command does not show it. Never take
 the hashes for --yes from this command's own list. Compare the identity of each new node with what this command shows on
@@ -72,7 +78,7 @@ that node.`,
     .argument("<hashes...>", "the wishes' whole hashes, as thsm node approve shows them")
     .addHelpText(
       "after",
-      `\n  runuser -u thsm-node -- thsm node reject HASH --config ${defaultConfig}`,
+      `\n  runuser -u thsm-node -- thsm node reject HASH --config ${defaultNodeConfig}`,
     )
     .action(async (hashes: string[]) => {
       const console = await openConsole();
@@ -194,29 +200,24 @@ async function ask(
     say(`node ${state.node} has approved it`);
     return;
   }
-  const terminal = createInterface({ input: process.stdin, output: process.stderr });
-  try {
-    const question =
-      `To give the shares of node ${state.node}, type the fingerprint that the requester reads to you.\n` +
-      'Type "reject" to cancel the request for all nodes, or nothing to leave it: ';
-    const answer = (await terminal.question(question)).trim();
-    if (answer === "") say("left as it is");
-    else if (answer === "reject") {
-      await decide(
-        options,
-        console,
-        state,
-        asked.map(({ hash }) => hash),
-        "reject",
-      );
-    } else {
-      // Other administrators may have completed some requests while this one was typing.
-      const now = await console.state();
-      const seen = now.redeals.filter(({ hash }) => asked.some((one) => one.hash === hash));
-      await decide(options, console, now, coveredBy(answer, { ...now, redeals: seen }), "approve");
-    }
-  } finally {
-    terminal.close();
+  const question =
+    `To give the shares of node ${state.node}, type the fingerprint that the requester reads to you.\n` +
+    'Type "reject" to cancel the request for all nodes, or nothing to leave it: ';
+  const answer = (await prompted(question)).trim();
+  if (answer === "") say("left as it is");
+  else if (answer === "reject") {
+    await decide(
+      options,
+      console,
+      state,
+      asked.map(({ hash }) => hash),
+      "reject",
+    );
+  } else {
+    // Other administrators may have completed some requests while this one was typing.
+    const now = await console.state();
+    const seen = now.redeals.filter(({ hash }) => asked.some((one) => one.hash === hash));
+    await decide(options, console, now, coveredBy(answer, { ...now, redeals: seen }), "approve");
   }
 }
 
@@ -246,10 +247,8 @@ async function decide(
     const now = (await console.state()).redeals.filter(({ hash }) => hashes.includes(hash));
     return now.every(({ approved }) => verdict === "approve" && approved.includes(node));
   };
-  const endsMs = performance.now() + takenMs;
-  while (!(await isTaken()) && performance.now() < endsMs) await delay(100);
   const word = verdict === "approve" ? "approved" : "rejected";
-  const text = (await isTaken())
+  const text = (await waitForNode(isTaken))
     ? `${word} by node ${node}`
     : `${word}; node ${node} says so as soon as it runs and reaches NATS`;
   print(options, { node, verdict, hashes }, text);

@@ -1,6 +1,4 @@
 /** @module `thsm node erase` and `thsm node keep`: a node's administrator ends or cancels a deletion delay, without NATS. */
-import { createInterface } from "node:readline/promises";
-import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
 import { oneLine, quoted, readConfig } from "../client/index.js";
 import { HsmError } from "../errors.js";
@@ -11,11 +9,8 @@ import {
   type ErasureOrder,
   type KeptShare,
 } from "../identity/erasure-console.js";
-import { print, say, type GlobalOptions } from "./context.js";
-
-const defaultConfig = "/etc/thsm/node.toml";
-/** The node looks every second. */
-const takenMs = 5000;
+import { print, prompted, say, type GlobalOptions } from "./context.js";
+import { defaultNodeConfig, waitForNode } from "./node-console.js";
 
 const causes: Readonly<Record<ErasureCause, string>> = {
   destroyed: "the key was destroyed",
@@ -29,7 +24,7 @@ const causes: Readonly<Record<ErasureCause, string>> = {
 export function addErasureCommands(node: Command, program: Command): void {
   const run = async (action: ErasureOrder["action"], key?: string, yes = false): Promise<void> => {
     const options = program.opts<GlobalOptions>();
-    const { dataDir } = await readConfig(NodePlace, options.config ?? defaultConfig, true);
+    const { dataDir } = await readConfig(NodePlace, options.config ?? defaultNodeConfig, true);
     const console = new ErasureConsole(dataDir);
     const all = await console.shares();
     if (key === undefined) {
@@ -44,9 +39,7 @@ export function addErasureCommands(node: Command, program: Command): void {
     }
     if (action === "erase" && !yes) await confirm(shares);
     await console.order(key, { action, shares });
-    const endsMs = performance.now() + takenMs;
-    while ((await console.hasOrder(key)) && performance.now() < endsMs) await delay(100);
-    const isDone = !(await console.hasOrder(key));
+    const isDone = await waitForNode(async () => !(await console.hasOrder(key)));
     const left = (await console.shares()).filter((one) => one.key === key);
     const text = isDone
       ? left.map(describe).join("\n") || `this node keeps no unused share of key ${key} any more`
@@ -84,7 +77,7 @@ ${example("keep KEYID")}`,
 }
 
 function example(command: string): string {
-  return `  runuser -u thsm-node -- thsm node ${command} --config ${defaultConfig}`;
+  return `  runuser -u thsm-node -- thsm node ${command} --config ${defaultNodeConfig}`;
 }
 
 function describe({ key, label, epoch, publicKey, cause, secondsLeft }: KeptShare): string {
@@ -105,11 +98,6 @@ async function confirm(shares: readonly KeptShare[]): Promise<void> {
   if (!process.stdin.isTTY) {
     throw new HsmError("ERR_INVALID_ARGUMENT", "nothing was erased: confirm with --yes");
   }
-  const terminal = createInterface({ input: process.stdin, output: process.stderr });
-  try {
-    const answer = await terminal.question('Erase these shares permanently? Type "yes": ');
-    if (answer.trim() !== "yes") throw new HsmError("ERR_ABORTED", "nothing was erased");
-  } finally {
-    terminal.close();
-  }
+  const answer = await prompted('Erase these shares permanently? Type "yes": ');
+  if (answer.trim() !== "yes") throw new HsmError("ERR_ABORTED", "nothing was erased");
 }

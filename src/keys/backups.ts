@@ -2,7 +2,7 @@
 import { keysOf, type Custodian } from "../identity/custodian.js";
 import type { KeyBackedUp } from "../streams/backups.js";
 import type { RedealWished } from "../streams/redeals.js";
-import type { DealingRecord } from "./dealing.js";
+import { wasActivated, type DealingRecord } from "./dealing.js";
 import type { KeyRecord, RedealRecord } from "./key-life.js";
 import { baseless, conflict, stranger, type KeyRefusal } from "./refusal.js";
 
@@ -75,7 +75,7 @@ export function recordBackup(before: KeyRecord, event: KeyBackedUp): KeyRecord |
     return known.hash === event.backup ? before : conflict("this dealing has another backup");
   }
   // One of a dealing that was given up meanwhile may exist, and opens the key all the same.
-  if (dealing.state === "active" || dealing.state === "retired") {
+  if (wasActivated(dealing.state)) {
     return conflict("it is made before the dealing is active, or never");
   }
   const redeal = redeals.find((one) => one.dealing === dealing.hash);
@@ -102,8 +102,7 @@ export function presentBackup(record: KeyRecord): BackupRecord | undefined {
 }
 
 export function isFinished(record: KeyRecord, { dealing }: BackupRecord): boolean {
-  const state = dealingWith(record, dealing)?.state;
-  return state === "active" || state === "retired";
+  return wasActivated(dealingWith(record, dealing)?.state);
 }
 
 function dealingWith({ dealing, others }: KeyRecord, hash: string): DealingRecord | undefined {

@@ -11,6 +11,11 @@ import { conflict, stranger, type KeyRefusal } from "./refusal.js";
 /** `retired`: a later one is in its place, and its holders erase their shares. */
 export type DealingState = "proposed" | "active" | "retired" | "abandoned";
 
+/** Whether a dealing signs now or has signed. `undefined` stands for a dealing that is not recorded. */
+export function wasActivated(state: DealingState | undefined): boolean {
+  return state === "active" || state === "retired";
+}
+
 /**
  * One sharing of a key among its parties. A key may be dealt anew, to others even, and stays the key that it is; its
  * shares, and all that is checked by them, are of one dealing.

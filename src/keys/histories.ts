@@ -2,6 +2,7 @@
  * @module Reduces a node's key log to one history. The node may have read several, because the store was rolled back or
  * replaced. The newest is not always the right one: it may be an empty store that was accepted by mistake.
  */
+import { wasActivated } from "./dealing.js";
 import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { claimedSender, type StoredMessage } from "../streams/envelope.js";
@@ -120,5 +121,5 @@ function isInUse({ state, ends }: KeyRecord): boolean {
 
 function hasReplaced(record: KeyRecord, { dealing }: KeyRecord): boolean {
   const same = dealingsOf(record).find(({ hash }) => hash === dealing.hash);
-  return same?.state === "active" || same?.state === "retired";
+  return wasActivated(same?.state);
 }

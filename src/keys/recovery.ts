@@ -9,7 +9,7 @@ import type { Cluster } from "../identity/cluster.js";
 import { verifyMessage, type StoredMessage } from "../streams/envelope.js";
 import type { KeyEvent } from "../streams/keys.js";
 import { parseSubject, streamNames } from "../streams/subjects.js";
-import { wordOf } from "./dealing.js";
+import { wasActivated, wordOf } from "./dealing.js";
 import { dealingsOf, type KeyRecord } from "./key-life.js";
 import { KeyLives } from "./key-lives.js";
 
@@ -259,7 +259,7 @@ function lostDealings(keys: Keys, items: readonly Item[]): string[] {
     confirmers.set(event.proposal, nodes);
     if (record?.state !== "active" || nodes.size !== record.dealing.threshold) continue;
     const { state } = dealingsOf(record).find(({ hash }) => hash === event.proposal) ?? {};
-    if (state === "active" || state === "retired") continue;
+    if (wasActivated(state)) continue;
     warnings.add(
       `key ${nameOf(record)} is ${fateOf(record)}, but its nodes have confirmed shares that this history lacks: erase nothing, and try their other key logs`,
     );

@@ -23,7 +23,13 @@ import type {
 } from "../streams/redeals.js";
 import type { KeyRefreshed } from "../streams/refreshes.js";
 import { guardFault, guardOf, isFinished, type BackupRecord, type Guard } from "./backups.js";
-import { ascending, newDealing, nodesWithShare, type DealingRecord } from "./dealing.js";
+import {
+  ascending,
+  newDealing,
+  nodesWithShare,
+  wasActivated,
+  type DealingRecord,
+} from "./dealing.js";
 import type { KeyRecord, Members } from "./key-life.js";
 import { baseless, conflict, stranger, type KeyRefusal } from "./refusal.js";
 
@@ -182,8 +188,9 @@ export function canReplace(
 
 /** Whether a dealing has signed, and has a quorum without these nodes. Its own `lost` does not count: a restore sets it without approval. */
 export function isUsable(dealing: DealingRecord, lost: readonly string[]): boolean {
-  const wasActive = dealing.state === "active" || dealing.state === "retired";
-  return wasActive && nodesWithShare({ ...dealing, lost }).length >= dealing.threshold;
+  return (
+    wasActivated(dealing.state) && nodesWithShare({ ...dealing, lost }).length >= dealing.threshold
+  );
 }
 
 /**

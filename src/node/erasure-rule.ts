@@ -1,6 +1,6 @@
 /** @module The one function that decides whether and when a node erases a share. It is pure; `erasures.ts` acts on it. */
 import type { ErasureCause } from "../identity/erasure-console.js";
-import type { DealingRecord } from "../keys/dealing.js";
+import { wasActivated, type DealingRecord } from "../keys/dealing.js";
 import { dealingsOf, type KeyRecord } from "../keys/key-life.js";
 
 export interface ShareFacts {
@@ -65,7 +65,7 @@ export function erasureOf(facts: ShareFacts): Erasure {
 
 /** Whether THSM_KEY shows that this party's share signs, or has signed. */
 export function isShownActive({ state, rejected }: DealingRecord, party: number): boolean {
-  return (state === "active" || state === "retired") && !rejected.has(party);
+  return wasActivated(state) && !rejected.has(party);
 }
 
 /** How a dealing that all its holders have confirmed descends from this one. Epoch numbers alone prove no descent. */
