@@ -108,7 +108,7 @@ async function loginsIn(dir: string): Promise<string[]> {
   return logins;
 }
 
-/** Retired nodes have no vote: one of them may have been stolen. */
+/** Retired nodes have no vote: one of them may be compromised. */
 async function keyLogsIn(dir: string): Promise<string[]> {
   const { parties } = await readCluster(join(dir, "provisioner", "cluster.toml"));
   return parties

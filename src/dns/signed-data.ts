@@ -13,7 +13,7 @@ const ed25519 = 15;
 
 /**
  * The type is the first two bytes of what is signed. With any type allowed, a certificate (0x30…) or the signed attributes
- * of CMS (0x31…) can also be a record set. These ranges cover IANA's assignments with room to grow, and private use.
+ * of CMS (0x31…) can also be an RRset. These ranges cover IANA's assignments with room to grow, and private use.
  */
 const typeRanges = [
   [0x0001, 0x0fff],
@@ -25,7 +25,7 @@ const typeRanges = [
 export type ZoneRules = "current" | "0.2.0";
 
 /**
- * What the bytes are instead of a record set of the zone that a key signs for it; undefined when they are one.
+ * What the bytes are if they are not an RRset that a key may sign for the zone. Undefined for such an RRset.
  * Runs on the main thread before any rate limit, so its time must be linear in the input.
  */
 export function recordSetFault(

@@ -17,7 +17,7 @@ import { weigh } from "./evidence.js";
 export interface StandingBlame {
   readonly node: string;
   readonly verdict: Exclude<BlameVerdict, "withdrawn">;
-  /** Set for a suspect that is proven guilty as long as at most this many nodes are hostile. */
+  /** Set if the suspect is proven to have misbehaved, provided that at most this many nodes are hostile. */
   readonly maxHostile?: number;
   readonly body: Misbehaviour;
   /** Entry of THSM_AUDIT. */

@@ -169,8 +169,8 @@ export function afterParty(
     if (isLive && !rejected.has(party)) return conflict(`the key is ${state}`);
     return { ...dealing, erased: new Set([...erased, party]) };
   }
-  // A late word about a dealing that is over changes nothing, but is no offence either: it was
-  // under way when the decision was stored. Events on a destroyed key count, because it may be revived.
+  // A late event on a dealing that is over changes nothing, and is not misbehaviour: it was
+  // in flight when the decision was stored. Events on a destroyed key count, because it may be revived.
   if (isOver) return dealing;
   if (word === "zone-known") {
     return dealing.knowZone.has(party)

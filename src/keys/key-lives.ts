@@ -163,7 +163,7 @@ export class KeyLives {
     const { event, hash, position } = applied;
     const cluster = this.#cluster;
     const mayUse = (client: string, token: string): boolean => {
-      // A proposal names its own parties, so they cannot vouch for its sender.
+      // A proposal names its own parties, so they cannot authorise its sender.
       if (before === undefined) return cluster.mayUse(client, token);
       const check = (): boolean => this.#counts(client, before, event.type, position);
       const result = check();

@@ -54,7 +54,7 @@ export class Announcements {
   beat(): void {
     const figures = this.#options.figures();
     const { isUnheard, skills } = figures;
-    // First, so that whoever has heard the beat has heard this too.
+    // The gaps are published first, so that a subscriber has them when the heartbeat arrives.
     this.#pulse.showGaps(this.#options.gaps());
     this.#lastTwo = [...this.#lastTwo.slice(-1), this.#pulse.beat(conditionOf(figures))];
     this.#calls = 0;

@@ -138,7 +138,7 @@ export class Rounds {
   forgetExpired(): void {
     const now = performance.now();
     for (const [request, round] of this.#rounds) {
-      // After a long pause of this process, a round that is still under way needs its words, above all its own.
+      // After a long pause of this process, a round that is still in flight needs its messages, above all this node's.
       if (round.onWords !== undefined) continue;
       if (round.keptUntilMs < now) {
         for (const [sender, size] of round.charged) this.#room.give(sender, size);

@@ -171,7 +171,7 @@ describe("the audit of an elliptic signing", () => {
 describe("two nodes of five that give the same wrong P-256 answer", () => {
   const time = new Date().toISOString();
 
-  /** Messages by which n1 and n2 make the honest n3 look guilty. */
+  /** Messages by which n1 and n2 frame the honest n3. */
   async function frame(): Promise<SignedMessage[]> {
     const parties = await Parties.deal(prss);
     const about = { version: 1, key: keyId, epoch: 0, client: "alice" };

@@ -24,7 +24,7 @@
  * Without such approvals the attacker has fewer than k shares of each dealing. The delay does not matter.
  *
  * **Honest reports.** A share that an honest node reports as erased is in no file. A share that it reports as accepted or
- * confirmed survives a power cut. A holder that lacks its share says so. A client's report of a destruction or a revival
+ * confirmed survives a power cut. A holder that lacks its share reports that. A client's report of a destruction or a revival
  * agrees with the honest disks, unless the broker has lied to that client.
  *
  * The fourth invariant, **recovery**, is in `recovery.ts`.

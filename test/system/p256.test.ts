@@ -117,7 +117,7 @@ describe("a P-256 key", function () {
     await client.bus.book.idle();
     const history = liveHistory(await harness.connect("aud"));
     const { findings, codes, summary } = await auditedSource(history, harness.cluster);
-    // A spoiled attempt is reported by itself if the next attempt did not ask the liar.
+    // A spoiled attempt is reported by itself if the next attempt did not ask the misbehaving node.
     const spoiled = findings.filter(({ code }) => code === "AUDIT_SUSPECT_SHARE");
     for (const { text } of spoiled) expect(text).to.match(/at least one of .*n2/);
     expect(codes.filter((code) => code !== "AUDIT_SUSPECT_SHARE")).to.deep.equal([

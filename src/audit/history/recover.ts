@@ -42,7 +42,7 @@ export interface RecoveredKeys {
   readonly warnings: readonly string[];
 }
 
-/** A node beats every second. */
+/** A node sends a heartbeat every second. */
 const listenMs = 1500;
 const publishMs = 15_000;
 const repeat = "Keep all nodes and clients stopped, and repeat this command";

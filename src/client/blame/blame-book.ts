@@ -28,7 +28,7 @@ import { Ledger, ledgerSubjects, readLedger } from "../../evidence/ledger.js";
 export interface Charge {
   readonly node: string;
   readonly verdict: BlameVerdict;
-  /** Set for a suspect whom the messages prove guilty as long as at most this many nodes are hostile. */
+  /** Set if the messages prove that the suspect misbehaved, provided that at most this many nodes are hostile. */
   readonly maxHostile?: number | undefined;
   readonly code: string;
   readonly text: string;
@@ -135,7 +135,7 @@ export class BlameBook {
     }
   }
 
-  /** Whether the node is proven guilty. `tolerated`: the number of hostile nodes against which the proof must hold. */
+  /** Whether the node is proven to have misbehaved. `tolerated`: the number of hostile nodes against which the proof must hold. */
   isCulprit(node: string, tolerated: number = Infinity): boolean {
     const holds = ({ maxHostile = -1 }: Pick<Charge, "maxHostile">): boolean =>
       maxHostile >= tolerated;

@@ -21,7 +21,7 @@ export function disputesOfRefusal(
   return accused.map((other) => nodesOf(record, [party, other]));
 }
 
-/** For shares that make no signature. If they carry the words of their round, the receipts single out who lied. */
+/** For shares that make no signature. If they carry their round messages, the receipts identify the misbehaving nodes. */
 export function disputesOfShares(
   cluster: Cluster,
   { key, record }: Work,
@@ -35,8 +35,10 @@ export function disputesOfShares(
     hash,
     attempt: { request, parties },
   }));
-  const liars = judgeWords(cluster, key, record.dealing.parties, worded);
-  return liars.length > 0 ? liars.map(({ node }) => [node]) : [nodesOf(record, parties)];
+  const misbehaving = judgeWords(cluster, key, record.dealing.parties, worded);
+  return misbehaving.length > 0
+    ? misbehaving.map(({ node }) => [node])
+    : [nodesOf(record, parties)];
 }
 
 export function disputeCharge(

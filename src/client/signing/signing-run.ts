@@ -500,7 +500,7 @@ export class SigningRun {
 
   /**
    * Judges the nodes after the caller has its outcome. A node that is silent in a failed round may be waiting for a peer
-   * that withholds its words, so its silence counts against it only after its refusal is overdue.
+   * that withholds its round messages, so its silence counts against it only after its refusal is overdue.
    */
   async #conclude(quorum: readonly number[] | undefined): Promise<void> {
     const { health, collector, signal } = this.#context;
