@@ -108,7 +108,7 @@ describe("a request to custodians", () => {
     const stranger = await custodianOf("anna", Buffer.alloc(32, 9));
     await failure(answerText(stranger, request, now - 1), "ERR_UNKNOWN_KEY");
     const answer = await answerText(anna, request, now - 1);
-    const changed = answer.replace(/"enc":"./, '"enc":"_');
+    const changed = answer.replace(/(?<="enc":")./, (letter) => (letter === "_" ? "A" : "_"));
     await failure(() => readAnswer(Buffer.from(changed)), "ERR_INVALID_SIGNATURE");
   });
 });
