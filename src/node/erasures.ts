@@ -143,6 +143,7 @@ export class Erasures {
     if (erasure.when === "never") {
       this.#setPending(entry, undefined);
       await state.setDelay(key, proposal);
+      if (this.#hasGivenUp(entry)) await this.#reportMissing(entry);
       return false;
     }
     if (entry.state === "destroyed") await onSuspended(entry);
@@ -150,6 +151,16 @@ export class Erasures {
     else if (erasure.when === "now" || this.#isDue(entry, erasure)) await this.#eraseIfSafe(entry);
     else await this.#keep(entry, erasure);
     return true;
+  }
+
+  /**
+   * Whether THSM_KEY counts on a share that this node erased while a shorter history lacked its dealing. Only the
+   * node's receipt lets the key fall back to the earlier shares, which all nodes keep until this one confirms.
+   */
+  #hasGivenUp({ binding, dealing, said }: KeyEntry): boolean {
+    const { store, active } = this.#options;
+    const isAwaited = dealing.state === "active" && dealing.epoch > 0 && !said.has("confirmed");
+    return isAwaited && !store.has(binding) && !active.has(dealing.hash);
   }
 
   /** Writes to disk what a later, shorter history must not take back. */
@@ -262,8 +273,8 @@ export class Erasures {
 
   async #reportErased(entry: KeyEntry, hasJustErased = false): Promise<void> {
     // A node that rejected the dealing before it held a share owes no receipt.
-    const isOwed =
-      entry.isDead || (entry.said.has("accepted") && (entry.isWithdrawn || hasJustErased));
+    const isGone = entry.isWithdrawn || hasJustErased || this.#hasGivenUp(entry);
+    const isOwed = entry.isDead || (entry.said.has("accepted") && isGone);
     if (isOwed && !entry.said.has("erased")) await this.#voice.say(entry, { type: "erased" });
   }
 

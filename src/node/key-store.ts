@@ -125,9 +125,9 @@ export class KeyStore {
     return this.#present.has(nameOf(share));
   }
 
-  /** As `has`, but the file of a first dealing must also open under this binding. */
+  /** As `has`, but completes an interrupted erasure. The file of a first dealing must also open under this binding. */
   async holds(binding: ShareBinding): Promise<boolean> {
-    if (binding.epoch > 0 || !this.has(binding)) return this.has(binding);
+    if (!this.has(binding)) return false;
     try {
       (await this.load(binding)).fill(0);
       return true;
@@ -136,6 +136,8 @@ export class KeyStore {
       const bytes = await readIfPresent(this.#path(binding));
       // Zeros remain when the node is killed between overwriting and removing a file.
       if (bytes === undefined || bytes.every((byte) => byte === 0)) await this.erase(binding);
+      // The name of a later dealing's file says whose it is, even if the file is damaged.
+      else if (binding.epoch > 0) return true;
       else if (error.code !== "ERR_INVALID_KEY_SHARE") throw error;
       return false;
     }

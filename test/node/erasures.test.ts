@@ -228,6 +228,52 @@ describe("the erasure of a share", () => {
     expect(typesOf(node)).to.deep.equal(["erased"]);
   });
 
+  describe("of a redeal that the store lacked for a while", () => {
+    const parties = ["n1", "n2"] as const;
+    const sharing = { parties, threshold: 2 };
+    const identities = parties.map((node) => keys[node].publicKey.text);
+    const expires = timeFromNow(60_000);
+    const request = { proposal, ...sharing, identities, lost: undefined, expires };
+    const wish = say("alice", "redeal-proposed", request);
+    const numbers = { minimum: 2, verificationKeys: ["AQAB", "AQAB"] };
+    const next = { ...examples["proposed"]?.body, ...terms, ...sharing, ...numbers, epoch: 1 };
+    const dealt = say("alice", "proposed", { ...next, type: "redealt", redeal: wish.hash });
+    const redealt = [
+      ...active,
+      wish,
+      ...["redeal-approved", "redeal-released"].flatMap((type) =>
+        parties.map((node) => say(node, type, { proposal: wish.hash })),
+      ),
+      dealt,
+      ...parties.map((node, i) =>
+        say(node, "redealt-accepted", { party: i + 1, proposal: dealt.hash }),
+      ),
+      say("alice", "redealt-activated", { proposal: dealt.hash }),
+    ];
+    const later = { key, epoch: 1, party: 1, proposal: dealt.hash };
+    const laterPath = (): string => sharePath(dataDir, `${key}-${dealt.hash}`);
+    beforeEach(async () => (await KeyStore.open(dataDir)).save(later, new Uint8Array(100).fill(2)));
+
+    for (const [how, erase] of [
+      ["was completed", () => start(active)],
+      ["was interrupted", () => writeFileSync(laterPath(), Buffer.alloc(150))],
+    ] as const) {
+      it(`is reported once the activation is back, if it ${how}`, async () => {
+        await erase();
+        const node = await start(redealt);
+        expect(node.published).to.have.length(1);
+        expect(node.published[0]).to.include({ type: "redealt-erased", proposal: dealt.hash });
+        expect(node.store.shares).to.deep.equal([{ key, proposal: undefined }]);
+      });
+    }
+
+    it("is not reported because a share that was active is missing at one start", async () => {
+      await start(redealt);
+      rmSync(laterPath());
+      expect(typesOf(await start(redealt))).to.deep.equal([]);
+    });
+  });
+
   it("is not reported while a damaged file remains", async () => {
     writeFileSync(sharePath(dataDir, key), Buffer.alloc(150, 1));
     const node = await start([...active, destroyed]);

@@ -1,9 +1,9 @@
 /**
  * @module The deterministic simulator of the key life cycle. `invariants.ts` and `recovery.ts` say what it checks.
  *
- *     node dist/test/simulator/main.js FIRST [COUNT] [--trace] [--keep-going]
+ *     node dist/test/simulator/main.js FIRST[,FIRST…] [COUNT] [--trace] [--keep-going]
  *
- * It runs COUNT seeds from FIRST on, and prints a `Summary` as JSON. For a seed that violates an invariant, it prints the
+ * It runs COUNT seeds from each FIRST on, and prints a `Summary` as JSON. For a seed that violates an invariant, it prints the
  * shrunk steps to stderr and exits with 1. `--trace` adds every event and log line of those steps.
  */
 import { hash as digestOf } from "node:crypto";
@@ -26,9 +26,10 @@ const { values, positionals } = parseArgs({
   options: { trace: { type: "boolean" }, "keep-going": { type: "boolean" } },
   allowPositionals: true,
 });
-const [first = NaN, count = 1] = positionals.map(Number);
-if (!Number.isSafeInteger(first) || !Number.isSafeInteger(count)) {
-  print("usage: main.js FIRST [COUNT] [--trace] [--keep-going]");
+const firsts = positionals[0]?.split(",").map(Number) ?? [NaN];
+const count = Number(positionals[1] ?? 1);
+if (![...firsts, count].every((one) => Number.isSafeInteger(one))) {
+  print("usage: main.js FIRST[,FIRST…] [COUNT] [--trace] [--keep-going]");
   process.exit(2);
 }
 
@@ -36,7 +37,7 @@ installPlatform();
 // Refusals are exceptions, and their stacks would take much of the time.
 if (values.trace !== true) Error.stackTraceLimit = 0;
 const summary: Summary = { seeds: 0, failed: [], reached: {}, digest: "" };
-for (let seed = first; seed < first + count; seed++) {
+for (const seed of firsts.flatMap((first) => Array.from({ length: count }, (_, i) => first + i))) {
   const { violation, reached, digest } = await simulate(planOf(seed));
   summary.seeds++;
   summary.digest = digestOf("sha256", summary.digest + digest, "hex");

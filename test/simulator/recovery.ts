@@ -1,12 +1,14 @@
 /**
  * @module The fourth invariant, **recovery**. The faults end, and the hostile nodes no longer count. Then each key that
- * nobody has ended with authority signs again, at most after `thsm cluster recover` and `thsm key keep`.
+ * nobody has ended with authority signs again, at most after `thsm cluster recover`, `thsm key keep` and, if its newest
+ * dealing has no quorum without the hostile nodes, `thsm key redeal --lost`.
  * The recovery may instead refuse and ask which history is true, but only if honest nodes have read different ones. Shares of dealings that
  * were never activated are gone, because each of them weakens a later refresh.
  */
 import type { KeyRecord } from "../../src/keys/key-life.js";
-import { holderNames } from "../../src/keys/redeal-life.js";
+import { canReplace, holderNames } from "../../src/keys/redeal-life.js";
 import type { SimulatedClient } from "./client.js";
+import { Dealer } from "./dealer.js";
 import { repair } from "./faults.js";
 import { nameOf } from "./invariants.js";
 import type { Key } from "./ledger.js";
@@ -75,6 +77,7 @@ async function checkSigning(world: World, client: SimulatedClient, key: Key): Pr
     keep(world, client, before);
     await world.run();
   }
+  await replaceHostileHolders(world, client, recordOf());
   const record = recordOf();
   if (key.isEnding) return;
   const holders = record?.state === "active" ? holderNames(record.dealing) : [];
@@ -86,4 +89,24 @@ async function checkSigning(world: World, client: SimulatedClient, key: Key): Pr
     const state = `${record?.state ?? "unknown"} with ${signers.length} honest signers`;
     world.violate("recovery", `${nameOf(key.first)} is ${state} after the faults`);
   }
+}
+
+/** docs/recovery.md, "After a restore that nobody ordered". The command chooses the earlier dealing in the same way. */
+async function replaceHostileHolders(
+  world: World,
+  client: SimulatedClient,
+  record: KeyRecord | undefined,
+): Promise<void> {
+  const hostile = world.hostile.map(({ name }) => name);
+  const base = record?.others.findLast((one) => canReplace(record, one, hostile));
+  if (record?.state !== "active" || base === undefined) return;
+  const parties = world.honest.map(({ name }) => name);
+  const lost = hostile.filter((node) =>
+    [...base.parties, ...record.dealing.parties].includes(node),
+  );
+  const approvers = holderNames(base).filter((node) => parties.includes(node));
+  const move = { parties, threshold: world.setup.threshold, base, lost, approvers };
+  world.command(client, () => new Dealer(world, client, record.keyId).redeal(record, move));
+  await world.run();
+  world.reach("hostile holders replaced");
 }

@@ -33,14 +33,22 @@ const states = [
   "signs after the faults",
 ];
 
+/** Defect → the seeds that found it. */
+const regressions = {
+  "no list showed the share of a second proposal": [321],
+  "a node accepted a share before its directory was synced": [2687],
+  "a recovered history counted on a share that was erased during a rollback": [2739, 4208, 4466],
+  "a key did not sign after a forged restore": [1236, 1894, 2298],
+};
+
 /** It replaces files and clocks for good, so it needs a process of its own. A violation rejects, with its steps. */
-async function simulate(first: number, count: number): Promise<Summary> {
+async function simulate(firsts: readonly number[], count: number): Promise<Summary> {
   // Runs leave much short-lived garbage.
   const flags = ["--min-semi-space-size=32", "--single-threaded-gc"];
   const { stdout } = await promisify(execFile)(process.execPath, [
     ...flags,
     main,
-    `${first}`,
+    firsts.join(),
     `${count}`,
   ]);
   return JSON.parse(stdout) as Summary;
@@ -48,22 +56,20 @@ async function simulate(first: number, count: number): Promise<Summary> {
 
 describe("the simulator of the key life cycle", () => {
   it("finds no violation of an invariant, in runs that reach every state of interest", async () => {
-    const summary = await simulate(1, seeds);
+    const summary = await simulate([1], seeds);
     expect(summary).to.include({ seeds });
     expect(summary.reached).to.include.keys(states);
   }).timeout(seeds * 1000);
 
-  for (const [seed, defect] of [
-    [321, "a share of a second proposal that no list showed"],
-    [2687, "a share that was accepted before its directory was synced"],
-  ] as const) {
-    it(`no longer finds ${defect}`, async () => {
-      expect(await simulate(seed, 1)).to.deep.include({ seeds: 1, failed: [] });
-    });
-  }
+  it("no longer finds the defects that it has found", async () => {
+    const all = Object.values(regressions).flat();
+    const summary = await simulate(all, 1);
+    expect(summary).to.deep.include({ seeds: all.length, failed: [] });
+    expect(summary.reached).to.include.keys("hostile holders replaced");
+  });
 
   it("makes the same run of the same seed", async () => {
-    const [one, again] = await Promise.all([simulate(1, 5), simulate(1, 5)]);
+    const [one, again] = await Promise.all([simulate([1], 5), simulate([1], 5)]);
     expect(one.reached).to.include.keys("generated");
     expect(again).to.deep.equal(one);
   });
