@@ -14,6 +14,7 @@ import { fixedRandom } from "../support/keys.js";
 const { cluster, keys } = memoryCluster();
 const secondMs = 1000;
 const perSecond = 16;
+const timeOf = (ms: number): string => new Date(ms).toISOString();
 const signature = `ed25519 ${"ab".repeat(8)} ${"A".repeat(86)}`;
 
 describe("the look for shares that were used", () => {
@@ -30,7 +31,7 @@ describe("the look for shares that were used", () => {
   let isLagging: (asked: number) => boolean;
 
   beforeEach(() => {
-    [nowMs, looked, count, said, stored] = [0, [], 0, [], new Map()];
+    [nowMs, looked, count, said, stored] = [secondMs, [], 0, [], new Map()];
     isLagging = () => false;
     clock.install();
     // The check samples at random, and one test needs a particular share to be left out.
@@ -57,24 +58,28 @@ describe("the look for shares that were used", () => {
   });
   afterEach(() => check.close());
 
+  /** Of the next share in the node's chain, signed now. */
+  const bodyOf = (node: string, signedMs = nowMs, n = ++count): Answer["body"] =>
+    ({ ...examples["shares"]?.body, node, n, time: timeOf(signedMs) }) as Answer["body"];
+
   /** A share of a node that answers who has the seat now. */
   function useAt(seat: Seat, node: string, afterMs = secondMs): StoredMessage {
-    const body = Object.assign({}, examples["shares"]?.body, { node }) as unknown;
+    const body = bodyOf(node);
     const subject = `thsm.v1.share.${node}.alice.session.${seat.number}`;
-    const message = assembleMessage("THSM_SHARE", subject, Buffer.from(`${++count}`), signature);
-    check.watch({ body: body as Answer["body"], hash: message.hash, message }, message, seat);
+    const message = assembleMessage("THSM_SHARE", subject, Buffer.from(`${count}`), signature);
+    check.watch({ body, hash: message.hash, message }, message, seat);
     nowMs += afterMs;
-    return { ...message, seq: count, time: "" };
+    return { ...message, seq: count, time: body.time };
   }
 
   /** Shares of a node that are used in a second. */
   function use(node: string, many: number): StoredMessage[] {
     const used = Array.from({ length: many }, () => {
-      const body = Object.assign({}, examples["shares"]?.body, { node }) as unknown;
-      const subject = `thsm.v1.share.${node}.alice.session.${++count}`;
+      const body = bodyOf(node);
+      const subject = `thsm.v1.share.${node}.alice.session.${count}`;
       const message = assembleMessage("THSM_SHARE", subject, Buffer.from(subject), signature);
-      check.watch({ body: body as Answer["body"], hash: message.hash, message }, message);
-      return { ...message, seq: count, time: "" };
+      check.watch({ body, hash: message.hash, message }, message);
+      return { ...message, seq: count, time: body.time };
     });
     nowMs += secondMs;
     return used;
@@ -93,6 +98,17 @@ describe("the look for shares that were used", () => {
   const later = async (what: string, come: () => boolean): Promise<void> => {
     for (let i = 0; i < 100 && !come(); i++) await pass(5);
     expect(come(), what).to.equal(true);
+  };
+  /** The stream stores one share of the node in each second. */
+  const serve = async (node: string, seconds: number): Promise<void> => {
+    for (let i = 0; i < seconds; i++) {
+      store(use(node, 1));
+      await pass(0);
+    }
+  };
+  /** The stream stores nothing, and its followers answer reads. */
+  const outage = async (seconds: number): Promise<void> => {
+    for (let i = 0; i < seconds; i++) await pass(1);
   };
   const storeAndLook = async (messages: readonly StoredMessage[]): Promise<void> => {
     store(messages);
@@ -169,6 +185,14 @@ describe("the look for shares that were used", () => {
     expect(take().number).to.equal(0);
   });
 
+  /** An answer in the name of n3 at seat 0. */
+  function answer(by: MemberName, n: number, signedMs = nowMs): Answer {
+    const body = bodyOf("n3", signedMs, n);
+    const subject = `thsm.v1.share.n3.${body.client}.${body.session}.0`;
+    const message = signMessage(keys[by], "THSM_SHARE", subject, body);
+    return { body, hash: message.hash, message };
+  }
+
   for (const [what, signer, n, expected] of [
     [
       "suspects a node whose earlier answer is at the seat, unseen so far",
@@ -180,18 +204,11 @@ describe("the look for shares that were used", () => {
     ["does not take a forged earlier answer at the seat for a withheld share", "n2", 6, []],
   ] as const) {
     it(what, async () => {
-      const answer = (by: MemberName, number: number): Answer => {
-        const body = { ...examples["shares"]?.body, node: "n3", n: number } as Answer["body"];
-        const subject = `thsm.v1.share.n3.${body.client}.${body.session}.0`;
-        const message = signMessage(keys[by], "THSM_SHARE", subject, body);
-        return { body, hash: message.hash, message };
-      };
-      store([{ ...answer(signer, n).message, seq: ++count, time: "" }]);
+      store([{ ...answer(signer, n).message, seq: ++count, time: timeOf(nowMs - secondMs) }]);
       const used = answer("n3", 7);
       check.watch(used, used.message, new Seats().take());
-      nowMs += secondMs;
-      store(use("n3", 1));
-      for (let i = 0; i < 10; i++) await pass(5);
+      count = 10;
+      await serve("n3", 20);
       expect(said).to.deep.equal(expected);
     });
   }
@@ -223,6 +240,93 @@ describe("the look for shares that were used", () => {
     store([missing]);
     await later("the end", () => said.includes("n3 withdrawn not-stored"));
     expect(said).to.deep.equal(["n3 suspect not-stored", "n3 withdrawn not-stored"]);
+  });
+
+  for (const [what, node, seconds] of [
+    ["stores its other shares", "n3", 8],
+    ["stores nothing while others do", "n1", 64],
+  ] as const) {
+    it(`suspects a node that ${what} within ${seconds} s`, async () => {
+      use("n3", 1);
+      await serve(node, seconds - 1);
+      expect(said).to.deep.equal(["n3 suspect not-stored"]);
+    });
+  }
+
+  describe("with an honest node whose share is delayed", () => {
+    const expectFound = async (delayed: readonly StoredMessage[]): Promise<void> => {
+      store(delayed);
+      looked.length = 0;
+      await later("the delayed share", () => areLookedAt(delayed));
+      expect(said).to.deep.equal([]);
+    };
+
+    for (const node of ["n3", "n1"] as const) {
+      it(`does not count a share of ${node} that was stored earlier and used later`, async () => {
+        const body = bodyOf(node);
+        const message = signMessage(keys[node], "THSM_SHARE", `thsm.v1.share.${node}.a.b.0`, body);
+        store([{ ...message, seq: count, time: body.time }]);
+        const delayed = use("n3", 1);
+        check.watch({ body, hash: message.hash, message }, message);
+        for (let i = 0; i < 50; i++) await pass(10);
+        await expectFound(delayed);
+      });
+
+      it(`does not count the outages between newer shares of ${node}`, async () => {
+        const delayed = use("n3", 1);
+        for (const seconds of [6, 30, 30, 12]) {
+          await serve(node, 1);
+          await outage(seconds);
+        }
+        await expectFound(delayed);
+      });
+    }
+
+    it("counts a backlog that is stored at once as one second", async () => {
+      const delayed = use("n3", 1);
+      const backlog = Array.from({ length: 20 }, () => use("n3", 1)).flat();
+      store(backlog.map((one) => Object.assign(one, { time: timeOf(nowMs) })));
+      await outage(45);
+      await expectFound(delayed);
+    });
+
+    it("allows for the node's longer pause between tries after an outage", async () => {
+      const delayed = use("n3", 1);
+      await serve("n3", 1);
+      await outage(19);
+      await serve("n3", 12);
+      await expectFound(delayed);
+    });
+
+    it("does not shorten the wait when the client closes", async () => {
+      const delayed = use("n3", 1);
+      await serve("n3", 1);
+      const settled = check.settle(2 * secondMs);
+      for (let i = 0; i < 8; i++) await pass(0.25);
+      await clock.run(settled);
+      await expectFound(delayed);
+    });
+
+    for (const aheadMs of [0, 8000]) {
+      it(`does not judge behind an earlier answer that was stored late, with the node's clock ${aheadMs} ms ahead`, async () => {
+        const earlier = answer("n3", 1, nowMs + aheadMs);
+        nowMs += secondMs;
+        const used = answer("n3", 2, nowMs + aheadMs);
+        check.watch(used, used.message, new Seats().take());
+        count = 2;
+        // The stream has stored `used`, and then the node's next try of `earlier`.
+        store([{ ...earlier.message, seq: ++count, time: timeOf(nowMs + 500) }]);
+        for (let i = 0; i < 20; i++) {
+          const body = bodyOf("n3", nowMs + aheadMs);
+          const message = signMessage(keys.n3, "THSM_SHARE", `thsm.v1.share.n3.a.b.${i}`, body);
+          check.watch({ body, hash: message.hash, message }, message);
+          store([{ ...message, seq: count, time: timeOf(nowMs) }]);
+          await pass(1);
+        }
+        expect(looked).to.include(used.message.subject);
+        expect(said).to.deep.equal([]);
+      });
+    }
   });
 
   it("does not take a server that lags for a node that sends nothing", async () => {

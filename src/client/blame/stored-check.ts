@@ -14,15 +14,11 @@ import { streamNames } from "../../streams/subjects.js";
 import type { Answer } from "../signing/collector.js";
 import type { Seat } from "../signing/seats.js";
 import type { BlameBook, Charge } from "./blame-book.js";
+import { StoredShares, type UsedShare } from "./stored-shares.js";
 
 /** A share that was used. */
-interface Used {
-  readonly node: string;
-  readonly subject: string;
+interface Used extends UsedShare {
   readonly hash: string;
-  /** Its number in the chain of its node. */
-  readonly n: number;
-  readonly seenMs: number;
   /** Others have been on its subject before, or come there when nobody looks for this one. */
   readonly isAtSeat: boolean;
 }
@@ -31,9 +27,10 @@ interface Used {
 interface Due extends Used {
   lookAtMs: number;
   tries: number;
-  /** Since when it is known that the stream takes newer shares: of this node, and of any. */
+  /** Since when it is known that the stream has stored a newer share. */
   overtakenMs?: number;
-  othersMs?: number;
+  /** When the stream stored the earlier answer of the node that is at its seat. */
+  earlierMs?: number;
   isMissing: boolean;
   /** Its request's, which nobody takes again while it is looked for. */
   readonly seat?: Seat | undefined;
@@ -43,12 +40,8 @@ interface Due extends Used {
 
 const firstLookMs = 1000;
 const sweepMs = 250;
-/** How long a share may come to the stream after a newer one of the same node did. */
-const graceMs = 4000;
-/** The same after newer ones of others: it takes a node half a minute at most to notice that its own link is dead. */
-const linkMs = 60_000;
-/** After an outage a node tries again as long later as that took, at most this. */
-const mostPauseMs = 10_000;
+/** A client that signs little sees too few newer shares. It waits so long after the first, far longer than an outage may last. */
+const quietMs = 300_000;
 /** How long is looked for it. */
 const giveUpMs = 600_000;
 const mostAtOnce = 32;
@@ -81,8 +74,7 @@ export class StoredCheck {
   readonly #spared = new Map<string, Used[]>();
   /** By node: what it was charged with here. */
   readonly #charges = new Map<string, Charge>();
-  /** By node, the newest share that was found on the stream: up to here the stream takes its shares. */
-  readonly #newest = new Map<string, Used>();
+  readonly #stored = new StoredShares();
   /** By subject, the number of what was there when it was looked at last. */
   readonly #before = new Map<string, number>();
   /** Nodes of whom a share is missing that is not looked for any more. */
@@ -106,9 +98,10 @@ export class StoredCheck {
 
   /** A share that was used, the request that it answers, and whose seat it has if not its own subject. */
   watch({ body, hash, message }: Answer, request: SignedMessage, seat?: Seat): void {
-    const { node, rid, key, party, n } = body;
+    const { node, rid, key, party, n, time } = body;
     const { subject } = message;
-    const used = { node, subject, hash, n, seenMs: this.#now(), isAtSeat: seat !== undefined };
+    const times = { signedMs: Date.parse(time), seenMs: this.#now() };
+    const used = { node, subject, hash, n, ...times, isAtSeat: seat !== undefined };
     if (this.#isSpared(used.seenMs)) {
       this.#remember(used);
       return;
@@ -148,21 +141,16 @@ export class StoredCheck {
     return Math.random() * this.#used.before >= looksPerSecond;
   }
 
-  /** Looks at all that is left, for at most so long. */
+  /** Looks once more at all that are not judged yet, for at most so long. A node gets no less time because the client ends. */
   async settle(patienceMs: number): Promise<void> {
-    const untilMs = this.#now() + patienceMs;
-    for (let isFirst = true; this.#open.length > 0; isFirst = false) {
-      const left = untilMs - this.#now();
-      if (left <= 0 || this.#reader.isClosed) return;
-      if (!isFirst) await delay(Math.min(left, sweepMs));
-      for (const due of this.#open) due.lookAtMs = 0;
-      await Promise.race([this.#look(firstLookMs), delay(left, undefined, { ref: false })]);
-    }
-  }
-
-  /** Those that are not judged yet. */
-  get #open(): Due[] {
-    return [...this.#due].filter(({ isMissing }) => !isMissing);
+    const open = [...this.#due].filter(({ isMissing }) => !isMissing);
+    if (open.length === 0 || patienceMs <= 0 || this.#reader.isClosed) return;
+    const lookAtOpen = async (): Promise<void> => {
+      await this.#looking;
+      for (const due of open) due.lookAtMs = 0;
+      await this.#look();
+    };
+    await Promise.race([lookAtOpen(), delay(patienceMs, undefined, { ref: false })]);
   }
 
   close(): void {
@@ -170,25 +158,23 @@ export class StoredCheck {
   }
 
   #sweep(): void {
-    if (this.#due.size > 0) void this.#look(graceMs);
+    if (this.#due.size > 0) void this.#look();
   }
 
-  #look(allowedMs: number): Promise<void> {
-    this.#looking ??= this.#lookAtDue(allowedMs).finally(() => {
+  #look(): Promise<void> {
+    this.#looking ??= this.#lookAtDue().finally(() => {
       this.#looking = undefined;
     });
     return this.#looking;
   }
 
-  async #lookAtDue(allowedMs: number): Promise<void> {
+  async #lookAtDue(): Promise<void> {
     const now = this.#now();
     const due = [...this.#due].filter(({ lookAtMs }) => lookAtMs <= now);
     for (let i = 0; i < due.length; i += mostAtOnce) {
       await Promise.all(due.slice(i, i + mostAtOnce).map((one) => this.#lookFor(one)));
     }
-    await Promise.all(
-      due.filter((one) => this.#due.has(one)).map((one) => this.#judge(one, allowedMs)),
-    );
+    await Promise.all(due.filter((one) => this.#due.has(one)).map((one) => this.#judge(one)));
   }
 
   async #lookFor(due: Due): Promise<void> {
@@ -200,13 +186,17 @@ export class StoredCheck {
       if (entry === undefined) return;
       const wasThere = this.#wasThere(subject, entry.seq);
       if ("message" in entry && entry.message.hash === hash) {
-        this.#found(due);
+        this.#stored.add(due, Date.parse(entry.message.time));
+        this.#end(due);
         return;
       }
       // The next one has come to a seat that was not held for it: nobody can look behind it here.
       const isReserved = !isAtSeat || due.seat !== undefined;
+      if (isAtSeat && "message" in entry && this.#isEarlierAnswer(entry.message, due)) {
+        due.earlierMs = Date.parse(entry.message.time);
+        return;
+      }
       if (wasThere && isReserved) return;
-      if (isAtSeat && "message" in entry && this.#isEarlierAnswer(entry.message, due)) return;
       // Anybody may have put it there: it says nothing about the node. The audit looks behind it.
       if (isReserved) this.#log.warn({ node, subject }, "something hides a share on its stream");
       this.#drop(due);
@@ -238,12 +228,6 @@ export class StoredCheck {
     return wasThere;
   }
 
-  #found(due: Due): void {
-    const { node } = due;
-    if (due.seenMs >= (this.#newest.get(node)?.seenMs ?? 0)) this.#newest.set(node, due);
-    this.#end(due);
-  }
-
   /** Looks for it no more. */
   #drop(due: Due): void {
     if (due.isMissing) this.#owing.add(due.node);
@@ -263,25 +247,27 @@ export class StoredCheck {
     if (this.#due.delete(due)) seat?.leave();
   }
 
-  async #judge(due: Due, allowedMs: number): Promise<void> {
+  async #judge(due: Due): Promise<void> {
     const now = this.#now();
     const ageMs = now - due.seenMs;
     // A stream that takes no shares at all, because it is full or has no leader, is no node's fault.
-    const newer = [...this.#newest.values()].filter(({ seenMs }) => seenMs > due.seenMs);
-    if (newer.length > 0) due.othersMs ??= now;
-    if (newer.some(({ node }) => node === due.node)) due.overtakenMs ??= now;
-    const { overtakenMs = now, othersMs = now } = due;
-    const outageMs = overtakenMs - due.seenMs;
-    const pauseMs = outageMs < graceMs ? 0 : Math.min(mostPauseMs, outageMs);
-    const isOvertaken = now - overtakenMs >= allowedMs + pauseMs;
-    const isTimely = due.tries >= 2 && (isOvertaken || now - othersMs >= linkMs);
-    if (isTimely && !due.isMissing && (await this.#isAbsent(due, newer))) this.#miss(due, ageMs);
+    const newest = this.#stored.newerThan(due).at(-1);
+    if (newest !== undefined && due.tries >= 2 && !due.isMissing) {
+      due.overtakenMs ??= now;
+      const isOverdue = this.#stored.isOverdue(due) || now - due.overtakenMs >= quietMs;
+      if (isOverdue && this.#mayBeHidden(due)) this.#drop(due);
+      else if (isOverdue && (await this.#isAbsent(due, newest))) this.#miss(due, ageMs);
+    }
     if (ageMs > giveUpMs) this.#drop(due);
   }
 
+  /** After an outage a node's tries arrive in any order: an earlier answer that was stored late may be on top of the share. */
+  #mayBeHidden(due: Due): boolean {
+    return due.earlierMs !== undefined && this.#stored.wasSignedBy(due, due.earlierMs);
+  }
+
   /** Whether all servers that may answer have newer shares, and none has this one. */
-  async #isAbsent({ subject }: Due, [newer]: readonly Used[]): Promise<boolean> {
-    if (newer === undefined) return false;
+  async #isAbsent({ subject }: Due, newer: UsedShare): Promise<boolean> {
     // What was there before is an answer to who had the seat then.
     const wanted = [subject, newer.subject].map((one) => this.#before.get(one) ?? 0);
     const lastOn = async (one: string): Promise<number> =>

@@ -1,0 +1,83 @@
+/**
+ * @module What the shares that were found on the stream say about one that was not. Elapsed time says little: followers
+ * answer reads while the stream has no leader, or the node no link. So the seconds in which newer shares were stored count.
+ */
+
+/** A share that the client used. */
+export interface UsedShare {
+  readonly node: string;
+  readonly subject: string;
+  /** Its number in the chain of its node. */
+  readonly n: number;
+  /** By the node's clock. */
+  readonly signedMs: number;
+  /** When it was used, by the client's clock. */
+  readonly seenMs: number;
+}
+
+interface StoredShare extends UsedShare {
+  /** By the clock of the stream's leader. */
+  readonly storedMs: number;
+}
+
+const secondMs = 1000;
+/** A node repeats a share at least every 1.5 s, so it has tried twice while its newer ones were stored in so many seconds. */
+const ownSeconds = 5;
+/** After an outage a node pauses between tries for as long as the outage took, at most for so many seconds. */
+const mostPauseSeconds = 10;
+/** The same for shares of any node: a node takes at most half a minute to notice that its own link is dead. */
+const anySeconds = 55;
+/** Seconds that are remembered of each node. */
+const mostSeconds = 64;
+
+export class StoredShares {
+  /** Node → second → its newest share that was stored in that second. */
+  readonly #byNode = new Map<string, Map<number, StoredShare>>();
+
+  add({ node, subject, n, signedMs, seenMs }: UsedShare, storedMs: number): void {
+    const share = { node, subject, n, signedMs, seenMs, storedMs };
+    const seconds = this.#byNode.get(share.node) ?? new Map<number, StoredShare>();
+    this.#byNode.set(share.node, seconds);
+    const second = secondOf(share.storedMs);
+    if (share.n >= (seconds.get(second)?.n ?? 0)) seconds.set(second, share);
+    const [oldest = second] = seconds.keys();
+    if (seconds.size > mostSeconds) seconds.delete(oldest);
+  }
+
+  /** In the order of storage. The client may use shares in another order than their nodes published them. */
+  newerThan({ node, n, seenMs }: UsedShare): StoredShare[] {
+    return [...this.#byNode.values()]
+      .flatMap((seconds) => Array.from(seconds.values()))
+      .filter((one) =>
+        one.node === node ? one.n > n : Math.min(one.seenMs, one.storedMs) > seenMs,
+      )
+      .toSorted((a, b) => a.storedMs - b.storedMs);
+  }
+
+  /** Whether the stream has worked for so long that an honest node would have stored the share. */
+  isOverdue(share: UsedShare): boolean {
+    const newer = this.newerThan(share);
+    if (secondsOf(newer).length >= anySeconds) return true;
+    const own = secondsOf(newer.filter(({ node }) => node === share.node));
+    const [first, enough, last] = [own[0], own[ownSeconds - 1], own.at(-1)];
+    if (first === undefined || enough === undefined || last === undefined) return false;
+    const idleSeconds = enough - Math.min(first, secondOf(share.seenMs) + 1) - (ownSeconds - 1);
+    return last >= enough + Math.min(mostPauseSeconds, idleSeconds);
+  }
+
+  /** Whether the share was already signed at a time of the stream's clock. */
+  wasSignedBy({ node, signedMs }: UsedShare, streamMs: number): boolean {
+    // A share that seems to be stored before it was signed shows how far the node's clock is ahead.
+    const found = [...(this.#byNode.get(node)?.values() ?? [])];
+    const aheadMs = Math.max(0, ...found.map((one) => one.signedMs - one.storedMs));
+    return signedMs - aheadMs <= streamMs;
+  }
+}
+
+function secondOf(ms: number): number {
+  return Math.floor(ms / secondMs);
+}
+
+function secondsOf(shares: readonly StoredShare[]): number[] {
+  return [...new Set(shares.map(({ storedMs }) => secondOf(storedMs)))];
+}
