@@ -255,6 +255,26 @@ describe("hostile nodes among five", function () {
     expect(reported()).to.deep.equal(["n1 silent"]);
   });
 
+  it("are not called silent for the time of an outage", async () => {
+    await start("RSA");
+    for (let i = 0; i < 8; i++) await sign();
+    // The node's consumer has no leader, for a moment before the outage and for 12 s after it.
+    nodes.hostile.set("n1", () => ({ answers: () => [] }));
+    const signFor = async (seconds: number): Promise<void> => {
+      for (const untilMs = Date.now() + seconds * 1000; Date.now() < untilMs;) {
+        prefer(["n1"]);
+        await sign();
+        await clock.advance(1000);
+      }
+    };
+    await signFor(3);
+    nodes.outageUntilMs = Date.now() + 12_000;
+    await signFor(24);
+    expect(reported()).to.deep.equal([]);
+    await signFor(20);
+    expect(reported()).to.deep.equal(["n1 silent"]);
+  });
+
   it("are reported when they spoil only those P-256 attempts that ask three nodes", async () => {
     await start("P-256");
     nodes.hostile.set("n2", (_, { parties }) =>

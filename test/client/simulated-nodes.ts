@@ -82,7 +82,7 @@ export class SimulatedNodes {
   readonly hostile: Map<string, Hostility> = new Map();
   readonly charges: Charge[] = [];
   readonly health: NodeHealth;
-  /** Until then no request reaches a node. */
+  /** Until then no request is stored or reaches a node. */
   outageUntilMs = 0;
   readonly #key: ThresholdKey;
   readonly #signers: readonly Signer[];
@@ -158,7 +158,8 @@ export class SimulatedNodes {
         requests.push(request);
         const hash = toHex(randomBytes(32));
         for (const party of request.parties) void this.#serve(party, request, hash, encoded);
-        return { message: { hash }, stored: Promise.resolve() };
+        const outageMs = this.outageUntilMs - Date.now();
+        return { message: { hash }, stored: outageMs > 0 ? delay(outageMs) : Promise.resolve() };
       },
     } as unknown as RunContext);
     const [signature = new Uint8Array()] = (await run.run()).signatures;

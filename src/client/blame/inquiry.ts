@@ -62,6 +62,8 @@ class Inquiry {
   readonly #trouble: Trouble;
   readonly #context: InquiryContext;
   #explainRequest: SignedMessage | undefined;
+  /** The stream stored that request so late that an honest node may have had no time to answer. */
+  #isAskedLate = false;
   readonly #explanations = new Map<number, Answer>();
   /** Answers that came when the signatures were there already. */
   readonly #late: Answer[] = [];
@@ -113,7 +115,7 @@ class Inquiry {
       for (const party of others) isClear = (await this.#tryProve(party)) || isClear;
     }
     // When nobody explained anything, the streams may stand still: it says nothing of those in doubt.
-    if (this.#explanations.size === 0) return;
+    if (this.#explanations.size === 0 || this.#isAskedLate) return;
     const silent = unclear.filter((party) => !this.#explanations.has(party));
     for (const party of silent) this.#suspect(party);
     if (isClear || silent.length > 0 || key.provesByOthers !== false) return;
@@ -201,6 +203,7 @@ class Inquiry {
       this.#explainRequest = message;
       collector.expect(message, rid, take);
       await stored;
+      this.#isAskedLate = untilMs - Date.now() < explainMs / 2;
       let searchAtMs = Date.now() + searchMs;
       while (this.#explanations.size < parties.length && Date.now() < untilMs && !signal.aborted) {
         await delay(tickMs);

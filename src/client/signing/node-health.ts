@@ -32,6 +32,8 @@ const missesToTell = 3;
  * and the node's next question to it take up to 15 s, in which others are served.
  */
 const silenceToTellMs = 20_000;
+/** A request that takes so long to be stored has met an outage. */
+const outageMs = 3000;
 const firstRestMs = 1000;
 const mostRestMs = 60_000;
 /** Until it is told of, a silent node is tried so often at least. */
@@ -215,6 +217,12 @@ export class NodeHealth {
   /** An answer that became part of a signature took so long. Only such answers set the patience. */
   contributed(elapsedMs: number): void {
     this.#patience.learn(elapsedMs);
+  }
+
+  /** A request took so long to be stored, or to fail. After an outage each node needs its time anew to find its consumer. */
+  stored(elapsedMs: number): void {
+    if (elapsedMs < outageMs) return;
+    for (const state of this.#states.values()) state.silentSinceMs = this.#now();
   }
 
   /** The node has not answered yet, so it takes at least this long. */

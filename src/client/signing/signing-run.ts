@@ -247,6 +247,7 @@ export class SigningRun {
     } catch (error) {
       this.#failBy(error);
     }
+    this.#context.health.stored(Date.now() - attempt.atMs);
   }
 
   /** What is to be signed, as every request of the run says it. */
