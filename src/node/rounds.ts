@@ -22,6 +22,8 @@ const parts = 3;
 const maxBytes = 32 << 20;
 /** How long words are kept at most, for requests that have not come yet and for whoever still asks. */
 const keptMs = 30_000;
+/** After a node was late, the same nodes wait so many times as long as it took. */
+const lateFactor = 3;
 /** Per round and asker, so that one node cannot use up the questions of the others. */
 const mostQuestions = 10;
 
@@ -71,6 +73,8 @@ export class Rounds {
   readonly #rounds = new Map<string, RoundState>();
   readonly #room = new FairRoom(maxBytes);
   readonly #patience = new Patience();
+  /** The newest round that failed because a node was late: its nodes, and how long that node took. */
+  #late = { nodes: "", tookMs: 0, untilMs: 0 };
 
   constructor(options: RoundsOptions) {
     this.#options = options;
@@ -117,7 +121,7 @@ export class Rounds {
       return one?.body.words.length === words.length ? one : undefined;
     };
     const said = (): SignedWords[] => [...nodes.values()].flatMap((name) => wordsOf(name) ?? []);
-    const waitMs = Math.min(this.#patience.ms, waitLimitMs(leftMs), leftMs);
+    const waitMs = Math.min(this.waitMs(nodes.values(), leftMs), leftMs);
     tell("say");
     for (let part = 1; said().length < nodes.size; part++) {
       if (part > 1 && said().length >= enough) break;
@@ -132,6 +136,17 @@ export class Rounds {
     // All have begun to wait, so their questions end soon: a busy node would hold tens of megabytes for nobody.
     if (said().length === nodes.size) round.keptUntilMs = performance.now() + mostPatienceMs;
     return [...nodes.values()].map(wordsOf);
+  }
+
+  /**
+   * How long a round waits for these nodes. A client asks the same nodes again only if it has no others, and only a few
+   * times. The patience rises too slowly for that when a machine gets busy.
+   */
+  waitMs(nodes: Iterable<string>, leftMs: number): number {
+    const late = this.#late;
+    const isAgain = performance.now() < late.untilMs && late.nodes === [...nodes].join();
+    const wantedMs = Math.max(this.#patience.ms, isAgain ? lateFactor * late.tookMs : 0);
+    return Math.min(wantedMs, waitLimitMs(leftMs));
   }
 
   /** To be called now and then. */
@@ -190,7 +205,12 @@ export class Rounds {
     if (isEarly) round.charged.set(sender, sizeOf(message));
     round.words.set(body.node, words);
     // Who comes too late shows how long to wait the next time.
-    if (round.isFailed) this.#patience.learn(performance.now() - (round.openedMs ?? 0));
+    if (round.isFailed) {
+      const now = performance.now();
+      const tookMs = now - (round.openedMs ?? 0);
+      this.#patience.learn(tookMs);
+      this.#late = { nodes: [...(parties ?? [])].join(), tookMs, untilMs: now + keptMs };
+    }
     round.onWords?.();
   }
 

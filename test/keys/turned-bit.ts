@@ -10,9 +10,8 @@ import { P256Signer } from "../../src/scheme/p256-signer.js";
 import { P256Key, prss } from "../../src/scheme/prss.js";
 import { loadCurve } from "../../src/scheme/sodium.js";
 import { frostGroupOf } from "../scheme/frost-group.js";
-
-// Loading it during the first round could take longer than the other nodes wait.
-await loadCurve();
+// oxlint-disable-next-line import/no-unassigned-import -- it changes the node
+import "./patient-rounds.js";
 
 /** Both kinds of shares: five bytes of magic, the party, and the number first. */
 const head = 6;

@@ -144,6 +144,23 @@ describe("a round", function () {
     ).to.equal(true);
   });
 
+  test("waits longer when the same nodes are asked again after one of them was late", async () => {
+    // One late round does not move the patience that so many quick ones have set.
+    for (let i = 0; i < 64; i++) await all(anyRequest());
+    const withLateNode = async (): Promise<string[]> => {
+      const request = anyRequest();
+      const late = new Promise((resolve) => {
+        setTimeout(resolve, 1500);
+      }).then(() => bus.exchange("n3", request));
+      const ended = [bus.exchange("n1", request), bus.exchange("n2", request), late];
+      const outcomes = await Promise.allSettled(ended);
+      await nextTurn();
+      return outcomes.map(({ status }) => status);
+    };
+    expect(await withLateNode()).to.deep.equal(["rejected", "rejected", "fulfilled"]);
+    expect(await withLateNode()).to.deep.equal(["fulfilled", "fulfilled", "fulfilled"]);
+  });
+
   test("ends when a node says nothing, and names it", async () => {
     const request = anyRequest();
     const ended = ["n1", "n2"].map((node) => rejection(bus.exchange(node, request), RoundError));

@@ -32,6 +32,7 @@ import { SchemeClient } from "../keys/scheme-client.js";
 
 const digestOf = (text: string): string => createHash("sha256").update(text).digest("hex");
 const shared = { threshold: 3, minimum: 3 };
+const unchanged = { change: "" };
 const kinds = [
   { scheme: frost, policy: ["eddsa", "sha512"], encoding: "eddsa", hash: undefined },
   { scheme: prss, policy: ["ecdsa", "sha256"], encoding: "ecdsa", hash: "sha256" },
@@ -54,8 +55,14 @@ describe("nonces of elliptic keys", function () {
     await writeFile(own, text.replace(`"data-${name}"`, `"data-${name}${copy}"`));
     return own;
   }
-  /** `change` is a module that makes it another one. */
-  async function run(name: string, { config = "", change = "" } = {}): Promise<void> {
+  /**
+   * `change` is a module that makes it another one. A client repeats a round that has timed out, and `asker` does not, so
+   * by default no round times out.
+   */
+  async function run(
+    name: string,
+    { config = "", change = "patient-rounds.js" } = {},
+  ): Promise<void> {
     const own = config || (await configure(name));
     const node =
       change === ""
@@ -90,7 +97,7 @@ describe("nonces of elliptic keys", function () {
     const port = new URL(harness.server.url).port;
     const behind = members.replaceAll(`:${port}`, `:${proxy.port}`);
     await writeFile(join(harness.dir, "behind.toml"), behind);
-    await runAll();
+    await Promise.all(nodeNames.map((name) => run(name, unchanged)));
     for (const { scheme, policy } of kinds) {
       const client = await SchemeClient.open(harness, scheme);
       const [encoding, hash] = policy;
@@ -101,7 +108,7 @@ describe("nonces of elliptic keys", function () {
     await stopAll();
     await copyAll(".", "before");
   });
-  // Each test misleads or damages nodes. New nodes also give each other their full first patience in a round.
+  // Each test misleads or damages nodes.
   beforeEach(async () => {
     proxy.tap = watch.see;
     proxy.lie = undefined;
@@ -133,9 +140,11 @@ describe("nonces of elliptic keys", function () {
       return kind === undefined ? [] : [requestFor(kind, changes)];
     });
   }
-  async function answersTo(request: SignRequest): Promise<ShareMessage[]> {
-    await asker.send(request);
-    const answers = nodeNames.map((node) =>
+  async function answersTo(
+    request: SignRequest,
+    of: readonly string[] = nodeNames,
+  ): Promise<ShareMessage[]> {
+    const answers = of.map((node) =>
       eventually(`the answer of ${node}`, () =>
         asker.answerOf(node, request).catch(() => undefined),
       ),
@@ -144,6 +153,7 @@ describe("nonces of elliptic keys", function () {
   }
   /** Each node's shares. */
   async function ask(request: SignRequest): Promise<string[][]> {
+    await asker.send(request);
     return (await answersTo(request)).map(({ kind, reason, shares = [] }) => {
       expect(kind, reason).to.equal("shares");
       return [...shares];
@@ -231,10 +241,12 @@ describe("nonces of elliptic keys", function () {
       const codes: (string | undefined)[] = [];
       for (let i = 0; i < 4; i++) {
         const request = requestFor(kind);
+        await asker.send(request);
+        const [third] = await answersTo(request, ["n3"]);
+        codes.push(third?.code);
+        if (third?.kind !== "shares") continue;
         const answers = await answersTo(request);
-        codes.push(answers[2]?.code);
-        if (answers[2]?.kind !== "shares") continue;
-        const attempt = { request: answers[2].request, parties: request.parties };
+        const attempt = { request: third.request, parties: request.parties };
         const shares = answers.map(({ party, shares: [share = ""] = [] }) =>
           key.parseShare(party, fromBase64url(share, "share"), attempt),
         );
@@ -245,17 +257,22 @@ describe("nonces of elliptic keys", function () {
       expect(codes).to.deep.equal([undefined, undefined, damaged, damaged]);
     }
     expect(nodes.get("n3")?.output()).to.contain('"stopped"');
+    // The others still wait for n3, and would do so before they stop.
+    await Promise.all(["n1", "n2"].map(async (name) => await nodes.get(name)?.kill()));
   });
 
   it("serve once when a node runs twice, and the broker asks both", async () => {
-    await Promise.all([run("n1"), run("n3")]);
+    await Promise.all([run("n1", unchanged), run("n3", unchanged)]);
     await cp(harness.dataDir("n2"), `${harness.dataDir("n2")}-copy`, { recursive: true });
     // The second one would see the first one's words, and not start.
     proxy.lie = (packet) => (packet.subject === "thsm.v1.audit.node.n2" ? [] : [packet]);
     // One after the other, and before either starts: the copy's is made by way of the other's file.
     const copy = await configure("n2", "-copy");
     const config = await configure("n2");
-    await Promise.all([run("n2", { config }), run("n2-copy", { config: copy })]);
+    await Promise.all([
+      run("n2", { ...unchanged, config }),
+      run("n2-copy", { ...unchanged, config: copy }),
+    ]);
     proxy.lie = undefined;
     const inboxes = new Map<Link, string>();
     const answers = new Map<Link, number>();
