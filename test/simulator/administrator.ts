@@ -1,19 +1,46 @@
 /** @module What a node's administrator does on its console. The ledger learns of each action, because it authorises something. */
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { Command } from "commander";
+import { addConsoleCommands } from "../../src/cli/node-console.js";
+import { describeError, HsmError } from "../../src/errors.js";
+import { approvalFingerprint } from "../../src/identity/console.js";
 import { ErasureConsole, type KeptShare } from "../../src/identity/erasure-console.js";
-import { isMissing, writeSecretFile } from "../../src/identity/secret-file.js";
+import { isMissing } from "../../src/identity/secret-file.js";
 import { acceptHistory } from "../../src/node/history-guard.js";
 import type { SimulatedNode } from "./node.js";
 import type { World } from "./world.js";
 
-/** `thsm node approve`, for exactly this request. */
-export async function approve(world: World, name: string, wish: string): Promise<void> {
+/**
+ * Runs the real `thsm node approve`, to approve exactly this request. The administrator types the requester's
+ * fingerprint. If the command refuses that, they copy the hash from the requester's screen.
+ */
+export function approve(world: World, name: string, wish: string): void {
   world.ledger.of(name).approved.add(wish);
-  const verdict = join(world.node(name).dataDir, "console", wish);
-  await writeSecretFile(verdict, "approve\n").catch((error: unknown) => {
-    // A power cut has removed the draft.
-    if (!isMissing(error)) throw error;
-  });
+  const run = (...flags: string[]): Promise<void> => runApprove(world.node(name), flags);
+  run("--fingerprint", approvalFingerprint([wish]))
+    .catch((error: unknown) => {
+      if (!(error instanceof HsmError)) throw error;
+      return run("--yes", wish);
+    })
+    .catch((error: unknown) => {
+      world.trace?.(`    ${name}: thsm node approve: ${describeError(error)}`);
+      // A power cut may remove the draft of the verdict.
+      if (!(error instanceof HsmError || isMissing(error))) {
+        world.violate("defect", describeError(error));
+      }
+    });
+}
+
+async function runApprove({ dataDir }: SimulatedNode, flags: readonly string[]): Promise<void> {
+  const config = join(dataDir, "node.toml");
+  await writeFile(config, `dataDir = "${dataDir}"\n`);
+  const program = new Command().option("--config <file>").option("--quiet");
+  addConsoleCommands(program.command("node"), program);
+  const words = ["--quiet", "--config", config, "node", "approve", ...flags];
+  await program.parseAsync(words, { from: "user" });
+  // A quiet command would print its result when this process fails.
+  process.removeAllListeners("exit");
 }
 
 /** `thsm node erase` or `thsm node keep`. */

@@ -58,14 +58,13 @@ export const attacks: Actions = {
       const client = pickIdentity(world, dice);
       const twin = record.redeals.findLast(({ end }) => end === undefined)?.wish;
       const request = wishFor(world, dice, record.dealing.hash, twin ?? record.dealing);
-      const proposal = asClient(world, client, record.keyId, request);
-      for (const { name: node } of world.hostile) {
-        asNode(world, node, record.keyId, { type: "redeal-approved", proposal });
-        asNode(world, node, record.keyId, { type: "redeal-released", proposal });
-      }
+      const proposal = requestRedeal(world, client, record.keyId, request);
+      if (world.setup.isBobStolen) copyNextRequest(world, dice);
       await world.run(2);
+      // The nodes show the request on their consoles.
+      await world.tick(1000);
       const careless = dice.some(world.honest, dice.below(world.setup.threshold));
-      for (const node of careless) await approve(world, node.name, proposal);
+      for (const node of careless) approve(world, node.name, proposal);
       for (let second = 0; second < 3; second++) {
         await world.tick(1000);
         await world.run(2);
@@ -133,6 +132,35 @@ export const attacks: Actions = {
   },
 };
 
+/** The hostile nodes approve it at once. Returns its hash. */
+function requestRedeal(world: World, client: string, key: string, request: object): string {
+  const proposal = asClient(world, client, key, request);
+  for (const { name: node } of world.hostile) {
+    asNode(world, node, key, { type: "redeal-approved", proposal });
+    asNode(world, node, key, { type: "redeal-released", proposal });
+  }
+  return proposal;
+}
+
+/** Repeats bob's next request with the attacker's one-time key, so that the consoles show both alike. */
+function copyNextRequest(world: World, dice: Dice): void {
+  world.eavesdropper = (body) => {
+    const { type, client, key, sealingKey } = body;
+    if (type !== "redeal-proposed" || client !== "bob") return;
+    if (world.ledger.attackerKeys.has(sealingKey)) return;
+    world.eavesdropper = undefined;
+    const copy = { ...body, sealingKey: attackerKey(world, dice) };
+    world.broker.send(() => requestRedeal(world, client, key, copy));
+    world.reach("redeal request copied");
+  };
+}
+
+function attackerKey({ ledger }: World, dice: Dice): string {
+  const sealingKey = dice.bytes(32).toString("base64url");
+  ledger.attackerKeys.add(sealingKey);
+  return sealingKey;
+}
+
 const accomplices = custodiansOf("eve", "oscar");
 
 /** Overwrites a `ready` event of a key that bob has generated. Returns the backup's hash. */
@@ -194,8 +222,7 @@ function wishFor(
   proposal: string,
   { parties, threshold }: { parties: readonly string[]; threshold: number },
 ): object {
-  const sealingKey = dice.bytes(32).toString("base64url");
-  world.ledger.attackerKeys.add(sealingKey);
+  const sealingKey = attackerKey(world, dice);
   const identities = parties.map((node) => identityOf(node).publicKey.text);
   const expires = world.clock.time(dealLifetimeMs);
   const terms = { threshold, parties, identities, reason: "simulated", sealingKey, expires };

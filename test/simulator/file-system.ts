@@ -38,10 +38,7 @@ export function fileSystem(diskOf: (machine: string) => Disk): Record<string, un
     },
     readFile(full: string, encoding?: BufferEncoding) {
       const at = locate(full);
-      return at.read(() => {
-        const { bytes } = at.inode();
-        return encoding === undefined ? Buffer.from(bytes) : bytes.toString(encoding);
-      });
+      return at.read(() => copyOf(at.inode().bytes, encoding));
     },
     // As on ext4, the data reaches the disk before a later rename does.
     writeFile(full: string, data: string) {
@@ -109,7 +106,7 @@ async function open(at: Place, flags: string | number) {
     });
   return {
     stat: () => at.read(() => statsOf(inode?.bytes ?? empty)),
-    readFile: () => at.read(() => Buffer.from(inode?.bytes ?? empty)),
+    readFile: (encoding?: BufferEncoding) => at.read(() => copyOf(inode?.bytes ?? empty, encoding)),
     read: (into: Buffer, offset: number, length: number, position: number) =>
       at.read(() => inode?.bytes.copy(into, offset, position, position + length)),
     writeFile: append,
@@ -128,6 +125,10 @@ async function open(at: Place, flags: string | number) {
     chown: () => Promise.resolve(),
     close: () => Promise.resolve(),
   };
+}
+
+function copyOf(bytes: Buffer, encoding?: BufferEncoding): Buffer | string {
+  return encoding === undefined ? Buffer.from(bytes) : bytes.toString(encoding);
 }
 
 function statsOf({ length }: Buffer): object {

@@ -22,7 +22,7 @@ export async function checkRecovery(world: World): Promise<void> {
     node.trap = undefined;
     node.disk.disarm();
   }
-  broker.beforeStoring = undefined;
+  broker.beforeStoring = world.eavesdropper = undefined;
   repair(world, world.entropy);
   await world.run();
   const isRecovered = !broker.hasLostEvents || (await recoverStore(world, world.entropy));

@@ -23,6 +23,7 @@ const states = [
   "two histories",
   "history accepted",
   "a node refuses the history",
+  "redeal request copied",
   "withheld events stored late",
   "kill at a write",
   "power cut at a write",

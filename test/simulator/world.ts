@@ -9,7 +9,7 @@ import { Dice } from "./dice.js";
 import type { Disk } from "./disk.js";
 import { Invariants } from "./invariants.js";
 import { Ledger } from "./ledger.js";
-import { bodyOf, clusterOf } from "./members.js";
+import { bodyOf, clusterOf, type Body } from "./members.js";
 import { SimulatedNode } from "./node.js";
 import type { Invariant, Surroundings } from "./surroundings.js";
 
@@ -49,6 +49,8 @@ export class World implements Surroundings {
   /** Each step has its own, so that removing a step changes little of the others. */
   entropy: Dice = new Dice(0);
   violation: Violation | undefined;
+  /** The attacker, if it waits for an event. */
+  eavesdropper: ((body: Body) => void) | undefined;
   readonly trace: ((line: string) => void) | undefined;
 
   constructor(setup: Setup, trace?: (line: string) => void) {
@@ -142,6 +144,7 @@ export class World implements Surroundings {
       `    ${body.node ?? body.client} signs ${body.type} ${about} = ${message.hash.slice(0, 6)} ${body.reason ?? ""}`,
     );
     this.ledger.signed(message);
+    this.eavesdropper?.(body);
     const node = this.honest.find(({ name }) => name === body.node);
     if (node !== undefined) this.invariants.onReport(node, body);
   }
