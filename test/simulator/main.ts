@@ -1,63 +1,14 @@
 /**
  * @module The deterministic simulator of the key life cycle. `invariants.ts` and `recovery.ts` say what it checks.
  *
- *     node dist/test/simulator/main.js FIRST[,FIRST…] [COUNT] [--trace] [--keep-going]
+ *     node dist/test/simulator/main.js FIRST [COUNT] [--also SEED,…] [--trace] [--keep-going]
  *
- * It runs COUNT seeds from each FIRST on, and prints a `Summary` as JSON. For a seed that violates an invariant, it prints the
- * shrunk steps to stderr and exits with 1. `--trace` adds every event and log line of those steps.
+ * It runs COUNT seeds from FIRST on, then those of `--also`, and prints a `Summary` as JSON.
+ * For a seed that violates an invariant, it prints the shrunk steps to stderr and exits with 1.
+ * `--trace` adds every event and log line of those steps.
  */
-import { hash as digestOf } from "node:crypto";
-import { parseArgs } from "node:util";
-import { planOf } from "./plan.js";
-import { installPlatform } from "./platform.js";
-import { shrink, simulate } from "./simulate.js";
-import type { Violation } from "./world.js";
+import { register } from "node:module";
 
-export interface Summary {
-  seeds: number;
-  readonly failed: number[];
-  /** State → how many runs reached it. */
-  readonly reached: Record<string, number>;
-  /** Equal for equal runs. */
-  digest: string;
-}
-
-const { values, positionals } = parseArgs({
-  options: { trace: { type: "boolean" }, "keep-going": { type: "boolean" } },
-  allowPositionals: true,
-});
-const firsts = positionals[0]?.split(",").map(Number) ?? [NaN];
-const count = Number(positionals[1] ?? 1);
-if (![...firsts, count].every((one) => Number.isSafeInteger(one))) {
-  print("usage: main.js FIRST[,FIRST…] [COUNT] [--trace] [--keep-going]");
-  process.exit(2);
-}
-
-installPlatform();
-// Refusals are exceptions, and their stacks would take much of the time.
-if (values.trace !== true) Error.stackTraceLimit = 0;
-const summary: Summary = { seeds: 0, failed: [], reached: {}, digest: "" };
-for (const seed of firsts.flatMap((first) => Array.from({ length: count }, (_, i) => first + i))) {
-  const { violation, reached, digest } = await simulate(planOf(seed));
-  summary.seeds++;
-  summary.digest = digestOf("sha256", summary.digest + digest, "hex");
-  for (const state of reached) summary.reached[state] = (summary.reached[state] ?? 0) + 1;
-  if (violation === undefined) continue;
-  summary.failed.push(seed);
-  await report(seed, violation);
-  if (values["keep-going"] !== true) break;
-}
-process.stdout.write(`${JSON.stringify(summary)}\n`);
-process.exitCode = summary.failed.length > 0 ? 1 : 0;
-
-async function report(seed: number, found: Violation): Promise<void> {
-  const plan = await shrink(planOf(seed), found);
-  const { violation = found, story } = await simulate(plan, values.trace ? print : undefined);
-  print(`Seed ${seed} violates "${violation.invariant}": ${violation.text}`);
-  print(`  ${JSON.stringify(plan.setup)}`);
-  for (const [index, line] of story.entries()) print(`  ${index + 1}. ${line}`);
-}
-
-function print(line: string): void {
-  process.stderr.write(`${line}\n`);
-}
+// The hook must be in place before any module of the product loads.
+register("./memo.js", import.meta.url);
+await import("./seeds.js");

@@ -5,6 +5,7 @@ import { IdentityKey } from "../../src/identity/identity-key.js";
 import { signMessage, type SignedMessage } from "../../src/streams/envelope.js";
 import { formatVersion } from "../../src/streams/fields.js";
 import { formatSubject, streamNames } from "../../src/streams/subjects.js";
+import { memoized } from "./memo.js";
 
 export const token = "zones";
 /** alice and bob run honest software. The attacker owns mallory, who starts outside the token. */
@@ -77,11 +78,8 @@ export interface Body {
   readonly restores?: string;
 }
 
-const bodies = new WeakMap<Uint8Array, Body>();
-
 /** Reads a message without any code of the product. */
-export function bodyOf({ payload }: Pick<SignedMessage, "payload">): Body {
-  const body = bodies.get(payload) ?? (JSON.parse(Buffer.from(payload).toString()) as Body);
-  bodies.set(payload, body);
-  return body;
-}
+export const bodyOf: (message: Pick<SignedMessage, "payload">) => Body = memoized(
+  ({ payload }) => JSON.parse(Buffer.from(payload).toString()) as Body,
+  ({ payload }) => payload,
+);

@@ -31,7 +31,6 @@ import {
 import { StreamFollower } from "../../src/streams/follow.js";
 import { allKeys, formatSubject, streamNames } from "../../src/streams/subjects.js";
 import { administrator, Disk, type Interruption } from "./disk.js";
-import { readAs } from "./event-cache.js";
 import { dataDirOf } from "./file-system.js";
 import { Link } from "./link.js";
 import { bodyOf, identityOf } from "./members.js";
@@ -176,7 +175,7 @@ export class SimulatedNode {
     const apply = (message: StoredMessage): void => {
       this.#world.onRead(node, message);
       keyLog.add(cluster, message);
-      readAs(node, () => directory.apply(message));
+      directory.apply(message);
     };
     const stream = streamNames.keys;
     const follower = new StreamFollower({

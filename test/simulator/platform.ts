@@ -2,7 +2,7 @@
  * @module Replaces every source of nondeterminism in this process: files, time and randomness. It also replaces
  * signatures, HKDF and HPKE, which are slow, and of which HPKE runs on other threads. That is sound because the simulated
  * attacker signs only with identities that it owns, and opens only what is sealed to its own keys.
- * Nothing undoes this, so only `main.ts` may call it.
+ * Nothing undoes this, so only `seeds.ts` may call it.
  */
 import crypto from "node:crypto";
 import syncFiles from "node:fs";
@@ -14,8 +14,8 @@ import { IdentityKey, IdentityPublicKey } from "../../src/identity/identity-key.
 import { Clock, type Timer } from "./clock.js";
 import { Dice } from "./dice.js";
 import type { Disk } from "./disk.js";
-import { installEventCache } from "./event-cache.js";
 import { fileSystem } from "./file-system.js";
+import { forgetResults } from "./memo.js";
 
 export interface Platform {
   readonly clock: Clock;
@@ -33,6 +33,7 @@ let current: Platform = {
 
 export function usePlatform(platform: Platform): void {
   current = platform;
+  forgetResults();
 }
 
 export function installPlatform(): void {
@@ -48,7 +49,8 @@ export function installPlatform(): void {
   });
   replaceTime();
   replaceCryptography();
-  installEventCache();
+  // Each allocation outside the pool costs more than most uses of its buffer.
+  Buffer.poolSize = 1 << 20;
   syncBuiltinESMExports();
 }
 

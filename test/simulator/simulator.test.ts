@@ -3,7 +3,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { expect } from "chai";
 import { isSlow } from "../support/slow.js";
-import type { Summary } from "./main.js";
+import type { Summary } from "./seeds.js";
 
 const main = fileURLToPath(new URL("main.js", import.meta.url));
 const seeds = isSlow ? 100_000 : 200;
@@ -31,6 +31,7 @@ const states = [
   "erased after a handover",
   "erased at a destruction",
   "erased after the deletion delay",
+  "hostile holders replaced",
   "signs after the faults",
 ];
 
@@ -43,34 +44,23 @@ const regressions = {
 };
 
 /** It replaces files and clocks for good, so it needs a process of its own. A violation rejects, with its steps. */
-async function simulate(firsts: readonly number[], count: number): Promise<Summary> {
-  // Runs leave much short-lived garbage.
-  const flags = ["--min-semi-space-size=32", "--single-threaded-gc"];
-  const { stdout } = await promisify(execFile)(process.execPath, [
-    ...flags,
-    main,
-    firsts.join(),
-    `${count}`,
-  ]);
+async function simulate(...words: string[]): Promise<Summary> {
+  // Runs leave much short-lived garbage, and inlining costs the compiler more time than it saves.
+  const flags = ["--min-semi-space-size=32", "--single-threaded-gc", "--no-turbo-inlining"];
+  const { stdout } = await promisify(execFile)(process.execPath, [...flags, main, ...words]);
   return JSON.parse(stdout) as Summary;
 }
 
 describe("the simulator of the key life cycle", () => {
   it("finds no violation of an invariant, in runs that reach every state of interest", async () => {
-    const summary = await simulate([1], seeds);
-    expect(summary).to.include({ seeds });
+    const also = Object.values(regressions).flat();
+    const summary = await simulate("1", `${seeds}`, "--also", also.join());
+    expect(summary).to.include({ seeds: seeds + also.length });
     expect(summary.reached).to.include.keys(states);
   }).timeout(seeds * 1000);
 
-  it("no longer finds the defects that it has found", async () => {
-    const all = Object.values(regressions).flat();
-    const summary = await simulate(all, 1);
-    expect(summary).to.deep.include({ seeds: all.length, failed: [] });
-    expect(summary.reached).to.include.keys("hostile holders replaced");
-  });
-
   it("makes the same run of the same seed", async () => {
-    const [one, again] = await Promise.all([simulate([1], 5), simulate([1], 5)]);
+    const [one, again] = await Promise.all([simulate("1", "5"), simulate("1", "5")]);
     expect(one.reached).to.include.keys("generated");
     expect(again).to.deep.equal(one);
   });

@@ -1,0 +1,65 @@
+/**
+ * @module Remembers, for one run, the results of the product's pure functions that encode and decode messages. Every
+ * member reads every event, and again at each start, so these functions would take a quarter of a run. No rule is among them.
+ * `load` is a hook of Node's module loader, because nothing else can replace a function of an ES module.
+ */
+import type { LoadHook } from "node:module";
+
+interface Hashed {
+  readonly hash: string;
+}
+
+type Key = (...args: never[]) => unknown;
+
+/** Module → function → what its result depends on. All clusters of a run have the same identities. */
+const pureFunctions: Readonly<Record<string, Readonly<Record<string, Key>>>> = {
+  "validate.js": { parseJson: (bytes: Uint8Array) => bytes },
+  "identity/console.js": { identityFingerprint: (identity: string) => identity },
+  "node/key-log.js": { nameOf: ({ hash }: Hashed) => hash },
+  "streams/subjects.js": { parseSubject: (text: string) => text },
+  "streams/open.js": { readKeyEvent: ({ hash }: Hashed) => hash },
+  "streams/entry-line.js": {
+    formatEntry: ({ message }: { message: object }) => message,
+    parseEntry: (_stream: string, line: string) => line,
+  },
+  "streams/envelope.js": {
+    verifyMessage: (_cluster: object, { hash }: Hashed) => hash,
+    claimedSender: (_cluster: object, { hash }: Hashed) => hash,
+  },
+};
+
+const product = new URL("../../src/", import.meta.url).href;
+const caches: Map<unknown, unknown>[] = [];
+
+/** It does not remember exceptions. */
+export function memoized<Args extends unknown[], Result>(
+  compute: (...args: Args) => Result,
+  keyOf: (...args: Args) => unknown,
+): (...args: Args) => Result {
+  const cache = new Map<unknown, Result>();
+  caches.push(cache);
+  return (...args) => {
+    const key = keyOf(...args);
+    let result = cache.get(key);
+    if (result === undefined) cache.set(key, (result = compute(...args)));
+    return result;
+  };
+}
+
+export function forgetResults(): void {
+  for (const cache of caches) cache.clear();
+}
+
+export const load: LoadHook = async (url, context, next) => {
+  const loaded = await next(url, context);
+  const functions = url.startsWith(product) && pureFunctions[url.slice(product.length)];
+  if (!functions || !(loaded.source instanceof Uint8Array)) return loaded;
+  const lines = [
+    Buffer.from(loaded.source).toString(),
+    `import { memoized } from ${JSON.stringify(import.meta.url)};`,
+    ...Object.entries(functions).map(
+      ([name, keyOf]) => `${name} = memoized(${name}, ${keyOf.toString()});`,
+    ),
+  ];
+  return { ...loaded, source: lines.join("\n") };
+};
