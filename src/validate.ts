@@ -30,12 +30,18 @@ export function validated<T extends object>(
     }
   }
   Object.assign(value, plain);
-  if (isCertainlyValid(type, value)) return value;
-  const errors = validateSync(value, {
-    whitelist: true,
-    forbidNonWhitelisted: true,
-    forbidUnknownValues: true,
-  });
+  let errors: ValidationError[];
+  try {
+    if (isCertainlyValid(type, value)) return value;
+    errors = validateSync(value, {
+      whitelist: true,
+      forbidNonWhitelisted: true,
+      forbidUnknownValues: true,
+    });
+  } catch (cause) {
+    // Validators convert values to words and numbers, which throws for JSON such as {"toString":1}.
+    throw new HsmError(code, `${type.name}: a property has a value of the wrong type`, { cause });
+  }
   if (errors.length > 0) {
     const wrong = errors.map((error) =>
       Object.hasOwn(plain, error.property) ? describe(error) : `${error.property} is missing`,

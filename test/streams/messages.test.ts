@@ -80,7 +80,7 @@ const readBody = ({ subject }: Example, body: object): unknown =>
   read(raw(subject, JSON.stringify(body)));
 
 /** Whatever is put in the place of a field that is a number, a text, a list … */
-const hostile = [
+const hostile: readonly unknown[] = [
   null,
   true,
   {},
@@ -99,6 +99,9 @@ const hostile = [
   ["A B"],
   Array.from({ length: 70 }, () => "AQAB"),
   { length: 1 },
+  { length: { toString: 1 } },
+  { toString: 1 },
+  [{ length: { toString: 1 }, toString: 1 }],
   "9999-99-99T99:99:99.999Z",
   "2026-02-30T00:00:00.000Z",
 ];
