@@ -18,6 +18,11 @@ import {
 import { redealEvents, type RedealEvent } from "./redeals.js";
 import { refreshEvents, type RefreshEvent } from "./refreshes.js";
 
+/** What THSM_KEY takes, headers included. */
+export const maxKeyMessageBytes: number = 64 * 1024;
+/** The shortest header block that carries a signature has 126 bytes, so no longer payload can be stored again. */
+export const maxKeyPayloadBytes: number = maxKeyMessageBytes - 126;
+
 /** A new key. */
 export class KeyProposed extends Proposal {
   @Equals("proposed") readonly type = "proposed";

@@ -10,7 +10,7 @@ import { Heartbeat, NodeShares, NodeSkills } from "./beats.js";
 import { SealedShare } from "./deals.js";
 import { verifyMessage, type SignedMessage } from "./envelope.js";
 import { maxInputBytes } from "./fields.js";
-import { keyEvents, type KeyEvent } from "./keys.js";
+import { keyEvents, maxKeyPayloadBytes, type KeyEvent } from "./keys.js";
 import { objectEvents, type TokenObjectEvent } from "./objects.js";
 import { SignRequest } from "./requests.js";
 import { ShareMessage } from "./shares.js";
@@ -66,9 +66,12 @@ export function readKeyEvent(
 ): KeyEvent | undefined {
   const type = typeOf(plain);
   const { key } = subjectOf(message, "key");
+  requireRecoverable(message);
   if (!isKnown(keyEvents, type)) return undefined;
   const isRecord = type === "proposed" || type === "redealt" || type === "refreshed";
-  const known = isRecord ? frameOf(keyEvents[type], plain) : plain;
+  // Nodes of every release skip a record that has a `node` field, so it must count for nobody.
+  const mayHaveMore = isRecord && !Object.hasOwn(Object(plain), "node");
+  const known = mayHaveMore ? frameOf(keyEvents[type], plain) : plain;
   const body = validated<KeyEvent>(keyEvents[type], known, code);
   requireAgreement(message, { key }, body);
   return body;
@@ -79,6 +82,7 @@ export function readObjectEvent(message: SignedMessage): TokenObjectEvent | unde
   const plain = parseJson(message.payload);
   const type = typeOf(plain);
   const { client, token, object } = subjectOf(message, "object");
+  requireRecoverable(message);
   if (!isKnown(objectEvents, type)) return undefined;
   const body = validated<TokenObjectEvent>(objectEvents[type], plain, code);
   requireAgreement(message, { client, token, object }, body);
@@ -179,6 +183,13 @@ function subjectOf<K extends ReturnType<typeof parseSubject>["kind"]>(
     throw new HsmError(code, `expected a ${kind} subject, got ${message.subject}`);
   }
   return subject;
+}
+
+/** An event that a recovery could not publish again must never count, even if THSM_KEY was given a higher limit. */
+function requireRecoverable({ payload }: SignedMessage): void {
+  if (payload.length <= maxKeyPayloadBytes) return;
+  const text = `expected an event of at most ${maxKeyPayloadBytes} bytes, got ${payload.length}`;
+  throw new HsmError(code, text);
 }
 
 /** A seat says nothing of the request that is there. */

@@ -11,6 +11,7 @@ import {
   type ConsumerConfig,
   type StreamConfig,
 } from "@nats-io/jetstream";
+import { maxKeyMessageBytes } from "./keys.js";
 import {
   allAudit,
   allDeals,
@@ -87,7 +88,7 @@ export function streamSettings(limits: StreamLimits, replicas: number): Partial<
       ...repeated(allKeys),
       name: streamNames.keys,
       max_bytes: limits.keys,
-      max_msg_size: 64 * 1024,
+      max_msg_size: maxKeyMessageBytes,
     },
     {
       name: streamNames.deals,
