@@ -6,6 +6,7 @@ import { readCluster, type Cluster } from "../identity/cluster.js";
 import { silentLogger, type Logger } from "../log.js";
 import { readIdentityFile } from "../identity/identity-file.js";
 import { readConfig } from "../identity/settings-file.js";
+import { guardInbound } from "../streams/inbound.js";
 import { readBookmark, writeBookmark, type Bookkeeper } from "./history/bookmark.js";
 import type { Mark } from "./history/positions.js";
 import { checkedExport } from "./history/export.js";
@@ -98,7 +99,8 @@ export async function openLive(configFile: string): Promise<LiveStreams> {
 /** A server without members and permissions, for study. @throws HsmError `ERR_BROKER_UNREACHABLE` */
 export async function connectScratch(server: string): Promise<NatsConnection> {
   try {
-    return await connect({ servers: server, timeout: connectMs, reconnect: false });
+    const connection = await connect({ servers: server, timeout: connectMs, reconnect: false });
+    return guardInbound(connection, silentLogger);
   } catch (cause) {
     const text = `cannot connect to ${server}: ${reasonOf(cause)}`;
     throw new HsmError("ERR_BROKER_UNREACHABLE", text, { cause });

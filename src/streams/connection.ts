@@ -16,6 +16,7 @@ import { describeError, HsmError } from "../errors.js";
 import { readSecretFile } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
 import { endingFiles, type TlsFiles } from "./certificates.js";
+import { guardInbound } from "./inbound.js";
 import { dialMs, Link, linkOf } from "./link.js";
 import { readLogin } from "./login.js";
 import { knownHoles } from "./server-versions.js";
@@ -119,7 +120,7 @@ async function firstConnection(
     try {
       const timeout = Math.min(timeoutMs ?? firstTryMs, firstTryMs, firstMs * tries);
       const connection = await connect({ ...settings, timeout });
-      if (!isStopped()) return connection;
+      if (!isStopped()) return guardInbound(connection, log);
       await connection.close();
     } catch (cause) {
       const reason = describeError(cause);

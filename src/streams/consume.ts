@@ -8,6 +8,7 @@ import type { NatsConnection } from "nats";
 import { describeError, HsmError, reasonOf } from "../errors.js";
 import type { Logger } from "../log.js";
 import { assembleMessage, signatureOf, type StoredMessage } from "./envelope.js";
+import { hidesStream } from "./headers.js";
 import { parseSubject, type StreamName } from "./subjects.js";
 
 const retryMs = 500;
@@ -95,12 +96,17 @@ function deliver(received: JsMsg, { stream, handle, ignore }: ConsumeOptions): v
   const ack = (): void => received.ack();
   const retry = (delayMs: number): void => received.nak(delayMs);
   try {
-    parseSubject(received.subject);
+    // The audit reads the same entry by direct get, where the subject is a header's value and so is trimmed.
+    const subject = received.subject.trim();
+    parseSubject(subject);
+    if (hidesStream(received.headers, stream)) {
+      throw new HsmError("ERR_INVALID_MESSAGE", "the header block does not end with an empty line");
+    }
     if (received.info.stream !== stream) {
       throw new HsmError("ERR_BROKER", `expected ${stream}, got ${received.info.stream}`);
     }
     message = {
-      ...assembleMessage(stream, received.subject, received.data, signatureOf(received.headers)),
+      ...assembleMessage(stream, subject, received.data, signatureOf(received.headers)),
       seq,
       time,
     };

@@ -1,0 +1,48 @@
+/**
+ * @module Header blocks as bytes. The server stores and forwards whatever block a login sends. The library's decoder
+ * throws on some blocks and takes quadratic time on others, so this one replaces it.
+ */
+import { MsgHdrsImpl, type MsgHdrs } from "nats";
+import { signatureHeader } from "./envelope.js";
+
+const utf8 = new TextDecoder();
+const lineEnd = "\r\n";
+
+class ReceivedHeaders extends MsgHdrsImpl {
+  /** The sender did not end its last line. */
+  isUnterminated = false;
+}
+
+/**
+ * Never throws. It accepts exactly the lines that the library accepts, because released members decode with that. A
+ * block with any other line loses its signature, and keeps the server's headers: the message is junk at its position.
+ */
+export function decodeHeaders(block: Uint8Array): MsgHdrs {
+  // For a direct get, the server replaces the last two bytes with its own headers. Every delivery is read in that way.
+  const lines = utf8.decode(block.subarray(0, -lineEnd.length)).split(lineEnd);
+  const rest = lines.pop() ?? "";
+  if (rest !== "") lines.push(`${rest}Nats-Stream: ?`);
+  const status = (lines.shift() ?? "").replace("NATS/1.0", "").trim();
+  const code = Number.parseInt(status, 10) || 0;
+  const decoded = new ReceivedHeaders(code, status.replace(String(code), "").trim());
+  decoded.isUnterminated = rest !== "";
+  let isMalformed = false;
+  for (const line of lines) {
+    const colon = line.indexOf(":");
+    if (colon < 0) continue;
+    const name = line.slice(0, colon);
+    const value = line.slice(colon + 1).trim();
+    const values = decoded.headers.get(name);
+    if (/[^!-~]/.test(name) || /[\r\n]/.test(value)) isMalformed = true;
+    else if (values === undefined) decoded.headers.set(name, [value]);
+    else values.push(value);
+  }
+  if (isMalformed) decoded.headers.delete(signatureHeader);
+  return decoded;
+}
+
+/** Whether a direct get of this delivered message would fail to name the stream, and so find junk. */
+export function hidesStream(headers: MsgHdrs | undefined, stream: string): boolean {
+  const isUnterminated = headers instanceof ReceivedHeaders && headers.isUnterminated;
+  return isUnterminated && headers.last("Nats-Stream") !== stream;
+}
