@@ -408,15 +408,32 @@ export function takeOver(
 /**
  * Too few of the present dealing's holders have their shares: the one before it signs again. All of its shares are there
  * until all of the next one have confirmed. It takes a broker that hides an activation from nodes until they give it up.
+ * A dealing that a restore has retired also qualifies while k nodes keep its shares, because the restore may be staged.
  */
 export function fallBack(before: KeyRecord): KeyRecord {
-  const last = before.others.findLast(
-    ({ state, holders, threshold }) => state === "active" && holders.length >= threshold,
-  );
+  const last = before.others
+    .map((one) => (one.state === "retired" ? reinstated(before, one) : one))
+    .findLast(({ state, holders, threshold }) => state === "active" && holders.length >= threshold);
   if (last === undefined) return before;
   const { kind } = before.dealing;
   const gone: DealingRecord = { ...before.dealing, state: "retired", retiredBy: kind };
   return signingWith({ ...before, others: [...before.others, gone] }, last);
+}
+
+/** The retired dealing as it would sign again. It stays retired unless k of its holders have reported that they keep their shares. */
+function reinstated(record: KeyRecord, dealing: DealingRecord): DealingRecord {
+  const { retiredBy: _retiredBy, ...rest } = dealing;
+  const { hash, parties, threshold, erased } = dealing;
+  const causes = new Set([hash, record.destructions.at(-1)]);
+  const holders = dealing.holders.filter((party) => !erased.has(party));
+  const keeping = holders.filter((party) =>
+    record.retentions.some(({ node, id }) => node === parties[party - 1] && causes.has(id)),
+  );
+  const isBeforeRestore = [record.dealing, ...record.others].some(
+    ({ base, isRestored, state }) => base === hash && isRestored && wasActivated(state),
+  );
+  const isKept = isBeforeRestore && keeping.length >= threshold;
+  return isKept ? { ...rest, state: "active", holders, lost: [] } : dealing;
 }
 
 /** `next` signs from now on; all others are in `others`. Whatever else was under way with the key's shares is over. */

@@ -56,9 +56,10 @@ export function erasureOf(facts: ShareFacts): Erasure {
     // The broker can hide that the other nodes have removed the client too.
     return isClient(record.destroyer ?? "") ? erasure : { ...erasure, when: "by-administrator" };
   }
+  // This also covers a dealing that the key has fallen back to after a restore.
+  if (dealing.state === "active" && !isWithdrawn) return { when: "never" };
   // No holder approves a restore. An inserted `backed-up` event lets two compromised nodes and a client stage one.
   if (successor === "restore") return delayed("restored", dealing.hash);
-  if (dealing.state === "active" && !isWithdrawn) return { when: "never" };
   const cause = isShownActive(dealing, party) ? "superseded" : "contradicted";
   return { when: "by-administrator", cause, id: dealing.hash };
 }

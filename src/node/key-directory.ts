@@ -280,6 +280,8 @@ const ofAll: ReadonlySet<string> = new Set<KeyEvent["type"]>([
   "accepted",
   "rejected",
   "erased",
+  "erasure-scheduled",
+  "closed",
   "node-settings",
   "redeal-approved",
   "redeal-vetoed",
@@ -296,9 +298,4 @@ const ofAll: ReadonlySet<string> = new Set<KeyEvent["type"]>([
   "refreshed-confirmed",
   "refreshed-erased",
 ]);
-const ofOneself: ReadonlySet<string> = new Set<KeyEvent["type"]>([
-  "erasure-scheduled",
-  "closed",
-  "zone-known",
-  "redeal-seen",
-]);
+const ofOneself: ReadonlySet<string> = new Set<KeyEvent["type"]>(["zone-known", "redeal-seen"]);

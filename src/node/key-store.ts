@@ -4,7 +4,7 @@
  * for another key's, or for an older dealing's, does not open.
  */
 import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from "node:crypto";
-import { mkdir, readdir } from "node:fs/promises";
+import { mkdir, readdir, rename } from "node:fs/promises";
 import { join } from "node:path";
 import { HsmError } from "../errors.js";
 import {
@@ -125,19 +125,17 @@ export class KeyStore {
     return this.#present.has(nameOf(share));
   }
 
-  /** As `has`, but completes an interrupted erasure. The file of a first dealing must also open under this binding. */
+  /** As `has`, but the file of a first dealing must also open under this binding. */
   async holds(binding: ShareBinding): Promise<boolean> {
-    if (!this.has(binding)) return false;
+    if (binding.epoch > 0 || !this.has(binding)) return this.has(binding);
     try {
       (await this.load(binding)).fill(0);
       return true;
     } catch (error) {
       if (!(error instanceof HsmError)) throw error;
       const bytes = await readIfPresent(this.#path(binding));
-      // Zeros remain when the node is killed between overwriting and removing a file.
+      // Zeros remain when a release up to 0.2.0 is killed between overwriting and removing a file.
       if (bytes === undefined || bytes.every((byte) => byte === 0)) await this.erase(binding);
-      // The name of a later dealing's file says whose it is, even if the file is damaged.
-      else if (binding.epoch > 0) return true;
       else if (error.code !== "ERR_INVALID_KEY_SHARE") throw error;
       return false;
     }
@@ -192,7 +190,16 @@ export class KeyStore {
 
   /** Overwrites and removes the share of a dealing. Does nothing when there is none. */
   async erase(share: Dealt): Promise<void> {
-    await eraseFile(this.#path(share));
+    const path = this.#path(share);
+    // After a crash, zeros under the share's name would pass for a share. The next start erases a draft.
+    const draft = `${path}.0.tmp`;
+    try {
+      await rename(path, draft);
+      await syncDirectory(this.#directory);
+    } catch (error) {
+      if (!isMissing(error)) throw error;
+    }
+    await eraseFile(draft);
     this.#present.delete(nameOf(share));
   }
 

@@ -161,6 +161,26 @@ describe("the custodians of a key", () => {
     }
   });
 
+  it("cannot prevent a revival by restoring it and erasing the new shares, while k nodes keep the old ones", async () => {
+    const wish = wishFor(first.hash, { restores: backup, lost: ["n2"] });
+    const dealt = dealtFor(wish);
+    const reports = (type: string): StoredMessage[] =>
+      ["n1", "n3", "n4"].map((node, i) => byNode(type, node, dealt.hash, { party: i + 1 }));
+    const destroyed = byClient("destroyed", first.hash);
+    const ended = [first, backedUp(), ...accepted, activated].concat(
+      [wish, vouched(wish, 0), vouched(wish, 2), dealt, ...reports("redealt-accepted")],
+      [byClient("redealt-activated", dealt.hash), ...reports("redealt-confirmed")],
+      [destroyed, ...reports("redealt-erased")],
+    );
+    const keeps = (node: string): StoredMessage =>
+      byNode("erasure-scheduled", node, first.hash, { id: destroyed.hash });
+    const revived = byClient("revived", first.hash, { after: destroyed.hash });
+    await refused("ERR_CONFLICT", [...ended, keeps("n1")], revived);
+    const record = after(...ended, keeps("n1"), keeps("n2"), revived);
+    expect(record.state).to.equal("active");
+    expect(record.dealing).to.deep.include({ hash: first.hash, state: "active", lost: [] });
+  });
+
   it("are asked for a backup of this very key only, and never for two things at once", async () => {
     const made = [first, backedUp(), ...accepted, activated];
     await refused("ERR_CONFLICT", made, wishFor(first.hash, { restores: "ef".repeat(32) }));

@@ -1,5 +1,5 @@
 /** @module When a node erases a share: the deletion delay, revival, and histories that would make it erase too much. */
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -256,7 +256,7 @@ describe("the erasure of a share", () => {
 
     for (const [how, erase] of [
       ["was completed", () => start(active)],
-      ["was interrupted", () => writeFileSync(laterPath(), Buffer.alloc(150))],
+      ["was interrupted", () => renameSync(laterPath(), `${laterPath()}.0.tmp`)],
     ] as const) {
       it(`is reported once the activation is back, if it ${how}`, async () => {
         await erase();

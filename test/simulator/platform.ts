@@ -51,6 +51,8 @@ export function installPlatform(): void {
   replaceCryptography();
   // Each allocation outside the pool costs more than most uses of its buffer.
   Buffer.poolSize = 1 << 20;
+  // Many simulated commands can end at once, and each adds a listener.
+  process.setMaxListeners(0);
   syncBuiltinESMExports();
 }
 

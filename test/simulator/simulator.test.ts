@@ -41,6 +41,8 @@ const regressions = {
   "a node accepted a share before its directory was synced": [2687],
   "a recovered history counted on a share that was erased during a rollback": [2739, 4208, 4466],
   "a key did not sign after a forged restore": [1236, 1894, 2298],
+  "a file that a killed node had overwritten passed for a share": [12998],
+  "a key that was destroyed after a forged restore could not be revived": [13245],
 };
 
 /** It replaces files and clocks for good, so it needs a process of its own. A violation rejects, with its steps. */
