@@ -1,7 +1,7 @@
 /** @module Tables of the manual that are made from the code: held against it, and written anew with THSM_UPDATE_EXAMPLES=1. */
 import { readFileSync, writeFileSync } from "node:fs";
 import { expect } from "chai";
-import { format } from "prettier";
+import { format } from "oxfmt";
 
 /** A table in Markdown. */
 export function tableOf(titles: readonly string[], rows: readonly (readonly string[])[]): string {
@@ -22,7 +22,7 @@ export async function expectTables(
     const [head = "", rest = ""] = text.split(mark);
     text = `${head}${mark}\n${table}\n\n${rest.replace(/^\n*(\|.*\n)*/, "")}`;
   }
-  const wanted = await format(text, { parser: "markdown", printWidth: 100 });
+  const { code: wanted } = await format("page.md", text);
   if (process.env["THSM_UPDATE_EXAMPLES"] === "1") writeFileSync(page, wanted);
   else expect(before).to.equal(wanted);
 }

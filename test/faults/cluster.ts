@@ -259,7 +259,8 @@ export class FaultCluster {
     const question = "jsz?acc=THSM&streams=1&consumers=1";
     for (const said of await Promise.all(servers.map((name) => this.#monitor(name, question)))) {
       const answer = said as
-        { account_details?: { stream_detail?: readonly StreamDetail[] }[] } | undefined;
+        | { account_details?: { stream_detail?: readonly StreamDetail[] }[] }
+        | undefined;
       for (const stream of answer?.account_details?.[0]?.stream_detail ?? []) {
         for (const one of [stream, ...(stream.consumer_detail ?? [])]) {
           const name = one === stream ? stream.name : `${stream.name} ${one.name}`;

@@ -1,6 +1,6 @@
 /** @module The table of docs/faults.md: a row for each fault, a column for each nats-server that was tried. */
 import { readFile, writeFile } from "node:fs/promises";
-import { format } from "prettier";
+import { format } from "oxfmt";
 import { succeed } from "../support/run.js";
 import type { Outcome } from "./outcome.js";
 import { schedule, tell } from "./schedule.js";
@@ -40,7 +40,7 @@ export async function writeTable(outcomes: readonly Outcome[], natsServer: strin
     ...made,
   ];
   lines.splice(begin, length, ...table.map((cells) => `| ${cells.join(" | ")} |`));
-  await writeFile(file, await format(lines.join("\n"), { parser: "markdown", printWidth: 100 }));
+  await writeFile(file, (await format(file, lines.join("\n"))).code);
 }
 
 function shortly({ failed, longestS, givenUp, isKept }: Outcome): string {

@@ -80,7 +80,14 @@ export class RawModule {
   }
 
   request(op: number, body: Uint8Array, timeoutMs = 60_000): void {
-    this.send(new Writer().u32(this.#nextId++).u8(op).u32(timeoutMs).fixed(body).finish());
+    this.send(
+      new Writer()
+        .u32(this.#nextId++)
+        .u8(op)
+        .u32(timeoutMs)
+        .fixed(body)
+        .finish(),
+    );
   }
 
   /** A call to its end; signs of life are skipped. */

@@ -28,7 +28,7 @@ import { allShares, encoded, numRuns, signersOf, toHex } from "./support.js";
 describe("scheme/quorum", () => {
   const otherMessage = allShares(key, encoded(group, "other"));
   const wrongValues: Record<string, (share: SignatureShare) => bigint> = {
-    "x·y": ({ value }) => smallerOf(group, (value * 0xabcdefn) % modulus),
+    x·y: ({ value }) => smallerOf(group, (value * 0xabcdefn) % modulus),
     "x²": ({ value }) => smallerOf(group, value ** 2n % modulus),
     "1/x": ({ value }) => smallerOf(group, inverse(value, modulus) ?? 0n),
     "2": () => 2n,

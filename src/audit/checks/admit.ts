@@ -139,7 +139,8 @@ function read(stream: KeptStream, message: StoredMessage, sender: Member): Admit
 }
 
 type Chained = { readonly n: number; readonly prev: string } & (
-  { readonly node: string } | { readonly client: string; readonly session: string }
+  | { readonly node: string }
+  | { readonly client: string; readonly session: string }
 );
 
 function linkOf(body: Chained): ChainLink {

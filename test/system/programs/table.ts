@@ -65,7 +65,7 @@ function read(): { prose: string; cells: string[][] } {
   return { prose: text.slice(0, begin), cells: lines.map(cellsOf) };
 }
 
-/** As prettier has it. */
+/** The table as the formatter aligns it. */
 function render(cells: readonly (readonly string[])[]): string {
   const widths = [0, 1, 2, 3].map((column) =>
     Math.max(...cells.map((one) => (one[column] ?? "").length)),
