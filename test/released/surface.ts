@@ -6,17 +6,20 @@ import { readFileSync } from "node:fs";
 import { readFile, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import type { Command } from "commander";
+import { addCommands, createProgram } from "../../src/cli/program.js";
 import { succeed } from "../support/run.js";
 
 const dist = fileURLToPath(new URL("../../", import.meta.url));
-const thsm = join(dist, "programs/thsm.js");
 
 /** Returns a test of whether the build still has a line of a release's list. */
 export async function surface(): Promise<(line: string) => boolean> {
   const exported = [...(await namesOf(join(dist, "src/index.d.ts")))];
   const scheme = [...(await namesOf(join(dist, "src/scheme/index.d.ts")))];
+  const program = createProgram();
+  await addCommands(program);
   const lines = new Set([
-    ...(await commands([])),
+    ...commands(program, "thsm"),
     ...exported.map((name) => `export ${name}`),
     ...scheme.map((name) => `export scheme ${name}`),
     ...(await functions()),
@@ -63,20 +66,15 @@ async function textBelow(folder: string, ...endings: string[]): Promise<string> 
   return files.map((name) => readFileSync(join(folder, name), "utf8")).join("\n");
 }
 
-async function commands(words: readonly string[]): Promise<string[]> {
-  const help = (await succeed(process.execPath, [thsm, ...words, "--help"])).stdout.toString();
-  const name = ["thsm", ...words].join(" ");
-  const flags = [...help.matchAll(/^ {2}((?:-\w, )?--[\w-]+)/gm)]
-    .flatMap(([, names = ""]) => names.split(", "))
-    .map((flag) => `flag ${name} ${flag}`);
-  const listed = help.split(/^Commands:$/m)[1]?.split(/^\S/m)[0] ?? "";
-  const below = [...listed.matchAll(/^ {2}([a-z][\w-]*)/gm)]
-    .map(([, command = ""]) => command)
-    .filter((command) => command !== "help");
-  const found = [`command ${name}`, ...flags];
-  // One at a time: dozens of processes at once would starve the tests that run beside this one.
-  for (const command of below) found.push(...(await commands([...words, command])));
-  return found;
+/** The commands and flags that `--help` shows. */
+function commands(command: Command, name: string): string[] {
+  const help = command.createHelp();
+  const flags = help.visibleOptions(command).flatMap(({ short, long }) => [short, long]);
+  return [
+    `command ${name}`,
+    ...flags.filter((flag) => flag !== undefined).map((flag) => `flag ${name} ${flag}`),
+    ...help.visibleCommands(command).flatMap((one) => commands(one, `${name} ${one.name()}`)),
+  ];
 }
 
 /** Exported by a module's declarations, by name and by `export *`. */
