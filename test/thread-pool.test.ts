@@ -3,6 +3,7 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { run } from "./support/run.js";
+import { isSlow } from "./support/slow.js";
 
 /** Enough for the thread to spend most of its start on linking them. */
 const names = Array.from({ length: 30_000 }, (_, i) => `name${i}`).join();
@@ -10,7 +11,7 @@ const names = Array.from({ length: 30_000 }, (_, i) => `name${i}`).join();
 const script = `
   const { ThreadPool } = await import(${JSON.stringify(new URL("../src/thread-pool.js", import.meta.url))});
   const options = { filename: process.argv[1], name: "runTask", minThreads: 1, maxThreads: 1 };
-  for (let delayMs = 0; delayMs < 200; delayMs += 5) {
+  for (let delayMs = 0; delayMs < 200; delayMs += ${isSlow ? 5 : 20}) {
     const pool = new ThreadPool(options);
     await new Promise((resolve) => setTimeout(resolve, delayMs));
     await pool.destroy();

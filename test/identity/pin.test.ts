@@ -10,6 +10,7 @@ import { IdentityLock } from "../../src/client/identity-lock.js";
 import { WrongPinError } from "../../src/errors.js";
 import { createIdentityFile, readIdentityFile } from "../../src/identity/identity-file.js";
 import { newRecoveryCode, normalizedRecoveryCode } from "../../src/identity/recovery-code.js";
+import { withCheapPin } from "../support/cheap-pin.js";
 import { failure } from "../support/errors.js";
 import { run } from "../support/run.js";
 
@@ -22,11 +23,15 @@ describe("a PIN", function () {
   let attempts: string;
   const code = newRecoveryCode();
 
+  /** Tests of attempts that overlap call this again: they need a PIN that is slow to check. */
+  const createIdentity = (): Promise<unknown> =>
+    createIdentityFile(identityFile, "alice", { pin: "1234", recoveryCode: code });
+
   beforeEach(async () => {
     dir = mkdtempSync(join(tmpdir(), "thsm-pin-"));
     identityFile = join(dir, "identity.json");
     attempts = `${identityFile}.attempts`;
-    await createIdentityFile(identityFile, "alice", { pin: "1234", recoveryCode: code });
+    await withCheapPin(createIdentity);
   });
   afterEach(() => rm(dir, { recursive: true, force: true }));
 
@@ -101,6 +106,7 @@ describe("a PIN", function () {
   });
 
   it("is counted once for each of many attempts at the same time, of several processes", async () => {
+    await createIdentity();
     const locks = await Promise.all([lockOf(6), lockOf(6)]);
     const own = locks.map((lock) => lock.open("0000").catch((error: WrongPinError) => error));
     const others = ["0001", "0002"].map((pin) =>
@@ -117,6 +123,7 @@ describe("a PIN", function () {
   });
 
   it("is neither tried nor counted once nobody waits for it", async () => {
+    await createIdentity();
     const lock = await lockOf();
     const hungUp = new AbortController();
     const first = failure(lock.open("0000", hungUp.signal), "ERR_WRONG_PIN");
@@ -129,6 +136,7 @@ describe("a PIN", function () {
   });
 
   it("leaves a turn to other processes that want one, whoever has a queue", async () => {
+    await createIdentity();
     const [daemon, operator] = await Promise.all([lockOf(), lockOf()]);
     let tried = 0;
     const queue = Array.from({ length: 20 }, async () => {
@@ -144,6 +152,7 @@ describe("a PIN", function () {
   });
 
   it("is right many times at once without being counted as wrong", async () => {
+    await createIdentity();
     const lock = await lockOf();
     await Promise.all(Array.from({ length: 8 }, () => lock.open("1234")));
     expect(await lock.pinState()).to.deep.equal({ wrong: 0, left: 3 });
@@ -213,6 +222,7 @@ describe("a PIN", function () {
   });
 
   it("is not kept waiting by whoever tries recovery codes", async () => {
+    await createIdentity();
     const lock = await lockOf();
     let tried = 0;
     const tries = Array.from({ length: 6 }, async (_, i) => {

@@ -8,20 +8,20 @@
  *
  * The copy runs outside the checkout, so this file imports only Node's own modules.
  */
-import childProcess, { type ForkOptions } from "node:child_process";
-import crypto from "node:crypto";
-import { mkdirSync, readFileSync, readdirSync } from "node:fs";
-import { syncBuiltinESMExports } from "node:module";
+import type { ForkOptions } from "node:child_process";
 
+// An import would load each of these modules into every process and thread, which slows every start.
+const builtin = process.getBuiltinModule.bind(process);
 const self = new URL(import.meta.url);
 const isDealer = (program: string | URL = ""): boolean =>
   String(program).endsWith("/dealer-child.js");
 
 if (isDealer(process.argv[1])) replaceSearch(self.search === "?never");
-else preloadIntoDealers();
-syncBuiltinESMExports();
+else if (!/\/(thsm-node|worker)\.js$/.test(process.argv[1] ?? "")) preloadIntoDealers();
+builtin("node:module").syncBuiltinESMExports();
 
 function preloadIntoDealers(): void {
+  const childProcess = builtin("node:child_process");
   const { fork } = childProcess;
   childProcess.fork = ((program: string, args: string[], options: ForkOptions) => {
     const mode = process.env["THSM_TEST_PRIMES"] ?? "fixed";
@@ -32,6 +32,7 @@ function preloadIntoDealers(): void {
 }
 
 function replaceSearch(neverEnds: boolean): void {
+  const crypto = builtin("node:crypto");
   const { generatePrime } = crypto;
   let pair: bigint[] = [];
   type Done = (error: Error | null, prime: bigint) => void;
@@ -46,7 +47,7 @@ function replaceSearch(neverEnds: boolean): void {
 
 /** Dealers take the pairs in turn, so the keys of one cluster differ. */
 function nextPair(bits: number): bigint[] {
-  const text = readFileSync(new URL("safe-primes.json", self), "utf8");
+  const text = builtin("node:fs").readFileSync(new URL("safe-primes.json", self), "utf8");
   const primes = (JSON.parse(text) as Record<number, string[]>)[bits] ?? [];
   const pairs = primes.flatMap((p, i) => primes.slice(0, i).map((q) => [p, q]));
   return pairs[nextTurn(bits) % pairs.length]?.map((hex) => BigInt(`0x${hex}`)) ?? [];
@@ -54,6 +55,7 @@ function nextPair(bits: number): bigint[] {
 
 /** A counter for all processes of the run: only one of them can create each directory. */
 function nextTurn(bits: number): number {
+  const { mkdirSync, readdirSync } = builtin("node:fs");
   const turns = new URL("turns/", self);
   const taken = readdirSync(turns).filter((name) => name.startsWith(`${bits}-`)).length;
   for (let turn = taken; ; turn++) {

@@ -31,12 +31,15 @@ const commits = (existsSync(builds) ? readdirSync(builds) : []).filter(
 );
 /** Builds from 0.2.0 on have elliptic keys, and subject slots for requests. */
 const isBefore020 = (commit: string): boolean => ["9c22f56", "1149193"].includes(commit);
-const nodes = ["n1", "n2", "n3", "n4", "n5"];
 
 for (const commit of commits) {
   describe(`an upgrade from ${commit} while Knot signs`, function () {
     this.timeout(600_000);
     const old = join(builds, commit, "dist/programs/thsm.js");
+    // Five nodes test the rounds of elliptic keys among old and new nodes. RSA has no rounds.
+    const nodes = ["n1", "n2", "n3", "n4", "n5"].slice(0, isBefore020(commit) ? 3 : 5);
+    const threshold = (nodes.length + 1) / 2;
+    const last = `n${nodes.length}`;
     const step = procedure();
     let cluster: TestCluster;
 
@@ -47,8 +50,8 @@ for (const commit of commits) {
 
     before(async () => {
       cluster = new TestCluster();
-      const up = ["--json", "dev", "up", "--detach", "--parties", "5", "--threshold", "3"];
-      const { stdout } = await useOld(...up, "--dir", cluster.dir);
+      const up = ["--json", "dev", "up", "--detach", "--parties", `${nodes.length}`];
+      const { stdout } = await useOld(...up, "--threshold", `${threshold}`, "--dir", cluster.dir);
       Object.assign(cluster.env, JSON.parse(stdout.toString("utf8")));
     });
     after(() => cluster.close());
@@ -77,9 +80,9 @@ for (const commit of commits) {
           await cluster.startNode(name);
           await until(`${name} serves`, async () => (await serving(name)) > before);
         });
-        if (name !== "n2") continue;
-        // With two old nodes down, a quorum needs the two new nodes and an old one.
-        const down = await Promise.all(["n4", "n5"].map((one) => cluster.pidOf(one)));
+        if (name !== `n${threshold - 1}`) continue;
+        // With the other old nodes down, a quorum needs the new nodes and an old one.
+        const down = await Promise.all(nodes.slice(threshold).map((one) => cluster.pidOf(one)));
         for (const pid of down) process.kill(pid, "SIGSTOP");
         try {
           await whileSigning(signElliptic);
@@ -115,14 +118,14 @@ for (const commit of commits) {
         return await newestRequest(cluster);
       };
       await until("a request has a seat", async () => "seat" in (await sign()));
-      await cluster.processes.stop("n5");
+      await cluster.processes.stop(last);
       const program = join(builds, commit, "dist/programs/thsm-node.js");
-      const config = join(cluster.dir, "nodes", "n5", "node.toml");
+      const config = join(cluster.dir, "nodes", last, "node.toml");
       const args = [program, "--config", config];
-      await cluster.processes.start({ name: "n5", command: process.execPath, args });
+      await cluster.processes.start({ name: last, command: process.execPath, args });
       await until("requests have subjects of their own", async () => "rid" in (await sign()));
       // Nobody signs without it now.
-      for (const name of ["n1", "n2"]) await cluster.processes.stop(name);
+      for (const name of nodes.slice(0, threshold - 1)) await cluster.processes.stop(name);
       expect(await sign()).to.have.property("rid");
       await client.close();
     });

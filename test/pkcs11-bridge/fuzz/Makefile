@@ -8,22 +8,32 @@ FLAGS := -std=gnu11 -D_GNU_SOURCE -Wall -Wextra -Werror -g -O1 -fno-omit-frame-p
   $(shell pkg-config --cflags p11-kit-1) -fsanitize=address,undefined -fno-sanitize-recover=undefined
 WRAP := -Wl,--wrap=clock_gettime,--wrap=poll
 WRAP_MEMORY := -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc
-NEEDS := $(SOURCES) $(wildcard *.h $(MODULE)/*.h) Makefile
+HEADERS := $(wildcard *.h $(MODULE)/*.h) Makefile
+# The sanitizers make compiling slow, so each compiler translates each file once.
+objects = $(patsubst %.c,$(BUILD)/$(1)/%.o,$(notdir $(SOURCES)))
+vpath %.c $(MODULE)
 
 replay: $(BUILD)/replay-replies $(BUILD)/replay-calls
 fuzz: $(BUILD)/fuzz-replies $(BUILD)/fuzz-calls
 no-memory: $(BUILD)/no-memory
 
-$(BUILD)/replay-%: %.c replay.c $(NEEDS) | $(BUILD)
-	$(CC) $(FLAGS) $(SOURCES) $< replay.c $(WRAP) -o $@
+$(BUILD)/replay-%: $(BUILD)/cc/%.o $(BUILD)/cc/replay.o $(call objects,cc)
+	$(CC) $(FLAGS) $^ $(WRAP) -o $@
 
-$(BUILD)/fuzz-%: %.c $(NEEDS) | $(BUILD)
-	clang $(FLAGS) -fsanitize=fuzzer $(SOURCES) $< $(WRAP) -o $@
+$(BUILD)/fuzz-%: $(BUILD)/clang/%.o $(call objects,clang)
+	clang $(FLAGS) -fsanitize=fuzzer $^ $(WRAP) -o $@
 
-$(BUILD)/no-memory: no-memory.c $(NEEDS) | $(BUILD)
-	$(CC) $(FLAGS) $(SOURCES) $< $(WRAP) $(WRAP_MEMORY) -o $@
+$(BUILD)/no-memory: $(BUILD)/cc/no-memory.o $(call objects,cc)
+	$(CC) $(FLAGS) $^ $(WRAP) $(WRAP_MEMORY) -o $@
 
-$(BUILD):
+$(BUILD)/cc/%.o: %.c $(HEADERS) | $(BUILD)/cc
+	$(CC) $(FLAGS) -c $< -o $@
+
+$(BUILD)/clang/%.o: %.c $(HEADERS) | $(BUILD)/clang
+	clang $(FLAGS) -fsanitize=fuzzer -c $< -o $@
+
+$(BUILD)/cc $(BUILD)/clang:
 	mkdir -p $@
 
+.SECONDARY:
 .PHONY: replay fuzz no-memory

@@ -30,6 +30,8 @@ export interface Installation {
 
 export async function startInstallation(): Promise<Installation> {
   const cluster = new TestCluster({
+    parties: 3,
+    threshold: 2,
     // What ods-hsmspeed and ods-hsmutil sign with.
     prepare: ({ dir }) => appendFile(`${dir}/client/pkcs11d.toml`, "\nallowSha1 = true\n"),
   });
