@@ -1,11 +1,11 @@
 /** V8 knows what a node tells it, and does it. */
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
-import { asInstalled } from "../../src/cli/programs.js";
-import { succeed } from "../support/run.js";
+import { asInstalled } from "../src/cli/programs.js";
+import { succeed } from "./support/run.js";
 
-const nodeProgram = fileURLToPath(new URL("../../programs/thsm-node.js", import.meta.url));
-const heap = new URL("../../src/node/heap.js", import.meta.url).href;
+const nodeProgram = fileURLToPath(new URL("../programs/thsm-node.js", import.meta.url));
+const heap = new URL("../src/heap.js", import.meta.url).href;
 /** Garbage of which some lives for a while. Prints the most MiB that the young generation had. */
 const churn = `{
   const { getHeapSpaceStatistics } = require("node:v8");
@@ -28,12 +28,23 @@ async function mostMiB(call: string, program: string): Promise<number> {
 }
 
 describe("a node's heap", () => {
+  it("has settings under which Node.js loads its own modules precompiled", async () => {
+    const flags = asInstalled(nodeProgram).slice(0, -1);
+    const script = `import("${heap}").then((heap) => { heap.resetSemiSpaceFlag(); require("node:tls") })`;
+    const env = { ...process.env, NODE_DEBUG_NATIVE: "CODE_CACHE" };
+    const { text } = await succeed(process.execPath, [...flags, "-e", script], { env });
+    expect(text).to.match(/^Code cache of tls .*is accepted/m);
+  });
+
   it("leaves a thread the young generation that it was given", async () => {
     const options = "{ eval: true, resourceLimits: { maxYoungGenerationSizeMb: 4 } }";
     const thread = `new worker_threads.Worker(${JSON.stringify(churn)}, ${options})`;
     expect(await mostMiB("", thread)).to.be.above(4);
     expect(
-      await mostMiB("heap.leaveThreadsTheirLimits(); heap.collectSooner()", thread),
+      await mostMiB(
+        "heap.resetSemiSpaceFlag(); heap.limitHeapGrowth(); heap.collectSooner()",
+        thread,
+      ),
     ).to.be.within(1, 4);
   });
 });
