@@ -7,7 +7,7 @@ import { isDeepStrictEqual } from "node:util";
 import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { verifyMessage, type StoredMessage } from "../streams/envelope.js";
-import type { KeyEvent } from "../streams/keys.js";
+import { maxKeyPayloadBytes, type KeyEvent } from "../streams/keys.js";
 import { parseSubject, streamNames } from "../streams/subjects.js";
 import { wasActivated, wordOf } from "./dealing.js";
 import { dealingsOf, type KeyRecord } from "./key-life.js";
@@ -48,8 +48,6 @@ interface Log {
 
 /** Anyone can repeat a message. Beyond this many copies, only those that change a key are kept. */
 const mostCopies = 8;
-/** THSM_KEY takes 64 KiB, of which the signature header needs 135 bytes. */
-const longestPayload = 64 * 1024 - 135;
 const leaveOut =
   "Nothing was published. Ask the nodes' administrators which is true, and repeat the command without the false or outdated files";
 
@@ -114,7 +112,7 @@ function itemReader(
     const subject = unlessRefused(() => parseSubject(message.subject));
     // A member can sign any subject, and the command must not publish elsewhere.
     if (subject?.kind !== "key" && subject?.kind !== "object") return undefined;
-    if (message.stream !== streamNames.keys || message.payload.length > longestPayload)
+    if (message.stream !== streamNames.keys || message.payload.length > maxKeyPayloadBytes)
       return undefined;
     const object = subject.kind === "object" ? subject.object : undefined;
     const event = object === undefined ? unlessRefused(() => opener.open(message)) : undefined;

@@ -46,3 +46,15 @@ export function hidesStream(headers: MsgHdrs | undefined, stream: string): boole
   const isUnterminated = headers instanceof ReceivedHeaders && headers.isUnterminated;
   return isUnterminated && headers.last("Nats-Stream") !== stream;
 }
+
+/**
+ * The signature alone, in a block of at most `room` bytes if there is one. A sender can fill a stream's limit by
+ * leaving out all that readers do not need, and whoever publishes its message again must do the same.
+ */
+export function signatureHeaders(signature: string, room: number): MsgHdrs {
+  const usual = new MsgHdrsImpl();
+  usual.set(signatureHeader, signature);
+  if (usual.encode().length <= room) return usual;
+  const shortest = Buffer.from(`\r\n${signatureHeader}:${signature}\r\n\r\n`);
+  return Object.assign(usual, { encode: () => shortest });
+}

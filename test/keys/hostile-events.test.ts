@@ -117,6 +117,11 @@ describe("hostile events of THSM_KEY", () => {
     expect(agreedKey([poison, ...active])?.state).to.equal("active");
   });
 
+  it("recovers the longest event that THSM_KEY can store", () => {
+    const long = padded("alice", activated, 65_410);
+    expect(agreedKey([...active.slice(0, -1), long])?.state).to.equal("active");
+  });
+
   it("counts no event that is too long to be published again", () => {
     const long = padded("alice", activated, 65_411);
     expect(agreedKey([...active.slice(0, -1), long])?.state).to.equal("proposed");

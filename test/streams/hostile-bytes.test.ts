@@ -1,14 +1,17 @@
 /** @module Whatever bytes a login publishes, every reader gets past them, and all read them alike. */
+import { writeFile } from "node:fs/promises";
 import { expect } from "chai";
 import * as fc from "fast-check";
 import type { NatsConnection } from "nats";
 import { connectScratch } from "../../src/audit/auditor.js";
+import { recoverKeys } from "../../src/audit/history/recover.js";
 import { silentLogger } from "../../src/log.js";
 import { consume } from "../../src/streams/consume.js";
-import { signatureOf } from "../../src/streams/envelope.js";
+import { formatEntry } from "../../src/streams/entry-line.js";
+import { signatureOf, signMessage } from "../../src/streams/envelope.js";
 import { StreamReader, type Entry } from "../../src/streams/read.js";
 import { nodeConsumer } from "../../src/streams/settings.js";
-import { piecesTo, streamNames } from "../../src/streams/subjects.js";
+import { allKeys, piecesTo, streamNames } from "../../src/streams/subjects.js";
 import { startCluster, type TestCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
 import { startNatsServer } from "../support/nats-server.js";
@@ -51,6 +54,19 @@ describe("hostile bytes on the bus", () => {
     }
     expect(entries.map(({ seq }) => seq)).to.deep.equal([first, first + 1, last]);
     expect(entries.map(hashOf)).to.deep.equal(["junk", "junk", hash]);
+  });
+
+  it("recovers a message that leaves room only for the shortest header", async () => {
+    const stream = streamNames.keys;
+    const subject = `thsm.v1.key.object.alice.zones.${"1".repeat(32)}`;
+    const body = { type: "later", more: "" };
+    body.more = "x".repeat(65_410 - JSON.stringify(body).length);
+    const signed = signMessage(cluster.key("alice"), stream, subject, body);
+    const message = { ...signed, seq: 1, time: new Date().toISOString() };
+    const log = `${cluster.dir}/long.ndjson`;
+    await writeFile(log, formatEntry({ seq: 1, message }));
+    await recoverKeys({ sources: [log], logins: [await cluster.clientConfig("alice")] });
+    expect(hashOf(await new StreamReader(n1).lastEntry(stream, allKeys))).to.equal(signed.hash);
   });
 
   it("delivers the next message after a subscription's callback has thrown", async () => {

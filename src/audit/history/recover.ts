@@ -4,16 +4,17 @@
  */
 import { realpath, stat } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
-import { headers } from "nats";
 import { HsmError, reasonOf } from "../../errors.js";
 import { revived } from "../../keys/destruction.js";
 import { oneHistory } from "../../keys/histories.js";
 import { fateOf, planRecovery, type KeySource } from "../../keys/recovery.js";
 import { openMember, type OpenMember } from "../../members/member.js";
 import { readAck } from "../../streams/acks.js";
-import { signatureHeader, type StoredMessage } from "../../streams/envelope.js";
+import type { StoredMessage } from "../../streams/envelope.js";
+import { signatureHeaders } from "../../streams/headers.js";
 import { listenForBeats } from "../../streams/heartbeats.js";
 import { readKeyLog } from "../../streams/key-log.js";
+import { maxKeyMessageBytes } from "../../streams/keys.js";
 import { StreamReader } from "../../streams/read.js";
 import { allKeys, parseSubject, streamNames } from "../../streams/subjects.js";
 import { exportedHistory, unreadable } from "./ndjson.js";
@@ -203,8 +204,7 @@ async function publishAt(
   seq: number,
 ): Promise<boolean> {
   // Without Nats-Msg-Id: the stream must take an event again that a node has published too early.
-  const signed = headers();
-  signed.set(signatureHeader, message.signature);
+  const signed = signatureHeaders(message.signature, maxKeyMessageBytes - message.payload.length);
   let ack;
   try {
     const limits = { headers: signed, timeout: publishMs };
