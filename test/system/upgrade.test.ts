@@ -7,6 +7,7 @@ import { existsSync, readdirSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
+import type { KeyInfo } from "../../src/client/index.js";
 import { readCluster } from "../../src/identity/cluster.js";
 import { silentLogger } from "../../src/log.js";
 import { packageFolder } from "../../src/package.js";
@@ -22,7 +23,7 @@ import { TestCluster } from "../e2e/cluster.js";
 import { Knot } from "../e2e/knot.js";
 import { until } from "../support/until.js";
 import { procedure } from "../support/steps.js";
-import { succeed, type Outcome } from "../support/run.js";
+import { run, succeed, type Outcome } from "../support/run.js";
 
 const builds = join(packageFolder, ".tools/released");
 const commits = (existsSync(builds) ? readdirSync(builds) : []).filter(
@@ -47,6 +48,26 @@ for (const commit of commits) {
       succeed(process.execPath, [old, ...parameters], { env: cluster.env });
     const serving = async (name: string): Promise<number> =>
       (await cluster.log(name)).match(/"msg":"serving"/g)?.length ?? 0;
+
+    /** Released nodes refuse unknown fields, so they would keep signing if they could not read the destruction. */
+    const destroyOnOldAndNewNodes = async (): Promise<void> => {
+      const generate = ["--json", "key", "generate", "--label", "doomed", "--bits", "1024"];
+      const { keyId } = JSON.parse((await useOld(...generate)).stdout.toString()) as KeyInfo;
+      const holders = (): string[] =>
+        nodes.filter((name) =>
+          readdirSync(join(cluster.dir, "nodes", name, "data/keys")).some((file) =>
+            file.startsWith(keyId),
+          ),
+        );
+      await until("every node has a share", () => holders().length === nodes.length);
+      const destroyed = await cluster.thsm("key", "destroy", keyId);
+      expect(destroyed.code, destroyed.text).to.equal(0);
+      await until("every node has erased its share", () => holders().length === 0);
+      const sign = [old, "sign", "--key", keyId, cluster.path("file")];
+      const { code, text } = await run(process.execPath, sign, { env: cluster.env });
+      expect(code, text).to.equal(2);
+      expect(text).to.match(/ERR_UNKNOWN_KEY|ERR_KEY_NOT_ACTIVE/);
+    };
 
     before(async () => {
       cluster = new TestCluster();
@@ -81,6 +102,7 @@ for (const commit of commits) {
           await until(`${name} serves`, async () => (await serving(name)) > before);
         });
         if (name !== `n${threshold - 1}`) continue;
+        await destroyOnOldAndNewNodes();
         // With the other old nodes down, a quorum needs the new nodes and an old one.
         const down = await Promise.all(nodes.slice(threshold).map((one) => cluster.pidOf(one)));
         for (const pid of down) process.kill(pid, "SIGSTOP");
