@@ -2,6 +2,7 @@
  * @module Reduces a node's key log to one history. The node may have read several, because the store was rolled back or
  * replaced. The newest is not always the right one: it may be an empty store that was accepted by mistake.
  */
+import { isDeepStrictEqual } from "node:util";
 import { wasActivated } from "./dealing.js";
 import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
@@ -104,7 +105,11 @@ function isBetter(earlier: Version, later: Version): boolean {
   const [old, next] = [earlier.record, later.record];
   if (!wasActive(old) || !wasActive(next)) return wasActive(old);
   // The nodes hold the shares of the dealing that they activated last.
-  if (old.dealing.hash !== next.dealing.hash) return hasReplaced(old, next);
+  if (old.dealing.hash !== next.dealing.hash) {
+    return [next.dealing.hash, ...basesOfStagedRestores(next, old)].some((one) =>
+      hasReplaced(old, one),
+    );
+  }
   if ([...earlier.decisions].every((hash) => later.decisions.has(hash))) return false;
   // The later history has lost decisions. In doubt the key stays, because a client can destroy it again.
   if (isInUse(old) !== isInUse(next)) return isInUse(old);
@@ -119,7 +124,25 @@ function isInUse({ state, ends }: KeyRecord): boolean {
   return state === "active" && ends === undefined;
 }
 
-function hasReplaced(record: KeyRecord, { dealing }: KeyRecord): boolean {
-  const same = dealingsOf(record).find(({ hash }) => hash === dealing.hash);
+function hasReplaced(record: KeyRecord, dealing: string): boolean {
+  const same = record.others.find(({ hash }) => hash === dealing);
   return wasActivated(same?.state);
+}
+
+/**
+ * The dealings from which restores lead to the present one, if the earlier history lacks their backups. A real backup
+ * is recorded before its dealing is activated, so one that appears only afterwards was inserted.
+ */
+function basesOfStagedRestores(record: KeyRecord, earlier: KeyRecord): string[] {
+  const bases: string[] = [];
+  let ancestor: string | undefined = record.dealing.hash;
+  for (const { hash, base } of dealingsOf(record).toReversed()) {
+    if (hash !== ancestor || base === undefined) continue;
+    ancestor = base;
+    const { backup } = record.redeals.find(({ dealing }) => dealing === hash) ?? {};
+    if (backup !== undefined && !earlier.backups.some((one) => isDeepStrictEqual(one, backup))) {
+      bases.push(base);
+    }
+  }
+  return bases;
 }

@@ -2,6 +2,7 @@
 import { expect } from "chai";
 import { custodianOf, type CustodianKey } from "../../src/custodians/custodian-key.js";
 import { presentBackup } from "../../src/keys/backups.js";
+import { oneHistory } from "../../src/keys/histories.js";
 import type { KeyRecord } from "../../src/keys/key-life.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
 import type { HsmErrorCode } from "../../src/errors.js";
@@ -179,6 +180,30 @@ describe("the custodians of a key", () => {
     const record = after(...ended, keeps("n1"), keeps("n2"), revived);
     expect(record.state).to.equal("active");
     expect(record.dealing).to.deep.include({ hash: first.hash, state: "active", lost: [] });
+  });
+
+  it("displace a rolled-back redeal in a key log only if their backup was on record before", () => {
+    const completed = (wish: StoredMessage, consent: StoredMessage[]): StoredMessage[] => {
+      const dealt = dealtFor(wish);
+      const shares = ["n1", "n3", "n4"].map((node, i) =>
+        byNode("redealt-accepted", node, dealt.hash, { party: i + 1 }),
+      );
+      return [wish, ...consent, dealt, ...shares, byClient("redealt-activated", dealt.hash)];
+    };
+    const [redeal, restore] = [wishFor(first.hash, {}), wishFor(first.hash, { restores: backup })];
+    const approvals = ["redeal-approved", "redeal-released"].flatMap((type) =>
+      ["n1", "n3"].map((node) => byNode(type, node, redeal.hash)),
+    );
+    const made = [first, backedUp(), ...accepted, activated];
+    const restored = [...made, ...completed(restore, [vouched(restore, 0), vouched(restore, 2)])];
+    const isRestoredAfter = (before: StoredMessage[]): boolean => {
+      const log = [[...before, ...completed(redeal, approvals)], restored].flatMap((history) =>
+        history.map((message, i) => ({ ...message, seq: i + 1 })),
+      );
+      return after(...oneHistory(cluster, log)).dealing.isRestored;
+    };
+    expect(isRestoredAfter(made)).to.equal(true);
+    expect(isRestoredAfter(made.toSpliced(1, 1))).to.equal(false);
   });
 
   it("are asked for a backup of this very key only, and never for two things at once", async () => {

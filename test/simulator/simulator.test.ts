@@ -43,6 +43,7 @@ const regressions = {
   "a key did not sign after a forged restore": [1236, 1894, 2298],
   "a file that a killed node had overwritten passed for a share": [12998],
   "a key that was destroyed after a forged restore could not be revived": [13245],
+  "the recovery preferred a forged restore to a refresh that was rolled back": [60731],
 };
 
 /** It replaces files and clocks for good, so it needs a process of its own. A violation rejects, with its steps. */
