@@ -82,7 +82,7 @@ function warningsOfOlder({
     unconfirmed.length === 0
       ? `${others.join(", ")} still has one of epoch ${epoch}: start it, or replace it if it never comes back`
       : `those of epoch ${epoch} stay until ${unconfirmed.join(", ")} has confirmed its new one: start it, or replace it`;
-  const kept = `${keeping.join(", ")} keeps one of epoch ${epoch} on purpose: if the newer shares were dealt with your consent, run there: thsm node erase ${keyId}`;
+  const kept = `${keeping.join(", ")} keeps one of epoch ${epoch} on purpose: if the newer shares were dealt with your consent, run there: thsm node erase ${keyId}; if they were not, erase nothing and see docs/recovery.md, “After a restore that nobody ordered”`;
   return [
     ...(others.length === 0 ? [] : [`${start} ${waiting} (docs/members.md, “A dead node”)`]),
     ...(keeping.length === 0 ? [] : [`${start} ${kept}`]),

@@ -73,6 +73,7 @@ describe("thsm status, by the nodes' reports on their shares", () => {
     const [absent, keeping] = warningsOf({ nodes: [], blames: [], olderShares: [older] });
     expect(absent).to.include("and n1 still has one of epoch 0: start it");
     expect(keeping).to.include("n2 keeps one").and.include(`thsm node erase ${keyId}`);
+    expect(keeping).to.include("docs/recovery.md");
   });
 });
 

@@ -3,10 +3,17 @@ import { createHash } from "node:crypto";
 import { join } from "node:path";
 import { expect } from "chai";
 import { connect, type HsmClient } from "../../src/client/index.js";
+import { readCluster } from "../../src/identity/cluster.js";
+import { readIdentityFile } from "../../src/identity/identity-file.js";
 import { silentLogger } from "../../src/log.js";
+import { connectBus } from "../../src/streams/connection.js";
+import { messageHeaders, signMessage } from "../../src/streams/envelope.js";
+import { formatSubject } from "../../src/streams/subjects.js";
+import { failure } from "../support/errors.js";
+import { eventually } from "../support/eventually.js";
 import { run, type Outcome } from "../support/run.js";
 import { TestCluster } from "../e2e/cluster.js";
-import { approveAll } from "./new-nodes.js";
+import { approveAll, configOf, sayAt } from "./new-nodes.js";
 import { addSecondClient, writeSecondConfig } from "./second-client.js";
 import { signText } from "./sign-text.js";
 import { until } from "../support/until.js";
@@ -99,7 +106,11 @@ describe("a token of two name servers", function () {
       const answers = ["refresh-ready", "redeal-seen"].map((type) =>
         storedBodies(cluster, "THSM_KEY", type),
       );
-      return (await Promise.all(answers)).every(({ length }) => length === redealt.parties.length);
+      return (await Promise.all(answers)).every(
+        (bodies) =>
+          bodies.filter(({ key }) => key === refreshed.keyId || key === redealt.keyId).length ===
+          redealt.parties.length,
+      );
     });
     // The client reads those answers. Then its clock skips the 20 s for which it would wait for c1.
     await standby.keys("dns");
@@ -116,5 +127,57 @@ describe("a token of two name servers", function () {
       approving.abort();
       await first.close();
     }
+  });
+
+  it("gives a key of one client to the other, if all holders approve", async () => {
+    const options = ["--label", "of-c1", "--bits", "1024", "--client", "c1"];
+    const { keyId } = await cluster.thsmJson<{ keyId: string }>("key", "generate", ...options);
+    await until("c2 lists the key", async () =>
+      (await standby.keys("dns")).some((key) => key.keyId === keyId),
+    );
+    await failure(sign(keyId), "ERR_REFUSED_BY_POLICY");
+    const config = ["--config", join(cluster.dir, "client2", "client.toml")];
+    const terms = ["--client", "c2", "--without", "c1", "--reason", "c1 is lost"];
+    const [{ code, text }] = await Promise.all([
+      cluster.thsm(...config, "key", "redeal", keyId, ...terms),
+      ...["n1", "n2", "n3"].map((node) => sayAt(configOf(cluster, node), "c1 is lost")),
+    ]);
+    expect(code, text).to.equal(0);
+    await until("c2 has read the new dealing", async () =>
+      (await standby.keys("dns")).some((key) => key.keyId === keyId && key.epoch === 1),
+    );
+    expect(await sign(keyId)).to.equal(128);
+    const former = await cluster.thsm("sign", "--key", keyId, join(cluster.dir, "plan.toml"));
+    expect(former.text).to.include("ERR_REFUSED_BY_POLICY");
+  });
+
+  it("cancels a redeal when a copy of the client publishes a second request", async () => {
+    const wish = { token: "dns", algorithm: "ed25519", label: "wanted" } as const;
+    const { keyId, parties } = await standby.generateKey(wish);
+    const wishes = [{ keyId, nodes: parties }];
+    const redeal = standby.redealKeys({ wishes, reason: "honest", without: ["c1"] });
+    const cancelled = failure(redeal, "ERR_CONFLICT");
+    const honest = await eventually("the honest request", async () =>
+      (await storedBodies(cluster, "THSM_KEY", "redeal-proposed")).find(({ key }) => key === keyId),
+    );
+
+    const at = join(cluster.dir, "client2");
+    const identity = (await readIdentityFile(join(at, "identity.json"))).openUnprotected();
+    const subject = formatSubject({ kind: "key", key: keyId });
+    const second = signMessage(identity, "THSM_KEY", subject, {
+      ...honest,
+      messageHash: undefined,
+      reason: "copy",
+    });
+    const { servers } = await readCluster(join(cluster.dir, "client", "cluster.toml"));
+    const loginFile = join(at, "login.nk");
+    const copy = await connectBus({ servers, name: "c2", loginFile, log: silentLogger });
+    try {
+      const headers = messageHeaders(second);
+      await copy.request(subject, second.payload, { headers, timeout: 60_000 });
+    } finally {
+      await copy.close();
+    }
+    expect((await cancelled).message).to.include("thsm cluster change --retire c2");
   });
 });
