@@ -101,6 +101,28 @@ export function presentBackup(record: KeyRecord): BackupRecord | undefined {
   return record.backups.findLast((one) => isFinished(record, one));
 }
 
+/**
+ * The record by which a backup file is restored, out of those that list its hash, the newest first. A key that was restored as
+ * a new one lists its source. A failed attempt at that also does, and any client can copy the hash into a record of its own.
+ * Neither may hide the file's own key, or make the file count as unused.
+ */
+export function recordOfBackup(
+  records: readonly KeyRecord[],
+  file: { readonly hash: string; readonly keyId: string },
+  mayUse: (token: string) => boolean,
+): KeyRecord | undefined {
+  const finished = records.filter(
+    (record) =>
+      mayUse(record.proposal.token) &&
+      record.backups.some((one) => one.hash === file.hash && isFinished(record, one)),
+  );
+  return (
+    finished.find(({ state }) => state === "active") ??
+    finished[0] ??
+    records.find(({ keyId }) => keyId === file.keyId)
+  );
+}
+
 export function isFinished(record: KeyRecord, { dealing }: BackupRecord): boolean {
   return wasActivated(dealingWith(record, dealing)?.state);
 }

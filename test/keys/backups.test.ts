@@ -1,7 +1,7 @@
 /** @module Custodians beside the holders of a key, by the rules that nodes, clients and auditors apply. */
 import { expect } from "chai";
 import { custodianOf, type CustodianKey } from "../../src/custodians/custodian-key.js";
-import { presentBackup } from "../../src/keys/backups.js";
+import { presentBackup, recordOfBackup } from "../../src/keys/backups.js";
 import { oneHistory } from "../../src/keys/histories.js";
 import type { KeyRecord } from "../../src/keys/key-life.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
@@ -83,6 +83,24 @@ describe("the custodians of a key", () => {
     await refused("ERR_CONFLICT", [first, backedUp()], backedUp({ backup: "ef".repeat(32) }));
     await refused("ERR_CONFLICT", [first], backedUp({ opening: 4 }));
     await refused("ERR_CONFLICT", [first], backedUp({ custodians: ["anna", "bert"] }));
+  });
+
+  it("keep a usable backup after a failed restore, and beside another token's copy of its hash", () => {
+    const active = after(first, backedUp(), ...accepted, activated);
+    const destroyed: KeyRecord = { ...active, state: "destroyed" };
+    const failed: KeyRecord = { ...after(first, backedUp()), keyId: "failed", state: "abandoned" };
+    const restored: KeyRecord = { ...active, keyId: "restored" };
+    const proposal = Object.assign({}, active.proposal, { token: "foreign" });
+    const foreign: KeyRecord = { ...active, keyId: "foreign", proposal };
+    const chosen = (...records: KeyRecord[]): string | undefined =>
+      recordOfBackup(records, { hash: backup, keyId }, (token) => token !== "foreign")?.keyId;
+    expect(chosen(failed, destroyed)).to.equal(keyId);
+    expect(chosen(foreign, destroyed)).to.equal(keyId);
+    expect(chosen(failed, restored, destroyed)).to.equal("restored");
+    // After the loss of the streams, the file is on no record, and --as-new takes it.
+    expect(chosen(failed, foreign)).to.equal(undefined);
+    // The file's own record still shows that its dealing never became active.
+    expect(chosen({ ...failed, keyId })).to.equal(keyId);
   });
 
   it("get a key that there is when all of its holders approve them, and no others", async () => {

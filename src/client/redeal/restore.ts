@@ -6,10 +6,9 @@ import { readFile } from "node:fs/promises";
 import { backupHash, readBackup } from "../../custodians/backup.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { guardText } from "../../identity/custodian.js";
-import { guardOf, isFinished } from "../../keys/backups.js";
+import { guardOf, isFinished, recordOfBackup } from "../../keys/backups.js";
 import type { KeyRecord } from "../../keys/key-life.js";
 import type { RedealResult, RestoreOptions } from "../api.js";
-import type { Bus } from "../bus.js";
 import { bringBack, type RestoreContext } from "./bring-back.js";
 import type { OpenedBackup } from "./plan.js";
 import { redealKeys } from "./redeal.js";
@@ -67,15 +66,16 @@ interface Found {
 
 /** One backup of each key, with what is on record. A bad file is left out: others may do. @throws HsmError for bad ones alone */
 async function openAll(
-  { bus, cluster, client }: RestoreContext,
+  context: RestoreContext,
   { backups: paths, onRemark }: RestoreOptions,
 ): Promise<Found[]> {
+  const { cluster, client } = context;
   const found: Found[] = [];
   let fault: unknown;
   for (const path of paths) {
     try {
       const backup = await openFile(path);
-      const record = keyOf(bus, backup);
+      const record = keyOf(context, backup);
       const token = record?.proposal.token;
       if (token !== undefined && !cluster.mayUse(client, token)) {
         throw new HsmError("ERR_UNKNOWN_KEY", `client ${client} may not use token ${token}`);
@@ -100,11 +100,15 @@ async function openFile(path: string): Promise<OpenedBackup> {
   }
 }
 
-/** A key that came back as a new one has the backup that it came out of. */
-function keyOf({ keys }: Bus, { bytes, file }: OpenedBackup): KeyRecord | undefined {
+/** @throws HsmError `ERR_CONFLICT` if the file's key is active, and has no such backup */
+function keyOf(
+  { bus: { keys }, cluster, client }: RestoreContext,
+  { bytes, file }: OpenedBackup,
+): KeyRecord | undefined {
   const hash = backupHash(bytes);
   const records = keys.withBackup(hash, file.publicKey);
-  const found = records.find(({ state }) => state === "active") ?? records[0];
+  const mayUse = (token: string): boolean => cluster.mayUse(client, token);
+  const found = recordOfBackup(records, { hash, keyId: file.key }, mayUse);
   const known = keys.record(file.key);
   if (found !== undefined || known?.state !== "active") return found;
   const text =
