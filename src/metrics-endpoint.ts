@@ -4,11 +4,11 @@
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
-import { IsOptional, Matches } from "class-validator";
 import { describeError, HsmError } from "./errors.js";
 import type { Logger } from "./log.js";
 import { contentTypes, metricsText, type Metric } from "./open-metrics.js";
 import { Setting } from "./setting.js";
+import { IsOptional, Matches } from "./validators.js";
 
 /** A port, or an address with one. */
 export const metricsAddress: RegExp = /^(?:(\d{1,3}(?:\.\d{1,3}){3}|\[[\da-f:.]+\]):)?(\d{1,5})$/i;

@@ -2,7 +2,7 @@
  * @module What each setting of a configuration file is for, in one sentence beside its checks. `--help` and
  * docs/configuration.md show what stands here.
  */
-import { getMetadataStorage } from "class-validator";
+import { getMetadataStorage } from "./validators.js";
 
 export interface SettingText {
   readonly name: string;

@@ -3,7 +3,7 @@
  * verification for a message of twenty fields. Says only "certainly valid": for anything else, also for kinds
  * of decorators that are not known here, class-validator itself decides and words the errors.
  */
-import { getMetadataStorage } from "class-validator";
+import { getMetadataStorage } from "./validators.js";
 
 type Check = (object: object) => boolean;
 

@@ -2,9 +2,9 @@
  * @module The one boundary that everything untrusted crosses: plain data becomes a validated
  * instance of a message or configuration class, or an `HsmError`.
  */
-import { validateSync, type ValidationError } from "class-validator";
 import { HsmError, type HsmErrorCode } from "./errors.js";
 import { isCertainlyValid } from "./validate-fast.js";
+import { Validator, type ValidationError } from "./validators.js";
 
 const strictUtf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
@@ -33,7 +33,7 @@ export function validated<T extends object>(
   let errors: ValidationError[];
   try {
     if (isCertainlyValid(type, value)) return value;
-    errors = validateSync(value, {
+    errors = new Validator().validateSync(value, {
       whitelist: true,
       forbidNonWhitelisted: true,
       forbidUnknownValues: true,

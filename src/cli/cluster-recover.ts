@@ -2,7 +2,6 @@
 import { existsSync } from "node:fs";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { Matches } from "class-validator";
 import type { Command } from "commander";
 import type { RecoveredKeys } from "../audit/index.js";
 import { HsmError, reasonOf } from "../errors.js";
@@ -12,6 +11,7 @@ import { memberName } from "../identity/names.js";
 import { readConfig } from "../identity/settings-file.js";
 import { oneLine } from "../one-line.js";
 import { keyLogName } from "../streams/key-log.js";
+import { Matches } from "../validators.js";
 import { print, type GlobalOptions } from "./context.js";
 import { showProgress } from "./progress.js";
 

@@ -1,5 +1,13 @@
 /** @module client.toml: what a client needs to speak for itself. Secrets only by file path. */
 import { dirname, resolve } from "node:path";
+import { HsmError } from "../errors.js";
+import { maxCustodians } from "../identity/custodian.js";
+import { LoginSettings } from "../identity/login-settings.js";
+import { memberName } from "../identity/names.js";
+import { IsPath, readConfig } from "../identity/settings-file.js";
+import { logLevels, type LogLevel } from "../log.js";
+import { Setting } from "../setting.js";
+import { maxParties } from "../threshold.js";
 import {
   ArrayMaxSize,
   ArrayMinSize,
@@ -11,15 +19,7 @@ import {
   Matches,
   Max,
   Min,
-} from "class-validator";
-import { HsmError } from "../errors.js";
-import { maxCustodians } from "../identity/custodian.js";
-import { LoginSettings } from "../identity/login-settings.js";
-import { memberName } from "../identity/names.js";
-import { IsPath, readConfig } from "../identity/settings-file.js";
-import { logLevels, type LogLevel } from "../log.js";
-import { Setting } from "../setting.js";
-import { maxParties } from "../threshold.js";
+} from "../validators.js";
 
 export class ClientConfig extends LoginSettings {
   @Setting("the client's name in cluster.toml")

@@ -11,18 +11,6 @@ import {
   randomBytes,
   timingSafeEqual,
 } from "node:crypto";
-import {
-  ArrayMaxSize,
-  ArrayMinSize,
-  Equals,
-  IsArray,
-  IsIn,
-  IsInt,
-  Matches,
-  Max,
-  MaxLength,
-  Min,
-} from "class-validator";
 import type { Dnskey } from "../dns/dnskey.js";
 import { HsmError } from "../errors.js";
 import { maxCustodians, sealingKeyOf, type Custodian } from "../identity/custodian.js";
@@ -48,6 +36,18 @@ import {
 } from "../streams/fields.js";
 import { sealTo } from "../streams/sealing.js";
 import { parseJson, validated } from "../validate.js";
+import {
+  ArrayMaxSize,
+  ArrayMinSize,
+  Equals,
+  IsArray,
+  IsIn,
+  IsInt,
+  Matches,
+  Max,
+  MaxLength,
+  Min,
+} from "../validators.js";
 import type { CustodianKey } from "./custodian-key.js";
 
 /** What a backup says in clear. */

@@ -5,7 +5,6 @@
 import { randomBytes } from "node:crypto";
 import { access, constants, mkdir, readFile, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { Equals, IsInt, Matches, Max, Min } from "class-validator";
 import { asHsmError, HsmError, reasonOf } from "../errors.js";
 import { custodianFingerprint, custodianKey, type Custodian } from "../identity/custodian.js";
 import { toBase64url } from "../identity/encoding.js";
@@ -16,6 +15,7 @@ import { newRecoveryCode, normalizedRecoveryCode } from "../identity/recovery-co
 import { writeFileDurably, writeSecretFile } from "../identity/secret-file.js";
 import { readConfig } from "../identity/settings-file.js";
 import { parseJson, validated } from "../validate.js";
+import { Equals, IsInt, Matches, Max, Min } from "../validators.js";
 import { custodianOf, type CustodianKey } from "./custodian-key.js";
 
 class PublicFile {

@@ -3,7 +3,6 @@
  * backups, and one comes back from each with his parts, sealed to the process that waits for them.
  */
 import { createHash } from "node:crypto";
-import { ArrayMaxSize, ArrayMinSize, Equals, IsArray, IsString, Matches } from "class-validator";
 import { HsmError } from "../errors.js";
 import { custodianKey, custodianWord, hasSigned, inGroups } from "../identity/custodian.js";
 import { memberName } from "../identity/names.js";
@@ -14,6 +13,7 @@ import type { RedealWished } from "../streams/redeals.js";
 import { sealTo, type Sealed } from "../streams/sealing.js";
 import { formatSubject, streamNames } from "../streams/subjects.js";
 import { parseJson, validated } from "../validate.js";
+import { ArrayMaxSize, ArrayMinSize, Equals, IsArray, IsString, Matches } from "../validators.js";
 import { backupHash, openPart, readBackup, type Backup } from "./backup.js";
 import type { CustodianKey } from "./custodian-key.js";
 

@@ -4,6 +4,11 @@
  */
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { parse, stringify } from "smol-toml";
+import { HsmError, reasonOf } from "../errors.js";
+import { memberName } from "../identity/names.js";
+import { readIfPresent } from "../identity/secret-file.js";
+import { validated } from "../validate.js";
 import {
   Equals,
   IsArray,
@@ -14,12 +19,7 @@ import {
   IsOptional,
   IsString,
   Matches,
-} from "class-validator";
-import { parse, stringify } from "smol-toml";
-import { HsmError, reasonOf } from "../errors.js";
-import { memberName } from "../identity/names.js";
-import { readIfPresent } from "../identity/secret-file.js";
-import { validated } from "../validate.js";
+} from "../validators.js";
 import { checkedPart, type PartRole, type PublicPart } from "./public-part.js";
 
 /** The folder of each participant below a cluster's directory. */

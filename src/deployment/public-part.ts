@@ -4,6 +4,11 @@
  */
 import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";
+import { parse, stringify } from "smol-toml";
+import { HsmError, reasonOf } from "../errors.js";
+import { roles, type Role } from "../identity/cluster.js";
+import { memberName, userNKey } from "../identity/names.js";
+import { validated } from "../validate.js";
 import {
   ArrayMinSize,
   Equals,
@@ -12,12 +17,7 @@ import {
   IsOptional,
   IsString,
   Matches,
-} from "class-validator";
-import { parse, stringify } from "smol-toml";
-import { HsmError, reasonOf } from "../errors.js";
-import { roles, type Role } from "../identity/cluster.js";
-import { memberName, userNKey } from "../identity/names.js";
-import { validated } from "../validate.js";
+} from "../validators.js";
 
 /** The roles of cluster.toml, and who has a place on the bus without speaking for itself. */
 export const partRoles: readonly [

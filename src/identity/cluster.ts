@@ -3,6 +3,11 @@
  * key is nobody's. Contains no secret and is the same on every machine of a cluster.
  */
 import { dirname, resolve } from "node:path";
+import { parse } from "smol-toml";
+import { HsmError, reasonOf } from "../errors.js";
+import { Setting } from "../setting.js";
+import { maxParties } from "../threshold.js";
+import { validated } from "../validate.js";
 import {
   ArrayMinSize,
   Equals,
@@ -12,12 +17,7 @@ import {
   IsString,
   Matches,
   MaxLength,
-} from "class-validator";
-import { parse } from "smol-toml";
-import { HsmError, reasonOf } from "../errors.js";
-import { Setting } from "../setting.js";
-import { maxParties } from "../threshold.js";
-import { validated } from "../validate.js";
+} from "../validators.js";
 import { fromBase64url, toBase64url } from "./encoding.js";
 import { IdentityPublicKey } from "./identity-key.js";
 import { isLoopback, memberName, nkeyBytes, userNKey } from "./names.js";

@@ -5,9 +5,9 @@
 import { createHash } from "node:crypto";
 import { mkdir, readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { Equals, IsArray, IsBoolean, IsInt, IsOptional, IsString, Matches } from "class-validator";
 import { HsmError } from "../errors.js";
 import { parseJson, validated } from "../validate.js";
+import { Equals, IsArray, IsBoolean, IsInt, IsOptional, IsString, Matches } from "../validators.js";
 import { inGroups } from "./custodian.js";
 import { fromBase64url } from "./encoding.js";
 import {

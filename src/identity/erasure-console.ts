@@ -4,9 +4,9 @@
  */
 import { readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { IsArray, IsIn, IsInt, IsOptional, IsString, Matches } from "class-validator";
 import { HsmError } from "../errors.js";
 import { parseJson, validated } from "../validate.js";
+import { IsArray, IsIn, IsInt, IsOptional, IsString, Matches } from "../validators.js";
 import {
   readIfPresent,
   readSecretFile,

@@ -4,9 +4,9 @@
  * login really unlocks the right to sign, and once more under a recovery code that is kept elsewhere.
  */
 import { randomBytes } from "node:crypto";
-import { Equals, IsIn, IsInt, Matches, Max, Min, ValidateIf } from "class-validator";
 import { asHsmError, HsmError } from "../errors.js";
 import { parseJson, validated } from "../validate.js";
+import { Equals, IsIn, IsInt, Matches, Max, Min, ValidateIf } from "../validators.js";
 import { fromBase64url, toBase64url } from "./encoding.js";
 import { IdentityKey, IdentityPublicKey, seedLength } from "./identity-key.js";
 import { memberName } from "./names.js";

@@ -5,10 +5,10 @@
 import type { Stats } from "node:fs";
 import { open, readFile } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
-import { getMetadataStorage, IsNotEmpty, IsString } from "class-validator";
 import { parse } from "smol-toml";
 import { HsmError, reasonOf } from "../errors.js";
 import { validated } from "../validate.js";
+import { getMetadataStorage, IsNotEmpty, IsString } from "../validators.js";
 import { requireSafeDirectory } from "./secret-file.js";
 
 /**

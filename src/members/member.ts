@@ -2,7 +2,6 @@
  * @module A connection of any member, by its own configuration file: for those who watch, and for the
  * operator's word.
  */
-import { IsOptional, Matches } from "class-validator";
 import type { NatsConnection } from "nats";
 import { HsmError } from "../errors.js";
 import { readCluster, type Cluster, type Role } from "../identity/cluster.js";
@@ -13,6 +12,7 @@ import { silentLogger, type Logger } from "../log.js";
 import { Setting } from "../setting.js";
 import type { TlsFiles } from "../streams/certificates.js";
 import { connectBus } from "../streams/connection.js";
+import { IsOptional, Matches } from "../validators.js";
 
 /** What client.toml, operator.toml and auditor.toml have in common. */
 export class MemberConfig extends LoginSettings {

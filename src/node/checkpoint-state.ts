@@ -4,11 +4,11 @@
  */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
-import { Equals, IsArray, IsInt, IsString, Matches, MaxLength, Min } from "class-validator";
 import { GrowingTree } from "../checkpoint/merkle.js";
 import { HsmError, reasonOf } from "../errors.js";
 import { readIfPresent, writeFileDurably } from "../identity/secret-file.js";
 import { parseJson, validated } from "../validate.js";
+import { Equals, IsArray, IsInt, IsString, Matches, MaxLength, Min } from "../validators.js";
 
 /** A tree that was signed. */
 export interface SignedHead {

@@ -1,5 +1,4 @@
 /** @module node.toml: where a node finds its identity, its cluster and its data. Holds no secret. */
-import { IsIn, IsInt, IsNumber, Matches, Max, Min } from "class-validator";
 import { HsmError } from "../errors.js";
 import { LoginSettings } from "../identity/login-settings.js";
 import { memberName } from "../identity/names.js";
@@ -8,6 +7,7 @@ import { logLevels, type LogLevel } from "../log.js";
 import { MetricsAddress } from "../metrics-endpoint.js";
 import { Setting } from "../setting.js";
 import { longestDestroyDelayDays } from "../streams/erasures.js";
+import { IsIn, IsInt, IsNumber, Matches, Max, Min } from "../validators.js";
 
 export class NodeFile extends LoginSettings {
   @Setting("the node's name in cluster.toml")

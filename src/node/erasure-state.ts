@@ -1,7 +1,6 @@
 /** @module What protects a node's shares, on its own disk: running delays, cancelled causes and undestroyable keys. */
 import { mkdir, readdir, readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { IsBoolean, Matches } from "class-validator";
 import { HsmError } from "../errors.js";
 import { erasuresDirectory, keptSharesFile } from "../identity/erasure-console.js";
 import {
@@ -12,6 +11,7 @@ import {
   writeSecretFile,
 } from "../identity/secret-file.js";
 import { parseJson, validated } from "../validate.js";
+import { IsBoolean, Matches } from "../validators.js";
 
 class KeyState {
   /** Also set by `thsm node keep`. */

@@ -8,7 +8,6 @@
 import { readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { Matches } from "class-validator";
 import { describeError, HsmError } from "../errors.js";
 import { forgetCheckpoints } from "./checkpoint-state.js";
 import type { Logger } from "../log.js";
@@ -19,6 +18,7 @@ import type { StreamReader, StreamState } from "../streams/read.js";
 import type { Room } from "../streams/room.js";
 import { streamNames, type StreamName } from "../streams/subjects.js";
 import { validated } from "../validate.js";
+import { Matches } from "../validators.js";
 
 /** Requests that are remembered in memory, the newest of them: more than there are answers of any kind. */
 export const rememberedRequests = 16_384;

@@ -4,11 +4,11 @@
  */
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
-import { IsNumber, Min } from "class-validator";
 import { HsmError } from "../errors.js";
 import { eraseDrafts, eraseFile, readIfPresent, writeSecretFile } from "../identity/secret-file.js";
 import { IsTime } from "../streams/fields.js";
 import { parseJson, validated } from "../validate.js";
+import { IsNumber, Min } from "../validators.js";
 import type { KeyEntry } from "./key-directory.js";
 
 /** Part of a bucket that is written off on disk at once: what a crash costs, and how rarely we sync. */

@@ -1,4 +1,9 @@
 /** @module The daemon's configuration file. */
+import { readConfig } from "../client/index.js";
+import { HsmError } from "../errors.js";
+import { logLevels, type LogLevel } from "../log.js";
+import { MetricsAddress } from "../metrics-endpoint.js";
+import { Setting } from "../setting.js";
 import {
   IsArray,
   ValidateIf,
@@ -13,12 +18,7 @@ import {
   MaxLength,
   Min,
   MinLength,
-} from "class-validator";
-import { readConfig } from "../client/index.js";
-import { HsmError } from "../errors.js";
-import { logLevels, type LogLevel } from "../log.js";
-import { MetricsAddress } from "../metrics-endpoint.js";
-import { Setting } from "../setting.js";
+} from "../validators.js";
 
 /** thsm-pkcs11d.toml. */
 export class DaemonConfig {

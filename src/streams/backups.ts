@@ -2,9 +2,9 @@
  * @module What THSM_KEY says of backups: that there is one, and who can open it. The backup itself is a file that people
  * keep.
  */
-import { Equals, IsInt, Max, Min } from "class-validator";
 import { custodianKey, maxCustodians } from "../identity/custodian.js";
 import { memberName } from "../identity/names.js";
+import { Equals, IsInt, Max, Min } from "../validators.js";
 import { IsList, IsMessageHash, IsUnique } from "./fields.js";
 import { ClientEvent } from "./key-event.js";
 

@@ -2,8 +2,8 @@
  * @module A signed message inside another one, or in a file: exactly the bytes that its sender signed, so
  * that whoever gets them can verify them without the stream.
  */
-import { ArrayMaxSize, ArrayMinSize, IsArray, ValidateBy } from "class-validator";
 import { HsmError } from "../errors.js";
+import { ArrayMaxSize, ArrayMinSize, IsArray, ValidateBy } from "../validators.js";
 import { assembleMessage, type SignedMessage } from "./envelope.js";
 import { parseSubject, streamNames, type StreamName } from "./subjects.js";
 

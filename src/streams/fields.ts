@@ -2,6 +2,8 @@
  * @module The fields that messages share: their shape as decorators. DTO = shape; the meaning of
  * numbers is checked where they are used, in scheme/.
  */
+import { memberName } from "../identity/names.js";
+import { maxParties } from "../threshold.js";
 import {
   ArrayMaxSize,
   ArrayMinSize,
@@ -16,9 +18,7 @@ import {
   Min,
   ValidateBy,
   ValidateIf,
-} from "class-validator";
-import { memberName } from "../identity/names.js";
-import { maxParties } from "../threshold.js";
+} from "../validators.js";
 
 export const formatVersion = 1;
 /** Most inputs of a request. */

@@ -2,7 +2,6 @@
  * @module What THSM_KEY says of a key that is dealt anew: the wish, with its holders' approvals, and the next dealing.
  * All of it has type names of its own, so that 0.1.0 skips it.
  */
-import { Equals, Matches } from "class-validator";
 import { custodianKey } from "../identity/custodian.js";
 import { IsCustodianKeys, IsCustodianNames, IsOpening } from "./backups.js";
 import {
@@ -18,6 +17,7 @@ import {
   MayBeAbsent,
 } from "./fields.js";
 import { maxParties } from "../threshold.js";
+import { Equals, Matches } from "../validators.js";
 import {
   ClientEvent,
   NodeEvent,

@@ -1,5 +1,4 @@
 /** @module THSM_SHARE: `thsm.v1.share.<node>.<client>.<session>.<seat>`, node → client. */
-import { IsIn, Matches } from "class-validator";
 import {
   canonical,
   formatVersion,
@@ -18,6 +17,7 @@ import {
   MayBeAbsent,
 } from "./fields.js";
 import { maxParties } from "../threshold.js";
+import { IsIn, Matches } from "../validators.js";
 
 export const answerKinds = ["shares", "refusal", "explanation"] as const;
 export type AnswerKind = (typeof answerKinds)[number];

@@ -3,7 +3,6 @@
  * checkpoint has all that an older one is over. A proof is a file that says everything, verified with
  * cluster.toml alone, or with standard tools (docs/verify.md).
  */
-import { Equals, IsInt, IsString, MaxLength, Min } from "class-validator";
 import { leafOfMessage } from "../../checkpoint/checkpoint.js";
 import {
   consistencyProof,
@@ -22,6 +21,7 @@ import { parseJson, validated } from "../../validate.js";
 import { checkpointIn, signedBy } from "./checkpoint-note.js";
 import { readSmallFile } from "../../small-file.js";
 import type { HistorySource } from "../history/sources.js";
+import { Equals, IsInt, IsString, MaxLength, Min } from "../../validators.js";
 import { StreamLeaves } from "./stream-leaves.js";
 
 const longestNote = 64 * 1024;

@@ -4,16 +4,6 @@
  * key cannot make a later audit skip anything.
  */
 import { rename, unlink, writeFile } from "node:fs/promises";
-import {
-  ArrayMaxSize,
-  Equals,
-  IsArray,
-  IsBoolean,
-  IsInt,
-  IsObject,
-  Matches,
-  Min,
-} from "class-validator";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { fromBase64url, toBase64url } from "../../identity/encoding.js";
@@ -24,6 +14,16 @@ import type { Mark, Position } from "./positions.js";
 import { readSmallFile } from "../../small-file.js";
 import { byStream } from "./sources.js";
 import type { KeptStream } from "../../streams/subjects.js";
+import {
+  ArrayMaxSize,
+  Equals,
+  IsArray,
+  IsBoolean,
+  IsInt,
+  IsObject,
+  Matches,
+  Min,
+} from "../../validators.js";
 
 const domain = "thsm/v1 bookmark\0";
 const maxAgain = 100_000;

@@ -10,7 +10,6 @@ import { join } from "node:path";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { createGzip } from "node:zlib";
-import { Equals, IsInt, IsObject, Matches, Min } from "class-validator";
 import { HsmError, reasonOf } from "../../errors.js";
 import { parseJson, validated } from "../../validate.js";
 import type { Entry } from "../../streams/read.js";
@@ -27,6 +26,7 @@ import {
 import { byStream, type Damage, type HistorySource } from "./sources.js";
 import type { VerifyProgress } from "../checks/audit-items.js";
 import { keptStreams, type KeptStream } from "../../streams/subjects.js";
+import { Equals, IsInt, IsObject, Matches, Min } from "../../validators.js";
 
 /** What an export has of a stream. */
 class StreamDigest {

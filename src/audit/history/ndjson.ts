@@ -7,7 +7,6 @@ import { createReadStream, existsSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { pipeline, type Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
-import { IsInt, IsObject, Min } from "class-validator";
 import { HsmError, reasonOf } from "../../errors.js";
 import { parseEntry } from "../../streams/entry-line.js";
 import type { Entry } from "../../streams/read.js";
@@ -15,6 +14,7 @@ import type { KeptStream } from "../../streams/subjects.js";
 import { parseJson, validated } from "../../validate.js";
 import { linesOf } from "../../streams/lines.js";
 import { readSmallFile } from "../../small-file.js";
+import { IsInt, IsObject, Min } from "../../validators.js";
 import { byStream, type HistoryBounds, type HistorySource } from "./sources.js";
 
 class Bounds {

@@ -1,10 +1,10 @@
 /** @module Which of our configuration files a machine has, and what they are for. */
 import { readdir, readFile, stat } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
-import { IsOptional, IsString } from "class-validator";
 import { parse } from "smol-toml";
 import { LoginSettings } from "../../identity/login-settings.js";
 import { IsPath } from "../../identity/settings-file.js";
+import { IsOptional, IsString } from "../../validators.js";
 
 /** What is looked at in the file of whoever logs in to NATS; each program checks the rest of its own. */
 export class MemberFile extends LoginSettings {

@@ -6,11 +6,11 @@ import { spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
-import { IsBoolean, IsString } from "class-validator";
 import { describeError } from "../../errors.js";
 import { packageFolder } from "../../package.js";
 import { validated } from "../../validate.js";
 import { findProgram } from "../programs.js";
+import { IsBoolean, IsString } from "../../validators.js";
 import type { Round } from "./round.js";
 
 const childMs = 30_000;
