@@ -18,6 +18,7 @@ import { approveAll } from "./new-nodes.js";
 import { publicKeyOf } from "./sign-loop.js";
 import { until } from "../support/until.js";
 import { isSlow } from "../support/slow.js";
+import { smallZone } from "./small-zone.js";
 
 const rounds = isSlow ? 50 : 10;
 const inFlight = 6;
@@ -180,9 +181,9 @@ describe("keys without custodians, when the NATS store fails", function () {
       await cp(store(), cluster.path("older"), { recursive: true });
       await cluster.up();
       knot = await Knot.create(cluster, {
+        ...smallZone(1),
         kskSize: 256,
         zskSize: 256,
-        delegations: 1,
         algorithm: "ed25519",
         key,
       });

@@ -21,6 +21,7 @@ import {
 } from "../../src/streams/subjects.js";
 import { TestCluster } from "../e2e/cluster.js";
 import { Knot } from "../e2e/knot.js";
+import { smallZone } from "./small-zone.js";
 import { until } from "../support/until.js";
 import { procedure } from "../support/steps.js";
 import { run, succeed, type Outcome } from "../support/run.js";
@@ -86,13 +87,22 @@ for (const commit of commits) {
       const signElliptic = async (): Promise<void> => {
         for (const name of elliptic) await useOld("sign", "--key", name, cluster.path("file"));
       };
-      const knot = await Knot.create(cluster, { kskSize: 1024, zskSize: 1024, delegations: 30 });
+      const knot = await Knot.create(cluster, smallZone(4));
       knot.start();
       await knot.finishSigning();
+      /** Knot signs its zone again and again, from before the change until it is complete. */
       const whileSigning = async (change: () => Promise<unknown>): Promise<void> => {
         await knot.beginSigning();
-        // Fails when knotd has logged a warning or an error, or a validator finds one.
-        await Promise.all([knot.finishSigning(), change()]);
+        const progress = { isComplete: false };
+        const keepSigning = async (): Promise<void> => {
+          // Fails when knotd has logged a warning or an error, or a validator finds one.
+          await knot.finishSigning();
+          while (!progress.isComplete) {
+            await knot.beginSigning();
+            await knot.finishSigning();
+          }
+        };
+        await Promise.all([keepSigning(), change().finally(() => (progress.isComplete = true))]);
       };
       for (const name of nodes) {
         const before = await serving(name);

@@ -24,6 +24,7 @@ import {
 } from "./behaviours.js";
 import { compare, type Pace } from "./ratio.js";
 import { isSlow } from "../../support/slow.js";
+import { smallZone } from "../small-zone.js";
 
 const inFlight = 16;
 const delegations = 40;
@@ -136,7 +137,7 @@ describe("a lying node", function () {
   it("goes unnoticed by Knot, which signs its zone; status, the result and the evidence name the node and the time", async () => {
     await forgive();
     await cluster.startDaemon();
-    const knot = await Knot.create(cluster, { kskSize: 1024, zskSize: 1024, delegations, key });
+    const knot = await Knot.create(cluster, { ...smallZone(delegations), key });
     try {
       const startMs = Date.now();
       const before = liar.answered;
