@@ -52,6 +52,8 @@ export class Knot {
   /** Where the log of the running process begins. */
   #startedAt = 0;
   #policy: string;
+  /** When the last signing was seen to end, in seconds since 1970. */
+  #signedSecond = 0;
 
   private constructor(cluster: TestCluster, options: KnotOptions) {
     this.#cluster = cluster;
@@ -153,6 +155,8 @@ export class Knot {
 
   /** Signs all of the zone again, and resolves when knotd has begun. */
   async beginSigning(): Promise<void> {
+    // Within one second, RSA and Ed25519 repeat the same RRSIGs, and knotd then logs "zone is up-to-date".
+    await until("the next second", () => Date.now() / 1000 >= this.#signedSecond + 1.05);
     this.mark();
     const { code, text } = await this.ctl("zone-sign", zone);
     if (code !== 0) throw new Error(text);
@@ -166,6 +170,7 @@ export class Knot {
       / (error|warning): \[/,
     ];
     await this.waitFor(new RegExp(`${signed.source}|${failed.source}`), timeoutMs);
+    this.#signedSecond = Math.floor(Date.now() / 1000);
     if (failed.test(this.logged)) throw new Error(this.logged);
     return await this.validate();
   }
