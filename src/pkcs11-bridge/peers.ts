@@ -2,8 +2,7 @@
  * @module Who may talk to the daemon, by what the kernel says of the process that connected
  * (SO_PEERCRED, SO_PEERGROUPS), not by who could reach the socket: its modes may be wrong, and root makes mistakes.
  */
-import { readFileSync } from "node:fs";
-import { stat } from "node:fs/promises";
+import { readFileSync, statSync } from "node:fs";
 import type { Socket } from "node:net";
 import { HsmError, reasonOf } from "../errors.js";
 import { loadAddon } from "../kernel.js";
@@ -27,17 +26,17 @@ export type PeerCheck = (socket: Socket) => { readonly uid: number; readonly ref
  * mode (`socketMode`, else the one it has) lets the group connect.
  * @throws HsmError `ERR_INVALID_CONFIG` for a user that is none, or when the kernel cannot be asked
  */
-export async function peerCheck(
+export function peerCheck(
   allowed: "modes" | readonly string[],
   socketPath: string,
   socketMode?: number,
-): Promise<PeerCheck> {
+): PeerCheck {
   if (allowed === "modes") {
     const ask = tryKernel();
     return (socket) => ({ uid: ask?.(descriptorOf(socket))?.uid ?? unknownUid });
   }
   const peerOf = askKernel();
-  const { gid, mode } = await stat(socketPath);
+  const { gid, mode } = statSync(socketPath);
   const group = ((socketMode ?? mode) & 0o020) === 0 ? undefined : gid;
   const users = new Set([0, process.geteuid?.() ?? 0, ...allowed.map(uidOf)]);
   return (socket) => {

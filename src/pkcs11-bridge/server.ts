@@ -1,6 +1,7 @@
 /** @module The daemon's Unix socket, and the connections on it. */
 import { setMaxListeners } from "node:events";
-import { chmod, lstat, readFile, readlink, unlink } from "node:fs/promises";
+import { chmodSync } from "node:fs";
+import { lstat, readFile, readlink, unlink } from "node:fs/promises";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { dirname } from "node:path";
 import {
@@ -108,8 +109,9 @@ export class Pkcs11Server {
     }).catch((cause: unknown) => {
       throw new HsmError("ERR_INVALID_CONFIG", `cannot listen on ${socketPath}`, { cause });
     });
-    this.#checkPeer = await peerCheck(peers, socketPath, socketMode);
-    await chmod(socketPath, socketMode);
+    // Synchronous, so that no connection is accepted before the check exists.
+    this.#checkPeer = peerCheck(peers, socketPath, socketMode);
+    chmodSync(socketPath, socketMode);
     log.info({ socket: socketPath }, "listening");
   }
 
@@ -152,7 +154,7 @@ export class Pkcs11Server {
       );
     }
     // It asks for the socket's group: only now is this the socket.
-    this.#checkPeer = await peerCheck(this.#options.peers, socketPath);
+    this.#checkPeer = peerCheck(this.#options.peers, socketPath);
     await new Promise<void>((resolve, reject) => {
       this.#server.once("error", reject);
       this.#server.listen({ fd }, resolve);

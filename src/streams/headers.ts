@@ -49,7 +49,7 @@ export function hidesStream(headers: MsgHdrs | undefined, stream: string): boole
 
 /**
  * The signature alone, in a block of at most `room` bytes if there is one. A sender can fill a stream's limit by
- * leaving out all that readers do not need, and whoever publishes its message again must do the same.
+ * leaving out all that readers do not need, and a recovery that publishes its message again must do the same.
  */
 export function signatureHeaders(signature: string, room: number): MsgHdrs {
   const usual = new MsgHdrsImpl();

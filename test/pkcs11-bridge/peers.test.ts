@@ -43,8 +43,7 @@ if (process.geteuid?.() === 0) {
         .and.match(/CKR_DEVICE_ERROR/);
     });
 
-    // Root gets in before the socket's mode lets anybody.
-    it("are not refused for good when they come too early", async () => {
+    it("are welcomed as soon as the socket exists", async () => {
       for (let round = 0; round < 50; round++) {
         const socketPath = bench.path(`early-${round}.sock`);
         const many = {
@@ -71,8 +70,8 @@ if (process.geteuid?.() === 0) {
         await listening;
         module.close();
         await server.close();
-        // Welcome, or come again.
-        expect(greeting).to.be.oneOf([0, undefined]);
+        // A module that knows of an outage tries only once, so a closed connection would fail its call.
+        expect(greeting, "welcome").to.equal(0);
       }
     });
 
