@@ -243,6 +243,6 @@ async function askFingerprint(): Promise<string> {
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   return await prompted(
-    "Call the operator, at a number that you had before. Which fingerprint does his screen show? ",
+    "Call the operator on a number that you already know. Which fingerprint does their screen show? ",
   );
 }

@@ -22,7 +22,7 @@ const parts = 3;
 const maxBytes = 32 << 20;
 /** How long words are kept at most, for requests that have not come yet and for whoever still asks. */
 const keptMs = 30_000;
-/** After a node was late, the same nodes wait so many times as long as it took. */
+/** After a node was late, the next round of the same nodes waits this multiple of that node's response time. */
 const lateFactor = 3;
 /** Per round and asker, so that one node cannot use up the questions of the others. */
 const mostQuestions = 10;
@@ -140,7 +140,7 @@ export class Rounds {
 
   /**
    * How long a round waits for these nodes. A client asks the same nodes again only if it has no others, and only a few
-   * times. The patience rises too slowly for that when a machine gets busy.
+   * times. The adaptive timeout rises too slowly for that when a machine gets busy.
    */
   waitMs(nodes: Iterable<string>, leftMs: number): number {
     const late = this.#late;

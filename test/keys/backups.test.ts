@@ -181,13 +181,13 @@ describe("the custodians of a key", () => {
   });
 
   it("cannot prevent a revival by restoring it and erasing the new shares, while k nodes keep the old ones", async () => {
-    const wish = wishFor(first.hash, { restores: backup, lost: ["n2"] });
-    const dealt = dealtFor(wish);
+    const request = wishFor(first.hash, { restores: backup, lost: ["n2"] });
+    const dealt = dealtFor(request);
     const reports = (type: string): StoredMessage[] =>
       ["n1", "n3", "n4"].map((node, i) => byNode(type, node, dealt.hash, { party: i + 1 }));
     const destroyed = byClient("destroyed", first.hash);
     const ended = [first, backedUp(), ...accepted, activated].concat(
-      [wish, vouched(wish, 0), vouched(wish, 2), dealt, ...reports("redealt-accepted")],
+      [request, vouched(request, 0), vouched(request, 2), dealt, ...reports("redealt-accepted")],
       [byClient("redealt-activated", dealt.hash), ...reports("redealt-confirmed")],
       [destroyed, ...reports("redealt-erased")],
     );
@@ -201,12 +201,12 @@ describe("the custodians of a key", () => {
   });
 
   it("displace a rolled-back redeal in a key log only if their backup was on record before", () => {
-    const completed = (wish: StoredMessage, consent: StoredMessage[]): StoredMessage[] => {
-      const dealt = dealtFor(wish);
+    const completed = (request: StoredMessage, consent: StoredMessage[]): StoredMessage[] => {
+      const dealt = dealtFor(request);
       const shares = ["n1", "n3", "n4"].map((node, i) =>
         byNode("redealt-accepted", node, dealt.hash, { party: i + 1 }),
       );
-      return [wish, ...consent, dealt, ...shares, byClient("redealt-activated", dealt.hash)];
+      return [request, ...consent, dealt, ...shares, byClient("redealt-activated", dealt.hash)];
     };
     const [redeal, restore] = [wishFor(first.hash, {}), wishFor(first.hash, { restores: backup })];
     const approvals = ["redeal-approved", "redeal-released"].flatMap((type) =>

@@ -45,15 +45,15 @@ const activated = say("alice", { ...example("activated"), proposal });
 const active = [proposed, ...[1, 2, 3].map(accepted), activated];
 
 const request = { ...example("redeal-proposed"), lost: undefined, proposal };
-const wish = say("alice", { ...request, expires: "2099-01-01T00:00:00.000Z" });
-const ended = say("alice", { ...example("redeal-ended"), proposal: wish.hash });
+const requested = say("alice", { ...request, expires: "2099-01-01T00:00:00.000Z" });
+const ended = say("alice", { ...example("redeal-ended"), proposal: requested.hash });
 const parties = example("redeal-proposed")["parties"] as string[];
 /** It claims an epoch, although its request has ended. */
 const redealt = {
   ...example("proposed"),
   ...elliptic,
   type: "redealt",
-  redeal: wish.hash,
+  redeal: requested.hash,
   epoch: 1,
   threshold: example("redeal-proposed")["threshold"],
   parties,
@@ -101,7 +101,7 @@ function agreedKey(messages: readonly StoredMessage[]): KeyRecord | undefined {
 
 describe("hostile events of THSM_KEY", () => {
   it("counts no record with a node field, which released nodes skip", () => {
-    const before = [...active, wish, ended];
+    const before = [...active, requested, ended];
     expect(agreedKey([...before, say("alice", redealt)])?.claimedEpoch).to.equal(1);
     for (const node of ["x", null]) {
       expect(agreedKey([...before, say("alice", { ...redealt, node })])?.claimedEpoch).to.equal(0);
@@ -152,7 +152,7 @@ describe("hostile events of THSM_KEY", () => {
             say("node" in body ? "n1" : "alice", { ...body, ...Object.fromEntries(changes) }),
           );
       });
-    const history = [...active, wish, ended];
+    const history = [...active, requested, ended];
     fc.assert(
       fc.property(
         fc.constantFrom(0, 1, active.length, history.length, history.length),

@@ -234,15 +234,15 @@ describe("the erasure of a share", () => {
     const identities = parties.map((node) => keys[node].publicKey.text);
     const expires = timeFromNow(60_000);
     const request = { proposal, ...sharing, identities, lost: undefined, expires };
-    const wish = say("alice", "redeal-proposed", request);
+    const requested = say("alice", "redeal-proposed", request);
     const numbers = { minimum: 2, verificationKeys: ["AQAB", "AQAB"] };
     const next = { ...examples["proposed"]?.body, ...terms, ...sharing, ...numbers, epoch: 1 };
-    const dealt = say("alice", "proposed", { ...next, type: "redealt", redeal: wish.hash });
+    const dealt = say("alice", "proposed", { ...next, type: "redealt", redeal: requested.hash });
     const redealt = [
       ...active,
-      wish,
+      requested,
       ...["redeal-approved", "redeal-released"].flatMap((type) =>
-        parties.map((node) => say(node, type, { proposal: wish.hash })),
+        parties.map((node) => say(node, type, { proposal: requested.hash })),
       ),
       dealt,
       ...parties.map((node, i) =>

@@ -145,7 +145,7 @@ describe("a round", function () {
   });
 
   test("waits longer when the same nodes are asked again after one of them was late", async () => {
-    // One late round does not move the patience that so many quick ones have set.
+    // One late round does not change the timeout that many quick rounds have set.
     for (let i = 0; i < 64; i++) await all(anyRequest());
     const withLateNode = async (): Promise<string[]> => {
       const request = anyRequest();

@@ -15,13 +15,13 @@ import type { World } from "./world.js";
  * Runs the real `thsm node approve`, to approve exactly this request. The administrator types the requester's
  * fingerprint. If the command refuses that, they copy the hash from the requester's screen.
  */
-export function approve(world: World, name: string, wish: string): void {
-  world.ledger.of(name).approved.add(wish);
+export function approve(world: World, name: string, request: string): void {
+  world.ledger.of(name).approved.add(request);
   const run = (...flags: string[]): Promise<void> => runApprove(world.node(name), flags);
-  run("--fingerprint", approvalFingerprint([wish]))
+  run("--fingerprint", approvalFingerprint([request]))
     .catch((error: unknown) => {
       if (!(error instanceof HsmError)) throw error;
-      return run("--yes", wish);
+      return run("--yes", request);
     })
     .catch((error: unknown) => {
       world.trace?.(`    ${name}: thsm node approve: ${describeError(error)}`);

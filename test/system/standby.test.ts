@@ -152,8 +152,8 @@ describe("a token of two name servers", function () {
   });
 
   it("cancels a redeal when a copy of the client publishes a second request", async () => {
-    const wish = { token: "dns", algorithm: "ed25519", label: "wanted" } as const;
-    const { keyId, parties } = await standby.generateKey(wish);
+    const options = { token: "dns", algorithm: "ed25519", label: "wanted" } as const;
+    const { keyId, parties } = await standby.generateKey(options);
     const wishes = [{ keyId, nodes: parties }];
     const redeal = standby.redealKeys({ wishes, reason: "honest", without: ["c1"] });
     const cancelled = failure(redeal, "ERR_CONFLICT");

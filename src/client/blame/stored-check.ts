@@ -40,7 +40,7 @@ interface Due extends Used {
 
 const firstLookMs = 1000;
 const sweepMs = 250;
-/** A client that signs little sees too few newer shares. It waits so long after the first, far longer than an outage may last. */
+/** A client that signs little sees too few newer shares. It waits this long after the first one, far longer than an outage may last. */
 const quietMs = 300_000;
 /** How long is looked for it. */
 const giveUpMs = 600_000;
@@ -141,7 +141,7 @@ export class StoredCheck {
     return Math.random() * this.#used.before >= looksPerSecond;
   }
 
-  /** Looks once more at all that are not judged yet, for at most so long. A node gets no less time because the client ends. */
+  /** Checks each undecided share once more, within the timeout. Closing the client does not shorten a node's grace period. */
   async settle(patienceMs: number): Promise<void> {
     const open = [...this.#due].filter(({ isMissing }) => !isMissing);
     if (open.length === 0 || patienceMs <= 0 || this.#reader.isClosed) return;

@@ -21,9 +21,9 @@ interface StoredShare extends UsedShare {
 }
 
 const secondMs = 1000;
-/** A node repeats a share at least every 1.5 s, so it has tried twice while its newer ones were stored in so many seconds. */
+/** A node republishes a share at least every 1.5 s, so it tries at least twice in this many seconds of a working stream. */
 const ownSeconds = 5;
-/** After an outage a node pauses between tries for as long as the outage took, at most for so many seconds. */
+/** After an outage, a node's pause between tries equals the length of the outage, up to this limit. */
 const mostPauseSeconds = 10;
 /** The same for shares of any node: a node takes at most half a minute to notice that its own link is dead. */
 const anySeconds = 55;
@@ -54,7 +54,7 @@ export class StoredShares {
       .toSorted((a, b) => a.storedMs - b.storedMs);
   }
 
-  /** Whether the stream has worked for so long that an honest node would have stored the share. */
+  /** Whether the stream has worked long enough for an honest node to store the share. */
   isOverdue(share: UsedShare): boolean {
     const newer = this.newerThan(share);
     if (secondsOf(newer).length >= anySeconds) return true;

@@ -32,7 +32,7 @@ const missesToTell = 3;
  * and the node's next question to it take up to 15 s, in which others are served.
  */
 const silenceToTellMs = 20_000;
-/** A request that takes so long to be stored has met an outage. */
+/** Storing a request takes this long only during an outage. */
 const outageMs = 3000;
 const firstRestMs = 1000;
 const mostRestMs = 60_000;
@@ -219,7 +219,7 @@ export class NodeHealth {
     this.#patience.learn(elapsedMs);
   }
 
-  /** A request took so long to be stored, or to fail. After an outage each node needs its time anew to find its consumer. */
+  /** Records how long publishing a request took. An outage restarts each node's silence timer, because nodes must find their consumers again. */
   stored(elapsedMs: number): void {
     if (elapsedMs < outageMs) return;
     for (const state of this.#states.values()) state.silentSinceMs = this.#now();
