@@ -1,16 +1,19 @@
 /**
- * @module Structured logging: one JSON line an event, to stderr, with its name and facts as fields: docs/events.md.
- * Nothing secret may be passed in; the redaction below is the second line of defence.
+ * @module Structured logging: one JSON line per event, on standard error. docs/log-events.md lists the events.
+ * Callers must pass no secret. The redaction below is only a second line of defence.
  */
 import { pino } from "pino";
 
-/** What the product needs of a logger, so that tests can pass a silent one. */
+/**
+ * `fields.event` is the line's name. Alerts match on it, so a released name never changes, and no other field may be
+ * called `event`. The message may be reworded.
+ */
 export interface Logger {
-  debug(facts: object, event: string): void;
-  info(facts: object, event: string): void;
-  warn(facts: object, event: string): void;
-  error(facts: object, event: string): void;
-  child(facts: object): Logger;
+  debug(fields: object, message: string): void;
+  info(fields: object, message: string): void;
+  warn(fields: object, message: string): void;
+  error(fields: object, message: string): void;
+  child(fields: object): Logger;
 }
 
 export const logLevels = ["debug", "info", "warn", "error", "silent"] as const;
@@ -25,20 +28,9 @@ export function createLogger(name: string, level: LogLevel = "info"): Logger {
       level: logLevels.find((known) => known === wanted) ?? level,
       timestamp: pino.stdTimeFunctions.isoTime,
       redact: ["secret", "share", "pin", "*.secret", "*.share", "*.pin"],
-      hooks: {
-        logMethod([facts, text]: [unknown, ...unknown[]], write) {
-          write.call(this, Object.assign({ event: eventName(String(text)) }, facts), String(text));
-        },
-      },
     },
     pino.destination({ dest: 2, sync: true }),
   );
-}
-
-/** What alarms match on: the text up to its first colon or semicolon, as in `history-broken`. */
-export function eventName(text: string): string {
-  const [first = ""] = text.split(/[:;]/);
-  return first.toLowerCase().replaceAll(/[^a-z0-9]+/g, "-");
 }
 
 /** A logger that keeps quiet. */

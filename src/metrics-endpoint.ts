@@ -71,7 +71,10 @@ export async function serveMetrics(
   const { createServer } = await import("node:http");
   const server = createServer((request, response) => {
     answer(request, response).catch((error: unknown) => {
-      log.warn({ error: describeError(error) }, "cannot tell metrics");
+      log.warn(
+        { event: "cannot-tell-metrics", error: describeError(error) },
+        "cannot tell metrics",
+      );
       response.writeHead(500).end();
     });
   });
@@ -88,7 +91,7 @@ export async function serveMetrics(
   // Nobody stays for it.
   server.unref();
   const url = `http://${given}:${portOf(server.address())}${path}`;
-  log.info({ url }, "metrics");
+  log.info({ event: "metrics", url }, "metrics");
   return {
     url,
     async close() {

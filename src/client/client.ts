@@ -484,7 +484,11 @@ export class Client implements HsmClient {
         }
         // The streams may be created, or their leader elected, after we connected.
         this.#obstacle = () => reasonOf(error);
-        if (isFirst) this.#log.warn({ error: describeError(error) }, "cannot read the keys yet");
+        if (isFirst)
+          this.#log.warn(
+            { event: "cannot-read-the-keys-yet", error: describeError(error) },
+            "cannot read the keys yet",
+          );
         await delay(retryMs, undefined, { signal }).catch(() => undefined);
       }
     }

@@ -74,7 +74,10 @@ export async function destroyKey(
     await bus.keys.until(keyId, isOver, either);
   } catch (error) {
     // Receipts may come later; the destruction itself is on record.
-    bus.log.info({ key: keyId, reason: describeError(error) }, "not every node has erased yet");
+    bus.log.info(
+      { event: "not-every-node-has-erased-yet", key: keyId, reason: describeError(error) },
+      "not every node has erased yet",
+    );
   }
   return resultOf(bus.keys.record(keyId) ?? record);
 }

@@ -41,9 +41,15 @@ export class EndingKeys {
       const reason = owner === undefined ? "it was let go" : "its program's session is over";
       try {
         await decideDestruction(this.#bus, this.#client, record, reason);
-        log.info({ key, ends, reason }, "key destroyed at its end");
+        log.info(
+          { event: "key-destroyed-at-its-end", key, ends, reason },
+          "key destroyed at its end",
+        );
       } catch (error) {
-        log.warn({ key, reason: describeError(error) }, "key not destroyed at its end");
+        log.warn(
+          { event: "key-not-destroyed-at-its-end", key, reason: describeError(error) },
+          "key not destroyed at its end",
+        );
       }
     }
   }

@@ -63,8 +63,16 @@ export class Following {
       await decide(this.#bus, this.#client, { keyId, hash }, decision);
     } catch (error) {
       const facts = { key: keyId, error: describeError(error) };
-      if (decision.type === "refresh-known") this.#bus.log.warn(facts, "cannot answer a refresh");
-      else this.#bus.log.warn(facts, "cannot answer a re-deal");
+      if (decision.type === "refresh-known")
+        this.#bus.log.warn(
+          { event: "cannot-answer-a-refresh", ...facts },
+          "cannot answer a refresh",
+        );
+      else
+        this.#bus.log.warn(
+          { event: "cannot-answer-a-re-deal", ...facts },
+          "cannot answer a re-deal",
+        );
     }
   }
 }

@@ -58,7 +58,10 @@ export class KeyRecords {
       log,
       apply: (message) => {
         if (!this.#take(message)) {
-          log.warn({ seq: message.seq }, "key event of an unknown type skipped");
+          log.warn(
+            { event: "key-event-of-an-unknown-type-skipped", seq: message.seq },
+            "key event of an unknown type skipped",
+          );
           return;
         }
         this.#revision += 1;
@@ -86,7 +89,10 @@ export class KeyRecords {
       this.#places.set(message.hash, message.seq);
       const { key, algorithm, scheme } = event;
       if (!isKnownScheme(event))
-        this.#log.warn({ key, algorithm, scheme }, "key of an unknown scheme");
+        this.#log.warn(
+          { event: "key-of-an-unknown-scheme", key, algorithm, scheme },
+          "key of an unknown scheme",
+        );
     }
     if (event !== undefined && "party" in event && wordOf(event) === "accepted") {
       this.#places.set(`${event.proposal} ${event.party}`, message.seq);

@@ -51,7 +51,8 @@ export async function persist(
     } catch (error) {
       if (!(error instanceof HsmError) || error.code !== "ERR_BROKER_UNREACHABLE") throw error;
       const reason = describeError(error);
-      if (reason !== lastReason) log.warn({ error: reason }, "waiting for the streams");
+      if (reason !== lastReason)
+        log.warn({ event: "waiting-for-the-streams", error: reason }, "waiting for the streams");
       lastReason = reason;
       await unlessStopped(signal, delay(startRetryMs));
     }
@@ -85,7 +86,11 @@ export async function watchConnection(
       await afterReconnect();
     } catch (error) {
       if (error instanceof HsmError && error.code === "ERR_JOURNAL") onFailure(error);
-      else log.warn({ error: describeError(error) }, "cannot compare the streams with the journal");
+      else
+        log.warn(
+          { event: "cannot-compare-the-streams-with-the-journal", error: describeError(error) },
+          "cannot compare the streams with the journal",
+        );
     }
   }
   onFailure(new HsmError("ERR_BROKER_UNREACHABLE", "the connection to NATS was closed"));

@@ -98,7 +98,7 @@ export class Checkpoints {
     });
     if (state.conflict !== "") {
       options.log.error(
-        { conflict: state.conflict },
+        { event: "no-checkpoints", conflict: state.conflict },
         "no checkpoints: see docs/troubleshooting.md, “A node without checkpoints”",
       );
     }
@@ -161,7 +161,11 @@ export class Checkpoints {
     const { missing } = this.#log;
     if (missing === this.#missing) return;
     this.#missing = missing;
-    if (missing !== undefined) log.warn({ missing }, "THSM_REQ lacks an entry: no checkpoints");
+    if (missing !== undefined)
+      log.warn(
+        { event: "thsm-req-lacks-an-entry", missing },
+        "THSM_REQ lacks an entry: no checkpoints",
+      );
   }
 
   async close(): Promise<void> {
@@ -186,7 +190,10 @@ export class Checkpoints {
     this.#conflict = error.message;
     const { log } = this.#options;
     const facts = { seq, shown: hash, reason: error.message };
-    log.error(facts, "no checkpoints until an operator acts");
+    log.error(
+      { event: "no-checkpoints-until-an-operator-acts", ...facts },
+      "no checkpoints until an operator acts",
+    );
     this.#then(async () => {
       await this.#save(this.#last, this.#signed);
       const event: Unchained<NodeInconsistent> = {

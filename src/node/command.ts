@@ -141,7 +141,10 @@ async function run(loaded: Loaded): Promise<void> {
   const disk = { directory: dataDir, log, signal };
   await outlastFullDisk(disk, () => occupy(dataDir));
   if (arithmeticFor(usualModulusBytes) === "bigint") {
-    log.warn({}, "OpenSSL cannot exponentiate here: signing is slow and not in constant time");
+    log.warn(
+      { event: "openssl-cannot-exponentiate-here" },
+      "OpenSSL cannot exponentiate here: signing is slow and not in constant time",
+    );
   }
   const life: Life = {};
   await showMetrics(loaded, life, log);
@@ -163,7 +166,7 @@ async function showMetrics({ config, cluster }: Loaded, life: Life, log: Logger)
   const tell = async (): Promise<Metric[]> =>
     nodeMetrics(name, life.node?.figures(), files === undefined ? {} : await endsOf(files));
   await serveMetrics(metrics, tell, log).catch((error: unknown) => {
-    log.error({ error: describeError(error) }, "no metrics");
+    log.error({ event: "no-metrics", error: describeError(error) }, "no metrics");
   });
 }
 
@@ -197,13 +200,16 @@ async function serve(
     failures.push(error);
     failing.abort();
   };
-  log.info({ dataDir: config.dataDir, arithmetic: arithmeticFor(usualModulusBytes) }, "starting");
+  log.info(
+    { event: "starting", dataDir: config.dataDir, arithmetic: arithmeticFor(usualModulusBytes) },
+    "starting",
+  );
   try {
     const node = await startNode({ config, cluster, key, log, signal: over, onFailure });
     life.node = node;
     collectSooner();
     if (!over.aborted) await once(over, "abort");
-    log.info({}, "stopping");
+    log.info({ event: "stopping" }, "stopping");
     await node.stop();
   } catch (error) {
     if (!over.aborted) throw error;

@@ -88,7 +88,10 @@ export class Custody {
           ignored.count(error.code, error.message);
           delivery.ack();
         } else {
-          log.warn({ key: sealed.key, error: describeError(error) }, "cannot take a key share now");
+          log.warn(
+            { event: "cannot-take-a-key-share-now", key: sealed.key, error: describeError(error) },
+            "cannot take a key share now",
+          );
           delivery.retry(1000);
         }
       }
@@ -126,7 +129,10 @@ export class Custody {
     const after: Promise<void> = before
       .then(async () => void (await step()))
       .catch((error: unknown) => {
-        log.error({ key, error: describeError(error) }, "a step of a key's custody failed");
+        log.error(
+          { event: "a-step-of-a-key-s-custody-failed", key, error: describeError(error) },
+          "a step of a key's custody failed",
+        );
       })
       .finally(() => {
         if (this.#steps.get(key) === after) this.#steps.delete(key);
@@ -249,7 +255,10 @@ export class Custody {
   async #lookUp(key: string): Promise<void> {
     const { dealt, log } = this.#options;
     const tell = (error: unknown): void => {
-      log.debug({ key, error: describeError(error) }, "cannot look up a key share");
+      log.debug(
+        { event: "cannot-look-up-a-key-share", key, error: describeError(error) },
+        "cannot look up a key share",
+      );
     };
     try {
       const message = await dealt(key);

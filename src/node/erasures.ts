@@ -105,7 +105,11 @@ export class Erasures {
     // Nobody can revive a key that the history lacks, so its delay must not run.
     await state.discardDelays((dealing) => directory.entryOf(dealing) === undefined);
     this.#unrecorded = await this.#withoutRecord(store.shares);
-    for (const { key } of this.#unrecorded) log.warn({ key }, "key share without a key on record");
+    for (const { key } of this.#unrecorded)
+      log.warn(
+        { event: "key-share-without-a-key-on-record", key },
+        "key share without a key on record",
+      );
     // An order to keep a share precedes the end of its delay. The next tick logs a failure, and counts no time meanwhile.
     await this.#console.takeOrders((order) => this.#obey(order)).catch(() => undefined);
   }
@@ -127,7 +131,10 @@ export class Erasures {
     } catch (error) {
       const text = describeError(error);
       if (text !== this.#failure)
-        this.#options.log.error({ error: text }, "cannot manage erasures");
+        this.#options.log.error(
+          { event: "cannot-manage-erasures", error: text },
+          "cannot manage erasures",
+        );
       this.#failure = text;
     } finally {
       this.#isTicking = false;
@@ -214,13 +221,14 @@ export class Erasures {
     const msLeft = state.msLeft(key, proposal, id);
     const secondsLeft = msLeft === undefined ? undefined : Math.ceil(msLeft / 1000);
     if (cause === "contradicted") {
-      const text =
-        "share kept: the key was active, and NATS or cluster.toml says that it never was";
-      log.error({ key }, text);
+      log.error(
+        { event: "share-kept", key },
+        "share kept: the key was active, and NATS or cluster.toml says that it never was",
+      );
     } else if (state.isClosed(key, id)) {
       await this.#voice.report(entry, { type: "closed", id });
     } else {
-      log.info({ key, cause, secondsLeft }, "erasure delayed");
+      log.info({ event: "erasure-delayed", key, cause, secondsLeft }, "erasure delayed");
       // The delay may have started before the setting was changed.
       const length = secondsLeft === undefined ? {} : { seconds: Math.max(1, seconds) };
       await this.#voice.report(entry, { type: "erasure-scheduled", id, ...length });
@@ -345,7 +353,10 @@ export class Erasures {
           const now = this.#erasureOf(entry);
           if ("id" in now && now.id === id) await this.#erase(entry);
         }
-        log.warn({ key, action }, "administrator order carried out");
+        log.warn(
+          { event: "administrator-order-carried-out", key, action },
+          "administrator order carried out",
+        );
         const affected = entry ?? directory.find(key, 0);
         if (affected !== undefined && affected.party > 0) await this.handle(affected);
       };
@@ -369,7 +380,7 @@ export class Erasures {
       const { when } = erasureOf({ hash, wasActive, ...unprotected, lacksShareOf: () => true });
       if (when !== "now") continue;
       await this.#enqueue(key, () => this.#eraseFile(share));
-      log.warn({ key }, "unknown share erased");
+      log.warn({ event: "unknown-share-erased", key }, "unknown share erased");
     }
   }
 

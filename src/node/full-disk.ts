@@ -35,7 +35,7 @@ export async function outlastFullDisk<T>(
     } catch (error) {
       if (!isForWantOfRoom(error)) throw error;
       log.error(
-        { directory, error: describeError(error) },
+        { event: "disk-full", directory, error: describeError(error) },
         "disk full: signing nothing until there is room",
       );
       const over = new AbortController();
@@ -43,7 +43,8 @@ export async function outlastFullDisk<T>(
       await waitForRoom(options);
       over.abort();
       await meanwhile;
-      if (!signal.aborted) log.info({ directory }, "the disk has room again");
+      if (!signal.aborted)
+        log.info({ event: "the-disk-has-room-again", directory }, "the disk has room again");
     }
   }
   return undefined;

@@ -170,7 +170,10 @@ export class HistoryGuard {
   #prove(seq: number): void {
     if (this.#proof !== undefined) return;
     this.#proof = mismatch(`${streamNames.requests} has held two requests as number ${seq}`);
-    this.#options.log.error({ error: describeError(this.#proof) }, "history broken");
+    this.#options.log.error(
+      { event: "history-broken", error: describeError(this.#proof) },
+      "history broken",
+    );
   }
 
   /** Resolves when it is known whether history holds: at once, but for some seconds after a server said that it does not. */
@@ -209,7 +212,10 @@ export class HistoryGuard {
       await this.#conclude(found);
       return;
     }
-    this.#options.log.warn({ error: describeError(found) }, "history looks broken; looking again");
+    this.#options.log.warn(
+      { event: "history-looks-broken", error: describeError(found) },
+      "history looks broken; looking again",
+    );
     this.#doubt = this.#lookAgain(reader, newestKey, found)
       .then((last) => this.#conclude(last))
       .finally(() => {
@@ -238,9 +244,10 @@ export class HistoryGuard {
     const before = this.#mismatch;
     this.#mismatch = found;
     if (found !== undefined && found.message !== before?.message) {
-      log.error({ error: describeError(found) }, "history broken");
+      log.error({ event: "history-broken", error: describeError(found) }, "history broken");
     }
-    if (found === undefined && before !== undefined) log.info({}, "history is whole again");
+    if (found === undefined && before !== undefined)
+      log.info({ event: "history-is-whole-again" }, "history is whole again");
     if (this.breach === undefined) await this.#write();
   }
 
@@ -274,7 +281,10 @@ export class HistoryGuard {
       }
       if (isRedated) {
         const facts = { stream, created, before: mark.created };
-        this.#options.log.info(facts, "stream creation time changed");
+        this.#options.log.info(
+          { event: "stream-creation-time-changed", ...facts },
+          "stream creation time changed",
+        );
       }
       this.#marks.set(stream, { created, last: known.seq, hash: known.hash });
     }
@@ -362,7 +372,10 @@ export class HistoryGuard {
       await rename(`${path}.tmp`, path);
       this.#written = text;
     } catch (error) {
-      this.#options.log.warn({ error: describeError(error) }, "cannot write what was seen");
+      this.#options.log.warn(
+        { event: "cannot-write-what-was-seen", error: describeError(error) },
+        "cannot write what was seen",
+      );
     }
   }
 }

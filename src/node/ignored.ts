@@ -20,7 +20,7 @@ export class IgnoredMessages {
   count(code: HsmErrorCode, why: string): void {
     this.total.add(code);
     this.#counts.set(code, (this.#counts.get(code) ?? 0) + 1);
-    this.#log.debug({ code, why }, "message ignored");
+    this.#log.debug({ event: "message-ignored", code, why }, "message ignored");
   }
 
   /** "CODE count" each since the last call; empty when nothing was ignored. */

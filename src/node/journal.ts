@@ -84,7 +84,11 @@ export class Journal {
     const newest = (await listSegments(directory)).at(-1);
     if (newest === undefined) return new Journal(options, undefined, undefined);
     const cut = await cutUnfinished(newest.path);
-    if (cut > 0) log.warn({ bytes: cut, path: newest.path }, "unfinished last line cut off");
+    if (cut > 0)
+      log.warn(
+        { event: "unfinished-last-line-cut-off", bytes: cut, path: newest.path },
+        "unfinished last line cut off",
+      );
     const segment = await SegmentFile.open(newest.path);
     try {
       return new Journal(options, await lastOf(options, segment), segment);

@@ -55,7 +55,11 @@ export class KeyLog {
         if (message !== undefined) keyLog.#remember(message);
       }
     } catch (error) {
-      if (!isMissing(error)) log.error({ error: describeError(error) }, "cannot read the key log");
+      if (!isMissing(error))
+        log.error(
+          { event: "cannot-read-the-key-log", error: describeError(error) },
+          "cannot read the key log",
+        );
     }
     return keyLog;
   }
@@ -113,11 +117,16 @@ export class KeyLog {
       await this.#append(this.#unwritten.join(""));
     } catch (cause) {
       const text = `cannot write ${this.#path}: ${reasonOf(cause)}; until it can, this node confirms no refresh or redeal, and erases no share of a recorded key`;
-      if (!hasFailed) this.#log.error({ error: text }, "cannot write the key log");
+      if (!hasFailed)
+        this.#log.error(
+          { event: "cannot-write-the-key-log", error: text },
+          "cannot write the key log",
+        );
       this.#failure = new HsmError("ERR_JOURNAL", text, { cause });
       return;
     }
-    if (hasFailed) this.#log.info({}, "the key log is written again");
+    if (hasFailed)
+      this.#log.info({ event: "the-key-log-is-written-again" }, "the key log is written again");
     this.#failure = undefined;
     this.#unwritten.splice(0, count);
     this.#synced = this.#added - this.#unwritten.length;

@@ -79,7 +79,7 @@ export class KeyVoice {
     const body = { version: formatVersion, key, node, party, proposal, ...event, time };
     const { entry } = await outbox.say(streamNames.keys, formatSubject({ kind: "key", key }), body);
     directory.hasSaid(entry.message);
-    log.info({ key, step: event.type }, "key event");
+    log.info({ event: "key-event", key, step: event.type }, "key event");
   }
 
   /**
@@ -89,7 +89,10 @@ export class KeyVoice {
   async reject(entry: KeyEntry, error: unknown): Promise<void> {
     if (!(error instanceof HsmError)) throw error;
     const { log } = this.#options;
-    log.warn({ key: entry.record.keyId, error: describeError(error) }, "key rejected");
+    log.warn(
+      { event: "key-rejected", key: entry.record.keyId, error: describeError(error) },
+      "key rejected",
+    );
     const reason = error.message.slice(0, longestReason);
     await this.say(entry, { type: "rejected", code: error.code, reason, ...complaintIn(error) });
   }

@@ -151,7 +151,8 @@ export class NodeOutbox {
     for (let retryMs = firstRetryMs; !signal.aborted; retryMs = nextRetry(retryMs)) {
       try {
         await publisher.publish(entry.message, { timeoutMs: tryMs, signal });
-        if (lane.isFailing) log.info({ n: entry.n }, "publishing works again");
+        if (lane.isFailing)
+          log.info({ event: "publishing-works-again", n: entry.n }, "publishing works again");
         lane.isFailing = false;
         this.#advance(entry.n);
         resolve();
@@ -160,7 +161,10 @@ export class NodeOutbox {
         if (signal.aborted) break;
         if (!lane.isFailing) {
           const { stream } = entry.message;
-          log.warn({ stream, n: entry.n, error: describeError(error) }, "cannot publish; retrying");
+          log.warn(
+            { event: "cannot-publish", stream, n: entry.n, error: describeError(error) },
+            "cannot publish; retrying",
+          );
         }
         lane.isFailing = true;
         // The publisher itself has waited for the stream, and is to be there when it is back.
@@ -188,7 +192,10 @@ export class NodeOutbox {
       await writeFile(`${markerPath}.tmp`, String(published), { mode: 0o600 });
       await rename(`${markerPath}.tmp`, markerPath);
     } catch (error) {
-      log.warn({ error: describeError(error) }, "cannot write the marker of what is published");
+      log.warn(
+        { event: "cannot-write-the-marker-of-what-is-published", error: describeError(error) },
+        "cannot write the marker of what is published",
+      );
     }
   }
 }

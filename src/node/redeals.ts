@@ -90,7 +90,11 @@ export class Redeals {
       this.#trouble = "";
     } catch (error) {
       const text = describeError(error);
-      if (text !== this.#trouble) this.#options.log.error({ error: text }, "cannot deal anew now");
+      if (text !== this.#trouble)
+        this.#options.log.error(
+          { event: "cannot-deal-anew-now", error: text },
+          "cannot deal anew now",
+        );
       this.#trouble = text;
     } finally {
       this.#isBusy = false;
@@ -135,7 +139,7 @@ export class Redeals {
     const obstacle = this.#obstacleTo(record, redeal);
     if (obstacle !== undefined) {
       if (!this.#taken.has(`${hash} obstacle`))
-        log.error({ key: wish.key, obstacle }, "no re-deal");
+        log.error({ event: "no-re-deal", key: wish.key, obstacle }, "no re-deal");
       this.#taken.add(`${hash} obstacle`);
       return [];
     }

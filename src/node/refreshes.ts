@@ -102,7 +102,10 @@ export class Refreshes {
       .then(() => this.#look(keyId))
       .catch((error: unknown) => {
         const text = describeError(error);
-        this.#options.log.error({ key: keyId, error: text }, "cannot refresh a key share now");
+        this.#options.log.error(
+          { event: "cannot-refresh-a-key-share-now", key: keyId, error: text },
+          "cannot refresh a key share now",
+        );
       });
   }
 
@@ -226,7 +229,10 @@ export class Refreshes {
   async #refuse(keyId: string, hash: string, reason: string): Promise<void> {
     if (this.#declined.has(hash)) return;
     this.#declined.add(hash);
-    this.#options.log.error({ key: keyId, reason }, "no part in a refresh");
+    this.#options.log.error(
+      { event: "no-part-in-a-refresh", key: keyId, reason },
+      "no part in a refresh",
+    );
     const said = { reason: reason.slice(0, longestReason) };
     await this.#voice.take("refresh-refused", keyId, hash, said);
   }

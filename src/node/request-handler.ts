@@ -85,7 +85,10 @@ export class RequestHandler {
   handle(delivery: Delivery): void {
     const work = this.#handle(delivery).catch((error: unknown) => {
       const { log } = this.#options;
-      log.warn({ seq: delivery.message.seq, error: describeError(error) }, "cannot answer now");
+      log.warn(
+        { event: "cannot-answer-now", seq: delivery.message.seq, error: describeError(error) },
+        "cannot answer now",
+      );
       delivery.retry(retryMs);
     });
     this.#inWork.add(work);
@@ -302,7 +305,7 @@ export class RequestHandler {
         const { code, message: text } = error;
         // The share in memory is not the one that was dealt: it is of no use any more, and its disk may be next.
         if (code === "ERR_INVALID_KEY_SHARE")
-          log.error({ key: request.key, error: text }, "stopped");
+          log.error({ event: "stopped", key: request.key, error: text }, "stopped");
         const missing = error instanceof RoundError ? error.parties : [];
         return {
           kind: "refusal",
@@ -311,7 +314,10 @@ export class RequestHandler {
           ...(missing.length === 0 ? {} : { missing: [...missing] }),
         };
       }
-      log.error({ key: request.key, error: describeError(error) }, "signing failed");
+      log.error(
+        { event: "signing-failed", key: request.key, error: describeError(error) },
+        "signing failed",
+      );
       return {
         kind: "refusal",
         code: "ERR_INTERNAL",
@@ -348,7 +354,10 @@ export class RequestHandler {
     } catch (cause) {
       if (cause instanceof HsmError && cause.code === "ERR_KEY_NOT_ACTIVE") throw cause;
       const { log } = this.#options;
-      log.error({ key: key.record.keyId, error: describeError(cause) }, "cannot load key share");
+      log.error(
+        { event: "cannot-load-key-share", key: key.record.keyId, error: describeError(cause) },
+        "cannot load key share",
+      );
       // The sentence of the cause names files of this machine.
       throw new HsmError("ERR_INTERNAL", "this node cannot read its key share", { cause });
     }

@@ -221,9 +221,9 @@ async function readHistory(
     onChange: (entry) => told.custody?.consider(entry),
     onRedeal: (record) => told.redeals?.consider(record),
     onRefresh: (record) => told.refreshes?.consider(record),
-    onCopy: ({ key, type: event }) =>
+    onCopy: ({ key, type }) =>
       log.error(
-        { key, event },
+        { event: "somebody-speaks-in-this-node-s-name", key, type },
         "somebody speaks in this node's name: is there a copy of its files?",
       ),
   });
@@ -272,7 +272,11 @@ async function sayWhatIsUnsaid(
     const again = await reconcile(own);
     for (const { message } of again) directory.hasSaid(message);
     const messages = again.length;
-    if (messages > 0) log.warn({ messages }, "the broker had lost messages; published again");
+    if (messages > 0)
+      log.warn(
+        { event: "the-broker-had-lost-messages", messages },
+        "the broker had lost messages; published again",
+      );
   };
   await persist(options, compare);
   for (const entry of unpublished.splice(0)) {
@@ -395,7 +399,10 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
   };
   await voice.sayStarted();
   const logFailure = (error: unknown): void => {
-    log.error({ error: describeError(error) }, "a periodic task failed");
+    log.error(
+      { event: "a-periodic-task-failed", error: describeError(error) },
+      "a periodic task failed",
+    );
   };
   const timers = [
     setInterval(() => voice.beat(), beatMs),
@@ -428,7 +435,7 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
   );
   voice.answerRollCalls();
   voice.beat();
-  log.info({ keys: directory.active.length }, "serving");
+  log.info({ event: "serving", keys: directory.active.length }, "serving");
 
   return {
     figures,

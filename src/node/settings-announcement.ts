@@ -23,7 +23,10 @@ export async function announceSettings(options: SettingsAnnouncementOptions): Pr
   const isSame = last?.members.join() === members.join();
   if (isSame && last.destroyDelaySeconds === destroyDelaySeconds) return;
   if (JSON.stringify(members).length > longestMembers) {
-    log.error({ members: members.length }, "too many token members to announce");
+    log.error(
+      { event: "too-many-token-members-to-announce", members: members.length },
+      "too many token members to announce",
+    );
     return;
   }
   const settings = { members, destroyDelaySeconds };

@@ -60,7 +60,10 @@ export class UndeliveredRequests {
         // While nobody answers, the next look asks again.
         if (!(error instanceof HsmError) || error.code !== "ERR_BROKER_UNREACHABLE") {
           this.#mayRead = false;
-          log.info({ error: describeError(error) }, "requests come by the consumer alone");
+          log.info(
+            { event: "requests-come-by-the-consumer-alone", error: describeError(error) },
+            "requests come by the consumer alone",
+          );
         }
       }
       if (!isNews) await delay(lookMs, undefined, { ref: false });

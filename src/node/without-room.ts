@@ -23,6 +23,10 @@ export async function beatWithoutRoom(
     }
     await connection.close();
   } catch (error) {
-    if (!signal.aborted) log.warn({ error: describeError(error) }, "cannot say what it waits for");
+    if (!signal.aborted)
+      log.warn(
+        { event: "cannot-say-what-it-waits-for", error: describeError(error) },
+        "cannot say what it waits for",
+      );
   }
 }

@@ -50,7 +50,7 @@ export class Application {
   noteLimit(limit: string): void {
     if (this.#reached.has(limit)) return;
     this.#reached.add(limit);
-    this.log.warn({ limit }, "application at its limit");
+    this.log.warn({ event: "application-at-its-limit", limit }, "application at its limit");
   }
 
   /** The application's session with a token, opened at its first use. */
@@ -69,7 +69,10 @@ export class Application {
     this.#sessions.clear();
     for (const outcome of await Promise.allSettled(closing)) {
       if (outcome.status === "rejected") {
-        this.log.debug({ reason: describeError(outcome.reason) }, "session not closed");
+        this.log.debug(
+          { event: "session-not-closed", reason: describeError(outcome.reason) },
+          "session not closed",
+        );
       }
     }
   }
@@ -131,7 +134,8 @@ export class Applications {
     application.sockets++;
     user.sockets++;
     this.#sockets++;
-    if (application.sockets === 1) application.log.info({}, "application connected");
+    if (application.sockets === 1)
+      application.log.info({ event: "application-connected" }, "application connected");
     return application;
   }
 
@@ -149,7 +153,7 @@ export class Applications {
     void this.#finish(application, client, (open) =>
       endAfterProgram(open, application, () => this.#isStopping),
     );
-    application.log.info({}, "application disconnected");
+    application.log.info({ event: "application-disconnected" }, "application disconnected");
     const forget = (): void => {
       clearTimeout(this.#lingering.get(application)?.timer);
       this.#byUserAndId.delete(keyOf(hello, user));
@@ -165,7 +169,8 @@ export class Applications {
 
   /** Ends a login, and the session keys that were made in it. */
   logOut(application: Application, token: string, client: HsmClient): void {
-    if (application.logins.delete(token)) application.log.info({ token }, "logged out");
+    if (application.logins.delete(token))
+      application.log.info({ event: "logged-out", token }, "logged out");
     void this.#finish(application, client, (open) => endSessionKeys(open, application, token));
   }
 
@@ -204,7 +209,7 @@ export class Applications {
     // Somebody may have logged in meanwhile, or another call have locked it.
     if (!client.unlocked || this.#isUsed) return;
     client.lock();
-    this.#log.info({}, "identity locked");
+    this.#log.info({ event: "identity-locked" }, "identity locked");
   }
 
   get #isUsed(): boolean {

@@ -92,7 +92,10 @@ export class Connection {
     } catch (error) {
       if (!(error instanceof HsmError)) throw error;
       const total = this.#services.countMalformed();
-      this.#services.log.warn({ reason: describeError(error), total }, "malformed message");
+      this.#services.log.warn(
+        { event: "malformed-message", reason: describeError(error), total },
+        "malformed message",
+      );
       this.#socket.destroy();
       return;
     }
@@ -129,11 +132,14 @@ export class Connection {
     this.#user.silent--;
     const { applications } = this.#services;
     if (hello.version !== protocolVersion) {
-      this.#services.log.warn({ version: hello.version }, "module of another protocol version");
+      this.#services.log.warn(
+        { event: "module-of-another-protocol-version", version: hello.version },
+        "module of another protocol version",
+      );
       this.#refuse("version");
     } else if (this.#stranger !== undefined) {
       const facts = { program: hello.program, reason: this.#stranger };
-      this.#services.log.warn(facts, "connection refused");
+      this.#services.log.warn({ event: "connection-refused", ...facts }, "connection refused");
       this.#refuse("refused");
     } else if (applications.crowding(hello, this.#user) !== undefined) {
       this.#refuse("busy");
@@ -167,7 +173,7 @@ export class Connection {
       this.#services.countCall(name, ckr.OK);
       if (secretAnswers.has(name)) body.fill(0);
       const milliseconds = Math.round(performance.now() - startedAt);
-      application.log.debug({ op: name, milliseconds }, "call answered");
+      application.log.debug({ event: "call-answered", op: name, milliseconds }, "call answered");
     } catch (error) {
       this.#fail(request, name, application, error);
     } finally {
@@ -208,9 +214,11 @@ export class Connection {
     const code = ckrOf(error, name);
     this.#services.countCall(name, code);
     const facts = { op: name, ckr: code, reason: describeError(error) };
-    if (code === ckr.GENERAL_ERROR) application.log.error(facts, "call failed");
-    else if (answers.has(code)) application.log.debug(facts, "call failed");
-    else application.log.warn(facts, "call failed");
+    if (code === ckr.GENERAL_ERROR)
+      application.log.error({ event: "call-failed", ...facts }, "call failed");
+    else if (answers.has(code))
+      application.log.debug({ event: "call-failed", ...facts }, "call failed");
+    else application.log.warn({ event: "call-failed", ...facts }, "call failed");
     this.#reply(request, isTransient(error) ? "retry" : "final", code);
   }
 

@@ -45,17 +45,17 @@ export async function runDaemon(options: DaemonOptions): Promise<void> {
         daemonMetrics(server.figures(), await client?.figures());
       // Programs sign without them, too.
       endpoint = await serveMetrics(options.metrics, tell, log).catch((error: unknown) => {
-        log.error({ error: describeError(error) }, "no metrics");
+        log.error({ event: "no-metrics", error: describeError(error) }, "no metrics");
         return undefined;
       });
     }
     await connecting;
-    if (client !== undefined) log.info({ tokens: client.tokens }, "connected");
+    if (client !== undefined) log.info({ event: "connected", tokens: client.tokens }, "connected");
     if (!signal.aborted) {
       await new Promise((resolve) => signal.addEventListener("abort", resolve, { once: true }));
     }
   } finally {
-    log.info({}, "stopping");
+    log.info({ event: "stopping" }, "stopping");
     refreshes?.close();
     await endpoint?.close();
     await server.close();
@@ -72,7 +72,10 @@ async function connectPatiently(options: DaemonOptions): Promise<HsmClient | und
       if (signal.aborted) break;
       const isPassing = error instanceof HsmError && passing.has(error.code);
       if (!isPassing) throw error;
-      log.warn({ reason: describeError(error), delayMs }, "cluster unreachable");
+      log.warn(
+        { event: "cluster-unreachable", reason: describeError(error), delayMs },
+        "cluster unreachable",
+      );
     }
     await delay(delayMs, undefined, { signal }).catch(() => undefined);
   }

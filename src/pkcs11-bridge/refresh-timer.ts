@@ -53,7 +53,10 @@ export class RefreshTimer {
         }
       }
     } catch (error) {
-      this.#options.log.warn({ reason: describeError(error) }, "cannot refresh key shares now");
+      this.#options.log.warn(
+        { event: "cannot-refresh-key-shares-now", reason: describeError(error) },
+        "cannot refresh key shares now",
+      );
     } finally {
       this.#isBusy = false;
     }
@@ -77,9 +80,15 @@ export class RefreshTimer {
     const [result] = await client.refreshKeys({ keyIds: [key], signal });
     if (result?.failure === undefined) {
       this.#failed.delete(key);
-      log.info({ key, epoch: result?.epoch }, "key shares refreshed");
+      log.info(
+        { event: "key-shares-refreshed", key, epoch: result?.epoch },
+        "key shares refreshed",
+      );
     } else {
-      log.error({ key, reason: result.failure }, "key shares not refreshed");
+      log.error(
+        { event: "key-shares-not-refreshed", key, reason: result.failure },
+        "key shares not refreshed",
+      );
     }
   }
 }

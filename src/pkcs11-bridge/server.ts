@@ -94,7 +94,7 @@ export class Pkcs11Server {
     requirePeers(peers);
     if (inherited !== undefined) {
       await this.#adopt(inherited);
-      log.info({ socket: socketPath, inherited }, "listening");
+      log.info({ event: "listening", socket: socketPath, inherited }, "listening");
       return;
     }
     // Others must not be able to put their own socket in the place of ours.
@@ -112,7 +112,7 @@ export class Pkcs11Server {
     // Synchronous, so that no connection is accepted before the check exists.
     this.#checkPeer = peerCheck(peers, socketPath, socketMode);
     chmodSync(socketPath, socketMode);
-    log.info({ socket: socketPath }, "listening");
+    log.info({ event: "listening", socket: socketPath }, "listening");
   }
 
   figures(): DaemonFigures {

@@ -45,10 +45,16 @@ export async function endSessionKeys(
     .map(async ({ keyId }) => {
       try {
         await client.destroyKey(keyId, { waitMs: 0 });
-        application.log.info({ token, key: keyId }, "session key destroyed");
+        application.log.info(
+          { event: "session-key-destroyed", token, key: keyId },
+          "session key destroyed",
+        );
       } catch (error) {
         // It ends by itself.
-        application.log.warn({ key: keyId, reason: describeError(error) }, "session key stays");
+        application.log.warn(
+          { event: "session-key-stays", key: keyId, reason: describeError(error) },
+          "session key stays",
+        );
       }
     });
   await Promise.all(ending);
@@ -77,7 +83,10 @@ export async function extendSessionKeys(
       if (Date.parse(ends) - Date.now() > leaseMs / 2) continue;
       const bond = { owner, ends: new Date(Date.now() + leaseMs) };
       await client.extendKey(keyId, bond).catch((error: unknown) => {
-        application.log.warn({ key: keyId, reason: describeError(error) }, "lease not extended");
+        application.log.warn(
+          { event: "lease-not-extended", key: keyId, reason: describeError(error) },
+          "lease not extended",
+        );
       });
     }
   }

@@ -71,9 +71,13 @@ export async function connectBus(options: BusOptions): Promise<NatsConnection> {
   inboxPrefixes.set(connection, `_INBOX_${name}`);
   watch(connection, options);
   const version = connection.info?.version ?? "0.0.0";
-  log.info({ server: connection.getServer(), version }, "connected to NATS");
+  log.info(
+    { event: "connected-to-nats", server: connection.getServer(), version },
+    "connected to NATS",
+  );
   const holes = knownHoles(version);
-  if (holes !== undefined) log.warn({ version, reason: holes }, "old nats-server");
+  if (holes !== undefined)
+    log.warn({ event: "old-nats-server", version, reason: holes }, "old nats-server");
   return connection;
 }
 
@@ -137,7 +141,11 @@ async function firstConnection(
           { cause },
         );
       }
-      if (reason !== lastReason) log.warn({ servers, error: reason }, "cannot connect to NATS");
+      if (reason !== lastReason)
+        log.warn(
+          { event: "cannot-connect-to-nats", servers, error: reason },
+          "cannot connect to NATS",
+        );
       lastReason = reason;
       await delay(retryMs, undefined, signal === undefined ? {} : { signal }).catch(
         () => undefined,
@@ -158,15 +166,16 @@ function watch(connection: NatsConnection, { servers, log }: BusOptions): void {
   void (async () => {
     for await (const status of connection.status()) {
       if (status.type === "disconnect") {
-        log.warn({ server: status.server }, "NATS lost");
+        log.warn({ event: "nats-lost", server: status.server }, "NATS lost");
         link?.lost();
       }
       if (status.type === "reconnecting") link?.dialing();
       if (status.type === "reconnect") {
-        log.info({ server: status.server }, "NATS is back");
+        log.info({ event: "nats-is-back", server: status.server }, "NATS is back");
         link?.back();
       }
-      if (status.type === "error") log.warn({ error: status.error.message }, "NATS error");
+      if (status.type === "error")
+        log.warn({ event: "nats-error", error: status.error.message }, "NATS error");
     }
   })();
 }
@@ -175,9 +184,13 @@ function watch(connection: NatsConnection, { servers, log }: BusOptions): void {
 function watchCertificates(files: TlsFiles, log: Logger): () => void {
   const look = async (): Promise<void> => {
     try {
-      for (const reason of await endingFiles(files)) log.warn({ reason }, "certificate ends");
+      for (const reason of await endingFiles(files))
+        log.warn({ event: "certificate-ends", reason }, "certificate ends");
     } catch (error) {
-      log.warn({ error: describeError(error) }, "cannot read certificates");
+      log.warn(
+        { event: "cannot-read-certificates", error: describeError(error) },
+        "cannot read certificates",
+      );
     }
   };
   void look();

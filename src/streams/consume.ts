@@ -75,7 +75,8 @@ export async function consume(options: ConsumeOptions): Promise<void> {
     } catch (error) {
       if (signal.aborted || connection.isClosed()) return;
       const reason = describeError(error);
-      if (reason !== lastReason) log.warn({ stream, consumer, error: reason }, "cannot consume");
+      if (reason !== lastReason)
+        log.warn({ event: "cannot-consume", stream, consumer, error: reason }, "cannot consume");
       lastReason = reason;
       silent?.(true);
     }

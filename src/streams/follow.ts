@@ -82,7 +82,11 @@ export class StreamFollower {
     this.#rung = true;
     this.#run().catch((error: unknown) => {
       const { log, stream } = this.#options;
-      if (!this.#closed) log.warn({ stream, error: describeError(error) }, "cannot follow stream");
+      if (!this.#closed)
+        log.warn(
+          { event: "cannot-follow-stream", stream, error: describeError(error) },
+          "cannot follow stream",
+        );
     });
   }
 
@@ -117,7 +121,10 @@ export class StreamFollower {
           if ("junk" in entry) throw entry.junk;
           await apply(entry.message);
         } catch (error) {
-          log.warn({ stream, seq: entry.seq, error: describeError(error) }, "message ignored");
+          log.warn(
+            { event: "message-ignored", stream, seq: entry.seq, error: describeError(error) },
+            "message ignored",
+          );
         }
         this.#applied = entry.seq;
       }

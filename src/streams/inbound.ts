@@ -26,7 +26,10 @@ export function guardInbound(connection: NatsConnection, log: Logger): NatsConne
         if (performance.now() - loggedMs < quietMs) return;
         loggedMs = performance.now();
         const { subject } = subscription;
-        log.error({ subject, error: describeError(error) }, "cannot handle a message");
+        log.error(
+          { event: "cannot-handle-a-message", subject, error: describeError(error) },
+          "cannot handle a message",
+        );
       }
     };
     return subscribe(subscription);

@@ -157,7 +157,11 @@ export class Link {
     this.#listen();
     if (this.#silence > (isAlone ? silentTicksAlone : silentTicks * this.#patience)) {
       this.#patience = this.ageMs < lastingMs ? 2 : 1;
-      this.#leave("NATS server is silent");
+      this.#log.warn(
+        { event: "nats-server-is-silent", server: this.#server },
+        "NATS server is silent",
+      );
+      this.#leave();
       return;
     }
     for (const doubt of this.#doubts) doubt.tick();
@@ -183,7 +187,11 @@ export class Link {
     if (found === undefined || isAnswered || !this.isConnected) return;
     if (servers.getCurrentServer() !== present) return;
     this.#unansweredPatience = Math.min(mostUnansweredTicks, 2 * this.#unansweredPatience);
-    this.#leave("NATS server has no leader for the streams", found);
+    this.#log.warn(
+      { event: "nats-server-has-no-leader-for-the-streams", server: this.#server },
+      "NATS server has no leader for the streams",
+    );
+    this.#leave(found);
   }
 
   /** Whatever comes is a sign of life: an answer to a ping may have much to wait behind. */
@@ -202,11 +210,14 @@ export class Link {
       .finally(() => (this.#isPinged = false));
   }
 
-  #leave(reason: string, next?: Server): void {
+  get #server(): string {
+    return this.#connection.protocol.servers.getCurrentServer().toString();
+  }
+
+  #leave(next?: Server): void {
     this.#silence = 0;
     for (const doubt of this.#doubts) doubt.ticks = 0;
-    const { servers, transport } = this.#connection.protocol;
-    this.#log.warn({ server: servers.getCurrentServer().toString() }, reason);
+    const { transport } = this.#connection.protocol;
     this.#putOthersFirst(next);
     // The library would first wait until the server has taken what is written, which may be never.
     if ("socket" in transport && transport.socket instanceof Socket) transport.socket.destroy();

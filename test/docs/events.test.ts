@@ -1,11 +1,10 @@
-/** @module docs/events.md has every event that nodes and daemons log, as the code writes them. */
+/** @module docs/log-events.md has every event that nodes and daemons log, as the code writes them. */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { eventName } from "../../src/log.js";
 import { expectTables, tableOf } from "./tables.js";
 
-const page = "docs/events.md";
+const page = "docs/log-events.md";
 
 /** By folder: who says it. */
 const speakers: Readonly<Record<string, string>> = {
@@ -40,47 +39,26 @@ function fieldsOf(literal: string): string[] {
   return own.split(",").flatMap((part) => /^\s*(\w+)\s*(?::|$)/.exec(part)?.[1] ?? []);
 }
 
-/** Where a variable gets its text: in front of the call, or from who calls the method that has it as a parameter. */
-function valueOf(variable: string, before: string, code: string): string {
-  const at = before.lastIndexOf(`const ${variable} =`);
-  if (at >= 0) return before.slice(at);
-  const [method = ""] = [...before.matchAll(new RegExp(`(#\\w+)\\(${variable}: string`, "g"))]
-    .slice(-1)
-    .map(([, name = ""]) => name);
-  return [...code.matchAll(new RegExp(`this\\.${method}\\(("[^"]+")`, "g"))].join();
-}
-
-function textsIn(source: string): Set<string> {
-  const compared = source.replaceAll(/=== "[^"]*"/g, "");
-  return new Set([...compared.matchAll(/"([^"]+)"/g)].map(([, text = ""]) => text));
-}
-
 function eventsIn(folder: string, by: string, all: Map<string, Event>): void {
   for (const file of readdirSync(folder, { recursive: true, encoding: "utf8" })) {
     if (!file.endsWith(".ts")) continue;
     const code = readFileSync(join(folder, file), "utf8");
-    for (const { 1: level = "", index, 0: call } of code.matchAll(
-      /\blog\.(info|warn|error)\((?=\s*[{\w])/g,
-    )) {
-      const said = inside(code, index + call.length - 1).trim();
-      const literal = said.startsWith("{") ? inside(said, 0) : "";
-      const before = code.slice(0, index);
-      const facts = before.lastIndexOf("const facts = {");
-      const fields = fieldsOf(
-        literal === "" && facts >= 0 ? inside(code, code.indexOf("{", facts)) : literal,
-      );
-      const rest = said.slice(literal === "" ? said.indexOf(",") : literal.length + 2);
-      const [, variable] = /^,\s*(\w+)$/.exec(rest.trim()) ?? [];
-      const texts = textsIn(variable === undefined ? rest : valueOf(variable, before, code));
-      expect(texts, `${file}: ${said}`).to.have.property("size").above(0);
-      for (const text of texts) {
-        const name = eventName(text);
-        const known = all.get(name) ?? { text, level, by: new Set(), fields: new Set() };
-        expect(known.text, `two events are ${name}`).to.equal(text);
-        known.by.add(by);
-        for (const field of fields) known.fields.add(field);
-        all.set(name, known);
-      }
+    for (const { 1: level = "", index, 0: call } of code.matchAll(/\blog\.(info|warn|error)\(/g)) {
+      const args = inside(code, index + call.length - 1).trim();
+      const parts = /^\{\s*event: "([\w-]+)",?([^]*)\},\s*"([^"]+)",?$/.exec(args);
+      if (parts === null)
+        throw new Error(
+          `${file}: write log.${level}({ event: "name", … }, "message"), not ${args}`,
+        );
+      const [, name = "", literal = "", text = ""] = parts;
+      const facts = code.indexOf("{", code.lastIndexOf("const facts = {", index));
+      const fields = fieldsOf(literal.includes("...facts") ? inside(code, facts) : literal);
+      expect(fields, `${file}: a field overwrites the name ${name}`).not.to.include("event");
+      const known = all.get(name) ?? { text, level, by: new Set(), fields: new Set() };
+      expect(known.text, `two events are named ${name}`).to.equal(text);
+      known.by.add(by);
+      for (const field of fields) known.fields.add(field);
+      all.set(name, known);
     }
   }
 }

@@ -212,7 +212,7 @@ describe("a key whose shares are refreshed", function () {
     const ends = (await client.keys("dns")).find(({ keyId }) => keyId === key.keyId);
     expect(ends?.epoch).to.be.within(epoch, epoch + 3);
     await until("n3 says so", async () =>
-      (await cluster.log("n3")).includes("somebody speaks in this node's name"),
+      (await cluster.log("n3")).includes('"event":"somebody-speaks-in-this-node-s-name"'),
     );
   });
 });

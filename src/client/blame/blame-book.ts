@@ -110,7 +110,11 @@ export class BlameBook {
   async load(subjects: readonly string[] = this.#subjects): Promise<void> {
     const { cluster, reader, log } = this.#options;
     const junk = await readLedger(this.#ledger, subjects, reader);
-    for (const subject of junk) log.warn({ subject }, "somebody hides what was said of a node");
+    for (const subject of junk)
+      log.warn(
+        { event: "somebody-hides-what-was-said-of-a-node", subject },
+        "somebody hides what was said of a node",
+      );
     for (const { name } of cluster.nodes) this.#tell(name);
   }
 
@@ -158,10 +162,9 @@ export class BlameBook {
     this.#recent.push({ node, verdict, evidence, rid });
     if (this.#recent.length > mostRecent) this.#recent.shift();
     if (!this.#isNews(charge)) return;
-    log.error(
-      { node, rid, code, evidence: evidence[0], reason: text },
-      verdict === "culprit" ? "culprit" : "suspect",
-    );
+    const facts = { node, rid, code, evidence: evidence[0], reason: text };
+    if (verdict === "culprit") log.error({ event: "culprit", ...facts }, "culprit");
+    else log.error({ event: "suspect", ...facts }, "suspect");
     this.#pending.set(node, charge);
     this.#tell(node);
     this.#say(charge);
@@ -182,7 +185,10 @@ export class BlameBook {
           verdict === "suspect" && body.client === client && body.code === code,
       );
     if (!stands) return true;
-    log.warn({ node, code, reason: charge.text }, "suspicion withdrawn");
+    log.warn(
+      { event: "suspicion-withdrawn", node, code, reason: charge.text },
+      "suspicion withdrawn",
+    );
     this.#say({ ...charge, verdict: "withdrawn" });
     return true;
   }
@@ -224,7 +230,10 @@ export class BlameBook {
       this.#publishing.add(stored);
       void stored.finally(() => this.#publishing.delete(stored));
     } catch (error) {
-      log.warn({ node, error: describeError(error) }, "blame not recorded");
+      log.warn(
+        { event: "blame-not-recorded", node, error: describeError(error) },
+        "blame not recorded",
+      );
     }
   }
 
@@ -236,7 +245,10 @@ export class BlameBook {
       this.#pending.delete(node);
       this.#tell(node);
     } catch (error) {
-      log.warn({ node, error: describeError(error) }, "blame not recorded");
+      log.warn(
+        { event: "blame-not-recorded", node, error: describeError(error) },
+        "blame not recorded",
+      );
     }
   }
 
@@ -287,7 +299,11 @@ export class BlameBook {
       this.#rung.clear();
       this.load(rung).catch((error: unknown) => {
         const closed = error instanceof HsmError && this.#options.connection.isClosed();
-        if (!closed) this.#options.log.warn({ error: describeError(error) }, "cannot read blames");
+        if (!closed)
+          this.#options.log.warn(
+            { event: "cannot-read-blames", error: describeError(error) },
+            "cannot read blames",
+          );
       });
     }, bellMs);
     this.#bell.unref();

@@ -198,7 +198,11 @@ export class StoredCheck {
       }
       if (wasThere && isReserved) return;
       // Anybody may have put it there: it says nothing about the node. The audit looks behind it.
-      if (isReserved) this.#log.warn({ node, subject }, "something hides a share on its stream");
+      if (isReserved)
+        this.#log.warn(
+          { event: "something-hides-a-share-on-its-stream", node, subject },
+          "something hides a share on its stream",
+        );
       this.#drop(due);
     } catch {
       // The broker does not answer: nothing was seen.

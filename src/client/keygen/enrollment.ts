@@ -92,7 +92,10 @@ async function seal(
   } catch (error) {
     // One node's nonsense is its own: without a share it will not accept, and that is all.
     if (!(error instanceof HsmError) || error.code !== "ERR_INVALID_MESSAGE") throw error;
-    bus.log.error({ key: keyId, node, error: error.message }, "cannot seal to a node");
+    bus.log.error(
+      { event: "cannot-seal-to-a-node", key: keyId, node, error: error.message },
+      "cannot seal to a node",
+    );
     return;
   }
   const subject = formatSubject({ kind: "deal", node, key: keyId });

@@ -82,7 +82,10 @@ export async function abandon(
     await decide(bus, client, key, { type: "abandoned", reason: reason.slice(0, 400) });
   } catch (error) {
     // Nodes erase by themselves, and any client of the token abandons it, once it has expired.
-    bus.log.error({ key: key.keyId, error: describeError(error) }, "cannot abandon the key");
+    bus.log.error(
+      { event: "cannot-abandon-the-key", key: key.keyId, error: describeError(error) },
+      "cannot abandon the key",
+    );
   }
 }
 

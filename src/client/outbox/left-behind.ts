@@ -69,7 +69,10 @@ export class LeftBehind {
         await file.close();
       }
     } catch (error) {
-      log.warn({ directory, error: describeError(error) }, "cannot take over an outbox");
+      log.warn(
+        { event: "cannot-take-over-an-outbox", directory, error: describeError(error) },
+        "cannot take over an outbox",
+      );
     }
     this.#isTaking = false;
     this.closeSessions();
@@ -122,7 +125,7 @@ export class LeftBehind {
     const open = [...sessions].filter(([, { newest }]) => newest.n > 0 && !newest.isEnd);
     if (messages.size + open.length > 0) {
       log.info(
-        { client, messages: messages.size, sessions: open.length },
+        { event: "left-by-a-dead-process", client, messages: messages.size, sessions: open.length },
         "left by a dead process",
       );
     }
@@ -157,7 +160,10 @@ export class LeftBehind {
       }
       return [line];
     } catch (error) {
-      log.warn({ error: describeError(error) }, "a line of a dead process's outbox is left out");
+      log.warn(
+        { event: "a-line-of-a-dead-process-s-outbox-is-left-out", error: describeError(error) },
+        "a line of a dead process's outbox is left out",
+      );
       return [];
     }
   }
@@ -204,7 +210,7 @@ export class LeftBehind {
       } catch (error) {
         if (reader.isClosed || !identity.isOpen) return;
         log.warn(
-          { session, error: describeError(error) },
+          { event: "a-dead-process-s-session-is-still-open", session, error: describeError(error) },
           "a dead process's session is still open",
         );
         clearTimeout(this.#timer);

@@ -57,7 +57,10 @@ export class OutboxFile {
       if (this.#options.needed() === "") await this.#file?.replace("");
       await this.#file?.close();
     } catch (error) {
-      this.#options.log.warn({ error: describeError(error) }, "outbox not closed");
+      this.#options.log.warn(
+        { event: "outbox-not-closed", error: describeError(error) },
+        "outbox not closed",
+      );
     }
     this.#file = undefined;
   }
@@ -98,12 +101,19 @@ export class OutboxFile {
         else if (all !== "") this.#file = await ProcessFile.create(directory, name, all);
         this.#mostBytes = Math.max(leastBytes, 4 * all.length);
       }
-      if (this.#failedMs !== undefined) log.info({ directory }, "the outbox is on disk again");
+      if (this.#failedMs !== undefined)
+        log.info(
+          { event: "the-outbox-is-on-disk-again", directory },
+          "the outbox is on disk again",
+        );
       this.#failedMs = undefined;
     } catch (error) {
       if (this.#failedMs === undefined) {
         const facts = { directory, error: describeError(error) };
-        log.warn(facts, "the outbox is in memory alone: what NATS lacks is lost with this process");
+        log.warn(
+          { event: "the-outbox-is-in-memory-alone", ...facts },
+          "the outbox is in memory alone: what NATS lacks is lost with this process",
+        );
       }
       this.#failedMs = now;
     }

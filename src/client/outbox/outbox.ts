@@ -161,7 +161,11 @@ export class ClientOutbox {
   async close(): Promise<void> {
     const { log } = this.#options;
     this.#closing.abort();
-    if (this.#open.size > 0) log.warn({ messages: this.#open.size }, "left for the next process");
+    if (this.#open.size > 0)
+      log.warn(
+        { event: "left-for-the-next-process", messages: this.#open.size },
+        "left for the next process",
+      );
     await this.#file.close();
   }
 
@@ -180,7 +184,10 @@ export class ClientOutbox {
 
   #lost({ stream, subject }: SignedMessage, error: unknown): void {
     if (this.#closing.signal.aborted) return;
-    this.#options.log.error({ stream, subject, error: describeError(error) }, "message lost");
+    this.#options.log.error(
+      { event: "message-lost", stream, subject, error: describeError(error) },
+      "message lost",
+    );
   }
 
   #lines(): string {
@@ -246,7 +253,10 @@ export class ClientOutbox {
     if (code === "ERR_STREAM_FULL") {
       if (lane.refusal === undefined) {
         const facts = { stream, waiting: lane.queue.length + 1, error: describeError(error) };
-        this.#options.log.warn(facts, "the stream has no room; trying again");
+        this.#options.log.warn(
+          { event: "the-stream-has-no-room", ...facts },
+          "the stream has no room; trying again",
+        );
       }
       lane.refusal = error;
       for (const tell of lane.watchers.splice(0)) tell(error);

@@ -70,7 +70,10 @@ export class GivenShares {
         } catch (error) {
           if (signal.aborted || !dealer.isAlive || !listener.isAlive) throw error;
           this.#wrong.add(node);
-          log.error({ node, key, error: describeError(error) }, "a node gave a wrong share");
+          log.error(
+            { event: "a-node-gave-a-wrong-share", node, key, error: describeError(error) },
+            "a node gave a wrong share",
+          );
         }
       }
       if (taken === record.threshold) return dealer;

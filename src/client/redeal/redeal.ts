@@ -414,7 +414,10 @@ class Run {
       await bus.keys.catchUp();
     } catch (error) {
       // It ends by itself when it expires.
-      bus.log.error({ key: record.keyId, error: describeError(error) }, "cannot end a re-deal");
+      bus.log.error(
+        { event: "cannot-end-a-re-deal", key: record.keyId, error: describeError(error) },
+        "cannot end a re-deal",
+      );
     }
   }
 

@@ -97,7 +97,10 @@ class Run {
       const failure = await this.#attempt(dealing);
       if (failure === undefined) return undefined;
       if (!failure.isPassing || attempt === mostAttempts) return failure.reason;
-      bus.log.warn({ key: this.#keyId, reason: failure.reason }, "refresh failed; trying again");
+      bus.log.warn(
+        { event: "refresh-failed", key: this.#keyId, reason: failure.reason },
+        "refresh failed; trying again",
+      );
     }
   }
 
@@ -281,7 +284,10 @@ class Run {
       await bus.keys.catchUp();
     } catch (error) {
       // It ends by itself when it expires.
-      bus.log.error({ key: this.#keyId, error: describeError(error) }, "cannot end a refresh");
+      bus.log.error(
+        { event: "cannot-end-a-refresh", key: this.#keyId, error: describeError(error) },
+        "cannot end a refresh",
+      );
     }
   }
 

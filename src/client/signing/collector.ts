@@ -149,6 +149,9 @@ export class Collector {
   #refuse(error: unknown, subject: string): void {
     const code = error instanceof HsmError ? error.code : "ERR_INTERNAL";
     this.refused.set(code, (this.refused.get(code) ?? 0) + 1);
-    this.#log.warn({ code, subject, error: describeError(error) }, "share message refused");
+    this.#log.warn(
+      { event: "share-message-refused", code, subject, error: describeError(error) },
+      "share message refused",
+    );
   }
 }

@@ -236,7 +236,10 @@ export class Lanes {
       publish,
     });
     const failed = (error: unknown): void =>
-      bus.log.error({ session: this.#session, error: describeError(error) }, "inquiry failed");
+      bus.log.error(
+        { event: "inquiry-failed", session: this.#session, error: describeError(error) },
+        "inquiry failed",
+      );
     track(this.#runs, inquiry.catch(failed).then(tell));
   }
 }

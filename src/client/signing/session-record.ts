@@ -153,7 +153,10 @@ export class SessionRecord {
     const { outbox, identity, log } = this.#bus;
     if (outbox.isFull) {
       // It has no number yet, so the chain lacks nothing.
-      log.error({ session: this.#session }, "too much waits for THSM_AUDIT: event left out");
+      log.error(
+        { event: "too-much-waits-for-thsm-audit", session: this.#session },
+        "too much waits for THSM_AUDIT: event left out",
+      );
       return;
     }
     const message = this.#chain.sign(identity.require(), event);
@@ -177,7 +180,7 @@ export class SessionRecord {
     }
     this.say(event).catch((error: unknown) => {
       const facts = { session: this.#session, error: describeError(error) };
-      this.#bus.log.error(facts, "audit event lost");
+      this.#bus.log.error({ event: "audit-event-lost", ...facts }, "audit event lost");
     });
   }
 
@@ -194,7 +197,10 @@ export class SessionRecord {
       const closed = { type: "session-closed", requests: this.#requests };
       end = this.#chain.sign(identity.require(), closed);
     } catch (error) {
-      log.warn({ session, error: describeError(error) }, "not closed until the next login");
+      log.warn(
+        { event: "not-closed-until-the-next-login", session, error: describeError(error) },
+        "not closed until the next login",
+      );
       leftBehind.add(session, this.#head);
       return;
     }

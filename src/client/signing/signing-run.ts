@@ -202,7 +202,10 @@ export class SigningRun {
       .toSorted((a, b) => a - b);
     const rid = toBase64url(randomBytes(16));
     for (const node of chosen.filter(isCulprit)) {
-      log.warn({ node, rid }, "a culprit is asked: there is no quorum without it");
+      log.warn(
+        { event: "a-culprit-is-asked", node, rid },
+        "a culprit is asked: there is no quorum without it",
+      );
     }
     const expiresMs = Math.min(deadlineMs, Date.now() + lifetimeMs);
     const fields = {
@@ -279,7 +282,10 @@ export class SigningRun {
       this.#nodeOf(body.party) === body.node;
     if (!isOurs) {
       if (this.#isDone) return;
-      this.#context.log.warn({ node: body.node, rid: body.rid }, "answer to another question");
+      this.#context.log.warn(
+        { event: "answer-to-another-question", node: body.node, rid: body.rid },
+        "answer to another question",
+      );
       this.#suspect(answer, attempt?.message);
       return;
     }
@@ -320,7 +326,10 @@ export class SigningRun {
     let text = reason === "" ? "no reason given" : reason;
     if (code === "ERR_EXPIRED") text += `; ${compareClocks(node, Date.parse(time) - Date.now())}`;
     this.#refusals.set(party, { code, reason: text });
-    this.#context.log.warn({ node, rid: this.rid, code, reason: text }, "node refused");
+    this.#context.log.warn(
+      { event: "node-refused", node, rid: this.rid, code, reason: text },
+      "node refused",
+    );
     const missing = this.#hasRefused(party) ? [] : (refusal.missing ?? []);
     this.#addDisputes(disputesOfRefusal(this.#work, attempt.parties, party, missing), attempt);
   }

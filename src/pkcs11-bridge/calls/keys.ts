@@ -45,7 +45,10 @@ export function keyCalls(
       const label = labelText(request.label, id);
       const { algorithm = "rsa" } = more;
       const size = algorithm === "rsa" ? { modulusBits } : {};
-      application.log.info({ token, algorithm, ...size, decrypts }, "key generation started");
+      application.log.info(
+        { event: "key-generation-started", token, algorithm, ...size, decrypts },
+        "key generation started",
+      );
       const policy = policyOf(algorithm, decrypts);
       const wish = { token, label, id, ...size, operationId, policy, ...more };
       // Clusters without a deletion delay have always ignored the attribute.
@@ -125,11 +128,17 @@ async function report(
 ): Promise<void> {
   try {
     const { keyId } = await generation;
-    application.log.info({ token, key: keyId, modulusBits }, "key generated");
+    application.log.info(
+      { event: "key-generated", token, key: keyId, modulusBits },
+      "key generated",
+    );
     // The next wish finds its primes ready.
     if (modulusBits !== undefined) client.prepareKey(modulusBits);
   } catch (error) {
-    application.log.warn({ token, reason: describeError(error) }, "key not generated");
+    application.log.warn(
+      { event: "key-not-generated", token, reason: describeError(error) },
+      "key not generated",
+    );
   }
 }
 

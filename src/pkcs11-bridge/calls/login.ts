@@ -23,7 +23,7 @@ export function loginCalls(
       const result = await unlock();
       // The application may have gone while the key was derived.
       if (application.sockets > 0) application.logins.add(token);
-      application.log.info({ token }, "logged in");
+      application.log.info({ event: "logged-in", token }, "logged in");
       return result;
     } finally {
       application.pendingLogins--;
@@ -51,7 +51,7 @@ export function loginCalls(
       assertToken(client, token);
       try {
         const ticket = await client.changePin(pinText(oldPin), newPinText(newPin), hungUp);
-        application.log.info({ token }, "PIN changed");
+        application.log.info({ event: "pin-changed", token }, "PIN changed");
         return ticketBody(ticket);
       } finally {
         void applications.lockIfUnused(client);
@@ -75,7 +75,10 @@ export function loginCalls(
       const { application, client } = context;
       assertToken(client, token);
       (await client.resetPin(pinText(code), newPinText(newPin))).fill(0);
-      application.log.info({ token }, "PIN set with the recovery code");
+      application.log.info(
+        { event: "pin-set-with-the-recovery-code", token },
+        "PIN set with the recovery code",
+      );
       return noBody;
     }),
 

@@ -54,7 +54,10 @@ export function objectCalls(
       };
       if (isCalled(namesOf(found), names)) return noBody;
       await rename(context.client, found, names, context.options);
-      context.application.log.info({ token, handle: handle.toString(16) }, "object relabelled");
+      context.application.log.info(
+        { event: "object-relabelled", token, handle: handle.toString(16) },
+        "object relabelled",
+      );
       return noBody;
     }),
 
@@ -82,7 +85,10 @@ export function objectCalls(
         ...(objectClass === cko.DATA ? {} : { description: descriptionOf(attributes) }),
       });
       const { objectId, kind, label } = object;
-      context.application.log.info({ token, object: objectId, kind, label }, "object stored");
+      context.application.log.info(
+        { event: "object-stored", token, object: objectId, kind, label },
+        "object stored",
+      );
       return new Writer().u64(handleOf(object)).finish();
     }),
 
@@ -92,7 +98,10 @@ export function objectCalls(
       if (found.half === "neither") {
         const { objectId } = found.object;
         await client.removeObject(objectId, options);
-        application.log.info({ token, object: objectId }, "object removed");
+        application.log.info(
+          { event: "object-removed", token, object: objectId },
+          "object removed",
+        );
         return noBody;
       }
       const { key, half } = found;
@@ -102,26 +111,36 @@ export function objectCalls(
       }
       if (half === "public") {
         await client.removePublicHalf(keyId, options);
-        application.log.info({ token, key: keyId }, "public half removed");
+        application.log.info(
+          { event: "public-half-removed", token, key: keyId },
+          "public half removed",
+        );
         return noBody;
       }
       const days = keepDaysOf(client, key, keepDays);
       if (days > 0) {
         const ends = new Date(Date.now() + days * 86_400_000);
         await client.letKeyGo(keyId, ends, options);
-        const text =
-          "key let go: other clients have it until then, and thsm key keep takes it back";
-        application.log.info({ token, key: keyId, ends }, text);
+        application.log.info(
+          { event: "key-let-go", token, key: keyId, ends },
+          "key let go: other clients have it until then, and thsm key keep takes it back",
+        );
         return noBody;
       }
       const { erased, pending } = await client.destroyKey(keyId, options);
-      application.log.info({ token, key: keyId, erased, pending }, "key destroyed");
+      application.log.info(
+        { event: "key-destroyed", token, key: keyId, erased, pending },
+        "key destroyed",
+      );
       return noBody;
     }),
 
     note: prepared(parsers.note, async ({ token, what }, { application, client }) => {
       assertToken(client, token);
-      application.log.warn({ token, reason: notes[what] ?? "unknown" }, "refused by the module");
+      application.log.warn(
+        { event: "refused-by-the-module", token, reason: notes[what] ?? "unknown" },
+        "refused by the module",
+      );
       return noBody;
     }),
   };
