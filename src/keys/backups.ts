@@ -51,12 +51,14 @@ export function guardFields({
 /** What is wrong with a choice of custodians. */
 export function guardFault({ custodians, opening }: Guard): string | undefined {
   if (custodians.some(({ name, key }) => name === "" || key === "")) {
-    return "custodians and their keys do not fit together";
+    return "each custodian needs a name and a key";
   }
   // He would count as two, or open the other's part.
   const keys = custodians.flatMap(keysOf);
   if (new Set(keys).size < keys.length) return "two custodians have the same key";
-  return opening > custodians.length ? "it takes more custodians than there are" : undefined;
+  return opening > custodians.length
+    ? "the custodian threshold exceeds the number of custodians"
+    : undefined;
 }
 
 /** @see advanceKey */
@@ -66,7 +68,7 @@ export function recordBackup(before: KeyRecord, event: KeyBackedUp): KeyRecord |
   const guard = guardOf(event);
   if (dealing === undefined || guard === undefined) return baseless();
   if (event.client !== dealing.proposal.client) {
-    return stranger(`only ${dealing.proposal.client}, who dealt it, may say so`);
+    return stranger(`only ${dealing.proposal.client}, which dealt the key, may record its backup`);
   }
   const fault = guardFault(guard);
   if (fault !== undefined) return conflict(fault);
@@ -76,7 +78,7 @@ export function recordBackup(before: KeyRecord, event: KeyBackedUp): KeyRecord |
   }
   // One of a dealing that was given up meanwhile may exist, and opens the key all the same.
   if (wasActivated(dealing.state)) {
-    return conflict("it is made before the dealing is active, or never");
+    return conflict("a backup must be recorded before its dealing is activated");
   }
   const redeal = redeals.find((one) => one.dealing === dealing.hash);
   if (dealing.epoch > 0 && textOf(approvedIn(redeal)) !== textOf(guard)) {

@@ -178,7 +178,7 @@ export function afterParty(
       : { ...dealing, knowZone: new Set([...dealing.knowZone, party]) };
   }
   if (word === "confirmed") {
-    if (!holders.includes(party)) return conflict(`party ${party} holds no share that signs`);
+    if (!holders.includes(party)) return conflict(`party ${party} holds no active share`);
     return confirmed.has(party)
       ? dealing
       : { ...dealing, confirmed: new Set([...confirmed, party]) };

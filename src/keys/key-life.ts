@@ -89,7 +89,7 @@ export interface KeyRecord {
   readonly others: readonly DealingRecord[];
   /** The highest epoch that a client has claimed for a dealing without having the key. */
   readonly claimedEpoch: number;
-  /** Wishes to deal it anew, those that are over too. */
+  /** Redeal requests, including ended ones. Of those that nobody approved, only each client's newest remain. */
   readonly redeals: readonly RedealRecord[];
   /** Attempts to refresh its shares, those that are over too. */
   readonly refreshes: readonly RefreshRecord[];
@@ -177,10 +177,10 @@ function propose(members: Members, event: KeyProposed, hash: string): KeyRecord 
   const unknown = event.parties.find((node) => members.find("node", node) === undefined);
   if (unknown !== undefined) return conflict(`the cluster has no node ${unknown}`);
   if (event.verificationKeys !== undefined && event.verificationKeys.length !== parties) {
-    return conflict("it has not one verification key a party");
+    return conflict("it does not have one verification key per party");
   }
   if (event.threshold > parties || event.minimum < event.threshold || event.minimum > parties) {
-    return conflict("threshold, minimum and parties do not fit together");
+    return conflict("its threshold, minimum and number of parties are inconsistent");
   }
   const fault = policyFault(event.encodings, event.zone);
   if (fault !== undefined) return conflict(fault);
@@ -219,7 +219,7 @@ function byParty(before: KeyRecord, event: PartyKeyEvent): KeyRecord | KeyRefusa
   const dealing = dealings.find(({ hash }) => hash === event.proposal);
   if (dealing === undefined) return baseless();
   if (!isSaidOf(dealing, event)) {
-    return conflict(`no party says ${event.type} of epoch ${dealing.epoch}`);
+    return conflict(`${event.type} does not apply to epoch ${dealing.epoch}`);
   }
   const isDestroyed = before.state === "destroyed";
   const wasDestroyed = before.destroyer !== undefined;
@@ -276,7 +276,7 @@ function decide(
       Date.parse(event.time) >= expiryOf(proposal) && members.mayUse(event.client, proposal.token);
     if (!isProposer && !isOverdue) {
       return stranger(
-        `only ${proposal.client}, who proposed the key, may say so before it expires`,
+        `only ${proposal.client}, which proposed the key, may abandon it before the proposal expires`,
       );
     }
     if (state === "abandoned") return before;
@@ -284,11 +284,12 @@ function decide(
       ? { ...before, state: "abandoned", dealing: { ...dealing, state: "abandoned" } }
       : conflict(`the key is ${state}`);
   }
-  if (!isProposer) return stranger(`only ${proposal.client}, who proposed the key, may say so`);
+  if (!isProposer)
+    return stranger(`only ${proposal.client}, which proposed the key, may activate it`);
   if (state !== "proposed") return conflict(`the key is ${state}`);
   const isBacked = event.accepted.every((party) => dealing.accepted.has(party));
   if (!isBacked || event.accepted.length < proposal.minimum) {
-    return conflict("fewer parties accepted than the proposal asks for");
+    return conflict("fewer parties accepted than the proposal requires");
   }
   // Who accepted while the dealer decided holds a share like the others.
   const holders = ascending(dealing.accepted);
@@ -314,10 +315,11 @@ function careFor(before: KeyRecord, event: Care, hash: string): KeyRecord | KeyR
       return { ...before, isUndestroyable: true };
     case "bound":
       // Nobody makes a session key of one that others may rely on.
-      if (state === "active" && owner !== event.owner) return conflict("it is no such session's");
+      if (state === "active" && owner !== event.owner)
+        return conflict("the key does not belong to that PKCS#11 session");
       return { ...before, owner: event.owner, ends: event.ends, lastDecision: hash };
     case "let-go": {
-      if (owner !== undefined) return conflict("it is a session's");
+      if (owner !== undefined) return conflict("the key is a session key");
       if (later(keptAt, event.time) !== event.time) return before;
       // Who lets go later does not put off what the first one said.
       const isFirst = ends === undefined || event.ends < ends;

@@ -142,10 +142,7 @@ export class KeyLives {
   /** As `take`, but returns the refusal. */
   judge(event: KeyEvent, hash: string): KeyRecord | KeyRefusal | undefined {
     const applied = { event, hash, position: ++this.#position };
-    if (event.type === "node-settings") {
-      this.#announce(event);
-      return undefined;
-    }
+    if (event.type === "node-settings") return this.#announce(event);
     const before = this.get(event.key);
     if (before !== undefined && "client" in event) {
       if (this.#judged.has(hash)) return before;
@@ -196,11 +193,15 @@ export class KeyLives {
     return type === "revived" && others.some((one) => isUsable(one, []) && isListed(one));
   }
 
-  /** History from before the nodes' upgrade is judged by their first announcements, which come after it. */
-  #announce(settings: NodeSettings): void {
+  #announce(settings: NodeSettings): KeyRefusal | undefined {
     const isFirst = this.settingsOf(settings.node) === undefined;
-    this.#members.add(settings, this.#position);
-    if (!isFirst) return;
+    const refusal = this.#members.add(settings, this.#position);
+    if (isFirst) this.#judgeAgain();
+    return refusal;
+  }
+
+  /** History from before the nodes' upgrade is judged by their first announcements, which come after it. */
+  #judgeAgain(): void {
     for (const history of this.#provisional.values()) {
       if (history.checks.every((holds) => holds())) continue;
       history.checks = [];

@@ -18,16 +18,16 @@ import type { KeyRecord } from "./key-life.js";
 export function policyFault(encodings: readonly string[], zone?: string): string | undefined {
   if (zone !== undefined) {
     if (encodings.join() !== "eddsa") {
-      return "only an ed25519 key can keep to a zone: of other keys nodes see digests, and not what they are of";
+      return "only an ed25519 key can be restricted to a zone, because with other algorithms the nodes see only digests";
     }
     if (absolute(zone, ".") !== zone) return `expected a zone like example.com., got ${zone}`;
   }
   if (encodings.length === 1) return undefined;
   if (encodings.includes("checkpoint")) {
-    return "a key that signs checkpoints signs nothing else: allow checkpoint alone";
+    return "a checkpoint key may sign nothing else: allow only checkpoint";
   }
   if (encodings.includes("decrypt") && !encodings.includes("raw")) {
-    return "a key that decrypts can be made to sign anything: allow decrypt alone, or raw as well";
+    return "a key that decrypts can be made to sign anything: allow only decrypt, or also allow raw";
   }
   return undefined;
 }
@@ -48,7 +48,7 @@ export function policyObstacle(
     return "the request does not name the dealing that has this epoch";
   }
   if (algorithm !== proposal.algorithm || scheme !== proposal.scheme) {
-    return `the key is of ${proposal.algorithm} and scheme ${proposal.scheme}, not ${algorithm} and ${scheme}`;
+    return `the key has algorithm ${proposal.algorithm} and scheme ${proposal.scheme}, not ${algorithm} and ${scheme}`;
   }
   if (kind === "test") {
     // The one thing that a key signs before it is active: a digest that means nothing else.
@@ -97,7 +97,7 @@ export function zoneFault(
   rules?: ZoneRules,
 ): string | undefined {
   const fault = zone === undefined ? undefined : recordSetFault(message, zone, rules);
-  return fault && `the key signs record sets of ${zone} only, and this is ${fault}`;
+  return fault && `the key signs only RRsets of ${zone}, and this is ${fault}`;
 }
 
 /** How the test digest is signed: as the key's scheme has it. */

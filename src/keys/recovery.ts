@@ -71,7 +71,9 @@ export function planRecovery(
   const logs = sources.map(({ name, messages }): Log => {
     const { items, invalid } = read(messages);
     if (invalid > 0)
-      warnings.push(`${name}: no member in cluster.toml has signed ${invalid} of its messages`);
+      warnings.push(
+        `${name}: ${invalid} of its messages are not signed by any member in cluster.toml`,
+      );
     return { name, items, hashes: hashesOf(items), keys: keysAfter(items) };
   });
   const quorum = Math.min(logs.length, highestThreshold(logs));

@@ -138,11 +138,14 @@ function propose(
   const { threshold, parties, identities, lost = [] } = wish;
   const isSharing = parties.length >= 2 && isValidThreshold(threshold, parties.length);
   if (!isSharing || identities.length !== parties.length) {
-    return conflict("threshold, parties and identities do not fit together");
+    return conflict("its threshold, parties and identities are inconsistent");
   }
   const sharing = [...base.parties, ...dealing.parties];
   const other = lost.find((node) => !sharing.includes(node) || parties.includes(node));
-  if (other !== undefined) return conflict(`${other} has no share to lose, or is to have another`);
+  if (other !== undefined)
+    return conflict(
+      `${other} cannot be declared lost: it holds no share, or it is one of the new holders`,
+    );
   const { restores, guard } = custodyIn(wish);
   const fault = guard && guardFault(guard);
   if (fault !== undefined) return conflict(fault);
@@ -152,7 +155,9 @@ function propose(
     restores !== undefined &&
     (backup === undefined || guard !== undefined || clientsIn(wish) !== undefined)
   ) {
-    return conflict("it takes the key out of a backup that there is not, or makes another one");
+    return conflict(
+      "it restores from an unknown backup, or changes the custodians or clients during a restore",
+    );
   }
   const isWidening = guard !== undefined || clientsIn(wish) !== undefined;
   const approvals = approvalsFor(base, dealing, threshold, isWidening);
@@ -172,10 +177,25 @@ function propose(
         ? undefined
         : overtaken,
   };
-  return { ...before, redeals: [...redeals, redeal] };
+  return { ...before, redeals: withoutOldRequests([...redeals, redeal], wish.client) };
 }
 
-const overtaken = "the key's shares were changed meanwhile";
+/** How many requests without any approval a key remembers for each client. */
+const rememberedRequests = 16;
+
+/**
+ * Any client can publish requests without end, and each event on the key scans them. A client displaces only its own
+ * requests, and never one that a holder or a custodian has approved.
+ */
+function withoutOldRequests(redeals: readonly RedealRecord[], client: string): RedealRecord[] {
+  const unapproved = redeals.filter(
+    ({ wish, approved, vouched }) => wish.client === client && approved.size + vouched.size === 0,
+  );
+  const forgotten = unapproved.slice(0, -rememberedRequests);
+  return redeals.filter((one) => !forgotten.includes(one));
+}
+
+const overtaken = "another operation changed the key's shares first";
 
 /** Whether an earlier dealing may be the base of a redeal: without the lost nodes it has a quorum, and the present one has none. */
 export function canReplace(
@@ -229,9 +249,10 @@ function vouch(
   { client, custodian, signature, time }: RedealVouched,
 ): KeyRecord | KeyRefusal {
   const { hash, wish, backup, vouched, end } = redeal;
-  if (client !== wish.client) return stranger(`only ${wish.client}, who asked for it, may say so`);
+  if (client !== wish.client)
+    return stranger(`only ${wish.client}, which requested the restore, may publish this`);
   const known = backup?.custodians.find(({ key }) => key === custodian);
-  if (known === undefined) return conflict("it names nobody who has a part of the backup");
+  if (known === undefined) return conflict("it names no custodian of the backup");
   if (!hasSigned(known, custodianWord(hash), signature))
     return conflict(`${known.name} has not signed this`);
   if (end !== undefined || isExpired(redeal, Date.parse(time))) return before;
@@ -248,15 +269,16 @@ function byNode(before: KeyRecord, redeal: RedealRecord, event: NodeStep): KeyRe
   if (end !== undefined || isExpired(redeal, Date.parse(event.time))) return before;
   if (type === "redeal-seen") return after(before, redeal, { seen: new Set([...seen, node]) });
   // Its custodians could open the key without it as well.
-  if (redeal.backup !== undefined) return conflict("custodians are asked for it, and no holder");
+  if (redeal.backup !== undefined)
+    return conflict("a restore is approved by custodians, not by nodes");
   if (type === "redeal-vetoed") {
-    return finish(before, redeal, `the operator of ${node} refused it`);
+    return finish(before, redeal, `the administrator of ${node} refused it`);
   }
   if (type === "redeal-approved") {
     return after(before, redeal, { approved: new Set([...approved, node]) });
   }
   if (!approved.has(node) || approved.size < needed) {
-    return conflict("it gives its share away before enough holders have approved that");
+    return conflict("the node released its share before enough holders had approved");
   }
   return after(before, redeal, { released: new Set([...released, node]) });
 }
@@ -278,7 +300,9 @@ function byClient(
     (isOverdue(before, redeal, Date.parse(event.time)) &&
       members.mayUse(client, before.proposal.token));
   if (!mayEnd) {
-    return stranger(`only ${wish.client}, who proposed it, may say so before it expires`);
+    return stranger(
+      `only ${wish.client}, which requested the redeal, may cancel it before it expires`,
+    );
   }
   const by = client === wish.client ? "" : `client ${client}: `;
   return finish(before, redeal, `${by}${event.reason}`);
@@ -288,7 +312,8 @@ function deal(before: KeyRecord, event: KeyRedealt, hash: string): KeyRecord | K
   const redeal = before.redeals.find((one) => one.hash === event.redeal);
   if (redeal === undefined) return baseless();
   const { wish, released, backup, vouched, dealing, end } = redeal;
-  if (event.client !== wish.client) return stranger(`only ${wish.client} deals it`);
+  if (event.client !== wish.client)
+    return stranger(`only ${wish.client}, which requested the redeal, may deal the key`);
   // Two may deal at once: the second one has not seen the first one's epoch.
   if (dealing === hash || event.epoch < firstFreeEpoch(before)) return before;
   const fault = differenceOf(before, wish, event, clientsIn(wish));
@@ -308,11 +333,11 @@ function deal(before: KeyRecord, event: KeyRedealt, hash: string): KeyRecord | K
     const others = [...before.others, { ...next, state: "abandoned" as const }];
     return dealing === undefined ? after({ ...before, others }, redeal, { dealing: hash }) : before;
   }
-  if (dealing !== undefined) return conflict("it is dealt already");
+  if (dealing !== undefined) return conflict("the request already has a dealing");
   if (!isBacked) {
     const givers =
-      backup === undefined ? "holders gave their shares" : "custodians gave their parts";
-    return conflict(`it is not on record that enough ${givers} for it`);
+      backup === undefined ? "holders released their shares" : "custodians released their parts";
+    return conflict(`the stream does not show that enough ${givers}`);
   }
   return after({ ...before, others: [...before.others, next] }, redeal, { dealing: hash });
 }
@@ -360,9 +385,9 @@ export function differenceOf(
   if (threshold !== wish.threshold || parties.join() !== wish.parties.join()) {
     return "its holders approved other parties, or another threshold";
   }
-  if (minimum !== parties.length) return "all its parties have to accept";
+  if (minimum !== parties.length) return "it does not require all parties to accept";
   if (verificationKeys !== undefined && verificationKeys.length !== parties.length) {
-    return "it has not one verification key a party";
+    return "it does not have one verification key per party";
   }
   const changed = Object.keys(event).find(
     (name) => !ownFields.has(name) && fieldText(event, name) !== fieldText(proposal, name),
@@ -379,7 +404,7 @@ function activate(before: KeyRecord, event: RedealtActivated): KeyRecord | KeyRe
   const redeal = before.redeals.find(({ dealing }) => dealing === event.proposal);
   if (redeal === undefined) return baseless();
   if (event.client !== redeal.wish.client) {
-    return stranger(`only ${redeal.wish.client}, who dealt it, may say so`);
+    return stranger(`only ${redeal.wish.client}, which dealt the key, may activate the dealing`);
   }
   if (before.state !== "active" || next?.state !== "proposed") return before;
   if (next.accepted.size < next.parties.length) {

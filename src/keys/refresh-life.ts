@@ -85,7 +85,7 @@ function propose(before: KeyRecord, wish: RefreshProposed, hash: string): KeyRec
   if (base === undefined) return baseless();
   const { parties, threshold } = base;
   if (wish.dealers.length !== threshold || wish.dealers.some((party) => party > parties.length)) {
-    return conflict(`it takes ${threshold} of its parties to deal`);
+    return conflict(`a refresh needs ${threshold} of the key's parties as dealers`);
   }
   const refresh: RefreshRecord = {
     hash,
@@ -99,16 +99,16 @@ function propose(before: KeyRecord, wish: RefreshProposed, hash: string): KeyRec
   // Whoever asks again has seen the process go that asked before.
   const free = openRefreshes(before)
     .filter((one) => one.wish.client === wish.client)
-    .reduce((so, one) => finish(so, one, "it was asked for again"), before);
+    .reduce((so, one) => finish(so, one, "the same client requested another refresh"), before);
   const followers = new Set([...free.followers, wish.client]);
   return tidied({ ...free, followers, refreshes: [...free.refreshes, refresh] });
 }
 
 function obstacleTo({ dealing }: KeyRecord, base: DealingRecord): string | undefined {
   // Two may wish at once: the second one has not seen what the first one did.
-  if (base !== dealing) return "the key's shares were changed meanwhile";
+  if (base !== dealing) return "another operation changed the key's shares first";
   return base.holders.length < base.parties.length
-    ? "not all its parties have a share: deal the key anew"
+    ? "not all parties of the key hold a share: run thsm key redeal"
     : undefined;
 }
 
@@ -132,12 +132,13 @@ function byNode(
       return after(before, refresh, { ready: new Map([...ready, [party, event.sealingKey]]) });
     }
     // It has started anew, and cannot open what was sealed to the first one; or it is two.
-    return finish(before, refresh, `${node} was ready twice, with different one-time keys`);
+    return finish(before, refresh, `${node} announced two different one-time keys`);
   }
-  if (!wish.dealers.includes(party)) return stranger(`${node} is no dealer`);
+  if (!wish.dealers.includes(party)) return stranger(`${node} is not a dealer of this refresh`);
   if (ready.size < base.parties.length) return conflict("not all its parties are ready");
   const { commitments } = event;
-  if (commitments.length !== base.threshold - 1) return conflict("it commits to another degree");
+  if (commitments.length !== base.threshold - 1)
+    return conflict("it commits to a polynomial of the wrong degree");
   const known = dealt.get(party);
   if (known === undefined) {
     const all = new Map([...dealt, [party, commitments]]);
@@ -145,7 +146,7 @@ function byNode(
   }
   return known.join() === commitments.join()
     ? before
-    : finish(before, refresh, `${node} has dealt twice, and differently`);
+    : finish(before, refresh, `${node} published two different commitments`);
 }
 
 function byClient(
@@ -160,7 +161,8 @@ function byClient(
       : { ...before, followers: new Set([...before.followers, client]) };
   }
   // When the client is gone, any holder ends it.
-  if (client !== refresh.wish.client) return stranger(`only ${refresh.wish.client} may say so`);
+  if (client !== refresh.wish.client)
+    return stranger(`only ${refresh.wish.client}, which requested the refresh, may cancel it`);
   return refresh.end === undefined ? finish(before, refresh, event.reason) : before;
 }
 
@@ -171,8 +173,9 @@ function deal(
   hash: string,
 ): KeyRecord | KeyRefusal {
   const { wish, isDealt, dealing, end } = refresh;
-  if (event.client !== wish.client) return stranger(`only ${wish.client} says so`);
-  if (!isDealt) return conflict("not all dealers have committed themselves");
+  if (event.client !== wish.client)
+    return stranger(`only ${wish.client}, which requested the refresh, may publish its dealing`);
+  if (!isDealt) return conflict("not all dealers have published their commitments");
   if (dealing === hash || event.epoch < firstFreeEpoch(before)) return before;
   const fault = differenceOf(before, before.dealing, event);
   if (fault !== undefined) return conflict(fault);
@@ -184,7 +187,7 @@ function deal(
       ? after({ ...before, others }, refresh, { dealing: hash })
       : before;
   }
-  if (dealing !== undefined) return conflict("there is a next dealing already");
+  if (dealing !== undefined) return conflict("the refresh already has a dealing");
   return after({ ...before, others: [...before.others, next] }, refresh, { dealing: hash });
 }
 
@@ -193,7 +196,7 @@ function activate(before: KeyRecord, event: RefreshedActivated): KeyRecord | Key
   const refresh = before.refreshes.find(({ dealing }) => dealing === event.proposal);
   if (refresh === undefined) return baseless();
   if (event.client !== refresh.wish.client) {
-    return stranger(`only ${refresh.wish.client}, who proposed it, may say so`);
+    return stranger(`only ${refresh.wish.client}, which requested the refresh, may activate it`);
   }
   if (before.state !== "active" || next?.state !== "proposed") return before;
   if (next.accepted.size < next.parties.length) {

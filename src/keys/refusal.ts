@@ -22,5 +22,5 @@ export function stranger(reason: string): KeyRefusal {
 
 /** About something that is not on record. */
 export function baseless(): KeyRefusal {
-  return { code: "ERR_UNKNOWN_KEY", reason: "it refers to no proposal on record" };
+  return { code: "ERR_UNKNOWN_KEY", reason: "it refers to an unknown proposal" };
 }

@@ -5,13 +5,52 @@
 import type { Cluster } from "../identity/cluster.js";
 import type { NodeSettings } from "../streams/erasures.js";
 import type { DealingRecord } from "./dealing.js";
+import { conflict, type KeyRefusal } from "./refusal.js";
 
 interface Announcement {
-  /** From where on it votes. */
+  /** It votes from this position on. */
   readonly position: number;
   readonly storedAt: number;
-  readonly settings: NodeSettings;
-  readonly members: ReadonlySet<string>;
+  readonly n: number;
+}
+
+/**
+ * A compromised node can announce without end, and every reader keeps what it accepts. An honest node announces only when
+ * the tokens or the deletion delay in its configuration change.
+ */
+const mostAnnouncements = 2000;
+/** Counts each client that joins or leaves a token. */
+const mostChanges = 50_000;
+
+/** All announcements of one node, stored as differences. */
+class NodeAnnouncements {
+  /** The oldest first. */
+  readonly all: Announcement[] = [];
+  newest: NodeSettings | undefined;
+  /** `token/client` → the indices of the announcements that add and remove it, in turn. */
+  readonly #changes = new Map<string, number[]>();
+  #changeCount = 0;
+
+  /** Returns false if the announcement exceeds a limit. */
+  add(settings: NodeSettings, storedAt: number): boolean {
+    const index = this.all.length;
+    if (index >= mostAnnouncements) return false;
+    const changed = new Set(this.newest?.members);
+    for (const member of new Set(settings.members))
+      if (!changed.delete(member)) changed.add(member);
+    if (this.#changeCount + changed.size > mostChanges) return false;
+    for (const member of changed)
+      this.#changes.set(member, [...(this.#changes.get(member) ?? []), index]);
+    this.#changeCount += changed.size;
+    // A node's first announcement also covers the history from before its upgrade.
+    this.all.push({ storedAt, position: index === 0 ? 0 : storedAt, n: settings.n });
+    this.newest = settings;
+    return true;
+  }
+
+  lists(member: string, index: number): boolean {
+    return (this.#changes.get(member)?.findLastIndex((one) => one <= index) ?? -1) % 2 === 0;
+  }
 }
 
 /** The nodes that hold a key decide who may decide about it. */
@@ -25,8 +64,7 @@ export function membersOf({ tokens }: Pick<Cluster, "tokens">): string[] {
 
 export class TokenMembers {
   readonly #cluster: Cluster;
-  /** By node, the oldest first. */
-  readonly #announcements = new Map<string, Announcement[]>();
+  readonly #announcements = new Map<string, NodeAnnouncements>();
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
@@ -34,27 +72,26 @@ export class TokenMembers {
 
   /** A node's newest settings. Undefined for a node of a release up to 0.2.0. */
   settingsOf(node: string): NodeSettings | undefined {
-    return this.#announcements.get(node)?.at(-1)?.settings;
+    return this.#announcements.get(node)?.newest;
   }
 
-  add(settings: NodeSettings, position: number): void {
-    const { node, n, members } = settings;
+  add(settings: NodeSettings, position: number): KeyRefusal | undefined {
+    const { node, n } = settings;
     // Anyone can store an old announcement again.
-    if (n <= (this.settingsOf(node)?.n ?? -1)) return;
-    const all = this.#announcements.get(node) ?? [];
-    // A node's first announcement also covers the history from before its upgrade.
-    all.push({
-      storedAt: position,
-      position: all.length === 0 ? 0 : position,
-      settings,
-      members: new Set(members),
-    });
-    this.#announcements.set(node, all);
+    if (n <= (this.settingsOf(node)?.n ?? -1)) return undefined;
+    const own = this.#announcements.get(node) ?? new NodeAnnouncements();
+    this.#announcements.set(node, own);
+    if (own.add(settings, position)) return undefined;
+    return conflict(
+      `${node} has exceeded the limit of ${mostAnnouncements} announcements or ${mostChanges} changes of token membership; replace the node`,
+    );
   }
 
   /** Whether k nodes had announced their tokens at that position. Before that, the vote is partly a guess. */
   isKnown({ parties, threshold }: Electorate, position: number): boolean {
-    const firsts = parties.map((node) => this.#announcements.get(node)?.[0]?.storedAt ?? Infinity);
+    const firsts = parties.map(
+      (node) => this.#announcements.get(node)?.all[0]?.storedAt ?? Infinity,
+    );
     return firsts.filter((at) => at < position).length >= threshold;
   }
 
@@ -66,11 +103,11 @@ export class TokenMembers {
     node: string,
     n: number,
   ): boolean {
-    const own = this.#announcements.get(node) ?? [];
-    const last = own.findLast(({ settings }) => settings.n < n) ?? own[0];
-    if (last?.members.has(`${token}/${client}`) !== true) return false;
+    const own = this.#announcements.get(node);
+    const last = Math.max(0, own?.all.findLastIndex((one) => one.n < n) ?? 0);
+    if (own?.lists(`${token}/${client}`, last) !== true) return false;
     return [...this.#announcements.values()]
-      .flat()
+      .flatMap(({ all }) => all)
       .some(({ position }) => this.includes(client, token, electorate, position));
   }
 
@@ -81,9 +118,10 @@ export class TokenMembers {
    */
   includes(client: string, token: string, electorate: Electorate, position: number): boolean {
     const votes = electorate.parties.map((node) => {
-      const last = this.#announcements.get(node)?.findLast((one) => one.position <= position);
-      const isListed = last?.members.has(`${token}/${client}`);
-      return { at: last?.position ?? -1, isFor: isListed ?? this.#cluster.mayUse(client, token) };
+      const own = this.#announcements.get(node);
+      const last = own?.all.findLastIndex((one) => one.position <= position) ?? -1;
+      const isFor = own?.lists(`${token}/${client}`, last) ?? this.#cluster.mayUse(client, token);
+      return { at: own?.all[last]?.position ?? -1, isFor };
     });
     let [yes, no] = [0, 0];
     for (const { isFor } of votes.toSorted((one, other) => other.at - one.at)) {

@@ -5,7 +5,7 @@ import type { KeyRecord } from "../../src/keys/key-life.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
 import { HsmError } from "../../src/errors.js";
 import { signMessage, type StoredMessage } from "../../src/streams/envelope.js";
-import { reasonAfter } from "../../src/streams/erasures.js";
+import { reasonAfter, type NodeSettings } from "../../src/streams/erasures.js";
 import { examples } from "../streams/examples.js";
 import { cluster, keyOf, say } from "./members.js";
 
@@ -45,6 +45,36 @@ function after(...messages: readonly StoredMessage[]): KeyRecord {
   if (record === undefined) throw new TypeError("no key");
   return record;
 }
+
+describe("a flood of announcements", () => {
+  const { body } = examples["node-settings"] ?? {};
+  const settings = (node: string, n: number, members: string[]) =>
+    ({ ...body, node, n, members }) as NodeSettings;
+
+  it("is refused beyond the limits, and only for its sender", () => {
+    const lives = new KeyLives(cluster);
+    const isTaken = (event: NodeSettings): boolean => lives.judge(event, "") === undefined;
+    const short = Array.from({ length: 2100 }, (_, n) => settings("n1", n, ["zones/alice"]));
+    expect(short.filter(isTaken)).to.have.lengthOf(2000);
+    const long = Array.from({ length: 10 }, (_, n) =>
+      settings(
+        "n2",
+        n,
+        Array.from({ length: 7000 }, (__, i) => `t${n}/c${i}`),
+      ),
+    );
+    expect(long.filter(isTaken)).to.have.lengthOf(4);
+    expect(lives.settingsOf("n2")).to.equal(long[3]);
+    expect(isTaken(settings("n3", 1, ["zones/alice"]))).to.equal(true);
+  });
+
+  it("does not count the unchanged members of a large cluster against the limit", () => {
+    const lives = new KeyLives(cluster);
+    const members = Array.from({ length: 2000 }, (_, i) => `zones/c${i}`);
+    for (let n = 0; n < 50; n++) lives.judge(settings("n1", n, members.slice(n)), "");
+    expect(lives.settingsOf("n1")?.n).to.equal(49);
+  });
+});
 
 describe("a decision on a key", () => {
   const letGo = byClient("let-go", "bob");

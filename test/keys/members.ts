@@ -1,5 +1,5 @@
 /** @module The members that tell of a key in the tests of its rules, and what they say as THSM_KEY has it. */
-import { Cluster } from "../../src/identity/cluster.js";
+import { Cluster, type ClusterFile } from "../../src/identity/cluster.js";
 import { IdentityKey } from "../../src/identity/identity-key.js";
 import { signMessage, type StoredMessage } from "../../src/streams/envelope.js";
 import { examples } from "../streams/examples.js";
@@ -16,18 +16,25 @@ const entry = (name: string): object => ({
   identity: keyOf(name).publicKey.text,
   login: `U${"ABCDEFG"[names.indexOf(name)]?.repeat(55)}`,
 });
-export const cluster: Cluster = new Cluster(
+const file = {
+  version: 1,
+  name: "c",
+  servers: ["nats://127.0.0.1:4222"],
+  node: names.slice(0, 4).map(entry),
+  client: names.slice(4).map(entry),
+  token: [
+    { name: "zones", clients: ["alice", "bob"] },
+    { name: "other", clients: ["eve"] },
+  ],
+};
+export const cluster: Cluster = new Cluster(file as ClusterFile, "/");
+/** The same after eve was retired. */
+export const withoutEve: Cluster = new Cluster(
   {
-    version: 1,
-    name: "c",
-    servers: ["nats://127.0.0.1:4222"],
-    node: names.slice(0, 4).map(entry),
-    client: names.slice(4).map(entry),
-    token: [
-      { name: "zones", clients: ["alice", "bob"] },
-      { name: "other", clients: ["eve"] },
-    ],
-  },
+    ...file,
+    client: [entry("alice"), entry("bob"), { ...entry("eve"), retired: true }],
+    token: file.token.slice(0, 1),
+  } as ClusterFile,
   "/",
 );
 

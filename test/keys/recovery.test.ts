@@ -138,7 +138,7 @@ describe("the recovery of THSM_KEY", () => {
     ]);
     expect(new Set(hashes(append))).to.deep.equal(new Set(hashes(active)));
     expect(append.length).to.be.below(20);
-    expect(warnings.join()).to.match(/^log1: .* 3 of its messages/);
+    expect(warnings.join()).to.match(/^log1: 3 of its messages are not signed/);
   });
 
   it("repeats events that nodes have published too early, and a later recovery keeps the repeats", () => {

@@ -1,6 +1,8 @@
 /** @module A key that is dealt anew, by the rules that nodes, clients and auditors apply. */
 import { expect } from "chai";
 import * as fc from "fast-check";
+import { KeyHistory } from "../../src/audit/checks/key-history.js";
+import { readKeyEvent } from "../../src/streams/open.js";
 import type { HsmErrorCode } from "../../src/errors.js";
 import { HsmError } from "../../src/errors.js";
 import { nodesWithShare } from "../../src/keys/dealing.js";
@@ -106,6 +108,50 @@ function recordAfter(...messages: readonly StoredMessage[]): KeyRecord {
 const refused = (code: HsmErrorCode, before: readonly StoredMessage[], one: StoredMessage) =>
   failure(() => after(...made, ...before).apply(one), code);
 
+const requests = (client: string, count: number): StoredMessage[] =>
+  Array.from({ length: count }, (_, i) =>
+    byClient("redeal-proposed", first.hash, client, { time: at(i + 1) }),
+  );
+
+describe("a flood of redeal requests", () => {
+  it("does not hide from the audit that shares were released and not used, nor repeat the finding", () => {
+    const codes: string[] = [];
+    const history = new KeyHistory(cluster, ({ code }) => codes.push(code));
+    const flood = requests("eve", 18);
+    const released = [next.wish, ...next.approvals, ...next.releases];
+    const ended = byClient("redeal-ended", next.wish.hash);
+    for (const message of [
+      ...made,
+      ...flood.slice(0, 16),
+      ...released,
+      flood[16]!,
+      ended,
+      flood[17]!,
+    ]) {
+      history.add({ message, body: readKeyEvent(message)! });
+    }
+    expect(codes.filter((code) => code === "AUDIT_SHARES_RELEASED_UNUSED")).to.have.lengthOf(1);
+  });
+
+  it("leaves only the client's 16 newest in the key's record", () => {
+    const flood = requests("eve", 40);
+    const { redeals } = recordAfter(...made, ...flood, ...flood);
+    expect(redeals.map(({ hash }) => hash)).to.deep.equal(flood.slice(-16).map(({ hash }) => hash));
+  });
+
+  it("displaces neither another client's request nor one that a holder has approved", () => {
+    const [request, approval, ...rest] = next.whole;
+    const history = [
+      request!,
+      ...requests("eve", 17),
+      approval!,
+      ...requests("alice", 17),
+      ...rest,
+    ];
+    expect(recordAfter(...made, ...history).dealing.hash).to.equal(next.dealt.hash);
+  });
+});
+
 describe("a key that is dealt anew", () => {
   it("signs with its old shares until all new holders have theirs, and then with those", () => {
     const almost = recordAfter(...made, ...next.whole.slice(0, -1));
@@ -179,7 +225,7 @@ describe("a key that is dealt anew", () => {
         ...all.slice(come, end),
       );
       expect(record.dealing.epoch, `after ${come} steps`).to.equal(0);
-      expect(record.redeals[0]?.end).to.match(/operator of n3/);
+      expect(record.redeals[0]?.end).to.match(/administrator of n3/);
       for (const one of record.others) expect(one.state).to.equal("abandoned");
     }
     const end = (client: string, time: string): StoredMessage =>
@@ -364,7 +410,7 @@ describe("a key that is dealt anew", () => {
     expect(record.others.map(({ state }) => state)).to.deep.equal(["active", "abandoned"]);
     const late = course(first.hash, 3, ["n1", "n2"], ["n1", "n2", "n3"]);
     const after2 = recordAfter(...made, ...both, other.activated, late.wish);
-    expect(after2.redeals.at(-1)?.end).to.match(/meanwhile/);
+    expect(after2.redeals.at(-1)?.end).to.match(/changed the key.s shares first/);
   });
 
   it("is destroyed with all its shares, and names it by its first proposal", () => {

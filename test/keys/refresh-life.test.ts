@@ -211,7 +211,7 @@ describe("a key whose shares are refreshed", () => {
     const record = recordAfter(...next.whole.slice(0, -1), ...both.whole, next.activated);
     expect(record.dealing.epoch).to.equal(2);
     expect(record.refreshes.map(({ end }) => end)).to.deep.equal([
-      "the key's shares were changed meanwhile",
+      "another operation changed the key's shares first",
       "it is done",
     ]);
   });
@@ -229,7 +229,7 @@ describe("a key whose shares are refreshed", () => {
     expect(both.dealing).to.deep.include({ epoch: 0, state: "active", holders: [1, 2, 3] });
     expect(both.proposal).to.deep.equal(recordAfter().proposal);
     expect(both.others.map(({ state }) => state)).to.deep.equal(["retired"]);
-    expect(both.refreshes.at(-1)?.end).to.match(/meanwhile/);
+    expect(both.refreshes.at(-1)?.end).to.match(/changed the key.s shares first/);
     const again = course(first.hash, 2, "alice", { expires: at(70_000) });
     expect(recordAfter(...next.whole, gone3, gone2, ...again.whole).dealing.epoch).to.equal(2);
     // Who has confirmed made others erase theirs: it has a share, whatever it says.

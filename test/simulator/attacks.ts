@@ -69,6 +69,7 @@ export const attacks: Actions = {
         await world.tick(1000);
         await world.run(2);
       }
+      if (dice.oneIn(16)) floodWithRequests(world, dice, client, record);
       const approvers = careless.map((node) => node.name).join();
       return `the attacker as ${client} requests a redeal of ${name}, approved by [${approvers}]`;
     },
@@ -140,6 +141,18 @@ function requestRedeal(world: World, client: string, key: string, request: objec
     asNode(world, node, key, { type: "redeal-released", proposal });
   }
   return proposal;
+}
+
+/** One more than a key remembers, so the client's earlier requests without an approval are forgotten. */
+function floodWithRequests(
+  world: World,
+  dice: Dice,
+  client: string,
+  { keyId, dealing }: KeyRecord,
+): void {
+  for (let count = 0; count <= 16; count++)
+    asClient(world, client, keyId, wishFor(world, dice, dealing.hash, dealing));
+  world.reach("redeal requests forgotten");
 }
 
 /** Repeats bob's next request with the attacker's one-time key, so that the consoles show both alike. */

@@ -24,6 +24,7 @@ const states = [
   "history accepted",
   "a node refuses the history",
   "redeal request copied",
+  "redeal requests forgotten",
   "withheld events stored late",
   "kill at a write",
   "power cut at a write",

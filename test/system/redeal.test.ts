@@ -197,7 +197,7 @@ describe("a key that outlives its nodes", function () {
         await sayAt(configOf(cluster, "n3"), "refused");
         await sayAt(configOf(cluster, "n5"), "refused", "reject");
         const [result] = await refused;
-        expect(result?.failure).to.equal("the operator of n5 refused it");
+        expect(result?.failure).to.equal("the administrator of n5 refused it");
         expect(result?.epoch).to.equal(3);
         expect(given).to.deep.equal([]);
       } finally {

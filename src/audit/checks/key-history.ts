@@ -145,8 +145,11 @@ export class KeyHistory {
   /** A requester who obtains the shares and never deals may have wanted only the key. */
   #tellUnusedShares(event: Read<KeyEvent>, before: KeyRecord, after: KeyRecord): void {
     if (before.redeals === after.redeals) return;
-    for (const [index, { end, released, dealing, wish }] of after.redeals.entries()) {
-      const hasEnded = end !== undefined && before.redeals[index]?.end === undefined;
+    const open = new Set(
+      before.redeals.filter(({ end }) => end === undefined).map(({ hash }) => hash),
+    );
+    for (const { hash, end, released, dealing, wish } of after.redeals) {
+      const hasEnded = end !== undefined && open.has(hash);
       if (!hasEnded || dealing === after.dealing.hash) continue;
       if (released.size < baseOf(after, wish).threshold) continue;
       const what = `which ended a redeal after ${[...released].join(", ")} had given their shares to client ${wish.client}`;
