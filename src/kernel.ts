@@ -43,7 +43,10 @@ export function loadAddon(): Addon {
     process.dlopen(module, addonFile);
     const { peer, lock, moduleConfig, conceal, montgomeryBits, power } = module.exports;
     const isWhole = peer && lock && moduleConfig && conceal && montgomeryBits && power;
-    if (!isWhole) throw new Error(`${addonFile} is another version`);
+    if (!isWhole)
+      throw new Error(
+        `${addonFile} was built for another version of Threshold HSM: run npm run build`,
+      );
     loaded = { peer, lock, moduleConfig, conceal, montgomeryBits, power };
   }
   return loaded;
@@ -65,7 +68,7 @@ export async function tryLock(fd: number, kind: "exclusive" | "shared"): Promise
   if (failed === 0) return true;
   const reason = getSystemErrorName(-failed);
   if (reason === "EAGAIN") return false;
-  throw new Error(`its file system has no locks (${reason})`);
+  throw new Error(`the file system does not support file locks (${reason})`);
 }
 
 /** A lock belongs to the open file, so it stays when the program that took it on our descriptor has ended. */
@@ -75,10 +78,10 @@ async function lockByProgram(fd: number, kind: "exclusive" | "shared"): Promise<
     const child = spawn("flock", options, { stdio: ["ignore", "ignore", "ignore", fd] });
     const [code]: unknown[] = await once(child, "close");
     if (code === 0 || code === 1) return code === 0;
-    throw new Error(`flock ended with ${String(code)}`);
+    throw new Error(`flock exited with status ${String(code)}`);
   } catch (cause) {
     throw new Error(
-      `build ${addonFile} (npm run build), or install the program flock (util-linux)`,
+      `file locking is unavailable: build ${addonFile} with npm run build, or install flock from util-linux`,
       { cause },
     );
   }

@@ -17,11 +17,9 @@ const loopback = "127.0.0.1";
 /** The setting `metrics` of a configuration file. */
 export function MetricsAddress(): PropertyDecorator {
   const message =
-    'metrics must be a port, or an address of this machine with a port, in quotes: "9748", "10.0.0.5:9748"';
+    'metrics must be a quoted port or a quoted local address and port, for example "9748", "10.0.0.5:9748"';
   const parts = [
-    Setting(
-      "port on which monitoring reads /metrics, on the loopback unless an address is before it",
-    ),
+    Setting("port, or address:port, on which to serve /metrics; the default address is 127.0.0.1"),
     IsOptional(),
     Matches(metricsAddress, { message }),
   ];
@@ -73,7 +71,7 @@ export async function serveMetrics(
     answer(request, response).catch((error: unknown) => {
       log.warn(
         { event: "cannot-tell-metrics", error: describeError(error) },
-        "cannot tell metrics",
+        "cannot collect metrics",
       );
       response.writeHead(500).end();
     });
@@ -85,13 +83,13 @@ export async function serveMetrics(
     server.once("error", reject);
     server.listen({ host, port: Number(port) }, resolve);
   }).catch((cause: unknown) => {
-    const why = `no metrics on ${given}:${port}: ${describeError(cause)}`;
+    const why = `cannot serve metrics on ${given}:${port}: ${describeError(cause)}`;
     throw new HsmError("ERR_INVALID_CONFIG", why, { cause });
   });
   // Nobody stays for it.
   server.unref();
   const url = `http://${given}:${portOf(server.address())}${path}`;
-  log.info({ event: "metrics", url }, "metrics");
+  log.info({ event: "metrics", url }, "serving metrics");
   return {
     url,
     async close() {
@@ -112,19 +110,19 @@ function processMetrics(): Metric[] {
     {
       name: "process_cpu_seconds",
       type: "counter",
-      help: "Processor time that the process has used.",
+      help: "CPU time that the process has used, in seconds.",
       samples: (user + system) / 1e6,
     },
     {
       name: "process_resident_memory_bytes",
       type: "gauge",
-      help: "Memory that the process occupies.",
+      help: "Resident memory of the process, in bytes.",
       samples: process.memoryUsage.rss(),
     },
     {
       name: "process_start_time_seconds",
       type: "gauge",
-      help: "When the process was started, in seconds since 1970.",
+      help: "Start time of the process, in seconds since 1970.",
       samples: Math.round(Date.now() / 1000 - process.uptime()),
     },
   ];

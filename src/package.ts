@@ -17,5 +17,5 @@ function versionIn(description: unknown): string {
   if (isObject && "version" in description && typeof description.version === "string") {
     return description.version;
   }
-  throw new HsmError("ERR_INVALID_CONFIG", "package.json names no version");
+  throw new HsmError("ERR_INVALID_CONFIG", "package.json has no version field");
 }

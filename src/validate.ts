@@ -64,5 +64,5 @@ export function parseJson(bytes: Uint8Array): unknown {
 }
 
 function describe(error: ValidationError): string {
-  return Object.values(error.constraints ?? { nested: `${error.property} is wrong` }).join(", ");
+  return Object.values(error.constraints ?? { nested: `${error.property} is invalid` }).join(", ");
 }

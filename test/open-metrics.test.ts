@@ -75,6 +75,6 @@ describe("the address for metrics", () => {
       HsmError,
     );
     expect(error.code).to.equal("ERR_INVALID_CONFIG");
-    expect(error.message).to.match(/^no metrics on 127\.0\.0\.1:\d+: .*EADDRINUSE/);
+    expect(error.message).to.match(/^cannot serve metrics on 127\.0\.0\.1:\d+: .*EADDRINUSE/);
   });
 });

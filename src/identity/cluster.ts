@@ -44,7 +44,7 @@ export interface Token {
 }
 
 export class ClusterFile {
-  @Setting("the format of this file: 1")
+  @Setting("file format version; must be 1")
   @Equals(1)
   readonly version!: number;
 
@@ -52,7 +52,7 @@ export class ClusterFile {
   @Matches(memberName)
   readonly name!: string;
 
-  @Setting("where NATS listens: tls://host:port, or nats:// on the loopback")
+  @Setting("URLs of the NATS servers: tls://host:port, or nats://host:port for a loopback address")
   @IsArray()
   @ArrayMinSize(1)
   @Matches(/^(nats|tls):\/\/[^\s/@]+$/, {
@@ -61,52 +61,57 @@ export class ClusterFile {
   })
   readonly servers!: string[];
 
-  @Setting("path of the CA of the NATS servers")
+  @Setting("path of the CA certificate for the NATS servers")
   @IsOptional()
   @IsString()
   readonly tlsCa?: string;
 
-  @Setting("a section for each node, in the order of key shares; 2 to 32 that are not retired")
+  @Setting(
+    "one section per node, in the order of their key shares; 2 to 32, not counting retired nodes",
+  )
   @IsArray()
   readonly node!: object[];
 
-  @Setting("a section for each client")
+  @Setting("one section per client")
   @IsArray()
   @ArrayMinSize(1)
   readonly client!: object[];
 
-  @Setting("a section for each token")
+  @Setting("one section per token")
   @IsArray()
   @ArrayMinSize(1)
   readonly token!: object[];
 
-  @Setting("a section for each operator")
+  @Setting("one section per operator")
   @IsOptional()
   @IsArray()
   readonly operator?: object[];
 
-  @Setting("a section for each auditor")
+  @Setting("one section per auditor")
   @IsOptional()
   @IsArray()
   readonly auditor?: object[];
 }
 
 class MemberEntry {
-  @Setting("a name that nobody else has")
+  @Setting("the member's name, unique across all roles")
   @Matches(memberName)
   readonly name!: string;
 
-  @Setting("the public identity key, which signs messages")
+  @Setting("public identity key, which verifies the member's messages")
   @Matches(/^[A-Za-z0-9_-]{43}$/)
   readonly identity!: string;
 
-  @Setting("the public NKey of the login to NATS")
+  @Setting("public NKey with which the member logs in to NATS")
   @Matches(userNKey)
   readonly login!: string;
 }
 
 export class NodeEntry extends MemberEntry {
-  @Setting("it never comes back: the history names it, but it gets no login, key or token", "false")
+  @Setting(
+    "the member is permanently removed: it gets no login, key or token, but stays listed because the audit log names it",
+    "false",
+  )
   @IsOptional()
   @IsBoolean()
   readonly retired?: boolean;
@@ -117,12 +122,12 @@ class ClientEntry extends NodeEntry {}
 
 export class TokenEntry {
   // PKCS#11 pads labels to 32 bytes.
-  @Setting("the token's label, at most 32 characters")
+  @Setting("the token's PKCS#11 label, at most 32 characters")
   @Matches(memberName)
   @MaxLength(32)
   readonly name!: string;
 
-  @Setting("the clients that may use its keys")
+  @Setting("names of the clients that may use the token's keys")
   @IsArray()
   @Matches(memberName, { each: true })
   readonly clients!: string[];
@@ -166,7 +171,10 @@ export class Cluster {
     requireDistinct(this.tokens.map(({ name }) => `token ${name}`));
     for (const one of this.members) {
       if (this.#byKeyId.has(one.identity.keyId)) {
-        throw new HsmError("ERR_INVALID_CONFIG", `${one.role} ${one.name}: identity used twice`);
+        throw new HsmError(
+          "ERR_INVALID_CONFIG",
+          `${one.role} ${one.name}: another member has the same identity key`,
+        );
       }
       this.#byKeyId.set(one.identity.keyId, one);
     }
@@ -174,7 +182,10 @@ export class Cluster {
     for (const { role, name, login } of this.members) {
       // Whoever runs the NATS server chooses what a login signs: then it could choose messages.
       if (identities.has(toBase64url(nkeyBytes(login)))) {
-        throw new HsmError("ERR_INVALID_CONFIG", `${role} ${name}: its login is an identity key`);
+        throw new HsmError(
+          "ERR_INVALID_CONFIG",
+          `${role} ${name}: the login key must not also be used as an identity key`,
+        );
       }
     }
     for (const { name, clients } of this.tokens) {
@@ -206,7 +217,7 @@ export class Cluster {
     }
     throw new HsmError(
       "ERR_INVALID_CONFIG",
-      "the NATS servers speak TLS and ask for a certificate: set tlsCa in cluster.toml, tlsCert and tlsKey beside loginFile",
+      "the NATS servers use TLS and require a client certificate: set tlsCa in cluster.toml, and set tlsCert and tlsKey in the file that sets loginFile",
     );
   }
 
@@ -263,7 +274,7 @@ function requireEncryption(server: string): void {
   if (protocol === "tls:" || isLoopback(hostname)) return;
   throw new HsmError(
     "ERR_INVALID_CONFIG",
-    `servers: ${server} is not a loopback address, so it must be tls://`,
+    `servers: ${server} is not a loopback address, so it must use tls://`,
   );
 }
 

@@ -156,11 +156,11 @@ export class OperatorConsole {
     try {
       bytes = await readIfPresent(path);
     } catch (cause) {
-      const text = `cannot read ${path}: run this as the node's user, as with runuser -u thsm-node`;
+      const text = `cannot read ${path}: run this command as the node's user, for example with runuser -u thsm-node`;
       throw new HsmError("ERR_INVALID_CONFIG", text, { cause });
     }
     if (bytes === undefined) {
-      const text = `${path} is missing: has this node ever run with this version?`;
+      const text = `${path} is missing: start the node once with this release`;
       throw new HsmError("ERR_INVALID_CONFIG", text);
     }
     const { redeals, ...state } = validated(ShownState, parseJson(bytes), "ERR_INVALID_CONFIG");

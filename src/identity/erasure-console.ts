@@ -84,7 +84,7 @@ export class ErasureConsole {
   /** @throws HsmError `ERR_INVALID_CONFIG` */
   async shares(): Promise<KeptShare[]> {
     const bytes = await readIfPresent(this.#listing).catch((cause: unknown) => {
-      const text = `cannot read ${this.#listing}: run this as the node's user, as with runuser -u thsm-node`;
+      const text = `cannot read ${this.#listing}: run this command as the node's user, for example with runuser -u thsm-node`;
       throw new HsmError("ERR_INVALID_CONFIG", text, { cause });
     });
     if (bytes === undefined) {
@@ -113,7 +113,7 @@ async function readOrder(path: string): Promise<Order> {
   } catch (cause) {
     throw new HsmError(
       "ERR_INVALID_CONFIG",
-      `${path} is damaged: remove it, and repeat the order`,
+      `${path} is damaged: remove it, then run thsm node erase or thsm node keep again`,
       { cause },
     );
   }

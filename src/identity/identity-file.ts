@@ -135,28 +135,25 @@ export async function readIdentityFile(path: string): Promise<IdentityFile> {
     try {
       return await deriveKey(secret, salt, content);
     } catch (cause) {
-      throw asHsmError(cause, "ERR_INVALID_CONFIG", `${path}: scrypt takes no such parameters`);
+      throw asHsmError(cause, "ERR_INVALID_CONFIG", `${path}: the scrypt parameters are invalid`);
     }
   };
   const openWithTicket = (ticket: Uint8Array): Uint8Array => {
     const { salt = "", nonce = "", secret } = content;
     const seed = openSeed({ salt, nonce, secret }, ticket, pinData(content));
     if (seed !== undefined) return seed;
-    throw new HsmError("ERR_WRONG_PIN", `the PIN does not open the identity of ${content.name}`);
+    throw new HsmError("ERR_WRONG_PIN", `wrong PIN for ${content.name}`);
   };
   const openWithCode = async (recoveryCode: string): Promise<Uint8Array> => {
     const { recoverySalt: salt, recoveryNonce: nonce, recoverySecret: secret } = content;
     if (salt === undefined || nonce === undefined || secret === undefined) {
-      throw new HsmError("ERR_INVALID_ARGUMENT", `${path} was made without a recovery code`);
+      throw new HsmError("ERR_INVALID_ARGUMENT", `${path} was created without a recovery code`);
     }
     const key = await derive(normalizedRecoveryCode(recoveryCode), salt);
     const seed = openSeed({ salt, nonce, secret }, key, recoveryData(content));
     key.fill(0);
     if (seed !== undefined) return seed;
-    throw new HsmError(
-      "ERR_WRONG_PIN",
-      `the recovery code does not open the identity of ${content.name}`,
-    );
+    throw new HsmError("ERR_WRONG_PIN", `wrong recovery code for ${content.name}`);
   };
   const reseal = async (seed: Uint8Array, newPin: string): Promise<Uint8Array> => {
     requirePin(newPin);
@@ -167,7 +164,7 @@ export async function readIdentityFile(path: string): Promise<IdentityFile> {
       await writeSecretFile(path, text, path);
     } catch (cause) {
       ticket.fill(0);
-      const message = `the PIN stays: this process cannot write ${path}; thsm pin, run by its owner, can`;
+      const message = `the PIN was not changed, because this process cannot write ${path}: run thsm pin as the file's owner`;
       throw new HsmError("ERR_INVALID_CONFIG", message, { cause });
     }
     return ticket;
@@ -208,7 +205,7 @@ export async function readIdentityFile(path: string): Promise<IdentityFile> {
       }
     },
     openUnprotected() {
-      if (pinProtected) throw new HsmError("ERR_NOT_LOGGED_IN", `${path} is opened by a PIN`);
+      if (pinProtected) throw new HsmError("ERR_NOT_LOGGED_IN", `${path} is protected by a PIN`);
       return fromSeed(fromBase64url(content.secret, "secret"));
     },
   };
@@ -229,7 +226,7 @@ export function requirePin(pin: string): void {
   if (size < minPinBytes || size > maxPinBytes || /\p{Cc}/u.test(pin)) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `a PIN has ${minPinBytes} to ${maxPinBytes} bytes and no control characters`,
+      `a PIN must be ${minPinBytes} to ${maxPinBytes} bytes long and contain no control characters`,
     );
   }
 }

@@ -7,24 +7,24 @@ import { Equals, IsOptional } from "../validators.js";
 import { IsPath } from "./settings-file.js";
 
 export class LoginSettings {
-  @Setting("the format of this file: 1")
+  @Setting("file format version; must be 1")
   @Equals(1)
   readonly version!: number;
 
-  @Setting("path of cluster.toml, which says who is who")
+  @Setting("path of cluster.toml, which lists the servers, members and tokens")
   @IsPath()
   readonly cluster!: string;
 
-  @Setting("path of the NKey seed that logs in to NATS")
+  @Setting("path of the NKey seed for logging in to NATS")
   @IsPath()
   readonly loginFile!: string;
 
-  @Setting("path of the certificate for NATS servers with TLS")
+  @Setting("path of the TLS client certificate; required if the NATS servers use TLS")
   @IsOptional()
   @IsPath()
   readonly tlsCert?: string;
 
-  @Setting("path of the certificate's key")
+  @Setting("path of the private key for tlsCert")
   @IsOptional()
   @IsPath()
   readonly tlsKey?: string;

@@ -90,7 +90,7 @@ export class PinAttempts {
             throw new WrongPinError(left - 1, `${error.message}; ${leftText(left - 1)}`);
           }
           await this.#write(wrong);
-          const again = "it is the same wrong one as before, and not counted again";
+          const again = "this PIN was tried before and is not counted again";
           throw new WrongPinError(left, `${error.message}; ${again}; ${leftText(left)}`);
         }
         await this.#write(wrong);
@@ -173,7 +173,7 @@ export class PinAttempts {
     } catch (cause) {
       throw new HsmError(
         "ERR_INVALID_CONFIG",
-        `${this.#path} does not count PIN attempts: set it right with thsm pin unlock`,
+        `${this.#path} does not contain a valid count of PIN attempts: reset it with thsm pin unlock`,
         { cause },
       );
     }
@@ -193,11 +193,11 @@ export class PinAttempts {
     const reason = reasonOf(cause);
     const directory = dirname(this.#path);
     const way = isMissing(cause)
-      ? `as root: install -d -m 700 -o ${process.geteuid?.() ?? "USER"} ${directory}`
-      : `let this user write ${directory}`;
+      ? `as root, run install -d -m 700 -o ${process.geteuid?.() ?? "USER"} ${directory}`
+      : `give this user write access to ${directory}`;
     return new HsmError(
       "ERR_INVALID_CONFIG",
-      `PIN attempts cannot be counted in ${this.#path}, so nobody can log in: ${reason}; ${way}, or let pinAttemptsFile in client.toml name a file elsewhere`,
+      `login is impossible because PIN attempts cannot be recorded in ${this.#path}: ${reason}; ${way}, or set pinAttemptsFile in client.toml to a writable location`,
       { cause },
     );
   }
@@ -205,7 +205,7 @@ export class PinAttempts {
   #crowded(cause: HsmError): HsmError {
     return new HsmError(
       "ERR_CONFLICT",
-      `other processes have been trying PINs of ${this.#identityFile} for ${lockMs / 1000} s: the log of thsm-pkcs11d names the program that guesses; end it and try again`,
+      `other processes have been trying PINs for ${this.#identityFile} for ${lockMs / 1000} s: find the application in the log of thsm-pkcs11d, stop it, and try again`,
       { cause },
     );
   }
@@ -213,18 +213,18 @@ export class PinAttempts {
   #locked(wrong: number): HsmError {
     return new HsmError(
       "ERR_PIN_LOCKED",
-      `the PIN is locked after ${wrong} wrong ones; on its host: thsm pin unlock, and if it is forgotten: thsm pin unlock --recovery-source FILE`,
+      `the PIN is locked after ${wrong} wrong attempts: run thsm pin unlock on the client's host. If the PIN is forgotten, run thsm pin unlock --recovery-source FILE`,
     );
   }
 }
 
 function requireWanted(signal: AbortSignal | undefined): void {
   if (signal?.aborted === true) {
-    throw new HsmError("ERR_ABORTED", "nobody waits for this PIN any more: it was not tried");
+    throw new HsmError("ERR_ABORTED", "the login was cancelled before the PIN was tried");
   }
 }
 
 function leftText(left: number): string {
-  if (left === 0) return "it is locked now";
+  if (left === 0) return "the PIN is now locked";
   return left === 1 ? "one attempt is left" : `${left} attempts are left`;
 }

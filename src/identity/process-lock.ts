@@ -128,10 +128,10 @@ async function requireFree(directory: string, name: string): Promise<void> {
     const [pid = ""] = holder.split(" ");
     const isHere = holder !== "" && holder === (await describeProcess(Number(pid)));
     if (!isLocked && !isHere) return;
-    const where = isHere ? "" : " of another container or machine";
+    const where = isHere ? "" : " in another container or on another machine";
     throw new HsmError(
       "ERR_CONFLICT",
-      `${directory} is in use by process ${pid}${where}: one identity runs once`,
+      `${directory} is in use by process ${pid}${where}: only one process may use it at a time`,
     );
   } finally {
     await file.close();

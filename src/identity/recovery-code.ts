@@ -28,6 +28,6 @@ export function normalizedRecoveryCode(text: string): string {
   if (/^[0-9A-HJKMNP-TV-Z]{30}$/.test(code)) return code;
   throw new HsmError(
     "ERR_WRONG_PIN",
-    `a recovery code has ${groups} groups of ${groupLength} letters and digits`,
+    `a recovery code consists of ${groups} groups of ${groupLength} letters and digits`,
   );
 }

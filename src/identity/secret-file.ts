@@ -60,7 +60,7 @@ export async function requireSafeDirectory(
   of: "files" | "a socket" = "files",
 ): Promise<void> {
   const real = await realpath(directory).catch((cause: unknown) => {
-    throw new HsmError("ERR_INVALID_CONFIG", `no directory ${directory}`, { cause });
+    throw new HsmError("ERR_INVALID_CONFIG", `cannot access directory ${directory}`, { cause });
   });
   await requireOthersKeptOut(directory, of);
   for (let above = dirname(real); ; above = dirname(above)) {
@@ -76,27 +76,30 @@ async function requireOthersKeptOut(directory: string, of: "files" | "a socket")
   if ((mode & 0o002) === 0 || isSticky) return;
   throw new HsmError(
     "ERR_UNTRUSTED_FILE",
-    `${directory} can be written by everybody; run: chmod o-w ${directory}`,
+    `${directory} is world-writable; run: chmod o-w ${directory}`,
   );
 }
 
 function requireOwnersOnly(path: string, stats: Stats): void {
   const { mode, uid } = stats;
-  if (!stats.isFile()) throw new HsmError("ERR_INVALID_CONFIG", `${path} is no regular file`);
+  if (!stats.isFile()) throw new HsmError("ERR_INVALID_CONFIG", `${path} is not a regular file`);
   if ((mode & 0o077) !== 0) {
     const shown = (mode & 0o777).toString(8);
     throw new HsmError(
       "ERR_UNTRUSTED_FILE",
-      `${path} has mode ${shown}: others may read this secret; run: chmod 600 ${path}`,
+      `${path} has mode ${shown}, which gives other users access to this secret; run: chmod 600 ${path}`,
     );
   }
   const self = process.geteuid?.() ?? uid;
   if (uid !== self && uid !== 0) {
     // Root must not take a service's file away from it.
-    const way = self === 0 ? ", as with runuser -u USER" : `, or: chown ${self} ${path}`;
+    const way =
+      self === 0
+        ? ", for example with runuser -u USER"
+        : `, or change the owner with chown ${self} ${path}`;
     throw new HsmError(
       "ERR_UNTRUSTED_FILE",
-      `${path} belongs to uid ${uid}, not to ${self}: run this as that user${way}`,
+      `${path} belongs to uid ${uid}, not to uid ${self}: run this command as the file's owner${way}`,
     );
   }
 }

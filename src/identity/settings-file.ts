@@ -75,17 +75,17 @@ async function requireUntouched(path: string, { mode, uid, gid }: Stats): Promis
   // Root looks at the files of all, by hand; the secrets that it would use with them are checked.
   const self = process.geteuid?.() ?? uid;
   if (uid !== self && uid !== 0 && self !== 0) {
-    const what = `belongs to uid ${uid}, who can change it, and use it`;
+    const what = `belongs to another user (uid ${uid}), who can modify it`;
     throw untrusted(path, what, `chown ${self} ${path}`);
   }
   if ((mode & 0o002) !== 0) {
-    throw untrusted(path, "can be written by everybody", `chmod go-w ${path}`);
+    throw untrusted(path, "is world-writable", `chmod go-w ${path}`);
   }
   if ((mode & 0o020) !== 0 && !(await isOwnGroup(uid, gid))) {
     // Not refused: with umask 002 our own tools made such files, and "chown -R" gave them to the daemon's group.
     const text = untrusted(
       path,
-      `can be written by its group, ${gid}`,
+      `is writable by its group (gid ${gid})`,
       `chmod g-w ${path}`,
     ).message;
     process.emitWarning(text, "SecurityWarning");

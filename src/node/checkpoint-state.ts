@@ -61,12 +61,12 @@ export async function readCheckpointState(path: string): Promise<CheckpointState
     });
     const last = signed.at(-1);
     const isWhole = last === undefined || (last.size === tree.size && last.root === hexOf(tree));
-    if (!isWhole) throw new Error("its tree is not the one that was signed last");
+    if (!isWhole) throw new Error("the Merkle tree does not match the last signed checkpoint");
     return { tree, signed, conflict: file.conflict };
   } catch (cause) {
     throw new HsmError(
       "ERR_JOURNAL",
-      `${path}: ${reasonOf(cause)}; restore the data directory from its newest state`,
+      `${path}: ${reasonOf(cause)}; restore the most recent state of the data directory`,
       { cause },
     );
   }

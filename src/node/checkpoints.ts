@@ -99,7 +99,7 @@ export class Checkpoints {
     if (state.conflict !== "") {
       options.log.error(
         { event: "no-checkpoints", conflict: state.conflict },
-        "no checkpoints: see docs/troubleshooting.md, “A node without checkpoints”",
+        "no checkpoints are signed because THSM_REQ has changed: see docs/troubleshooting.md, “A node without checkpoints”",
       );
     }
     return checkpoints;
@@ -150,7 +150,7 @@ export class Checkpoints {
     if (other === undefined) return;
     throw new HsmError(
       "ERR_REFUSED_BY_POLICY",
-      `${other} is the digest of none of this node's last ${keptHeads} checkpoints`,
+      `digest ${other} does not match any of this node's last ${keptHeads} checkpoints`,
     );
   }
 
@@ -164,7 +164,7 @@ export class Checkpoints {
     if (missing !== undefined)
       log.warn(
         { event: "thsm-req-lacks-an-entry", missing },
-        "THSM_REQ lacks an entry: no checkpoints",
+        "no checkpoints are signed while an entry of THSM_REQ is missing",
       );
   }
 
@@ -192,7 +192,7 @@ export class Checkpoints {
     const facts = { seq, shown: hash, reason: error.message };
     log.error(
       { event: "no-checkpoints-until-an-operator-acts", ...facts },
-      "no checkpoints until an operator acts",
+      "THSM_REQ has changed: no checkpoints are signed until the node administrator runs thsm-node --accept-history",
     );
     this.#then(async () => {
       await this.#save(this.#last, this.#signed);
@@ -253,7 +253,7 @@ export class Checkpoints {
   #then(step: () => Promise<void>): void {
     const { onFailure } = this.#options;
     this.#signing = this.#signing.then(step).catch((cause: unknown) => {
-      const text = `cannot keep a checkpoint: ${reasonOf(cause)}`;
+      const text = `cannot save a checkpoint: ${reasonOf(cause)}`;
       onFailure(new HsmError("ERR_JOURNAL", text, { cause }));
     });
   }

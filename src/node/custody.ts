@@ -90,7 +90,7 @@ export class Custody {
         } else {
           log.warn(
             { event: "cannot-take-a-key-share-now", key: sealed.key, error: describeError(error) },
-            "cannot take a key share now",
+            "cannot process a dealt key share; retrying",
           );
           delivery.retry(1000);
         }
@@ -131,7 +131,7 @@ export class Custody {
       .catch((error: unknown) => {
         log.error(
           { event: "a-step-of-a-key-s-custody-failed", key, error: describeError(error) },
-          "a step of a key's custody failed",
+          "cannot process a change to a key",
         );
       })
       .finally(() => {
@@ -160,7 +160,7 @@ export class Custody {
     if (!store.has(binding)) {
       if (entry.state !== "proposed" || said.has("rejected")) return false;
       if (said.has("accepted")) {
-        const text = "somebody else accepted a share in this node's name";
+        const text = "another process accepted a share with this node's identity";
         await this.#voice.reject(entry, new HsmError("ERR_CONFLICT", text));
       } else if (this.#intake.isOver(entry)) this.#intake.forget(entry);
       else if (entry.dealing.kind === "refreshed") return await this.#renew(entry);
@@ -196,7 +196,10 @@ export class Custody {
     const share = await this.#options.store.load(entry.binding);
     try {
       if (!(await entry.key().isShareOf(entry.party, share))) {
-        throw new HsmError("ERR_INVALID_KEY_SHARE", "the share on disk is not this party's");
+        throw new HsmError(
+          "ERR_INVALID_KEY_SHARE",
+          "the share on disk does not match this node's verification key",
+        );
       }
     } finally {
       share.fill(0);
@@ -277,7 +280,8 @@ export class Custody {
     verifySender(cluster, message, sealed, "client");
     if (directory.find(sealed.key, sealed.epoch) === undefined) await catchUp();
     const entry = directory.find(sealed.key, sealed.epoch) ?? directory.find(sealed.key);
-    if (entry === undefined) throw new HsmError("ERR_UNKNOWN_KEY", "a share of no known key");
+    if (entry === undefined)
+      throw new HsmError("ERR_UNKNOWN_KEY", "received a share of an unknown key");
     this.#intake.requireFor(entry, sealed);
     const isOver = entry.state !== "proposed" || this.#intake.isOver(entry);
     if (isOver || entry.said.has("rejected") || store.has(entry.binding)) {

@@ -130,7 +130,7 @@ async function readState(path: string): Promise<KeyState> {
   try {
     return validated(KeyState, parseJson(bytes), "ERR_JOURNAL");
   } catch (cause) {
-    const text = `${path} is damaged: remove it, and the node rebuilds it from THSM_KEY and starts the key's delays again`;
+    const text = `${path} is damaged: remove it. The node then rebuilds it from THSM_KEY and restarts the key's deletion delay`;
     throw new HsmError("ERR_JOURNAL", text, { cause });
   }
 }

@@ -108,7 +108,7 @@ export class Erasures {
     for (const { key } of this.#unrecorded)
       log.warn(
         { event: "key-share-without-a-key-on-record", key },
-        "key share without a key on record",
+        "THSM_KEY has no record of a key share that this node holds",
       );
     // An order to keep a share precedes the end of its delay. The next tick logs a failure, and counts no time meanwhile.
     await this.#console.takeOrders((order) => this.#obey(order)).catch(() => undefined);
@@ -133,7 +133,7 @@ export class Erasures {
       if (text !== this.#failure)
         this.#options.log.error(
           { event: "cannot-manage-erasures", error: text },
-          "cannot manage erasures",
+          "cannot process pending erasures",
         );
       this.#failure = text;
     } finally {
@@ -223,7 +223,7 @@ export class Erasures {
     if (cause === "contradicted") {
       log.error(
         { event: "share-kept", key },
-        "share kept: the key was active, and NATS or cluster.toml says that it never was",
+        "share kept: the key was active, but according to THSM_KEY and cluster.toml it never was",
       );
     } else if (state.isClosed(key, id)) {
       await this.#voice.report(entry, { type: "closed", id });
@@ -355,7 +355,7 @@ export class Erasures {
         }
         log.warn(
           { event: "administrator-order-carried-out", key, action },
-          "administrator order carried out",
+          "carried out the node administrator's order to erase or keep a share",
         );
         const affected = entry ?? directory.find(key, 0);
         if (affected !== undefined && affected.party > 0) await this.handle(affected);
@@ -380,7 +380,10 @@ export class Erasures {
       const { when } = erasureOf({ hash, wasActive, ...unprotected, lacksShareOf: () => true });
       if (when !== "now") continue;
       await this.#enqueue(key, () => this.#eraseFile(share));
-      log.warn({ event: "unknown-share-erased", key }, "unknown share erased");
+      log.warn(
+        { event: "unknown-share-erased", key },
+        "erased an unrecorded share that was never active",
+      );
     }
   }
 

@@ -44,7 +44,7 @@ export async function outlastFullDisk<T>(
       over.abort();
       await meanwhile;
       if (!signal.aborted)
-        log.info({ event: "the-disk-has-room-again", directory }, "the disk has room again");
+        log.info({ event: "the-disk-has-room-again", directory }, "the disk has free space again");
     }
   }
   return undefined;

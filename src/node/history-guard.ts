@@ -169,7 +169,9 @@ export class HistoryGuard {
 
   #prove(seq: number): void {
     if (this.#proof !== undefined) return;
-    this.#proof = mismatch(`${streamNames.requests} has held two requests as number ${seq}`);
+    this.#proof = mismatch(
+      `${streamNames.requests} delivered two different requests as message ${seq}`,
+    );
     this.#options.log.error(
       { event: "history-broken", error: describeError(this.#proof) },
       "history broken",
@@ -214,7 +216,7 @@ export class HistoryGuard {
     }
     this.#options.log.warn(
       { event: "history-looks-broken", error: describeError(found) },
-      "history looks broken; looking again",
+      "the audit log may have been altered; checking again",
     );
     this.#doubt = this.#lookAgain(reader, newestKey, found)
       .then((last) => this.#conclude(last))
@@ -247,7 +249,7 @@ export class HistoryGuard {
       log.error({ event: "history-broken", error: describeError(found) }, "history broken");
     }
     if (found === undefined && before !== undefined)
-      log.info({ event: "history-is-whole-again" }, "history is whole again");
+      log.info({ event: "history-is-whole-again" }, "the audit log is consistent again");
     if (this.breach === undefined) await this.#write();
   }
 
@@ -261,8 +263,8 @@ export class HistoryGuard {
       if (stream === streamNames.requests) this.isWriteOnce = state?.isWriteOnce !== false;
       const mark = this.#marks.get(stream);
       if (state === undefined) {
-        if (mark !== undefined) return mismatch(`${stream} is gone`);
-        throw new HsmError("ERR_BROKER_UNREACHABLE", `no ${stream} yet`);
+        if (mark !== undefined) return mismatch(`${stream} no longer exists`);
+        throw new HsmError("ERR_BROKER_UNREACHABLE", `stream ${stream} does not exist yet`);
       }
       // A new creation time alone proves nothing: a single nats-server before 2.14.6 reports one after a restart, a
       // STREAM.UPDATE and another restart. The remembered messages decide whether it is the same stream.
@@ -276,7 +278,7 @@ export class HistoryGuard {
       if (known instanceof HsmError) {
         if (!isRedated) return known;
         return mismatch(
-          `${stream} was made at ${created}, not at ${mark.created}: it is another one`,
+          `${stream} was replaced: its creation time changed from ${mark.created} to ${created}`,
         );
       }
       if (isRedated) {
@@ -304,14 +306,18 @@ export class HistoryGuard {
     if (state.last < length) return shortened(stream, state, length);
     // Keys are never forgotten; a key whose proposal is gone would look like none.
     if (state.first > 1) {
-      return mismatch(`${stream} begins with message ${state.first}: those before it are gone`);
+      return mismatch(
+        `${stream} begins with message ${state.first}: the earlier messages were removed`,
+      );
     }
     for (const { seq, hash } of [marked, newest ?? { seq: 0, hash: "" }]) {
       if (seq > 0 && (await hashAt(reader, stream, seq)) !== hash) return replaced(stream, seq);
     }
     // It is there, and the server showed something else when this life read the keys.
     if (newest !== undefined && newest.seq < marked.seq) {
-      return mismatch(`${stream} was read without message ${marked.seq}: start this node again`);
+      return mismatch(
+        `message ${marked.seq} was missing when this node read ${stream}: restart the node`,
+      );
     }
     return newest ?? marked;
   }
@@ -374,7 +380,7 @@ export class HistoryGuard {
     } catch (error) {
       this.#options.log.warn(
         { event: "cannot-write-what-was-seen", error: describeError(error) },
-        "cannot write what was seen",
+        "cannot save the stream positions",
       );
     }
   }
@@ -387,11 +393,13 @@ async function hashAt(reader: HistoryReader, stream: StreamName, seq: number): P
 }
 
 function shortened(stream: StreamName, { last }: StreamState, before: number): HsmError {
-  return mismatch(`${stream} ends at ${last}, and had ${before} messages before`);
+  return mismatch(
+    `${stream} was truncated: it ends at message ${last}, but had reached message ${before}`,
+  );
 }
 
 function replaced(stream: StreamName, seq: number): HsmError {
-  return mismatch(`${stream} has another message ${seq} than before`);
+  return mismatch(`message ${seq} of ${stream} has changed since this node read it`);
 }
 
 function mismatch(what: string): HsmError {

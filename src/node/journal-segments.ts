@@ -75,11 +75,11 @@ export function parseLine(line: string, where: string): JournalEntry {
     const known = Object.values(streamNames).find((name) => name === stream);
     if (known === undefined) throw new Error("unknown stream");
     const body: unknown = JSON.parse(payload);
-    if (!isChained(body)) throw new Error("no place in the chain");
+    if (!isChained(body)) throw new Error("the message has no position in the hash chain");
     const message = assembleMessage(known, subject, Buffer.from(payload, "utf8"), signature);
     return { n: body.n, prev: body.prev, time: body.time, message };
   } catch (cause) {
-    throw damaged(where, "a line is not readable", cause);
+    throw damaged(where, "a line cannot be parsed", cause);
   }
 }
 
@@ -102,8 +102,8 @@ export async function readEntry({ path, offset, length }: Place): Promise<Journa
 export function damaged(where: string, what: string, cause?: unknown): HsmError {
   return new HsmError(
     "ERR_JOURNAL",
-    `${where}: ${what}; this node does not start, so that it cannot contradict itself. Restore the ` +
-      "data directory from its disk's newest state, or retire the node and put one of another name in its place",
+    `${where}: ${what}; the node refuses to run, because it could contradict its earlier messages. Restore the ` +
+      "most recent state of the data directory, or retire the node and replace it with one that has a new name",
     { cause },
   );
 }
@@ -112,7 +112,7 @@ function strings(value: unknown): Record<"stream" | "subject" | "payload" | "sig
   const fields = new Map<string, unknown>(Object.entries(Object(value)));
   const text = (name: string): string => {
     const field = fields.get(name);
-    if (typeof field !== "string") throw new Error(`no ${name}`);
+    if (typeof field !== "string") throw new Error(`${name} is missing`);
     return field;
   };
   return {

@@ -67,7 +67,7 @@ export class Stretch {
     for (let from = this.first.place.length + 1; from < bytes.length;) {
       const entry = this.#entryAt(from);
       if (!continues(entry, entries.at(-1))) {
-        throw damaged(path, `message ${entry.n} does not continue the one before`);
+        throw damaged(path, `the hash chain is broken at message ${entry.n}`);
       }
       entries.push(entry);
       from += entry.place.length + 1;
@@ -110,14 +110,14 @@ export async function* stretchesBefore(
       if (next !== undefined) requireSequel(next, last);
       const isBeginning = first.n === named && (named > 1 || continues(first, undefined));
       if (lines.offset === 0 && !isBeginning) {
-        throw damaged(path, `message ${first.n} does not continue the one before`);
+        throw damaged(path, `the hash chain is broken at message ${first.n}`);
       }
       next = { path, n: first.n, prev: first.prev };
       yield stretch;
     }
     // Only the newest file may be empty: a crash may have come between making it and its first line.
     next ??= { path, n: named };
-    if (next.path !== path) throw damaged(path, "it is empty");
+    if (next.path !== path) throw damaged(path, "the file is empty");
   }
 }
 
@@ -130,7 +130,7 @@ interface Sequel {
 
 function requireSequel({ path, n, prev }: Sequel, last: WrittenEntry): void {
   if (n !== last.n + 1 || (prev !== undefined && prev !== last.message.hash)) {
-    throw damaged(path, `it does not continue message ${last.n}`);
+    throw damaged(path, `the hash chain is broken after message ${last.n}`);
   }
 }
 
@@ -143,7 +143,7 @@ async function* linesBefore(path: string, size: number | undefined): AsyncGenera
       const from = Math.max(0, end - room.length);
       const { bytesRead } = await file.read(room, 0, end - from, from);
       const read = room.subarray(0, bytesRead);
-      if (read[end - from - 1] !== newline) throw damaged(path, "the last line has no end");
+      if (read[end - from - 1] !== newline) throw damaged(path, "the last line is incomplete");
       const begin = from === 0 ? 0 : read.indexOf(newline) + 1;
       if (begin === read.length) {
         // One line is longer than all of it.

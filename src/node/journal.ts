@@ -87,7 +87,7 @@ export class Journal {
     if (cut > 0)
       log.warn(
         { event: "unfinished-last-line-cut-off", bytes: cut, path: newest.path },
-        "unfinished last line cut off",
+        "removed an incomplete last line from the journal",
       );
     const segment = await SegmentFile.open(newest.path);
     try {
@@ -221,6 +221,6 @@ function requireSigned(cluster: Cluster, { n, message, place }: WrittenEntry): v
   try {
     verifyMessage(cluster, message);
   } catch (cause) {
-    throw damaged(place.path, `message ${n} has no good signature`, cause);
+    throw damaged(place.path, `message ${n} has an invalid signature`, cause);
   }
 }

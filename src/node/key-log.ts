@@ -22,7 +22,7 @@ import { parseJson } from "../validate.js";
 
 const inDoubt = new HsmError(
   "ERR_JOURNAL",
-  "the key log takes nothing while the history is in doubt",
+  "the node does not write its key log until it has confirmed that the audit log is unaltered",
 );
 
 export class KeyLog {
@@ -116,7 +116,7 @@ export class KeyLog {
     try {
       await this.#append(this.#unwritten.join(""));
     } catch (cause) {
-      const text = `cannot write ${this.#path}: ${reasonOf(cause)}; until it can, this node confirms no refresh or redeal, and erases no share of a recorded key`;
+      const text = `cannot write ${this.#path}: ${reasonOf(cause)}; until this is fixed, the node does not confirm refreshes or redeals and does not erase shares of recorded keys`;
       if (!hasFailed)
         this.#log.error(
           { event: "cannot-write-the-key-log", error: text },
@@ -126,7 +126,7 @@ export class KeyLog {
       return;
     }
     if (hasFailed)
-      this.#log.info({ event: "the-key-log-is-written-again" }, "the key log is written again");
+      this.#log.info({ event: "the-key-log-is-written-again" }, "the key log is writable again");
     this.#failure = undefined;
     this.#unwritten.splice(0, count);
     this.#synced = this.#added - this.#unwritten.length;

@@ -75,7 +75,7 @@ export class KeyStore {
       if (present.size > 0) {
         throw new HsmError(
           "ERR_INVALID_CONFIG",
-          `${path} is missing: restore it, or remove ${directory} and replace the node by one of another name`,
+          `${path} is missing: restore it, or remove ${directory} and replace the node with one that has a new name`,
         );
       }
       await writeSecretFile(path, randomBytes(secretLength));
@@ -180,9 +180,13 @@ export class KeyStore {
       return share;
     } catch (cause) {
       share?.fill(0);
-      throw new HsmError("ERR_INVALID_KEY_SHARE", `${path} does not open: damaged or swapped`, {
-        cause,
-      });
+      throw new HsmError(
+        "ERR_INVALID_KEY_SHARE",
+        `cannot decrypt ${path}: the file is damaged, or belongs to another key, dealing or node`,
+        {
+          cause,
+        },
+      );
     } finally {
       key.fill(0);
     }

@@ -46,7 +46,7 @@ export class LeafFile {
   ) {
     this.#file = file;
     this.#commits = new GroupCommit({
-      what: "the record of requests",
+      what: "the file of request hashes",
       gatherMs,
       write: (leaves) => this.#write(leaves),
       onFailure,

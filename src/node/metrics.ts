@@ -12,13 +12,13 @@ export function nodeMetrics(
   const serving: Metric = {
     name: "thsm_node_serving",
     type: "gauge",
-    help: "1 when the node has read what it missed and answers requests, else 0.",
+    help: "1 if the node has caught up with the streams and answers requests, otherwise 0.",
     samples: [{ labels: { node: name }, value: figures === undefined ? 0 : 1 }],
   };
   const certificates: Metric = {
     name: "thsm_certificate_end_timestamp_seconds",
     type: "gauge",
-    help: "When a certificate for the connection to NATS ends, in seconds since 1970.",
+    help: "Expiry time of a certificate for the NATS connection, in seconds since 1970.",
     samples: labelled(
       "certificate",
       Object.entries(ends).map(([what, ms]) => [what, ms / 1000]),
@@ -33,73 +33,73 @@ function metricsOf(figures: NodeFigures): Metric[] {
     {
       name: "thsm_node_connected",
       type: "gauge",
-      help: "1 when a NATS server answers the node.",
+      help: "1 if the node is connected to a NATS server.",
       samples: Number(figures.isConnected),
     },
     {
       name: "thsm_node_halted",
       type: "gauge",
-      help: "1 when the node signs nothing because it does not trust the streams.",
+      help: "1 if the node refuses to sign because the audit log was altered.",
       samples: Number(figures.halted !== undefined),
     },
     {
       name: "thsm_node_signature_shares",
       type: "counter",
-      help: "Signature shares made since the node was started.",
+      help: "Signature shares computed since the node started.",
       samples: figures.signed,
     },
     {
       name: "thsm_node_queued_inputs",
       type: "gauge",
-      help: "Inputs to sign that wait for a thread.",
+      help: "Inputs that are waiting for a signing thread.",
       samples: figures.queued,
     },
     {
       name: "thsm_node_stage_duration_seconds",
       type: "histogram",
-      help: "How long an answer takes in a thread and waiting for one, to the disk, and to its stream.",
+      help: "Duration of each stage of a response: signing (including the wait for a thread), writing the journal, and publishing.",
       samples: labelled("stage", Object.entries(stages)),
     },
     {
       name: "thsm_node_answers",
       type: "counter",
-      help: "Answers to requests by their kind, refusals by their code.",
+      help: "Responses to requests, by kind or, for refusals, by error code.",
       samples: labelled("answer", figures.answers),
     },
     {
       name: "thsm_node_ignored_messages",
       type: "counter",
-      help: "Messages that were not worth an answer, by the reason.",
+      help: "Messages that the node ignored, by error code.",
       samples: labelled("reason", figures.ignored),
     },
     {
       name: "thsm_node_unpublished_messages",
       type: "gauge",
-      help: "Messages in the journal of the node that are not on their streams yet.",
+      help: "Messages in the node's journal that NATS has not stored yet.",
       samples: figures.unpublished,
     },
     {
       name: "thsm_node_keys",
       type: "gauge",
-      help: "Active keys that the node has a share of, by the epoch of their dealing.",
+      help: "Active keys of which the node holds a share, by epoch.",
       samples: labelled("epoch", figures.epochs),
     },
     {
       name: "thsm_node_kept_shares",
       type: "gauge",
-      help: "Shares that the node keeps although they do not sign, by the cause that thsm node erase shows.",
+      help: "Shares that the node keeps but does not sign with, by the cause that thsm node erase shows.",
       samples: labelled("cause", figures.keptShares),
     },
     {
       name: "thsm_stream_size_bytes",
       type: "gauge",
-      help: "What a stream holds.",
+      help: "Size of the stream, in bytes.",
       samples: [...streams].map(([stream, { bytes }]) => ({ labels: { stream }, value: bytes })),
     },
     {
       name: "thsm_stream_limit_bytes",
       type: "gauge",
-      help: "What a stream holds at most: when it is full, signing stops.",
+      help: "Size limit of the stream, in bytes. Signing stops when the stream is full.",
       samples: [...streams].flatMap(([stream, { maxBytes: value }]) =>
         value > 0 ? [{ labels: { stream }, value }] : [],
       ),
@@ -107,7 +107,7 @@ function metricsOf(figures: NodeFigures): Metric[] {
     {
       name: "thsm_stream_room_seconds",
       type: "gauge",
-      help: "Time until a stream is full if it goes on growing as since its oldest message.",
+      help: "Estimated time until the stream is full, at its average growth rate since its oldest message.",
       samples: [...streams].map(([stream, room]) => {
         const ms = lastsMs(room, Date.now());
         return { labels: { stream }, value: ms === undefined ? undefined : ms / 1000 };

@@ -194,7 +194,7 @@ export class NodeOutbox {
     } catch (error) {
       log.warn(
         { event: "cannot-write-the-marker-of-what-is-published", error: describeError(error) },
-        "cannot write the marker of what is published",
+        "cannot save the number of the last published journal message",
       );
     }
   }

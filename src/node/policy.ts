@@ -26,8 +26,8 @@ export function requireTimely({ expires }: SignRequest, clock: Clock): void {
   if (left > 0 && left <= maxRequestLifetimeMs) return;
   throw new HsmError(
     "ERR_EXPIRED",
-    `expires ${expires}, ${describe(left)} by this node's clock, at most ${seconds(maxRequestLifetimeMs)} ` +
-      `ahead allowed; ${suspect(Date.parse(expires) - storedAt, storedAt - now, clock)}`,
+    `the request expires at ${expires}, ${describe(left)} by this node's clock (allowed: up to ${seconds(maxRequestLifetimeMs)} ` +
+      `in the future); ${suspect(Date.parse(expires) - storedAt, storedAt - now, clock)}`,
   );
 }
 
@@ -35,11 +35,11 @@ export function requireTimely({ expires }: SignRequest, clock: Clock): void {
 function suspect(leftWhenStored: number, drift: number, clock: Clock): string {
   if (leftWhenStored > 0 && leftWhenStored <= clock.maxRequestLifetimeMs) {
     return (
-      `it was in time when the NATS server stored it, ${describe(drift)}: it was long on its way, ` +
+      `it was valid when the NATS server stored it (${describe(drift)}), so delivery was slow ` +
       "or this node's clock is wrong"
     );
   }
-  return `it was so already when the NATS server stored it, ${describe(drift)}: the client's clock is wrong`;
+  return `it was already invalid when the NATS server stored it (${describe(drift)}), so the client's clock is wrong`;
 }
 
 /**
@@ -60,7 +60,10 @@ export function requireAllowed(request: SignRequest, key: KeyEntry, cluster: Clu
   // A redeal may have removed the client, and one node can keep the earlier shares from being erased.
   const { clients } = key.life.record.proposal;
   if (request.kind !== "test" && clients?.includes(request.client) === false) {
-    throw new HsmError("ERR_REFUSED_BY_POLICY", `the key does not sign for ${request.client}`);
+    throw new HsmError(
+      "ERR_REFUSED_BY_POLICY",
+      `client ${request.client} is not allowed to use this key`,
+    );
   }
 }
 
@@ -72,7 +75,7 @@ export function requireState(key: KeyEntry, states: readonly string[]): void {
 }
 
 function describe(ms: number): string {
-  if (Number.isNaN(ms)) return "which is no date";
+  if (Number.isNaN(ms)) return "not a valid date";
   return `${seconds(Math.abs(ms))} in the ${ms < 0 ? "past" : "future"}`;
 }
 

@@ -95,7 +95,7 @@ export class RateLimits {
       const waitS = Math.ceil(((missing - bucket.left) * periodMs) / limit / 1000);
       throw new HsmError(
         "ERR_RATE_LIMITED",
-        `the key signs ${limit} times in ${periodMs / 1000} s on this node; again in ${waitS} s`,
+        `the key's rate limit of ${limit} signatures per ${periodMs / 1000} s is reached on this node; retry in ${waitS} s`,
       );
     }
     if (missing > 0) {

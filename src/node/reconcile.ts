@@ -57,12 +57,12 @@ export async function reconcile(options: ReconcileOptions): Promise<readonly Jou
     if (n > (last?.n ?? 0)) {
       throw damaged(
         stream,
-        `it has message ${n} of this node, the journal ends at ${last?.n ?? 0}`,
+        `the stream has message ${n} of this node, but the journal ends at message ${last?.n ?? 0}`,
       );
     }
     const same = entries.find((entry) => entry.n === n);
     if (same !== undefined && same.message.hash !== hash) {
-      throw damaged(stream, `it has another message ${n} of this node than the journal`);
+      throw damaged(stream, `message ${n} of this node differs between the stream and the journal`);
     }
   }
   const lost = entries.filter(

@@ -93,7 +93,7 @@ export class Redeals {
       if (text !== this.#trouble)
         this.#options.log.error(
           { event: "cannot-deal-anew-now", error: text },
-          "cannot deal anew now",
+          "cannot process redeal requests; retrying",
         );
       this.#trouble = text;
     } finally {
@@ -139,7 +139,7 @@ export class Redeals {
     const obstacle = this.#obstacleTo(record, redeal);
     if (obstacle !== undefined) {
       if (!this.#taken.has(`${hash} obstacle`))
-        log.error({ event: "no-re-deal", key: wish.key, obstacle }, "no re-deal");
+        log.error({ event: "no-re-deal", key: wish.key, obstacle }, "redeal request refused");
       this.#taken.add(`${hash} obstacle`);
       return [];
     }
@@ -166,7 +166,7 @@ export class Redeals {
       return `client ${wish.client} may not use token ${proposal.token}`;
     }
     if (Date.parse(wish.expires) > now() + longestWishMs) {
-      return `it expires only at ${wish.expires}`;
+      return `the request expires too far in the future (${wish.expires})`;
     }
     const other = wish.parties.find((name, index) => {
       const member = cluster.find("node", name);
@@ -174,7 +174,7 @@ export class Redeals {
     });
     return other === undefined
       ? undefined
-      : `${other} has another identity here, or is retired: compare cluster.toml on all machines`;
+      : `${other} is retired, missing or has a different identity in this node's cluster.toml: compare cluster.toml on all machines`;
   }
 
   async #take(step: Step, keyId: string, hash: string): Promise<void> {

@@ -104,7 +104,7 @@ export class Refreshes {
         const text = describeError(error);
         this.#options.log.error(
           { event: "cannot-refresh-a-key-share-now", key: keyId, error: text },
-          "cannot refresh a key share now",
+          "cannot process a refresh",
         );
       });
   }
@@ -151,7 +151,7 @@ export class Refreshes {
     const dealt = dealers.map((party) => refresh.dealt.get(party) ?? []);
     const commitments = dealt.map(bytesOf);
     if (part.dueMs === undefined && !followsFrom(proposal, math.next(base.key(), commitments))) {
-      const text = "the next dealing is not what the dealers have committed to";
+      const text = "the new dealing does not match the dealers' commitments";
       throw new HsmError("ERR_INVALID_MESSAGE", text);
     }
     part.dueMs ??= performance.now();
@@ -169,7 +169,7 @@ export class Refreshes {
       for (const dealer of missing) part.pieces.delete(dealer);
       if (missing.length > 0) {
         if (!isLate) return undefined;
-        throw new PieceError(`no piece came from ${namesOf(base, missing)}`, { missing });
+        throw new PieceError(`received no sub-share from ${namesOf(base, missing)}`, { missing });
       }
       const pieces = opened.map((piece) => piece ?? new Uint8Array());
       const renewed = await rightShare(entry, () => math.renew(base.key(), present, pieces));
@@ -180,13 +180,15 @@ export class Refreshes {
         if (!(await math.isPiece(base.key(), entry.party, own, piece))) wrong.push(dealer);
       }
       if (wrong.length > 0) {
-        throw new PieceError(`a wrong piece came from ${namesOf(base, wrong)}`, { wrong });
+        throw new PieceError(`received an invalid sub-share from ${namesOf(base, wrong)}`, {
+          wrong,
+        });
       }
       if ((await rightShare(base, () => present)) === undefined) {
-        throw new HsmError("ERR_INVALID_KEY_SHARE", "this node's present share is damaged");
+        throw new HsmError("ERR_INVALID_KEY_SHARE", "this node's current share is damaged");
       }
       const text =
-        "this node's share is intact, but the pieces do not turn it into a share of the next dealing";
+        "this node's share is intact, but adding the sub-shares does not give a valid share of the new dealing";
       throw new HsmError("ERR_INVALID_MESSAGE", text);
     } finally {
       present.fill(0);
@@ -222,7 +224,11 @@ export class Refreshes {
     const isOthers = announced !== undefined && announced !== this.#parts.get(hash)?.said;
     const isItsTurn = party > 0 && this.#overdueMs(refresh) >= party * turnMs;
     if (isOthers || isItsTurn) {
-      await this.#refuse(keyId, hash, `it expired at ${wish.expires}, by this node's clock`);
+      await this.#refuse(
+        keyId,
+        hash,
+        `the refresh expired at ${wish.expires}, by this node's clock`,
+      );
     }
   }
 
@@ -231,7 +237,7 @@ export class Refreshes {
     this.#declined.add(hash);
     this.#options.log.error(
       { event: "no-part-in-a-refresh", key: keyId, reason },
-      "no part in a refresh",
+      "refresh refused",
     );
     const said = { reason: reason.slice(0, longestReason) };
     await this.#voice.take("refresh-refused", keyId, hash, said);
@@ -262,7 +268,7 @@ export class Refreshes {
       try {
         await this.#deal(base, refresh, part);
       } catch (error) {
-        await this.#refuse(keyId, hash, `it cannot deal: ${reasonOf(error)}`);
+        await this.#refuse(keyId, hash, `this node cannot deal sub-shares: ${reasonOf(error)}`);
       }
     }
   }
@@ -291,14 +297,16 @@ export class Refreshes {
     if (!cluster.mayUse(wish.client, proposal.token)) {
       return `client ${wish.client} may not use token ${proposal.token}`;
     }
-    if (Date.parse(wish.expires) > now() + longestMs) return `it expires only at ${wish.expires}`;
+    if (Date.parse(wish.expires) > now() + longestMs)
+      return `the refresh expires too far in the future (${wish.expires})`;
     const most = refreshOf(base)?.most;
-    if (most === undefined) return `shares of a key of ${proposal.algorithm} cannot be refreshed`;
-    if (refreshCount(record) >= most) return "it was refreshed too often: deal it anew";
+    if (most === undefined) return `shares of ${proposal.algorithm} keys cannot be refreshed`;
+    if (refreshCount(record) >= most)
+      return "the key has reached its maximum number of refreshes: run thsm key redeal";
     const isApproved = record.redeals.some(
       (one) => one.end === undefined && !isExpired(one, now()) && one.approved.has(node),
     );
-    if (isApproved) return "its operator has approved to deal the key anew";
+    if (isApproved) return "this node's administrator has approved a redeal of the key";
     // Its share may go with those of before: whoever has the node later must not find it.
     const isLeft = record.others.some(
       ({ state, epoch, hash: one, proposal: its }) =>
@@ -306,7 +314,7 @@ export class Refreshes {
         now() > expiryOf(its) + leftMs &&
         store.has({ key: record.keyId, epoch, proposal: one }),
     );
-    if (isLeft) return "NATS does not show how an earlier attempt ended: start this node again";
+    if (isLeft) return "THSM_KEY does not show how an earlier attempt ended: restart this node";
     return store.has(base.binding) ? undefined : "this node holds no share of the key";
   }
 

@@ -87,7 +87,7 @@ export class RequestHandler {
       const { log } = this.#options;
       log.warn(
         { event: "cannot-answer-now", seq: delivery.message.seq, error: describeError(error) },
-        "cannot answer now",
+        "cannot answer a request; retrying",
       );
       delivery.retry(retryMs);
     });
@@ -184,7 +184,10 @@ export class RequestHandler {
     const { ignored, outbox } = this.#options;
     const { message } = delivery;
     if (given.request !== message.hash) {
-      ignored.count("ERR_CONFLICT", `another request has the id of the one on ${message.subject}`);
+      ignored.count(
+        "ERR_CONFLICT",
+        `the request on ${message.subject} reuses the id of another request`,
+      );
     } else {
       const entry = "path" in given.said ? await readEntry(given.said) : await given.said;
       if (entry !== undefined) await outbox.publish(entry);
@@ -205,7 +208,7 @@ export class RequestHandler {
     const seen = guard.see(message);
     if (seen === "copy") {
       // Its first copy had its answer, or none. Another one would be a second answer.
-      ignored.count("ERR_CONFLICT", `request ${message.seq} was stored before`);
+      ignored.count("ERR_CONFLICT", `request ${message.seq} is a duplicate of an earlier one`);
       return undefined;
     }
     let key = directory.find(request.key, request.epoch);
@@ -219,14 +222,14 @@ export class RequestHandler {
     // Who asks for an epoch that there is not is told so.
     key ??= directory.find(request.key);
     if (key === undefined || !key.isAuthorised) {
-      ignored.count("ERR_UNKNOWN_KEY", `a request for key ${request.key}`);
+      ignored.count("ERR_UNKNOWN_KEY", `request for unknown key ${request.key}`);
       return undefined;
     }
     if (!request.parties.includes(key.party)) return undefined;
     const isNew = seen === "new" && message.seq > this.#options.requestsBefore;
     if (!isNew && this.#isOver(message, request)) {
       // It expired while this node or the broker was away: nobody waits to hear why, and it may have had its answer.
-      ignored.count("ERR_EXPIRED", `expired ${request.expires}`);
+      ignored.count("ERR_EXPIRED", `the request expired at ${request.expires}`);
       return undefined;
     }
     key.askedMs = performance.now();
@@ -276,7 +279,10 @@ export class RequestHandler {
       const threshold = key.key();
       if (threshold.needsRound && !isNew) {
         // This node may have spoken about it. What it would need to sign was in its memory only.
-        throw new RoundError([], "this node may have begun with the request before: ask anew");
+        throw new RoundError(
+          [],
+          "this node may already have started a round for this request: send a new request",
+        );
       }
       const encodedMessages = encodedInputs(request, threshold);
       const isProven =
@@ -305,7 +311,10 @@ export class RequestHandler {
         const { code, message: text } = error;
         // The share in memory is not the one that was dealt: it is of no use any more, and its disk may be next.
         if (code === "ERR_INVALID_KEY_SHARE")
-          log.error({ event: "stopped", key: request.key, error: text }, "stopped");
+          log.error(
+            { event: "stopped", key: request.key, error: text },
+            "key share is faulty: the node has stopped signing with this key",
+          );
         const missing = error instanceof RoundError ? error.parties : [];
         return {
           kind: "refusal",
@@ -336,7 +345,8 @@ export class RequestHandler {
     const { pool, rounds, now } = this.#options;
     if (!key.key().needsRound) return { ...(await pool.sign(job)), heard: [] };
     if (kind === "explain") {
-      const text = "shares of this key show by themselves whether they are right";
+      const text =
+        "this key has no share proofs, because its signature shares can be verified directly";
       throw new HsmError("ERR_UNSUPPORTED_MECHANISM", text);
     }
     const dealt = key.record.dealing.parties;

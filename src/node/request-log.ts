@@ -74,7 +74,7 @@ export class RequestLog {
    */
   async take(seen: Seen): Promise<void> {
     const { seq, hash } = seen;
-    if (!(seq >= 1)) throw mismatch(`THSM_REQ shows an entry ${seq}`);
+    if (!(seq >= 1)) throw mismatch(`THSM_REQ delivered the invalid sequence number ${seq}`);
     if (seq > this.#tree.size + farthest) {
       this.#beyond = seq;
       return;
@@ -84,7 +84,7 @@ export class RequestLog {
     const known = near ?? (seq > this.#tree.size ? undefined : (await this.#file.read(seq))?.hash);
     if (known !== undefined && known !== hash) {
       throw mismatch(
-        `THSM_REQ shows another entry ${seq} than before: ${hash || "nothing readable"}, not ${known || "nothing readable"}`,
+        `entry ${seq} of THSM_REQ has changed: it was ${known || "unreadable"} and is now ${hash || "unreadable"}`,
       );
     }
     if (known !== undefined && !this.#writing.has(seq)) return;

@@ -100,7 +100,10 @@ export class Rounds {
     const { node, boot, key } = this.#options;
     const round = this.#roundOf(request);
     if (round.openedMs !== undefined) {
-      throw new RoundError([], "this node has begun with the request before: ask anew");
+      throw new RoundError(
+        [],
+        "this node has already started a round for this request: send a new request",
+      );
     }
     const openedMs = performance.now();
     const keptUntilMs = openedMs + keptMs;
@@ -194,11 +197,11 @@ export class Rounds {
     const { parties } = this.#rounds.get(body.request) ?? {};
     const isEarly = parties === undefined;
     if (isEarly ? sender !== body.node : !parties.has(body.node)) {
-      const text = `${sender} sent words of ${body.node} that no round of this node waits for`;
+      const text = `${sender} sent a round message of ${body.node} that this node does not expect`;
       throw new HsmError("ERR_INVALID_MESSAGE", text);
     }
     if (isEarly && !this.#room.take(sender, sizeOf(message))) {
-      const text = `${sender} sent too many words about requests that this node has not read`;
+      const text = `${sender} sent too many round messages for requests that this node has not received`;
       throw new HsmError("ERR_RATE_LIMITED", text);
     }
     const round = this.#roundOf(body.request);
@@ -282,6 +285,6 @@ function absence(
   const names = missing.map(([, node]) => node).join(", ");
   return new RoundError(
     missing.map(([party]) => party),
-    `${names} said nothing to this node within ${Math.round(waitMs)} ms`,
+    `this node received no round message from ${names} within ${Math.round(waitMs)} ms`,
   );
 }

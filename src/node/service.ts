@@ -224,7 +224,7 @@ async function readHistory(
     onCopy: ({ key, type }) =>
       log.error(
         { event: "somebody-speaks-in-this-node-s-name", key, type },
-        "somebody speaks in this node's name: is there a copy of its files?",
+        "another process is using this node's identity: check whether the node's files were copied",
       ),
   });
   const follower = new StreamFollower({
@@ -508,7 +508,8 @@ async function afterReconnect({ requireHistory, guard, catchUp, compare }: Parts
 /** By the leader's word: for a server that is behind, a key may be active that is destroyed. */
 async function endOfKeys(reader: StreamReader): Promise<number> {
   const state = await reader.state(streamNames.keys);
-  if (state === undefined) throw new HsmError("ERR_BROKER_UNREACHABLE", "no THSM_KEY yet");
+  if (state === undefined)
+    throw new HsmError("ERR_BROKER_UNREACHABLE", "stream THSM_KEY does not exist yet");
   return state.first > state.last ? 0 : state.last;
 }
 

@@ -25,7 +25,7 @@ export async function announceSettings(options: SettingsAnnouncementOptions): Pr
   if (JSON.stringify(members).length > longestMembers) {
     log.error(
       { event: "too-many-token-members-to-announce", members: members.length },
-      "too many token members to announce",
+      "cannot publish this node's settings: the tokens in cluster.toml have too many clients",
     );
     return;
   }

@@ -66,17 +66,20 @@ export class ShareIntake {
     if (ahead > clockToleranceMs) {
       throw new HsmError(
         "ERR_EXPIRED",
-        `the proposal of ${proposal.time} that expires ${proposal.expires ?? "later"} is ${ahead} ms ` +
-          "ahead of this node's clock: compare the clocks",
+        `the proposal (created ${proposal.time}, expires ${proposal.expires ?? "later"}) is ${ahead} ms ` +
+          "ahead of this node's clock: check the clocks of the client and the node",
       );
     }
     if (dealing.hash === entry.record.hash && dealing.epoch !== 0) {
-      throw new HsmError("ERR_UNSUPPORTED_MECHANISM", `a new key begins with epoch 0`);
+      throw new HsmError("ERR_UNSUPPORTED_MECHANISM", `a new key must have epoch 0`);
     }
     this.#requireSamePoint(entry);
     this.#requireRoom(proposal.token);
     if (!entry.key().isSound()) {
-      throw new HsmError("ERR_INVALID_MESSAGE", "group key: no shares fit the verification keys");
+      throw new HsmError(
+        "ERR_INVALID_MESSAGE",
+        "group key: the verification keys are inconsistent",
+      );
     }
   }
 
@@ -85,7 +88,7 @@ export class ShareIntake {
     const present = this.#options.directory.find(entry.record.keyId) ?? entry;
     const [before, now] = [present, entry].map((one) => Buffer.from(one.key().point ?? []));
     if (before === undefined || now?.equals(before) !== true) {
-      throw new HsmError("ERR_CONFLICT", "it is another key than the one that is dealt anew");
+      throw new HsmError("ERR_CONFLICT", "the new dealing has a different public key");
     }
   }
 
@@ -94,7 +97,7 @@ export class ShareIntake {
     const own = store.keys.filter((key) => directory.find(key)?.record.proposal.token === token);
     // As in `FairRoom`: each token may have as many as are left free.
     if (own.length < maxKeys - store.keys.length) return;
-    const text = `this node holds ${store.keys.length} keys, too many of them of token ${token}`;
+    const text = `this node holds ${store.keys.length} key shares, and token ${token} has reached its quota`;
     throw new HsmError("ERR_REFUSED_BY_POLICY", text);
   }
 
@@ -105,14 +108,21 @@ export class ShareIntake {
   requireFor({ record, party }: KeyEntry, sealed: SealedShare): void {
     const { proposal, dealing } = record;
     if (sealed.client !== proposal.client) {
-      throw new HsmError("ERR_UNKNOWN_SENDER", `${sealed.client} does not deal ${sealed.key}`);
+      throw new HsmError(
+        "ERR_UNKNOWN_SENDER",
+        `${sealed.client} is not the dealer of key ${sealed.key}`,
+      );
     }
     const isOurs =
       sealed.proposal === dealing.hash &&
       sealed.epoch === dealing.epoch &&
       sealed.party === party &&
       party !== 0;
-    if (!isOurs) throw new HsmError("ERR_CONFLICT", `a share of another dealing of ${sealed.key}`);
+    if (!isOurs)
+      throw new HsmError(
+        "ERR_CONFLICT",
+        `the share belongs to another dealing of key ${sealed.key}`,
+      );
   }
 
   /**
@@ -122,7 +132,10 @@ export class ShareIntake {
   takeSealingKey({ proposal, sealingKey }: SealedShare): SealingKey {
     const oneTime = this.#sealingKeys.get(proposal);
     if (oneTime?.publicKey !== sealingKey) {
-      throw new HsmError("ERR_CONFLICT", "a share sealed to a one-time key that is gone");
+      throw new HsmError(
+        "ERR_CONFLICT",
+        "the share is sealed to a one-time key that this node no longer has",
+      );
     }
     this.#sealingKeys.delete(proposal);
     return oneTime;
@@ -141,7 +154,10 @@ export async function openShare(
   const plain = await oneTime.open(sealed);
   try {
     if (!(await entry.key().isShareOf(entry.party, plain))) {
-      throw new HsmError("ERR_INVALID_KEY_SHARE", "the share does not fit the public record");
+      throw new HsmError(
+        "ERR_INVALID_KEY_SHARE",
+        "the share does not match the key's public record",
+      );
     }
     return plain;
   } catch (error) {

@@ -151,7 +151,10 @@ export class SigningPool {
     const count = job.encodedMessages.length;
     if (!this.#waiting.take(job.owner, count)) {
       return Promise.reject(
-        new HsmError("ERR_DEADLINE", `${this.waiting} inputs wait already: ask another node`),
+        new HsmError(
+          "ERR_DEADLINE",
+          `this node is overloaded (${this.waiting} inputs are queued): use another node`,
+        ),
       );
     }
     const { share, proven } = job.key.price;
@@ -257,7 +260,8 @@ export class SigningPool {
       const signed =
         (await thread.pool.run({ ...task, ...material })) ??
         (await thread.pool.run({ ...task, material: key.material }));
-      if (signed === undefined) throw new HsmError("ERR_INTERNAL", "no result from a thread");
+      if (signed === undefined)
+        throw new HsmError("ERR_INTERNAL", "a signing thread returned no result");
       if ("code" in signed) {
         const error = errorOf(signed);
         if (error.code === "ERR_INVALID_KEY_SHARE") this.#faults.set(key.material, error);

@@ -62,7 +62,7 @@ export class UndeliveredRequests {
           this.#mayRead = false;
           log.info(
             { event: "requests-come-by-the-consumer-alone", error: describeError(error) },
-            "requests come by the consumer alone",
+            "cannot read THSM_REQ directly; receiving requests only through the consumer",
           );
         }
       }

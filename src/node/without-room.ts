@@ -26,7 +26,7 @@ export async function beatWithoutRoom(
     if (!signal.aborted)
       log.warn(
         { event: "cannot-say-what-it-waits-for", error: describeError(error) },
-        "cannot say what it waits for",
+        "cannot send heartbeats while the disk is full",
       );
   }
 }

@@ -29,7 +29,7 @@ export function combine(
 ): Uint8Array {
   const [signature] = combineAll(group, [encodedMessage], [shares]);
   if (signature === undefined) {
-    throw new HsmError("ERR_COMBINE_FAILED", "the shares do not make a valid signature");
+    throw new HsmError("ERR_COMBINE_FAILED", "the shares do not combine into a valid signature");
   }
   return signature;
 }
@@ -60,7 +60,7 @@ function requireParties(group: GroupKey, shares: readonly SignatureShare[]): voi
     throw new RangeError(`expected shares of ${group.threshold} parties, got ${shares.length}`);
   }
   if (![...parties].every((index) => isParty(group, index))) {
-    throw new RangeError("shares of parties that are not in the group");
+    throw new RangeError("a share is from a party that is not in the group");
   }
 }
 

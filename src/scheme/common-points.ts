@@ -52,7 +52,8 @@ export function commonPoints(
     const failed = found.indexOf(undefined);
     if (failed < 0) {
       if (believed.some(({ party }) => party === own)) return found.filter(isThere);
-      const text = "what this node derives from its key share does not fit what all others derive";
+      const text =
+        "the values that this node derives from its key share are inconsistent with those of the other nodes";
       throw new HsmError("ERR_INVALID_KEY_SHARE", text);
     }
     believed = largestAgreement(believed, failed, degree, scale);

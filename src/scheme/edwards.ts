@@ -38,7 +38,7 @@ export const publicPoints: Points = {
   },
   add(one, other) {
     const [first, second] = [decode(one), decode(other)];
-    if (first === undefined || second === undefined) throw new RangeError("no point");
+    if (first === undefined || second === undefined) throw new RangeError("invalid point");
     return encode(add(first, second));
   },
   isGenerator,

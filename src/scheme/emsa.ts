@@ -34,7 +34,7 @@ export function encodeMessage(
   if (!encodingsOf.rsa.includes(encoding)) {
     throw new HsmError("ERR_UNSUPPORTED_MECHANISM", "unknown encoding");
   }
-  check((salt !== undefined) === (encoding === "pss"), "a salt exactly for pss");
+  check((salt !== undefined) === (encoding === "pss"), "a salt for pss, and none otherwise");
   if (encoding === "pkcs1v15-opaque" || encoding === "raw" || encoding === "decrypt") {
     check(hash === undefined, `no hash for ${encoding}`);
     if (encoding === "pkcs1v15-opaque") return padType1(data, length);

@@ -27,24 +27,25 @@ export function requireDealable(key: RsaPrivateKey, { parties, leastBits }: Deal
   const bits = bitLength(modulus);
   if (!isModulusSize(bits)) {
     const range = `${minModulusBits} to ${maxModulusBits} bits, in steps of 8`;
-    throw unfit(`its modulus has ${bits} bits; the token takes ${range}`);
+    throw unfit(`its modulus has ${bits} bits; supported sizes are ${range}`);
   }
   if (bits < leastBits) {
     throw unfit(
-      `its modulus has ${bits} bits, fewer than ${leastBits}: allow short keys, or roll it`,
+      `its modulus has ${bits} bits, fewer than ${leastBits}: use --allow-short, or roll the key over`,
     );
   }
-  if (e < 3n || e % 2n === 0n) throw wrong("its public exponent is none");
+  if (e < 3n || e % 2n === 0n) throw wrong("its public exponent is invalid");
   if (!isExponent(e, parties)) {
-    throw unfit(`with public exponent ${e} ${mostPartiesOf(e)}, and the cluster has ${parties}`);
+    throw unfit(`with public exponent ${e}, ${mostPartiesOf(e)}, but the cluster has ${parties}`);
   }
   const isKey = [p, q].every((one) => checkPrimeSync(one, { checks: millerRabinRounds }));
-  if (!isKey) throw wrong("one of its primes is none");
-  if (!isCoprime(e, exponentOfGroup(key))) throw wrong("its exponent does not go with its primes");
+  if (!isKey) throw wrong("one of its factors is not prime");
+  if (!isCoprime(e, exponentOfGroup(key)))
+    throw wrong("its public exponent is not valid for its primes");
   // Fermat's method factors moduli of close primes (FIPS 186-5, A.1.3; also refuses p = q).
   const distance = p > q ? p - q : q - p;
   if (distance >> BigInt(Math.floor(bits / 2) - 100) === 0n) throw weak("its primes are too close");
-  if (isRoca(modulus)) throw weak("it is of a chip whose keys can be factored (CVE-2017-15361)");
+  if (isRoca(modulus)) throw weak("it has the ROCA vulnerability (CVE-2017-15361)");
 }
 
 /** Nemec et al., "The return of Coppersmith's attack", CCS 2017. One good key in 2^27 looks so, too. */
@@ -67,7 +68,9 @@ function mostPartiesOf(exponent: bigint): string {
 }
 
 function weak(what: string): HsmError {
-  return wrong(`${what}: others can compute its private half from the public one, so roll it`);
+  return wrong(
+    `${what}, so the private key can be computed from the public key: roll the key over`,
+  );
 }
 
 function wrong(what: string): HsmError {

@@ -97,7 +97,7 @@ export function addPieces(
   return pieces.reduce((sum, piece) => {
     if (!isReduced(curve, piece)) {
       sum.fill(0);
-      throw new HsmError("ERR_INVALID_KEY_SHARE", "a piece of a share is out of range");
+      throw new HsmError("ERR_INVALID_KEY_SHARE", "a sub-share is out of range");
     }
     const next = curve.multiplyAdd(one, piece, sum);
     sum.fill(0);

@@ -86,7 +86,7 @@ export class FrostSigner implements Signer {
       if (isSecretOf(this.#curve, this.#group, this.#party, this.#secret)) return shares;
       throw new HsmError(
         "ERR_INVALID_KEY_SHARE",
-        "this node's share of the key does not fit the key's record any more",
+        "this node's key share no longer matches the key's public record",
       );
     } finally {
       for (const own of taken) own.fill(0);
@@ -100,7 +100,10 @@ export class FrostSigner implements Signer {
   #signersOf({ parties }: Attempt): readonly number[] {
     const signers = signersOf(this.#group, parties);
     if (signers.includes(this.#party)) return signers;
-    throw new HsmError("ERR_INVALID_ARGUMENT", `party ${this.#party} is not asked`);
+    throw new HsmError(
+      "ERR_INVALID_ARGUMENT",
+      `party ${this.#party} is not among the requested signers`,
+    );
   }
 
   /** Section 4.1: random, and hashed with the secret, should the random numbers be worth nothing. */
@@ -126,7 +129,10 @@ export class FrostSigner implements Signer {
     ];
     const at = signers.indexOf(this.#party);
     if (words.length !== signers.length || !Buffer.from(word).equals(words[at] ?? neutral)) {
-      throw new HsmError("ERR_INTERNAL", "the words of a round are not those that were said");
+      throw new HsmError(
+        "ERR_INTERNAL",
+        "the round's commitments do not match the signers or this node's own commitment",
+      );
     }
     const factors = bindingFactors(this.#group, message, signers, words);
     const curve = this.#curve;
@@ -137,7 +143,8 @@ export class FrostSigner implements Signer {
           i === at ? sum : curve.add(sum, this.#part(one, factors[i] ?? 0n, signers[i] ?? 0)),
         curve.multiplyBase(nonce),
       );
-      if (neutral.equals(commitment)) throw new RoundError([], "the words cancel each other out");
+      if (neutral.equals(commitment))
+        throw new RoundError([], "the nonce commitments sum to the identity element");
       const factor = challenge(this.#group, commitment, message) * weight(signers, this.#party);
       const response = curve.multiplyAdd(scalarOf(factor % groupOrder), this.#secret, nonce);
       return shareBytes(commitment, response, words);
@@ -152,7 +159,7 @@ export class FrostSigner implements Signer {
     const isWhole = word.length === wordLength && this.#curve.isGenerator(hiding);
     const rest = isWhole ? this.#curve.multiply(scalarOf(factor), bindingOf(word)) : undefined;
     if (rest !== undefined) return this.#curve.add(hiding, rest);
-    throw new RoundError([party], `party ${party} said what is no commitment`);
+    throw new RoundError([party], `party ${party} sent an invalid commitment`);
   }
 }
 
@@ -191,5 +198,8 @@ function take(secret: Uint8Array): Uint8Array {
 }
 
 function gone(): RoundError {
-  return new RoundError([], "the nonces of this request are gone: ask anew");
+  return new RoundError(
+    [],
+    "the nonces for this request are no longer available: send a new request",
+  );
 }

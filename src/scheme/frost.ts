@@ -222,7 +222,7 @@ export class FrostKey implements ThresholdKey {
     if (isSecretOf(curve, this.#group, party, scalar)) {
       return new FrostSigner(curve, this.#group, party, scalar);
     }
-    throw new HsmError("ERR_INVALID_KEY_SHARE", "key share: not of this key");
+    throw new HsmError("ERR_INVALID_KEY_SHARE", "key share: does not belong to this key");
   }
 
   async isShareOf(party: number, secret: Uint8Array): Promise<boolean> {
@@ -248,7 +248,7 @@ export class FrostKey implements ThresholdKey {
     const whole = scalarOf(sum % groupOrder);
     for (const { scalar } of shares) scalar.fill(0);
     if (isQuorum && Buffer.from(curve.multiplyBase(whole)).equals(this.point)) return whole;
-    throw new HsmError("ERR_INVALID_KEY_SHARE", "the shares do not make the key");
+    throw new HsmError("ERR_INVALID_KEY_SHARE", "the shares do not reconstruct the key");
   }
 
   /** The same key with Y_i' = Y_i + Σ g_j(i)·B. @throws HsmError `ERR_INVALID_MESSAGE` */

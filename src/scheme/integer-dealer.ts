@@ -53,7 +53,7 @@ export function dealOverIntegers({
     const dealt = withRecord(terms, (party) => evaluate(polynomial, party), base);
     if (areWhole([base, ...dealt.group.verificationKeys], modulus)) return dealt;
   }
-  throw new RangeError("the primes minus 1 have small factors only");
+  throw new RangeError("p - 1 and q - 1 have only small factors");
 }
 
 /** λ(N): every unit to this power is 1. */

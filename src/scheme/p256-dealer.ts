@@ -40,9 +40,9 @@ export function dealP256Key({
   secret = randomBelow(curveOrder, random),
 }: P256DealOptions): DealtP256Key {
   if (!isP256Threshold(threshold, parties)) {
-    throw new RangeError(`no P-256 key is signed with by ${threshold} of ${parties}`);
+    throw new RangeError(`P-256 keys do not support a threshold of ${threshold} of ${parties}`);
   }
-  if (secret <= 0n || secret >= curveOrder) throw new RangeError("no private key of P-256");
+  if (secret <= 0n || secret >= curveOrder) throw new RangeError("not a valid P-256 private key");
   const maxStolen = maxStolenOf(threshold);
   const polynomial = randomPolynomial(secret, maxStolen + 1, curveOrder, random);
   const values = Array.from({ length: parties }, (_, i) => evaluate(polynomial, i + 1, curveOrder));
@@ -78,5 +78,5 @@ export function recoverP256Key(group: P256Group, shares: readonly P256Share[]): 
   const [point] = secret === 0n ? [] : multiplesOfBase([secret]);
   const publicKey = group.bytes.subarray(0, pointLength);
   if (point !== undefined && Buffer.compare(point, publicKey) === 0) return secret;
-  throw new HsmError("ERR_INVALID_KEY_SHARE", "these shares do not make the key");
+  throw new HsmError("ERR_INVALID_KEY_SHARE", "the shares do not reconstruct the key");
 }

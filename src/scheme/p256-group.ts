@@ -168,7 +168,7 @@ export function parseP256Share(bytes: Uint8Array, group: P256Group): P256Share {
   const share = new P256Share(index, Uint8Array.from(bytes), strangers);
   if (isWhole && share.secret > 0n && share.secret < curveOrder) return share;
   share.erase();
-  throw new HsmError("ERR_INVALID_KEY_SHARE", "key share is none of this P-256 key");
+  throw new HsmError("ERR_INVALID_KEY_SHARE", "key share does not belong to this P-256 key");
 }
 
 /** Whether the share is what the dealer committed to: x_i·G = X_i, and each subset key. */

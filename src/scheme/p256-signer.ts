@@ -57,7 +57,7 @@ export class P256Signer implements Signer {
 
   /** Takes over the share. @throws HsmError `ERR_INVALID_KEY_SHARE` unless it fits the record */
   constructor(group: P256Group, share: P256Share) {
-    if (!fitsRecord(group, share)) throw damaged("does not fit the key's record");
+    if (!fitsRecord(group, share)) throw damaged("does not match the key's public record");
     this.#group = group;
     this.#share = share;
   }
@@ -92,11 +92,11 @@ export class P256Signer implements Signer {
     const isSame = Buffer.compare(concatBytes(answers), concatBytes(again)) === 0;
     // Both rest on the same R, which would serve two as well.
     if (!isSame || !nonces.every(isOnCurve)) {
-      throw this.#stop(damaged("gave two answers to one question"));
+      throw this.#stop(damaged("gave different results when a computation was repeated"));
     }
     // Last, so that these are the very secrets that the answers were made with.
     if (!fitsRecord(this.#group, this.#share)) {
-      throw this.#stop(damaged("does not fit the key's record any more"));
+      throw this.#stop(damaged("no longer matches the key's public record"));
     }
     return answers;
   }
@@ -150,7 +150,7 @@ export class P256Signer implements Signer {
     }
     if (nonces !== undefined) return nonces;
     const others = parties.filter((party) => party !== this.#share.index);
-    throw new RoundError(others, "what the nodes said about this request does not fit together");
+    throw new RoundError(others, "the nodes' round messages for this request are inconsistent");
   }
 
   /** `r ‖ w_i ‖ v_i` for each input. */
@@ -165,7 +165,11 @@ export class P256Signer implements Signer {
       const number = numberOfMessage(messages[i] ?? new Uint8Array());
       const r = (nonces[i]?.x ?? 0n) % curveOrder;
       // Nobody will ever see it: it is as unlikely as guessing the key.
-      if (r === 0n) throw new HsmError("ERR_INTERNAL", "this request has no signature");
+      if (r === 0n)
+        throw new HsmError(
+          "ERR_INTERNAL",
+          "the nonce for this request gives r = 0: send a new request",
+        );
       const w = factor * ((scale * nonce) % curveOrder) + masks[0];
       // The key's share meets a number that nobody knows before it meets one that others choose.
       const v = factor * number + r * ((factor * secret) % curveOrder) + masks[1];
@@ -191,10 +195,10 @@ function requireParties(group: P256Group, own: number, asked: readonly number[])
     (party, i) => Number.isInteger(party) && party > (asked[i - 1] ?? 0) && party <= group.parties,
   );
   if (isAscending && asked.length >= group.threshold && asked.includes(own)) return;
-  const text = `expected at least ${group.threshold} parties of the key, ascending, and this one among them`;
+  const text = `expected at least ${group.threshold} parties of the key in ascending order, including this one`;
   throw new HsmError("ERR_INVALID_ARGUMENT", text);
 }
 
 function damaged(how: string): HsmError {
-  return new HsmError("ERR_INVALID_KEY_SHARE", `this node's share of the key ${how}`);
+  return new HsmError("ERR_INVALID_KEY_SHARE", `this node's key share ${how}`);
 }

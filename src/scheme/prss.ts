@@ -120,11 +120,11 @@ export class P256Key implements ThresholdKey {
   /** A digest of any length, unless its hash says which. */
   encode({ encoding, hash, data, salt }: SigningInput): Uint8Array {
     if (encoding !== "ecdsa" || salt !== undefined) {
-      throw new HsmError("ERR_UNSUPPORTED_MECHANISM", `no such encoding: ${encoding}`);
+      throw new HsmError("ERR_UNSUPPORTED_MECHANISM", `unsupported encoding: ${encoding}`);
     }
     const named = Object.entries(hashLengths).find(([known]) => known === hash);
     if (hash !== undefined && named === undefined) {
-      throw new HsmError("ERR_UNSUPPORTED_MECHANISM", `no such hash: ${hash}`);
+      throw new HsmError("ERR_UNSUPPORTED_MECHANISM", `unsupported hash: ${hash}`);
     }
     const expected = named?.[1] ?? data.length;
     if (data.length === expected && data.length >= 1 && data.length <= longestDigest) {

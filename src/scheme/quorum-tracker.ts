@@ -145,7 +145,11 @@ export class QuorumTracker {
     for (const party of verdict?.culprits ?? []) {
       const hash = this.#good.get(party)?.hash ?? "";
       this.#good.delete(party);
-      this.#accuse(party, hash, `the share of input ${input} does not fit the other parties'`);
+      this.#accuse(
+        party,
+        hash,
+        `the share for input ${input} is inconsistent with the other parties' shares`,
+      );
     }
     return verdict;
   }
@@ -164,7 +168,7 @@ export class QuorumTracker {
       if (holds) continue;
       throw new HsmError(
         "ERR_INVALID_SIGNATURE_SHARE",
-        `the key asks for share proofs, and that of input ${input} ${proof === undefined ? "is missing" : "does not hold"}`,
+        `the key requires share proofs, and the proof for input ${input} ${proof === undefined ? "is missing" : "is invalid"}`,
       );
     }
   }

@@ -31,7 +31,7 @@ export function recoverPrimes(
   const difference = publicExponent * sum - denominator * multiplierOf(group);
   const factors = factorsBy(modulus, 2n * (difference < 0n ? -difference : difference));
   if (factors === undefined) {
-    throw new HsmError("ERR_INVALID_KEY_SHARE", "the shares do not make the key");
+    throw new HsmError("ERR_INVALID_KEY_SHARE", "the shares do not reconstruct the key");
   }
   const { p, q } = factors;
   return p > q ? { p, q } : { p: q, q: p };

@@ -41,7 +41,7 @@ export function addScheme(scheme: Scheme): void {
 export function openKey(record: PublicRecord): ThresholdKey {
   const scheme = schemeOf(record);
   if (scheme !== undefined) return scheme.open(record);
-  const text = `this version knows no ${record.algorithm} keys of scheme ${record.scheme}`;
+  const text = `this version does not support ${record.algorithm} keys of scheme ${record.scheme}`;
   throw new HsmError("ERR_UNSUPPORTED_MECHANISM", text);
 }
 

@@ -18,7 +18,7 @@ export const shoupIntegers: RsaScheme = {
   test: shoup.test,
   open: (record) => openShoupKey(record, "integers"),
   prepare() {
-    const text = "keys of this scheme are made elsewhere";
+    const text = "keys of this scheme can only be imported, not generated";
     return Promise.reject(new HsmError("ERR_UNSUPPORTED_MECHANISM", text));
   },
   recover(key, secrets) {
@@ -34,7 +34,7 @@ export const shoupIntegers: RsaScheme = {
       const privateExponent = sum / (denominator * multiplierOf(group));
       const factors = factorsBy(modulus, publicExponent * privateExponent - 1n);
       if (factors !== undefined) return privateKeyBytes({ ...factors, publicExponent });
-      throw new HsmError("ERR_INVALID_KEY_SHARE", "the shares do not make the key");
+      throw new HsmError("ERR_INVALID_KEY_SHARE", "the shares do not reconstruct the key");
     } finally {
       for (const share of shares) share.erase();
     }

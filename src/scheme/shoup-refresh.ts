@@ -81,7 +81,7 @@ export function renewedShare(
 ): Uint8Array {
   const numbers = pieces.map((piece) => pieceIn(group, piece));
   const isWhole = numbers.length === group.threshold && !numbers.includes(undefined);
-  if (!isWhole) throw new HsmError("ERR_INVALID_KEY_SHARE", "a piece of a share is out of range");
+  if (!isWhole) throw new HsmError("ERR_INVALID_KEY_SHARE", "a sub-share is out of range");
   const next = { ...group, verificationRoot: rootOf(group) };
   const share = parseKeyShare(secret, group);
   try {

@@ -217,7 +217,7 @@ export class ShoupKey implements ThresholdKey {
 function named<T extends string>(all: readonly T[], wanted: string, what: string): T {
   const known = all.find((text) => text === wanted);
   if (known !== undefined) return known;
-  throw new HsmError("ERR_UNSUPPORTED_MECHANISM", `no such ${what}: ${wanted}`);
+  throw new HsmError("ERR_UNSUPPORTED_MECHANISM", `unsupported ${what}: ${wanted}`);
 }
 
 /** Nothing for what is missing: then a range tells. */

@@ -22,7 +22,8 @@ export class ShareSigner {
 
   /** @throws RangeError when the share is of no party of the group. */
   constructor(group: GroupKey, share: KeyShare) {
-    if (!isParty(group, share.index)) throw new RangeError("key share is not of this group");
+    if (!isParty(group, share.index))
+      throw new RangeError("key share does not belong to this group");
     this.#group = group;
     this.#share = share;
     const exponent = 2n * factorial(group.parties) * share.secret;

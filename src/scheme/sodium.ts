@@ -86,7 +86,7 @@ function pointsOf(find: Finder<Primitive | undefined>): Points | undefined {
 function made(primitive: Primitive, ...inputs: readonly Uint8Array[]): Uint8Array {
   const out = new Uint8Array(elementLength);
   const isMade = areElements(inputs) && (primitive(out, ...inputs) ?? 0) === 0;
-  if (!isMade) throw new RangeError("no point, or no scalar");
+  if (!isMade) throw new RangeError("invalid point or scalar");
   return out;
 }
 

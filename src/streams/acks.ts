@@ -59,7 +59,7 @@ export function readAck(reply: Msg): Ack | undefined {
   if (typeof stream !== "string") return undefined;
   if (typeof seq === "number" && Number.isSafeInteger(seq) && seq > 0) return { stream, seq };
   // So do servers until 2.10 call a repeat of what they have not stored yet, or have lost.
-  return { refusal: "in process", reason: "a repeat without a sequence number" };
+  return { refusal: "in process", reason: "duplicate without a sequence number" };
 }
 
 function refusalOf(number: number, status: number, reason: string): NotTaken["refusal"] {

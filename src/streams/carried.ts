@@ -31,7 +31,7 @@ export function carry({ stream, subject, payload, signature }: SignedMessage): C
 /** The message again. Not yet verified. @throws HsmError `ERR_INVALID_MESSAGE`, `ERR_INVALID_SIGNATURE` */
 export function unpack({ stream, subject, payload, signature }: CarriedMessage): SignedMessage {
   const known = Object.values<StreamName>(streamNames).find((name) => name === stream);
-  if (known === undefined) throw new HsmError("ERR_INVALID_MESSAGE", `no stream ${stream}`);
+  if (known === undefined) throw new HsmError("ERR_INVALID_MESSAGE", `unknown stream ${stream}`);
   parseSubject(subject);
   return assembleMessage(known, subject, Buffer.from(payload, "utf8"), signature);
 }

@@ -60,11 +60,11 @@ function ending(
   if (leftMs > withinMs) return [];
   const date = new Date(endsMs).toISOString().slice(0, 10);
   const when =
-    leftMs < 0 ? `ended on ${date}` : `ends on ${date}, in ${Math.floor(leftMs / dayMs)} days`;
+    leftMs < 0 ? `expired on ${date}` : `expires on ${date}, in ${Math.floor(leftMs / dayMs)} days`;
   const todo =
     cure === "renew"
-      ? "thsm cluster renew makes new ones"
-      : "replace it on all machines before that";
+      ? "issue new certificates with thsm cluster renew"
+      : "replace the CA on all machines";
   return [`${what} ${when}: ${todo} (docs/members.md, “Certificates”)`];
 }
 

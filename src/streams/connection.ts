@@ -133,7 +133,7 @@ async function firstConnection(
         // A server just closes the connection of somebody whose certificate has ended.
         const ended = tls === undefined ? [] : await endingFiles(tls, 0).catch(() => []);
         const advice = reason.includes("certificate has expired")
-          ? "the servers' certificates: thsm cluster renew makes new ones"
+          ? "a server's certificate has expired: issue new certificates with thsm cluster renew"
           : ended.join("; ") || "is nats-server running?";
         throw new HsmError(
           "ERR_BROKER_UNREACHABLE",

@@ -76,7 +76,10 @@ export async function consume(options: ConsumeOptions): Promise<void> {
       if (signal.aborted || connection.isClosed()) return;
       const reason = describeError(error);
       if (reason !== lastReason)
-        log.warn({ event: "cannot-consume", stream, consumer, error: reason }, "cannot consume");
+        log.warn(
+          { event: "cannot-consume", stream, consumer, error: reason },
+          "cannot read from the consumer; retrying",
+        );
       lastReason = reason;
       silent?.(true);
     }

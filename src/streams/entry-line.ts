@@ -72,7 +72,7 @@ function plainOf(line: string, name: string): unknown {
   try {
     return JSON.parse(line);
   } catch (cause) {
-    const text = `${name} is not JSON; is the file whole?`;
+    const text = `${name} is not JSON: the file may be truncated or damaged`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text, { cause });
   }
 }

@@ -81,7 +81,7 @@ export const IsSealingKey = (): Decorator =>
       name: "isSealingKey",
       validator: {
         validate: (value) => typeof value === "string" && !isOfLowOrder(value),
-        defaultMessage: () => "$property must be an X25519 key that is no point of low order",
+        defaultMessage: () => "$property must be an X25519 key that is not a low-order point",
       },
     }),
   );

@@ -85,7 +85,7 @@ export class StreamFollower {
       if (!this.#closed)
         log.warn(
           { event: "cannot-follow-stream", stream, error: describeError(error) },
-          "cannot follow stream",
+          "cannot read new messages from a stream",
         );
     });
   }
@@ -106,7 +106,7 @@ export class StreamFollower {
       if (end < this.#applied) {
         throw new HsmError(
           "ERR_AUDIT_MISMATCH",
-          `${stream} ends at ${end}, but ${this.#applied} messages of it have been read`,
+          `${stream} ends at message ${end}, but this process has already read up to message ${this.#applied}`,
         );
       }
       const last = Math.max(end, reader.reached(stream));

@@ -47,14 +47,14 @@ async function greetingOf(server: string, answerMs: number): Promise<Greeting> {
 function firstLine(socket: Socket, answerMs: number): Promise<string> {
   return new Promise((resolve, reject) => {
     let text = "";
-    const timer = setTimeout(() => reject(new Error("does not answer")), answerMs);
+    const timer = setTimeout(() => reject(new Error("no response")), answerMs);
     const fail = (error: Error): void => {
       clearTimeout(timer);
       reject(error);
     };
     socket.setEncoding("utf8");
     socket.on("error", fail);
-    socket.on("close", () => fail(new Error("hangs up")));
+    socket.on("close", () => fail(new Error("connection closed by the server")));
     socket.on("data", (part: string) => {
       text += part;
       const end = text.indexOf("\n");
@@ -67,7 +67,7 @@ function firstLine(socket: Socket, answerMs: number): Promise<string> {
 
 function parseGreeting(line: string): Pick<Greeting, "name" | "version"> {
   const [, json] = /^INFO (\{.*\})/.exec(line) ?? [];
-  if (json === undefined) throw new Error("is no NATS server");
+  if (json === undefined) throw new Error("not a NATS server");
   const info: unknown = JSON.parse(json);
   const name = textOf(info, "server_name");
   const version = textOf(info, "version");

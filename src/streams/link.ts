@@ -135,7 +135,8 @@ export class Link {
    */
   lost(): void {
     const { transport, connectError } = this.#connection.protocol;
-    if (transport.isClosed) connectError?.(new Error("the server hung up during the login"));
+    if (transport.isClosed)
+      connectError?.(new Error("the server closed the connection during login"));
   }
 
   /** To be told that a try was successful. */
@@ -159,7 +160,7 @@ export class Link {
       this.#patience = this.ageMs < lastingMs ? 2 : 1;
       this.#log.warn(
         { event: "nats-server-is-silent", server: this.#server },
-        "NATS server is silent",
+        "NATS server does not respond; reconnecting",
       );
       this.#leave();
       return;
@@ -189,7 +190,7 @@ export class Link {
     this.#unansweredPatience = Math.min(mostUnansweredTicks, 2 * this.#unansweredPatience);
     this.#log.warn(
       { event: "nats-server-has-no-leader-for-the-streams", server: this.#server },
-      "NATS server has no leader for the streams",
+      "NATS server has no leader for the streams; switching to another server",
     );
     this.#leave(found);
   }

@@ -22,7 +22,7 @@ export async function readLogin(path: string): Promise<Authenticator> {
       sig: nonce ? Buffer.from(key.sign(Buffer.from(nonce))).toString("base64") : "",
     });
   } catch {
-    throw new HsmError("ERR_INVALID_CONFIG", `${path} does not hold the seed of an NKey`);
+    throw new HsmError("ERR_INVALID_CONFIG", `${path} does not contain an NKey seed`);
   } finally {
     bytes.fill(0);
   }

@@ -37,12 +37,12 @@ export function readRequest(
   const longest = isFirstScheme(body) ? maxFirstInputBytes : maxInputBytes;
   const all = lengths.reduce((sum, one) => sum + one, 0);
   if (Math.max(...lengths) > longest || all > maxInputBytes) {
-    const text = `expected inputs of at most ${longest} bytes, and ${maxInputBytes} in all`;
+    const text = `expected at most ${longest} bytes per input and ${maxInputBytes} bytes in total`;
     throw new HsmError(code, text);
   }
   const salts = body.encoding === "pss" ? body.inputs.length : 0;
   if (isFirstScheme(body) && (body.salts?.length ?? 0) !== salts) {
-    throw new HsmError(code, "expected one salt an input for pss, and none otherwise");
+    throw new HsmError(code, "expected one salt per input for pss, and none otherwise");
   }
   return body;
 }
@@ -54,7 +54,10 @@ export function readShare(message: SignedMessage): ShareMessage {
   const { node, client, session } = subject;
   requireAgreement(message, { node, client, session, ...ridOf(subject) }, body);
   if ((body.kind === "refusal") !== (body.shares === undefined)) {
-    throw new HsmError(code, "expected shares exactly when the answer is not a refusal");
+    throw new HsmError(
+      code,
+      "a response must contain shares unless it is a refusal, and a refusal must contain none",
+    );
   }
   return body;
 }
@@ -110,7 +113,7 @@ export function readAuditEvent(message: SignedMessage): AuditEvent | undefined {
   } else if (subject.kind === "operator-audit" && body.type === "rotated") {
     requireAgreement(message, { operator: subject.operator }, body);
   } else {
-    throw new HsmError(code, `no audit event belongs on ${message.subject}`);
+    throw new HsmError(code, `this audit event is not allowed on subject ${message.subject}`);
   }
   return body;
 }

@@ -162,7 +162,7 @@ function explained(error: unknown, wanted: StreamLimits, copies: number): unknow
   if (!(error instanceof HsmError) || !(error.cause instanceof JetStreamApiError)) return error;
   if (error.cause.code !== apiErrors.insufficientStorage) return error;
   const sum = Object.values(wanted).reduce((total: number, limit: number) => total + limit, 0);
-  const advice = `with ${copies} of each, the streams reserve ${formatBytes(sum * copies)}: ask for less, or raise max_file of jetstream and of account THSM in server.conf, below the free disk`;
+  const advice = `with replication factor ${copies}, the streams reserve ${formatBytes(sum * copies)}: choose smaller limits, or raise max_file for jetstream and for account THSM in server.conf, keeping it below the free disk space`;
   return new HsmError("ERR_BROKER", `${error.message}; ${advice}`, { cause: error });
 }
 
@@ -183,8 +183,8 @@ async function makeConsumers(manager: JetStreamManager, nodes: readonly string[]
   if (outdated.length > 0) {
     throw new HsmError(
       "ERR_BROKER",
-      `other settings than this version gives them, and not to be changed in place: ${outdated.join(", ")}; ` +
-        "remove them and provision again (docs/troubleshooting.md, “A node's consumer anew”)",
+      `these consumers have outdated settings that NATS cannot change in place: ${outdated.join(", ")}; ` +
+        "remove them and run thsm provision again (docs/troubleshooting.md, “Recreate a node's consumer”)",
     );
   }
 }
@@ -212,7 +212,7 @@ export async function changing<T>(
     const reason = reasonOf(cause);
     const calls = streams.map((name) => `"$JS.API.STREAM.UPDATE.${name}"`).join(", ");
     const advice = /permission/i.test(reason)
-      ? `; for the time of this command add ${calls} to what the provisioner may publish in server.conf, and reload the servers`
+      ? `; temporarily add ${calls} to the provisioner's publish permissions in server.conf, reload the servers, and run this command again`
       : "";
     throw new HsmError("ERR_BROKER", `cannot ${what}: ${reason}${advice}`, { cause });
   }
@@ -239,7 +239,7 @@ async function make(
   requireSame(wanted, { ...found, ...same });
   if (old.length === 0) return "unchanged";
   const settings = old.map((field) => `${field} = ${String(found[field] ?? false)}`);
-  const what = `update stream ${name} of an earlier version (${settings.join(", ")})`;
+  const what = `update stream ${name}, which an earlier version created (${settings.join(", ")})`;
   const updated = await change(name, { max_age, allow_direct }, what);
   requireSame(wanted, { ...updated, ...same });
   return "updated";
@@ -262,7 +262,7 @@ async function settingsOf(
   manager: JetStreamManager,
   name: string,
 ): Promise<StreamConfig | undefined> {
-  return await attempt(`look for stream ${name}`, async () => {
+  return await attempt(`look up stream ${name}`, async () => {
     try {
       return (await manager.streams.info(name)).config;
     } catch (error) {
@@ -278,7 +278,7 @@ async function policyOf(
   stream: string,
   name: string,
 ): Promise<string | undefined> {
-  return await attempt(`look for consumer ${name} of ${stream}`, async () => {
+  return await attempt(`look up consumer ${name} of ${stream}`, async () => {
     try {
       return (await manager.consumers.info(stream, name)).config.deliver_policy;
     } catch (error) {
@@ -297,7 +297,7 @@ function requireSame(wanted: NamedStream, got: StreamConfig): void {
     if (JSON.stringify(found) !== JSON.stringify(value)) {
       const advice =
         field === "max_bytes"
-          ? "; sizes of what exists are changed by --grow only, and never downwards"
+          ? "; use --grow to raise the limit of an existing stream; a limit cannot be lowered"
           : "";
       throw new HsmError(
         "ERR_BROKER",

@@ -125,7 +125,7 @@ export class Publisher {
   publish(message: SignedMessage, options: PublishLimits = {}): Promise<Stored> {
     return new Promise((resolve, reject) => {
       if (this.#isClosed || options.signal?.aborted === true) {
-        const reason = this.#isClosed ? closedText : "the caller gave up";
+        const reason = this.#isClosed ? closedText : "the caller cancelled the operation";
         reject(new PublishError("ERR_ABORTED", reason, false));
         return;
       }
@@ -277,7 +277,7 @@ export class Publisher {
     for (const [id, waiting] of this.#waiting) {
       const { signal, deadline, noRoomSince = Infinity, retryAt } = waiting;
       if (signal?.aborted === true) {
-        this.#fail(id, "ERR_ABORTED", "the caller gave up");
+        this.#fail(id, "ERR_ABORTED", "the caller cancelled the operation");
       } else if (now >= deadline || now >= noRoomSince + noRoomMs) {
         this.#giveUp(id, waiting);
       } else if (now >= retryAt) {
@@ -297,11 +297,11 @@ export class Publisher {
     const said = refusal === undefined ? "" : ` (${refusal.reason})`;
     if (refusal?.refusal === "final") {
       const isTooLong = /exceeds maximum|too? large/.test(refusal.reason);
-      const advice = isTooLong ? "; for longer ones grow the streams: thsm provision --grow" : "";
+      const advice = isTooLong ? "; to allow longer messages, run thsm provision --grow" : "";
       this.#fail(id, "ERR_BROKER", `${stream} refused a message: ${refusal.reason}${advice}`);
     } else if (refusal?.refusal === "full" || noRoomSince !== undefined) {
       const text = /no space left/.test(said)
-        ? `the disk of a NATS server is full${said}: make room there, then restart nats-server`
+        ? `the disk of a NATS server is full${said}: free some space there, then restart nats-server`
         : `${stream} is full${said}: export and rotate it, or raise its limit`;
       this.#fail(id, "ERR_STREAM_FULL", text);
     } else {

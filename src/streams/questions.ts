@@ -101,8 +101,8 @@ export class Questions {
       if (performance.now() >= deadline || this.#connection.isClosed()) {
         const reason =
           reply === "silence"
-            ? "NATS does not answer reads"
-            : "NATS has no such stream, or chooses its leader; a new cluster needs `thsm provision` once";
+            ? "NATS does not respond to read requests"
+            : "the stream does not exist or is electing a leader; on a new cluster, run `thsm provision` first";
         throw new HsmError("ERR_BROKER_UNREACHABLE", `${reason} (${subject})`);
       }
       if (reply !== "silence") await delay(Math.min(mostElectionMs, electionMs * attempt));

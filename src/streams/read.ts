@@ -69,7 +69,10 @@ export class StreamReader {
       if (next === undefined) await delay(lagMs * 2 ** attempt);
     }
     if ((await this.nextEntry(stream, ">", seq + 1)) !== undefined) return undefined;
-    throw new HsmError("ERR_BROKER_UNREACHABLE", `NATS does not show message ${seq} of ${stream}`);
+    throw new HsmError(
+      "ERR_BROKER_UNREACHABLE",
+      `NATS does not return message ${seq} of ${stream}`,
+    );
   }
 
   /**
@@ -130,7 +133,7 @@ export class StreamReader {
     const state = parseState(reply);
     if (state === "none") return undefined;
     if (state !== undefined) return state;
-    throw new HsmError("ERR_BROKER", `NATS does not say how ${stream} stands`);
+    throw new HsmError("ERR_BROKER", `NATS did not return the state of ${stream}`);
   }
 
   /**

@@ -5,7 +5,10 @@ import { assembleMessage, signatureOf, type StoredMessage } from "./envelope.js"
 import type { Room } from "./room.js";
 import { parseSubject, type StreamName } from "./subjects.js";
 
-/** What stands at a sequence number: a message, or bytes that are none of ours. */
+/**
+ * What is stored at a sequence number: a message, or bytes that are not one of ours. Never reword the error of `junk`:
+ * bookmarks hash its message and exports store it, so other wording would look like an altered audit log.
+ */
 export type Entry =
   | { readonly seq: number; readonly message: StoredMessage }
   | { readonly seq: number; readonly junk: HsmError };

@@ -51,7 +51,7 @@ export async function createSealingKey(seed?: Uint8Array): Promise<SealingKey> {
       );
       return new Uint8Array(plain);
     } catch (cause) {
-      throw new HsmError("ERR_INVALID_KEY_SHARE", "cannot open the sealed share", { cause });
+      throw new HsmError("ERR_INVALID_KEY_SHARE", "cannot decrypt the sealed share", { cause });
     }
   };
   return {

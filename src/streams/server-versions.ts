@@ -10,7 +10,7 @@ const mended: readonly (readonly [major: number, minor: number, patch: number])[
 ];
 
 /** What to run, for people. */
-export const recommendedServer = "2.14.3 or newer (of 2.12: 2.12.12)";
+export const recommendedServer = "2.14.3 or later (2.12.12 or later in the 2.12 series)";
 
 /** A sentence when this release has known holes; undefined for one that has none, and for what is no release. */
 export function knownHoles(version: string): string | undefined {
@@ -22,5 +22,5 @@ export function knownHoles(version: string): string | undefined {
   const isLater = major > newest[0] || (major === newest[0] && minor > newest[1]);
   const first = mended.find((one) => one[0] === major && one[1] === minor);
   if (isLater || (first !== undefined && patch >= first[2])) return undefined;
-  return `nats-server ${version} has known security holes: run ${recommendedServer}`;
+  return `nats-server ${version} has known vulnerabilities: upgrade to ${recommendedServer}`;
 }

@@ -38,9 +38,10 @@ export class TokenObjects {
     }
     const before = this.#objects.get(object);
     if (event.type === "object-stored") {
-      if (before !== undefined || this.#gone.has(object)) throw conflict(event, "the id is taken");
+      if (before !== undefined || this.#gone.has(object))
+        throw conflict(event, "the id has already been used");
       if (this.of(token).length >= maxObjects)
-        throw conflict(event, `it is one more than ${maxObjects}`);
+        throw conflict(event, `the token already has the maximum of ${maxObjects} objects`);
       this.#objects.set(object, event);
       return;
     }

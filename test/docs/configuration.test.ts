@@ -46,10 +46,10 @@ function rendered(settings: readonly SettingText[]): string {
     /^["\d[]|^(true|false)$/.test(text) ? `\`${text}\`` : text;
   const rows = settings.map(({ name, sentence, byDefault, range = "" }) => {
     expect(sentence, `@Setting of ${name}`).to.not.equal("");
-    const value = byDefault === undefined ? "**needed**" : code(byDefault);
+    const value = byDefault === undefined ? "**required**" : code(byDefault);
     return [`\`${name}\``, sentence, value, range];
   });
-  return tableOf(["setting", "what it is", "default", "range"], rows);
+  return tableOf(["Setting", "Description", "Default", "Range"], rows);
 }
 
 describe(page, () => {

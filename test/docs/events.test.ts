@@ -6,12 +6,13 @@ import { expectTables, tableOf } from "./tables.js";
 
 const page = "docs/log-events.md";
 
-/** By folder: who says it. */
+/** The program that logs the events of each file or folder. */
 const speakers: Readonly<Record<string, string>> = {
   node: "node",
   "pkcs11-bridge": "daemon",
   client: "daemon",
-  streams: "all",
+  streams: "both",
+  "metrics-endpoint.ts": "both",
 };
 
 interface Event {
@@ -39,10 +40,15 @@ function fieldsOf(literal: string): string[] {
   return own.split(",").flatMap((part) => /^\s*(\w+)\s*(?::|$)/.exec(part)?.[1] ?? []);
 }
 
-function eventsIn(folder: string, by: string, all: Map<string, Event>): void {
-  for (const file of readdirSync(folder, { recursive: true, encoding: "utf8" })) {
-    if (!file.endsWith(".ts")) continue;
-    const code = readFileSync(join(folder, file), "utf8");
+function sourcesAt(path: string): string[] {
+  if (path.endsWith(".ts")) return [path];
+  const names = readdirSync(path, { recursive: true, encoding: "utf8" });
+  return names.filter((name) => name.endsWith(".ts")).map((name) => join(path, name));
+}
+
+function eventsIn(path: string, by: string, all: Map<string, Event>): void {
+  for (const file of sourcesAt(path)) {
+    const code = readFileSync(file, "utf8");
     for (const { 1: level = "", index, 0: call } of code.matchAll(/\blog\.(info|warn|error)\(/g)) {
       const args = inside(code, index + call.length - 1).trim();
       const parts = /^\{\s*event: "([\w-]+)",?([^]*)\},\s*"([^"]+)",?$/.exec(args);
@@ -66,18 +72,18 @@ function eventsIn(folder: string, by: string, all: Map<string, Event>): void {
 describe(page, () => {
   it("has every event with its fields", async () => {
     const all = new Map<string, Event>();
-    for (const [folder, by] of Object.entries(speakers)) eventsIn(join("src", folder), by, all);
+    for (const [path, by] of Object.entries(speakers)) eventsIn(join("src", path), by, all);
     expect(all.size).to.be.above(50);
     const rows = [...all]
       .toSorted(([one], [other]) => (one < other ? -1 : 1))
       .map(([name, { text, level, by, fields }]) => [
         `\`${name}\``,
         level,
-        by.size > 1 ? "all" : [...by].join(),
+        by.size > 1 ? "both" : [...by].join(),
         [...fields].map((field) => `\`${field}\``).join(" "),
         text,
       ]);
-    const titles = ["event", "level", "from", "fields", "msg"];
+    const titles = ["Event", "Level", "Logged by", "Fields", "Message"];
     await expectTables(page, { "events of node and daemon": tableOf(titles, rows) });
   });
 });

@@ -15,7 +15,7 @@ function rendered(metrics: readonly Metric[]): string {
     const shown = labels.length === 0 ? "" : `{${labels.join(", ")}}`;
     return [`\`${nameOf(metric)}${shown}\``, type, help.replace(/\.$/, "")];
   });
-  return tableOf(["metric", "type", "what it is"], rows);
+  return tableOf(["Metric", "Type", "Description"], rows);
 }
 
 describe(page, () => {

@@ -216,15 +216,18 @@ describe("cluster.toml", () => {
     "an unknown field": [good.replace("[[client]]", "[[client]]\nx = 1"), "client 1: ClientEntry"],
     "a name twice": [good.replace('"n2"', '"n1"'), "member name n1 occurs twice"],
     "a name in two roles": [good.replace('"alice"\n', '"n1"\n'), "member name n1 occurs twice"],
-    "an identity twice": [good.replace(key(2), key(1)), "node n2: identity used twice"],
+    "an identity twice": [
+      good.replace(key(2), key(1)),
+      "node n2: another member has the same identity key",
+    ],
     "a login twice": [good.replace(login(2), login(1)), `login ${login(1)} occurs twice`],
     "plain text over a network": [
       good.replace("tls://a", "nats://10.0.0.1"),
-      "servers: nats://10.0.0.1:4222 is not a loopback address, so it must be tls://",
+      "servers: nats://10.0.0.1:4222 is not a loopback address, so it must use tls://",
     ],
     "a login that is an identity": [
       good.replace(login(1), encodeNKey(key(3))),
-      "node n1: its login is an identity key",
+      "node n1: the login key must not also be used as an identity key",
     ],
     "a token of nobody": [good.replace('["alice"]', '["bob"]'), "no client is named bob"],
     "a token twice": [good + token, "token zones occurs twice"],

@@ -215,7 +215,9 @@ describe("a PIN", function () {
     const options = { identityFile: long, pinAttemptsFile: attempts, pinAttemptsMax: 3 };
     const lock = await IdentityLock.of(options);
     for (const change of [lock.changePin("1234", "5678"), lock.resetPin(code, "5678")]) {
-      expect((await failure(change, "ERR_INVALID_CONFIG")).message).to.include("the PIN stays");
+      expect((await failure(change, "ERR_INVALID_CONFIG")).message).to.include(
+        "the PIN was not changed",
+      );
     }
     expect(await lock.pinState()).to.deep.equal({ wrong: 0, left: 3 });
     await lock.open("1234");

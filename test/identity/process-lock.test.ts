@@ -78,7 +78,7 @@ describe("the lock of a data directory", () => {
       expect(text.toString()).to.equal("held\n");
       const { code, message } = await rejection(lockDirectory(directory), HsmError);
       expect(code).to.equal("ERR_CONFLICT");
-      expect(message).to.contain("in use by process 1 of another container or machine");
+      expect(message).to.contain("in use by process 1 in another container or on another machine");
     } finally {
       child.kill("SIGKILL");
     }
@@ -91,7 +91,9 @@ describe("the lock of a data directory", () => {
     await release();
     await writeFile(join(directory, "lock.1"), holder);
     const { message } = await rejection(lockDirectory(directory), HsmError);
-    expect(message).to.contain(`in use by process ${process.pid}: one identity runs once`);
+    expect(message).to.contain(
+      `in use by process ${process.pid}: only one process may use it at a time`,
+    );
   });
 
   it("is taken by the program flock where the addon is not built, and by nothing less", async () => {
@@ -112,7 +114,7 @@ describe("the lock of a data directory", () => {
     );
     expect((await succeed(process.execPath, script)).text).to.equal("held\nERR_CONFLICT\n");
     const without = await run(process.execPath, script, { env: { PATH: directory } });
-    expect(without.text).to.match(/cannot lock .*npm run build.*install the program flock/);
+    expect(without.text).to.match(/cannot lock .*npm run build.*install flock/);
     expect(await readdir(directory)).to.have.members(["copy", "lock.1"]);
   });
 

@@ -15,22 +15,22 @@ const nobody = 65534;
 const spoilt: Readonly<Record<string, (file: string) => string>> = {
   "its group can read": (file) => {
     chmodSync(file, 0o640);
-    return `${file} has mode 640: others may read this secret; run: chmod 600 ${file}`;
+    return `${file} has mode 640, which gives other users access to this secret; run: chmod 600 ${file}`;
   },
   "everybody can read": (file) => {
     chmodSync(file, 0o604);
-    return `${file} has mode 604: others may read this secret; run: chmod 600 ${file}`;
+    return `${file} has mode 604, which gives other users access to this secret; run: chmod 600 ${file}`;
   },
   "everybody can replace": (file) => {
     chmodSync(dirname(file), 0o777);
-    return `${dirname(file)} can be written by everybody; run: chmod o-w ${dirname(file)}`;
+    return `${dirname(file)} is world-writable; run: chmod o-w ${dirname(file)}`;
   },
   // Only root can give a file away.
   ...(process.geteuid?.() === 0
     ? {
         "belongs to somebody else": (file: string) => {
           chownSync(file, nobody, nobody);
-          return `${file} belongs to uid ${nobody}, not to 0: run this as that user, as with runuser -u USER`;
+          return `${file} belongs to uid ${nobody}, not to uid 0: run this command as the file's owner, for example with runuser -u USER`;
         },
       }
     : {}),

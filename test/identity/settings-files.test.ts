@@ -45,7 +45,7 @@ describe("a file with settings", () => {
       chmodSync(path, 0o646);
       const { code, message } = await rejection(read(path), HsmError);
       expect(code).to.equal("ERR_UNTRUSTED_FILE");
-      expect(message).to.equal(`${path} can be written by everybody; run: chmod go-w ${path}`);
+      expect(message).to.equal(`${path} is world-writable; run: chmod go-w ${path}`);
     });
   }
 
@@ -84,7 +84,7 @@ describe("a file with settings", () => {
         process.seteuid?.(0),
       );
       expect(message).to.equal(
-        `${path} belongs to uid 1, who can change it, and use it; run: chown ${nobody} ${path}`,
+        `${path} belongs to another user (uid 1), who can modify it; run: chown ${nobody} ${path}`,
       );
       // Debian's nogroup: nobody and others have it as their first group.
       chownSync(path, self, nobody);

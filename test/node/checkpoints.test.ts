@@ -274,12 +274,12 @@ describe("a node's checkpoints", () => {
     const first = await start();
     for (const seq of [1, 2, 3]) await take(first, seq, now);
     await take(first, 2, now, "other");
-    expect(first.conflict).to.match(/another entry 2 than before/);
+    expect(first.conflict).to.match(/entry 2 of THSM_REQ has changed/);
     await signed(1);
     expect(said[0]).to.include({ type: "inconsistent", seq: 2 });
     await first.close();
     const second = await start();
-    expect(second.conflict).to.match(/another entry 2 than before/);
+    expect(second.conflict).to.match(/entry 2 of THSM_REQ has changed/);
     now += 5 * minute;
     second.tick();
     await second.close();

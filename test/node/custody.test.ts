@@ -185,7 +185,7 @@ describe("enrolment", function () {
     try {
       await alice.decide("destroyed", doomed);
       await eventually("the erasure to be refused", () =>
-        /erases no share.*custody failed/.test(node.output()),
+        /"event":"a-step-of-a-key-s-custody-failed".*does not erase shares/.test(node.output()),
       );
       expect((await alice.ask(other.id)).share.kind).to.equal("shares");
       expect(await filesOf(doomed.id)).to.have.length(1);

@@ -72,7 +72,7 @@ describe("the guard of history", () => {
   }
 
   it("sees a stream that was made anew", async () => {
-    const text = "THSM_REQ was made at now, not at then: it is another one";
+    const text = "THSM_REQ was replaced: its creation time changed from then to now";
     const change = (): void => {
       states["THSM_REQ"] = { created: "now", first: 1, last: 9 };
       requests.set(5, "other");
@@ -110,7 +110,7 @@ describe("the guard of history", () => {
   });
 
   it("refuses a key stream with a new creation time and other events", async () => {
-    const text = "THSM_KEY was made at now, not at then: it is another one";
+    const text = "THSM_KEY was replaced: its creation time changed from then to now";
     const change = (): void => {
       redate();
       keys.set(7, "other");
@@ -124,7 +124,7 @@ describe("the guard of history", () => {
       await guard.compare(reader, undefined);
       guard.see(message(5, "a request"));
       states[stream] = { created: "now", first: 0, last: 0 };
-      const text = `${stream} was made at now, not at then: it is another one`;
+      const text = `${stream} was replaced: its creation time changed from then to now`;
       expect([await verdict(guard), await verdict(guard)]).to.deep.equal([text, text]);
     });
   }
@@ -132,13 +132,15 @@ describe("the guard of history", () => {
   it("keeps refusing when other requests refill a stream that was rolled back", async () => {
     await breaches(() => void (states["THSM_REQ"] = { created: "then", first: 1, last: 4 }));
     const guard = await open();
-    expect(await verdict(guard)).to.equal("THSM_REQ ends at 4, and had 5 messages before");
+    expect(await verdict(guard)).to.equal(
+      "THSM_REQ was truncated: it ends at message 4, but had reached message 5",
+    );
     for (const seq of [5, 6]) {
       requests.set(seq, `refused ${seq}`);
       guard.see(message(seq, `refused ${seq}`));
     }
     states["THSM_REQ"] = { created: "then", first: 1, last: 6 };
-    const text = "THSM_REQ has another message 5 than before";
+    const text = "message 5 of THSM_REQ has changed since this node read it";
     expect([await verdict(guard), await verdict(await open())]).to.deep.equal([text, text]);
 
     // The right store is back. Requests of the wrong one must not be expected in it.
@@ -152,7 +154,9 @@ describe("the guard of history", () => {
     const guard = await open();
     requests.set(5, "other");
     guard.see(message(9, "of the wrong store"));
-    expect(await verdict(guard)).to.equal("THSM_REQ has another message 5 than before");
+    expect(await verdict(guard)).to.equal(
+      "message 5 of THSM_REQ has changed since this node read it",
+    );
     requests.set(5, "a request");
     expect([await verdict(guard), await verdict(guard)]).to.deep.equal([undefined, undefined]);
   });
@@ -163,7 +167,9 @@ describe("the guard of history", () => {
     guard.see(message(5, "a request"));
     await guard.save();
     states["THSM_REQ"] = { created: "then", first: 1, last: 4 };
-    expect(await verdict(await open())).to.equal("THSM_REQ ends at 4, and had 5 messages before");
+    expect(await verdict(await open())).to.equal(
+      "THSM_REQ was truncated: it ends at message 4, but had reached message 5",
+    );
   });
 
   it("adds the request's hash to the file of a released node", async () => {
@@ -187,29 +193,29 @@ describe("the guard of history", () => {
     const guard = await open();
     expect(await verdict(guard, restricted)).to.equal(undefined);
     redate();
-    expect(await verdict(guard, restricted)).to.match(/^THSM_REQ was made at now/);
+    expect(await verdict(guard, restricted)).to.match(/^THSM_REQ was replaced: .* to now$/);
     expect(denials).to.equal(1);
   });
 
   it("sees a stream that became shorter than what was read of it", async () => {
-    const text = "THSM_REQ ends at 4, and had 5 messages before";
+    const text = "THSM_REQ was truncated: it ends at message 4, but had reached message 5";
     const change = (): void => void (states["THSM_REQ"] = { created: "then", first: 1, last: 4 });
     expect(await breaches(change)).to.deep.equal([text, text]);
   });
 
   it("sees that a stream is gone", async () => {
     const change = (): void => void (states["THSM_KEY"] = undefined);
-    expect(await breaches(change)).to.deep.equal(["THSM_KEY is gone", "THSM_KEY is gone"]);
+    expect(await breaches(change)).to.deep.equal(["THSM_KEY no longer exists", "THSM_KEY no longer exists"]);
   });
 
   it("sees that the first keys are gone", async () => {
-    const text = "THSM_KEY begins with message 7: those before it are gone";
+    const text = "THSM_KEY begins with message 7: the earlier messages were removed";
     const change = (): void => void (states["THSM_KEY"] = { created: "then", first: 7, last: 7 });
     expect(await breaches(change)).to.deep.equal([text, text]);
   });
 
   it("sees another message in a known place", async () => {
-    const text = "THSM_KEY has another message 7 than before";
+    const text = "message 7 of THSM_KEY has changed since this node read it";
     expect(await breaches(() => keys.set(7, "other"))).to.deep.equal([text, text]);
   });
 
@@ -221,7 +227,7 @@ describe("the guard of history", () => {
       await misled.compare(reader, message(6, "six"));
       await misled.sure();
       expect(misled.breach?.message).to.equal(
-        "THSM_KEY was read without message 7: start this node again",
+        "message 7 was missing when this node read THSM_KEY: restart the node",
       );
     }
     const next = await open();
@@ -238,7 +244,9 @@ describe("the guard of history", () => {
     guard.see(message(6, "two"));
     expect(guard.breach).to.equal(undefined);
     guard.see(message(5, "three"));
-    expect(() => guard.require()).to.throw("THSM_REQ has held two requests as number 5");
+    expect(() => guard.require()).to.throw(
+      "THSM_REQ delivered two different requests as message 5",
+    );
     await guard.compare(reader, newest);
     expect(guard.breach?.code).to.equal("ERR_AUDIT_MISMATCH");
     expect(await breaches(change)).to.deep.equal([undefined, undefined]);

@@ -96,7 +96,7 @@ describe("thsm-node", function () {
     const node = await startServing(config);
     const check = spawnNode(config, "--check");
     expect(await check.ended()).to.equal(0);
-    expect(check.output()).to.contain("journal of 2 messages good");
+    expect(check.output()).to.contain(", 2 journal messages verified");
     expect(await node.stop()).to.equal(0);
   });
 

@@ -212,7 +212,7 @@ describe("a node whose key shares are refreshed", () => {
       mkdirSync(dataDir);
       node = await startNode(dataDir);
       node.hear(wish, ready("n2", wish), ...(isSaid ? [ready("n1", wish)] : []));
-      expect((await first("refresh-refused"))["reason"]).to.match(/^it expired at /);
+      expect((await first("refresh-refused"))["reason"]).to.match(/^the refresh expired at /);
       if (!isSaid) await node.close();
     }
   });
@@ -277,7 +277,9 @@ describe("a node whose key shares are refreshed", () => {
     const accepted = { node: "n1", party: 1, proposal: record.hash };
     node.hear(record, say("n1", "refreshed-accepted", accepted));
     const rejected = await first("refreshed-rejected");
-    expect(rejected["reason"]).to.match(/^somebody else accepted a share in this node's name/);
+    expect(rejected["reason"]).to.match(
+      /^another process accepted a share with this node's identity/,
+    );
   });
 
   /** n2 and n3 send n1 its pieces. `of`: the commitments that they say these go with; `party`: whose pieces they are. */
@@ -301,7 +303,7 @@ describe("a node whose key shares are refreshed", () => {
     await send(dealing);
     node.hear(dealing.record);
     const rejected = await first("refreshed-rejected");
-    expect(rejected["reason"]).to.match(/present share is damaged/);
+    expect(rejected["reason"]).to.match(/current share is damaged/);
     expect(rejected).to.not.have.any.keys("wrong", "missing");
   });
 
@@ -325,7 +327,7 @@ describe("a node whose key shares are refreshed", () => {
     await send(dealing, commitmentsOf, 2);
     node.hear(dealing.record);
     const rejected = await first("refreshed-rejected");
-    expect(rejected).to.include({ reason: "a wrong piece came from n2" });
+    expect(rejected).to.include({ reason: "received an invalid sub-share from n2" });
     expect(rejected["wrong"]).to.deep.equal([2]);
   });
 

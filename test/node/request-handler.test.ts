@@ -211,7 +211,7 @@ describe("the request handler", () => {
     await deliver(...Array.from({ length: 100 }, (_, i) => ofOthers(100 + i)));
     expect(guard.breach).to.equal(undefined);
     await deliver(ofOthers(200));
-    expect(guard.breach?.message).to.contain("has held two requests as number 200");
+    expect(guard.breach?.message).to.contain("delivered two different requests as message 200");
   });
 
   it("says one thing for a request, however often and however much at once it comes", async () => {
@@ -359,7 +359,9 @@ describe("the request handler", () => {
     now = noon + 20_000;
     const late = await answer(request());
     expect(late.code).to.equal("ERR_EXPIRED");
-    expect(late.reason).to.contain("5 s in the past").and.to.contain("stored it, 20 s in the past");
+    expect(late.reason)
+      .to.contain("5 s in the past")
+      .and.to.contain("stored it (20 s in the past)");
     expect(late.reason).to.contain("this node's clock is wrong");
     now = noon - 300_000;
     const early = await answer(request());

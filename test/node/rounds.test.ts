@@ -166,7 +166,7 @@ describe("a round", function () {
     const ended = ["n1", "n2"].map((node) => rejection(bus.exchange(node, request), RoundError));
     for (const { parties, message } of await Promise.all(ended)) {
       expect(parties).to.deep.equal([3]);
-      expect(message).to.match(/^n3 said nothing to this node within \d+ ms$/);
+      expect(message).to.match(/^this node received no round message from n3 within \d+ ms$/);
     }
   });
 
@@ -215,7 +215,9 @@ describe("a round", function () {
     };
     expect(await repeatedAfter(2000)).to.deep.equal([2, 1]);
     expect(await repeatedAfter(6000)).to.deep.equal([0, 1]);
-    expect((await rejection(bus.exchange("n1", whole), RoundError)).message).to.contain("before");
+    expect((await rejection(bus.exchange("n1", whole), RoundError)).message).to.contain(
+      "already started",
+    );
   });
 
   test("takes words from nobody but the node that signed them, and the first of its words", async () => {

@@ -351,7 +351,7 @@ describe("Ed25519 by FROST", function () {
       const swapped = (words: Uint8Array[], to: number): Uint8Array[] =>
         to === 1 ? [words[1] ?? message, words[0] ?? message, ...words.slice(2)] : words;
       const error = thrown(() => answersOf(parties, [message], attemptOf(asked), swapped));
-      expect(error.message).to.contain("not those that were said");
+      expect(error.message).to.contain("commitments do not match");
     });
 
     it("refuses words that are no commitments, and names who said them", () => {

@@ -302,13 +302,13 @@ describe("scheme/integers", function () {
     const good = { ...ordinaryPrimes(2048), publicExponent: 65537n };
     const options = { parties: 5, leastBits: 2048 };
     const wrong: [string, Partial<RsaPrivateKey>, string][] = [
-      ["a prime that is none", { p: good.p + 2n }, "one of its primes is none"],
+      ["a prime that is none", { p: good.p + 2n }, "one of its factors is not prime"],
       ["a prime twice", { q: good.p }, "too close"],
       ["close primes", { q: primeAbove(good.p, 1n) }, "too close"],
       ["an odd size", { q: good.q >> 3n }, "has 2045 bits"],
       ["an exponent for two parties", { publicExponent: 3n }, "at most 2 nodes can sign"],
-      ["an even exponent", { publicExponent: 65536n }, "its public exponent is none"],
-      ["exponent 1", { publicExponent: 1n }, "its public exponent is none"],
+      ["an even exponent", { publicExponent: 65536n }, "its public exponent is invalid"],
+      ["exponent 1", { publicExponent: 1n }, "its public exponent is invalid"],
     ];
     for (const [name, change, text] of wrong) {
       it(name, () => {

@@ -449,7 +449,7 @@ describe("scheme/refresh", function () {
         () => "recovered",
         (error: unknown) => String(error),
       );
-      expect(outcome).to.match(/ERR_INVALID_KEY_SHARE|do not make the key/);
+      expect(outcome).to.match(/ERR_INVALID_KEY_SHARE|do not reconstruct the key/);
       const { commitments: first } = await math.contribute(key);
       for (const wrong of [first.slice(1), [...first.slice(1), new Uint8Array(32)]]) {
         expectCode(() => math.next(key, [wrong]), "ERR_INVALID_MESSAGE");

@@ -169,9 +169,9 @@ export class World implements Surroundings {
   }
 
   logOf(member: string): Logger {
-    const write = (facts: { error?: unknown }, event: string): void => {
-      if (event !== "key event") this.trace?.(`    ${member}: ${event} ${JSON.stringify(facts)}`);
-      if (event === "history broken") this.reach("a node refuses the history");
+    const write = ({ event, ...facts }: { event?: string; error?: unknown }): void => {
+      if (event !== "key-event") this.trace?.(`    ${member}: ${event} ${JSON.stringify(facts)}`);
+      if (event === "history-broken") this.reach("a node refuses the history");
       // The product logs the exceptions of its background work and carries on.
       if (typeof facts.error === "string" && !/\(ERR_\w+\)$/.test(facts.error)) {
         this.violate("defect", `${member}: ${event}: ${facts.error}`);

@@ -213,7 +213,9 @@ describe("reading a stream", () => {
       const rolledBack = new StreamReader(other);
       reader.lastSeq = (...where) => rolledBack.lastSeq(...where);
       const error = await failure(follower.catchUp(), "ERR_AUDIT_MISMATCH");
-      expect(error.message).to.equal("THSM_KEY ends at 0, but 3 messages of it have been read");
+      expect(error.message).to.equal(
+        "THSM_KEY ends at message 0, but this process has already read up to message 3",
+      );
     } finally {
       follower.close();
       await shorter.stop();
