@@ -3,7 +3,8 @@
  * loading hundreds of files was most of a start. All lie in one folder, since threads and child processes are
  * found beside the file that starts them. Whoever imports the library has it file by file, from dist/src.
  */
-import { copyFile, readdir, readFile, writeFile } from "node:fs/promises";
+import { existsSync } from "node:fs";
+import { copyFile, mkdir, readdir, readFile, writeFile } from "node:fs/promises";
 import { build } from "esbuild";
 
 const outdir = "dist/programs";
@@ -18,20 +19,34 @@ const files = {
   worker: "node_modules/piscina/dist/worker.js",
 };
 
+// The tests start these dozens of times. They are no part of the package, whose build compiles no tests.
+const testOutdir = "dist/test-programs";
+const testFiles = {
+  "fake-daemon": "dist/test/pkcs11-bridge/fake-daemon.js",
+  "signing-process": "dist/test/system/signing-process.js",
+  dealer: "dist/test/system/adversary/dealer.js",
+};
+const programs = [
+  ...Object.entries(files).map(([name, file]) => ({ name, file, folder: outdir })),
+  ...Object.entries(testFiles).map(([name, file]) => ({ name, file, folder: testOutdir })),
+].filter(({ file, folder }) => folder === outdir || existsSync(file));
+const folders = [...new Set(programs.map(({ folder }) => folder))];
+
 // For `npm run coverage`, as esbuild's source maps do not say where a class ends. The next bin/setup builds again.
 if (process.argv[2] === "--unbundled") {
-  for (const [name, file] of Object.entries(files)) {
-    await writeFile(`${outdir}/${name}.js`, `import "../../${file}";\n`);
+  for (const { name, file, folder } of programs) {
+    await mkdir(folder, { recursive: true });
+    await writeFile(`${folder}/${name}.js`, `import "../../${file}";\n`);
   }
   process.exit();
 }
 
 /** Each by itself: files that they shared would hold what only one of them uses. */
 const built = await Promise.all(
-  Object.entries(files).map(([name, file]) =>
+  programs.map(({ name, file, folder }) =>
     build({
       entryPoints: { [name]: file },
-      outdir,
+      outdir: folder,
       bundle: true,
       format: "esm",
       platform: "node",
@@ -56,17 +71,18 @@ const built = await Promise.all(
     }),
   ),
 );
-await copyFile("dist/src/kernel.node", `${outdir}/kernel.node`);
+for (const folder of folders) await copyFile("dist/src/kernel.node", `${folder}/kernel.node`);
 // libsodium's machine code, for the machines that most clusters run on; others have it as WebAssembly.
 const native = "node_modules/sodium-native";
 for (const machine of ["linux-x64", "linux-arm64"]) {
-  for (const folder of ["dist/src", outdir]) {
+  for (const folder of ["dist/src", ...folders]) {
     const file = `${folder}/sodium-${machine}.node`;
     await copyFile(`${native}/prebuilds/${machine}/sodium-native.node`, file);
   }
 }
 
 const used = built
+  .filter((_, i) => programs[i].folder === outdir)
   .flatMap(({ metafile }) => Object.values(metafile.outputs))
   .flatMap(({ inputs }) => Object.entries(inputs))
   .filter(([, { bytesInOutput }]) => bytesInOutput > 0)

@@ -205,7 +205,10 @@ describe("the guard of history", () => {
 
   it("sees that a stream is gone", async () => {
     const change = (): void => void (states["THSM_KEY"] = undefined);
-    expect(await breaches(change)).to.deep.equal(["THSM_KEY no longer exists", "THSM_KEY no longer exists"]);
+    expect(await breaches(change)).to.deep.equal([
+      "THSM_KEY no longer exists",
+      "THSM_KEY no longer exists",
+    ]);
   });
 
   it("sees that the first keys are gone", async () => {

@@ -10,6 +10,7 @@ import { promisify } from "node:util";
 import { eventually } from "../support/eventually.js";
 import { fixture } from "../support/steps.js";
 import type { FakeDaemonOptions } from "./fake-daemon.js";
+import { testProgram } from "../support/test-programs.js";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 const build = join(root, "dist/test-module");
@@ -74,7 +75,7 @@ export class Bench {
   /** Starts the daemon as a process of its own and waits until it listens. */
   async startDaemon(options: Partial<FakeDaemonOptions> = {}): Promise<void> {
     const all = { socket: this.socket, stateFile: this.stateFile, tokens: ["dns", "other"] };
-    const script = fileURLToPath(new URL("./fake-daemon.js", import.meta.url));
+    const script = testProgram("fake-daemon");
     const [program = "env", ...before] = this.launcher;
     const what = [process.execPath, script, JSON.stringify({ ...all, ...options })];
     this.#daemon = spawn(program, [...before, ...what], {

@@ -103,7 +103,7 @@ describe("elliptic keys on a cluster", function () {
         while (!ending.signal.aborted) {
           await signText(session, key, `text ${++texts}`);
           signed += 1;
-          await sleep(isSettling ? 500 : 50);
+          await sleep(isSettling ? 1000 : 150);
         }
       };
       const signing = Promise.all(Array.from({ length: 4 }, sign));

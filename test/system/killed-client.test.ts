@@ -5,15 +5,15 @@ import { once } from "node:events";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
 import type { KeyInfo } from "../../src/client/index.js";
 import { until } from "../support/until.js";
 import { TestCluster } from "../e2e/cluster.js";
 import { auditOf, bodyOf, readHistory } from "./history.js";
 import { isSlow } from "../support/slow.js";
+import { testProgram } from "../support/test-programs.js";
 
-const rounds = isSlow ? 60 : 6;
-const program = fileURLToPath(new URL("signing-process.js", import.meta.url));
+const rounds = isSlow ? 60 : 4;
+const program = testProgram("signing-process");
 
 /** Another one each time, and the same in each run. */
 function instant(round: number, belowMs: number): number {

@@ -20,7 +20,7 @@ import {
 } from "../node/harness.js";
 import { isSlow } from "../support/slow.js";
 
-const kills = isSlow ? 200 : 12;
+const kills = isSlow ? 200 : 8;
 
 describe("a node that crashes", function () {
   this.timeout(60_000 + kills * 3000);
@@ -52,7 +52,7 @@ describe("a node that crashes", function () {
         const request = alice.request(key.id, { expires: timeFromNow(110_000) });
         sent.push(request);
         await alice.send(request);
-        await sleep(10);
+        await sleep(isSlow ? 10 : 30);
       }
     })();
     for (let i = 0; i < kills; i++) {

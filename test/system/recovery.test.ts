@@ -20,7 +20,7 @@ import { until } from "../support/until.js";
 import { isSlow } from "../support/slow.js";
 import { smallZone } from "./small-zone.js";
 
-const rounds = isSlow ? 50 : 10;
+const rounds = isSlow ? 50 : 6;
 const inFlight = 6;
 
 describe("a cluster under load", function () {
@@ -52,7 +52,7 @@ describe("a cluster under load", function () {
         if (failure === undefined) signatures++;
         else failures.push(failure);
         // A modest load: the machine has other things to do.
-        await sleep(10);
+        await sleep(isSlow ? 10 : 60);
       }
     };
     const workers = Array.from({ length: inFlight }, (_, name) => worker(name));

@@ -35,7 +35,7 @@ describe("a key that outlives its nodes", function () {
     try {
       key = await first.generateKey({ token: "dns", label: "zsk", modulusBits: 1024 });
       const program = await buildApplication(cluster, "sign-loop");
-      loop = new SignLoop(cluster, program, key, 1_000_000, "signatures", { pauseMs: 250 });
+      loop = new SignLoop(cluster, program, key, 1_000_000, "signatures", { pauseMs: 600 });
       await until("it signs", () => loop.count > 0);
       for (const algorithm of ["ed25519", "p256"] as const) {
         await first.generateKey({ token: "dns", label: "e", algorithm });

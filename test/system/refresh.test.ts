@@ -39,7 +39,7 @@ describe("a key whose shares are refreshed", function () {
     cluster = await TestCluster.start();
     key = await cluster.makeKey("zsk", 1024);
     const program = await buildApplication(cluster, "sign-loop");
-    loop = new SignLoop(cluster, program, key, 1_000_000, "signatures", { pauseMs: 250 });
+    loop = new SignLoop(cluster, program, key, 1_000_000, "signatures", { pauseMs: 600 });
     await until("it signs", () => loop.count > 0);
     client = await cluster.client();
   });

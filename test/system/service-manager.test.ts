@@ -9,8 +9,9 @@ import { fileURLToPath } from "node:url";
 import { inheritedSocket } from "../../src/pkcs11-bridge/service-manager.js";
 import { run } from "../support/run.js";
 import { RawModule } from "../pkcs11-bridge/raw-module.js";
+import { testProgram } from "../support/test-programs.js";
 
-const fakeDaemon = fileURLToPath(new URL("../pkcs11-bridge/fake-daemon.js", import.meta.url));
+const fakeDaemon = testProgram("fake-daemon");
 const units = fileURLToPath(new URL("../../../packaging/systemd", import.meta.url));
 
 describe("the daemon under systemd", function () {

@@ -7,7 +7,6 @@ import { once } from "node:events";
 import { readdirSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import type { NatsConnection } from "nats";
 import type { HsmClient } from "../../../src/client/index.js";
 import { readCluster, type Cluster } from "../../../src/identity/cluster.js";
@@ -20,6 +19,7 @@ import { allKeys, streamNames } from "../../../src/streams/subjects.js";
 import { TestCluster, type ClusterOptions } from "../../e2e/cluster.js";
 import type { FromDealer, ToDealer } from "./dealer.js";
 import { sightOf, type Crash } from "./key-points.js";
+import { testProgram } from "../../support/test-programs.js";
 
 /** What has come of a crash that is wanted. */
 export interface Struck {
@@ -103,8 +103,10 @@ export class Stage {
   }
 
   async #startDealer(): Promise<void> {
-    const file = fileURLToPath(new URL("dealer.js", import.meta.url));
-    this.#dealer = this.cluster.adopt(fork(file, { env: this.cluster.env, stdio: "inherit" }));
+    const file = testProgram("dealer");
+    this.#dealer = this.cluster.adopt(
+      fork(file, { env: this.cluster.env, execArgv: [], stdio: "inherit" }),
+    );
     await once(this.#dealer, "message");
   }
 
