@@ -3,15 +3,19 @@ import { HsmError } from "../errors.js";
 import { formatVersion } from "../streams/fields.js";
 import { withOperator } from "../members/operator.js";
 
-/** Where the word stands: what clients said of the node before it counts no more. */
+/** The record of `clearNode`. Reports about the node that precede it no longer count. */
 export interface Cleared {
   readonly node: string;
   readonly operator: string;
-  /** Entry of THSM_AUDIT. */
+  /** The sequence number of the record in THSM_AUDIT. */
   readonly seq: number;
 }
 
-/** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_INVALID_ARGUMENT`, `ERR_BROKER_UNREACHABLE` */
+/**
+ * Clears a culprit or suspect, so that clients use the node again. `configFile` is the path of
+ * operator.toml.
+ * @throws HsmError `ERR_INVALID_CONFIG`; `ERR_INVALID_ARGUMENT`; `ERR_BROKER_UNREACHABLE`
+ */
 export async function clearNode(
   configFile: string,
   node: string,
@@ -20,7 +24,10 @@ export async function clearNode(
   return await withOperator(configFile, async ({ name: operator, cluster, say }) => {
     if (cluster.find("node", node) === undefined) {
       const names = cluster.nodes.map(({ name }) => name).join(", ");
-      throw new HsmError("ERR_INVALID_ARGUMENT", `there is no node ${node}; there are ${names}`);
+      throw new HsmError(
+        "ERR_INVALID_ARGUMENT",
+        `there is no node ${node}; the nodes are ${names}`,
+      );
     }
     const time = new Date().toISOString();
     const body = { version: formatVersion, type: "node-cleared", operator, node, reason, time };

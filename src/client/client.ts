@@ -244,7 +244,7 @@ export class Client implements HsmClient {
     const bus = await this.#ready(options);
     this.#identity.require();
     const late = (): HsmError =>
-      new HsmError("ERR_DEADLINE", `no key was made within ${timeoutMs} ms`);
+      new HsmError("ERR_DEADLINE", `key generation timed out after ${timeoutMs} ms`);
     return await within(run(bus, deadlineMs), {
       // A generation ends by its own deadline, and abandons its key then.
       deadlineMs: deadlineMs + connectMs,
@@ -487,7 +487,7 @@ export class Client implements HsmClient {
         if (isFirst)
           this.#log.warn(
             { event: "cannot-read-the-keys-yet", error: describeError(error) },
-            "cannot read the keys yet",
+            "cannot read the keys from NATS yet; retrying",
           );
         await delay(retryMs, undefined, { signal }).catch(() => undefined);
       }
@@ -526,7 +526,10 @@ export class Client implements HsmClient {
 
   #requireToken(token: string): void {
     if (!this.tokens.includes(token)) {
-      throw new HsmError("ERR_UNKNOWN_KEY", `client ${this.name} has no token ${token}`);
+      throw new HsmError(
+        "ERR_UNKNOWN_KEY",
+        `client ${this.name} has no access to a token named ${token}`,
+      );
     }
   }
 }
@@ -542,5 +545,5 @@ function bytesWithoutLineBreak(pin: Uint8Array): Uint8Array {
 }
 
 function silence(): HsmError {
-  return new HsmError("ERR_BROKER_UNREACHABLE", "NATS does not answer reads");
+  return new HsmError("ERR_BROKER_UNREACHABLE", "NATS does not answer read requests");
 }

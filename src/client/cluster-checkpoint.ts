@@ -14,9 +14,10 @@ import type { CallOptions, HsmClient, KeyInfo } from "./api.js";
 import { publicKeyDer } from "../keys/public-key.js";
 
 /**
- * The note with the line of a key that signs checkpoints.
- * @throws HsmError `ERR_INVALID_ARGUMENT` for another key, `ERR_REFUSED_BY_POLICY` when too few nodes have made
- *   this checkpoint themselves
+ * Signs a checkpoint with the cluster's checkpoint key. `file` is the text of the checkpoint note.
+ * Returns the note with the signature line added.
+ * @throws HsmError `ERR_INVALID_ARGUMENT` if the key is not a checkpoint key;
+ *   `ERR_REFUSED_BY_POLICY` if too few nodes have computed this checkpoint themselves
  */
 export async function signedByCluster(
   client: Pick<HsmClient, "openSession">,
@@ -29,7 +30,7 @@ export async function signedByCluster(
   if (!policy.encodings.includes("checkpoint")) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `key ${keyId} signs no checkpoints: make one with thsm key generate --encoding checkpoint --hash sha256`,
+      `key ${keyId} cannot sign checkpoints: generate a checkpoint key with thsm key generate --encoding checkpoint --hash sha256`,
     );
   }
   const note = parseNote(file);
@@ -41,7 +42,8 @@ export async function signedByCluster(
     const noteKey = clusterNoteKey(clusterName, keyId, publicKeyDer(key));
     const signatures = [...note.signatures, signatureOf(noteKey, signature)];
     const signed = { text: note.text, signatures };
-    if (!isSignedBy(signed, noteKey)) throw new HsmError("ERR_INTERNAL", "no signature was made");
+    if (!isSignedBy(signed, noteKey))
+      throw new HsmError("ERR_INTERNAL", "the checkpoint's signature does not verify");
     return formatNote(signed);
   } finally {
     await session.close();

@@ -26,11 +26,11 @@ export class ClientConfig extends LoginSettings {
   @Matches(memberName)
   readonly name!: string;
 
-  @Setting("path of the identity key, encrypted under the PIN")
+  @Setting("path of the identity key, which is encrypted with the PIN")
   @IsPath()
   readonly identityFile!: string;
 
-  @Setting("path of a file with the PIN, for the thsm command without a terminal")
+  @Setting("path of a file that contains the PIN, for running thsm without a terminal")
   @IsOptional()
   @IsPath()
   readonly pinSource?: string;
@@ -40,44 +40,53 @@ export class ClientConfig extends LoginSettings {
   @IsPath()
   readonly pinAttemptsFile?: string;
 
-  @Setting("folder for what NATS does not have yet; should be writable", "where pinAttemptsFile is")
+  @Setting(
+    "directory for messages that NATS has not stored yet; should be writable",
+    "directory of pinAttemptsFile",
+  )
   @IsOptional()
   @IsPath()
   readonly outboxDirectory?: string;
 
-  @Setting("so many different wrong PINs in a row lock the PIN")
+  @Setting("number of different wrong PINs in a row after which the PIN is locked")
   @IsInt()
   @Min(3)
   @Max(1000)
   readonly pinAttemptsMax: number = 10;
 
-  @Setting("milliseconds that a signature may take, outages included")
+  @Setting("timeout of a signing call in milliseconds, including any wait during an outage")
   @IsInt()
   @Min(100)
   @Max(110_000)
   readonly timeoutMs: number = 25_000;
 
-  @Setting("how many nodes sign with a new key", "a majority")
+  @Setting("number of nodes needed to sign with a new key", "a majority")
   @IsOptional()
   @IsInt()
   @Min(2)
   @Max(maxParties)
   readonly threshold?: number;
 
-  @Setting("how many nodes must have a share before a new key is used", "all nodes, or all but one")
+  @Setting(
+    "number of nodes that must store their share before a new key is activated",
+    "all nodes, or all but one",
+  )
   @IsOptional()
   @IsInt()
   @Min(2)
   @Max(maxParties)
   readonly minimumAccepted?: number;
 
-  @Setting("milliseconds that nodes have to accept a new key")
+  @Setting("time in milliseconds for the nodes to accept their shares of a new key")
   @IsInt()
   @Min(1000)
   @Max(60_000)
   readonly enrollmentMs: number = 20_000;
 
-  @Setting("paths of NAME.custodian.toml: people who can open each new key together", "nobody")
+  @Setting(
+    "paths of NAME.custodian.toml files; each new key is backed up for these custodians",
+    "no backups",
+  )
   @IsOptional()
   @IsArray()
   @ArrayMinSize(2)
@@ -85,31 +94,31 @@ export class ClientConfig extends LoginSettings {
   @IsString({ each: true })
   readonly custodians?: string[];
 
-  @Setting("how many of them it takes, at least 2", "a majority")
+  @Setting("number of custodians needed to restore a key", "a majority")
   @IsOptional()
   @IsInt()
   @Min(2)
   @Max(maxCustodians)
   readonly custodianThreshold?: number;
 
-  @Setting("folder for the backups that they can open; must be writable, and is needed with them")
+  @Setting("directory for key backups; must be writable; required if custodians is set")
   @IsOptional()
   @IsPath()
   readonly backupDirectory?: string;
 
-  @Setting("requests that a session may have under way for one key at once")
+  @Setting("maximum number of requests in progress per session and key")
   @IsInt()
   @Min(1)
   @Max(64)
   readonly window: number = 4;
 
-  @Setting("signatures that one request asks for at most; of elliptic keys twice as many")
+  @Setting("maximum number of signatures per request; doubled for Ed25519 and P-256 keys")
   @IsInt()
   @Min(1)
   @Max(64)
   readonly batch: number = 16;
 
-  @Setting("without effect: pkcs11d.toml and thsm --debug say what is logged")
+  @Setting("has no effect; use logLevel in pkcs11d.toml, or thsm --debug")
   @IsIn(logLevels)
   readonly logLevel: LogLevel = "info";
 }
@@ -119,13 +128,16 @@ export interface ReadyClientConfig extends ClientConfig {
   readonly outboxDirectory: string;
 }
 
-/** @throws HsmError `ERR_INVALID_CONFIG` naming the file and what is wrong in it. */
+/**
+ * Reads and validates client.toml.
+ * @throws HsmError `ERR_INVALID_CONFIG`, naming the file and the problem
+ */
 export async function readClientConfig(path: string): Promise<ReadyClientConfig> {
   const config = await readConfig(ClientConfig, path);
   const { pinAttemptsFile, identityFile, custodians, backupDirectory } = config;
   const outboxDirectory = config.outboxDirectory ?? dirname(pinAttemptsFile ?? identityFile);
   if ((custodians === undefined) !== (backupDirectory === undefined)) {
-    const text = `${path}: custodians and backupDirectory belong together`;
+    const text = `${path}: set both custodians and backupDirectory, or neither`;
     throw new HsmError("ERR_INVALID_CONFIG", text);
   }
   if (custodians === undefined) return Object.assign(config, { outboxDirectory });

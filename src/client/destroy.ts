@@ -76,7 +76,7 @@ export async function destroyKey(
     // Receipts may come later; the destruction itself is on record.
     bus.log.info(
       { event: "not-every-node-has-erased-yet", key: keyId, reason: describeError(error) },
-      "not every node has erased yet",
+      "key destroyed, but some nodes have not yet reported erasing their shares",
     );
   }
   return resultOf(bus.keys.record(keyId) ?? record);

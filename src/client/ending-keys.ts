@@ -38,17 +38,20 @@ export class EndingKeys {
       if (!this.#isDue(record)) continue;
       const { keyId: key, ends, owner } = record;
       this.#triedMs.set(key, performance.now());
-      const reason = owner === undefined ? "it was let go" : "its program's session is over";
+      const reason =
+        owner === undefined
+          ? "its scheduled deletion was due"
+          : "the lease of the session key expired";
       try {
         await decideDestruction(this.#bus, this.#client, record, reason);
         log.info(
           { event: "key-destroyed-at-its-end", key, ends, reason },
-          "key destroyed at its end",
+          "key destroyed: its scheduled deletion was due or its session lease expired",
         );
       } catch (error) {
         log.warn(
           { event: "key-not-destroyed-at-its-end", key, reason: describeError(error) },
-          "key not destroyed at its end",
+          "cannot destroy a key that is due for deletion; retrying",
         );
       }
     }

@@ -49,7 +49,7 @@ export class Following {
     const { wish, seen, end } = redeal;
     if (end !== undefined) return undefined;
     if (isOverdue(record, redeal, Date.now())) {
-      return { type: "redeal-ended", reason: "it was not finished before it expired" };
+      return { type: "redeal-ended", reason: "the request expired before the redeal finished" };
     }
     const isKnown = wish.client === this.#client || seen.has(this.#client);
     return isKnown ? undefined : { type: "redeal-known" };
@@ -66,12 +66,12 @@ export class Following {
       if (decision.type === "refresh-known")
         this.#bus.log.warn(
           { event: "cannot-answer-a-refresh", ...facts },
-          "cannot answer a refresh",
+          "cannot acknowledge another client's refresh",
         );
       else
         this.#bus.log.warn(
           { event: "cannot-answer-a-re-deal", ...facts },
-          "cannot answer a re-deal",
+          "cannot acknowledge a redeal, or cancel an expired one",
         );
     }
   }

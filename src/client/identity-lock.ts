@@ -131,12 +131,12 @@ export class IdentityLock {
   async #read(): Promise<IdentityFile> {
     const file = await readIdentityFile(this.#path);
     if (!file.pinProtected) {
-      throw new HsmError("ERR_INVALID_ARGUMENT", `${this.#path} has no PIN`);
+      throw new HsmError("ERR_INVALID_ARGUMENT", `${this.#path} is not protected by a PIN`);
     }
     if (file.publicKey.text === this.#file.publicKey.text) return file;
     throw new HsmError(
       "ERR_INVALID_CONFIG",
-      `${this.#path} holds another identity than at the start: restart this process`,
+      `${this.#path} now contains a different identity than when this process started: restart the process`,
     );
   }
 }

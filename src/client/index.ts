@@ -49,15 +49,18 @@ export {
 export { encryptTo } from "./padding.js";
 export { verifySignature, type PublicKey } from "./verify.js";
 
+/** Options of `connect`. */
 export interface ConnectOptions {
-  /** Path of client.toml. */
+  /** The path of client.toml. */
   readonly configFile: string;
+  /** Receives the client's log events. Default: nothing is logged. */
   readonly log?: Logger;
 }
 
 /**
- * A client that connects in the background: calls wait for NATS within their own deadlines.
- * @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE`
+ * Reads the configuration and returns a client, which connects to NATS in the background. Each call
+ * waits for the connection within its own timeout.
+ * @throws HsmError `ERR_INVALID_CONFIG`; `ERR_UNTRUSTED_FILE`
  */
 export async function connect({
   configFile,
@@ -74,7 +77,7 @@ export async function connect({
   if (member?.identity.keyId !== identity.keyId) {
     throw new HsmError(
       "ERR_INVALID_CONFIG",
-      `${config.identityFile} is not the identity that ${config.cluster} names for client ${config.name}`,
+      `${config.identityFile} is not the identity that ${config.cluster} lists for client ${config.name}`,
     );
   }
   return new Client(config, cluster, identity, log);

@@ -60,7 +60,7 @@ export class KeyRecords {
         if (!this.#take(message)) {
           log.warn(
             { event: "key-event-of-an-unknown-type-skipped", seq: message.seq },
-            "key event of an unknown type skipped",
+            "skipped a key event of an unknown type",
           );
           return;
         }
@@ -91,7 +91,7 @@ export class KeyRecords {
       if (!isKnownScheme(event))
         this.#log.warn(
           { event: "key-of-an-unknown-scheme", key, algorithm, scheme },
-          "key of an unknown scheme",
+          "a key uses a signature scheme that this version does not support",
         );
     }
     if (event !== undefined && "party" in event && wordOf(event) === "accepted") {
@@ -309,7 +309,7 @@ export class KeyRecords {
           signal.reason instanceof DOMException && signal.reason.name === "TimeoutError";
         throw isTimeout
           ? new HsmError("ERR_DEADLINE", "the nodes did not answer in time", { cause })
-          : new HsmError("ERR_ABORTED", "the caller gave up", { cause });
+          : new HsmError("ERR_ABORTED", "the caller cancelled the call", { cause });
       }
     }
   }

@@ -20,9 +20,9 @@ import type { PublicKey } from "./verify.js";
 const longestLabel = 1024;
 
 /**
- * `message` for the holder of the key's private half; as long as the modulus.
- * @throws HsmError `ERR_INVALID_ARGUMENT` for a message that is too long, or without padding a number
- * that is not below the modulus
+ * Encrypts a message locally with an RSA public key. The ciphertext is as long as the modulus.
+ * @throws HsmError `ERR_INVALID_ARGUMENT` if the message is too long, or if it is unpadded and not
+ *   less than the modulus
  */
 export function encryptTo(key: PublicKey, padding: Padding, message: Uint8Array): Uint8Array {
   requirePadding(key, padding);
@@ -69,7 +69,7 @@ export function requirePadding({ modulusBits }: { modulusBits: number }, padding
   if (Math.ceil(modulusBits / 8) < 2 * hashLengths[hash] + 2) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `a key of ${modulusBits} bits has no room for ${hash}`,
+      `a ${modulusBits}-bit key is too short for OAEP with ${hash}`,
     );
   }
 }

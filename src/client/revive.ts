@@ -26,7 +26,7 @@ export async function reviveKey(
     .filter((one) => one.state === "active" && one.proposal.token === proposal.token)
     .find((one) => publicKey !== undefined && bus.keys.publicKey(one) === publicKey);
   if (twin !== undefined) {
-    const text = `key ${keyId} is not revived: the active key ${twin.keyId} has the same public key`;
+    const text = `key ${keyId} cannot be revived: the active key ${twin.keyId} has the same public key`;
     throw new HsmError("ERR_CONFLICT", text);
   }
   await decide(bus, client, record, { type: "revived", after }, options);
@@ -62,7 +62,7 @@ export async function awaitRevival(
   } catch (cause) {
     if (!(cause instanceof HsmError) || cause.code !== "ERR_DEADLINE") throw cause;
     const text =
-      `key ${keyId} is active again, but ${silent.join(", ")} did not confirm that the share stays. Start each of these` +
+      `key ${keyId} is active again, but ${silent.join(", ")} did not confirm that the erasure is cancelled. Start each of these` +
       ` nodes and repeat this command, or run on each: thsm node keep ${keyId}`;
     throw new HsmError("ERR_DEADLINE", text, { cause });
   }

@@ -103,7 +103,10 @@ export async function storeObject(
   validated(ObjectDescribed, description, code);
   if (known === undefined) {
     if (bus.keys.objects.of(token).length >= maxObjects) {
-      throw new HsmError("ERR_STREAM_FULL", `token ${token} holds ${maxObjects} objects already`);
+      throw new HsmError(
+        "ERR_STREAM_FULL",
+        `token ${token} already holds the maximum of ${maxObjects} objects`,
+      );
     }
     await publish(bus, token, client, body, options);
   }
@@ -112,7 +115,8 @@ export async function storeObject(
     await publish(bus, token, client, description, options);
   }
   const stored = bus.keys.objects.get(object);
-  if (stored === undefined) throw new HsmError("ERR_CONFLICT", "the object was removed meanwhile");
+  if (stored === undefined)
+    throw new HsmError("ERR_CONFLICT", "the object was removed in the meantime");
   return objectOf(stored);
 }
 

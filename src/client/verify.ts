@@ -5,14 +5,18 @@ import { publicKeyObject } from "../keys/public-key.js";
 import { encodeMessage, encodingsOf, pssSaltOf, verifyDigest } from "../scheme/index.js";
 import type { KeyInfo, SignInput } from "./api.js";
 
-/** An RSA key's numbers; of an elliptic key its kind and its point. */
+/**
+ * The public numbers of an RSA key, or the algorithm and point of an elliptic-curve key. A
+ * `KeyInfo` can be used.
+ */
 export type PublicKey = Pick<KeyInfo, "modulus" | "modulusBits" | "publicExponent"> &
   Partial<Pick<KeyInfo, "algorithm" | "point">>;
 
 /**
- * Whether `signature` is the key's over `input`. For PSS the salt may be of any length unless
- * `input.saltLength` says which.
- * @throws HsmError `ERR_UNSUPPORTED_MECHANISM`, `ERR_INVALID_ARGUMENT` for an input that such a key has no signature of
+ * Verifies a signature locally. For PSS, any salt length is accepted unless `input.saltLength` is
+ * set.
+ * @throws HsmError `ERR_UNSUPPORTED_MECHANISM` or `ERR_INVALID_ARGUMENT` if this type of key cannot
+ *   sign the input
  */
 export function verifySignature(
   key: PublicKey,
@@ -22,7 +26,7 @@ export function verifySignature(
   const { encoding, hash, saltLength, data } = input;
   const { algorithm = "rsa", point } = key;
   if (!encodingsOf[algorithm].includes(encoding)) {
-    const text = `a key of ${algorithm} has no signatures by ${encoding}`;
+    const text = `${algorithm} keys do not support the encoding ${encoding}`;
     throw new HsmError("ERR_UNSUPPORTED_MECHANISM", text);
   }
   if (algorithm === "p256") return verifyDigest(point ?? new Uint8Array(), data, signature);
@@ -39,7 +43,7 @@ function verifyMessage(point: Uint8Array, message: Uint8Array, signature: Uint8A
   try {
     return verify(null, message, publicKeyObject({ point }), signature);
   } catch (cause) {
-    throw new HsmError("ERR_INVALID_ARGUMENT", "expected a point of the curve", { cause });
+    throw new HsmError("ERR_INVALID_ARGUMENT", "expected a point on the curve", { cause });
   }
 }
 

@@ -14,7 +14,7 @@ export function timerMs(ms: number): number {
 }
 
 export function gaveUp(): HsmError {
-  return new HsmError("ERR_ABORTED", "the caller gave up");
+  return new HsmError("ERR_ABORTED", "the caller cancelled the call");
 }
 
 /**

@@ -165,9 +165,12 @@ export function readBackup(bytes: Uint8Array): Backup {
   const { custodians, custodianKeys, commitments } = backup;
   const guard = guardOf(backup);
   const counts = [custodianKeys, commitments, parts].map(({ length }) => length);
-  const fault = guard === undefined ? "it names no custodians" : guardFault(guard);
+  const fault = guard === undefined ? "the backup lists no custodians" : guardFault(guard);
   if (fault === undefined && counts.every((count) => count === custodians.length)) return backup;
-  throw new HsmError("ERR_INVALID_ARGUMENT", fault ?? "it has not one part for each custodian");
+  throw new HsmError(
+    "ERR_INVALID_ARGUMENT",
+    fault ?? "the backup does not have exactly one part for each custodian",
+  );
 }
 
 /** SHA-256 of the file: what is on record, and what sha256sum says of it. */
@@ -193,7 +196,7 @@ export async function openPart(custodian: CustodianKey, backup: Backup): Promise
   const index = backup.custodianKeys.indexOf(custodian.key);
   const sealed = backup.parts[index];
   if (sealed === undefined) {
-    const text = `custodian ${custodian.name} with this key has no part of it: ${backup.custodians.join(", ")} have`;
+    const text = `the backup has no part for this key of custodian ${custodian.name}; its custodians are ${backup.custodians.join(", ")}`;
     throw new HsmError("ERR_UNKNOWN_KEY", text);
   }
   const part = await custodian.openSealed(sealed, partInfo(backup, index));
@@ -206,7 +209,7 @@ export function requirePart(backup: Backup, index: number, part: Uint8Array): vo
   const isRight =
     part.length === partLength && commitmentTo(backup, index, part) === backup.commitments[index];
   if (isRight) return;
-  const text = `the part of custodian ${backup.custodians[index]} is not the one that the backup was made with`;
+  const text = `the part of custodian ${backup.custodians[index]} does not match the backup`;
   throw new HsmError("ERR_INVALID_KEY_SHARE", text);
 }
 
@@ -242,7 +245,7 @@ function requireOpens(backup: Backup, parts: readonly Uint8Array[], whole: Uint8
   );
   const isSame = timingSafeEqual(opened, whole);
   opened.fill(0);
-  if (!isSame) throw new HsmError("ERR_INTERNAL", "the new backup does not open");
+  if (!isSame) throw new HsmError("ERR_INTERNAL", "the new backup failed its decryption test");
 }
 
 function commitmentTo(head: BackupHead, index: number, part: Uint8Array): string {

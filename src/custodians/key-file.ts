@@ -72,7 +72,7 @@ export async function createCustodian(
     const content = { version: 1, type: "thsm-custodian-key", name, key, ...cost, ...sealed };
     const fingerprint = custodianFingerprint({ key });
     await keep(code);
-    const text = `# public; compare it with him: thsm custodian show\nversion = 1\nname = "${name}"\nkey = "${key}"\n`;
+    const text = `# Public. Compare its fingerprint with the custodian: thsm custodian show\nversion = 1\nname = "${name}"\nkey = "${key}"\n`;
     await writeFileDurably(publicFile, text, 0o644);
     // The last one: with it there is a custodian.
     await writeSecretFile(keyFile, `${JSON.stringify(content, undefined, 2)}\n`);
@@ -97,7 +97,11 @@ async function requireNothingAt(path: string): Promise<void> {
     () => true,
     () => false,
   );
-  if (isThere) throw new HsmError("ERR_CONFLICT", `${path} is there already: it may be needed`);
+  if (isThere)
+    throw new HsmError(
+      "ERR_CONFLICT",
+      `${path} already exists and was not overwritten, because backups may depend on it`,
+    );
 }
 
 /** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` where somebody else could have put his own key there */
@@ -120,17 +124,20 @@ export async function openCustodian(
   try {
     underCode = await deriveKey(code, file.salt, file);
   } catch (cause) {
-    throw asHsmError(cause, "ERR_INVALID_CONFIG", `${keyFile}: scrypt takes no such parameters`);
+    throw asHsmError(cause, "ERR_INVALID_CONFIG", `${keyFile}: invalid scrypt parameters`);
   }
   const seed = openSeed(file, underCode, boundTo(file));
   underCode.fill(0);
   if (seed === undefined) {
-    throw new HsmError("ERR_WRONG_PIN", `the code does not open the key of custodian ${file.name}`);
+    throw new HsmError("ERR_WRONG_PIN", `wrong code for the key of custodian ${file.name}`);
   }
   try {
     const custodian = await custodianOf(file.name, seed);
     if (custodian.key === file.key) return custodian;
-    throw new HsmError("ERR_INVALID_CONFIG", `${keyFile}: secret and public key do not match`);
+    throw new HsmError(
+      "ERR_INVALID_CONFIG",
+      `${keyFile}: the private key and the public key do not match`,
+    );
   } finally {
     seed.fill(0);
   }
@@ -144,7 +151,7 @@ async function readKeyFile(path: string): Promise<KeyFile> {
   try {
     return validated(KeyFile, parseJson(bytes), "ERR_INVALID_CONFIG");
   } catch (cause) {
-    throw new HsmError("ERR_INVALID_CONFIG", `${path} is no custodian's key file`, { cause });
+    throw new HsmError("ERR_INVALID_CONFIG", `${path} is not a custodian key file`, { cause });
   }
 }
 

@@ -71,7 +71,10 @@ export function readRequest(bytes: Uint8Array): RestoreRequest {
   const asked = restores.map((one) => askedIn(validated(AskedFile, one, "ERR_INVALID_ARGUMENT")));
   // They are said once, for all keys.
   if (new Set(asked.map(({ wish }) => termsOf(wish))).size > 1) {
-    throw new HsmError("ERR_INVALID_ARGUMENT", "the request asks for different things at once");
+    throw new HsmError(
+      "ERR_INVALID_ARGUMENT",
+      "the keys in the request differ in client, reason or nodes",
+    );
   }
   return { restores: asked, fingerprint: requestFingerprint(asked.map(({ hash }) => hash)) };
 }
@@ -93,7 +96,10 @@ function askedIn({ key, payload, signature, backup: text }: AskedFile): AskedRes
   const file = Buffer.from(text, "utf8");
   const backup = readBackup(file);
   if (wish?.type !== "redeal-wished" || wish.restores !== backupHash(file)) {
-    throw new HsmError("ERR_INVALID_ARGUMENT", "the request does not ask for this backup");
+    throw new HsmError(
+      "ERR_INVALID_ARGUMENT",
+      "the request does not match the backup that it contains",
+    );
   }
   return { hash: message.hash, wish, backup };
 }
@@ -141,7 +147,7 @@ export async function answerText(
   let fault: unknown;
   for (const { hash, wish, backup } of own.length === 0 ? restores : own) {
     if (now >= Date.parse(wish.expires)) {
-      const text = `by this machine's clock nobody waits for an answer since ${wish.expires}`;
+      const text = `the request expired at ${wish.expires}, according to this machine's clock`;
       throw new HsmError("ERR_EXPIRED", text);
     }
     try {

@@ -21,8 +21,8 @@ export class MemberConfig extends LoginSettings {
   readonly name!: string;
 
   @Setting(
-    "path of the identity key: signs bookmarks and what operators say",
-    "of auditors: identity.json",
+    "path of the identity key, which signs an auditor's bookmarks or an operator's messages",
+    "identity.json for auditors",
   )
   @IsOptional()
   @IsPath()

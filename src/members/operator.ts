@@ -8,6 +8,7 @@ import { StreamReader } from "../streams/read.js";
 import { formatSubject, streamNames, type Subject } from "../streams/subjects.js";
 import { openMember } from "./member.js";
 
+/** An operator's connection to the cluster. */
 export interface Operator {
   readonly name: string;
   readonly cluster: Cluster;
@@ -17,8 +18,8 @@ export interface Operator {
 }
 
 /**
- * Runs `action` as the operator whose operator.toml this is.
- * @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE`, `ERR_BROKER_UNREACHABLE`
+ * Connects as the operator whose operator.toml is `configFile`, runs `action`, and disconnects.
+ * @throws HsmError `ERR_INVALID_CONFIG`; `ERR_UNTRUSTED_FILE`; `ERR_BROKER_UNREACHABLE`
  */
 export async function withOperator<T>(
   configFile: string,
@@ -29,7 +30,7 @@ export async function withOperator<T>(
     if (role !== "operator" || identityFile === undefined) {
       throw new HsmError(
         "ERR_INVALID_CONFIG",
-        `${configFile}: expected an operator's file with identityFile, got ${role} ${name}'s`,
+        `${configFile}: expected an operator's configuration with identityFile, got that of ${role} ${name}`,
       );
     }
     const identity = (await readIdentityFile(identityFile)).openUnprotected();

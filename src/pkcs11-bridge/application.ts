@@ -50,7 +50,10 @@ export class Application {
   noteLimit(limit: string): void {
     if (this.#reached.has(limit)) return;
     this.#reached.add(limit);
-    this.log.warn({ event: "application-at-its-limit", limit }, "application at its limit");
+    this.log.warn(
+      { event: "application-at-its-limit", limit },
+      "an application reached a connection or call limit",
+    );
   }
 
   /** The application's session with a token, opened at its first use. */
@@ -71,7 +74,7 @@ export class Application {
       if (outcome.status === "rejected") {
         this.log.debug(
           { event: "session-not-closed", reason: describeError(outcome.reason) },
-          "session not closed",
+          "cannot close a signing session",
         );
       }
     }

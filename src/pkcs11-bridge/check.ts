@@ -39,13 +39,13 @@ export async function* checkDaemon(path: string): AsyncGenerator<CheckResult> {
   const configFile = resolve(dirname(path), clientFile);
   const opened = await examine("client", async () => {
     const client = await connect({ configFile, log: recorder(said) });
-    return [client, `${configFile}: ${client.name}, identity and cluster fit`];
+    return [client, `${configFile}: the identity of ${client.name} matches cluster.toml`];
   });
   yield opened.result;
   if (opened.value === undefined) return;
   const login = await examine("login", async () => {
     await (await IdentityLock.of(await readClientConfig(configFile))).requireLogins();
-    return [undefined, "PINs can be tried, and wrong ones counted"];
+    return [undefined, "logins are possible, and wrong PINs can be counted"];
   });
   yield login.result;
   const module = await examine("module", async () => {
@@ -67,7 +67,7 @@ async function* checkToken(
 ): AsyncGenerator<CheckResult> {
   const { result, value: keys } = await examine("cluster", async () => {
     const list = client.keys(token, { timeoutMs: clusterMs });
-    const text = `NATS answers, the keys of token ${token} can be read`;
+    const text = `NATS is reachable, and the keys of token ${token} can be read`;
     return [await list.catch((error: unknown) => Promise.reject(withReasons(error, said))), text];
   });
   yield result;
@@ -75,8 +75,8 @@ async function* checkToken(
   // A new cluster has no keys: worth saying, nothing wrong.
   const text =
     keys.length > 0
-      ? `token ${token} has ${keys.length}`
-      : `token ${token} has none yet: applications make them, or thsm key generate --token ${token}`;
+      ? `token ${token} has ${keys.length} ${keys.length === 1 ? "key" : "keys"}`
+      : `token ${token} has no keys yet: generate them in an application, or with thsm key generate --token ${token}`;
   yield { what: "keys", isGood: true, text };
 }
 
@@ -88,19 +88,19 @@ function wrong(text: string): HsmError {
 function checkModule(socket: string, tokens: readonly string[]): string {
   const config = tryAddon()?.moduleConfig();
   if (config === undefined || !existsSync(config.path)) return "";
-  if ("why" in config) throw wrong(`applications find no token: ${config.why}`);
+  if ("why" in config) throw wrong(`applications will find no token: ${config.why}`);
   if (config.socket !== socket) {
     throw wrong(
-      `${config.path} has socket = ${config.socket}, and the daemon listens on ${socket}`,
+      `${config.path} has socket = ${config.socket}, but the daemon listens on ${socket}`,
     );
   }
   const strange = config.tokens.filter((token) => !tokens.includes(token));
   if (strange.length > 0) {
     throw wrong(
-      `${config.path} has token = ${strange.join(", ")}, and this client has ${tokens.join(", ")}`,
+      `${config.path} has token = ${strange.join(", ")}, but this client's tokens are ${tokens.join(", ")}`,
     );
   }
-  return `${config.path} leads applications here, to ${config.tokens.join(", ")}`;
+  return `${config.path} points applications to this daemon, with tokens: ${config.tokens.join(", ")}`;
 }
 
 /** A daemon that trusts its socket's modes does without. */
@@ -118,7 +118,7 @@ async function checkSocket(path: string, mode: string): Promise<string> {
     if (!(error instanceof HsmError) || error.code !== "ERR_INVALID_CONFIG") throw error;
     throw new HsmError(
       error.code,
-      `no directory ${dirname(path)}: make it, or enable thsm-pkcs11d.socket, which does`,
+      `the directory ${dirname(path)} does not exist: create it, or enable thsm-pkcs11d.socket, which creates it`,
     );
   });
   return `${path} is free, mode ${mode}`;

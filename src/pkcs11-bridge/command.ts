@@ -18,15 +18,18 @@ interface Options {
 }
 
 const help = (): string => `
-The configuration, with what is needed and the defaults of the rest:
+Configuration file (the first three settings are required; the others show their defaults):
   version = 1
-  client = "client.toml"              the client's configuration, relative to this file
-  socket = "/run/thsm/pkcs11d.sock"   as in the modules' /etc/thsm/pkcs11.conf
+  client = "client.toml"              path of the client's configuration, relative to this file
+  socket = "/run/thsm/pkcs11d.sock"   must match socket in the module's /etc/thsm/pkcs11.conf
 ${optionalSettings(DaemonConfig)}
-Started by systemd through a socket unit, it serves that socket; path and mode are then the unit's.
-Logs JSON lines to stderr. SIGTERM and SIGINT end it when the calls under way are done.
-Exit status: 0 stopped, or nothing wrong was found; 1 wrong usage; 2 an error, told on stderr with
-its code, or --check found something wrong.
+With systemd socket activation, the daemon uses the socket unit's socket, with its path and mode.
+The daemon logs JSON lines to stderr. On SIGTERM or SIGINT, it finishes the calls in progress and exits.
+
+Exit status:
+  0  the daemon stopped normally, or --check found no problem
+  1  usage error
+  2  an error occurred (printed to stderr with its code), or --check found a problem
 
 Example:
   thsm-pkcs11d --check && systemctl enable --now thsm-pkcs11d.socket
@@ -74,10 +77,13 @@ async function check({ config, json }: Options): Promise<void> {
 
 limitHeapGrowth();
 const program = new Command("thsm-pkcs11d")
-  .description("serves PKCS#11 modules on this host")
-  .option("--config <file>", "configuration, TOML", "/etc/thsm/pkcs11d.toml")
-  .option("--check", "look at configuration, files, socket, logins, NATS, tokens and keys, and end")
-  .option("--json", "what --check finds, as JSON")
+  .description("the daemon that connects the PKCS#11 module on this host to the cluster")
+  .option("--config <file>", "path of the configuration file", "/etc/thsm/pkcs11d.toml")
+  .option(
+    "--check",
+    "check the configuration, files, socket, logins, NATS, tokens and keys, then exit",
+  )
+  .option("--json", "print the results of --check as JSON")
   .addHelpText("after", help)
   .action(async (options: Options) => {
     try {

@@ -22,7 +22,7 @@ import {
 
 /** thsm-pkcs11d.toml. */
 export class DaemonConfig {
-  @Setting("the format of this file: 1")
+  @Setting("format version of this file; must be 1")
   @Equals(1)
   readonly version: number = 0;
 
@@ -31,58 +31,60 @@ export class DaemonConfig {
   @MinLength(1)
   readonly client: string = "";
 
-  @Setting("absolute path of the socket, as in pkcs11.conf")
+  @Setting("absolute path of the socket; must match socket in pkcs11.conf")
   @Matches(/^\//, { message: "socket must be an absolute path" })
   @MaxLength(107)
   readonly socket: string = "";
 
-  @Setting('permissions of the socket; "0660" lets its group in')
+  @Setting('permissions of the socket; "0660" also lets its group connect')
   @Matches(/^0?[0-7]{3}$/, { message: 'socketMode must be octal digits in quotes, as in "0660"' })
   readonly socketMode: string = "0600";
 
-  @Setting('users who may connect beside the socket\'s; "modes": whoever its permissions let in')
+  @Setting(
+    "users who may connect besides root, the daemon's user and the socket's group; \"modes\" relies on the socket's permissions alone",
+  )
   @ValidateIf(({ peers }: DaemonConfig) => peers !== "modes")
   @IsArray()
   @Matches(/^[A-Za-z0-9_][A-Za-z0-9_.-]{0,31}$/, { each: true })
   readonly peers: "modes" | readonly string[] = [];
 
-  @Setting("from which level on lines are logged")
+  @Setting("lowest level that is logged")
   @IsIn(logLevels)
   readonly logLevel: LogLevel = "info";
 
-  @Setting("connections of all programs; each thread that signs takes one")
+  @Setting("maximum number of connections in total; each signing thread uses one")
   @IsInt()
   @Min(1)
   @Max(4096)
   readonly maxConnections: number = 512;
 
-  @Setting("connections of one program; more threads wait for each other")
+  @Setting("maximum number of connections per application; further threads wait")
   @IsInt()
   @Min(1)
   @Max(4096)
   readonly maxConnectionsPerApplication: number = 128;
 
-  @Setting("connections of all programs of one user of this host")
+  @Setting("maximum number of connections per local user")
   @IsInt()
   @Min(1)
   @Max(4096)
   readonly maxConnectionsPerUser: number = 256;
 
-  @Setting("calls of one program at a time; more wait")
+  @Setting("maximum number of concurrent calls per application; further calls wait")
   @IsInt()
   @Min(1)
   @Max(4096)
   readonly maxCallsPerApplication: number = 64;
 
-  @Setting("calls of all programs of one user at a time; more wait")
+  @Setting("maximum number of concurrent calls per local user; further calls wait")
   @IsInt()
   @Min(1)
   @Max(4096)
   readonly maxCallsPerUser: number = 128;
 
   @Setting(
-    "days for which the token's other clients keep a key that a program of this one has destroyed",
-    "14 when there are others, else 0",
+    "days for which the token's other clients can still use a key after an application on this client destroys it (the default is 0 if no other client may use the key)",
+    "14",
   )
   @ValidateIf((_, value) => value !== undefined)
   @IsNumber()
@@ -91,8 +93,8 @@ export class DaemonConfig {
   readonly keepDestroyedDays?: number;
 
   @Setting(
-    "days after which the nodes make new shares of a key, while a program is logged in",
-    "only by thsm key refresh",
+    "refresh a key's shares automatically after this many days; needs a logged-in application",
+    "no automatic refresh",
   )
   @ValidateIf((_, value) => value !== undefined)
   @IsNumber()
@@ -100,7 +102,9 @@ export class DaemonConfig {
   @Max(3650)
   readonly refreshDays?: number;
 
-  @Setting("keys that programs make sign SHA-1 digests too; only for tests of an HSM")
+  @Setting(
+    "allow keys that applications generate to sign SHA-1 digests; intended only for HSM test tools",
+  )
   @IsBoolean()
   readonly allowSha1: boolean = false;
 
@@ -109,8 +113,8 @@ export class DaemonConfig {
 }
 
 const missing =
-  "there is none: copy the folder that thsm cluster create or thsm init made for this client there, " +
-  "or write one; thsm-pkcs11d --help shows all of it";
+  "the file does not exist. Copy the directory that thsm cluster create or thsm init generated for this client to that location, " +
+  "or write the file yourself; thsm-pkcs11d --help lists the settings";
 
 /** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE`, with file and fields named. */
 export async function readDaemonConfig(path: string): Promise<DaemonConfig> {

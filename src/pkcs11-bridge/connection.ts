@@ -117,12 +117,16 @@ export class Connection {
     }
     // An answer that was not read counts too: a peer could fill our memory with them.
     if (this.#isBusy || this.#socket.writableLength > 0) {
-      throw new HsmError("ERR_INVALID_MESSAGE", "request during a call");
+      throw new HsmError(
+        "ERR_INVALID_MESSAGE",
+        "a request arrived before the previous call finished",
+      );
     }
     if (this.#application === undefined) return;
     const request = parseRequest(payload);
     const name = opName(request.op);
-    if (name === undefined) throw new HsmError("ERR_INVALID_MESSAGE", `no op ${request.op}`);
+    if (name === undefined)
+      throw new HsmError("ERR_INVALID_MESSAGE", `unknown operation ${request.op}`);
     const run = this.#services.calls[name](request.body);
     void this.#answer(request, name, run, this.#application).finally(() => payload.fill(0));
   }
@@ -134,7 +138,7 @@ export class Connection {
     if (hello.version !== protocolVersion) {
       this.#services.log.warn(
         { event: "module-of-another-protocol-version", version: hello.version },
-        "module of another protocol version",
+        "refused a PKCS#11 module that uses a different protocol version",
       );
       this.#refuse("version");
     } else if (this.#stranger !== undefined) {
@@ -193,7 +197,8 @@ export class Connection {
       if (user.turns.isFull) application.noteLimit("maxCallsPerUser");
       return await user.turns.during(leftMs(), async () => {
         // Nobody waits for the answer any more: the turn is for those who do.
-        if (this.#socket.destroyed) throw new HsmError("ERR_ABORTED", "the application hung up");
+        if (this.#socket.destroyed)
+          throw new HsmError("ERR_ABORTED", "the application disconnected");
         return await run(this.#context(application, leftMs()));
       });
     });

@@ -45,7 +45,10 @@ export async function runDaemon(options: DaemonOptions): Promise<void> {
         daemonMetrics(server.figures(), await client?.figures());
       // Programs sign without them, too.
       endpoint = await serveMetrics(options.metrics, tell, log).catch((error: unknown) => {
-        log.error({ event: "no-metrics", error: describeError(error) }, "no metrics");
+        log.error(
+          { event: "no-metrics", error: describeError(error) },
+          "cannot serve metrics; continuing without them",
+        );
         return undefined;
       });
     }

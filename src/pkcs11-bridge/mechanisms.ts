@@ -44,7 +44,7 @@ const wireCurves: readonly (KeyAlgorithm | undefined)[] = [undefined, "p256", "e
 export function readCurve(reader: Reader): KeyAlgorithm {
   const curve = wireCurves[reader.u8()];
   if (curve !== undefined) return curve;
-  throw new CkrError(ckr.CURVE_NOT_SUPPORTED, "no such curve");
+  throw new CkrError(ckr.CURVE_NOT_SUPPORTED, "unsupported curve");
 }
 
 /** Mechanism, hash, salt and data, as SIGN and VERIFY carry them. */
@@ -128,5 +128,5 @@ export function toSignInput(keyId: string, modulusBytes: number, input: Mechanis
 
 function strange(mechanism: number): string {
   const all = Object.keys(ckm).map((name) => `CKM_${name}`);
-  return `mechanism 0x${mechanism.toString(16)} is none of this token's: ${all.join(", ")}`;
+  return `mechanism 0x${mechanism.toString(16)} is not supported; this token supports ${all.join(", ")}`;
 }

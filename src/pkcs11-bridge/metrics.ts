@@ -34,19 +34,19 @@ function metricsOfDaemon({ connections, programs, calls, malformed }: DaemonFigu
     {
       name: "thsm_daemon_connections",
       type: "gauge",
-      help: "Connections of PKCS#11 programs.",
+      help: "Open connections from PKCS#11 applications.",
       samples: connections,
     },
     {
       name: "thsm_daemon_programs",
       type: "gauge",
-      help: "PKCS#11 programs that are connected.",
+      help: "Connected PKCS#11 applications.",
       samples: programs,
     },
     {
       name: "thsm_daemon_calls",
       type: "counter",
-      help: "Calls of programs that were answered, by what PKCS#11 calls the outcome.",
+      help: "Completed calls from applications, by operation and PKCS#11 return value.",
       samples: [...calls].map(([outcome, value]) => {
         const [call = "", code = ""] = outcome.split(" ");
         return { labels: { call, result: ckrNames.get(code) ?? code }, value };
@@ -55,7 +55,7 @@ function metricsOfDaemon({ connections, programs, calls, malformed }: DaemonFigu
     {
       name: "thsm_daemon_malformed_messages",
       type: "counter",
-      help: "Messages on the socket of the daemon that no module sends.",
+      help: "Malformed messages received on the socket of the daemon.",
       samples: malformed,
     },
   ];
@@ -66,13 +66,13 @@ function metricsOfClient({ client, isConnected, certificateEnds }: ClientFigures
     {
       name: "thsm_client_connected",
       type: "gauge",
-      help: "1 when a NATS server answers the client.",
+      help: "1 if the client is connected to a NATS server.",
       samples: [{ labels: { client }, value: Number(isConnected) }],
     },
     {
       name: "thsm_certificate_end_timestamp_seconds",
       type: "gauge",
-      help: "When a certificate for the connection to NATS ends, in seconds since 1970.",
+      help: "Expiry time of a certificate for the connection to NATS, in seconds since 1970.",
       samples: Object.entries(certificateEnds).map(([certificate, ms]) => ({
         labels: { certificate },
         value: ms / 1000,
@@ -87,43 +87,43 @@ function metricsOfSigning(figures: SigningFigures): Metric[] {
     {
       name: "thsm_client_spare_nodes",
       type: "gauge",
-      help: "How many more nodes may fail until some key cannot sign; below 0, so many are missing.",
+      help: "Number of additional nodes that can fail with every key still able to sign; a negative value is the number of missing nodes.",
       samples: figures.spareNodes,
     },
     {
       name: "thsm_client_call_duration_seconds",
       type: "histogram",
-      help: "How long calls took that ended in a signature or plaintext.",
+      help: "Duration of successful sign and decrypt calls.",
       samples: [{ labels: {}, value: figures.calls }],
     },
     {
       name: "thsm_client_stage_duration_seconds",
       type: "histogram",
-      help: "Parts of a call: until the shares of the nodes fit, and until its result is on record.",
+      help: "Duration of the stages of a call: collecting valid shares (nodes) and recording the result (record).",
       samples: labelled("stage", Object.entries(stages)),
     },
     {
       name: "thsm_client_failures",
       type: "counter",
-      help: "Calls to sign or decrypt that ended in an error, by its code.",
+      help: "Failed sign and decrypt calls, by error code.",
       samples: labelled("code", figures.failures),
     },
     {
       name: "thsm_client_open_calls",
       type: "gauge",
-      help: "Calls to sign or decrypt that are under way.",
+      help: "Sign and decrypt calls in progress.",
       samples: figures.underWay,
     },
     {
       name: "thsm_client_node_up",
       type: "gauge",
-      help: "1 when heartbeats of a node are heard.",
+      help: "1 if the client receives heartbeats from the node.",
       samples: nodes.map(({ node, isAlive }) => ({ labels: { node }, value: Number(isAlive) })),
     },
     {
       name: "thsm_client_node_answers",
       type: "counter",
-      help: "What a node answered, and how often it was waited for in vain while others answered.",
+      help: "Answers from the node, by kind; silence counts the requests that timed out while other nodes answered.",
       samples: nodes.flatMap(({ node, answers }) =>
         labelled("answer", answers).map(({ labels, value }) => ({
           labels: { node, ...labels },
@@ -134,19 +134,19 @@ function metricsOfSigning(figures: SigningFigures): Metric[] {
     {
       name: "thsm_client_node_culprit",
       type: "gauge",
-      help: "1 when signed messages prove a node guilty.",
+      help: "1 if signed messages prove that the node misbehaved.",
       samples: nodes.map(({ node, isCulprit }) => ({ labels: { node }, value: Number(isCulprit) })),
     },
     {
       name: "thsm_client_node_avoided",
       type: "gauge",
-      help: "1 when the client asks a node only if there is no quorum without it.",
+      help: "1 if the client uses the node only when there is no quorum without it.",
       samples: nodes.map(({ node, isAvoided }) => ({ labels: { node }, value: Number(isAvoided) })),
     },
     {
       name: "thsm_client_node_clock_offset_seconds",
       type: "gauge",
-      help: "The clock of a node less that of the client, by its newest heartbeat.",
+      help: "Clock of the node minus clock of the client, according to the latest heartbeat.",
       samples: nodes.map(({ node, clockMs }) => ({
         labels: { node },
         value: clockMs === undefined ? undefined : clockMs / 1000,
@@ -155,19 +155,19 @@ function metricsOfSigning(figures: SigningFigures): Metric[] {
     {
       name: "thsm_client_keys",
       type: "gauge",
-      help: "Active keys of all tokens, by the epoch of their dealing.",
+      help: "Active keys of all tokens, by epoch.",
       samples: labelled("epoch", figures.epochs),
     },
     {
       name: "thsm_client_refused_messages",
       type: "counter",
-      help: "Messages to the client that were no answers of nodes, by error code.",
+      help: "Messages that the client rejected because they were not valid answers from nodes, by error code.",
       samples: labelled("code", figures.refused),
     },
     {
       name: "thsm_client_unstored_messages",
       type: "gauge",
-      help: "What the client has said and NATS does not have yet.",
+      help: "Messages in the outbox of the client that NATS has not stored yet.",
       samples: figures.unstored,
     },
   ];

@@ -42,11 +42,14 @@ export function peerCheck(
   return (socket) => {
     const peer = peerOf(descriptorOf(socket));
     if (peer === undefined) {
-      return { uid: unknownUid, refusal: "the kernel does not say who it is" };
+      return { uid: unknownUid, refusal: "the kernel did not identify the connecting process" };
     }
     const { uid, pid } = peer;
     if (users.has(uid) || (group !== undefined && peer.groups.includes(group))) return { uid };
-    return { uid, refusal: `uid ${uid} (process ${pid}) is not among the peers of pkcs11d.toml` };
+    return {
+      uid,
+      refusal: `uid ${uid} (process ${pid}) is not listed under peers in pkcs11d.toml`,
+    };
   };
 }
 
@@ -93,7 +96,7 @@ function askKernel(): (fd: number) => Peer | undefined {
   } catch (cause) {
     throw new HsmError(
       "ERR_INVALID_CONFIG",
-      `cannot ask who connects: ${reasonOf(cause)}; build it (npm run build), or let the socket's modes decide: peers = "modes" in pkcs11d.toml`,
+      `cannot load the native addon that identifies connecting processes: ${reasonOf(cause)}. Build it with npm run build, or set peers = "modes" in pkcs11d.toml to rely on the socket's permissions`,
       { cause },
     );
   }

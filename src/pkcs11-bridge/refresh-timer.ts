@@ -55,7 +55,7 @@ export class RefreshTimer {
     } catch (error) {
       this.#options.log.warn(
         { event: "cannot-refresh-key-shares-now", reason: describeError(error) },
-        "cannot refresh key shares now",
+        "cannot run the automatic refresh of key shares; retrying later",
       );
     } finally {
       this.#isBusy = false;

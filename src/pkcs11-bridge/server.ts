@@ -149,8 +149,8 @@ export class Pkcs11Server {
     if (bound !== socketPath) {
       throw new HsmError(
         "ERR_INVALID_CONFIG",
-        `the service manager listens on ${bound ?? "no Unix socket"}, the configuration says ` +
-          `${socketPath}: make ListenStream= of the socket unit and "socket" the same`,
+        `the service manager listens on ${bound ?? "no Unix socket"}, but the configuration specifies ` +
+          `${socketPath}: set ListenStream= in the socket unit and "socket" to the same path`,
       );
     }
     // It asks for the socket's group: only now is this the socket.

@@ -15,7 +15,7 @@ export function inheritedSocket(environment: NodeJS.ProcessEnv = process.env): n
   if (count !== "1") {
     throw new HsmError(
       "ERR_INVALID_CONFIG",
-      `expected one socket of the service manager, got ${count}: the socket unit has one ListenStream=`,
+      `expected one socket from the service manager, got ${count}: the socket unit must have exactly one ListenStream=`,
     );
   }
   return firstDescriptor;

@@ -53,7 +53,7 @@ export async function endSessionKeys(
         // It ends by itself.
         application.log.warn(
           { event: "session-key-stays", key: keyId, reason: describeError(error) },
-          "session key stays",
+          "cannot destroy a session key; it will be destroyed when its lease expires",
         );
       }
     });
@@ -85,7 +85,7 @@ export async function extendSessionKeys(
       await client.extendKey(keyId, bond).catch((error: unknown) => {
         application.log.warn(
           { event: "lease-not-extended", key: keyId, reason: describeError(error) },
-          "lease not extended",
+          "cannot extend the lease of a session key",
         );
       });
     }

@@ -40,7 +40,7 @@ export class Turns {
     await new Promise<void>((resolve, reject) => {
       const timer = setTimeout(() => {
         this.#waiting.delete(go);
-        const text = `${this.#limit} other calls were under way for ${timeoutMs} ms`;
+        const text = `timed out after ${timeoutMs} ms behind ${this.#limit} other calls in progress`;
         reject(new CkrError(ckr.DEVICE_MEMORY, `${text}: see ${this.#limitName}`));
       }, timeoutMs);
       const go = (): void => {

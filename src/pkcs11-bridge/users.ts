@@ -30,7 +30,10 @@ export class User {
   noteLimit(limit: string, program: string, log: Logger): void {
     if (this.#reached.has(limit)) return;
     this.#reached.add(limit);
-    log.warn({ event: "user-at-the-limit", limit, uid: this.uid, program }, "user at the limit");
+    log.warn(
+      { event: "user-at-the-limit", limit, uid: this.uid, program },
+      "a user's new application was refused at a connection limit",
+    );
   }
 }
 

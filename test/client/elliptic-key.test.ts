@@ -89,14 +89,20 @@ describe("client/import/elliptic-key", () => {
     const [algorithm, secret] = published.p256;
     const der = pairs.p256.export({ type: "sec1", format: "der" });
     const wrong: [Uint8Array | string, string][] = [
-      [bind(algorithm, ""), "it has no PrivateKey"],
-      [bind(algorithm, Buffer.alloc(32).toString("base64")), "do not go together"],
-      [bind(algorithm, Buffer.alloc(32, 255).toString("base64")), "do not go together"],
-      [bind(algorithm, Buffer.alloc(33, 1).toString("base64")), "do not go together"],
-      [bind(published.ed25519[0], Buffer.alloc(31, 1).toString("base64")), "do not go together"],
-      [`${bind(algorithm, secret)}Label: pkcs11:object=ksk\n`, "lies in a PKCS#11 token"],
+      [bind(algorithm, ""), "the field PrivateKey is missing"],
+      [bind(algorithm, Buffer.alloc(32).toString("base64")), "parameters are inconsistent"],
+      [bind(algorithm, Buffer.alloc(32, 255).toString("base64")), "parameters are inconsistent"],
+      [bind(algorithm, Buffer.alloc(33, 1).toString("base64")), "parameters are inconsistent"],
+      [
+        bind(published.ed25519[0], Buffer.alloc(31, 1).toString("base64")),
+        "parameters are inconsistent",
+      ],
+      [
+        `${bind(algorithm, secret)}Label: pkcs11:object=ksk\n`,
+        "a reference to a key in a PKCS#11 token",
+      ],
       // The secret is another one than the public half is of.
-      [der.map((byte, i) => (i === 20 ? byte ^ 1 : byte)), "do not go together"],
+      [der.map((byte, i) => (i === 20 ? byte ^ 1 : byte)), "parameters are inconsistent"],
     ];
     for (const [bytes, text] of wrong) {
       expect(() => read(bytes))

@@ -61,6 +61,6 @@ describe("shares that holders give for one key", function () {
   it("leave nothing of it where others are waited for", async () => {
     expect(listener.isAlive).to.equal(true);
     const error = await failure(() => listener.deal(key, 3, 2, signal), "ERR_INTERNAL");
-    expect(error.message).to.match(/nothing was given/);
+    expect(error.message).to.match(/received no shares or backup parts/);
   });
 });

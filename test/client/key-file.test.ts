@@ -104,33 +104,45 @@ describe("client/import/key-file", () => {
   const publicPem = createPrivateKey(pem).export({ type: "pkcs1", format: "pem" }).toString();
   const wrong: [name: string, bytes: Uint8Array | string, text: string][] = [
     ["an empty file", "", "the file is empty"],
-    ["something else", "-- no key --", "expected BIND's K*.private, or PEM"],
-    ["random bytes", Buffer.from("3082010a", "hex"), "neither a private key nor text"],
-    ["the public half", "example.com. IN DNSKEY 257 3 8 AwEAAa==", "name the .private file"],
+    ["something else", "-- no key --", "expected a BIND K*.private file or PEM"],
+    ["random bytes", Buffer.from("3082010a", "hex"), "neither a DER private key nor a text file"],
     [
-      "a certificate",
-      publicPem.replaceAll("RSA PRIVATE KEY", "CERTIFICATE"),
-      "only what is public",
+      "the public half",
+      "example.com. IN DNSKEY 257 3 8 AwEAAa==",
+      "specify the matching .private file",
     ],
+    ["a certificate", publicPem.replaceAll("RSA PRIVATE KEY", "CERTIFICATE"), "only public data"],
     ["two keys", `${pem}${pem}`, "2 private keys"],
-    ["a key on another curve", textOf(other, "pkcs8"), "the key is of type ec secp384r1"],
+    [
+      "a key on another curve",
+      textOf(other, "pkcs8"),
+      "keys of type ec secp384r1 are not supported",
+    ],
     [
       "a key of BIND's on another curve",
       bind.replace("8 (RSASHA256)", "14 (ECDSAP384SHA384)"),
-      "of algorithm ECDSAP384SHA384, and the token takes RSA, P-256 and Ed25519 keys",
+      "of algorithm ECDSAP384SHA384 are not supported: the token supports RSA, P-256 and Ed25519",
     ],
-    ["a label in a token", `${bind}Label: pkcs11:object=ksk\n`, "lies in a PKCS#11 token"],
+    [
+      "a label in a token",
+      `${bind}Label: pkcs11:object=ksk\n`,
+      "a reference to a key in a PKCS#11 token",
+    ],
     [
       "OpenSSH's format",
       pem.replaceAll("PRIVATE KEY", "OPENSSH PRIVATE KEY"),
       "ssh-keygen -p -m PEM",
     ],
-    ["a missing number", bind.replace(/Prime2.*\n/, ""), "it has no Prime2"],
-    ["a number that is none", bind.replace("Prime1: ", "Prime1: ?"), "its Prime1 is no base64"],
-    ["a number of another key", bind.replace(base64(p), base64(q)), "do not go together"],
-    ["a field twice", `${bind}Prime1: AQ==\n`, "names Prime1 twice"],
+    ["a missing number", bind.replace(/Prime2.*\n/, ""), "the field Prime2 is missing"],
+    [
+      "a number that is none",
+      bind.replace("Prime1: ", "Prime1: ?"),
+      "the field Prime1 is not valid base64",
+    ],
+    ["a number of another key", bind.replace(base64(p), base64(q)), "parameters are inconsistent"],
+    ["a field twice", `${bind}Prime1: AQ==\n`, "the field Prime1 appears twice"],
     ["a later format", bind.replace("v1.3", "v2.0"), "its format is v2.0"],
-    ["damaged PEM", pem.replace("MII", "MIJ"), "no whole private key"],
+    ["damaged PEM", pem.replace("MII", "MIJ"), "not a valid private key"],
   ];
   for (const [name, bytes, text] of wrong) {
     it(`says what is wrong with ${name}, and nothing of the key`, () => {

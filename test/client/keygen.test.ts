@@ -313,7 +313,7 @@ describe("generating and destroying a key", () => {
       run({ dealer: { ...noBackup, deal, seal } }, keyId),
       "ERR_KEY_ABANDONED",
     );
-    expect(error.message).to.include("the dealing process ended early");
+    expect(error.message).to.include("the dealer process exited unexpectedly");
     expect(bus.keys.record(keyId)?.state).to.equal("abandoned");
   }).timeout(120_000);
 
@@ -351,7 +351,7 @@ describe("generating and destroying a key", () => {
         configFile: await cluster.clientConfig("bob", "threshold = 2"),
       });
       const error = await failure(strict.generateKey(good), "ERR_INVALID_CONFIG");
-      expect(error.message).to.include("client.toml says 2 and 4");
+      expect(error.message).to.include("client.toml gives threshold 2 and minimumAccepted 4");
       await strict.close();
     });
 

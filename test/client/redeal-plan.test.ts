@@ -56,6 +56,6 @@ describe("a wish to deal a key anew", () => {
       () => planOf(cluster, record, wish, { lost: ["n2"] }),
       "ERR_INVALID_ARGUMENT",
     );
-    expect(refusal.message).to.match(/n2 is lost, and cannot have a share again/);
+    expect(refusal.message).to.match(/n2 is lost and cannot receive a new share/);
   });
 });

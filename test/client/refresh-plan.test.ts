@@ -46,7 +46,9 @@ describe("a plan to refresh a key", () => {
     );
     expect(obstacleTo(recordAfter())).to.equal(undefined);
     expect(obstacleTo(recordAfter(wish, ...seen.slice(0, 1)))).to.equal(undefined);
-    expect(obstacleTo(recordAfter(wish, ...seen.slice(0, 2)))).to.equal("it is being dealt anew");
+    expect(obstacleTo(recordAfter(wish, ...seen.slice(0, 2)))).to.equal(
+      "a redeal of the key is in progress",
+    );
   });
 
   it("names who has committed to nothing, or all of whom one makes nothing of what others say", async () => {
@@ -70,7 +72,9 @@ describe("a plan to refresh a key", () => {
       [1, spiteful],
     ]);
     expect(together.dealers).to.deep.equal([3, 1]);
-    expect(together.message).to.equal("one of n3, n1 dealt wrongly: party 1 would have no share");
+    expect(together.message).to.equal(
+      "one of n3, n1 published invalid commitments: party 1 would have no share",
+    );
     const nothing = await refused([
       [2, new Uint8Array(modulusLength)],
       [3, honest],

@@ -82,7 +82,11 @@ describe("thsm-pkcs11d --check", function () {
 
   it("says where a configuration comes from when there is none", async () => {
     rmSync(config);
-    await expectBad(0, "configuration", /pkcs11d\.toml: there is none: .*thsm cluster create/);
+    await expectBad(
+      0,
+      "configuration",
+      /pkcs11d\.toml: the file does not exist\. .*thsm cluster create/,
+    );
   });
 
   it("finds that wrong PINs could not be counted, and so nobody could log in", async () => {
@@ -97,12 +101,12 @@ describe("thsm-pkcs11d --check", function () {
   it("finds an identity without a PIN: nobody could log in", async () => {
     await cluster.clientConfig("bob");
     writeDaemonConfig("bob.toml");
-    await expectBad(5, "login", /bob\.json has no PIN/);
+    await expectBad(5, "login", /bob\.json is not protected by a PIN/);
   });
 
   it("finds a directory for the socket that is missing, and one that is everybody's", async () => {
     writeDaemonConfig("alice.toml", "gone");
-    await expectBad(5, "socket", /make it, or enable thsm-pkcs11d\.socket/);
+    await expectBad(5, "socket", /create it, or enable thsm-pkcs11d\.socket/);
     writeDaemonConfig("alice.toml");
     chmodSync(join(cluster.dir, "run"), 0o777);
     await expectBad(5, "socket", /can be written by everybody/);
@@ -120,7 +124,7 @@ describe("thsm-pkcs11d --check", function () {
       run(process.execPath, [program, "--config", config, ...more]);
     const checked = await start("--check");
     expect(checked.code, checked.text).to.equal(2);
-    expect(checked.text).to.match(/^BAD +socket +cannot ask who connects/m);
+    expect(checked.text).to.match(/^BAD +socket +cannot load the native addon that identifies/m);
     const started = await start();
     expect(started.code, started.text).to.equal(2);
     expect(started.text).to.contain("npm run build").and.to.contain('peers = "modes"');
@@ -137,9 +141,9 @@ describe("thsm-pkcs11d --check", function () {
       writeFileSync(file, `socket = "${socket}\ntoken = zones\n`);
       await expectBad(6, "module", /no token: \S+pkcs11\.conf line 1: the quotes .* do not match/);
       writeFileSync(file, "socket = /other\ntoken = zones\n");
-      await expectBad(6, "module", /socket = \/other, and the daemon listens on/);
+      await expectBad(6, "module", /socket = \/other, but the daemon listens on/);
       writeFileSync(file, `socket = ${socket}\ntoken = zones\ntoken = zone\n`);
-      await expectBad(6, "module", /token = zone, and this client has zones/);
+      await expectBad(6, "module", /token = zone, but this client's tokens are zones/);
       writeFileSync(file, `\ufeffSocket = '${socket}' # ours\r\nToken = "zones"\r\n`);
       expect((await check()).findings[4]).to.include({ what: "module", isGood: true });
     } finally {

@@ -63,7 +63,7 @@ describe("elliptic keys with the module", function () {
       const refused = await other.pkcs11Tool(...making);
       expect(refused.stderr)
         .to.contain("CKR_MECHANISM_INVALID")
-        .and.contain("this token has CKM_RSA");
+        .and.contain("this token supports CKM_RSA");
     } finally {
       await other.close();
     }

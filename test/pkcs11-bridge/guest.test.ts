@@ -101,9 +101,9 @@ describe("the PKCS#11 module in somebody else's process", function () {
     const { stderr } = await expectScenario("mechanisms");
     expect(stderr.trim().split("\n")).to.have.length(3);
     expect(stderr)
-      .to.match(/CKM_EC_KEY_PAIR_GEN, and this token has CKM_RSA_PKCS_KEY_PAIR_GEN: choose/)
-      .and.match(/CKM_ECDSA, and this token has CKM_RSA_PKCS, .*CKM_SHA512_RSA_PKCS_PSS\n/)
-      .and.match(/CKM_SHA1_RSA_PKCS, and the key's policy has CKM_RSA_PKCS\n/);
+      .to.match(/CKM_EC_KEY_PAIR_GEN, but this token supports CKM_RSA_PKCS_KEY_PAIR_GEN: configure/)
+      .and.match(/CKM_ECDSA, but this token supports CKM_RSA_PKCS, .*CKM_SHA512_RSA_PKCS_PSS\n/)
+      .and.match(/CKM_SHA1_RSA_PKCS, but the key's policy allows CKM_RSA_PKCS\n/);
     const notes = daemon.requests.filter(({ op }) => op === "note");
     expect(notes.map(({ body }) => body.at(-1))).to.deep.equal([2, 5, 6]);
   });

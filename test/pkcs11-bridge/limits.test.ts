@@ -102,7 +102,7 @@ describe("the daemon's limits for one application and one user", function () {
     expect(await knock(greedy)).to.equal(2);
     expect(await knock(greedy)).to.equal(2);
     expect(await knock(randomBytes(16))).to.equal(0);
-    const lines = logged.filter((line) => line.includes("application at its limit"));
+    const lines = logged.filter((line) => line.includes('"event":"application-at-its-limit"'));
     expect(lines).to.have.length(1);
     expect(lines[0]).to.include("maxConnectionsPerApplication");
   });
@@ -168,7 +168,7 @@ describe("the daemon's limits for one application and one user", function () {
       for (let i = 0; i < 2 * maxConnections; i++) {
         expect(await knock(randomBytes(16))).to.equal(i < maxConnectionsPerUser ? 0 : 2);
       }
-      const lines = logged.filter((line) => line.includes("user at the limit"));
+      const lines = logged.filter((line) => line.includes('"event":"user-at-the-limit"'));
       expect(lines).to.have.length(1);
       expect(lines[0]).to.include("maxConnectionsPerUser");
       await asNobody(async () => {

@@ -113,7 +113,7 @@ export class BlameBook {
     for (const subject of junk)
       log.warn(
         { event: "somebody-hides-what-was-said-of-a-node", subject },
-        "somebody hides what was said of a node",
+        "an invalid message hides the recorded reports about a node",
       );
     for (const { name } of cluster.nodes) this.#tell(name);
   }
@@ -232,7 +232,7 @@ export class BlameBook {
     } catch (error) {
       log.warn(
         { event: "blame-not-recorded", node, error: describeError(error) },
-        "blame not recorded",
+        "cannot record the report about a misbehaving node",
       );
     }
   }
@@ -247,7 +247,7 @@ export class BlameBook {
     } catch (error) {
       log.warn(
         { event: "blame-not-recorded", node, error: describeError(error) },
-        "blame not recorded",
+        "cannot record the report about a misbehaving node",
       );
     }
   }
@@ -302,7 +302,7 @@ export class BlameBook {
         if (!closed)
           this.#options.log.warn(
             { event: "cannot-read-blames", error: describeError(error) },
-            "cannot read blames",
+            "cannot read the reports about misbehaving nodes",
           );
       });
     }, bellMs);

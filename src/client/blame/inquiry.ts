@@ -93,7 +93,12 @@ class Inquiry {
     const { book, keys } = this.#context;
     const node = this.#nodeOf(party);
     if (book.isCulprit(node)) {
-      this.#charge(party, "culprit", "wrong-share", "one more share that does not fit");
+      this.#charge(
+        party,
+        "culprit",
+        "wrong-share",
+        "a known culprit sent another share that does not combine with the others",
+      );
     }
     return book.isCulprit(node, mayBeStolen(keys.key(this.#trouble.record)));
   }
@@ -124,7 +129,7 @@ class Inquiry {
     for (const party of mute) this.#suspect(party);
     if (mute.length > 0) return;
     for (const party of unclear) {
-      const text = `node ${this.#nodeOf(party)} proved a share that does not go with the others, of a key that was made elsewhere`;
+      const text = `node ${this.#nodeOf(party)} sent a share for an imported key that has a valid share proof but does not combine with the others`;
       this.#suspect(party, text);
     }
   }
@@ -153,7 +158,7 @@ class Inquiry {
       }
       if (!key.anyQuorum) continue;
       for (const party of judge({ key, terms, answers: together, recombine: true }).suspects) {
-        const text = `node ${this.#nodeOf(party)} sent a share that fits no signature, and too few others to prove it`;
+        const text = `node ${this.#nodeOf(party)} sent a share that is part of no valid signature, but too few other nodes answered to prove it invalid`;
         this.#charge(party, "suspect", "suspect-share", text);
       }
     }
@@ -284,7 +289,7 @@ class Inquiry {
   #suspect(party: number, reason?: string): void {
     const node = this.#nodeOf(party);
     const seconds = explainMs / 1000;
-    const text = `node ${node} sent a share for request ${this.#trouble.rid} that does not go with the others, and no proof of it within ${seconds} s`;
+    const text = `node ${node} sent a share for request ${this.#trouble.rid} that does not combine with the others, and sent no share proof within ${seconds} s`;
     const code = reason === undefined ? "no-explanation" : "suspect-share";
     this.#charge(party, "suspect", code, reason ?? text);
   }

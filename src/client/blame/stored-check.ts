@@ -110,7 +110,7 @@ export class StoredCheck {
       node,
       verdict: "suspect",
       code: "not-stored",
-      text: `node ${node} sent a share for request ${rid} that is not stored ${seconds} s later, though newer ones are`,
+      text: `node ${node} sent a share for request ${rid} that is still not in the audit log after ${seconds} s, although newer shares are`,
       evidence: [hash],
       messages: [request, message],
       rid,
@@ -201,7 +201,7 @@ export class StoredCheck {
       if (isReserved)
         this.#log.warn(
           { event: "something-hides-a-share-on-its-stream", node, subject },
-          "something hides a share on its stream",
+          "another message hides a signature share in THSM_SHARE",
         );
       this.#drop(due);
     } catch {
@@ -244,7 +244,7 @@ export class StoredCheck {
     const charge = this.#charges.get(node);
     const isLast = [...this.#due].every((one) => one === due || one.node !== node);
     if (charge !== undefined && isLast && !this.#owing.has(node)) {
-      const text = `what was missing of node ${node} is stored now`;
+      const text = `the missing shares of node ${node} are now in the audit log`;
       if (!this.#book.withdraw({ ...charge, text, messages: [] })) return;
       this.#charges.delete(node);
     }

@@ -34,7 +34,7 @@ export async function dnskeysOf(
     const found = possible.filter(({ keyTag }) => keyTag === wanted);
     if (found.length > 0) return found;
     const tags = (named === undefined ? usualKeys(key) : [named]).map(tagText).join(", ");
-    throw refusal(`expected a key with tag ${wanted}, and this one has ${tags}`);
+    throw refusal(`expected a key with tag ${wanted}, but this key has ${tags}`);
   }
   return named === undefined ? usualKeys(key) : [named];
 }
@@ -48,7 +48,7 @@ async function publishedIn(
   if (publicFile === file) return undefined;
   const bytes = await readFile(publicFile).catch((error: unknown) => {
     if (isMissing(error)) return undefined;
-    throw refusal(`${publicFile} cannot be read: it tells which DNSKEY the key has`);
+    throw refusal(`cannot read ${publicFile}, which is needed to identify the key's DNSKEY record`);
   });
   if (bytes === undefined) return undefined;
   const keys: ZoneKey[] = [];
@@ -61,7 +61,8 @@ async function publishedIn(
     if (found !== undefined) keys.push(found);
   }
   const own = keys.find(({ publicKey }) => publicKey === key.publicKey);
-  if (own === undefined) throw refusal(`${publicFile} is of another key than ${basename(file)}`);
+  if (own === undefined)
+    throw refusal(`${publicFile} does not contain the public key of ${basename(file)}`);
   const { owner: zone, flags, algorithm, keyTag } = own;
   return { zone, flags, algorithm, keyTag };
 }
@@ -76,7 +77,7 @@ function namedBy(file: string, key: ForeignKey): DnskeyInfo | undefined {
   const tags = (isPossible ? keysWith(key, usualFlags, algorithms) : usualKeys(key))
     .map(tagText)
     .join(", ");
-  throw refusal(`${basename(file)} has another key than its name says: ${tags}`);
+  throw refusal(`the key in ${basename(file)} does not match the file name: it has ${tags}`);
 }
 
 function usualKeys(key: ForeignKey): DnskeyInfo[] {
@@ -103,7 +104,7 @@ function keysWith(
 }
 
 function tagText({ flags, algorithm, keyTag }: DnskeyInfo): string {
-  return `tag ${keyTag} as a ${(flags & 1) === 1 ? "KSK" : "ZSK"} of ${algorithmName(algorithm)}`;
+  return `tag ${keyTag} as a ${(flags & 1) === 1 ? "KSK" : "ZSK"} with ${algorithmName(algorithm)}`;
 }
 
 function refusal(text: string): HsmError {

@@ -76,7 +76,7 @@ async function openSource(path: string): Promise<Source> {
     return { descriptor: file.fd, ...place, close: () => file.close() };
   }
   await file.close();
-  throw new HsmError("ERR_INVALID_ARGUMENT", `${path} is a directory: name a file in it`);
+  throw new HsmError("ERR_INVALID_ARGUMENT", `${path} is a directory: specify a key file`);
 }
 
 /** Asks for the passphrase when the file has one. */
@@ -89,7 +89,7 @@ async function readKey(
   const found = await dealer.read(wish, signal);
   if (found !== undefined) return found;
   if (passphrase === undefined) {
-    throw new HsmError("ERR_INVALID_ARGUMENT", `${file} is encrypted: its passphrase is needed`);
+    throw new HsmError("ERR_INVALID_ARGUMENT", `${file} is encrypted: a passphrase is required`);
   }
   const secret = Buffer.from(await passphrase(), "utf8");
   try {
@@ -98,7 +98,7 @@ async function readKey(
   } finally {
     secret.fill(0);
   }
-  throw new HsmError("ERR_WRONG_PIN", `the passphrase does not open ${file}`);
+  throw new HsmError("ERR_WRONG_PIN", `wrong passphrase for ${file}`);
 }
 
 /** @throws HsmError `ERR_CONFLICT`: two keys of one number would be one key with twice as many shares to steal */
@@ -107,10 +107,10 @@ function requireNew(bus: Bus, token: string, { publicKey }: ForeignKey): void {
     if (proposal.token !== token || dnskeyNameOf(proposal) !== publicKey) continue;
     const name = `${keyId} (${label})`;
     if (state === "active") {
-      throw new HsmError("ERR_CONFLICT", `token ${token} has this key already: ${name}`);
+      throw new HsmError("ERR_CONFLICT", `token ${token} already has this key: ${name}`);
     }
     if (state === "proposed" && Date.now() < expiryOf(proposal)) {
-      throw new HsmError("ERR_CONFLICT", `this key is being imported just now: ${name}`);
+      throw new HsmError("ERR_CONFLICT", `an import of this key is already in progress: ${name}`);
     }
   }
 }
@@ -127,6 +127,6 @@ function requireItsHash(
   const { encodings, hashes } = { ...defaultPolicyOf(kind), ...policy };
   if (number === undefined || hash === undefined || hashes.includes(hash)) return;
   if (!encodings.includes("pkcs1v15")) return;
-  const text = `a key of ${algorithmName(number)} signs ${hash}, which its policy would not allow`;
+  const text = `${algorithmName(number)} keys sign ${hash} digests, which the policy does not allow: add --hash ${hash}`;
   throw new HsmError("ERR_INVALID_ARGUMENT", text);
 }

@@ -58,26 +58,27 @@ function bindKey(text: string): KeyInFile {
       continue;
     }
     last = name.toLowerCase();
-    if (fields.has(last)) throw damaged(`it names ${name} twice`);
+    if (fields.has(last)) throw damaged(`the field ${name} appears twice`);
     fields.set(last, value.trim());
   }
   const format = fields.get("private-key-format") ?? "";
   if (!/^v1\./i.test(format)) throw damaged(`its format is ${format}, not v1.2 or v1.3`);
   const algorithm = algorithmNumber(/^[\w-]+/.exec(fields.get("algorithm") ?? "")?.[0] ?? "");
-  if (algorithm === undefined) throw damaged("it names no algorithm");
+  if (algorithm === undefined) throw damaged("the field Algorithm is missing or invalid");
   const kind = ellipticKinds.get(algorithm);
   if (kind === undefined && !rsaAlgorithms.has(algorithm)) {
     throw notOurs(`of algorithm ${algorithmName(algorithm)}`);
   }
   if (fields.has("label") || fields.has("engine")) {
     throw refusal(
-      "the key lies in a PKCS#11 token, and this file has only its label there; take it out of the token first",
+      "the file contains only a reference to a key in a PKCS#11 token: export the key from that token first",
     );
   }
   const base64 = (name: string): string => {
     const value = fields.get(name.toLowerCase())?.replaceAll(/\s/g, "") ?? "";
-    if (value === "") throw damaged(`it has no ${name}`);
-    if (!/^[A-Za-z0-9+/]+={0,2}$/.test(value)) throw damaged(`its ${name} is no base64`);
+    if (value === "") throw damaged(`the field ${name} is missing`);
+    if (!/^[A-Za-z0-9+/]+={0,2}$/.test(value))
+      throw damaged(`the field ${name} is not valid base64`);
     return value;
   };
   if (kind !== undefined) {
@@ -107,11 +108,11 @@ function pemKey(text: string, passphrase: Uint8Array | undefined): KeyInFile | u
   const [key, another] = keys;
   if (key === undefined) throw noKey(text, blocks.length > 0);
   if (another !== undefined)
-    throw refusal(`the file has ${keys.length} private keys: leave one in it`);
+    throw refusal(`the file contains ${keys.length} private keys: put each in a file of its own`);
   const [, label = "", body = ""] = key;
   if (label === "OPENSSH PRIVATE KEY") {
     throw refusal(
-      "the key is in OpenSSH's own format: change a copy by ssh-keygen -p -m PEM -f COPY",
+      "the key is in OpenSSH format: convert a copy to PEM with ssh-keygen -p -m PEM -f COPY",
     );
   }
   const lines = body.split(/\r\n|\r|\n/).map((line) => line.trim());
@@ -145,7 +146,7 @@ function derKey(bytes: Uint8Array, passphrase: Uint8Array | undefined): KeyInFil
       return keyOf(opened({ key, format: "der", type }, passphrase));
     }
   }
-  throw refusal("the file is neither a private key nor text");
+  throw refusal("the file is neither a DER private key nor a text file");
 }
 
 function opened(input: PrivateKeyInput, passphrase: Uint8Array | undefined): KeyObject {
@@ -153,11 +154,11 @@ function opened(input: PrivateKeyInput, passphrase: Uint8Array | undefined): Key
     const secret = passphrase === undefined ? {} : { passphrase: Buffer.from(passphrase) };
     return createPrivateKey({ ...input, ...secret });
   } catch (error) {
-    if (passphrase === undefined) throw damaged("OpenSSL does not read it");
+    if (passphrase === undefined) throw damaged("OpenSSL cannot parse it");
     if (codeOf(error).includes("UNSUPPORTED")) {
-      throw refusal("it is encrypted by a cipher that OpenSSL does not open any more");
+      throw refusal("the key is encrypted with a cipher that OpenSSL no longer supports");
     }
-    throw new HsmError("ERR_WRONG_PIN", "the passphrase does not open the file");
+    throw new HsmError("ERR_WRONG_PIN", "wrong passphrase for the key file");
   }
 }
 
@@ -186,7 +187,7 @@ function consistent({ modulus, privateExponent: d, p, q, publicExponent }: Writt
 /** @throws HsmError `ERR_INVALID_ARGUMENT` when there is none */
 function whole<T>(key: T | undefined): T {
   if (key !== undefined) return key;
-  throw damaged("its numbers do not go together");
+  throw damaged("the key's parameters are inconsistent");
 }
 
 /** Of base64 or base64url. */
@@ -199,24 +200,24 @@ function numberOf(text = ""): bigint {
 
 function noKey(text: string, isPem: boolean): HsmError {
   if (/\sDNSKEY\s/.test(text)) {
-    return refusal("the file has the public half alone: name the .private file beside it");
+    return refusal("the file contains only the public key: specify the matching .private file");
   }
   return refusal(
     isPem
-      ? "the file has no private key, only what is public"
-      : "the file has no private key: expected BIND's K*.private, or PEM",
+      ? "the file contains no private key, only public data"
+      : "the file contains no private key: expected a BIND K*.private file or PEM",
   );
 }
 
 function notOurs(what: string): HsmError {
   return new HsmError(
     "ERR_UNSUPPORTED_MECHANISM",
-    `the key is ${what}, and the token takes RSA, P-256 and Ed25519 keys`,
+    `keys ${what} are not supported: the token supports RSA, P-256 and Ed25519`,
   );
 }
 
 function damaged(how: string): HsmError {
-  return refusal(`the file is no whole private key: ${how}`);
+  return refusal(`the file is not a valid private key: ${how}`);
 }
 
 /** Never with a cause: it could quote the file. */

@@ -49,7 +49,7 @@ export async function readAll(descriptor: number): Promise<Uint8Array> {
       chunks.push(chunk);
       length += chunk.length;
       if (length > mostBytes)
-        throw new HsmError("ERR_INVALID_ARGUMENT", "the file is too large for a key");
+        throw new HsmError("ERR_INVALID_ARGUMENT", "the file is too large to be a key file");
     }
     return Buffer.concat(chunks);
   } finally {
@@ -93,7 +93,8 @@ export async function readKey(bytes: Uint8Array, wish: KeyFileWish): Promise<Rea
 
 function dealingOf(scheme: Scheme | undefined, whole: Uint8Array): ReadKey["deal"] {
   return async (parties, threshold) => {
-    if (scheme?.deal === undefined) throw new Error("no scheme deals such a key");
+    if (scheme?.deal === undefined)
+      throw new Error("no signature scheme supports this type of key");
     try {
       return await scheme.deal(whole, parties, threshold);
     } finally {

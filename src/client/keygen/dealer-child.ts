@@ -40,7 +40,7 @@ async function handle(message: ToDealer): Promise<void> {
   switch (message.op) {
     case "prepare": {
       const scheme = schemeOf(message);
-      if (scheme === undefined) throw new Error(`no scheme ${message.scheme}`);
+      if (scheme === undefined) throw new Error(`unknown scheme ${message.scheme}`);
       prepared = scheme.prepare(message.size, () => tell({ op: "part" }));
       await prepared;
       return;
@@ -50,7 +50,7 @@ async function handle(message: ToDealer): Promise<void> {
       return;
     }
     case "deal": {
-      if (prepared === undefined) throw new Error("nothing was prepared");
+      if (prepared === undefined) throw new Error("the dealer has no key to deal");
       const deal = await prepared;
       prepared = undefined;
       dealt = await deal(message.parties, message.threshold);
@@ -58,7 +58,7 @@ async function handle(message: ToDealer): Promise<void> {
       return;
     }
     case "seal": {
-      if (dealt === undefined) throw new Error("nothing is dealt yet");
+      if (dealt === undefined) throw new Error("the key has not been dealt yet");
       const plain = dealt.secretOf(message.to.party);
       try {
         tell({ op: "sealed", sealed: await sealShare(message.to, plain) });
@@ -113,7 +113,10 @@ async function handle(message: ToDealer): Promise<void> {
           const made = await scheme.deal?.(whole, parties, threshold);
           if (made === undefined) throw new TypeError("unreachable");
           if (publicKey === undefined || publicKey === publicKeyOf(made.record)) return made;
-          throw new HsmError("ERR_INVALID_KEY_SHARE", "the backup has another key than it says");
+          throw new HsmError(
+            "ERR_INVALID_KEY_SHARE",
+            "the private key in the backup does not match the backup's public key",
+          );
         } finally {
           whole.fill(0);
         }
@@ -136,7 +139,7 @@ async function adopt(wish: KeyFileWish): Promise<{ key?: ForeignKey }> {
 
 function gatheredFor(key: string): GatheredKey {
   const one = gathered.get(key);
-  if (one === undefined) throw new Error(`nobody waits for shares of ${key}`);
+  if (one === undefined) throw new Error(`the dealer is not expecting shares of key ${key}`);
   return one;
 }
 
@@ -155,7 +158,7 @@ async function backUp({
   subject,
   guard,
 }: Extract<ToDealer, { op: "back-up" }>): Promise<Uint8Array> {
-  if (dealt === undefined) throw new Error("nothing is dealt yet");
+  if (dealt === undefined) throw new Error("the key has not been dealt yet");
   const { record } = dealt;
   const scheme = schemeOf(record);
   if (scheme?.recover === undefined) {

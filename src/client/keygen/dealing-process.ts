@@ -46,7 +46,7 @@ export class DealingProcess {
       return message.op === "unsealable" && message.sealingKey === sealingKey ? message : undefined;
     });
     if (said.op === "sealed") return said.sealed;
-    throw new HsmError("ERR_INVALID_MESSAGE", `${to.node} sent a useless one-time key`);
+    throw new HsmError("ERR_INVALID_MESSAGE", `${to.node} sent an invalid one-time encryption key`);
   }
 
   /**
@@ -109,10 +109,10 @@ export class DealingProcess {
         resolve(picked);
       };
       const die = (): void => {
-        fail(new HsmError("ERR_KEY_ABANDONED", "the dealing process ended early"));
+        fail(new HsmError("ERR_KEY_ABANDONED", "the dealer process exited unexpectedly"));
       };
       const abort = (): void => {
-        fail(new HsmError("ERR_ABORTED", "key generation was given up"));
+        fail(new HsmError("ERR_ABORTED", "key generation was cancelled"));
       };
       this.#child.on("message", receive).on("exit", die).on("error", die);
       signal.addEventListener("abort", abort);

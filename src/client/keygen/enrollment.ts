@@ -72,7 +72,10 @@ export async function sealAndAwait(
 /** @throws HsmError `ERR_KEY_ABANDONED`: somebody else may end a dealing, another process of this client */
 export function requireProposed(record: KeyRecord | undefined): void {
   if (record === undefined || record.state === "proposed") return;
-  throw new HsmError("ERR_KEY_ABANDONED", `the key was ${record.state} meanwhile`);
+  throw new HsmError(
+    "ERR_KEY_ABANDONED",
+    `the key's state changed to ${record.state} while it was being dealt`,
+  );
 }
 
 async function seal(
@@ -94,7 +97,7 @@ async function seal(
     if (!(error instanceof HsmError) || error.code !== "ERR_INVALID_MESSAGE") throw error;
     bus.log.error(
       { event: "cannot-seal-to-a-node", key: keyId, node, error: error.message },
-      "cannot seal to a node",
+      "cannot encrypt a key share for a node",
     );
     return;
   }
@@ -150,7 +153,7 @@ function outdatedNodes({ proposal, dealing }: KeyRecord, { bus }: EnrollmentCont
 function ignorance(nodes: readonly string[], limitMs: number): HsmError {
   return new HsmError(
     "ERR_KEY_ABANDONED",
-    `${nodes.join(", ")} did not answer within ${limitMs / 1000} s, and nodes of release 0.1.0 never do for such a key:` +
+    `${nodes.join(", ")} did not answer within ${limitMs / 1000} s. Nodes of release 0.1.0 do not support this type of key:` +
       " upgrade them first",
   );
 }

@@ -99,7 +99,7 @@ export class KeyMaker {
    * seen it go. Should it live after all, the stream's order decides whose word counts.
    */
   async #takeOver(bus: Bus, record: KeyRecord): Promise<void> {
-    const reason = "its dealer died, and the key was asked for again";
+    const reason = "the dealer process died, and the key was requested again";
     await decide(bus, this.#client, record, { type: "abandoned", reason });
     await bus.keys.catchUp();
   }

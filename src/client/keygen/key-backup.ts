@@ -39,7 +39,7 @@ export async function requireBackup(wish: BackupWish): Promise<void> {
     await mkdir(directory, { recursive: true });
     await access(directory, constants.W_OK);
   } catch (cause) {
-    const text = `no backup can be written to ${resolve(directory)}: ${reasonOf(cause)}`;
+    const text = `cannot write backups to ${resolve(directory)}: ${reasonOf(cause)}`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text, { cause });
   }
 }
@@ -65,13 +65,16 @@ export async function backUp(
   await decide(bus, client, { keyId, hash: dealing.hash }, backedUp(hash, guard), { signal });
   await bus.keys.catchUp();
   if (bus.keys.record(keyId)?.backups.some((one) => one.hash === hash) !== true) {
-    throw new HsmError("ERR_CONFLICT", "the backup does not count: the key was given up meanwhile");
+    throw new HsmError(
+      "ERR_CONFLICT",
+      "the backup was not recorded, because the key was abandoned in the meantime",
+    );
   }
   const path = join(resolve(wish.directory), `${keyId}-${dealing.epoch}.backup`);
   try {
     await writeFileDurably(path, bytes, 0o644);
     if (backupHash(await readFile(path)) === hash) return path;
-    throw new Error("it reads back as something else");
+    throw new Error("the file differs from what was written");
   } catch (cause) {
     await removeBackup(path);
     const text = `cannot write the backup ${path}: ${reasonOf(cause)}`;

@@ -84,7 +84,7 @@ export async function abandon(
     // Nodes erase by themselves, and any client of the token abandons it, once it has expired.
     bus.log.error(
       { event: "cannot-abandon-the-key", key: key.keyId, error: describeError(error) },
-      "cannot abandon the key",
+      "cannot record that the key was abandoned; its proposal will expire",
     );
   }
 }

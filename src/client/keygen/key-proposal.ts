@@ -19,7 +19,10 @@ import { validated } from "../../validate.js";
 import { firstWords, requireShape } from "../key-care.js";
 import { hashes, type GenerateKeyOptions, type KeyAlgorithm, type KeyPolicy } from "../api.js";
 
-/** Of RSA keys. SHA-1, opaque payloads and raw blocks are for keys whose owner asks for them. */
+/**
+ * The default policy of RSA keys. SHA-1, opaque payloads and raw blocks must be requested
+ * explicitly.
+ */
 export const defaultPolicy: KeyPolicy = {
   encodings: ["pkcs1v15", "pss"],
   hashes: ["sha224", "sha256", "sha384", "sha512"],
@@ -34,12 +37,12 @@ const defaults: Readonly<Record<KeyAlgorithm, KeyPolicy>> = {
   p256: { ...defaultPolicy, encodings: encodingsOf.p256, hashes: ["sha256", "sha384", "sha512"] },
 };
 
-/** What a new key may be used for where nobody says otherwise. */
+/** Returns the default policy for new keys of an algorithm. */
 export function defaultPolicyOf(algorithm: KeyAlgorithm = "rsa"): KeyPolicy {
   return defaults[algorithm];
 }
 
-/** Whether this version makes such keys. */
+/** Returns whether this version can generate keys of an algorithm. */
 export function canGenerate(algorithm: KeyAlgorithm): boolean {
   return schemeOfNew(algorithm) !== undefined;
 }
@@ -48,7 +51,7 @@ export function canGenerate(algorithm: KeyAlgorithm): boolean {
 export function schemeFor({ algorithm = "rsa" }: Pick<GenerateKeyOptions, "algorithm">): Scheme {
   const scheme = schemeOfNew(algorithm);
   if (scheme !== undefined) return scheme;
-  throw new HsmError("ERR_UNSUPPORTED_MECHANISM", `this version makes no ${algorithm} keys`);
+  throw new HsmError("ERR_UNSUPPORTED_MECHANISM", `this version cannot generate ${algorithm} keys`);
 }
 
 /** A key to be made, or one that was made elsewhere. */
@@ -103,21 +106,21 @@ export function checkWish(
   if (modulusBits !== undefined && !sizes.includes(modulusBits)) {
     const text =
       sizes.length === 0
-        ? `keys of ${algorithm} have one size: ask for none`
+        ? `${algorithm} keys have a fixed size: do not specify one`
         : `expected one of ${sizes.join(", ")} bits`;
     throw new HsmError("ERR_UNSUPPORTED_MECHANISM", text);
   }
   const parties = cluster.parties.map(({ name }) => name);
   const n = parties.length;
   if (maxParties !== undefined && n > maxParties) {
-    const text = `a key of ${algorithm} is dealt to ${maxParties} nodes at most, and there are ${n}`;
+    const text = `${algorithm} keys support at most ${maxParties} nodes, but the cluster has ${n}`;
     throw new HsmError("ERR_UNSUPPORTED_MECHANISM", text);
   }
   if (!isValidThreshold(threshold, n) || minimum < threshold || minimum > n) {
     throw new HsmError(
       "ERR_INVALID_CONFIG",
-      `with ${n} nodes a threshold is more than ${n / 2} and at most ${n}, and minimumAccepted is between them;` +
-        ` ${algorithm === "rsa" ? "" : `for ${algorithm} `}client.toml says ${threshold} and ${minimum}`,
+      `with ${n} nodes, threshold must be more than ${n / 2} and at most ${n}, and minimumAccepted must be between threshold and ${n};` +
+        ` ${algorithm === "rsa" ? "" : `for ${algorithm} `}client.toml gives threshold ${threshold} and minimumAccepted ${minimum}`,
     );
   }
   const isKnown =
@@ -125,7 +128,7 @@ export function checkWish(
     (policy.hashes ?? []).every((one) => hashes.includes(one));
   if (!isKnown) {
     const has = encodingsOf[algorithm].join(", ");
-    const text = `unknown encoding or hash in policy: a key of ${algorithm} has ${has}`;
+    const text = `unknown encoding or hash in policy: ${algorithm} keys support the encodings ${has}`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   const fault = policyFault(policy.encodings ?? defaultPolicyOf(algorithm).encodings, policy.zone);
@@ -134,7 +137,7 @@ export function checkWish(
   if (outsider !== undefined) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `policy names client ${outsider}, who may not use token ${options.token}`,
+      `the policy lists client ${outsider}, which may not use token ${options.token}`,
     );
   }
   // The numbers of the key are not there yet; any will do for the shape of the rest.

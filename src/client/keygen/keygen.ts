@@ -78,7 +78,7 @@ export async function dealKeyOut(
     // Where we cannot know, a file too many does no harm.
     if (record?.state === "abandoned") await removeBackup(backup);
     const reason = reasonOf(cause);
-    throw new HsmError("ERR_KEY_ABANDONED", `no key was made: ${reason}`, { cause });
+    throw new HsmError("ERR_KEY_ABANDONED", `no key was created: ${reason}`, { cause });
   }
 }
 

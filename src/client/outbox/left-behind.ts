@@ -71,7 +71,7 @@ export class LeftBehind {
     } catch (error) {
       log.warn(
         { event: "cannot-take-over-an-outbox", directory, error: describeError(error) },
-        "cannot take over an outbox",
+        "cannot take over the outbox of an earlier process",
       );
     }
     this.#isTaking = false;
@@ -126,7 +126,7 @@ export class LeftBehind {
     if (messages.size + open.length > 0) {
       log.info(
         { event: "left-by-a-dead-process", client, messages: messages.size, sessions: open.length },
-        "left by a dead process",
+        "recovering the unpublished messages and open sessions of an earlier process",
       );
     }
     // Once a request is published again, it is the newest there, and not the session's last.
@@ -162,7 +162,7 @@ export class LeftBehind {
     } catch (error) {
       log.warn(
         { event: "a-line-of-a-dead-process-s-outbox-is-left-out", error: describeError(error) },
-        "a line of a dead process's outbox is left out",
+        "skipped an invalid line in the outbox of an earlier process",
       );
       return [];
     }
@@ -211,7 +211,7 @@ export class LeftBehind {
         if (reader.isClosed || !identity.isOpen) return;
         log.warn(
           { event: "a-dead-process-s-session-is-still-open", session, error: describeError(error) },
-          "a dead process's session is still open",
+          "cannot close a session of an earlier process; retrying",
         );
         clearTimeout(this.#timer);
         this.#timer = setTimeout(() => this.closeSessions(), againMs);
@@ -278,7 +278,7 @@ function sessionOf(sessions: Map<string, Session>, id: string, event: SignedMess
 
 function newestOf(event: SignedMessage, body: AuditEvent | undefined): Session["newest"] {
   if (body === undefined || !("session" in body)) {
-    throw new HsmError("ERR_INVALID_MESSAGE", `${event.subject} has no session's event`);
+    throw new HsmError("ERR_INVALID_MESSAGE", `${event.subject} does not contain a session event`);
   }
   return { event, n: body.n, isEnd: body.type === "session-closed" };
 }

@@ -42,12 +42,12 @@ export function parseLine(text: string): Line {
   try {
     fields = new Map<string, unknown>(Object.entries(Object(JSON.parse(text))));
   } catch (cause) {
-    throw new HsmError("ERR_INVALID_MESSAGE", "not a line of an outbox", { cause });
+    throw new HsmError("ERR_INVALID_MESSAGE", "the outbox line is not valid JSON", { cause });
   }
   const textOf = (name: string): string => {
     const field = fields.get(name);
     if (typeof field === "string") return field;
-    throw new HsmError("ERR_INVALID_MESSAGE", `a line of an outbox without ${name}`);
+    throw new HsmError("ERR_INVALID_MESSAGE", `the outbox line has no field ${name}`);
   };
   if (fields.has("forgotten")) return { forgotten: textOf("forgotten") };
   const message = unpack({

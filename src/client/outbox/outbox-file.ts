@@ -59,7 +59,7 @@ export class OutboxFile {
     } catch (error) {
       this.#options.log.warn(
         { event: "outbox-not-closed", error: describeError(error) },
-        "outbox not closed",
+        "cannot close the outbox file",
       );
     }
     this.#file = undefined;

@@ -164,7 +164,7 @@ export class ClientOutbox {
     if (this.#open.size > 0)
       log.warn(
         { event: "left-for-the-next-process", messages: this.#open.size },
-        "left for the next process",
+        "unpublished messages remain in the outbox for the next process",
       );
     await this.#file.close();
   }
@@ -186,7 +186,7 @@ export class ClientOutbox {
     if (this.#closing.signal.aborted) return;
     this.#options.log.error(
       { event: "message-lost", stream, subject, error: describeError(error) },
-      "message lost",
+      "message lost: NATS refused it repeatedly",
     );
   }
 
@@ -255,7 +255,7 @@ export class ClientOutbox {
         const facts = { stream, waiting: lane.queue.length + 1, error: describeError(error) };
         this.#options.log.warn(
           { event: "the-stream-has-no-room", ...facts },
-          "the stream has no room; trying again",
+          "the stream is full; retrying",
         );
       }
       lane.refusal = error;

@@ -79,7 +79,7 @@ function requireNew({ keys }: Bus, { file }: OpenedBackup): void {
       keys.publicKey(record) === file.publicKey,
   );
   if (known === undefined) return;
-  const text = `key ${known.label} (${known.keyId}) is the one in the backup: it needs no restoring`;
+  const text = `key ${known.label} (${known.keyId}) is active and has the same public key as the backup: there is nothing to restore`;
   throw new HsmError("ERR_CONFLICT", text);
 }
 
@@ -167,7 +167,7 @@ async function awaitParts(
     }
     if (performance.now() >= endsMs) throw new HsmError("ERR_DEADLINE", missing);
     await delay(lookMs, undefined, { signal }).catch((cause: unknown) => {
-      throw new HsmError("ERR_ABORTED", "the restore was given up", { cause });
+      throw new HsmError("ERR_ABORTED", "the restore was cancelled", { cause });
     });
   }
 }

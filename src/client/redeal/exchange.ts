@@ -84,7 +84,8 @@ export class Exchange {
     if (performance.now() < this.#lookedMs + lookMs) return [];
     this.#lookedMs = performance.now();
     if (!this.#redealer.isAlive) {
-      const text = "the dealing process has ended, and with it the key that answers are sealed to";
+      const text =
+        "the dealer process has exited, so the custodians' answers can no longer be decrypted: start the restore again";
       throw new HsmError("ERR_KEY_ABANDONED", text);
     }
     const taken: TakenPart[] = [];
@@ -104,7 +105,9 @@ export class Exchange {
       return names;
     } catch {
       if (!this.#isAway) {
-        this.#options.onRemark?.(`${this.#directory} is away: bring the answers back to there`);
+        this.#options.onRemark?.(
+          `cannot read ${this.#directory}: make it available again and put the answers there`,
+        );
       }
       this.#isAway = true;
       return [];
@@ -127,7 +130,7 @@ export class Exchange {
       return readAnswer(await readFile(path));
     } catch {
       // Neither its name nor what is wrong with it: both may be written for who reads them on the operator's screen.
-      this.#refuse("a file that is no answer, or a damaged one");
+      this.#refuse("a file that is damaged or is not an answer");
       return undefined;
     }
   }
@@ -139,7 +142,7 @@ export class Exchange {
       const asked = this.#asked.get(wish);
       const name = `${wish} ${key}`;
       if (asked === undefined) {
-        this.#refuse(`the answer of ${custodian}: it answers another request`);
+        this.#refuse(`the answer of ${custodian}: it belongs to a different request`);
         break;
       }
       if (this.#taken.has(name)) continue;
@@ -147,7 +150,7 @@ export class Exchange {
       const index = file.custodianKeys.indexOf(key);
       try {
         if (index < 0) {
-          const text = `${custodian} with this key has no part of the backup`;
+          const text = `the backup has no part for this key of custodian ${custodian}`;
           throw new HsmError("ERR_UNKNOWN_SENDER", text);
         }
         await this.#redealer.takePart(asked.key, key, given, bytes, signal);
@@ -163,7 +166,7 @@ export class Exchange {
   }
 
   #refuse(what: string): void {
-    this.#options.onRemark?.(`of no use: ${what}`);
+    this.#options.onRemark?.(`ignored ${what}`);
   }
 }
 
@@ -176,5 +179,5 @@ export function absenceOf(
   const away = nodes.filter((node) => !health.isAlive(node));
   return nodes.length - away.length >= minimum
     ? undefined
-    : `waiting for ${away.join(", ")}: start what is down`;
+    : `waiting for ${away.join(", ")}: start the nodes that are down`;
 }

@@ -52,7 +52,10 @@ export class GatheredKey {
     const secret = await this.#oneTime.open(sealed);
     if (!(await openKey(record).isShareOf(sealed.party, secret))) {
       secret.fill(0);
-      throw new HsmError("ERR_INVALID_KEY_SHARE", "it does not fit the public record");
+      throw new HsmError(
+        "ERR_INVALID_KEY_SHARE",
+        "the share does not match the key's public record",
+      );
     }
     this.#secrets.set(sealed.party, secret);
     this.#from = { record };
@@ -76,11 +79,11 @@ export class GatheredKey {
   async join(): Promise<WholeKey> {
     const from = this.#from;
     try {
-      if (from === undefined) throw new Error("nothing was given");
+      if (from === undefined) throw new Error("the dealer has received no shares or backup parts");
       const name = "backup" in from ? from.backup : from.record;
       const scheme = schemeOf(name);
       if (scheme?.recover === undefined || scheme.deal === undefined) {
-        throw new HsmError("ERR_UNSUPPORTED_MECHANISM", "no key of this scheme can be dealt anew");
+        throw new HsmError("ERR_UNSUPPORTED_MECHANISM", "keys of this scheme cannot be redealt");
       }
       if ("backup" in from) {
         const { backup } = from;

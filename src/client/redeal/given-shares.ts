@@ -47,7 +47,7 @@ export class GivenShares {
   /** With the key's shares in it. @throws HsmError `ERR_KEY_ABANDONED` when `quorum` has found none */
   get dealer(): Redealer {
     if (this.#dealer !== undefined) return this.#dealer;
-    throw new HsmError("ERR_KEY_ABANDONED", "too few shares are there");
+    throw new HsmError("ERR_KEY_ABANDONED", "too few valid shares were received");
   }
 
   /** Ends the process, and with it every copy of the key. */
@@ -72,7 +72,7 @@ export class GivenShares {
           this.#wrong.add(node);
           log.error(
             { event: "a-node-gave-a-wrong-share", node, key, error: describeError(error) },
-            "a node gave a wrong share",
+            "a node sent an invalid key share for a redeal",
           );
         }
       }

@@ -66,35 +66,40 @@ export function planOf(
   };
   const scheme = schemeOf(proposal);
   if (scheme?.recover === undefined) {
-    const text = `a key of ${proposal.algorithm} and scheme ${proposal.scheme} cannot be dealt anew`;
+    const text = `${proposal.algorithm} keys of scheme ${proposal.scheme} cannot be redealt`;
     throw new HsmError("ERR_UNSUPPORTED_MECHANISM", text);
   }
   const unknown = nodes.find((node) => cluster.parties.every(({ name }) => name !== node));
   if (unknown !== undefined) refuse(`cluster.toml has no node ${unknown}, or it is retired`);
-  if (new Set(nodes).size !== nodes.length) refuse("a node is named twice");
+  if (new Set(nodes).size !== nodes.length) refuse("a node is listed twice");
   const thresholdFor = (wished: number): number => scheme.thresholdFor?.(wished) ?? wished;
   const usual = isValidThreshold(dealing.threshold, nodes.length)
     ? dealing.threshold
     : thresholdFor(majorityOf(nodes.length));
   const { threshold = usual } = wish;
   if (nodes.length < 2 || !isValidThreshold(threshold, nodes.length)) {
-    refuse(`${threshold} of ${nodes.length}: more than half of the nodes have to sign`);
+    refuse(
+      `${threshold} of ${nodes.length}: a key needs at least 2 nodes, and its threshold must be a majority of them`,
+    );
   }
   const { maxParties = nodes.length } = scheme;
   const signing = thresholdFor(threshold);
   if (signing !== threshold || nodes.length > maxParties) {
-    const text = `a key of ${proposal.algorithm} is dealt to ${maxParties} nodes at most, of which ${signing} sign`;
+    const text = `${proposal.algorithm} keys support at most ${maxParties} nodes, and the nearest supported threshold is ${signing}`;
     refuse(`${threshold} of ${nodes.length}: ${text}`);
   }
   if (scheme.canDeal?.(thresholdKeyOf(proposal), nodes.length) === false) {
-    refuse(`${nodes.length} nodes cannot sign with its public exponent: name fewer, or roll it`);
+    refuse(
+      `its public exponent does not work with ${nodes.length} nodes: use fewer nodes, or roll the key over`,
+    );
   }
   const outsider = clients?.find((client) => !cluster.mayUse(client, proposal.token));
-  if (outsider !== undefined) refuse(`${outsider} is no client of token ${proposal.token}`);
+  if (outsider !== undefined) refuse(`${outsider} is not a client of token ${proposal.token}`);
   const holders = holderNames(dealing);
   const lost = [...new Set([...dealing.parties, ...present.dealing.parties])].filter(isLost);
   const back = lost.find((node) => nodes.includes(node));
-  if (back !== undefined) refuse(`${back} is lost, and cannot have a share again: leave it out`);
+  if (back !== undefined)
+    refuse(`${back} is lost and cannot receive a new share: leave it out of --nodes`);
   const able = holders.filter((node) => !isLost(node));
   const plan = {
     nodes,
@@ -108,23 +113,23 @@ export function planOf(
   const isWidening = guard !== undefined || clients !== undefined;
   const needed = approvalsFor(dealing, present.dealing, threshold, isWidening);
   if (dealing !== present.dealing && able.length < needed) {
-    refuse(`${needed} holders of its earlier shares have to approve, and ${able.length} are left`);
+    refuse(`${needed} holders of its earlier shares must approve, but only ${able.length} remain`);
   }
   if (able.length < dealing.threshold) {
-    refuse(`${able.length} nodes have a share, and it takes ${dealing.threshold} to deal it anew`);
+    refuse(`a redeal needs ${dealing.threshold} shares, but only ${able.length} nodes have one`);
   }
   if (able.length < needed) {
     const [what, first] =
       clients !== undefined
-        ? ["other clients may sign", "without other clients"]
+        ? ["a change of clients", "without --client"]
         : guard === undefined
           ? [
-              `${threshold} nodes sign instead of ${dealing.threshold}`,
-              `with ${dealing.threshold} as now`,
+              `lowering the threshold from ${dealing.threshold} to ${threshold}`,
+              `with the current threshold of ${dealing.threshold}`,
             ]
-          : ["custodians can open the key", "without custodians"];
+          : ["a backup for custodians", "without --custodians"];
     refuse(
-      `all ${holders.length} holders have to approve that ${what}, and ${lost.join(", ")} cannot: replace them first, ${first}`,
+      `all ${holders.length} holders must approve ${what}, but ${lost.join(", ")} cannot. First replace the lost nodes in a redeal ${first}`,
     );
   }
   return { ...plan, needed, ...(guard === undefined ? {} : { guard }) };

@@ -76,7 +76,7 @@ export async function redealKeys(
   const { bus, cluster } = context;
   const { wishes, lost = [], backup: backupWish, timeoutMs = approvalMs } = options;
   if (timeoutMs > longestWishMs) {
-    const text = `nodes take no wish that waits for more than ${longestWishMs / 86_400_000} days`;
+    const text = `a request can wait for approval for at most ${longestWishMs / 86_400_000} days: reduce --wait`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   if (backupWish !== undefined) await requireBackup(backupWish);
@@ -170,7 +170,7 @@ class Run {
     for (const { hash, wish, end } of redeals) {
       // Whoever asks again has seen the process go that asked before.
       if (end !== undefined || wish.client !== client) continue;
-      await this.#end({ record: plan.record, hash }, "it was asked for again");
+      await this.#end({ record: plan.record, hash }, "a newer request replaced it");
     }
     const sealingKey = await this.#redealer.listen(keyId, this.#signal);
     const body = wishBody(cluster, client, plan, sealingKey, this.#options.reason, timeoutMs);
@@ -215,8 +215,8 @@ class Run {
     if (names.length === 0) return;
     throw new HsmError(
       "ERR_CONFLICT",
-      `no answer from ${names.join(", ")}: each has to run with this version and the present cluster.toml, and of a client ` +
-        "somebody has to be logged in; name a node that never comes back as lost, and a client that need not follow now as such",
+      `no response from ${names.join(", ")} within ${followMs / 1000} s. Each must run this version with the current cluster.toml, and a client ` +
+        "needs a logged-in application. Use --lost for a node that is permanently gone, or --without to skip a client",
     );
   }
 
@@ -390,7 +390,10 @@ class Run {
         this.#tell(said, "active", nodes, nodes.length);
         return undefined;
       }
-      return this.#redealOf(keyId, said.hash)?.end ?? "the activation did not count";
+      return (
+        this.#redealOf(keyId, said.hash)?.end ??
+        "the activation of the new shares did not take effect"
+      );
     } catch (cause) {
       const reason = this.#redealOf(keyId, said.hash)?.end ?? describeError(cause);
       await this.#end(said, reason);
@@ -416,7 +419,7 @@ class Run {
       // It ends by itself when it expires.
       bus.log.error(
         { event: "cannot-end-a-re-deal", key: record.keyId, error: describeError(error) },
-        "cannot end a re-deal",
+        "cannot cancel a redeal; its request will expire",
       );
     }
   }
@@ -448,7 +451,7 @@ class Run {
     try {
       await delay(lookMs, undefined, { signal: this.#signal });
     } catch (cause) {
-      throw new HsmError("ERR_ABORTED", "the re-deal was given up", { cause });
+      throw new HsmError("ERR_ABORTED", "the redeal was cancelled", { cause });
     }
   }
 }

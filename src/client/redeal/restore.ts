@@ -23,17 +23,17 @@ export async function restoreKeys(
   const { asNew = false, revived = [], onRemark, threshold } = options;
   const isAnew = asNew || revived.length > 0;
   const chosen = (await openAll(context, options)).filter(({ backup: { path }, record }) => {
-    const { state = "on no record" } = record ?? {};
+    const { state = "not recorded" } = record ?? {};
     // What was destroyed on purpose does not come back because its backup lay with others.
     const isWanted =
       state === "active" ? !isAnew : revived.includes(path) || (asNew && record === undefined);
-    if (!isWanted) onRemark?.(`${path}: its key is ${state}, and left as it is`);
+    if (!isWanted) onRemark?.(`${path}: skipped, because its key is ${state}`);
     return isWanted;
   });
   if (chosen.length === 0) {
     const text = isAnew
-      ? "each key of these backups is there, or was destroyed: name the file of one that shall come back"
-      : "no key of these backups is active: if one shall come back, say that it is to be a new key";
+      ? "every key in these backups is active or was destroyed: to restore a destroyed key, specify its backup file instead of a directory"
+      : "no key in these backups is active: use --as-new to restore one as a new key";
     throw new HsmError("ERR_UNKNOWN_KEY", text);
   }
   if (isAnew) {
@@ -44,8 +44,7 @@ export async function restoreKeys(
     ({ record }) => (options.token ?? record?.proposal.token) !== record?.proposal.token,
   );
   if (isMoved || options.clients !== undefined) {
-    const text =
-      "a key that is on record keeps its token and clients: --token and --client need --as-new";
+    const text = "a recorded key keeps its token and clients: --token and --client need --as-new";
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   const isLost = (node: string): boolean => options.lost?.includes(node) === true;
@@ -83,7 +82,7 @@ async function openAll(
       found.push({ backup, record });
     } catch (error) {
       fault ??= error;
-      onRemark?.(`${path}: left out: ${reasonOf(error)}`);
+      onRemark?.(`${path}: skipped: ${reasonOf(error)}`);
     }
   }
   if (found.length === 0) throw fault;
@@ -112,7 +111,7 @@ function keyOf(
   const known = keys.record(file.key);
   if (found !== undefined || known?.state !== "active") return found;
   const text =
-    `backup ${hash.slice(0, 16)} of key ${known.label} is not on record: it is damaged, or somebody else's, or newer than THSM_KEY. ` +
+    `backup ${hash.slice(0, 16)} of key ${known.label} is not recorded: it is damaged, was made by someone else, or is newer than THSM_KEY. ` +
     `If the NATS store was restored, run thsm cluster recover. If the nodes have lost key ${known.keyId}, destroy it and restore this file with --as-new`;
   throw new HsmError("ERR_CONFLICT", text);
 }
@@ -130,7 +129,10 @@ function bestOfEach(found: readonly Found[], onRemark: RestoreOptions["onRemark"
     const isCopy = others.some(({ backup }) => backupHash(backup.bytes) === hash);
     const known = one.record?.backups.find((backup) => backup.hash === hash);
     const isUsed = one.record === undefined || (known && isFinished(one.record, known)) === true;
-    if (!isUsed) onRemark?.(`${one.backup.path}: left out: its custodians never got the key`);
+    if (!isUsed)
+      onRemark?.(
+        `${one.backup.path}: skipped: the dealing that created this backup was not completed`,
+      );
     else if (!isCopy) byKey.set(name, [...others, one]);
   }
   return [...byKey.values()].map((same) => {
@@ -139,13 +141,13 @@ function bestOfEach(found: readonly Found[], onRemark: RestoreOptions["onRemark"
     if (best === undefined) throw new TypeError("unreachable");
     const names = ranked.map(({ backup: { path, file } }) => {
       const guard = guardOf(file);
-      return `${path} of ${file.time}${guard === undefined ? "" : `, open to ${guardText(guard)}`}`;
+      return `${path} from ${file.time}${guard === undefined ? "" : `, restorable by ${guardText(guard)}`}`;
     });
     if (rest.length > 0 && ranked.some(({ record }) => record === undefined)) {
-      const text = `there are several backups of key ${best.backup.file.label}, and no record: name one of them: ${names.join("; ")}`;
+      const text = `key ${best.backup.file.label} is not recorded and has several backups. Specify one of them: ${names.join("; ")}`;
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }
-    for (const name of names.slice(1)) onRemark?.(`${name}: left out: there is a newer one`);
+    for (const name of names.slice(1)) onRemark?.(`${name}: skipped: a newer backup exists`);
     return best;
   });
 }

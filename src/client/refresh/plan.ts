@@ -13,7 +13,7 @@ export function obstacleTo(record: KeyRecord): string | undefined {
   const refresh = schemeOf(proposal)?.refresh;
   const { parties, holders, threshold } = dealing;
   const isPossible = refresh !== undefined && threshold > 1 && refreshCount(record) < refresh.most;
-  if (!isPossible) return "its kind of shares cannot be refreshed: thsm key redeal renews them";
+  if (!isPossible) return "its shares cannot be refreshed: use thsm key redeal to replace them";
   // Its operators are asked for the shares that there are. A wish that no holder has seen is nobody's.
   const isWished = redeals.some(
     (one) =>
@@ -21,11 +21,11 @@ export function obstacleTo(record: KeyRecord): string | undefined {
       !isExpired(one, Date.now()) &&
       parties.filter((node) => one.seen.has(node)).length >= threshold,
   );
-  if (isWished) return "it is being dealt anew";
+  if (isWished) return "a redeal of the key is in progress";
   const lacking = parties.filter((_, i) => !holders.includes(i + 1));
   return lacking.length === 0
     ? undefined
-    : `all of its nodes have to take part, and ${lacking.join(", ")} has no share: thsm key redeal gives it one`;
+    : `a refresh needs all of the key's nodes, but ${lacking.join(", ")} has no share: use thsm key redeal instead`;
 }
 
 /** No next dealing follows from what these parties have committed to: others have to deal. */
@@ -34,7 +34,11 @@ export class WrongCommitments extends HsmError {
 
   constructor({ parties }: DealingRecord, dealers: readonly number[], cause: unknown) {
     const names = dealers.map((party) => parties[party - 1]).join(", ");
-    super("ERR_INVALID_MESSAGE", `one of ${names} dealt wrongly: ${reasonOf(cause)}`, { cause });
+    super(
+      "ERR_INVALID_MESSAGE",
+      `one of ${names} published invalid commitments: ${reasonOf(cause)}`,
+      { cause },
+    );
     this.dealers = dealers;
   }
 }
@@ -47,7 +51,10 @@ export function nextRecord(
 ): object {
   const refresh = schemeOf(record.proposal)?.refresh;
   if (refresh === undefined) {
-    throw new HsmError("ERR_UNSUPPORTED_MECHANISM", `no refresh of ${record.proposal.algorithm}`);
+    throw new HsmError(
+      "ERR_UNSUPPORTED_MECHANISM",
+      `${record.proposal.algorithm} keys cannot be refreshed`,
+    );
   }
   const { ...before } = record.proposal;
   return {

@@ -99,7 +99,7 @@ class Run {
       if (!failure.isPassing || attempt === mostAttempts) return failure.reason;
       bus.log.warn(
         { event: "refresh-failed", key: this.#keyId, reason: failure.reason },
-        "refresh failed; trying again",
+        "refresh failed; retrying",
       );
     }
   }
@@ -168,7 +168,7 @@ class Run {
     const idle = dealers.filter((party) => !dealt.dealt.has(party));
     if (idle.length > 0) {
       for (const party of idle) this.#quarrels.distrust(party);
-      return { reason: `${namesOf(base, idle)} did not deal in time`, isPassing: true };
+      return { reason: `${namesOf(base, idle)} did not deal sub-shares in time`, isPassing: true };
     }
     this.#tell(
       "dealt",
@@ -189,7 +189,8 @@ class Run {
       this.#tell("active", parties, parties.length);
       return undefined;
     }
-    const reason = this.#refreshOf(hash)?.end ?? "the activation did not count";
+    const reason =
+      this.#refreshOf(hash)?.end ?? "the activation of the new shares did not take effect";
     return { reason, isPassing: true };
   }
 
@@ -199,7 +200,8 @@ class Run {
     for (let attempt = 1; ; attempt++) {
       const record = activeRecord(bus, this.#keyId);
       const refresh = this.#refreshOf(hash);
-      if (refresh === undefined) throw new HsmError("ERR_CONFLICT", "the attempt did not count");
+      if (refresh === undefined)
+        throw new HsmError("ERR_CONFLICT", "the refresh request did not take effect");
       const now = Date.now();
       const body = {
         ...nextRecord(record, bus.keys.key(record), refresh),
@@ -224,7 +226,7 @@ class Run {
       const dealing = now();
       if (dealing === undefined || dealing.state === "abandoned") {
         const end = this.#refreshes().find((one) => one.dealing === next)?.end;
-        return { reason: end ?? "the next dealing did not count", isPassing: true };
+        return { reason: end ?? "the new dealing did not take effect", isPassing: true };
       }
       const { parties, accepted, rejected } = dealing;
       this.#tell(
@@ -235,14 +237,19 @@ class Run {
       if (accepted.size === parties.length) return undefined;
       if (rejected.size > 0) {
         this.#quarrels.hear(dealing);
-        const reasons = [...rejected].map(([party, why]) => `${parties[party - 1]} says: ${why}`);
+        const reasons = [...rejected].map(
+          ([party, why]) => `${parties[party - 1]} reports: ${why}`,
+        );
         const liars = this.#quarrels.liarsAmong(dealing);
-        if (liars.length > 0) reasons.push(`${liars.join(", ")} lied: replace it`);
+        if (liars.length > 0) reasons.push(`${liars.join(", ")} misbehaved and should be replaced`);
         return { reason: reasons.join("; "), isPassing: true };
       }
       if (performance.now() > endsMs) {
         const late = parties.filter((_, i) => !accepted.has(i + 1));
-        return { reason: `${late.join(", ")} did not accept in time`, isPassing: true };
+        return {
+          reason: `${late.join(", ")} did not accept the new shares in time`,
+          isPassing: true,
+        };
       }
       await pause(this.#signal);
     }
@@ -267,7 +274,8 @@ class Run {
     const endsMs = performance.now() + limitMs;
     for (;;) {
       const refresh = this.#refreshOf(hash);
-      if (refresh === undefined) throw new HsmError("ERR_CONFLICT", "the attempt did not count");
+      if (refresh === undefined)
+        throw new HsmError("ERR_CONFLICT", "the refresh request did not take effect");
       if (refresh.end !== undefined || isDone(refresh) || performance.now() > endsMs)
         return refresh;
       await pause(this.#signal);
@@ -286,7 +294,7 @@ class Run {
       // It ends by itself when it expires.
       bus.log.error(
         { event: "cannot-end-a-refresh", key: this.#keyId, error: describeError(error) },
-        "cannot end a refresh",
+        "cannot cancel a refresh; its request will expire",
       );
     }
   }
@@ -323,8 +331,8 @@ function activeRecord(bus: Bus, keyId: string): KeyRecord {
 
 function absence(names: readonly string[]): string {
   return (
-    `no answer from ${names.join(", ")}: each has to run with this version, and of a client somebody has to be logged in ` +
-    "once; replace a node that never comes back, and name a client that need not follow now as such"
+    `no response from ${names.join(", ")}. Each must run this version, and an application must log in to each client once. ` +
+    "Use thsm node replace for a node that is permanently gone, or --without to skip a client"
   );
 }
 
@@ -336,6 +344,6 @@ async function pause(signal: AbortSignal): Promise<void> {
   try {
     await delay(lookMs, undefined, { signal });
   } catch (cause) {
-    throw new HsmError("ERR_ABORTED", "the refresh was given up", { cause });
+    throw new HsmError("ERR_ABORTED", "the refresh was cancelled", { cause });
   }
 }

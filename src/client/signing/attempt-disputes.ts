@@ -52,7 +52,7 @@ export function disputeCharge(
     verdict: "suspect",
     code: isAlone ? "refuses" : "disputed",
     text: isAlone
-      ? `node ${node} has refused or spoiled requests for at least a minute while other nodes signed them`
+      ? `node ${node} has refused or disrupted requests for at least a minute while other nodes signed them`
       : `node ${node} repeatedly fails to sign together with ${others.join(", ")}; any of them, or the link between them, may be at fault`,
     evidence: [message.hash],
     messages: [message],

@@ -151,7 +151,7 @@ export class Collector {
     this.refused.set(code, (this.refused.get(code) ?? 0) + 1);
     this.#log.warn(
       { event: "share-message-refused", code, subject, error: describeError(error) },
-      "share message refused",
+      "rejected an invalid share message",
     );
   }
 }

@@ -238,7 +238,7 @@ export class Lanes {
     const failed = (error: unknown): void =>
       bus.log.error(
         { event: "inquiry-failed", session: this.#session, error: describeError(error) },
-        "inquiry failed",
+        "cannot determine which node sent an invalid share",
       );
     track(this.#runs, inquiry.catch(failed).then(tell));
   }

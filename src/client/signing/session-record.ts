@@ -199,7 +199,7 @@ export class SessionRecord {
     } catch (error) {
       log.warn(
         { event: "not-closed-until-the-next-login", session, error: describeError(error) },
-        "not closed until the next login",
+        "cannot record the end of a session until the next login",
       );
       leftBehind.add(session, this.#head);
       return;
@@ -217,7 +217,7 @@ export class SessionRecord {
       else {
         void this.#bus.outbox.say(message);
         if (fields.kind === "sign" && fields.attempt === 1) {
-          const reason = "the stream refused it at first";
+          const reason = "the stream initially refused the request";
           this.sayLater({
             type: "failure",
             rid: fields.rid,

@@ -45,8 +45,8 @@ export function quorumError(shortfall: Shortfall): QuorumError {
   const told = [...refusals].find(([, { code }]) => toldCodes.has(code));
   return new QuorumError(
     answers,
-    `${contributors} of ${parties} nodes signed in ${seconds} s, ${threshold} are needed (${each.join(", ")})` +
-      (told === undefined ? "" : `; ${told[0]} says: ${told[1].reason}`),
+    `${contributors} of ${parties} nodes signed in ${seconds} s, but ${threshold} are needed (${each.join(", ")})` +
+      (told === undefined ? "" : `; ${told[0]} reports: ${told[1].reason}`),
   );
 }
 

@@ -204,7 +204,7 @@ export class SigningRun {
     for (const node of chosen.filter(isCulprit)) {
       log.warn(
         { event: "a-culprit-is-asked", node, rid },
-        "a culprit is asked: there is no quorum without it",
+        "sending a request to a culprit, because there is no quorum without it",
       );
     }
     const expiresMs = Math.min(deadlineMs, Date.now() + lifetimeMs);
@@ -284,7 +284,7 @@ export class SigningRun {
       if (this.#isDone) return;
       this.#context.log.warn(
         { event: "answer-to-another-question", node: body.node, rid: body.rid },
-        "answer to another question",
+        "a node's answer does not match the request",
       );
       this.#suspect(answer, attempt?.message);
       return;
@@ -328,7 +328,7 @@ export class SigningRun {
     this.#refusals.set(party, { code, reason: text });
     this.#context.log.warn(
       { event: "node-refused", node, rid: this.rid, code, reason: text },
-      "node refused",
+      "a node refused a request",
     );
     const missing = this.#hasRefused(party) ? [] : (refusal.missing ?? []);
     this.#addDisputes(disputesOfRefusal(this.#work, attempt.parties, party, missing), attempt);
@@ -385,7 +385,7 @@ export class SigningRun {
       this.#fail(quorumError(this.#shortfall));
       return;
     }
-    const text = "all nodes answered, but too many of them wrongly";
+    const text = "all nodes answered, but too many of their shares are invalid";
     this.#fail(new HsmError("ERR_COMBINE_FAILED", text));
   }
 
@@ -594,7 +594,7 @@ export class SigningRun {
       node,
       verdict: "suspect",
       code: "silent",
-      text: `node ${node} lives, and did not answer several requests in a row in time`,
+      text: `node ${node} sends heartbeats, but several requests to it in a row timed out`,
       evidence: [asked.message.hash],
       messages: [asked.message],
       rid: asked.rid,
@@ -613,7 +613,7 @@ export class SigningRun {
       node: body.node,
       verdict: "suspect",
       code: "wrong-answer",
-      text: `node ${body.node} answered request ${body.rid} with what belongs to another request, key or party`,
+      text: `node ${body.node} answered request ${body.rid} with a message for a different request, key or party`,
       evidence: [hash],
       messages: [...(request === undefined ? [] : [request]), message],
       rid: body.rid,

@@ -46,7 +46,10 @@ export function prepared<Request>(
 /** @throws CkrError TOKEN_NOT_RECOGNIZED */
 export function assertToken(client: HsmClient, token: string): void {
   if (client.tokens.includes(token)) return;
-  throw new CkrError(ckr.TOKEN_NOT_RECOGNIZED, `this client has no token ${JSON.stringify(token)}`);
+  throw new CkrError(
+    ckr.TOKEN_NOT_RECOGNIZED,
+    `this client has no access to a token named ${JSON.stringify(token)}`,
+  );
 }
 
 /** @throws CkrError TOKEN_NOT_RECOGNIZED, HsmError `ERR_NOT_LOGGED_IN` */

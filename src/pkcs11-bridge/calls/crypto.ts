@@ -36,7 +36,7 @@ export function cryptoCalls(
       const key = givenKey(modulus, publicExponent);
       const signed = toSignInput("", modulus.length, input);
       if (!verifySignature(key, signed, signature)) {
-        throw new CkrError(ckr.SIGNATURE_INVALID, "signature is wrong");
+        throw new CkrError(ckr.SIGNATURE_INVALID, "the signature is invalid");
       }
       return noBody;
     }),
@@ -45,7 +45,7 @@ export function cryptoCalls(
       const { algorithm, point, input, signature } = request;
       const key = { algorithm, point, ...noModulus };
       if (!verifySignature(key, toSignInput("", 0, input), signature)) {
-        throw new CkrError(ckr.SIGNATURE_INVALID, "signature is wrong");
+        throw new CkrError(ckr.SIGNATURE_INVALID, "the signature is invalid");
       }
       return noBody;
     }),
@@ -79,7 +79,10 @@ function givenKey(
   publicExponent: Uint8Array,
 ): Pick<KeyInfo, "modulus" | "modulusBits" | "publicExponent"> {
   if (modulus.length > maxModulusBytes || publicExponent.length > maxExponentBytes) {
-    throw new CkrError(ckr.KEY_SIZE_RANGE, "a public key of more than 4096 bits");
+    throw new CkrError(
+      ckr.KEY_SIZE_RANGE,
+      "the public key is too large: the limits are 4096 bits for the modulus and 64 for the exponent",
+    );
   }
   // Not only our own keys, which are of whole bytes.
   const modulusBits = modulus.length * 8 - (Math.clz32(modulus[0] ?? 0) - 24);

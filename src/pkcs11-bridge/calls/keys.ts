@@ -137,7 +137,7 @@ async function report(
   } catch (error) {
     application.log.warn(
       { event: "key-not-generated", token, reason: describeError(error) },
-      "key not generated",
+      "key generation failed",
     );
   }
 }

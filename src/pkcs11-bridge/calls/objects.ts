@@ -65,7 +65,10 @@ export function objectCalls(
       const { token, operationId, objectClass, attributes } = request;
       assertLoggedIn(context, token);
       if (objectClass !== cko.CERTIFICATE && objectClass !== cko.DATA) {
-        throw new CkrError(ckr.ATTRIBUTE_VALUE_INVALID, `class ${objectClass} is not stored here`);
+        throw new CkrError(
+          ckr.ATTRIBUTE_VALUE_INVALID,
+          `objects of class ${objectClass} cannot be stored on this token`,
+        );
       }
       const fields: Record<string, Uint8Array> = {};
       for (const [type, value] of attributes) {
@@ -113,7 +116,7 @@ export function objectCalls(
         await client.removePublicHalf(keyId, options);
         application.log.info(
           { event: "public-half-removed", token, key: keyId },
-          "public half removed",
+          "public key object removed",
         );
         return noBody;
       }
@@ -123,7 +126,7 @@ export function objectCalls(
         await client.letKeyGo(keyId, ends, options);
         application.log.info(
           { event: "key-let-go", token, key: keyId, ends },
-          "key let go: other clients have it until then, and thsm key keep takes it back",
+          "key scheduled for deletion: other clients can use it until then; cancel with thsm key keep",
         );
         return noBody;
       }
@@ -139,7 +142,7 @@ export function objectCalls(
       assertToken(client, token);
       application.log.warn(
         { event: "refused-by-the-module", token, reason: notes[what] ?? "unknown" },
-        "refused by the module",
+        "the PKCS#11 module refused an application's call",
       );
       return noBody;
     }),
@@ -171,13 +174,13 @@ function descriptionOf(attributes: ReadonlyMap<number, Uint8Array>): Certificate
 /** Why a module has refused something by itself, in words for the operator. */
 const notes: readonly string[] = [
   "",
-  "a private key was to be imported: keys of this token are made in shares and are whole nowhere; generate one",
-  "an ECDSA key was asked for, which daemon or module do not know: install the same release of both and restart the program, or choose an RSA algorithm, as rsasha256 in Knot's policy",
-  "an Ed25519 or Ed448 key was asked for, which daemon or module do not know: install the same release of both and restart the program, or choose an RSA algorithm, as rsasha256 in Knot's policy",
-  "a key of another kind was asked for, and this token makes RSA, P-256 and Ed25519 keys",
-  "a mechanism was asked for that this token does not have: RSA with PKCS #1 v1.5, PSS or OAEP, ECDSA with P-256, Ed25519, and SHA digests; the program's own log names it",
-  "a mechanism was asked for that the key's policy does not have: the program's own log names both",
-  "a key on another curve was asked for than P-256 and Ed25519, which are DNSSEC's algorithms 13 and 15",
+  "the application tried to import a private key, which is not possible through PKCS#11: generate a key, or use thsm key import",
+  "the application requested an ECDSA key, which the daemon or the module does not support: install the same release of both and restart the application, or choose an RSA algorithm, such as rsasha256 in Knot's policy",
+  "the application requested an Ed25519 or Ed448 key, which the daemon or the module does not support: install the same release of both and restart the application, or choose an RSA algorithm, such as rsasha256 in Knot's policy",
+  "the application requested an unsupported key type: this token generates RSA, P-256 and Ed25519 keys",
+  "the application requested an unsupported mechanism, which its own log names: this token supports RSA with PKCS #1 v1.5, PSS or OAEP, ECDSA with P-256, Ed25519, and SHA digests",
+  "the application requested a mechanism that the key's policy does not allow: its own log names the requested and the allowed mechanisms",
+  "the application requested a key on an unsupported curve: this token supports P-256 and Ed25519 (DNSSEC algorithms 13 and 15)",
 ];
 
 async function rename(

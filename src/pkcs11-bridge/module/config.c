@@ -64,7 +64,7 @@ static bool parse_seconds(const char *name, const char *text, unsigned max_s, un
   size_t digits = strspn(text, "0123456789");
   if (digits > 0 && digits < 8) seconds = strtoul(text, NULL, 10);
   if (text[digits] != '\0' || seconds < 1 || seconds > max_s) {
-    return wrong(why, "%s is a number of seconds from 1 to %u, not \"%.40s\"", name, max_s, text);
+    return wrong(why, "%s must be a number of seconds from 1 to %u, not \"%.40s\"", name, max_s, text);
   }
   *milliseconds = (unsigned)seconds * 1000;
   return true;
@@ -76,11 +76,11 @@ static bool add_token(struct config *config, const char *label, char *why)
   static const char plain[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-";
   size_t length = strspn(label, plain);
   if (length < 1 || length > CONFIG_LABEL_MAX || label[length] != '\0') {
-    return wrong(why, "a token has a name of 1 to %d letters, digits, dots, underscores and hyphens, not \"%.40s\"",
+    return wrong(why, "a token name must be 1 to %d letters, digits, dots, underscores and hyphens, not \"%.40s\"",
                  CONFIG_LABEL_MAX, label);
   }
   for (size_t i = 0; i < config->token_count; i++) {
-    if (strcmp(config->tokens[i], label) == 0) return wrong(why, "the token %s is there already", label);
+    if (strcmp(config->tokens[i], label) == 0) return wrong(why, "the token %s is listed twice", label);
   }
   if (config->token_count == CONFIG_TOKENS_MAX) return wrong(why, "there are more than %d tokens", CONFIG_TOKENS_MAX);
   memcpy(config->tokens[config->token_count++], label, length + 1);
@@ -91,7 +91,7 @@ static bool set_socket(struct config *config, const char *name, char *why)
 {
   size_t length = strlen(name);
   if (name[0] != '/' || length > CONFIG_SOCKET_MAX) {
-    return wrong(why, "socket is an absolute path of at most %d bytes, not \"%.120s\"", CONFIG_SOCKET_MAX, name);
+    return wrong(why, "socket must be an absolute path of at most %d bytes, not \"%.120s\"", CONFIG_SOCKET_MAX, name);
   }
   memcpy(config->socket, name, length + 1);
   return true;
@@ -105,7 +105,7 @@ static bool apply(struct config *config, const char *key, const char *value, cha
   if (strcmp(key, "keygen-timeout") == 0) {
     return parse_seconds(key, value, KEYGEN_TIMEOUT_MAX_S, &config->keygen_timeout_ms, why);
   }
-  return wrong(why, "there is no setting \"%.40s\", but socket, token, timeout and keygen-timeout", key);
+  return wrong(why, "unknown setting \"%.40s\"; expected socket, token, timeout or keygen-timeout", key);
 }
 
 /* The value without its quotes and without a comment behind it; NULL for quotes that do not end, or end too early. */
@@ -130,7 +130,7 @@ static bool parse_line(struct config *config, char *line, char *why)
   char *text = trim(line);
   if (text[0] == '\0' || text[0] == '#') return true;
   char *equals = strchr(text, '=');
-  if (equals == NULL) return wrong(why, "\"%.40s\" is no setting: one is written key = value", text);
+  if (equals == NULL) return wrong(why, "\"%.40s\" is not a setting; expected key = value", text);
   *equals = '\0';
   char *key = trim(text), *value = unwrap(trim(equals + 1));
   for (char *at = key; *at != '\0'; at++) *at = lower(*at);
@@ -149,7 +149,7 @@ static bool parse(struct config *config, char *text, char *why)
     if (!parse_line(config, text, cause)) return wrong(why, "%s line %u: %s", path, number, cause);
     text = next;
   }
-  if (config->socket[0] == '\0') return wrong(why, "%s has no line socket = PATH, where thsm-pkcs11d listens", path);
+  if (config->socket[0] == '\0') return wrong(why, "%s has no line socket = PATH (thsm-pkcs11d's socket)", path);
   return config->token_count > 0 || wrong(why, "%s has no line token = NAME", path);
 }
 
@@ -173,9 +173,9 @@ static ssize_t read_all(int fd, char *text, size_t room)
 static bool is_untouched(int fd, char *why)
 {
   struct stat found;
-  if (fstat(fd, &found) != 0) return wrong(why, "cannot look at %s: %s", path, strerror(errno));
+  if (fstat(fd, &found) != 0) return wrong(why, "cannot stat %s: %s", path, strerror(errno));
   if ((found.st_mode & S_IWOTH) == 0) return true;
-  return wrong(why, "%s can be written by everybody; run: chmod go-w %s", path, path);
+  return wrong(why, "%s is world-writable; run: chmod go-w %s", path, path);
 }
 
 static bool read_file(struct config *config, char *why)
@@ -191,7 +191,7 @@ static bool read_file(struct config *config, char *why)
   bool good = false;
   if (size < 0) (void)wrong(why, "cannot read %s: %s", path, strerror(errno));
   else if (size > FILE_MAX) (void)wrong(why, "%s is longer than %d bytes: is it the right file?", path, FILE_MAX);
-  else if (memchr(text, '\0', (size_t)size) != NULL) (void)wrong(why, "%s is no plain text: save it as UTF-8", path);
+  else if (memchr(text, '\0', (size_t)size) != NULL) (void)wrong(why, "%s is not plain text: save it as UTF-8", path);
   else {
     text[size] = '\0';
     good = parse(config, text, why);

@@ -22,7 +22,7 @@ static enum greeting incompatible(uint16_t version)
 {
   static atomic_bool logged;
   if (!atomic_exchange(&logged, true)) {
-    log_line("the daemon speaks protocol version %u and this module version %d: install the same "
+    log_line("the daemon uses protocol version %u, but this module uses version %d: install the same "
              "release of both and restart this application", version, VERSION);
   }
   return GREETING_INCOMPATIBLE;
@@ -33,7 +33,7 @@ static enum greeting refused(void)
 {
   static atomic_bool logged;
   if (!atomic_exchange(&logged, true)) {
-    log_line("the daemon refuses the user of this process: let peers in pkcs11d.toml name it");
+    log_line("the daemon refuses the user of this process: add the user to peers in pkcs11d.toml");
   }
   return GREETING_INCOMPATIBLE;
 }

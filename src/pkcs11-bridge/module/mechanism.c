@@ -189,8 +189,8 @@ static CK_RV parse_eddsa(const CK_MECHANISM *given)
   if (given->ulParameterLen != sizeof parameters) return CKR_MECHANISM_PARAM_INVALID;
   memcpy(&parameters, given->pParameter, sizeof parameters);
   if (parameters.is_prehashed == CK_FALSE && parameters.context_size == 0) return CKR_OK;
-  log_line("the application asks for Ed25519%s, and this token signs with plain Ed25519 (RFC 8032)",
-           parameters.is_prehashed != CK_FALSE ? "ph, of a hash" : "ctx, with a context");
+  log_line("the application requested Ed25519%s, but this token supports only plain Ed25519 (RFC 8032)",
+           parameters.is_prehashed != CK_FALSE ? "ph (prehashed)" : "ctx (with a context)");
   return CKR_MECHANISM_PARAM_INVALID;
 }
 

@@ -33,7 +33,7 @@ static void tell_daemon(const struct target *target, enum note note)
 
 void refusal_of_private_key(const struct target *target)
 {
-  log_line("a private key cannot be imported: keys of this token are made in shares and are whole nowhere");
+  log_line("a private key cannot be imported through PKCS#11: generate a key, or use thsm key import");
   tell_daemon(target, NOTE_PRIVATE_KEY);
 }
 
@@ -52,7 +52,7 @@ static bool is_told(const struct target *target, CK_MECHANISM_TYPE type)
 static void name_all(char *text, size_t room, const struct mechanism_list *list)
 {
   size_t size = 0;
-  (void)snprintf(text, room, "none of the kind");
+  (void)snprintf(text, room, "no mechanism for this operation");
   for (size_t i = 0; i < list->count && size < room; i++) {
     char name[MECHANISM_NAME_MAX];
     mechanism_name(name, list->types[i]);
@@ -70,8 +70,8 @@ static enum note note_for(CK_MECHANISM_TYPE type, CK_FLAGS purpose)
 void refusal_of_curve(const struct target *target, CK_MECHANISM_TYPE type)
 {
   if (is_told(target, CKM_VENDOR_DEFINED | type)) return;
-  log_line("the application asks for a key on a curve that this token does not have: with P-256 it has ECDSA, with "
-           "Ed25519 EdDSA (DNSSEC's algorithms 13 and 15)");
+  log_line("the application requested a key on an unsupported curve: this token supports ECDSA with P-256 and "
+           "EdDSA with Ed25519 (DNSSEC algorithms 13 and 15)");
   tell_daemon(target, NOTE_CURVE);
 }
 
@@ -84,12 +84,12 @@ void refusal_of_mechanism(const struct target *target, CK_MECHANISM_TYPE type, C
   mechanism_name(name, type);
   name_all(all, sizeof all, allowed != NULL ? allowed : &offered);
   if (allowed != NULL) {
-    log_line("the application asks for %s, and the key's policy has %s", name, all);
+    log_line("the application requested %s, but the key's policy allows %s", name, all);
   } else if (purpose == CKF_GENERATE_KEY_PAIR) {
-    log_line("the application asks for a key pair by %s, and this token has %s: choose an RSA algorithm there, as "
-             "rsasha256 in Knot's policy", name, all);
+    log_line("the application requested a key pair with %s, but this token supports %s: configure the application "
+             "for an RSA algorithm, such as rsasha256 in Knot's policy", name, all);
   } else {
-    log_line("the application asks for %s, and this token has %s", name, all);
+    log_line("the application requested %s, but this token supports %s", name, all);
   }
   tell_daemon(target, allowed != NULL ? NOTE_KEY_POLICY : note_for(type, purpose));
 }

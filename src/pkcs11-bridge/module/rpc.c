@@ -133,7 +133,7 @@ static CK_RV full(void)
   int64_t now = clock_now(), before = atomic_load(&said_at);
   if (before != 0 && now - before < FULL_SAID_MS) return CKR_DEVICE_MEMORY;
   atomic_store(&said_at, now);
-  log_line("the daemon takes no more connections: see maxConnectionsPerApplication, maxConnectionsPerUser and "
+  log_line("the daemon accepts no more connections: see maxConnectionsPerApplication, maxConnectionsPerUser and "
            "maxConnections in pkcs11d.toml");
   return CKR_DEVICE_MEMORY;
 }
@@ -143,10 +143,11 @@ static CK_RV give_up(const struct call *call, int64_t start, bool is_denied)
 {
   bool is_known = outage_is_known(call->op);
   if (!is_known && is_denied) {
-    log_line("this process may not connect to the daemon's socket: put its user into the socket's group, "
+    log_line("this process may not connect to the daemon's socket: add its user to the socket's group, "
              "and see socketMode in pkcs11d.toml");
   } else if (!is_known) {
-    log_line("no answer within %d s: operation %d failed; others of its kind fail at once until there is one",
+    log_line("no answer within %d s: operation %d failed; further calls of this type fail immediately until the "
+             "daemon answers",
              seconds_from(start, call), (int)call->op);
   }
   outage_given_up(call->op);
@@ -156,7 +157,7 @@ static CK_RV give_up(const struct call *call, int64_t start, bool is_denied)
 /* Whether the request was done, nobody knows. */
 static CK_RV unrepeatable(void)
 {
-  log_line("the daemon's connection broke over a PIN, which is not sent again: see the daemon's log");
+  log_line("the connection to the daemon broke during a call with a PIN, which is not resent: see the daemon's log");
   return CKR_DEVICE_ERROR;
 }
 

@@ -18,7 +18,7 @@ export class Reader {
 
   bool(): boolean {
     const value = this.u8();
-    if (value > 1) throw new HsmError("ERR_INVALID_MESSAGE", `${value} is no boolean`);
+    if (value > 1) throw new HsmError("ERR_INVALID_MESSAGE", `${value} is not a boolean`);
     return value === 1;
   }
 
@@ -37,7 +37,8 @@ export class Reader {
   /** Exactly `size` bytes, as a view of the payload. */
   fixed(size: number): Buffer {
     const end = this.#offset + size;
-    if (end > this.#bytes.length) throw new HsmError("ERR_INVALID_MESSAGE", "payload ends early");
+    if (end > this.#bytes.length)
+      throw new HsmError("ERR_INVALID_MESSAGE", "the payload is truncated");
     const view = this.#bytes.subarray(this.#offset, end);
     this.#offset = end;
     return view;
@@ -65,7 +66,8 @@ export class Reader {
   /** To be called after the last value: nothing may be left. */
   end(): void {
     const left = this.#bytes.length - this.#offset;
-    if (left > 0) throw new HsmError("ERR_INVALID_MESSAGE", `${left} bytes too many`);
+    if (left > 0)
+      throw new HsmError("ERR_INVALID_MESSAGE", `the payload has ${left} trailing bytes`);
   }
 }
 

@@ -40,7 +40,7 @@ export class FrameReader {
     while (rest.length >= 4) {
       const length = rest.readUInt32BE();
       if (length < 1 || length > this.#maxBytes) {
-        throw new HsmError("ERR_INVALID_MESSAGE", `frame of ${length} bytes`);
+        throw new HsmError("ERR_INVALID_MESSAGE", `invalid frame length of ${length} bytes`);
       }
       if (rest.length < 4 + length) break;
       payloads.push(rest.subarray(4, 4 + length));

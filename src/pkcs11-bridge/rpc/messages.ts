@@ -41,7 +41,10 @@ const emptyBody: Uint8Array = new Uint8Array(0);
 export function parseHello(payload: Uint8Array): Hello {
   const reader = new Reader(payload);
   if (!reader.fixed(magic.length).equals(magic)) {
-    throw new HsmError("ERR_INVALID_MESSAGE", "no hello of our protocol");
+    throw new HsmError(
+      "ERR_INVALID_MESSAGE",
+      "the first message is not a hello of the module's protocol",
+    );
   }
   const version = reader.u16();
   if (version !== protocolVersion) return { version, application: "", pid: 0, program: "" };

@@ -214,7 +214,7 @@ function readWish(reader: Reader): Requests["generate"] {
 
 function readKeyFlags(reader: Reader): Pick<Requests["generate"], "decrypts" | "isUndestroyable"> {
   const flags = reader.u8();
-  if (flags > 3) throw new HsmError("ERR_INVALID_MESSAGE", `${flags} has an unknown key flag`);
+  if (flags > 3) throw new HsmError("ERR_INVALID_MESSAGE", `unknown key flag in ${flags}`);
   return { decrypts: (flags & 1) !== 0, isUndestroyable: (flags & 2) !== 0 };
 }
 
