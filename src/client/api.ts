@@ -1,6 +1,6 @@
 /**
- * @module The shapes of the client's public face: what programs, the command line and the PKCS#11
- * daemon see. Types, and the lists that some of them are made of.
+ * @module The types of the client's public API, which applications, the command line and the PKCS#11
+ * daemon use. docs/api.md is generated from these declarations and their comments.
  */
 import type { Custodian } from "../identity/custodian.js";
 import type { PinState } from "../identity/pin-attempts.js";
@@ -18,68 +18,82 @@ import type { ClientFigures } from "./figures.js";
 export { encodings, hashes, keyAlgorithms, keyStates };
 export type { ClientFigures, Custodian, Encoding, Hash, KeyAlgorithm, KeyState, PinState };
 
-/** What to sign: always something every node can rebuild and judge. */
+/** The data to sign, in a form that each node can encode and check against the key's policy. */
 export interface SignInput {
-  /** The key's id: 32 lower-case hex digits. */
+  /** The key's ID: 32 lower-case hex digits. */
   readonly keyId: string;
   readonly encoding: Exclude<Encoding, "decrypt">;
-  /** The digest's algorithm. Absent for "pkcs1v15-opaque", "raw" and "eddsa", and for "ecdsa" where nobody knows it. */
+  /**
+   * The hash algorithm of the digest. Omit it for "pkcs1v15-opaque", "raw" and "eddsa". Optional
+   * for "ecdsa".
+   */
   readonly hash?: Hash;
   /**
-   * The digest (its length fits `hash`); for "pkcs1v15-opaque" the bytes to pad; for "raw" the
-   * whole block of the modulus' length; for "eddsa" the message itself, at most 64 KiB.
+   * The digest, whose length must match `hash`. For "pkcs1v15-opaque", the bytes to pad. For "raw",
+   * the whole block, as long as the modulus. For "eddsa", the message itself, at most 64 KiB.
    */
   readonly data: Uint8Array;
-  /** For "pss": bytes of salt, 0…64; default the hash's length. */
+  /** For "pss": the salt length in bytes, 0 to 64. Default: the length of the digest. */
   readonly saltLength?: number;
 }
 
-/** How a message becomes the number that is encrypted (RFC 8017 section 7). */
+/** The padding scheme for RSA encryption (RFC 8017 section 7). */
 export interface Padding {
   readonly padding: "pkcs1v15" | "oaep" | "none";
-  /** For "oaep": the label's hash. */
+  /** For "oaep", required: the hash algorithm for the label. */
   readonly hash?: Hash;
-  /** For "oaep": the mask's hash; default `hash`. */
+  /** For "oaep": the hash algorithm for MGF1. Default: `hash`. */
   readonly maskHash?: Hash;
-  /** For "oaep"; default empty. */
+  /** For "oaep". Default: empty. */
   readonly label?: Uint8Array;
 }
 
-/** What to decrypt. */
+/** The ciphertext to decrypt, and its padding scheme. */
 export interface DecryptInput extends Padding {
   readonly keyId: string;
-  /** As long as the modulus. */
+  /** Must be as long as the modulus. */
   readonly ciphertext: Uint8Array;
 }
 
+/** Cancellation and timeout of a call. */
 export interface CallOptions {
-  /** Stop waiting: the call ends in `ERR_ABORTED`. */
+  /** Cancels the call, which then fails with `ERR_ABORTED`. */
   readonly signal?: AbortSignal;
-  /** Stop waiting after so many milliseconds: `ERR_QUORUM_NOT_REACHED` or `ERR_DEADLINE`. */
+  /**
+   * After this many milliseconds, the call fails with `ERR_QUORUM_NOT_REACHED` or `ERR_DEADLINE`,
+   * or with `ERR_BROKER_UNREACHABLE` if NATS is unreachable.
+   */
   readonly timeoutMs?: number;
 }
 
 /**
- * What the nodes will do with a key. Each node enforces it by itself. A key that decrypts can be made
- * to sign anything, because its ciphertexts are blinded: with "decrypt" there is either nothing else
- * or "raw" as well, which says the same.
+ * The operations that a key allows. Each node enforces the policy independently.
+ *
+ * Ciphertexts are blinded, so a key that decrypts can be made to sign anything. A policy with
+ * "decrypt" must therefore either allow nothing else, or also allow "raw".
  */
 export interface KeyPolicy {
   readonly encodings: readonly Encoding[];
   readonly hashes: readonly Hash[];
-  /** Most inputs in one request, 1…64. */
+  /** The maximum number of inputs in one request, 1 to 64. */
   readonly maxInputs: number;
-  /** When nodes attach share proofs. */
+  /** When the nodes attach share proofs to their answers. */
   readonly proofs: "on-failure" | "always";
-  /** Clients of the token that may sign; absent: all of them. */
+  /** The clients of the token that may sign. Default: all of them. */
   readonly clients?: readonly string[];
-  /** Absent: no limit. */
+  /** Default: no limit. */
   readonly rate?: RateLimit;
-  /** Of an Ed25519 key: it signs nothing but record sets of this zone of the DNS, `example.com.`. Absent: anything. */
+  /**
+   * Ed25519 only: the key signs nothing but RRsets of this DNS zone, such as `example.com.`.
+   * Default: no restriction.
+   */
   readonly zone?: string;
 }
 
-/** How much each node signs: so many signatures at once, and as many again in each period. */
+/**
+ * A limit that each node enforces: a burst of up to `signatures`, and the same number again in
+ * every period of `perSeconds` seconds.
+ */
 export interface RateLimit {
   readonly signatures: number;
   readonly perSeconds: number;
@@ -90,133 +104,168 @@ export interface KeyInfo {
   /** 32 lower-case hex digits. */
   readonly keyId: string;
   readonly token: string;
-  /** For people; need not be unique. */
+  /** A name for people to read. It need not be unique. */
   readonly label: string;
-  /** PKCS#11's CKA_ID, 1…255 bytes. */
+  /** The PKCS#11 CKA_ID, 1 to 255 bytes. */
   readonly id: Uint8Array;
   readonly algorithm: KeyAlgorithm;
-  /** 0 for an elliptic key. */
+  /** 0 for an elliptic-curve key. */
   readonly modulusBits: number;
   /** Big-endian, exactly modulusBits/8 bytes. */
   readonly modulus: Uint8Array;
-  /** Big-endian, no leading zeros; empty for an elliptic key. */
+  /** Big-endian, without leading zeros. Empty for an elliptic-curve key. */
   readonly publicExponent: Uint8Array;
-  /** Of an elliptic key: 32 bytes of RFC 8032 for "ed25519", 65 of X9.62 (uncompressed) for "p256". */
+  /**
+   * The public key of an elliptic-curve key: 32 bytes (RFC 8032) for "ed25519", or 65 bytes (X9.62,
+   * uncompressed) for "p256".
+   */
   readonly point?: Uint8Array;
+  /** k, the number of nodes needed to sign. */
   readonly threshold: number;
-  /** How many of its nodes may be stolen, and it stays secret: k−1, of a P-256 key (k−1)/2. */
+  /** How many compromised nodes the key tolerates: k−1, or (k−1)/2 for a P-256 key. */
   readonly mayBeStolen: number;
-  /** Node names; party i is at index i−1. */
+  /** The names of the key's nodes. Party i is at index i−1. */
   readonly parties: readonly string[];
-  /** Nodes without a share of it until it is dealt anew: away when it was dealt, added later, or retired. */
+  /**
+   * The nodes that have no share until the next redeal, because they were down during the dealing,
+   * were added later, or are retired.
+   */
   readonly lacking: readonly string[];
-  /** Nodes that have not said that they keep to the policy's zone: those of earlier releases sign anything with the key. */
+  /**
+   * The nodes that have not confirmed that they enforce the policy's `zone`. Nodes of releases
+   * without this feature sign anything with the key.
+   */
   readonly ignoringZone?: readonly string[];
-  /** Which sharing of the key signs: 0 at first, more each time that it is dealt anew. */
+  /** The generation of shares in use. It starts at 0 and increases with each redeal or refresh. */
   readonly epoch: number;
-  /** When its present shares were made: RFC 3339. */
+  /** When the current shares were created (RFC 3339). */
   readonly dealtAt: string;
-  /** Nodes that still have shares of earlier ones. */
+  /** The nodes that still hold shares of earlier epochs. */
   readonly older: readonly { readonly epoch: number; readonly nodes: readonly string[] }[];
   readonly policy: KeyPolicy;
   readonly state: KeyState;
-  /** RFC 3339, by the dealer's clock. */
+  /** When the key was created, by the dealer's clock (RFC 3339). */
   readonly createdAt: string;
-  /** PKCS#11's public half where it has names of its own; what is absent it shares with the private one. */
+  /**
+   * The label and CKA_ID of the PKCS#11 public key object, where they differ from those of the
+   * private key object.
+   */
   readonly publicNames?: Names;
-  /** A program has destroyed the public half. */
+  /** An application has destroyed the public key object. */
   readonly isPublicRemoved?: boolean;
-  /** It was made elsewhere: whoever has kept a copy signs without the nodes. */
+  /** The key was imported. Anyone who kept a copy of it can sign without the nodes. */
   readonly isImported?: boolean;
-  /** Programs cannot destroy it, and only node administrators erase its shares. */
+  /** Applications cannot destroy the key, and only node administrators can erase its shares. */
   readonly isUndestroyable?: boolean;
-  /** It ends with this session of a program. */
+  /** For a session key: the application session that it belongs to. */
   readonly owner?: string;
-  /** Clients for which it is gone: their programs have destroyed it. */
+  /** The clients whose applications have destroyed the key and no longer see it. */
   readonly letGo?: readonly string[];
-  /** RFC 3339: when it is destroyed, because it was let go, or is a session's that was not heard of again. */
+  /**
+   * When the key will be destroyed (RFC 3339): the time of its scheduled deletion, or the expiry of
+   * a session key's lease.
+   */
   readonly ends?: string;
-  /** Absent for a key that only its nodes can sign with, and nobody can bring back. */
+  /**
+   * The key's current backup. Without one, only the nodes can sign, and custodians cannot restore
+   * the key.
+   */
   readonly backup?: KeyBackup;
 }
 
-/** A backup that is on record, whatever became of its key. */
+/** A backup that is recorded in the audit log, whatever the state of its key. */
 export interface RecordedBackup extends KeyBackup {
   readonly keyId: string;
   readonly label: string;
   readonly keyState: KeyState;
-  /** DER of the SubjectPublicKeyInfo, base64url. */
+  /** The DER-encoded SubjectPublicKeyInfo, in base64url. */
   readonly publicKey: string;
   /**
-   * `present`: the key's newest; `older`: it has a newer one, and this opens it all the same; `unfinished`: the dealing
-   * that it was made with was given up, and perhaps the file was never written.
+   * `present`: the key's newest backup. `older`: a newer backup exists, but this one can still
+   * restore the key. `unfinished`: the dealing that created it was abandoned, and the file may
+   * never have been written.
    */
   readonly state: "present" | "older" | "unfinished";
 }
 
-/** What makes a key a session's: it is destroyed when nobody has put off its end. */
+/** The lease of a session key. The key is destroyed at `ends` unless the lease is extended. */
 export interface KeyBond {
-  /** 32 hex digits, a dot, a number: a program and its session. */
+  /** Identifies an application and its session: 32 hex digits, a dot and a number. */
   readonly owner: string;
   readonly ends: Date;
 }
 
+/** One of the two PKCS#11 objects of a key pair. */
 export type KeyHalf = "public" | "private";
 
+/** Options of `relabelKey`. */
 export interface RelabelOptions extends CallOptions {
-  /** Only this half; absent: both. */
+  /** Rename only this object. Default: both. */
   readonly half?: KeyHalf;
 }
 
+/** Options of `generateKey`. The default timeout is 20 minutes. */
 export interface GenerateKeyOptions extends CallOptions {
   readonly token: string;
   readonly label: string;
-  /** CKA_ID; default 20 random bytes. */
+  /** The CKA_ID. Default: 20 random bytes. */
   readonly id?: Uint8Array;
-  /** Default "rsa". */
+  /** Default: "rsa". */
   readonly algorithm?: KeyAlgorithm;
-  /** For "rsa" alone: 1024, 2048, 3072 or 4096; default 2048. */
+  /** For "rsa" only: 1024, 2048, 3072 or 4096. Default: 2048. */
   readonly modulusBits?: number;
+  /** Omitted fields are taken from `defaultPolicyOf(algorithm)`. */
   readonly policy?: Partial<KeyPolicy>;
-  /** Where PKCS#11's public half is called something else. */
+  /** A different label or CKA_ID for the PKCS#11 public key object. */
   readonly publicNames?: Names;
-  /** A session key: absent for one that stays. */
+  /** Makes the key a session key. Omit it for a permanent key. */
   readonly bond?: KeyBond;
   /**
-   * After a destruction, the nodes keep their shares until their administrators erase them. That needs a deletion delay
-   * on every node. Without one, `true` is refused and "if-possible" is ignored.
+   * If the key is destroyed, the nodes keep their shares until their administrators erase them.
+   * This requires a deletion delay on every node. Without one, `true` is refused and "if-possible"
+   * is ignored.
    */
   readonly isUndestroyable?: boolean | "if-possible";
   /**
-   * 16 random bytes that name this wish. A second call with the same bytes, also from another
-   * process, finds the first one's key instead of making another.
+   * An idempotency key of 16 random bytes. A second call with the same bytes, even from another
+   * process, returns the first call's key instead of generating another.
    */
   readonly operationId?: Uint8Array;
-  /** Who shall be able to bring the key back without the nodes. */
+  /**
+   * The custodians who can restore the key without the nodes. Default: those in client.toml, except
+   * for a session key.
+   */
   readonly backup?: BackupWish;
   readonly onProgress?: (progress: KeygenProgress) => void;
 }
 
-/** A key is sealed to custodians while it is dealt. Without the backup that was asked for no key is made. */
+/**
+ * Requests a backup, which is encrypted for the custodians while the key is dealt. If the backup
+ * cannot be written, the key is not created.
+ */
 export interface BackupWish {
-  /** 2 to 16. */
+  /** 2 to 16 custodians. */
   readonly custodians: readonly Custodian[];
-  /** How many of them open it together, at least 2; default a majority. */
+  /**
+   * The custodian threshold: how many are needed to restore the key, at least 2. Default: a
+   * majority.
+   */
   readonly opening?: number;
-  /** Where the file is written: safe to be copied anywhere. */
+  /** The directory for the backup file. The file is encrypted and safe to copy anywhere. */
   readonly directory: string;
 }
 
-/** Who can open a key without its nodes, as far as the record shows. */
+/** A recorded backup, and the custodians who can restore the key from it. */
 export interface KeyBackup {
-  /** SHA-256 of the file. */
+  /** The SHA-256 hash of the file. */
   readonly hash: string;
+  /** The custodian threshold. */
   readonly opening: number;
   readonly custodians: readonly Custodian[];
   readonly time: string;
 }
 
-/** A key that was made elsewhere. */
+/** Options of `importKey`. */
 export interface ImportKeyOptions extends Pick<
   GenerateKeyOptions,
   | "token"
@@ -229,197 +278,232 @@ export interface ImportKeyOptions extends Pick<
   | "onProgress"
   | keyof CallOptions
 > {
-  /** With the private key: BIND's K*.private, PEM, or DER; "-" is standard input. This process never reads it. */
+  /**
+   * The private key file: BIND's K*.private, PEM or DER. "-" means standard input. Only a separate
+   * dealer process reads the file.
+   */
   readonly file: string;
-  /** Asked for the passphrase when the file is encrypted. */
+  /** Called for the passphrase if the file is encrypted. */
   readonly passphrase?: () => Promise<string>;
-  /** Take a modulus of fewer than 2048 bits, too, but no fewer than 1024. */
+  /** Also accept an RSA modulus of 1024 to 2047 bits. */
   readonly allowShort?: boolean;
-  /** The tag that its DNSKEY must have. */
+  /** Refuse the key unless its DNSKEY has this key tag. */
   readonly keyTag?: number;
 }
 
-/** What signatures in a zone name a key by. */
+/** The DNSKEY fields by which a zone's signatures refer to a key. */
 export interface DnskeyInfo {
-  /** Absent where no file says whose key it is. */
+  /** Absent if neither the file's name nor its .key file names the zone. */
   readonly zone?: string;
   /** 257 for a KSK, 256 for a ZSK. */
   readonly flags: number;
-  /** DNSSEC's number. */
+  /** The DNSSEC algorithm number. */
   readonly algorithm: number;
   readonly keyTag: number;
 }
 
+/** The result of `importKey`. */
 export interface ImportedKey {
   readonly key: KeyInfo;
-  /** Its DNSKEY record; more than one when no file says which of them the zone has. */
+  /**
+   * The key's DNSKEY record, or all candidates if the files do not show which one the zone uses.
+   */
   readonly dnskeys: readonly DnskeyInfo[];
-  /** Files in which the private key was seen. Whoever reads one signs without the nodes. */
+  /**
+   * The files in which the private key was found. Anyone who reads one can sign without the nodes.
+   */
   readonly copies: readonly string[];
 }
 
-/** Where a key generation stands. `done` of `total` is set where there is something to count. */
+/** The progress of a key generation. Steps that can be counted have `done` and `total`. */
 export interface KeygenProgress {
   readonly step: "primes" | "propose" | "ready" | "deal" | "accepted" | "test" | "active";
   readonly done?: number;
   readonly total?: number;
 }
 
-/** Who shall hold a key from now on. */
+/** The requested new sharing of one key. */
 export interface RedealWish {
   readonly keyId: string;
-  /** Node names, without those that are retired. */
+  /** The names of the nodes that will hold the key. Retired nodes are not allowed. */
   readonly nodes: readonly string[];
-  /** How many of them sign; default as now, or a majority where that is no choice for so many. */
+  /**
+   * The new threshold. Default: the current one, or a majority if the current one is not valid for
+   * this number of nodes.
+   */
   readonly threshold?: number;
-  /** The clients of the token that may sign from then on; default as now. All holders must approve a change. */
+  /**
+   * The clients of the token that may sign afterwards. Default: unchanged. All holders must approve
+   * a change.
+   */
   readonly clients?: readonly string[];
 }
 
-/** What the administrators of these nodes type to approve the requests that await them. */
+/**
+ * The fingerprint that the administrators of these nodes type to approve their pending requests.
+ */
 export interface ApprovalFingerprint {
   readonly nodes: readonly string[];
   readonly fingerprint: string;
 }
 
+/** Options of `redealKeys`. */
 export interface RedealOptions extends CallOptions {
   readonly wishes: readonly RedealWish[];
-  /** What the operators of the nodes read when they are asked. */
+  /** Shown to the node administrators when they are asked to approve. */
   readonly reason: string;
-  /** Holders that are gone with their disks: nobody waits until they have erased their shares. Retired ones always are. */
+  /**
+   * Holders that are permanently gone, with their disks. The call does not wait for them to erase
+   * their shares. Retired nodes always count as lost.
+   */
   readonly lost?: readonly string[];
-  /** Clients of the token that need not know: they fail with the key until they follow. */
+  /**
+   * Clients of the token not to wait for. They cannot use the key until they have caught up with
+   * the redeal.
+   */
   readonly without?: readonly string[];
-  /** Who shall be able to bring the keys back without the nodes: all holders have to approve that. */
+  /** Also back up the keys for these custodians. All holders must approve. */
   readonly backup?: BackupWish;
-  /** How long holders have to approve; default an hour. */
+  /** How long to wait for approval. Default: one hour. */
   readonly timeoutMs?: number;
   readonly onProgress?: (progress: RedealProgress) => void;
   /** Called when the requests are published, and again when a node has fewer of them left to approve. */
   readonly onFingerprint?: (approval: ApprovalFingerprint) => void;
 }
 
-/** What custodians are asked, as it went to a file. */
+/** A restore request for the custodians, as it was written to a file. */
 export interface WrittenRequest {
   readonly file: string;
   readonly content: Uint8Array;
   readonly fingerprint: string;
 }
 
-/** Keys that come out of backups, with custodians in the place of holders. */
+/** Options of `restoreKeys`. */
 export interface RestoreOptions extends Omit<RedealOptions, "wishes" | "backup"> {
-  /** Files that `BackupWish` has written, one a key. */
+  /** The paths of the backup files. Each file contains one key. */
   readonly backups: readonly string[];
-  /** To whom; default to all nodes, and as many sign as did. */
+  /** The nodes that will hold the keys. Default: all nodes that are not lost. */
   readonly nodes?: readonly string[];
+  /** Default: as for a redeal. */
   readonly threshold?: number;
-  /** Where the request for the custodians is written, and where their answers are looked for. */
+  /**
+   * The directory to which the request is written, and in which the custodians' answers are
+   * expected.
+   */
   readonly exchange: string;
-  /** Once the request is there. Each custodian compares the fingerprint. */
+  /** Called when the request has been written. Each custodian must compare its fingerprint. */
   readonly onRequest?: (request: WrittenRequest) => void;
-  /** What else its user should know: that an answer is of no use, say, and why. */
+  /** Called with notices for the user, such as why an answer was ignored. */
   readonly onRemark?: (text: string) => void;
-  /** End when the keys were put together: they would come back. Nobody gets a share. */
+  /** Only check that the keys can be reconstructed. No node receives a share. */
   readonly isRehearsal?: boolean;
-  /** Take keys, too, that the streams know nothing of: as new ones, for all nodes. */
+  /** Restore the keys that are not recorded in the audit log, as new keys on all nodes. */
   readonly asNew?: boolean;
-  /** Of `backups` those whose keys come back in the same way although they were destroyed. */
+  /** The files in `backups` whose keys are restored as new keys although they were destroyed. */
   readonly revived?: readonly string[];
-  /** Of those: their token and the clients of it that may sign, if not as before. */
+  /** For keys that are restored as new keys: the token. Default: as in the backup. */
   readonly token?: string;
+  /**
+   * For keys that are restored as new keys: the clients that may sign. Default: as in the backup.
+   */
   readonly clients?: readonly string[];
 }
 
-/** Where one of the keys stands. */
+/** The progress of one key in a redeal or restore. */
 export interface RedealProgress {
   readonly keyId: string;
-  /** Names the wish on the nodes' consoles. */
+  /** Identifies the request on the nodes' consoles. */
   readonly hash: string;
   readonly step: "proposed" | "approved" | "vouched" | "given" | "dealt" | "accepted" | "active";
-  /** Nodes that have done the step; of `vouched`, custodians. */
+  /** The nodes that have completed the step. For `vouched`, the custodians who have answered. */
   readonly nodes: readonly string[];
-  /** How many it takes. */
+  /** How many must complete the step. */
   readonly total: number;
-  /** Of `proposed` and `approved`: who may still approve. */
+  /** For `proposed` and `approved`: the holders that can still approve. */
   readonly open: readonly string[];
 }
 
-/** What is left of a key's older shares. */
+/** The nodes that still hold old shares of a key, and why. */
 export interface OpenReceipts {
-  /** Nodes that still have to erase theirs. */
+  /** The nodes that have not yet erased their old shares. */
   readonly pending: readonly string[];
-  /** Nodes for whom these wait: they have not confirmed their new ones. */
+  /** The nodes that have not confirmed their new shares. The erasure waits for them. */
   readonly unconfirmed: readonly string[];
 }
 
-/** What became of the wish for one key. It signs in any case. */
+/** The outcome of a redeal or restore for one key. A failed redeal leaves the old shares in use. */
 export interface RedealResult extends OpenReceipts {
   readonly keyId: string;
-  /** Of a key that came back as a new one, or was to: which it was. */
+  /** For a restore as a new key: the key's former ID. */
   readonly formerly?: string;
-  /** It was put together for a try, and is what it was. */
+  /** This was a rehearsal, and the key is unchanged. */
   readonly isRehearsed?: true;
-  /** Why it was not dealt anew. */
+  /** Why the key was not redealt. Absent on success. */
   readonly failure?: string;
   readonly epoch: number;
   readonly threshold: number;
   readonly nodes: readonly string[];
 }
 
+/** Options of `refreshKeys`. */
 export interface RefreshOptions extends CallOptions {
   readonly keyIds: readonly string[];
-  /** Clients of the token that need not know how: they fail with the key until they do. */
+  /**
+   * Clients of the token not to wait for. They cannot use the key until they run a version that
+   * supports refresh.
+   */
   readonly without?: readonly string[];
   readonly onProgress?: (progress: RefreshProgress) => void;
 }
 
-/** Where one of the keys stands. */
+/** The progress of one key in a refresh. */
 export interface RefreshProgress {
   readonly keyId: string;
   readonly step: "ready" | "dealt" | "accepted" | "active";
-  /** Nodes that have done the step. */
+  /** The nodes that have completed the step. */
   readonly nodes: readonly string[];
-  /** How many it takes. */
+  /** How many must complete the step. */
   readonly total: number;
 }
 
-/** What became of one key. It signs in any case. */
+/** The outcome of a refresh for one key. A failed refresh leaves the old shares in use. */
 export interface RefreshResult extends OpenReceipts {
   readonly keyId: string;
-  /** Why its shares are those of before. */
+  /** Why the shares were not refreshed. Absent on success. */
   readonly failure?: string;
   readonly epoch: number;
 }
 
+/** Options of `destroyKey`. */
 export interface DestroyOptions extends CallOptions {
-  /** Wait so long for receipts; default 5 s. */
+  /** How long to wait for the nodes' receipts. Default: 5 s. */
   readonly waitMs?: number;
-  /** Called with each receipt, and once when the destruction is on record. */
+  /** Called once when the destruction is recorded, and then for each receipt. */
   readonly onProgress?: (so: DestroyResult) => void;
 }
 
-/** What an object or key is called; what is absent stays as it is. */
+/** The label and CKA_ID of a key or object. An omitted field stays unchanged. */
 export interface Names {
   readonly label?: string;
-  /** CKA_ID, at most 255 bytes; of a key at least one. */
+  /** The CKA_ID: at most 255 bytes, and for a key at least 1. */
   readonly id?: Uint8Array;
 }
 
-/** PKCS#11's attributes of certificates (the first three) and of data. */
+/** PKCS#11 attributes of certificates (the first three) and of data objects (the last two). */
 export type ObjectFields = Partial<
   Record<"subject" | "issuer" | "serialNumber" | "application" | "objectId", Uint8Array>
 >;
 
-/** What else PKCS#11 lets a certificate say of itself. */
+/** The optional PKCS#11 attributes of a certificate. */
 export interface CertificateDescription {
   readonly url?: string;
   readonly subjectKeyHash?: Uint8Array;
   readonly issuerKeyHash?: Uint8Array;
-  /** CKM value, of both hashes. */
+  /** The CKM value of the algorithm of both hashes. */
   readonly keyHashMechanism?: number;
-  /** DER of the SubjectPublicKeyInfo. */
+  /** The DER-encoded SubjectPublicKeyInfo. */
   readonly publicKeyInfo?: Uint8Array;
-  /** 1 a user's, 2 an authority's, 3 another's. */
+  /** 1 for the token's user, 2 for an authority, 3 for another entity. */
   readonly category?: number;
   readonly javaDomain?: number;
   /** YYYYMMDD. */
@@ -427,7 +511,7 @@ export interface CertificateDescription {
   readonly endDate?: string;
 }
 
-/** A certificate or data that applications keep on a token. Public. */
+/** A certificate or data object that an application stores on a token. It is public. */
 export interface TokenObject {
   /** 32 lower-case hex digits. */
   readonly objectId: string;
@@ -435,181 +519,242 @@ export interface TokenObject {
   readonly kind: "certificate" | "data";
   readonly label: string;
   readonly id: Uint8Array;
-  /** 1…16384 bytes. */
+  /** 1 to 16384 bytes. */
   readonly value: Uint8Array;
   readonly fields: ObjectFields;
   readonly description?: CertificateDescription;
 }
 
+/** Options of `storeObject`. */
 export interface StoreObjectOptions extends Omit<TokenObject, "objectId" | "fields">, CallOptions {
   readonly fields?: ObjectFields;
-  /** As for `generateKey`. */
+  /** An idempotency key, as in `GenerateKeyOptions`. */
   readonly operationId?: Uint8Array;
 }
 
-/** What became of a destruction. A key of which no more shares are left than may be stolen can never sign again. */
+/**
+ * The state of a key's destruction. Once at most `mayBeStolen` shares remain, the key can never
+ * sign again.
+ */
 export interface DestroyResult {
   readonly keyId: string;
   readonly threshold: number;
-  /** As `KeyInfo` has it. */
+  /** As in `KeyInfo`. */
   readonly mayBeStolen: number;
-  /** Node names that published an `erased` receipt before the call returned. */
+  /** The nodes that published an `erased` receipt before the call returned. */
   readonly erased: readonly string[];
-  /** Nodes that may still have a share, those of `scheduled` included. */
+  /** The nodes that may still hold a share, including those in `scheduled`. */
   readonly pending: readonly string[];
-  /** Nodes that keep their shares until `until` at least. Without `until`, only the administrator erases them. */
+  /**
+   * The nodes that keep their shares at least until `until`. Without `until`, only the node
+   * administrator erases the share.
+   */
   readonly scheduled: readonly { readonly node: string; readonly until?: string }[];
-  /** Nodes that a redeal declared lost. Nobody can erase their shares. */
+  /** The nodes that a redeal declared lost. Their shares cannot be erased. */
   readonly lost: readonly string[];
-  /** Whether so many shares are gone that nobody can put the key together from the rest. */
+  /** Whether too few shares remain to reconstruct the key. */
   readonly beyondRecovery: boolean;
-  /** Whether enough shares are left for `keepKey`. */
+  /** Whether enough shares remain to revive the key with `keepKey`. */
   readonly isRevivable: boolean;
-  /** RFC 3339: until when enough nodes have promised to keep their shares. Absent if they do so indefinitely, or not at all. */
+  /**
+   * Until when enough nodes have promised to keep their shares (RFC 3339). Absent if they keep them
+   * indefinitely, or not at all.
+   */
   readonly revivableUntil?: string;
 }
 
+/** A destroyed key, with the state of its shares. */
 export interface DestroyedKey extends DestroyResult {
   readonly token: string;
   readonly label: string;
 }
 
-/** One application's connection to one token; its requests are counted, so that a gap shows. */
+/**
+ * One application's connection to one token. The session numbers its requests, so that an audit
+ * detects a missing one.
+ */
 export interface SigningSession {
-  /** base64url of 16 random bytes. */
+  /** 16 random bytes in base64url. */
   readonly id: string;
   readonly token: string;
-  /** The signature: big-endian and as long as the modulus, or 64 bytes of an elliptic key (R‖S, r‖s). */
+  /**
+   * Returns the signature. An RSA signature is big-endian and as long as the modulus. An Ed25519
+   * (R‖S) or P-256 (r‖s) signature has 64 bytes. Concurrent calls are batched. The default timeout
+   * is `timeoutMs` in client.toml.
+   */
   sign(input: SignInput, options?: CallOptions): Promise<Uint8Array>;
   /**
-   * The plaintext; with padding "none" the whole block, as long as the modulus. The nodes and the record see a
-   * blinded ciphertext only. What is no PKCS #1 v1.5 padding decrypts to a pseudorandom message
-   * ("implicit rejection").
-   * @throws HsmError `ERR_DECRYPT_FAILED` for whatever is no ciphertext of the key
+   * Returns the plaintext. With the padding "none", returns the whole block, as long as the
+   * modulus. The nodes and the audit log see only a blinded ciphertext. Invalid PKCS #1 v1.5
+   * padding yields a pseudorandom message ("implicit rejection").
+   * @throws HsmError `ERR_DECRYPT_FAILED` if the input is not a valid ciphertext for the key
    */
   decrypt(input: DecryptInput, options?: CallOptions): Promise<Uint8Array>;
+  /** Ends the session and records that in the audit log. */
   close(): Promise<void>;
 }
 
-/** A connected client. Every call ends in a result or an `HsmError`; nothing waits for ever. */
+/**
+ * A client of the cluster. Every call returns a result or fails with an `HsmError`. No call waits
+ * indefinitely.
+ */
 export interface HsmClient {
+  /** The client's name in cluster.toml. */
   readonly name: string;
-  /** Tokens this client may use, in the order of cluster.toml. */
+  /** The tokens that this client may use, in the order of cluster.toml. */
   readonly tokens: readonly string[];
-  /** Whether NATS answers right now. */
+  /** Whether the client is currently connected to NATS. */
   readonly connected: boolean;
-  /** What its calls came to so far, and how the nodes are doing: for who watches. */
+  /** Returns metrics about this client's calls and the health of the nodes. */
   figures(): Promise<ClientFigures>;
-  /** All clients that may use a token, this one too. */
+  /** Returns all clients that may use a token, including this one. */
   clientsOf(token: string): readonly string[];
 
   /**
-   * Opens the identity key with the PIN, in UTF-8 if it is bytes: those can be erased, a string cannot. Returns a ticket of 32 secret bytes that opens it again
-   * without the PIN (after a restart of this process, say) as long as the PIN stays the same.
-   * Wrong PINs are counted on disk, answered later and later, and lock the PIN in the end. PINs are tried one
-   * after the other: one whose `signal` fires before its turn is neither tried nor counted.
-   * @throws HsmError ERR_PIN_LOCKED, ERR_ABORTED; WrongPinError (ERR_WRONG_PIN) with the attempts that are left
+   * Unlocks the identity key with the PIN. Pass the PIN as UTF-8 bytes if you want to erase it from
+   * memory afterwards. Returns a secret 32-byte ticket for `unlockWithTicket`, which stays valid
+   * until the PIN changes, even across restarts.
+   *
+   * Wrong PINs are counted on disk. Each one increases the delay of the answer, and too many lock
+   * the PIN. Attempts run one at a time. An attempt whose `signal` fires before its turn is neither
+   * tried nor counted.
+   * @throws HsmError `ERR_WRONG_PIN`, with the property `attemptsLeft`; `ERR_PIN_LOCKED`;
+   *   `ERR_ABORTED`
    */
   unlock(pin: string | Uint8Array, signal?: AbortSignal): Promise<Uint8Array>;
-  /** Opens the identity key with a ticket. @throws HsmError ERR_WRONG_PIN when it is stale. */
+  /**
+   * Unlocks the identity key with a ticket instead of the PIN.
+   * @throws HsmError `ERR_WRONG_PIN` if the ticket is no longer valid
+   */
   unlockWithTicket(ticket: Uint8Array): Promise<void>;
-  /** Counts as `unlock` does, of all processes on this host. */
+  /**
+   * Returns the count of wrong PINs, which all processes on this host share, and the attempts left.
+   */
   pinState(): Promise<PinState>;
   /**
-   * Puts the identity under another PIN (4 to 255 bytes), also while it is locked in memory. Returns
-   * the new ticket; all earlier ones are stale.
-   * @throws HsmError as `unlock`, and ERR_INVALID_ARGUMENT for a new PIN that is none
+   * Changes the PIN to `newPin` (4 to 255 bytes). The client need not be unlocked. Returns a new
+   * ticket, and invalidates all earlier ones.
+   * @throws HsmError as `unlock`; `ERR_INVALID_ARGUMENT` if the new PIN is not valid
    */
   changePin(oldPin: string, newPin: string, signal?: AbortSignal): Promise<Uint8Array>;
-  /** @throws HsmError ERR_WRONG_PIN for a wrong code, ERR_INVALID_ARGUMENT for an identity without one */
+  /**
+   * Checks the recovery code (the PKCS#11 SO PIN).
+   * @throws HsmError `ERR_WRONG_PIN` if the code is wrong; `ERR_INVALID_ARGUMENT` if the identity
+   *   has no recovery code
+   */
   checkRecoveryCode(recoveryCode: string): Promise<void>;
   /**
-   * The same with the recovery code (PKCS#11's SO PIN) in place of a PIN that is forgotten or locked.
-   * @throws HsmError ERR_WRONG_PIN for a wrong code, ERR_INVALID_ARGUMENT
+   * Replaces a forgotten or locked PIN, using the recovery code. Otherwise like `changePin`.
+   * @throws HsmError `ERR_WRONG_PIN` if the code is wrong; `ERR_INVALID_ARGUMENT`
    */
   resetPin(recoveryCode: string, newPin: string): Promise<Uint8Array>;
-  /** Erases the identity key from memory. Signing then fails with ERR_NOT_LOGGED_IN. */
+  /** Erases the identity key from memory. Signing then fails with `ERR_NOT_LOGGED_IN`. */
   lock(): void;
+  /** Whether the identity key is unlocked. */
   readonly unlocked: boolean;
 
-  /** Active keys of a token, in order of creation. Waits for the first replay, then is local. */
+  /**
+   * Returns a token's active keys, in order of creation. The first call waits until the client has
+   * read the keys from NATS. Later calls are answered locally.
+   */
   keys(token: string, options?: CallOptions): Promise<readonly KeyInfo[]>;
-  /** All backups of a token's keys that are on record, those of destroyed keys too. */
+  /** Returns all recorded backups of a token's keys, including those of destroyed keys. */
   backups(token: string, options?: CallOptions): Promise<readonly RecordedBackup[]>;
-  /** Grows with every change of the key directory. */
+  /** Increases whenever a key or object changes. */
   readonly keysRevision: number;
+  /**
+   * Generates a key in a separate dealer process, deals its shares to the nodes, and activates it
+   * after a test signature.
+   * @throws HsmError `ERR_KEY_ABANDONED` if the dealing fails; `ERR_INVALID_ARGUMENT`;
+   *   `ERR_UNSUPPORTED_MECHANISM`
+   */
   generateKey(options: GenerateKeyOptions): Promise<KeyInfo>;
   /**
-   * Shares a key among the nodes that was made elsewhere: its public half stays the same, and so do a zone's DNSKEY and DS.
-   * Its copies have to be destroyed, or nothing is won.
-   * @throws HsmError `ERR_INVALID_ARGUMENT` for a file without such a key, `ERR_UNSUPPORTED_MECHANISM` for one that the
-   * nodes cannot sign with, `ERR_WRONG_PIN` for a wrong passphrase, `ERR_CONFLICT` for a key that the token has
+   * Splits an existing private key among the nodes. The public key does not change, so neither do
+   * the zone's DNSKEY and DS records. The key is protected only after you have destroyed all other
+   * copies of it.
+   * @throws HsmError `ERR_INVALID_ARGUMENT` if the file has no valid private key;
+   *   `ERR_UNSUPPORTED_MECHANISM` if the nodes cannot sign with the key; `ERR_WRONG_PIN` if the
+   *   passphrase is wrong; `ERR_CONFLICT` if the token already has the key
    */
   importKey(options: ImportKeyOptions): Promise<ImportedKey>;
   /**
-   * Deals keys anew, to other nodes or with another threshold, under the same public keys; they sign all the while. For
-   * each key its holders' operators have to approve on their nodes' own consoles: k of them, or all where fewer
-   * nodes shall sign than now. Until then, and for the moment of the dealing, a process on this machine waits; it
-   * puts each key together.
-   * @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_UNSUPPORTED_MECHANISM`, `ERR_CONFLICT` naming who cannot follow; nothing
-   * has changed then
+   * Redeals keys to other nodes or with another threshold. The public keys do not change, and
+   * signing continues throughout. For each key, k node administrators must approve on their nodes'
+   * consoles. Lowering the threshold requires the approval of all holders. A dealer process on this
+   * machine waits for the approvals, reconstructs each key and deals the new shares.
+   * @throws HsmError `ERR_INVALID_ARGUMENT`; `ERR_UNSUPPORTED_MECHANISM`; `ERR_CONFLICT`, naming
+   *   the nodes and clients that did not respond. Nothing has changed in these cases.
    */
   redealKeys(options: RedealOptions): Promise<readonly RedealResult[]>;
   /**
-   * Has the holders of keys make new shares of them, one key after the other: nobody sees a key, or another's share. The
-   * old shares are erased, and do not go together with new ones.
-   * @throws HsmError `ERR_UNKNOWN_KEY`, `ERR_ABORTED`. Each key signs as before then, unless it was refreshed already
+   * Has the nodes replace their shares, one key at a time. No machine sees a whole key or another
+   * node's share. The old shares are erased, and cannot be combined with new ones.
+   * @throws HsmError `ERR_UNKNOWN_KEY`; `ERR_ABORTED`. Keys that were not yet refreshed keep their
+   *   old shares.
    */
   refreshKeys(options: RefreshOptions): Promise<readonly RefreshResult[]>;
   /**
-   * As `redealKeys`, out of backups, for keys of which too few shares are left: their custodians are asked, by files, and
-   * not the holders.
-   * @throws HsmError as `redealKeys`; `ERR_INVALID_ARGUMENT` for a file that is no backup
+   * Restores keys from their backups when too few shares remain. It works like `redealKeys`, but
+   * the custodians approve instead of the node administrators, by exchanging files.
+   * @throws HsmError as `redealKeys`; `ERR_INVALID_ARGUMENT` if a file is not a backup
    */
   restoreKeys(options: RestoreOptions): Promise<readonly RedealResult[]>;
   /**
-   * Stops a key from signing. Resolves when every node has erased its share or started its deletion delay, or after a
-   * while: absent nodes do so when they return. A second call waits for the nodes that are still missing.
+   * Destroys a key, which stops it from signing. Resolves when every node has erased its share or
+   * started its deletion delay, or after `waitMs`. Nodes that are down do so when they return. A
+   * second call waits for the remaining nodes.
    */
   destroyKey(keyId: string, options?: DestroyOptions): Promise<DestroyResult>;
-  /** The destroyed keys of a token, in order of proposal. */
+  /** Returns a token's destroyed keys, in order of creation. */
   destroyedKeys(token: string, options?: CallOptions): Promise<readonly DestroyedKey[]>;
 
-  /** Gives an active key, or one half of it, other names. */
+  /** Changes the label or CKA_ID of an active key, or of one of its two PKCS#11 objects. */
   relabelKey(keyId: string, names: Names, options?: RelabelOptions): Promise<void>;
-  /** Takes the public half off the token; the key signs on. */
+  /** Removes the public key object from the token. The key can still sign. */
   removePublicHalf(keyId: string, options?: CallOptions): Promise<void>;
   /**
-   * Says that this client needs the key no more. The others have it until `ends`, when one of them destroys it.
-   * Whoever says so first decides when that is.
+   * Schedules the deletion of a key that this client no longer needs. The token's other clients can
+   * use it until `ends`, when one of the clients destroys it. If several clients schedule the
+   * deletion, the first call sets the time.
    */
   letKeyGo(keyId: string, ends: Date, options?: CallOptions): Promise<void>;
   /**
-   * Cancels that for all clients, or revives a destroyed key during its deletion delay.
-   * @throws HsmError `ERR_KEY_NOT_ACTIVE` if too few shares are left; `ERR_DEADLINE` if the key is active again, but a node
-   * has not confirmed that it keeps its share
+   * Cancels a scheduled deletion for all clients, or revives a destroyed key during its deletion
+   * delay.
+   * @throws HsmError `ERR_KEY_NOT_ACTIVE` if too few shares remain; `ERR_DEADLINE` if the key is
+   *   active again, but a node has not confirmed that it keeps its share
    */
   keepKey(keyId: string, options?: CallOptions): Promise<void>;
-  /** Puts off the end of a session key. */
+  /** Extends the lease of a session key. */
   extendKey(keyId: string, bond: KeyBond, options?: CallOptions): Promise<void>;
 
-  /** Certificates and data on a token, in the order of their storing. */
+  /** Returns a token's certificates and data objects, in the order in which they were stored. */
   objects(token: string, options?: CallOptions): Promise<readonly TokenObject[]>;
   /**
-   * Puts a certificate or data on a token, for all of its clients and for good: what is removed stays in
-   * the history. At most 1,000 on a token.
+   * Stores a certificate or data object on a token, for all of its clients. The object stays in the
+   * audit log even after it is removed. A token holds at most 1,000 objects.
    */
   storeObject(options: StoreObjectOptions): Promise<TokenObject>;
+  /** Changes the label or CKA_ID of an object. */
   relabelObject(objectId: string, names: Names, options?: CallOptions): Promise<void>;
-  /** @throws HsmError `ERR_UNKNOWN_KEY` when there is none */
+  /**
+   * Removes an object from its token.
+   * @throws HsmError `ERR_UNKNOWN_KEY` if there is no such object
+   */
   removeObject(objectId: string, options?: CallOptions): Promise<void>;
 
-  /** `application` is what the audit trail shows: a program's name and process id. */
+  /**
+   * Opens a session for signing and decrypting. `application` identifies the caller in the audit
+   * log, typically by program name and process ID.
+   */
   openSession(token: string, application: string): Promise<SigningSession>;
   /**
-   * Looks for safe primes in the background, while nobody signs, so that a generateKey soon after is quick. They are
-   * forgotten after ten minutes.
+   * Searches for safe primes in the background while this client is not signing, so that the next
+   * `generateKey` for an RSA key of this size is fast. Unused primes are discarded after ten
+   * minutes.
    */
   prepareKey(modulusBits: number): void;
+  /** Closes all sessions, cancels any dealing in progress, and disconnects from NATS. */
   close(): Promise<void>;
 }

@@ -8,32 +8,42 @@ import type { Bus } from "./bus.js";
 import type { NodeSeen } from "./signing/node-health.js";
 import { margins, needsOf } from "./standing.js";
 
+/** A snapshot of a client's metrics. */
 export interface ClientFigures {
   readonly client: string;
-  /** Version of the software. */
+  /** The software version. */
   readonly software: string;
   readonly isConnected: boolean;
-  /** Of the client's certificate and its CA, in milliseconds since 1970; empty without TLS. */
+  /**
+   * The expiry times of the client's certificate and its CA, in milliseconds since 1970. Empty
+   * without TLS.
+   */
   readonly certificateEnds: Readonly<Record<string, number>>;
-  /** Undefined until NATS has answered for the first time. */
+  /** Undefined until the client has connected to NATS for the first time. */
   readonly signing: SigningFigures | undefined;
 }
 
+/** Metrics of sign and decrypt calls, and the health of the nodes as this client sees it. */
 export interface SigningFigures {
-  /** Calls to sign or decrypt that are under way; how long those that succeeded took; what the others ended with. */
+  /** The number of calls in progress. */
   readonly underWay: number;
+  /** The durations of successful calls. */
   readonly calls: Histogram;
+  /** The number of failed calls, by error code. */
   readonly failures: ReadonlyMap<HsmErrorCode, number>;
-  /** Parts of a call: until the nodes' shares fit, and until its result is on record. */
+  /** The durations of the stages of a call: collecting valid shares, and recording the result. */
   readonly stages: Readonly<Record<"nodes" | "record", Histogram>>;
   readonly nodes: readonly BlamedNode[];
-  /** How many more nodes may fail until some key cannot sign. Below 0: so many are missing. Undefined without a key. */
+  /**
+   * How many more nodes can fail with every key still able to sign. A negative value is the number
+   * of missing nodes. Undefined if there is no key.
+   */
   readonly spareNodes: number | undefined;
-  /** Active keys of all tokens, by the epoch of their dealing. */
+  /** The number of active keys of all tokens, by epoch. */
   readonly epochs: ReadonlyMap<number, number>;
-  /** Messages to this client that were no answers, by error code. */
+  /** The number of messages rejected because they were not valid answers, by error code. */
   readonly refused: ReadonlyMap<string, number>;
-  /** What the client has said and NATS does not have yet. */
+  /** The number of messages in the outbox that NATS has not stored yet. */
   readonly unstored: number;
 }
 

@@ -1,0 +1,100 @@
+/**
+ * @module docs/api.md lists every export of the package. The page's markers choose what is shown in full, and
+ * THSM_UPDATE_EXAMPLES=1 rewrites the text between each marker and its `<!-- end -->`.
+ */
+import { readFileSync, writeFileSync } from "node:fs";
+import { relative } from "node:path";
+import { fileURLToPath } from "node:url";
+import { expect } from "chai";
+import { format } from "oxfmt";
+import * as api from "../../src/index.js";
+import { exportsOf, membersOf, type Declaration } from "./declarations.js";
+
+const page = "docs/api.md";
+const sources = fileURLToPath(new URL("../../src/", import.meta.url));
+const generated = /^(<!-- (declarations|signatures|other names):?(.*) -->)\n[^]*?^<!-- end -->$/gm;
+
+/** The purposes of the names that the page does not show in full, by source file. The first match counts. */
+const purposes: readonly (readonly [files: RegExp, purpose: string])[] = [
+  [/^client\/(status|standing)/, "Cluster status"],
+  [/^evidence\//, "Evidence of misbehaviour"],
+  [/^(checkpoint|audit\/checkpoints)\//, "Checkpoints and their proofs"],
+  [/^audit\/checks\//, "Verifying the audit log"],
+  [/^audit\/questions\//, "Querying the audit log"],
+  [/^(audit|streams)\//, "Reading, exporting, rotating and recovering the audit log"],
+  [/^(keys|scheme)\//, "Keys and digests"],
+  [/^(client|identity)\//, "Configuration and identity"],
+  [/^errors/, "Errors"],
+  [/^/, "Utilities"],
+];
+
+function codeBlock(code: string): string {
+  return `\`\`\`ts\n${code}\n\`\`\``;
+}
+
+function prose(comment: string): string {
+  return comment.replace(/^@throws HsmError/m, "\nThrows `HsmError`:").replaceAll(/^ +/gm, "");
+}
+
+function listItem({ code, comment }: Declaration): string {
+  const text = comment === "" ? "" : ` — ${prose(comment).replaceAll("\n", "\n  ")}`;
+  return `- \`${code}\`${text}`;
+}
+
+function documented(name: string, declaration: Declaration): string {
+  const { comment, code } = declaration;
+  expect(comment, `the doc comment of ${name}`).to.not.equal("");
+  const head = [`### \`${name}\``, prose(comment)];
+  if (!code.startsWith("interface")) return [...head, codeBlock(code)].join("\n\n");
+  const [, bases] = / extends (.+) \{\n/.exec(code) ?? [];
+  const inherited = bases === undefined ? [] : [`Extends \`${bases}\`.`];
+  return [...head, ...inherited, membersOf(declaration).map(listItem).join("\n")].join("\n\n");
+}
+
+function signature({ code }: Declaration): string {
+  return code.replaceAll(/^ *(\/\*\*[^]*?\*\/|#private;)\n/gm, "");
+}
+
+function nameList(others: readonly (readonly [string, Declaration])[]): string {
+  const names = new Map(purposes.map(([, purpose]): [string, string[]] => [purpose, []]));
+  for (const [name, { file, code }] of others.toSorted(([a], [b]) => (a < b ? -1 : 1))) {
+    const [, purpose = ""] = purposes.find(([files]) => files.test(relative(sources, file))) ?? [];
+    names.get(purpose)?.push(`\`${name}${code.startsWith("function") ? "()" : ""}\``);
+  }
+  return [...names]
+    .filter(([, all]) => all.length > 0)
+    .map(([purpose, all]) => `- **${purpose}:** ${all.join(", ")}`)
+    .join("\n");
+}
+
+function rendered(text: string, all: ReadonlyMap<string, Declaration>): string {
+  const shown = new Set<string>();
+  const show = (name: string): Declaration => {
+    const declaration = all.get(name);
+    if (declaration === undefined) throw new Error(`${page} names ${name}, which is not exported`);
+    shown.add(name);
+    return declaration;
+  };
+  const body = (kind: string, names: readonly string[]): string => {
+    if (kind === "signatures") return codeBlock(names.map(show).map(signature).join("\n"));
+    if (kind === "declarations") return names.map((one) => documented(one, show(one))).join("\n\n");
+    return nameList([...all].filter(([name]) => !shown.has(name)));
+  };
+  return text.replaceAll(
+    generated,
+    (_, marker: string, kind: string, names: string) =>
+      `${marker}\n\n${body(kind, names.trim().split(" "))}\n\n<!-- end -->`,
+  );
+}
+
+describe(page, () => {
+  it("has every export of the package", async () => {
+    const all = exportsOf(`${sources}index.d.ts`);
+    expect([...all.keys()]).to.include.members(Object.keys(api));
+    const before = readFileSync(page, "utf8");
+    expect(before).to.include("<!-- other names -->");
+    const { code: wanted } = await format("page.md", rendered(before, all));
+    if (process.env["THSM_UPDATE_EXAMPLES"] === "1") writeFileSync(page, wanted);
+    else expect(before).to.equal(wanted);
+  });
+});
