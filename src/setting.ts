@@ -51,15 +51,22 @@ export function settingsOf(type: new () => object): readonly SettingText[] {
   return settings.toSorted((a, b) => rank(a) - rank(b));
 }
 
-/** The settings that a file need not have, a line each, for `--help`. */
+const helpColumns = 100;
+
+/** The optional settings with their defaults and descriptions, for `--help`. */
 export function optionalSettings(type: new () => object): string {
-  const lines = settingsOf(type).flatMap(({ name, byDefault, sentence, range }) => {
+  const entries = settingsOf(type).flatMap(({ name, byDefault, sentence, range }) => {
     if (byDefault === undefined) return [];
     const text = range === undefined ? sentence : `${sentence}; ${range}`;
     return [[/^["\d[tf]/.test(byDefault) ? `${name} = ${byDefault}` : name, text] as const];
   });
-  const width = Math.max(...lines.map(([setting]) => setting.length));
-  return lines.map(([setting, text]) => `  ${setting.padEnd(width)}  ${text}\n`).join("");
+  const width = Math.max(...entries.map(([setting]) => setting.length));
+  const line = new RegExp(`\\S.{0,${Math.max(39, helpColumns - width - 5)}}(?= |$)|\\S+`, "g");
+  const wrapped = (text: string): string =>
+    text.match(line)?.join(`\n${" ".repeat(width + 4)}`) ?? "";
+  return entries
+    .map(([setting, text]) => `  ${setting.padEnd(width)}  ${wrapped(text)}\n`)
+    .join("");
 }
 
 function wordsOf(prototype: object, name: string): Words {

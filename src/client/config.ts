@@ -54,7 +54,9 @@ export class ClientConfig extends LoginSettings {
   @Max(1000)
   readonly pinAttemptsMax: number = 10;
 
-  @Setting("timeout of a signing call in milliseconds, including any wait during an outage")
+  @Setting(
+    "timeout of a signing call in milliseconds, for `thsm` and the library; PKCS#11 calls use `timeout` of pkcs11.conf",
+  )
   @IsInt()
   @Min(100)
   @Max(110_000)

@@ -11,6 +11,9 @@ const sweepMs = 1000;
 /** A decision that was not stored is tried again after so long. */
 const againMs = 10_000;
 
+/** The `reason` of a destruction that carries out a scheduled deletion. */
+export const deletionWasDue = "its scheduled deletion was due";
+
 export class EndingKeys {
   readonly #bus: Bus;
   readonly #client: string;
@@ -38,10 +41,7 @@ export class EndingKeys {
       if (!this.#isDue(record)) continue;
       const { keyId: key, ends, owner } = record;
       this.#triedMs.set(key, performance.now());
-      const reason =
-        owner === undefined
-          ? "its scheduled deletion was due"
-          : "the lease of the session key expired";
+      const reason = owner === undefined ? deletionWasDue : "the lease of the session key expired";
       try {
         await decideDestruction(this.#bus, this.#client, record, reason);
         log.info(

@@ -2,6 +2,7 @@
  * @module Which destructions in a history are authorised. This is the specification, written without the product's
  * rules. While the honest nodes disagree on a token's members, it allows either outcome.
  */
+import { deletionWasDue } from "../../src/client/ending-keys.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import type { Key } from "./ledger.js";
 import { bodyOf, token, type Body } from "./members.js";
@@ -55,7 +56,7 @@ export function authorisedDestructions(
 }
 
 function isAutomatic({ body }: Decision): boolean {
-  return body.reason?.startsWith("it was let go") === true;
+  return body.reason?.startsWith(deletionWasDue) === true;
 }
 
 /** An automatic destruction has no authority of its own. It needs a `let-go` that is due and that nobody has cancelled. */
