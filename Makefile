@@ -1,11 +1,11 @@
-# Puts what `npm run build` made into the system, and takes it out again:
+# Installs and uninstalls the output of `npm run build`:
 #   make install [DESTDIR=/stage] [PREFIX=/usr/local] [LIBDIR=…] [SYSCONFDIR=/etc] [UNITDIR=…]
-# In two parts, as in the Debian packages: install-module (applications' machines: the .so and what
-# makes p11-kit and AppArmor find it) and install-programs (thsm, thsm-node, thsm-pkcs11d).
+# There are two parts, as in the Debian packages. install-module installs the PKCS#11 module with its
+# p11-kit and AppArmor files. install-programs installs thsm, thsm-node and thsm-pkcs11d.
 PREFIX ?= /usr/local
 SYSCONFDIR ?= /etc
 UNITDIR ?= /lib/systemd/system
-# Modules that p11-kit looks up by name lie here, wherever the rest goes.
+# p11-kit looks for modules in this directory, regardless of PREFIX.
 LIBDIR ?= $(shell pkg-config --variable=p11_module_path p11-kit-1)
 P11_KIT_MODULES ?= $(shell pkg-config --variable=p11_module_configs p11-kit-1)
 
@@ -23,7 +23,7 @@ install: install-module install-programs
 
 install-module:
 	@[ -n "$(LIBDIR)" ] && [ -n "$(P11_KIT_MODULES)" ] || \
-	  { echo "where modules lie is not known: install pkg-config and libp11-kit-dev, or say LIBDIR=… P11_KIT_MODULES=…" >&2; exit 1; }
+	  { echo "cannot find the PKCS#11 module directory: install pkg-config and libp11-kit-dev, or set LIBDIR=… P11_KIT_MODULES=…" >&2; exit 1; }
 	install -D -m 644 dist/module/libthsm-pkcs11.so "$(DESTDIR)$(LIBDIR)/libthsm-pkcs11.so"
 	install -D -m 644 packaging/threshold-hsm.module "$(DESTDIR)$(P11_KIT_MODULES)/threshold-hsm.module"
 	install -D -m 644 packaging/apparmor "$(DESTDIR)$(SYSCONFDIR)/apparmor.d/abstractions/threshold-hsm"
@@ -50,7 +50,7 @@ install-programs:
 	install -D -m 644 -t "$(DESTDIR)$(DOC)" docs/*.md CHANGELOG.md
 	install -D -m 644 -t "$(DESTDIR)$(DOC)/guides" docs/guides/*.md
 
-# Configuration and data stay.
+# Configuration and data are not removed.
 uninstall:
 	rm -rf "$(DESTDIR)$(PROGRAMS)" "$(DESTDIR)$(DOC)" "$(DESTDIR)$(MODULE_DOC)"
 	rm -f "$(DESTDIR)$(LIBDIR)/libthsm-pkcs11.so" "$(DESTDIR)$(P11_KIT_MODULES)/threshold-hsm.module"

@@ -1,6 +1,6 @@
-# Three NATS servers, five nodes, the PKCS#11 daemon and Knot. Each node has a network of its own, on which nobody else
-# is but the servers: members reach each other over the bus alone. What each container may see of the deployment is its
-# own directory, read only; what it may write is its own volume. README.md says what must lie in the directories.
+# Three NATS servers, five nodes, the PKCS#11 daemon and Knot. Each node has its own network, which it shares only with
+# the NATS servers, so members can communicate only through NATS. Each container mounts its own directory of the
+# deployment read-only, and writes only to its own volume. README.md describes the contents of the directories.
 name: threshold-hsm
 
 x-hardened: &hardened
@@ -11,9 +11,9 @@ x-hardened: &hardened
   tmpfs: ["/tmp:size=16m,mode=1777"]
   pids_limit: 128
   mem_limit: 512m
-  # As much as memory alone: secrets are not swapped, nor dumped.
+  # Equal to mem_limit, which disables swap, so that secrets are not written to disk.
   memswap_limit: 512m
-  # The others are for hosts on which nobody may raise them.
+  # Core dumps would contain secrets. The other limits are for hosts that do not allow higher ones.
   ulimits: { core: 0, nofile: 4096, nproc: 4096 }
   restart: unless-stopped
 
@@ -37,7 +37,7 @@ x-thsm: &thsm
 x-node: &node
   <<: *thsm
   command: [thsm-node, --config, /etc/thsm/node.toml]
-  # That it has read what it missed, and answers requests.
+  # Healthy once the node has caught up and answers requests.
   healthcheck:
     test:
       - CMD-SHELL
@@ -56,7 +56,7 @@ services:
     <<: *nats
     volumes: ["${THSM_DEPLOYMENT:-./deployment}/nats-3:/etc/nats:ro", "nats-3-data:/var/lib/nats"]
 
-  # Creates the streams, then ends. The others wait for them, in whatever order all start.
+  # Creates the streams and exits. The other services wait for the streams, so the start order does not matter.
   provision:
     <<: *thsm
     command: [thsm, provision, --config, /etc/thsm/provisioner.toml, --wait, "120"]
@@ -100,7 +100,7 @@ services:
       interval: 30s
       timeout: 5s
 
-  # Reaches the HSM through the daemon's socket alone: a name server has no business on the bus.
+  # Knot reaches the HSM only through the daemon's socket. It has no access to NATS.
   knot:
     <<: *hardened
     image: ${THSM_IMAGE_PREFIX:-localhost/threshold-hsm-}knot:latest
@@ -120,7 +120,7 @@ services:
       timeout: 5s
 
 networks:
-  # Where the servers meet, and whoever looks after them.
+  # For the routes between the NATS servers, and for the provisioner, operators and auditors.
   bus: { internal: true }
   n1: { internal: true }
   n2: { internal: true }

@@ -1,5 +1,5 @@
-# One container for each participant. What each may see of the deployment is its own directory, read
-# only; what it may write is its own volume. README.md says what must lie in the directories.
+# One container for each participant. Each container mounts its own directory of the deployment
+# read-only, and writes only to its own volume. README.md describes the contents of the directories.
 name: threshold-hsm
 
 x-hardened: &hardened
@@ -10,9 +10,9 @@ x-hardened: &hardened
   tmpfs: ["/tmp:size=16m,mode=1777"]
   pids_limit: 128
   mem_limit: 512m
-  # As much as memory alone: secrets are not swapped, nor dumped.
+  # Equal to mem_limit, which disables swap, so that secrets are not written to disk.
   memswap_limit: 512m
-  # The others are for hosts on which nobody may raise them.
+  # Core dumps would contain secrets. The other limits are for hosts that do not allow higher ones.
   ulimits: { core: 0, nofile: 4096, nproc: 4096 }
   restart: unless-stopped
   networks: [bus]
@@ -39,7 +39,7 @@ services:
       interval: 30s
       timeout: 5s
 
-  # Creates the streams, then ends. The others wait for them, in whatever order all start.
+  # Creates the streams and exits. The other services wait for the streams, so the start order does not matter.
   provision:
     <<: *node
     command: [thsm, provision, --config, /etc/thsm/provisioner.toml, --wait, "120"]
@@ -87,7 +87,7 @@ services:
       interval: 30s
       timeout: 5s
 
-  # Reaches the HSM through the daemon's socket alone: a name server has no business on the bus.
+  # Knot reaches the HSM only through the daemon's socket. It has no access to NATS.
   knot:
     <<: *hardened
     image: ${THSM_IMAGE_PREFIX:-localhost/threshold-hsm-}knot:latest

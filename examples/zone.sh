@@ -1,6 +1,7 @@
 #!/bin/sh
-# Prints a zone that looks like a small registry's: delegations with and without DS, hosts, mail,
-# text, a wildcard, internationalised names. Usage: examples/zone.sh ORIGIN [DELEGATIONS]
+# Prints an example zone like that of a small registry: delegations with and without DS records, hosts,
+# MX and TXT records, wildcards and internationalised names.
+# Usage: examples/zone.sh ORIGIN [DELEGATIONS]
 origin=${1:-example}
 delegations=${2:-200}
 cat <<END
@@ -35,7 +36,7 @@ while [ "$i" -le "$delegations" ]; do
   printf '%s NS ns.%s\n%s NS ns2.registrar-%d.net.\nns.%s A 198.51.100.%d\n' \
     "$name" "$name" "$name" "$((i % 7))" "$name" "$((i % 250 + 1))"
   if [ $((i % 2)) -eq 0 ]; then
-    # A digest like any other: what matters is that the set is signed.
+    # The digest is arbitrary: the RRset only has to be signed.
     printf '%s DS %d 8 2 %064x\n' "$name" "$((i + 10000))" "$((i * 7919))"
   fi
   i=$((i + 1))

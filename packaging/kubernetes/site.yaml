@@ -1,7 +1,7 @@
-# One site of a cluster on Kubernetes: a NATS server and two nodes. docs/sites.md says which sites to have, and how to bring
-# them up. For another site: sed 's/site-a/site-b/g; s/nats-a/nats-b/g' site.yaml
+# One site of a cluster on Kubernetes: a NATS server and two nodes. See docs/deployment.md, “Kubernetes”.
+# For another site, run: sed 's/site-a/site-b/g; s/nats-a/nats-b/g' site.yaml
 #
-# Each pod makes its own keys on its own volume, and only their public halves leave it.
+# Each pod generates its own keys on its own volume. Only the public keys leave the pod.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -9,8 +9,8 @@ metadata:
   labels:
     pod-security.kubernetes.io/enforce: restricted
 ---
-# Where nodes and servers of other sites, and the name server, reach this site's NATS server: nats-a.example.net has to
-# lead here.
+# The name server and the other sites reach this site's NATS server through this service. nats-a.example.net must
+# resolve to its address.
 apiVersion: v1
 kind: Service
 metadata:
@@ -44,7 +44,7 @@ spec:
         runAsUser: 10001
         runAsGroup: 10001
         fsGroup: 10001
-        # Else each start would let the group read the secrets, and the programs refuse them.
+        # Otherwise each start would make the secret files group-readable, and the programs would refuse them.
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
       initContainers:
@@ -66,7 +66,7 @@ spec:
       containers:
         - name: nats
           image: registry.example/threshold-hsm-nats:latest
-          # Until the desk has said who is in the cluster.
+          # Waits until server.conf has been copied from the admin workstation.
           command:
             - bash
             - -c
@@ -79,7 +79,7 @@ spec:
           startupProbe:
             tcpSocket: { port: members }
             periodSeconds: 5
-            # A day for the desk.
+            # Allows one day for the configuration to arrive.
             failureThreshold: 17280
           livenessProbe:
             tcpSocket: { port: members }
@@ -114,7 +114,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # Two on one machine fall together.
+      # Two nodes on one machine would fail, or be compromised, together.
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -151,7 +151,7 @@ spec:
             - bash
             - -c
             - until [ -e /etc/thsm/node.toml ]; do sleep 2; done; exec thsm-node --config /etc/thsm/node.toml
-          # That it has read what it missed, and answers requests. An upgrade waits for that before the next node.
+          # Ready once the node has caught up and answers requests. A rolling upgrade waits for this before the next node.
           readinessProbe:
             exec:
               command:
@@ -177,7 +177,7 @@ spec:
         resources:
           requests: { storage: 20Gi }
 ---
-# Machines are taken out of service one after another.
+# Allows only one node at a time to be evicted.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -188,7 +188,7 @@ spec:
   selector:
     matchLabels: { part: node }
 ---
-# Nobody reaches a node, and a node reaches nobody but NATS servers and the name service.
+# Nodes accept no connections, and can connect only to the NATS and DNS ports.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -104,14 +104,17 @@ function requireDistinctNames(parts: readonly PublicPart[]): void {
   const seen = new Set([caFolder]);
   for (const { name } of parts) {
     if (seen.has(name)) {
-      throw new HsmError("ERR_INVALID_ARGUMENT", `the name ${name} is taken: choose another one`);
+      throw new HsmError(
+        "ERR_INVALID_ARGUMENT",
+        `the name ${name} is already in use: choose another one`,
+      );
     }
     seen.add(name);
   }
   if (ofRole(parts, "server").length === 0) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      "there is no server: thsm identity create --role server",
+      "the cluster has no NATS server: create one with thsm identity create --role server, and specify its NAME.public.toml",
     );
   }
 }

@@ -104,7 +104,7 @@ export async function writePlan(plan: ClusterPlan, parts: readonly PublicPart[])
   const text = stringify({ version: 1, ...facts, members });
   await writeFile(
     join(dir, fileName),
-    `# What thsm cluster change and renew make this cluster's files of. Public; keep it with the CA.\n${text}`,
+    `# Input for thsm cluster change and thsm cluster renew. This file is not secret. Keep it with the CA.\n${text}`,
   );
 }
 
@@ -115,8 +115,8 @@ export async function readPlan(dir: string): Promise<{ plan: ClusterPlan; parts:
   if (text === undefined) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `there is no ${file}: --dir is the directory that thsm cluster create or thsm init made. If the file is lost: ` +
-        `thsm cluster create --out ./next with all that was said the first time, cp ${join(dir, "ca")}/* next/ca/, ` +
+      `${file} does not exist: --dir must be the directory that thsm cluster create or thsm init created. If the file is lost, run ` +
+        `thsm cluster create --out ./next with the original arguments, then cp ${join(dir, "ca")}/* next/ca/, then ` +
         "thsm cluster renew --dir ./next (docs/members.md, “If plan.toml is lost”)",
     );
   }
@@ -136,7 +136,7 @@ export async function readPlan(dir: string): Promise<{ plan: ClusterPlan; parts:
   } catch (cause) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `${file}: ${reasonOf(cause)}; --dir is the directory that thsm cluster create made`,
+      `${file}: ${reasonOf(cause)}; --dir must be the directory that thsm cluster create or thsm init created`,
       { cause },
     );
   }

@@ -5,9 +5,9 @@ const pin = "/etc/knot/pin";
 const moduleFile = "/usr/local/lib/libthsm-pkcs11.so";
 
 export function knotConfig(zone: string, token: string): string {
-  return `# Knot DNS 3.2 in a container: signs ${zone} with keys that it makes in the HSM.
+  return `# Knot DNS 3.2 in a container: signs ${zone} with keys that it generates in the HSM.
 server:
-    # The container's own, and empty at each start: a PID file that stays is taken for a running knotd.
+    # /tmp is empty at each start. knotd would mistake a leftover PID file for a running instance.
     rundir: /tmp
     listen: 0.0.0.0@5300
 log:
@@ -21,7 +21,7 @@ keystore:
     # pin-source keeps the PIN out of this file.
     config: "pkcs11:token=${token};pin-source=${pin} ${moduleFile}"
 acl:
-  # Whom the signed zone is handed to: the secondaries. These are all private networks.
+  # The secondaries that may transfer the signed zone. This default allows all private networks.
   - id: secondaries
     address: [127.0.0.0/8, 10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16]
     action: transfer
@@ -37,7 +37,7 @@ zone:
     acl: secondaries
     dnssec-signing: on
     dnssec-policy: threshold
-    # The file above is read, never written: what Knot adds is in its journal.
+    # Knot never writes the zone file. It keeps the DNSSEC records in its journal.
     zonefile-sync: -1
     zonefile-load: difference-no-serial
     journal-content: all

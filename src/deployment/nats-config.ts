@@ -105,7 +105,7 @@ export function renderNatsConfig(cluster: NatsConfigInput): string {
   // An account's limit counts every replica of a stream.
   const servers = (cluster.cluster?.routes.length ?? 0) + 1;
   return [
-    "# nats-server configuration of Threshold HSM. Generated: change the inputs, not this file.",
+    "# nats-server configuration for Threshold HSM. This file is generated: thsm cluster change replaces it.",
     "# nats/README.md explains every permission.",
     `server_name: ${quoted(checkedName(cluster.serverName))}`,
     `listen: ${quoted(address(cluster.host, cluster.port))}`,
@@ -151,7 +151,7 @@ function renderCluster(cluster: NatsClusterInput): string[] {
     `  name: ${quoted(checkedName(name))}`,
     `  listen: ${quoted(address(host, port))}`,
     `  advertise: "${ends[0]}"`,
-    "  # Clients know all servers from cluster.toml.",
+    "  # Members read the list of servers from cluster.toml.",
     "  no_advertise: true",
     "  routes: [",
     ...ends.slice(1).map((end) => `    "nats-route://${end}"`),
@@ -227,7 +227,7 @@ function serviceExport(call: string): string {
 
 function renderAuditAccount(maxBytes: number): string[] {
   return [
-    "  # Mirrors of the streams. Nobody logs in here: who could, could have the server call what is imported.",
+    "  # Mirrors of the streams. This account has no users, because a user could make the server call the imported services.",
     "  AUDIT {",
     `    jetstream { max_mem: 16M, max_file: ${maxBytes}, max_streams: 16, max_consumers: 64 }`,
     "    imports: [",
@@ -264,14 +264,14 @@ function imports(account: string, streams: readonly string[], calls: readonly st
  */
 function renderReaders({ auditors, archivers }: NatsConfigInput): string[] {
   return [
-    "  # Who reads the streams.",
+    "  # Read-only access to the streams.",
     "  AUDITORS {",
     ...imports("THSM", ["thsm.v1.stored.>", ...readableSubjects], readingCalls),
     "    users: [",
     ...auditors.flatMap((user) => renderUser("auditor", user, auditorPermissions(user.name))),
     "    ]",
     "  }",
-    "  # Who makes the mirrors and reads them, with any read command of the nats CLI.",
+    "  # Creates the mirrors, and reads them with any read command of the nats CLI.",
     "  ARCHIVERS {",
     ...imports("AUDIT", ["thsm.v1.stored.>"], archiveCalls),
     "    users: [",
@@ -340,7 +340,9 @@ function checkEncryption({ host, tls, cluster }: NatsConfigInput): void {
     throw invalid(`routes with ${JSON.stringify(exposed)} need tls: not a loopback address`);
   }
   if (cluster.tls !== undefined && cluster.tls.ca === tls?.ca) {
-    throw invalid("routes need a CA of their own: with the clients' CA every client is a server");
+    throw invalid(
+      "routes need a CA of their own: with the clients' CA, any client could connect as a server",
+    );
   }
 }
 

@@ -11,7 +11,10 @@ import { HsmError } from "../errors.js";
 export async function fillDirectory(dir: string, fill: () => Promise<void>): Promise<void> {
   const made = await mkdir(dir, { recursive: true, mode: 0o700 });
   if ((await readdir(dir)).length > 0) {
-    throw new HsmError("ERR_INVALID_ARGUMENT", `${dir} is not empty: name a new directory`);
+    throw new HsmError(
+      "ERR_INVALID_ARGUMENT",
+      `${dir} is not empty: specify a new or empty directory`,
+    );
   }
   try {
     await fill();

@@ -70,13 +70,15 @@ export class Authority {
       const [, name] = /^CN=(.+)$/.exec(cert.subject) ?? [];
       this.#key = createPrivateKey(pem.key);
       if (name === undefined || !cert.ca || !cert.checkPrivateKey(this.#key)) {
-        throw new TypeError("the certificate is no CA's, or the key is not its key");
+        throw new TypeError(
+          "the certificate is not a CA certificate, or the key does not match it",
+        );
       }
       this.#name = name;
       this.#keyId = keyIdOf(cert.publicKey.export({ type: "spki", format: "der" }));
       this.pem = pem;
     } catch (cause) {
-      throw new HsmError("ERR_INVALID_CONFIG", `no CA: ${reasonOf(cause)}`, { cause });
+      throw new HsmError("ERR_INVALID_CONFIG", `invalid CA: ${reasonOf(cause)}`, { cause });
     }
   }
 
@@ -98,7 +100,10 @@ export class Authority {
   certify(request: string, { name, hosts, usage, validDays = 825 }: TlsSubject): string {
     const owner = ownerOf(request);
     if (owner === undefined) {
-      throw new HsmError("ERR_INVALID_ARGUMENT", `${name}: no certificate request for a P-256 key`);
+      throw new HsmError(
+        "ERR_INVALID_ARGUMENT",
+        `${name}: expected a valid certificate request for a P-256 key`,
+      );
     }
     const extensions = [
       { name: "basicConstraints", critical: true, cA: false },
@@ -170,7 +175,7 @@ function certify({ name, validDays, extensions, owner, issuer }: Facts): string 
   layout.signature = "";
 
   const [toBeSigned] = elementsOf(forge.pki.certificateToAsn1(layout));
-  if (toBeSigned === undefined) throw new TypeError("node-forge made no certificate");
+  if (toBeSigned === undefined) throw new TypeError("node-forge returned no certificate");
   // Version, serial number, *signature algorithm*, issuer, validity, subject, *public key*, …
   const fields = elementsOf(toBeSigned);
   fields[2] = ecdsa();
@@ -212,7 +217,7 @@ function pemOf(label: string, der: Buffer): string {
 function derOf(label: string, pem: string): Buffer {
   const [, body = ""] = new RegExp(`^-----BEGIN ${label}-----\n([^-]+)-----END`).exec(pem) ?? [];
   const der = Buffer.from(body, "base64");
-  if (pemOf(label, der) !== pem) throw new TypeError("not PEM as it is written here");
+  if (pemOf(label, der) !== pem) throw new TypeError("not canonical PEM");
   return der;
 }
 
