@@ -18,14 +18,14 @@ export function withBackupFlags(command: Command): Command {
   return command
     .option(
       "--custodians <files...>",
-      "NAME.custodian.toml of people who can open the key together, without the nodes",
+      "back the key up to these custodians (NAME.custodian.toml files), who can together restore it without the nodes",
     )
     .option(
       "--custodian-threshold <m>",
-      "how many of them it takes, at least 2 (default: a majority)",
+      "number of custodians needed to restore the key, at least 2 (default: a majority)",
       parsePeople,
     )
-    .option("--backup <dir>", "where the backup is written that they can open");
+    .option("--backup <dir>", "directory for the encrypted backup (required with --custodians)");
 }
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` */
@@ -33,12 +33,12 @@ export async function backupIn(flags: BackupFlags): Promise<{ backup?: BackupWis
   const { custodians: files, custodianThreshold: opening, backup: directory } = flags;
   if (files === undefined && directory === undefined && opening === undefined) return {};
   if (files === undefined || directory === undefined) {
-    throw new HsmError("ERR_INVALID_ARGUMENT", "--custodians and --backup belong together");
+    throw new HsmError("ERR_INVALID_ARGUMENT", "a backup needs both --custodians and --backup");
   }
   const custodians = await Promise.all(files.map(readCustodian));
   if ((opening ?? majorityOf(custodians.length)) === custodians.length) {
     say(
-      `note: all ${custodians.length} custodians are needed: if one loses his code, nobody can open the backup`,
+      `note: all ${custodians.length} custodians are needed: if one of them loses their key file or code, the backup cannot be opened`,
     );
   }
   return { backup: { custodians, directory, ...(opening === undefined ? {} : { opening }) } };
@@ -64,5 +64,7 @@ export async function backupFiles(paths: readonly string[]): Promise<string[]> {
 
 export function parsePeople(text: string): number {
   if (/^\d{1,2}$/.test(text) && Number(text) >= 2) return Number(text);
-  throw new InvalidArgumentError("expected 2 or more: one alone never opens a key");
+  throw new InvalidArgumentError(
+    "expected 2 or more: a single custodian must not be able to restore a key",
+  );
 }

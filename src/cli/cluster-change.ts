@@ -10,6 +10,7 @@ import { caFolder, writeCertificates } from "../deployment/cluster-certificates.
 import { extendCluster } from "../deployment/cluster-files.js";
 import { readPlan, tokensOf, type TokenPlan } from "../deployment/cluster-plan.js";
 import { print, type GlobalOptions } from "./context.js";
+import { exitCodes } from "./exit-codes.js";
 import { parseToken } from "./parse.js";
 import { chooseThreshold } from "./parties.js";
 import { fingerprintOf, readPart, type PublicPart } from "../deployment/public-part.js";
@@ -35,48 +36,79 @@ export function addChangeCommands(program: Command, cluster: Command): void {
       ({ role, name, fingerprint }) => `${fingerprint}  ${role} ${name}`,
     );
     const todo = steps.map((step, index) => `${index + 1}. ${step}`);
-    const text = [...added, "Now, in this order; signing goes on meanwhile:", ...todo].join("\n");
+    const text = [
+      ...added,
+      "Next steps, in this order (signing continues throughout):",
+      ...todo,
+    ].join("\n");
     print(program.opts<GlobalOptions>(), { steps, ...made }, text);
   };
-  const directory = "what thsm cluster create or thsm init made, with its ca/";
+  const directory =
+    "the cluster directory from 'thsm cluster create' or 'thsm init', including ca/ (required)";
   cluster
     .command("change")
-    .description(
-      "let members into a running cluster, replace a dead node, give a token to a client",
-    )
-    .argument("[public...]", "NAME.public.toml of who is new")
+    .description("add or retire members of a running cluster, or change a token's clients")
+    .argument("[public...]", "the NAME.public.toml file of each new member")
     .requiredOption("--dir <dir>", directory)
     .option(
       "--retire <name>",
-      "a node or client that never comes back, or was compromised (repeatable)",
+      "retire a node or client that is permanently gone or compromised (repeatable)",
       (name: string, before: readonly string[]) => [...before, name],
       [],
     )
     .option(
       "--token <name=clients>",
-      "a token and all clients that may use it from now on; once for each token",
+      "set the complete list of a token's clients (repeatable)",
       parseToken,
       [],
     )
-    .option("--threshold <k>", "how many nodes sign with new keys, when that changes", Number)
+    .option(
+      "--threshold <k>",
+      "number of nodes needed to sign with new keys (default: unchanged)",
+      Number,
+    )
     .addHelpText(
       "after",
       `
-The new member makes its keys on its own host with thsm identity create; only NAME.public.toml comes here.
-A node has no share of keys that are older than it until they are dealt anew: the last step says how, and thsm key list
-names who lacks a share. Do it before more nodes die than the keys can spare. Retired nodes stay in cluster.toml, because
-old keys name them, but cannot log in and get no new key. A retired client loses its login and all its tokens. Upgrade
-all members before you retire a client: releases up to 0.2.0 refuse such a cluster.toml.
+Run this on the admin workstation. The command updates the files in --dir and
+prints which of them to copy to which host. A new member first runs
+'thsm identity create' on its own host, and sends you only its NAME.public.toml.
 
-  thsm cluster change --dir ./cluster --token dns=alice,bob bob.public.toml      a second name server
-  thsm cluster change --dir ./cluster --retire n2 n6.public.toml                 a node in place of a dead one`,
+A new node has no share of an existing key until you redeal that key. The last
+printed steps show how, and 'thsm key list' shows which nodes lack a share.
+Redeal promptly: a key is lost if fewer than k of its nodes remain.
+
+A retired node stays in cluster.toml, because older keys refer to it, but it
+cannot log in and receives no new keys. A retired client loses its login and all
+its tokens. Upgrade all members before you retire a client: releases up to 0.2.0
+reject a cluster.toml that has one. See docs/members.md.
+
+Examples:
+  # Add a second name server
+  thsm cluster change --dir ./cluster --token dns=alice,bob bob.public.toml
+  # Replace the failed node n2 with n6
+  thsm cluster change --dir ./cluster --retire n2 n6.public.toml
+
+${exitCodes}`,
     )
     .action(async (files: string[], flags: ChangeFlags) => show(await changeCluster(files, flags)));
   cluster
     .command("renew")
-    .description("new certificates for everybody's present keys, for another 825 days")
+    .description("renew the TLS certificates of all members and NATS servers for 825 days")
     .requiredOption("--dir <dir>", directory)
-    .addHelpText("after", "\n  thsm cluster renew --dir ./cluster")
+    .addHelpText(
+      "after",
+      `
+Run this on the admin workstation before the certificates expire, because a
+member with an expired certificate cannot connect. The private keys do not
+change. The command prints which files to copy to which host. See
+docs/members.md, “Certificates”.
+
+Example:
+  thsm cluster renew --dir ./cluster
+
+${exitCodes}`,
+    )
     .action(async ({ dir }: Pick<ChangeFlags, "dir">) => show(await renewCertificates(dir)));
 }
 
@@ -88,12 +120,15 @@ export async function changeCluster(
   const { plan, parts } = await readPlan(resolve(flags.dir));
   const added = await Promise.all(files.map((file) => readPart(file)));
   if (added.length + flags.retire.length + flags.token.length === 0) {
-    throw new HsmError("ERR_INVALID_ARGUMENT", "nothing to change: see --help");
+    throw new HsmError(
+      "ERR_INVALID_ARGUMENT",
+      "nothing to change: specify a NAME.public.toml file, --retire or --token",
+    );
   }
   if (added.some(({ role }) => role === "server")) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      "NATS servers are not added this way: a new machine takes the name, folder and keys of the one that it replaces",
+      "this command cannot add a NATS server. To replace a server, give the new machine the name, directory and keys of the old one",
     );
   }
   const nodes = [...parts, ...added].flatMap(({ role, name }) => (role === "node" ? [name] : []));
@@ -102,7 +137,7 @@ export async function changeCluster(
   if (stranger !== undefined) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `--retire: no node is named ${stranger}, and no client`,
+      `--retire: the cluster has no node or client named ${stranger}`,
     );
   }
   const retired = [...new Set([...(plan.retired ?? []), ...flags.retire])];
@@ -125,21 +160,25 @@ export async function changeCluster(
   const arrive = (isWanted: (part: PublicPart) => boolean): string[] =>
     added
       .filter(isWanted)
-      .map((part) => `${plan.folderOf(part)}/ to its host, where its keys are; start it`);
+      .map(
+        (part) =>
+          `Copy the contents of ${plan.folderOf(part)}/ to the host of ${part.name}, next to its keys, and start it`,
+      );
   const gained = parts.filter(({ name }) => {
     const before = tokensOf(plan, name);
     return tokensOf(next, name).some((token) => !before.includes(token));
   });
   const steps = [
-    `to each NATS server its server.conf out of ${plan.dir} (make changes of your own in it again), then there: nats-server --signal reload`,
-    ...(isNodes ? [`thsm provision --dir ${plan.dir}`] : []),
+    `Copy each NATS server's server.conf from ${plan.dir} to that server, reapply any local changes, and run there: nats-server --signal reload`,
+    ...(isNodes ? [`Run: thsm provision --dir ${plan.dir}`] : []),
     ...arrive(({ role }) => role === "node"),
-    'cluster.toml out of any of these folders to every other member; restart nodes one after another, each when the one before logs "serving", then the daemons',
+    'Copy cluster.toml from any member\'s directory to all existing members. Restart the nodes one at a time, and wait until each logs "serving". Then restart the daemons',
     ...(flags.threshold === undefined
       ? []
-      : [`threshold = ${threshold} in each client.toml, before its daemon restarts`]),
+      : [`Set threshold = ${threshold} in each client.toml before you restart its daemon`]),
     ...gained.map(
-      (part) => `${plan.folderOf(part)}/pkcs11.conf to its host: programs find the new token by it`,
+      (part) =>
+        `Copy ${plan.folderOf(part)}/pkcs11.conf to the host of ${part.name}, so that applications find the new token`,
     ),
     // Nodes refuse whom they do not know yet.
     ...arrive(({ role }) => role !== "node"),
@@ -158,21 +197,25 @@ function redealSteps(added: readonly string[], retired: readonly string[]): stri
   const isReplaced = added.length === 1 && retired.length === 1;
   const command = isReplaced ? `thsm node replace ${old} ${node}` : "thsm key redeal --all";
   return [
-    `on a name server, as its daemon's user, for the keys that there are: ${command}`,
-    "on the nodes that it names, until enough have approved: runuser -u thsm-node -- thsm node approve --config /etc/thsm/node.toml",
+    `To redeal the existing keys, run on a name server, as the daemon's user: ${command}`,
+    "On the nodes that this command lists, until enough have approved, run: runuser -u thsm-node -- thsm node approve --config /etc/thsm/node.toml",
   ];
 }
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` */
 export async function renewCertificates(dir: string): Promise<ChangedCluster> {
   const { plan, parts } = await readPlan(resolve(dir));
-  if (!plan.tls) throw new HsmError("ERR_INVALID_ARGUMENT", "this cluster has no certificates");
+  if (!plan.tls)
+    throw new HsmError(
+      "ERR_INVALID_ARGUMENT",
+      "this cluster does not use TLS, so it has no certificates to renew",
+    );
   await requireAuthority(plan.dir);
   await writeCertificates(plan, parts);
   const steps = [
-    `to each NATS server its tls/*.crt out of ${plan.dir}, then there: nats-server --signal reload`,
-    "to each member its cert.pem; nothing is restarted: it is read at the next connection",
-    "thsm status, which warns of each certificate that ends within 30 days",
+    `Copy each NATS server's tls/*.crt from ${plan.dir} to that server, and run there: nats-server --signal reload`,
+    "Copy each member's cert.pem to its host. No restart is needed: the member reads the file when it next connects",
+    "Run thsm status, which warns about certificates that expire within 30 days",
   ];
   return { dir: plan.dir, added: [], retired: plan.retired ?? [], steps };
 }
@@ -185,8 +228,12 @@ function shown(part: PublicPart): ChangedCluster["added"][number] {
 async function requireAuthority(dir: string): Promise<void> {
   const file = join(dir, caFolder, "ca.key");
   await access(file).catch((cause) => {
-    throw new HsmError("ERR_INVALID_ARGUMENT", `${file} is needed: put ${caFolder}/ back for now`, {
-      cause,
-    });
+    throw new HsmError(
+      "ERR_INVALID_ARGUMENT",
+      `the CA key ${file} is missing: restore ${caFolder}/ from offline storage and run the command again`,
+      {
+        cause,
+      },
+    );
   });
 }

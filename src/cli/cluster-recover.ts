@@ -29,26 +29,34 @@ export function addRecoverCommand(program: Command, cluster: Command): void {
   cluster
     .command("recover")
     .description("rebuild THSM_KEY on an empty or outdated NATS store")
-    .argument("[sources...]", `each node's ${keyLogName}, or directories of thsm audit export`)
+    .argument(
+      "[sources...]",
+      `the key log (${keyLogName}) of each node, or directories written by 'thsm audit export'`,
+    )
     .option(
       "--dir <dir>",
-      "the cluster's directory, for its logins and a development cluster's key logs",
+      "the cluster directory, which provides the logins and, for a development cluster, the key logs",
     )
     .option(
       "--as <file>",
-      "an operator.toml or client.toml to log in with; may be repeated",
+      "log in with this operator.toml or client.toml (repeatable)",
       (file: string, earlier: string[] | undefined) => [...(earlier ?? []), file],
     )
-    .option("--dry-run", "show the result, and publish nothing")
+    .option("--dry-run", "show the result without publishing anything")
     .addHelpText(
       "after",
       `
-Stop all nodes and clients first. On an empty store, run thsm provision. The key logs hold no secret; give those of
-all nodes, so that they check each other. The command only appends, and can be repeated (docs/recovery.md).
+Stop all nodes and clients first. If the store is empty, run 'thsm provision'
+before this command. Specify the key logs of all nodes, so that the command can
+check them against each other. Key logs contain no secrets. The command only
+appends to THSM_KEY, and you can safely repeat it. See docs/recovery.md.
 
+Example:
   scp n1.example.net:/var/lib/thsm/${keyLogName} n1.ndjson
   thsm cluster recover --dir ./cluster n1.ndjson n2.ndjson n3.ndjson
-Exit code: 0 done, 3 done with warnings, 2 refused or failed.`,
+
+Exit codes: 0 success, 1 usage error, 2 refused or failed, 3 success with
+warnings.`,
     )
     .action(async (files: string[], flags: RecoverFlags) => {
       const recovered = await recoverCluster(files, flags);
@@ -64,13 +72,13 @@ async function recoverCluster(
   const [login, ...more] = as ?? (dir === undefined ? [] : await loginsIn(dir));
   if (login === undefined) {
     const text =
-      "no login: give --as with an operator.toml or a client.toml, or a --dir that holds one with its key";
+      "no login: specify an operator.toml or client.toml with --as, or a --dir that contains one together with its login key";
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
-  const isDevelopment = dir !== undefined && existsSync(join(dir, "nodes"));
+  const isDevelopment = dir !== undefined && isDevelopmentCluster(dir);
   const sources = files.length === 0 && isDevelopment ? await keyLogsIn(dir) : files;
   if (sources.length === 0) {
-    const text = `no key log: copy ${keyLogName} from the data directory of each node and name the copies, or name an export`;
+    const text = `no key log: copy ${keyLogName} from the data directory of each node and specify the copies, or specify an export directory`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   // The other commands of `thsm cluster` need neither module.
@@ -86,7 +94,7 @@ async function recoverCluster(
       onProgress: (done, total) => progress.update(`published ${done} of ${total} messages`),
     });
   } finally {
-    progress.end("ended");
+    progress.end("finished");
     await stopNats?.();
   }
 }
@@ -116,24 +124,40 @@ async function keyLogsIn(dir: string): Promise<string[]> {
     .filter((file) => existsSync(file));
 }
 
-function describe(
-  { sources, missing, published, keys, warnings }: RecoveredKeys,
-  { dryRun }: RecoverFlags,
-): string {
-  const next = [
+function isDevelopmentCluster(dir: string): boolean {
+  return existsSync(join(dir, "nodes"));
+}
+
+/** A development cluster has no systemd units and no system users. */
+export function stepsAfterRecovery(dir: string | undefined): string[] {
+  if (dir !== undefined && isDevelopmentCluster(dir)) {
+    return [
+      "For each node that is stopped, or that refuses with ERR_AUDIT_MISMATCH, run:",
+      `  thsm dev stop-node NODE --dir ${dir}`,
+      `  thsm-node --config ${join(dir, "nodes", "NODE", "node.toml")} --accept-history`,
+      `Then run thsm dev up --dir ${dir}, and check thsm status.`,
+    ];
+  }
+  return [
     "On each node that is stopped, or that refuses with ERR_AUDIT_MISMATCH, run:",
     "  systemctl stop thsm-node@node",
     "  runuser -u thsm-node -- thsm-node --config /etc/thsm/node.toml --accept-history",
     "  systemctl start thsm-node@node",
     "Then restart the daemons, and check thsm status.",
   ];
+}
+
+function describe(
+  { sources, missing, published, keys, warnings }: RecoveredKeys,
+  { dir, dryRun }: RecoverFlags,
+): string {
   const lines = [
     ...sources.map(({ name, messages }) => `${name}: ${messages} messages`),
     missing === 0
-      ? "THSM_KEY lacks nothing, so nothing was published"
-      : `THSM_KEY lacked ${missing} messages; ${published} were published`,
+      ? "THSM_KEY is complete, so nothing was published"
+      : `THSM_KEY was missing ${missing} messages; ${published} were published`,
     ...keys.map(({ keyId, label, fate }) => `key ${label} (${keyId}): ${fate}`),
     ...warnings.map((text) => `WARNING ${text}`),
   ];
-  return [...lines.map(oneLine), ...(dryRun === true ? [] : next)].join("\n");
+  return [...lines.map(oneLine), ...(dryRun === true ? [] : stepsAfterRecovery(dir))].join("\n");
 }

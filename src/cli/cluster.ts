@@ -10,6 +10,7 @@ import { assembleCluster } from "../deployment/cluster-files.js";
 import { fillDirectory } from "../deployment/new-directory.js";
 import type { TokenPlan } from "../deployment/cluster-plan.js";
 import { print, type GlobalOptions } from "./context.js";
+import { exitCodes } from "./exit-codes.js";
 import {
   destroyDelayOption,
   productionDelayDays,
@@ -37,64 +38,100 @@ export interface ClusterFlags {
 }
 
 export function addClusterCommands(program: Command): void {
-  const cluster = program.command("cluster").description("who is in a cluster");
+  const cluster = program
+    .command("cluster")
+    .description(
+      "create a cluster, change its members, renew its certificates, or recover its NATS store",
+    );
   cluster
     .command("create")
-    .description("make a cluster out of the public parts of its members and servers")
-    .argument("<public...>", "NAME.public.toml of everybody; nodes in the order of their shares")
-    .requiredOption("--out <dir>", "where to; absent or empty")
-    .requiredOption("--name <name>", "the cluster's name", parseName)
+    .description(
+      "create a cluster's configuration from the public files of its members and NATS servers",
+    )
+    .argument(
+      "<public...>",
+      "the NAME.public.toml file of every member and server; the order of the nodes determines their share numbers",
+    )
+    .requiredOption("--out <dir>", "output directory; must be empty or not exist (required)")
+    .requiredOption("--name <name>", "the cluster's name (required)", parseName)
     .requiredOption(
       "--token <name=clients>",
-      "a token and its clients; once for each token",
+      "a token and the clients that may use it, such as dns=alice,bob (required, repeatable)",
       parseToken,
       [],
     )
     .option(
       "--server <urls...>",
-      "where members find NATS (default: tls:// and each server's first host)",
+      "NATS URLs for the members (default: tls:// with each server's first host)",
     )
     .option("--port <port>", "the port on which NATS listens", parsePort, 4222)
     .option(
       "--listen <address>",
-      'where NATS listens: an address, or "host" for each server\'s own (default: all)',
+      'address on which NATS listens, or "host" for each server\'s own address (default: all addresses)',
       parseListen,
     )
-    .option("--threshold <k>", "how many nodes sign with new keys (default: a majority)", Number)
+    .option(
+      "--threshold <k>",
+      "number of nodes needed to sign with new keys (default: a majority)",
+      Number,
+    )
     .addOption(destroyDelayOption(productionDelayDays))
-    .option("--storage <size>", "disk for the streams on a NATS server (default: 2GiB)", parseBytes)
+    .option(
+      "--storage <size>",
+      "disk space for the streams on each NATS server (default: 2GiB)",
+      parseBytes,
+    )
     .option(
       "--no-sync-always",
-      "let NATS acknowledge before fsync; before 2.10 it knows no other way",
+      "let NATS acknowledge messages before fsync (required for nats-server older than 2.10)",
     )
     .option(
       "--metrics <address>",
-      "where nodes and daemons show figures to Prometheus, 9748 say (default: nowhere)",
+      "port or address:port on which nodes and daemons serve Prometheus metrics, such as 9748 (default: disabled)",
       parseMetrics,
     )
     .addHelpText(
       "after",
       `
-Each participant gets a folder with cluster.toml, its configuration and its certificate, none of it secret: copy
-it into the directory in which its keys were made. Here stay the CA (take it offline) and the provisioner's login.
-Compare the fingerprints with what each host showed: whoever replaces a public part replaces the member.
+Run this on the admin workstation. It creates one directory for each member and
+server, with cluster.toml, a configuration file and a certificate. These files
+are not secret. Copy each directory's contents to its host, next to the keys
+from 'thsm identity create'. The CA and the provisioner's login stay in the
+output directory: keep it offline.
 
-  thsm cluster create --out ./cluster --name zones --token dns=alice,bob *.public.toml
-  scp cluster/n1/* n1.example.net:/etc/thsm/`,
+Warning: anyone who replaces a NAME.public.toml file takes that member's place.
+Compare the printed fingerprints with those that each host showed.
+
+Example:
+  thsm cluster create --out ./cluster --name zones --token dns=alice,bob \\
+    *.public.toml
+  scp cluster/n1/* n1.example.net:/etc/thsm/
+
+${exitCodes}`,
     )
     .action(async (files: string[], flags: ClusterFlags) => {
       const made = await createCluster(files, flags);
       const lines = made.members.map(
         ({ role, name, fingerprint }) => `${fingerprint}  ${role} ${name}`,
       );
-      const text = `${lines.join("\n")}
-Compare these, copy each folder of ${made.dir} to its host, start nats-server, and run once:
-  thsm provision --dir ${made.dir}
-Then take ${made.dir} offline: with its ${caFolder}/ and provisioner/ you change the cluster and renew certificates.`;
+      const text = [...lines, stepsAfterCreation(made.dir, flags)].join("\n");
       print(program.opts<GlobalOptions>(), made, text);
     });
   addChangeCommands(program, cluster);
   addRecoverCommand(program, cluster);
+}
+
+/** A cluster without TLS has no CA and no certificates. */
+export function stepsAfterCreation(dir: string, { server }: Pick<ClusterFlags, "server">): string {
+  const purpose =
+    (server?.every((url) => url.startsWith("tls://")) ?? true)
+      ? `You need it, including ${caFolder}/ and provisioner/, to change members and renew certificates.`
+      : "You need it, including provisioner/, to change members.";
+  return `Compare these fingerprints with those that each host showed.
+Copy each subdirectory of ${dir} to its host, start nats-server, and run once:
+  thsm provision --dir ${dir}
+Then move ${dir} to offline storage.
+${purpose}`;
 }
 
 export interface CreatedCluster {
@@ -120,7 +157,10 @@ export async function createCluster(
   }
   const plain = servers?.filter((url) => !url.startsWith("tls://")) ?? [];
   if (plain.length > 0 && plain.length !== servers?.length) {
-    throw new HsmError("ERR_INVALID_ARGUMENT", "--server: all tls://, or on loopback all nats://");
+    throw new HsmError(
+      "ERR_INVALID_ARGUMENT",
+      "--server: either all URLs use tls://, or all use nats:// with a loopback address",
+    );
   }
   await fillDirectory(dir, () =>
     assembleCluster(

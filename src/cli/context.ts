@@ -74,7 +74,7 @@ export function operatorConfigOf(file: string | undefined, dir: string | undefin
   if (found !== undefined) return found;
   throw new HsmError(
     "ERR_INVALID_CONFIG",
-    "say which operator: --operator operator.toml, or --dir of a development cluster",
+    "no operator configuration: specify operator.toml with --operator, or a development cluster with --dir",
   );
 }
 
@@ -136,8 +136,8 @@ export async function readSecretText(
 export async function readNewPin(source: string | undefined, otherwise: string): Promise<string> {
   const pin = await readSecretText(source, "new PIN", otherwise);
   if (source !== undefined) return pin;
-  if ((await readSecretText(undefined, "new PIN again", otherwise)) === pin) return pin;
-  throw new HsmError("ERR_INVALID_ARGUMENT", "the two new PINs differ");
+  if ((await readSecretText(undefined, "repeat the new PIN", otherwise)) === pin) return pin;
+  throw new HsmError("ERR_INVALID_ARGUMENT", "the new PINs do not match");
 }
 
 /** The token that is meant: the one named, or the only one there is. */
@@ -145,12 +145,15 @@ export function chooseToken(client: HsmClient, name: string | undefined): string
   const [first, second] = client.tokens;
   if (name !== undefined) return name;
   if (first === undefined) {
-    throw new HsmError("ERR_INVALID_CONFIG", `client ${client.name} may use no token`);
+    throw new HsmError(
+      "ERR_INVALID_CONFIG",
+      `client ${client.name} has no token: add it to one with thsm cluster change --token`,
+    );
   }
   if (second !== undefined) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `say which token with --token: ${client.tokens.join(", ")}`,
+      `this client has several tokens; select one with --token: ${client.tokens.join(", ")}`,
     );
   }
   return first;
@@ -182,7 +185,7 @@ export async function chooseKey(
     const ids = found.map(({ keyId }) => keyId).join(", ");
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `${JSON.stringify(wanted)} fits several keys: ${ids}`,
+      `${JSON.stringify(wanted)} matches several keys; specify one of these ids: ${ids}`,
     );
   }
   return key;

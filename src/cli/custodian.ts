@@ -21,6 +21,7 @@ import { custodianFingerprint, guardText } from "../identity/custodian.js";
 import { writeFileDurably, writeSecretFile } from "../identity/secret-file.js";
 import { backupFiles } from "./backup-flags.js";
 import { print, prompted, readSecretText, say, type GlobalOptions } from "./context.js";
+import { exitCodes } from "./exit-codes.js";
 import { bareFingerprint, parseName, parseZone } from "./parse.js";
 import { describeRequest } from "./restore-request.js";
 
@@ -38,13 +39,27 @@ interface ApproveFlags extends KeyFlags {
 export function addCustodianCommands(program: Command): void {
   const command = program
     .command("custodian")
-    .description("for people who can bring keys back together when too many nodes are lost");
+    .description(
+      "commands for custodians, who can together restore keys from backups; no network is needed",
+    );
   const options = (): GlobalOptions => program.opts<GlobalOptions>();
   addCreate(command, options);
   command
     .command("show")
-    .description("the fingerprints of custodians, to be compared")
-    .argument("<files...>", "NAME.custodian.toml")
+    .description("show the fingerprints of custodians' public files")
+    .argument("<files...>", "NAME.custodian.toml files")
+    .addHelpText(
+      "after",
+      `
+Before you back a key up to a custodian, compare this fingerprint with the one
+that the custodian reads to you. Anyone who replaces the file takes that
+custodian's place.
+
+Example:
+  thsm custodian show /etc/thsm/*.custodian.toml
+
+${exitCodes}`,
+    )
     .action(async (files: string[]) => {
       const shown = (await Promise.all(files.map(readCustodian))).map((one) => ({
         name: one.name,
@@ -60,23 +75,36 @@ export function addCustodianCommands(program: Command): void {
 function addCreate(command: Command, options: () => GlobalOptions): void {
   command
     .command("create")
-    .description("make a custodian's key: a file, and a code that opens it")
-    .requiredOption("--name <name>", "his name", parseName)
-    .option("--out <dir>", "where to: best a stick that he keeps", ".")
-    .option("--code-out <file>", "write the code there (default: show it)")
+    .description("generate a custodian's key file and the code that unlocks it")
+    .requiredOption("--name <name>", "the custodian's name (required)", parseName)
+    .option(
+      "--out <dir>",
+      "output directory, preferably on removable media that the custodian keeps",
+      ".",
+    )
+    .option("--code-out <file>", "write the code to this file (default: print it)")
     .addHelpText(
       "after",
       `
-NAME.custodian.key stays with the custodian, away from every node and name server. Its code is shown once: he writes it
-down and keeps the paper elsewhere. File and code together are his part of every key that is sealed to him.
-NAME.custodian.toml is public. Whoever deals a key needs it, and compares the fingerprint with the custodian.
+NAME.custodian.key is secret. Keep it away from all nodes and name servers. The
+code is shown only once: write it down, and store it separately from the key
+file. You need both to decrypt your part of a backup.
 
-  thsm custodian create --name anna --out /media/anna`,
+NAME.custodian.toml is public. Send it to the person who backs up the keys, and
+read them its fingerprint. See docs/backup.md.
+
+Example:
+  thsm custodian create --name anna --out /media/anna
+
+${exitCodes}`,
     )
     .action(async ({ name, out, codeOut }: { name: string; out: string; codeOut?: string }) => {
       const all = options();
       if (codeOut === undefined && all.quiet === true) {
-        throw new HsmError("ERR_INVALID_ARGUMENT", "--quiet would hide the code: give --code-out");
+        throw new HsmError(
+          "ERR_INVALID_ARGUMENT",
+          "--quiet would hide the code: specify --code-out",
+        );
       }
       // Before there is a key file that nobody can open.
       const keep = (code: string): Promise<void> =>
@@ -87,7 +115,7 @@ NAME.custodian.toml is public. Whoever deals a key needs it, and compares the fi
         `public:      ${made.publicFile}`,
         `fingerprint: ${made.fingerprint}`,
         ...(codeOut === undefined
-          ? [`code, shown this once; keep it away from the file: ${code}`]
+          ? [`code (shown only once; store it separately from the key file): ${code}`]
           : []),
       ];
       print(all, { ...made, ...(codeOut === undefined ? { code } : {}) }, text.join("\n"));
@@ -96,20 +124,27 @@ NAME.custodian.toml is public. Whoever deals a key needs it, and compares the fi
 
 function addCheck(command: Command, options: () => GlobalOptions): void {
   withKeyFlags(command.command("check"))
-    .description("try a custodian's own part of backups: whether file, code and backups still fit")
-    .argument("<backups...>", "backups, or directories of them")
+    .description("check that a custodian's key file and code can decrypt their part of each backup")
+    .argument("<backups...>", "backup files, or directories that contain them")
     .addHelpText(
       "after",
       `
-To be done by each custodian as soon as there is a backup, and once a year. It opens his own parts and nothing else: no key
-is put together. The backups' numbers are the ones that thsm key backup verify shows, and sha256sum.
-Exit code: 0 all his parts are right, 3 one is not, or he has none.
+Each custodian should run this after every new backup, and once a year. The
+command decrypts only this custodian's parts, and does not reconstruct any key.
+It identifies each backup by the start of its SHA-256 hash, as
+'thsm key backup verify' does.
 
-  thsm custodian check --key /media/anna/anna.custodian.key /media/backups`,
+Example:
+  thsm custodian check --key /media/anna/anna.custodian.key /media/backups
+
+Exit codes: 0 all of this custodian's parts are valid, 1 usage error, 2 failure,
+3 a part is invalid, a backup lists a different key for this custodian, or no
+backup has a part for this custodian.`,
     )
     .action(async (paths: string[], flags: KeyFlags) => {
       const files = await backupFiles(paths);
-      if (files.length === 0) throw new HsmError("ERR_INVALID_ARGUMENT", "there is no backup");
+      if (files.length === 0)
+        throw new HsmError("ERR_INVALID_ARGUMENT", "no backup files (*.backup) were found");
       const custodian = await openWith(flags);
       const checked = withOthers(
         custodian,
@@ -145,7 +180,7 @@ async function checkPart(custodian: CustodianKey, file: string): Promise<Checked
     const bytes = await readFile(file);
     const backup = readBackup(bytes);
     const guard = { custodians: custodiansOf(backup), opening: backup.opening };
-    const text = `key ${backup.label}, backup ${backupHash(bytes).slice(0, 16)}, open to ${guardText(guard)}`;
+    const text = `key ${backup.label}, backup ${backupHash(bytes).slice(0, 16)}, can be opened by ${guardText(guard)}`;
     const isHis = backup.custodianKeys.includes(custodian.key);
     if (isHis) (await openPart(custodian, backup)).fill(0);
     return { file, state: isHis ? "right" : "none", text, backup };
@@ -166,29 +201,38 @@ function withOthers({ name }: CustodianKey, checked: readonly CheckedPart[]): Ch
     return {
       ...one,
       state: "other",
-      text: `${text}: names ${name} with a key that is not in this file`,
+      text: `${text}: the backup lists a different key for ${name} than the one in this key file`,
     };
   });
 }
 
 function addApprove(command: Command, options: () => GlobalOptions): void {
   withKeyFlags(command.command("approve"))
-    .description(
-      "give a custodian's parts to bring keys back, after a look at who asks and for what",
+    .description("review a restore request, and answer it with this custodian's parts of the keys")
+    .argument("<request>", "the request file that 'thsm key restore' wrote")
+    .option(
+      "--fingerprint <text>",
+      "the fingerprint that the requester read to you; accepted only if standard input is not a terminal",
     )
-    .argument("<request>", "the file that thsm key restore has written")
-    .option("--fingerprint <text>", "what the operator has read to you, where there is no terminal")
-    .option("--zone <name>", "show the keys' DS records in this zone", parseZone)
-    .option("--out <file>", "where the answer goes (default: beside the request)")
+    .option("--zone <name>", "show the keys' DS records for this zone", parseZone)
+    .option("--out <file>", "write the answer to this file (default: next to the request)")
     .addHelpText(
       "after",
       `
-Who gets enough custodians to answer a request of his own has the keys, for ever. So call the operator, at a number that you
-had before, and have him read the request's fingerprint from his screen. You type it; this command does not show it. With
---zone it shows the DS records that the keys have, to be compared with those of the parent: dig DS example.com. The answer
-is of use to nobody but the process that waits for it: it may go back by any way.
+Warning: anyone whose request is approved by enough custodians obtains the
+private keys, permanently. Before you approve, call the requester on a number
+that you already know, and ask them to read out the request's fingerprint. You
+must type it in: this command does not show it.
 
-  thsm custodian approve --key /media/anna/anna.custodian.key restore-1a2b.request`,
+With --zone, compare the DS records shown with those in the parent zone
+('dig DS example.com'). Only the waiting 'thsm key restore' can decrypt the
+answer file, so you can send it over any channel.
+
+Example:
+  thsm custodian approve --key /media/anna/anna.custodian.key \\
+    restore-1a2b.request
+
+${exitCodes}`,
     )
     .action(async (path: string, flags: ApproveFlags) => {
       const request = readRequest(await readFile(path).catch(refuse));
@@ -196,12 +240,16 @@ is of use to nobody but the process that waits for it: it may go back by any way
       await requireSame(request, flags);
       const custodian = await openWith(flags);
       const text = await answerText(custodian, request, Date.now(), ({ label }, error) =>
-        say(oneLine(`no part for key ${JSON.stringify(label)}: ${describeError(error)}`)),
+        say(oneLine(`the answer omits key ${JSON.stringify(label)}: ${describeError(error)}`)),
       );
       const name = `${basename(path, ".request")}.${custodian.name}.answer`;
       const out = flags.out ?? join(dirname(path), name);
       await writeFileDurably(out, text, 0o644).catch(refuse);
-      print(options(), { answer: out }, `answer: ${out}\nBring it to the machine that asks.`);
+      print(
+        options(),
+        { answer: out },
+        `answer: ${out}\nCopy this file to the --exchange directory of the waiting thsm key restore.`,
+      );
     });
 }
 
@@ -211,13 +259,14 @@ function refuse(cause: unknown): never {
 
 function withKeyFlags(command: Command): Command {
   return command
-    .requiredOption("--key <file>", "NAME.custodian.key")
-    .option("--code-source <file>", "file with its code (default: ask)");
+    .requiredOption("--key <file>", "the custodian's key file, NAME.custodian.key (required)")
+    .option("--code-source <file>", "read the key file's code from this file (default: prompt)");
 }
 
 function openWith({ key, codeSource }: KeyFlags): Promise<CustodianKey> {
-  const otherwise = "the key file's code is needed: --code-source FILE, or run this on a terminal";
-  return openCustodian(key, (name) => readSecretText(codeSource, `code of ${name}`, otherwise));
+  const otherwise =
+    "the key file's code is needed: specify --code-source, or run this on a terminal";
+  return openCustodian(key, (name) => readSecretText(codeSource, `code for ${name}`, otherwise));
 }
 
 /** What is shown would be typed off the screen. @throws HsmError `ERR_INVALID_ARGUMENT` for another fingerprint, or none */
@@ -228,21 +277,23 @@ async function requireSame(
   if (given !== undefined && process.stdin.isTTY) {
     // A note that comes with the request could have it, and nobody would call.
     const text =
-      "on a terminal the fingerprint is typed, as the operator reads it to you: leave it out";
+      "--fingerprint is not accepted on a terminal: omit it, and type the fingerprint while the requester reads it to you";
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   if (bareFingerprint(given ?? (await askFingerprint())) === bareFingerprint(fingerprint)) return;
-  const text = "that is not the fingerprint of this request: do not answer it, before you know why";
+  const text =
+    "that is not the fingerprint of this request: do not approve the request until you know why they differ";
   throw new HsmError("ERR_INVALID_ARGUMENT", text);
 }
 
 /** As it may be read out. */
 async function askFingerprint(): Promise<string> {
   if (!process.stdin.isTTY) {
-    const text = "the request's fingerprint is needed: --fingerprint, or run this on a terminal";
+    const text =
+      "the request's fingerprint is needed: specify --fingerprint, or run this on a terminal";
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   return await prompted(
-    "Call the operator on a number that you already know. Which fingerprint does their screen show? ",
+    "Call the requester on a number that you already know. Which fingerprint does their screen show? ",
   );
 }

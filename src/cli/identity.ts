@@ -8,6 +8,7 @@ import { newRecoveryCode } from "../identity/recovery-code.js";
 import { writeSecretFile } from "../identity/secret-file.js";
 import { fillDirectory } from "../deployment/new-directory.js";
 import { print, readNewPin, type GlobalOptions } from "./context.js";
+import { exitCodes } from "./exit-codes.js";
 import { createMember } from "../deployment/member-files.js";
 import { parseName } from "./parse.js";
 import {
@@ -33,33 +34,50 @@ const choices = partRoles.filter((role) => role !== "provisioner");
 export function addIdentityCommands(program: Command): void {
   const identity = program
     .command("identity")
-    .description("the keys of one participant, made where they stay");
+    .description("generate or inspect the identity of a member or NATS server");
   const options = (): GlobalOptions => program.opts<GlobalOptions>();
   identity
     .command("create")
-    .description("make this host's keys; what others need is in NAME.public.toml")
+    .description("generate this host's private keys and its public file, NAME.public.toml")
     .addOption(
-      new Option("--role <role>", "what it will be").choices(choices).makeOptionMandatory(),
+      new Option("--role <role>", "the role in the cluster (required)")
+        .choices(choices)
+        .makeOptionMandatory(),
     )
-    .requiredOption("--name <name>", "its name in the cluster", parseName)
-    .requiredOption("--out <dir>", "where to; absent or empty, usually /etc/thsm")
-    .option("--pin-source <file>", "of a client: file with its PIN (default: ask)")
+    .requiredOption("--name <name>", "the name in the cluster (required)", parseName)
+    .requiredOption(
+      "--out <dir>",
+      "output directory, usually /etc/thsm; must be empty or not exist (required)",
+    )
+    .option("--pin-source <file>", "clients only: read the PIN from this file (default: prompt)")
     .option(
       "--recovery-out <file>",
-      "of a client: write the recovery code there (default: show it)",
+      "clients only: write the recovery code to this file (default: print it)",
     )
-    .option("--host <hosts...>", "of a server: names and addresses at which others reach it")
+    .option(
+      "--host <hosts...>",
+      "servers only: the host names and addresses at which the server is reachable",
+    )
     .addHelpText(
       "after",
       `
-Makes the identity key (it signs messages), the login to NATS (it signs nothing of ours) and a TLS key with a
-certificate request. A client's identity key is encrypted under the PIN, and under a recovery code for the
-day when the PIN is forgotten. Only NAME.public.toml leaves this host; read the fingerprint to whoever runs
-thsm cluster create, over another way than the one that the file takes.
+Run this on the host that will use the keys. A member gets an identity key,
+which signs its messages, a NATS login key, and a TLS key with a certificate
+request. A NATS server gets only TLS keys. A client's identity key is encrypted
+with the PIN, and also with a recovery code in case the PIN is forgotten.
 
+Only NAME.public.toml leaves this host. Send it to the person who runs
+'thsm cluster create', and confirm the fingerprint over a separate channel, such
+as a phone call.
+
+Examples:
   thsm identity create --role node --name n1 --out /etc/thsm
-  thsm identity create --role client --name alice --out /etc/thsm --pin-source /etc/knot/thsm.pin
-  thsm identity create --role server --name nats-1 --host nats1.example.net --out /etc/nats`,
+  thsm identity create --role client --name alice --out /etc/thsm \\
+    --pin-source /etc/knot/thsm.pin
+  thsm identity create --role server --name nats-1 --out /etc/nats \\
+    --host nats1.example.net
+
+${exitCodes}`,
     )
     .action(async (flags: CreateFlags) => {
       const made = await createIdentity(flags);
@@ -67,15 +85,22 @@ thsm cluster create, over another way than the one that the file takes.
         made.recoveryCode === undefined
           ? ""
           : `
-recovery code, shown this once; keep it away from this host: ${made.recoveryCode}`;
+recovery code (shown only once; do not store it on this host): ${made.recoveryCode}`;
       const text = `public part: ${made.publicPart}\nfingerprint: ${made.fingerprint}${code}`;
       print(options(), made, text);
     });
   identity
     .command("show")
-    .description("the fingerprint of public parts")
-    .argument("<files...>", "NAME.public.toml")
-    .addHelpText("after", "\n  thsm identity show n1.public.toml")
+    .description("show the fingerprints of public files")
+    .argument("<files...>", "NAME.public.toml files")
+    .addHelpText(
+      "after",
+      `
+Example:
+  thsm identity show n1.public.toml
+
+${exitCodes}`,
+    )
     .action(async (files: string[]) => {
       const shown = await Promise.all(
         files.map(async (file) => {
@@ -99,12 +124,15 @@ export interface CreatedIdentity {
 export async function createIdentity(flags: CreateFlags): Promise<CreatedIdentity> {
   const { role, name, host: hosts, recoveryOut } = flags;
   if ((role === "server") !== (hosts !== undefined)) {
-    throw new HsmError("ERR_INVALID_ARGUMENT", "--host is for servers, and they need it");
+    throw new HsmError(
+      "ERR_INVALID_ARGUMENT",
+      "--host is required with --role server, and not allowed with other roles",
+    );
   }
   if (role !== "client" && (flags.pinSource ?? recoveryOut) !== undefined) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `only a client has a PIN: a ${role} must start without a person`,
+      `--pin-source and --recovery-out are only for clients: the role ${role} has no PIN`,
     );
   }
   const protection = role === "client" ? await newProtection(flags) : undefined;
@@ -132,7 +160,7 @@ export async function createIdentity(flags: CreateFlags): Promise<CreatedIdentit
 async function newProtection({ pinSource }: CreateFlags): Promise<Required<Protection>> {
   const pin = await readNewPin(
     pinSource,
-    "a client's PIN is needed: --pin-source, or run this on a terminal",
+    "a client's PIN is needed: specify --pin-source, or run this on a terminal",
   );
   requirePin(pin);
   return { pin, recoveryCode: newRecoveryCode() };

@@ -13,6 +13,7 @@ import { fillDirectory } from "../deployment/new-directory.js";
 import { createWholeCluster } from "../deployment/whole-cluster.js";
 import type { FolderOf } from "../deployment/cluster-plan.js";
 import { print, type GlobalOptions } from "./context.js";
+import { exitCodes } from "./exit-codes.js";
 import { exampleZone, knotConfig } from "../deployment/knot-files.js";
 import {
   destroyDelayOption,
@@ -69,45 +70,63 @@ const domainName = /^(?=.{1,253}$)[a-z0-9_]([a-z0-9_-]{0,62})(\.[a-z0-9_][a-z0-9
 
 export function addInitCommand(program: Command): void {
   withParties(program.command("init"))
-    .description("write the files of a whole cluster, a folder for each machine or container")
-    .requiredOption("--dir <dir>", "where to; absent or empty")
+    .description(
+      "generate all keys and configuration of a cluster, with one directory for each machine or container",
+    )
+    .requiredOption("--dir <dir>", "output directory; must be empty or not exist (required)")
     .option("--name <name>", "the cluster's name", parseName, "thsm")
     .option("--token <name>", "name of the token", parseName, "dns")
-    .option("--host <hosts...>", "where members find NATS; three hosts make a cluster", ["nats"])
-    .option("--port <port>", "NATS' port", parsePort, 4222)
+    .option(
+      "--host <hosts...>",
+      "host names of the NATS servers: one, or at least three for a NATS cluster",
+      ["nats"],
+    )
+    .option("--port <port>", "the port on which NATS listens", parsePort, 4222)
     .option(
       "--listen <address>",
-      'where NATS listens: an address, or "host" for each server\'s own (default: all)',
+      'address on which NATS listens, or "host" for each server\'s own address (default: all addresses)',
       parseListen,
     )
-    .option("--no-tls", "no TLS; only when NATS listens on a loopback address")
+    .option("--no-tls", "disable TLS; allowed only if NATS listens on a loopback address")
     .addOption(destroyDelayOption(productionDelayDays))
-    .option("--storage <size>", "disk for the streams on a NATS server (default: 2GiB)", parseBytes)
+    .option(
+      "--storage <size>",
+      "disk space for the streams on each NATS server (default: 2GiB)",
+      parseBytes,
+    )
     .option(
       "--no-sync-always",
-      "let NATS acknowledge before fsync; before 2.10 it knows no other way",
+      "let NATS acknowledge messages before fsync (required for nats-server older than 2.10)",
     )
     .option(
       "--metrics <address>",
-      "where nodes and daemons show figures to Prometheus, 9748 say (default: nowhere)",
+      "port or address:port on which nodes and daemons serve Prometheus metrics, such as 9748 (default: disabled)",
       parseMetrics,
     )
-    .option("--compose", "for the containers of compose/, with Knot DNS")
+    .option("--compose", "write the files for the containers in compose/, including Knot DNS")
     .option("--zone <zone>", "with --compose: the zone that Knot signs", "threshold.example")
     .option(
       "--owner <uid:gid>",
-      "who gets the files (default: with --compose 10001:10001)",
+      "owner of the members' files (default: 10001:10001 with --compose, if run as root)",
       parseOwner,
     )
     .addHelpText(
       "after",
       `
-Every private key is made here and lies in the folder of its owner alone: bring each folder to its
-machine over a trusted way, then remove it here. For keys that never travel see thsm identity create.
+Warning: this command generates every member's private keys on this machine.
+Copy each directory to its host over a secure channel, and then delete it here.
+To generate the keys on the hosts that use them, use 'thsm identity create' and
+'thsm cluster create' instead. See docs/install.md.
 
-  thsm init --dir ./deployment --compose                               compose/compose.yaml
-  thsm init --dir ./deployment --compose --host nats-1 nats-2 nats-3   compose/cluster.yaml
-  thsm init --dir ./cluster --host nats1.example nats2.example nats3.example`,
+Examples:
+  # For compose/compose.yaml
+  thsm init --dir ./deployment --compose
+  # For compose/cluster.yaml
+  thsm init --dir ./deployment --compose --host nats-1 nats-2 nats-3
+  # For separate machines
+  thsm init --dir ./cluster --host nats1.example nats2.example nats3.example
+
+${exitCodes}`,
     )
     .action(async (flags: InitFlags) => {
       const made = await initCluster(flags);
@@ -136,24 +155,27 @@ export async function initCluster(flags: InitFlags): Promise<Initialised> {
 
 function check({ host: hosts, tls, token, zone, compose, parties }: InitFlags): void {
   const odd = hosts.find((host) => !isIPv4(host) && !domainName.test(host));
-  if (odd !== undefined) throw invalid(`--host: ${JSON.stringify(odd)} is no host name or address`);
+  if (odd !== undefined)
+    throw invalid(`--host: ${JSON.stringify(odd)} is not a host name or IPv4 address`);
   const exposed = hosts.find((host) => !isLoopback(host));
   if (!tls && exposed !== undefined) {
     throw invalid(`--no-tls: ${exposed} is not a loopback address, so NATS there needs TLS`);
   }
   if (new Set(hosts).size !== hosts.length || hosts.length === 2) {
-    throw invalid("--host: one, or three and more different hosts; of two, none may be lost");
+    throw invalid(
+      "--host: specify one host, or at least three different hosts; a NATS cluster of two cannot tolerate a failure",
+    );
   }
   // PKCS#11 pads labels to 32 bytes.
-  if (token.length > 32) throw invalid("--token: at most 32 characters");
-  if (!domainName.test(zone)) throw invalid(`--zone: ${JSON.stringify(zone)} is no domain name`);
+  if (token.length > 32) throw invalid("--token: the name may have at most 32 characters");
+  if (!domainName.test(zone)) throw invalid(`--zone: ${JSON.stringify(zone)} is not a domain name`);
   if (compose === true && hosts.length > 1 && hosts.join() !== composeServers.join()) {
     throw invalid(
       `--compose: the NATS servers of compose/cluster.yaml are ${composeServers.join(" ")}`,
     );
   }
   if (compose === true && parties > composeNodes) {
-    throw invalid(`--compose: ${composeFile(hosts)} has ${composeNodes} nodes`);
+    throw invalid(`--compose: ${composeFile(hosts)} has only ${composeNodes} nodes`);
   }
 }
 
@@ -220,15 +242,15 @@ function afterCompose(dir: string, { tls, parties, zone, host: hosts }: InitFlag
       ? ""
       : ` ${hosts.length === 1 ? "nats" : hosts.join(" ")} provision ${nodes.join(" ")} pkcs11d knot`;
   const isRoot = process.geteuid?.() === 0;
-  return `Next:${isRoot ? "" : `\n  podman unshare chown -R 10001:10001 ${dir}      the user of the images`}
-  compose/build                                   the images; once
+  return `Next steps:${isRoot ? "" : `\n  podman unshare chown -R 10001:10001 ${dir}      # the images' user`}
+  compose/build                                   # builds the images; needed once
   export THSM_DEPLOYMENT=${dir}
   podman-compose --project-name threshold-hsm --file ${composeFile(hosts)} up --detach${services}
-                                                  docker compose does as well
-Knot makes its keys, which takes a minute, and signs; follow it with:
+You can use docker compose instead of podman-compose.
+Knot generates its keys, which takes about a minute, and then signs the zone. To watch it:
   podman logs --follow threshold-hsm_knot_1
   kdig @127.0.0.1 -p ${hosts.length === 1 ? 5300 : 53} +tcp AXFR ${zone}
-The history, as the auditor sees it:
+To verify the audit log:
   podman run --rm --network threshold-hsm_bus -v ${join(dir, "auditor")}:/etc/thsm:ro \\
     localhost/threshold-hsm-thsm thsm audit verify --auditor /etc/thsm/auditor.toml
 ${caAdvice(dir, tls)}`;
@@ -241,37 +263,38 @@ function afterHosts({ dir, tls, host: hosts }: InitFlags): string {
       : hosts.map((host, index) => [`nats-${index + 1}`, "/etc/nats", host]);
   const rows = [
     ...natsRows,
-    ["n1, n2, …", "/etc/thsm", "a node's machine, each another one"],
-    [clientFolder, "/etc/thsm", "the name server; with knot/pkcs11.conf beside it"],
-    [`${applicationFolder}/pin`, "pin-source", "a file that only the name server's user reads"],
+    ["n1, n2, …", "/etc/thsm", "a separate machine for each node"],
+    [clientFolder, "/etc/thsm", "the name server; also copy knot/pkcs11.conf there"],
+    [`${applicationFolder}/pin`, "pin-source", "a file that only the name server's user can read"],
     ["auditor", "/etc/thsm", "the auditor's machine"],
     ["operator", "/etc/thsm", "the operator's machine"],
-    ["provisioner", "/etc/thsm", "any machine for now; offline afterwards"],
-    [`${recoveryFolder}/code`, "paper", "for the day the PIN is forgotten; no machine"],
+    ["provisioner", "/etc/thsm", "any machine during installation; offline afterwards"],
+    [`${recoveryFolder}/code`, "paper", "resets a forgotten PIN; do not store it on any machine"],
   ];
   const width = Math.max(...rows.map(([folder = ""]) => folder.length)) + 2;
   const table = rows.map(
     ([folder = "", place = "", where = ""]) =>
       `  ${folder.padEnd(width)}${place.padEnd(12)}${where}`,
   );
-  return `Bring each folder to its machine, then remove it here:
+  return `Copy each directory to its machine, and then delete it here:
 ${table.join("\n")}
-Then start nats-server -c /etc/nats/server.conf, and once:
+Then start nats-server -c /etc/nats/server.conf, and run once:
   thsm provision
-and thsm-node --config /etc/thsm/node.toml on every node, thsm-pkcs11d --config
-/etc/thsm/pkcs11d.toml on the name server. docs/install.md tells the rest.
+Start thsm-node --config /etc/thsm/node.toml on every node, and
+thsm-pkcs11d --config /etc/thsm/pkcs11d.toml on the name server. See docs/install.md.
 ${caAdvice(dir, tls)}`;
 }
 
 function caAdvice(dir: string, tls: boolean): string {
-  if (!tls) return "There is no TLS: keep all of it on this machine.";
-  return `Keep ${join(dir, caFolder)} and plan.toml beside it, offline: with them thsm cluster change lets
-further members in, and thsm cluster renew makes new certificates before these end in 825 days.`;
+  if (!tls) return "TLS is disabled, so the whole cluster must run on this machine.";
+  return `Store ${join(dir, caFolder)} and plan.toml together, offline. You need them to add members (thsm cluster change)
+and to renew the certificates, which expire in 825 days (thsm cluster renew).`;
 }
 
 function parseOwner(text: string): Owner {
   const [, uid, gid] = /^(\d{1,9}):(\d{1,9})$/.exec(text) ?? [];
-  if (uid === undefined) throw new InvalidArgumentError("expected two numbers, as in 10001:10001");
+  if (uid === undefined)
+    throw new InvalidArgumentError("expected a numeric uid and gid, such as 10001:10001");
   return { uid: Number(uid), gid: Number(gid) };
 }
 

@@ -27,19 +27,24 @@ const bad: ReadonlySet<Verdict["state"]> = new Set([
 export function addKeyBackup(key: Command, program: Command): void {
   key
     .command("backup")
-    .description("look after the backups that custodians can open")
+    .description("manage the key backups that custodians can open")
     .command("verify")
-    .description("compare backups with what is on record, without opening them")
-    .argument("<backups...>", "backups, or directories of them")
-    .option("--token <name>", "only this token's keys")
+    .description("compare backup files with the recorded backups, without decrypting them")
+    .argument("<backups...>", "backup files, or directories that contain them")
+    .option("--token <name>", "check only the keys of this token")
     .addHelpText(
       "after",
       `
-Tells good backups from damaged, older and foreign ones, and says which key has none here. Whether a custodian's own part
-fits, he tries by himself: thsm custodian check.
-Exit code: 0 all is well, 3 something is missing, damaged, or should not be there.
+The command reports whether each file is a key's current backup, an older one,
+the backup of a destroyed key, or damaged or unknown. It also lists the keys
+whose backup is not among the files. To check that a backup can be decrypted,
+each custodian runs 'thsm custodian check'.
 
-  thsm key backup verify /var/lib/thsm/backup`,
+Example:
+  thsm key backup verify /var/lib/thsm/backup
+
+Exit codes: 0 no problems, 1 usage error, 2 failure, 3 a backup is missing,
+damaged or unknown, or should be deleted.`,
     )
     .action(async (paths: string[], { token }: { token?: string }) => {
       const options = program.opts<GlobalOptions>();
@@ -70,8 +75,8 @@ async function judge(file: string, recorded: readonly RecordedBackup[]): Promise
   if (known === undefined) {
     const text =
       says === undefined
-        ? "no backup, or a damaged one"
-        : `of key ${says.label} by its own word, but not on record: damaged, of another token, or made in secret`;
+        ? "not a backup, or damaged"
+        : `claims to be a backup of key ${says.label}, but is not recorded: it is damaged, belongs to another token, or was created secretly`;
     return { file, state: "unknown", text };
   }
   const { label, keyId, keyState, opening, custodians, state } = known;
@@ -79,14 +84,14 @@ async function judge(file: string, recorded: readonly RecordedBackup[]): Promise
   const named = { file, key: keyId };
   const name = `key ${label} (${keyId.slice(0, 8)}), backup ${hash.slice(0, 16)}`;
   if (keyState === "proposed") {
-    return { ...named, state: "older", text: `${name}, is being made` };
+    return { ...named, state: "older", text: `${name}: the key is still being generated` };
   }
   if (keyState !== "active") {
-    const text = `${name} is ${keyState}, and ${guard} can bring it back: destroy every copy, unless they shall`;
+    const text = `${name} is ${keyState}, and ${guard} can restore it: destroy every copy of this file, unless you want that`;
     return { ...named, state: "destroyed", text };
   }
   if (state === "present") return { ...named, state: "good", text: `${name}, ${guard}` };
-  const text = `${guard} can open ${name} with it, too: destroy every copy, unless they shall`;
+  const text = `${guard} can also restore ${name} from this file: destroy every copy, unless you want that`;
   return { ...named, state, text };
 }
 
@@ -113,6 +118,6 @@ async function missing(
       const name = `key ${label} (${keyId.slice(0, 8)})`;
       return backup === undefined
         ? { key: keyId, state: "none", text: `${name} has no backup` }
-        : { key: keyId, state: "missing", text: `the backup of ${name} is not here` };
+        : { key: keyId, state: "missing", text: `the backup of ${name} is not among these files` };
     });
 }

@@ -1,6 +1,12 @@
 /** @module `thsm key destroy`, `thsm key keep`, and the list of destroyed keys. */
 import type { Command } from "commander";
-import { oneLine, type DestroyedKey, type DestroyResult, type HsmClient } from "../client/index.js";
+import {
+  oneLine,
+  type DestroyedKey,
+  type DestroyResult,
+  type HsmClient,
+  type RecordedBackup,
+} from "../client/index.js";
 import { HsmError } from "../errors.js";
 import {
   backupsOf,
@@ -11,6 +17,8 @@ import {
   withClient,
   type GlobalOptions,
 } from "./context.js";
+import { exitCodes } from "./exit-codes.js";
+import { alignColumns } from "./columns.js";
 import { showProgress } from "./progress.js";
 
 const wholeId = /^[0-9a-f]{32}$/;
@@ -20,18 +28,27 @@ export function addKeyDestroy(key: Command, program: Command): void {
     .command("destroy")
     .description("stop a key from signing; each node erases its share after its deletion delay")
     .usage("[options] <key>")
-    .argument("[key]", "label, id, or the beginning of an id")
-    .option("--token <name>", "look only in this token")
+    .argument("[key]", "the key's label, id or id prefix")
+    .option("--token <name>", "search only this token")
     .option("--wait [seconds]", "wait until every node has erased its share or started its delay")
     .addHelpText(
       "after",
       `
-The key stops signing at once. Each node keeps its share for the destroyDelayDays of its node.toml, and
-thsm key keep revives the key during that time. A node that is down starts its delay when it returns.
-The command never waits for a delay, and exits with 0 once the destruction is recorded. Repeat it with
-the key's whole id to see which nodes have erased their shares.
+The key stops signing immediately. Each node keeps its share for the deletion
+delay (destroyDelayDays in its node.toml). During that time, 'thsm key keep'
+revives the key. A node that is down starts its delay when it returns.
 
-  thsm key destroy old-zsk --wait 3600`,
+Warning: if the nodes have no deletion delay, they erase their shares at once,
+and only custodians can restore the key.
+
+The command never waits for the delay to end. To see which nodes have erased
+their shares, repeat it with the key's full id. If the key was restored with
+--as-new, 'thsm status' lists any nodes that still have its earlier shares.
+
+Example:
+  thsm key destroy old-zsk --wait 3600
+
+Exit codes: 0 the destruction is recorded, 1 usage error, 2 failure.`,
     )
     .action(async (named: string | undefined, flags: DestroyFlags, command: Command) => {
       const { wanted, seconds } = argumentsOf(named, flags, command);
@@ -41,7 +58,8 @@ the key's whole id to see which nodes have erased their shares.
         // A destroyed key is in no token, but still has an id.
         const isWhole = wholeId.test(wanted);
         const keyId = isWhole ? wanted : (await chooseKey(client, flags.token, wanted)).keyId;
-        const hasBackup = (await backupsOf(client)).some((one) => one.keyId === keyId);
+        const backups = await backupsOf(client);
+        const hasBackup = backups.some((one) => one.keyId === keyId);
         const progress = showProgress();
         const waitMs = seconds === undefined ? {} : { waitMs: seconds * 1000 };
         const onProgress = (so: DestroyResult): void => progress.update(describeEnd(so, hasBackup));
@@ -54,14 +72,27 @@ the key's whole id to see which nodes have erased their shares.
         }
         progress.end(describeEnd(result, hasBackup));
         print(options, result, `key ${keyId} is destroyed; ${describeEnd(result, hasBackup)}`);
-        if (hasBackup) {
-          say("its custodians can still bring it back: destroy every copy of its backup, too");
-          say(
-            "if it was restored with --as-new, thsm status names the nodes that have earlier shares",
-          );
-        }
+        for (const line of warningsAfterDestruction(keyId, backups)) say(line);
       });
     });
+}
+
+/** A key that was restored with `--as-new` shares its backup with the key that it replaced. */
+export function warningsAfterDestruction(
+  keyId: string,
+  backups: readonly Pick<RecordedBackup, "keyId" | "publicKey">[],
+): string[] {
+  const own = backups.find((one) => one.keyId === keyId);
+  if (own === undefined) return [];
+  const twin = backups.find((one) => one.publicKey === own.publicKey && one.keyId !== keyId);
+  return [
+    "custodians can still restore this key: also destroy every copy of its backup",
+    ...(twin === undefined
+      ? []
+      : [
+          `key ${twin.keyId} is the same key pair: check with thsm status and thsm key list that its shares are erased too`,
+        ]),
+  ];
 }
 
 interface DestroyFlags {
@@ -90,17 +121,25 @@ export function addKeyKeep(key: Command, program: Command): void {
   key
     .command("keep")
     .description("cancel the pending deletion of a key, or revive a destroyed key")
-    .argument("<key>", "label, id, or the beginning of an id")
-    .option("--token <name>", "look only in this token")
+    .argument("<key>", "the key's label, id or id prefix")
+    .option("--token <name>", "search only this token")
     .addHelpText(
       "after",
       `
-A key that a program destroys disappears at once for all programs of that client. Other clients of the token
-keep it for the keepDestroyedDays of pkcs11d.toml, and thsm key list shows until when. After that, or after
-thsm key destroy, the nodes keep their shares for their deletion delay, and thsm key list --destroyed shows
-the key. This command works during both periods. It fails until every node with a share has confirmed.
+When an application destroys a key through PKCS#11, the key disappears at once
+for all applications of that client. Other clients of the token can still use it
+for keepDestroyedDays (pkcs11d.toml); 'thsm key list' shows until when.
 
-  thsm key keep old-ksk`,
+After that period, or after 'thsm key destroy', the nodes keep their shares for
+their deletion delay, and 'thsm key list --destroyed' shows the key.
+
+This command works during both periods. It fails unless every node that has a
+share confirms. In that case, start the missing node and repeat the command.
+
+Example:
+  thsm key keep old-ksk
+
+${exitCodes}`,
     )
     .action(async (wanted: string, { token }: { token?: string }) => {
       const options = program.opts<GlobalOptions>();
@@ -118,8 +157,8 @@ the key. This command works during both periods. It fails until every node with 
         await client.keepKey(keyId);
         const text =
           letGo.length > 0
-            ? `key ${keyId} stays, for ${letGo.join(", ")} too`
-            : `no program has destroyed key ${keyId}: it stays as it is`;
+            ? `the deletion of key ${keyId} is cancelled, and ${letGo.join(", ")} can use it again`
+            : `key ${keyId} is not scheduled for deletion; nothing was changed`;
         print(options, { keyId, letGo }, text);
       });
     });
@@ -139,12 +178,12 @@ async function chooseDestroyed(
   const revivable = all.filter(({ isRevivable }) => isRevivable);
   if (active.some(fits)) {
     for (const { keyId } of revivable)
-      say(`a destroyed key fits too; to revive it: thsm key keep ${keyId}`);
+      say(`a destroyed key also matches; to revive it, run: thsm key keep ${keyId}`);
     return undefined;
   }
   if (revivable.length > 1) {
     const ids = revivable.map(({ keyId }) => keyId).join(", ");
-    const text = `${JSON.stringify(wanted)} fits several destroyed keys: ${ids}`;
+    const text = `${JSON.stringify(wanted)} matches several destroyed keys; specify one of these ids: ${ids}`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   return revivable[0] ?? all.at(-1);
@@ -162,25 +201,29 @@ export async function listDestroyed(
 ): Promise<void> {
   const keys = await destroyedKeys(client, token);
   const backedUp = new Set((await backupsOf(client, token)).map(({ keyId }) => keyId));
-  const rows = keys.map(
-    (one) =>
-      `${one.keyId}  ${one.token}  ${one.label} (${describeEnd(one, backedUp.has(one.keyId))})`,
-  );
-  print(options, keys, rows.length > 0 ? rows.map(oneLine).join("\n") : "no destroyed key");
+  const rows = keys.map((one) => [
+    one.keyId,
+    one.token,
+    `${one.label} (${describeEnd(one, backedUp.has(one.keyId))})`,
+  ]);
+  const lines = process.stdout.isTTY
+    ? alignColumns([["ID", "TOKEN", "LABEL"], ...rows])
+    : rows.map((cells) => oneLine(cells.join("  ")));
+  print(options, keys, rows.length > 0 ? lines.join("\n") : "no destroyed keys");
 }
 
 /** A key with a backup can be restored, and one that was restored as a new key may have left shares under its earlier id. */
 function describeEnd(result: DestroyResult, hasBackup: boolean): string {
-  const never = hasBackup ? "these shares can sign no more" : "it can never sign again";
+  const never = hasBackup ? "these shares can no longer sign" : "it can never sign again";
   const { keyId, erased, pending, lost, scheduled, mayBeStolen, beyondRecovery } = result;
   const ofLost =
-    lost.length === 0 ? "" : `; nobody can erase the share of ${lost.join(", ")} (lost)`;
+    lost.length === 0 ? "" : `; the shares on lost nodes cannot be erased: ${lost.join(", ")}`;
   if (result.isRevivable && scheduled.length > 0) {
     const { revivableUntil: until } = result;
     const period =
       until === undefined ? "until their administrators erase them" : `at least until ${until}`;
     const nodes = scheduled.map(({ node }) => node).join(", ");
-    return `${nodes} keep their shares${ofLost}. To undo this, ${period}: thsm key keep ${keyId}`;
+    return `${nodes} keep their shares${ofLost}. You can revive the key ${period} with: thsm key keep ${keyId}`;
   }
   if (pending.length === 0) {
     if (lost.length === 0) return `every node has erased its share: ${never}`;
@@ -189,6 +232,6 @@ function describeEnd(result: DestroyResult, hasBackup: boolean): string {
   }
   const needed = erased.length + pending.length + lost.length - mayBeStolen;
   return beyondRecovery
-    ? `${never}: ${erased.length} shares are erased; still to erase: ${pending.join(", ")}${ofLost}`
-    : `${erased.length} of the ${needed} erasures that end it for ever; still to erase: ${pending.join(", ")}${ofLost}`;
+    ? `${never}: ${erased.length} shares are erased; not yet erased on: ${pending.join(", ")}${ofLost}`
+    : `${erased.length} shares are erased, and ${needed} erasures make the destruction final; not yet erased on: ${pending.join(", ")}${ofLost}`;
 }

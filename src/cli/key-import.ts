@@ -4,6 +4,7 @@ import { algorithmName } from "../dns/names.js";
 import type { DnskeyInfo, ImportedKey } from "../client/index.js";
 import { backupIn, withBackupFlags, type BackupFlags } from "./backup-flags.js";
 import { print, readSecretText, say, type GlobalOptions } from "./context.js";
+import { exitCodes } from "./exit-codes.js";
 import { showDealing, plain, wishOf, withWishFlags, type WishFlags } from "./key.js";
 
 interface ImportFlags extends WishFlags, BackupFlags {
@@ -14,73 +15,73 @@ interface ImportFlags extends WishFlags, BackupFlags {
 
 export function addKeyImport(key: Command, program: Command): void {
   withBackupFlags(withWishFlags(key.command("import")))
-    .description("share a key among the nodes that was made elsewhere; a zone keeps its DNSKEY")
+    .description(
+      "split an existing private key among the nodes; its DNSKEY and DS records do not change",
+    )
     .argument(
       "<file>",
-      "BIND's K*.private, or a private RSA, P-256 or Ed25519 key in PEM or DER; - reads standard input",
+      "a BIND K*.private file, or an RSA, P-256 or Ed25519 private key in PEM or DER; - reads standard input",
     )
     .option(
       "--passphrase-source <file>",
-      "file with the passphrase of an encrypted key (default: ask)",
+      "read the passphrase of an encrypted key from this file (default: prompt)",
     )
-    .option("--expect-tag <tag>", "import no key but the one whose DNSKEY has this tag", parseTag)
-    .option("--allow-short", "take an RSA modulus of 1024 to 2047 bits, too")
+    .option("--expect-tag <tag>", "refuse the key unless its DNSKEY has this key tag", parseTag)
+    .option("--allow-short", "also accept an RSA modulus of 1024 to 2047 bits")
     .addHelpText(
       "after",
       `
-The file is read by a process that deals the key and ends; nothing of it is written anywhere. The nodes check
-their shares, and make a test signature before the key is used. The .key file beside a .private one tells which
-DNSKEY it is.
+A short-lived process reads the file and deals the shares. It does not write the
+private key to disk. The nodes verify their shares and make a test signature
+before the key is activated. If there is a .key file next to the .private file,
+the command reads the DNSKEY record from it.
 
-Whoever has a copy of the private key goes on signing without the nodes. Destroy all of them as soon as the
-zone is signed through the token: the command names those that it sees, and knows of no backup.
+Warning: anyone who has a copy of the private key can still sign without the
+nodes. Destroy all copies as soon as the zone is signed through the token. The
+command lists the files that it saw, but cannot know about your backups.
 
+All nodes, and all clients of the token, need release 0.2.0 or later.
+
+Examples:
   thsm key import --label ksk Kexample.com.+008+12345.private
   thsm key import --label csk Kexample.net.+013+23456.private
-  age --decrypt ksk.pem.age | thsm key import --label ksk --expect-tag 12345 -`,
+  age --decrypt ksk.pem.age | thsm key import --label ksk --expect-tag 12345 -
+
+${exitCodes}`,
     )
     .action(async (file: string, flags: ImportFlags) => {
       const options = program.opts<GlobalOptions>();
       const { allowShort = false, expectTag, passphraseSource } = flags;
       const backup = await backupIn(flags);
-      let others: readonly string[] = [];
-      const made = await showDealing(options, (client, run) => {
-        const wish = wishOf(client, flags);
-        others = client.clientsOf(wish.token).filter((name) => name !== client.name);
-        return client.importKey({
-          ...wish,
+      const made = await showDealing(options, (client, run) =>
+        client.importKey({
+          ...wishOf(client, flags),
           ...backup,
           file,
           allowShort,
           ...(expectTag === undefined ? {} : { keyTag: expectTag }),
           passphrase: () => readPassphrase(passphraseSource),
           ...run,
-        });
-      });
+        }),
+      );
       const { key: imported, dnskeys, copies } = made;
       print(options, { ...plain(imported), dnskeys, copies }, imported.keyId);
-      for (const line of remarksOn(made, others)) say(line);
+      for (const line of remarksOn(made)) say(line);
     });
 }
 
 function readPassphrase(source: string | undefined): Promise<string> {
-  const otherwise = "the key is encrypted: --passphrase-source FILE, or run this on a terminal";
-  return readSecretText(source, "passphrase of the key", otherwise);
+  const otherwise = "the key is encrypted: specify --passphrase-source, or run this on a terminal";
+  return readSecretText(source, "passphrase for the key", otherwise);
 }
 
-function remarksOn({ dnskeys, copies }: ImportedKey, others: readonly string[]): string[] {
+export function remarksOn({ dnskeys, copies }: Pick<ImportedKey, "dnskeys" | "copies">): string[] {
   return [
-    dnskeys.length === 1
-      ? `its DNSKEY stays as it is: ${dnskeys.map(dnskeyText).join("")}`
-      : `its DNSKEY stays as it is; it has ${dnskeys.map(dnskeyText).join(", or ")}`,
-    ...(others.length === 0
-      ? []
-      : [
-          `${others.join(", ")} can use it, too, with a later release than 0.1.0: older ones do not see it`,
-        ]),
-    "Whoever has a copy of the private key signs without the nodes. When the zone is signed through the token, destroy",
+    `the DNSKEY is unchanged: ${dnskeys.map(dnskeyText).join(", or ")}`,
+    "Warning: anyone who has a copy of the private key can sign without the nodes.",
+    "Once the zone is signed through the token, destroy all copies:",
     ...copies.map((copy) => `  shred -u ${quoted(copy)}`),
-    "  and every other copy: backups, snapshots, the old signer's disk, the token that the key was taken from",
+    "Remember backups, snapshots, the old signer's disk, and the token that the key was exported from.",
   ];
 }
 

@@ -1,6 +1,6 @@
 /** @module The kinds of keys in an operator's words: how they are called, and what a cluster of nodes protects of each. */
 import { InvalidArgumentError } from "commander";
-import type { HsmClient, KeyAlgorithm, KeyInfo } from "../client/index.js";
+import type { KeyAlgorithm, KeyInfo } from "../client/index.js";
 
 /** DNSSEC's names and numbers too, in any letter case. */
 const names: ReadonlyMap<string, KeyAlgorithm> = new Map([
@@ -9,19 +9,13 @@ const names: ReadonlyMap<string, KeyAlgorithm> = new Map([
   ...["p256", "p-256", "ecdsap256sha256", "13"].map((name) => [name, "p256"] as const),
 ]);
 
-/** What P-256 differs in. */
-export const aboutP256: string =
-  "Of five nodes any three sign with a P-256 key, but only one may be stolen; of seven any five, and two: its threshold" +
-  " protocol is new and not reviewed by outside cryptographers, so a KSK is better off with RSA or Ed25519.";
-
-const aboutUpgrades =
-  "This is the first elliptic key here. Nodes and auditors of release 0.1.0 do not know such keys: such a node takes no" +
-  " share, and such an auditor verifies nothing that the key signs. Upgrade them first.";
+const p256Advice =
+  "The threshold protocol for P-256 is new and has had no external review. Use RSA or Ed25519 for a KSK.";
 
 export function parseAlgorithm(text: string): KeyAlgorithm {
   const found = names.get(text.toLowerCase());
   if (found !== undefined) return found;
-  throw new InvalidArgumentError("expected rsa, ed25519 (DNSSEC's 15) or p256 (13)");
+  throw new InvalidArgumentError("expected rsa, ed25519 (DNSSEC algorithm 15) or p256 (13)");
 }
 
 /** As in a list of keys. */
@@ -29,12 +23,16 @@ export function kindOf({ algorithm, modulusBits }: KeyInfo): string {
   return algorithm === "rsa" ? `rsa${modulusBits}` : algorithm;
 }
 
-/** What has to be known before the first key of a kind is made; undefined when it was said before. */
-export async function warningFor(
-  client: HsmClient,
-  algorithm: KeyAlgorithm,
-): Promise<string | undefined> {
-  if (algorithm === "rsa") return undefined;
-  const keys = (await Promise.all(client.tokens.map((token) => client.keys(token)))).flat();
-  return keys.some((key) => key.algorithm !== "rsa") ? undefined : aboutUpgrades;
+/** What the P-256 keys among `keys` tolerate, by their own thresholds. Empty if there are none. */
+export function p256Warnings(
+  keys: readonly Pick<KeyInfo, "algorithm" | "threshold" | "parties" | "mayBeStolen">[],
+): string[] {
+  const limits = keys
+    .filter(({ algorithm }) => algorithm === "p256")
+    .map(({ threshold, parties: { length }, mayBeStolen }) => {
+      const signers = threshold === length ? `all ${length}` : `${threshold} of its ${length}`;
+      const tolerated = `${mayBeStolen} compromised ${mayBeStolen === 1 ? "node" : "nodes"}`;
+      return `A ${threshold}-of-${length} P-256 key needs ${signers} nodes to sign, and tolerates only ${tolerated}.`;
+    });
+  return limits.length === 0 ? [] : [...new Set(limits), p256Advice];
 }

@@ -25,28 +25,39 @@ const dayMs = 86_400_000;
 export function addKeyRefresh(key: Command, program: Command): void {
   key
     .command("refresh")
-    .description("give the nodes that hold a key new shares of it, so that stolen ones are useless")
-    .argument("[keys...]", "labels, ids, or beginnings of ids")
-    .option("--all", "all keys of the token, or of all this client's tokens")
-    .option("--older-than <days>", "only those whose shares are older", parseCount)
-    .option("--token <name>", "only this token's keys")
-    .option("--without <client>", "one that need not follow now; again for more", collect, [])
+    .description(
+      "replace the shares of a key without reconstructing it, so that leaked shares become useless",
+    )
+    .argument("[keys...]", "the keys' labels, ids or id prefixes")
+    .option("--all", "select all keys of this client's tokens, or of --token")
+    .option("--older-than <days>", "select only keys whose shares are older than this", parseCount)
+    .option("--token <name>", "select only keys of this token")
+    .option("--without <client>", "do not wait for this client (repeatable)", collect, [])
     .addHelpText(
       "after",
       `
-The nodes make the new shares among themselves; nobody sees the key, and no operator has to approve. Signing goes on all
-the while, and the public key stays. All nodes that hold the key have to run. Whoever has stolen k-1 shares has to begin
-anew: old shares do not go together with new ones. Whoever has k of one time has the key for ever, so do it more often
-than nodes are broken into. Backups of custodians stay good. With other nodes, or another number of them: thsm key redeal, which renews ECDSA keys too.
+The nodes compute the new shares among themselves. The key is never
+reconstructed, and no node administrator has to approve. Signing continues, the
+public key does not change, and custodians' backups stay valid. All nodes that
+hold the key must be running.
 
-refreshDays in pkcs11d.toml does the same on a timer.
+Old shares cannot be combined with new ones, so an attacker who has collected up
+to k-1 shares must start over. An attacker who obtains k shares of the same
+epoch has the key permanently, so refresh regularly. To refresh automatically,
+set refreshDays in pkcs11d.toml.
 
+To change a key's nodes or threshold, or to renew the shares of a P-256 key, use
+'thsm key redeal'.
+
+Examples:
   thsm key refresh ksk
-  thsm key refresh --all --older-than 7`,
+  thsm key refresh --all --older-than 7
+
+Exit codes: 0 success, 1 usage error, 2 at least one key was not refreshed.`,
     )
     .action(async (wanted: string[], flags: RefreshFlags) => {
       if (wanted.length > 0 === (flags.all === true)) {
-        throw new HsmError("ERR_INVALID_ARGUMENT", "say which keys, or --all");
+        throw new HsmError("ERR_INVALID_ARGUMENT", "specify either keys or --all");
       }
       await refresh(program, wanted, flags);
     });
@@ -61,7 +72,7 @@ async function refresh(program: Command, wanted: string[], flags: RefreshFlags):
     const others = known.filter(({ algorithm }) => algorithm === "p256");
     if (others.length > 0) {
       say(
-        `left out, as thsm key redeal renews them: ${others.map(({ label }) => label).join(", ")}`,
+        `P-256 keys cannot be refreshed and were skipped; use thsm key redeal for: ${others.map(({ label }) => label).join(", ")}`,
       );
     }
     const imported = known.filter(
@@ -79,7 +90,7 @@ async function refresh(program: Command, wanted: string[], flags: RefreshFlags):
         : await Promise.all(wanted.map((one) => chooseKey(client, token, one)));
     const due = keys.filter(({ dealtAt }) => Date.parse(dealtAt) <= Date.now() - olderThan * dayMs);
     if (due.length === 0) {
-      print(options, [], "no key has shares that are so old");
+      print(options, [], "no key is due for a refresh");
       return;
     }
     const labels = await labelsOf(client);
@@ -102,17 +113,17 @@ function describeProgress({ step, nodes, total }: RefreshProgress, name: string)
     case "ready":
       return `key ${name}: ${nodes.length} of ${total} nodes are ready`;
     case "dealt":
-      return `key ${name}: ${who} have dealt`;
+      return `key ${name}: ${who} have dealt their sub-shares`;
     case "accepted":
       return `key ${name}: ${nodes.length} of ${total} nodes have their new shares`;
     case "active":
-      return `key ${name}: the new shares sign`;
+      return `key ${name}: the new shares are active`;
   }
 }
 
 function describeResult({ failure, epoch, ...receipts }: RefreshResult, name: string): string {
   if (failure !== undefined) {
-    return `key ${name} was not refreshed: ${failure}; it signs as before`;
+    return `key ${name} was not refreshed: ${failure}; it still signs with its previous shares`;
   }
   return `key ${name} signs with new shares (epoch ${epoch}); ${describeReceipts(receipts)}`;
 }

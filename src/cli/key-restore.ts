@@ -26,52 +26,70 @@ export function addKeyRestore(key: Command, program: Command): void {
   withRedealFlags(
     key
       .command("restore")
-      .description("bring keys back out of their backups, when too many nodes are lost")
-      .argument("<backups...>", "backups, or directories of them")
+      .description("restore keys from their backups, with the approval of custodians")
+      .argument("<backups...>", "backup files, or directories that contain them")
       .requiredOption(
         "--exchange <dir>",
-        "where the request is written, and answers are looked for",
+        "directory for the request file and the custodians' answers (required)",
       )
       .option(
         "--nodes <names>",
-        "who shall hold them, as n1,n2,n3 (default: all nodes)",
+        "the nodes that will hold the keys, such as n1,n2,n3 (default: all nodes)",
         parseNames,
       )
       .option(
         "--lost <node>",
-        "one that never comes back with its share; again for more",
+        "a node that is permanently gone, with its share (repeatable)",
         collect,
         [],
       )
+      .option("--as-new", "restore unrecorded or destroyed keys under new ids")
       .option(
-        "--as-new",
-        "make new keys of those that are on no record, or destroyed and their files named",
+        "--token <name>",
+        "with --as-new: the token of the new keys (default: as in the backup)",
       )
-      .option("--token <name>", "the token of those (default: as it was)")
-      .option("--client <names...>", "the clients that may use those (default: as it was)")
-      .option("--zone <name>", "show the keys' DS records in this zone", parseZone)
-      .option("--rehearse", "only have the backups opened, and say whether that went well"),
+      .option(
+        "--client <names...>",
+        "with --as-new: the clients that may use the new keys (default: as in the backup)",
+      )
+      .option("--zone <name>", "show the keys' DS records for this zone", parseZone)
+      .option("--rehearse", "reconstruct the keys to test the backups, but change nothing"),
     threeDays,
   )
     .addHelpText(
       "after",
       `
-Custodians open the keys together, as many as was said when the backups were made. Bring the request to each of them. He
-calls you, and you read him the fingerprint on this screen. He says on his own machine
-  thsm custodian approve --key NAME.custodian.key restore-1a2b.request
-and his answer goes to the directory of --exchange. A process on this machine waits for them, puts each key together,
-deals it, and ends. Nobody else learns a key, and no custodian another one's part.
+Use this command if fewer than k shares of a key remain. It writes a request to
+the --exchange directory, and waits until enough custodians have answered (the
+custodian threshold of the backup). For each custodian:
 
-A key that is there keeps its id. With --as-new one that is not becomes a new key with the same public key, label and CKA_ID:
-compare its DS record with the parent's before you read anybody the fingerprint. A destroyed one comes back only when its
-own file is named, and not a directory.
+  1. Send them the request file.
+  2. They run this on their own machine:
+       thsm custodian approve --key NAME.custodian.key restore-1a2b.request
+  3. They call you, and you read them the fingerprint on this screen.
+  4. Copy their answer file to the --exchange directory.
 
+A short-lived process on this machine then reconstructs each key and deals new
+shares. No one else learns a key, and no custodian learns another's part. If the
+command exits early, all custodians must answer a new request.
+
+A key that the cluster still has keeps its id. With --as-new, any other key
+becomes a new key with the same public key, label and CKA_ID. Compare its DS
+record with the parent zone's before you read out the fingerprint. A destroyed
+key is restored only if you specify its backup file itself, not a directory. See
+docs/backup.md.
+
+Examples:
   thsm key restore --rehearse --exchange /media/stick /var/lib/thsm/backup
-  thsm key restore --exchange /media/stick --lost n1 --lost n2 --lost n3 /var/lib/thsm/backup`,
+  thsm key restore --exchange /media/stick --lost n1 --lost n2 --lost n3 \\
+    /var/lib/thsm/backup
+
+Exit codes: 0 success, 1 usage error, 2 at least one key was not restored.`,
     )
     .action(async (paths: string[], flags: RestoreFlags) => {
       const backups = await backupFiles(paths);
-      if (backups.length === 0) throw new HsmError("ERR_INVALID_ARGUMENT", "there is no backup");
+      if (backups.length === 0)
+        throw new HsmError("ERR_INVALID_ARGUMENT", "no backup files (*.backup) were found");
       // A directory may have those of keys that nobody wants back.
       const revived = flags.asNew === true ? backups.filter((file) => paths.includes(file)) : [];
       const wish = { ...wishOf(flags), backups, revived };

@@ -4,7 +4,6 @@ import {
   defaultPolicyOf,
   encodings,
   hashes,
-  oneLine,
   dnskeyOf,
   publicKeyObject,
   type Encoding,
@@ -29,7 +28,9 @@ import {
   withClient,
   type GlobalOptions,
 } from "./context.js";
-import { aboutP256, kindOf, parseAlgorithm, warningFor } from "./key-kinds.js";
+import { exitCodes } from "./exit-codes.js";
+import { p256Warnings, parseAlgorithm } from "./key-kinds.js";
+import { keyLines, keyTable, withoutShare } from "./key-list.js";
 import { showProgress } from "./progress.js";
 import { addKeyDestroy, addKeyKeep, listDestroyed } from "./key-destroy.js";
 import { addKeyRefresh } from "./key-refresh.js";
@@ -74,7 +75,7 @@ interface ShowFlags {
 export function addKeyCommands(program: Command): Command {
   const key = program
     .command("key")
-    .description("make, list, show, refresh, re-deal and destroy keys");
+    .description("generate, import, list, refresh, redeal, restore and destroy keys");
   addKeyKeep(key, program);
   addKeyRedeal(key, program);
   addKeyRefresh(key, program);
@@ -82,29 +83,46 @@ export function addKeyCommands(program: Command): Command {
   addKeyRestore(key, program);
 
   withBackupFlags(withWishFlags(key.command("generate")))
-    .description("deal a new key to the nodes; the whole private key exists only while it is dealt")
-    .option("--algorithm <name>", "rsa, ed25519 (15) or p256 (13)", parseAlgorithm, "rsa")
-    .option("--bits <n>", "RSA's size: 1024, 2048, 3072 or 4096 (default: 2048)", parseBits)
+    .description(
+      "generate a key and split it among the nodes; the whole private key exists only briefly",
+    )
+    .option(
+      "--algorithm <name>",
+      "rsa, ed25519 (DNSSEC algorithm 15) or p256 (13)",
+      parseAlgorithm,
+      "rsa",
+    )
+    .option("--bits <n>", "RSA modulus size: 1024, 2048, 3072 or 4096 (default: 2048)", parseBits)
     .addHelpText(
       "after",
       `
-Nodes enforce all of it by themselves, for the whole life of the key. SHA-1, opaque payloads and raw
-blocks are off unless asked for. Each node counts --rate by itself: of n nodes with threshold k the
-cluster makes n/k times as many signatures at most.
+The command prints the new key's id. Each node independently enforces the
+restrictions that you specify. Only the list of clients can be changed later
+('thsm key redeal --client'). SHA-1, opaque data and raw RSA are disabled by
+default. Each node applies --rate separately, so a k-of-n cluster can make up to
+n/k times that many signatures.
 
-${aboutP256}
+P-256 keys tolerate fewer compromised nodes than RSA and Ed25519 keys: 1 if 3
+nodes sign (clusters of 3 to 5 nodes), and 2 if 5 nodes sign (6 to 9 nodes). The
+threshold protocol for P-256 is new and has had no external review. Use RSA or
+Ed25519 for a KSK.
 
-  thsm key generate --label zsk --hash sha256 --encoding pkcs1v15 --rate 10000/3600
+For P-256 and Ed25519 keys, all nodes and auditors need release 0.2.0 or later.
+
+Examples:
+  thsm key generate --label zsk --hash sha256 --encoding pkcs1v15 \\
+    --rate 10000/3600
   thsm key generate --label csk --algorithm ed25519 --zone example.com
-  thsm key generate --label ksk --custodians *.custodian.toml --backup /var/lib/thsm/backup`,
+  thsm key generate --label ksk --custodians *.custodian.toml \\
+    --backup /var/lib/thsm/backup
+
+${exitCodes}`,
     )
     .action(async (flags: GenerateFlags) => {
       const options = program.opts<GlobalOptions>();
       const backup = await backupIn(flags);
       const { key: made } = await showDealing(options, async (client, run) => {
         const { algorithm, bits } = flags;
-        const warning = await warningFor(client, algorithm);
-        if (warning !== undefined) say(warning);
         const size = bits === undefined ? {} : { modulusBits: bits };
         const wish = { ...wishOf(client, flags), algorithm, ...size, ...backup };
         return { key: await client.generateKey({ ...wish, ...run }) };
@@ -114,35 +132,64 @@ ${aboutP256}
 
   key
     .command("list")
-    .description("the active keys of this client's tokens")
-    .option("--token <name>", "only this token's")
-    .option("--destroyed", "the destroyed keys instead, and until when each can be revived")
+    .description("list the active keys of this client's tokens")
+    .option("--token <name>", "list only the keys of this token")
+    .option("--destroyed", "list the destroyed keys instead, and until when each can be revived")
+    .addHelpText(
+      "after",
+      `
+On a terminal, the list has a header and shows each key's DNSKEY key tags. A key
+tag depends on the DNSKEY's flags and algorithm, which the token does not store.
+The list therefore shows the tag as a KSK (flags 257) and as a ZSK (flags 256),
+for the algorithm in the DNSSEC column. For RSA, that is 10 (RSASHA512) if the
+key allows only SHA-512, and 8 (RSASHA256) otherwise.
+
+If the output is not a terminal, there is no header, and the columns are: id,
+token, type, threshold, creation time, label. Remarks follow the label in
+parentheses. Scripts should prefer --json.
+
+Example:
+  thsm key list --token dns
+
+${exitCodes}`,
+    )
     .action(async ({ token, destroyed }: { token?: string; destroyed?: boolean }) => {
       const options = program.opts<GlobalOptions>();
       await withClient(options, async (client) => {
         if (destroyed === true) return await listDestroyed(options, client, token);
         const tokens = token === undefined ? client.tokens : [token];
         const keys = (await Promise.all(tokens.map((name) => client.keys(name)))).flat();
-        const rows = keys.map(
-          (one) =>
-            `${one.keyId}  ${one.token}  ${kindOf(one)}  ${one.threshold}-of-${one.parties.length}  ${one.createdAt}  ${one.label}${one.isImported === true ? " (imported)" : ""}${backupText(one)}${withoutShare(one)}${ending(one)}`,
-        );
-        print(
-          options,
-          keys.map(plain),
-          rows.length > 0 ? rows.map(oneLine).join("\n") : "no active key",
-        );
-        if (keys.some(({ algorithm }) => algorithm === "p256")) say(aboutP256);
+        const lines = process.stdout.isTTY ? keyTable(keys) : keyLines(keys);
+        print(options, keys.map(plain), keys.length > 0 ? lines.join("\n") : "no active keys");
+        for (const warning of p256Warnings(keys)) say(warning);
       });
     });
 
   key
     .command("show")
-    .description("a key's public record")
-    .argument("<key>", "label, id, or the beginning of an id")
-    .option("--token <name>", "look only in this token")
-    .option("--pem", "print only the public key (SubjectPublicKeyInfo)")
-    .option("--ds <zone>", "print only the DS record that it has as this zone's KSK", parseZone)
+    .description("show a key's attributes, public key or DS record")
+    .argument("<key>", "the key's label, id or id prefix")
+    .option("--token <name>", "search only this token")
+    .option("--pem", "print only the public key, as a PEM SubjectPublicKeyInfo")
+    .option(
+      "--ds <zone>",
+      "print only the DS record (SHA-256) for the key as a KSK of this zone",
+      parseZone,
+    )
+    .addHelpText(
+      "after",
+      `
+The DS record is for a DNSKEY with flags 257. For an RSA key, it assumes
+algorithm 10 (RSASHA512) if the key allows only SHA-512, and algorithm 8
+(RSASHA256) otherwise. Check that the zone uses the same algorithm before you
+publish the record.
+
+Examples:
+  thsm key show ksk --ds example.com
+  thsm key show ksk --pem > ksk.pem
+
+${exitCodes}`,
+    )
     .action(async (wanted: string, { token, pem, ds: zone }: ShowFlags) => {
       const options = program.opts<GlobalOptions>();
       await withClient(options, async (client) => {
@@ -167,31 +214,50 @@ ${aboutP256}
 /** The flags of `WishFlags`. */
 export function withWishFlags(command: Command): Command {
   return command
-    .requiredOption("--label <label>", "a name for people")
-    .option("--token <name>", "which token the key belongs to (default: the only one)")
-    .option("--id <hex>", "PKCS#11's CKA_ID (default: 20 random bytes)", parseHex)
-    .option("--allow-sha1", "let the nodes sign SHA-1 digests with this key")
-    .option("--allow-opaque", "let the nodes pad and sign bytes that are no DigestInfo")
-    .option("--allow-raw", "let the nodes sign whole blocks without padding (dangerous)")
+    .requiredOption("--label <label>", "the key's label, CKA_LABEL (required)")
+    .option(
+      "--token <name>",
+      "the token that the key belongs to (default: the client's only token)",
+    )
+    .option("--id <hex>", "the key's CKA_ID (default: 20 random bytes)", parseHex)
+    .option("--allow-sha1", "also allow signatures over SHA-1 digests")
+    .option(
+      "--allow-opaque",
+      "also allow PKCS#1 v1.5 signatures over data that is not a DigestInfo",
+    )
+    .option("--allow-raw", "also allow raw RSA operations without padding (dangerous)")
     .option(
       "--decrypt",
-      "a key for decryption, and for nothing else unless --allow-raw is given too",
+      "allow decryption; the key then cannot sign, unless you also specify --allow-raw",
     )
-    .option("--encoding <name>", `only this encoding, again for more: ${all(encodings)}`, collect)
-    .option("--hash <name>", `only this hash, again for more: ${all(hashes)}`, collect)
-    .option("--client <name>", "only this client of the token, again for more", collect)
+    .option(
+      "--encoding <name>",
+      `allow only this encoding (repeatable): ${all(encodings)}`,
+      collect,
+    )
+    .option("--hash <name>", `allow only this hash (repeatable): ${all(hashes)}`, collect)
+    .option("--client <name>", "allow only this client of the token (repeatable)", collect)
     .option(
       "--zone <name>",
-      "sign nothing but this zone's record sets; ed25519 alone shows nodes what it signs",
+      "sign only RRsets of this zone; Ed25519 only, because nodes see only a digest with other algorithms",
       parseZone,
     )
     .option(
       "--undestroyable",
-      "programs cannot destroy it, and only node administrators erase its shares",
+      "applications cannot destroy the key, and only node administrators can erase its shares",
     )
-    .option("--max-inputs <n>", "most signatures in one request, 1 to 64", parseCount)
-    .option("--rate <n/seconds>", "most signatures of each node, as 1000/3600", parseRate)
-    .option("--proofs <when>", "share proofs: on-failure or always", parseProofs, "on-failure");
+    .option("--max-inputs <n>", "maximum number of signatures in one request, 1 to 64", parseCount)
+    .option(
+      "--rate <n/seconds>",
+      "maximum number of signatures per node and period, such as 1000/3600",
+      parseRate,
+    )
+    .option(
+      "--proofs <when>",
+      "when nodes must send share proofs: on-failure or always",
+      parseProofs,
+      "on-failure",
+    );
 }
 
 /** A dealing with its progress on the terminal; Ctrl-C ends it. */
@@ -210,13 +276,13 @@ export async function showDealing<T extends { readonly key: KeyInfo }>(
       const { ignoringZone = [] } = made.key;
       if (ignoringZone.length > 0) {
         say(
-          `${ignoringZone.join(", ")} did not say that they keep to the key's zone: nodes of earlier releases sign anything` +
-            " with it. Upgrade them; thsm key show tells whether they keep to it then.",
+          `${ignoringZone.join(", ")} did not confirm that they enforce the key's zone. Nodes of earlier releases sign any data` +
+            " with this key. Upgrade them; until then, thsm key show lists them as ignoringZone.",
         );
       }
       return made;
     } catch (error) {
-      progress.end("no key was made");
+      progress.end("no key was created");
       throw error;
     }
   });
@@ -283,7 +349,7 @@ function parseCount(text: string): number {
 function parseRate(text: string): RateLimit {
   const [signatures, perSeconds, more] = text.split("/");
   if (perSeconds === undefined || more !== undefined) {
-    throw new InvalidArgumentError("expected signatures and seconds, as 1000/3600");
+    throw new InvalidArgumentError("expected signatures/seconds, such as 1000/3600");
   }
   return { signatures: parseCount(signatures ?? ""), perSeconds: parseCount(perSeconds) };
 }
@@ -294,7 +360,7 @@ function describeProgress({ step, done, total }: KeygenProgress): string {
     primes: `searching for safe primes,${count} found`,
     propose: "publishing the public record",
     ready: `nodes ready:${count}`,
-    deal: "sealing the key shares",
+    deal: "encrypting the key shares",
     accepted: `nodes accepted:${count}`,
     test: "making a test signature",
     active: "active",
@@ -352,26 +418,6 @@ export function plain(key: KeyInfo): Record<string, unknown> {
 
 function shown(value: unknown): string {
   return Array.isArray(value) ? value.join(" ") : String(value);
-}
-
-function backupText({ backup }: KeyInfo): string {
-  if (backup === undefined) return "";
-  return ` (backup: any ${backup.opening} of ${backup.custodians.length} custodians)`;
-}
-
-/** Until when others have a key that programs have destroyed, or a session may have its own. */
-function ending({ ends, letGo, owner }: KeyInfo): string {
-  if (ends === undefined) return "";
-  return owner === undefined
-    ? ` (destroyed by programs of ${letGo?.join(", ")}; for others until ${ends}; thsm key keep takes it back)`
-    : " (of a program's session)";
-}
-
-/** What an operator should know of a key that not all nodes hold: it survives the loss of fewer. */
-function withoutShare({ lacking, older }: KeyInfo): string {
-  const missing = lacking.length === 0 ? "" : ` (without a share: ${lacking.join(", ")})`;
-  const left = older.map(({ epoch, nodes }) => ` (shares of epoch ${epoch}: ${nodes.join(", ")})`);
-  return [missing, ...left].join("");
 }
 
 function pemOf(key: KeyInfo): string {

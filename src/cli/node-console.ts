@@ -14,6 +14,7 @@ import {
   type ConsoleVerdict,
 } from "../identity/console.js";
 import { print, prompted, say, type GlobalOptions } from "./context.js";
+import { exitCodes } from "./exit-codes.js";
 import { bareFingerprint } from "./parse.js";
 
 export const defaultNodeConfig = "/etc/thsm/node.toml";
@@ -32,31 +33,43 @@ export function addConsoleCommands(node: Command, program: Command): void {
     OperatorConsole.open(program.opts<GlobalOptions>().config ?? defaultNodeConfig);
   node
     .command("approve")
-    .description("on a node's own machine: show who wants keys dealt anew, and give its shares")
+    .description("on a node: review pending redeal requests, and release this node's shares")
     .option(
       "--fingerprint <text>",
-      "approve without asking: the fingerprint that the requester reads to you",
+      "approve without a prompt, using the fingerprint that the requester reads to you",
     )
     .option(
       "--yes <hashes...>",
-      "approve without asking: whole hashes, copied from the requester's screen",
+      "approve without a prompt, using full request hashes from the requester's screen",
     )
     .addHelpText(
       "after",
       `
-Run it as the node's user, with the node's configuration:
+Run this on the node's own machine, as the node's user, with node.toml as
+--config. On a terminal, the command shows each request and prompts for its
+fingerprint. Otherwise it only lists the requests, unless you specify
+--fingerprint or --yes.
+
+Warning: anyone whose request is approved by k node administrators obtains the
+private keys. Call the requester on a number that you already know, and type the
+fingerprint that they read from their screen. This command does not show it.
+Never take the hashes for --yes from this command's own list. Compare the
+identity of each new node with what this command shows on that node.
+
+Example:
   runuser -u thsm-node -- thsm node approve --config ${defaultNodeConfig}
-Warning: anyone who gets k node administrators to approve a request obtains its keys. Call the requester on a number that
-you already know, and type the fingerprint that they read from their screen. This command does not show it. Never take
-the hashes for --yes from this command's own list. Compare the identity of each new node with what this command shows on
-that node.`,
+
+${exitCodes}`,
     )
     .action(async ({ yes, fingerprint }: { yes?: string[]; fingerprint?: string }) => {
       const options = program.opts<GlobalOptions>();
       const console = await openConsole();
       const state = await console.state();
       if (yes !== undefined && fingerprint !== undefined) {
-        throw new HsmError("ERR_INVALID_ARGUMENT", "give either --fingerprint or --yes");
+        throw new HsmError(
+          "ERR_INVALID_ARGUMENT",
+          "specify either --fingerprint or --yes, not both",
+        );
       } else if (fingerprint !== undefined) {
         await decide(options, console, state, coveredBy(fingerprint, state), "approve");
       } else if (yes !== undefined) {
@@ -74,11 +87,18 @@ that node.`,
     });
   node
     .command("reject")
-    .description("on a node's own machine: end a wish to deal keys anew, for all nodes")
-    .argument("<hashes...>", "the wishes' whole hashes, as thsm node approve shows them")
+    .description("on a node: cancel redeal requests for all nodes")
+    .argument("<hashes...>", "the full request hashes, as 'thsm node approve' shows them")
     .addHelpText(
       "after",
-      `\n  runuser -u thsm-node -- thsm node reject HASH --config ${defaultNodeConfig}`,
+      `
+Run this on the node's own machine, as the node's user, with node.toml as
+--config. A single rejection cancels the request.
+
+Example:
+  runuser -u thsm-node -- thsm node reject HASH --config ${defaultNodeConfig}
+
+${exitCodes}`,
     )
     .action(async (hashes: string[]) => {
       const console = await openConsole();
@@ -88,7 +108,7 @@ that node.`,
 }
 
 function headOf({ node, fingerprint, redeals }: ConsoleState): string {
-  const count = redeals.length === 0 ? "nobody wishes to deal a key anew" : "";
+  const count = redeals.length === 0 ? "no redeal requests are pending" : "";
   return [`node ${node}, identity ${fingerprint}`, ...(count === "" ? [] : [count])].join("\n");
 }
 
@@ -156,31 +176,33 @@ function describe(change: readonly ShownRedeal[]): string {
   const { client, reason, token, expires, holders, next, fingerprints, lost, needed } = first;
   const { custodians = [], clients, opening, isRestore = false } = first;
   const comes = next.flatMap((node, index) =>
-    holders.includes(node) ? [] : [`comes      ${node}, identity ${fingerprints[index]}`],
+    holders.includes(node) ? [] : [`joins      ${node}, identity ${fingerprints[index]}`],
   );
   const leaves = holders
     .filter((node) => !next.includes(node))
     .map((node) => {
-      const how = lost.includes(node) ? "lost: nobody can erase its share" : "erases its share";
+      const how = lost.includes(node) ? "lost: its share cannot be erased" : "erases its share";
       return `leaves     ${node} (${how})`;
     });
   const approved = [...new Set(change.flatMap((one) => one.approved))];
   return [
-    `client ${client} wishes to deal ${change.length === 1 ? "a key" : `${change.length} keys`} of token ${token} anew: ${quoted(reason)}`,
+    `client ${client} requests a redeal of ${change.length === 1 ? "a key" : `${change.length} keys`} of token ${token}: ${quoted(reason)}`,
     ...(comes.length + leaves.length === 0 ? ["the nodes stay the same"] : [...comes, ...leaves]),
-    `hold it    ${next.join(", ")}`,
-    `sign       ${first.nextThreshold} of ${next.length}, now ${first.threshold} of ${holders.length}`,
+    `holders    ${next.join(", ")}`,
+    `threshold  ${first.nextThreshold} of ${next.length}, currently ${first.threshold} of ${holders.length}`,
     ...(isRestore
-      ? [`approve    ${opening} custodians, who have a backup; no node is asked`]
+      ? [`approvals  ${opening} custodians, who restore from a backup; no node has to approve`]
       : [
-          `approve    ${needed} of ${holders.join(", ")}; so far ${approved.join(", ") || "nobody"}`,
+          `approvals  ${needed} of ${holders.join(", ")}; so far: ${approved.join(", ") || "none"}`,
         ]),
-    ...(clients === undefined ? [] : [`CLIENTS    ${clients.join(", ")} may sign from then on`]),
+    ...(clients === undefined ? [] : [`CLIENTS    ${clients.join(", ")} will be allowed to sign`]),
     ...custodians.map((one) => `custodian  ${one}`),
     ...(isRestore || opening === undefined
       ? []
-      : [`OPEN IT    any ${opening} custodians from then on, without the nodes, for ever`]),
-    `until      ${expires}`,
+      : [
+          `BACKUP     any ${opening} of these custodians will be able to obtain the private key, permanently and without the nodes`,
+        ]),
+    `expires    ${expires}`,
     ...change.map(({ hash, label, key }) => `${hash}  ${JSON.stringify(label)} ${key}`),
   ]
     .map(oneLine)
@@ -197,14 +219,14 @@ async function ask(
   const asked = run.filter(({ isRestore }) => isRestore !== true);
   if (asked.length === 0) return;
   if (awaitingApproval(asked, state.node).length === 0) {
-    say(`node ${state.node} has approved it`);
+    say(`node ${state.node} has already approved this request`);
     return;
   }
   const question =
-    `To give the shares of node ${state.node}, type the fingerprint that the requester reads to you.\n` +
-    'Type "reject" to cancel the request for all nodes, or nothing to leave it: ';
+    `To release the shares of node ${state.node}, type the fingerprint that the requester reads to you.\n` +
+    'Type "reject" to cancel the request for all nodes, or press Enter to skip it: ';
   const answer = (await prompted(question)).trim();
-  if (answer === "") say("left as it is");
+  if (answer === "") say("skipped");
   else if (answer === "reject") {
     await decide(
       options,
@@ -233,7 +255,7 @@ async function decide(
   if (unknown !== undefined) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `node ${node} shows no wish ${unknown}: give the whole hash, as thsm node approve shows it`,
+      `node ${node} has no pending request ${unknown}: specify the full hash, as thsm node approve shows it`,
     );
   }
   const keys = redeals.filter(({ hash }) => hashes.includes(hash)).map(({ key }) => key);
@@ -250,6 +272,6 @@ async function decide(
   const word = verdict === "approve" ? "approved" : "rejected";
   const text = (await waitForNode(isTaken))
     ? `${word} by node ${node}`
-    : `${word}; node ${node} says so as soon as it runs and reaches NATS`;
+    : `${word}; node ${node} will publish the decision as soon as it is running and connected to NATS`;
   print(options, { node, verdict, hashes }, text);
 }

@@ -10,15 +10,16 @@ import {
   type KeptShare,
 } from "../identity/erasure-console.js";
 import { print, prompted, say, type GlobalOptions } from "./context.js";
+import { exitCodes } from "./exit-codes.js";
 import { defaultNodeConfig, waitForNode } from "./node-console.js";
 
 const causes: Readonly<Record<ErasureCause, string>> = {
   destroyed: "the key was destroyed",
   restored: "the key was restored from a backup",
-  superseded: "the key signs with shares that were not made from this one",
+  superseded: "the key now signs with shares that were not derived from this one",
   contradicted:
-    "it has signed, but THSM_KEY says that it never did: run thsm cluster recover first",
-  unrecorded: "THSM_KEY has no record of it: it may belong to a key that you still need",
+    "this share has been used, but THSM_KEY says that it was never active: run thsm cluster recover first",
+  unrecorded: "THSM_KEY has no record of this share: it may belong to a key that you still need",
 };
 
 export function addErasureCommands(node: Command, program: Command): void {
@@ -28,13 +29,13 @@ export function addErasureCommands(node: Command, program: Command): void {
     const console = new ErasureConsole(dataDir);
     const all = await console.shares();
     if (key === undefined) {
-      const text = all.map(describe).join("\n") || "this node keeps no share that does not sign";
+      const text = all.map(describe).join("\n") || "this node has no unused shares";
       print(options, { shares: all }, text);
       return;
     }
     const shares = all.filter((one) => one.key === key);
     if (shares.length === 0) {
-      const text = `this node keeps no unused share of key ${quoted(key)}, and never erases a share that signs. thsm node ${action} lists the ids`;
+      const text = `this node has no unused share of key ${quoted(key)}, and never erases an active share. To list the key ids, run thsm node ${action} without a key`;
       throw new HsmError("ERR_UNKNOWN_KEY", text);
     }
     if (action === "erase" && !yes) await confirm(shares);
@@ -42,42 +43,52 @@ export function addErasureCommands(node: Command, program: Command): void {
     const isDone = await waitForNode(async () => !(await console.hasOrder(key)));
     const left = (await console.shares()).filter((one) => one.key === key);
     const text = isDone
-      ? left.map(describe).join("\n") || `this node keeps no unused share of key ${key} any more`
-      : `the node has not answered; it will ${action} the shares as soon as it runs`;
+      ? left.map(describe).join("\n") || `this node no longer has an unused share of key ${key}`
+      : `the node has not answered; it will ${action} the shares as soon as it is running`;
     print(options, { key, action, isDone, shares: left }, text);
   };
   node
     .command("erase")
-    .description("on a node's own machine: list the shares that do not sign, or erase a key's now")
-    .argument("[key]", "the key's whole id; without it, the command lists the shares")
+    .description("on a node: list the unused shares, or erase those of a key immediately")
+    .argument("[key]", "the key's full id; omit it to list the unused shares")
     .option("--yes", "do not ask for confirmation")
     .addHelpText(
       "after",
       `
-A node keeps the shares of a destroyed key for its destroyDelayDays. It keeps a share until you erase it if
-the key is undestroyable, or if THSM_KEY does not explain why the share is unused. An erasure is final.
-${example("erase KEYID")}`,
+Run this on the node's own machine, as the node's user, with node.toml as
+--config. A node keeps the shares of a destroyed key for its destroyDelayDays.
+It keeps a share until you erase it if the key is undestroyable, or if THSM_KEY
+does not explain why the share is unused.
+
+Warning: an erasure cannot be undone.
+
+${example("erase KEYID")}
+
+${exitCodes}`,
     )
     .action((key: string | undefined, { yes }: { yes?: boolean }) => run("erase", key, yes));
   node
     .command("keep")
-    .description(
-      "on a node's own machine: stop the deletion delay of a key, so that its shares stay",
-    )
-    .argument("[key]", "the key's whole id; without it, the command lists the shares")
+    .description("on a node: stop a key's deletion delay, so that the node keeps its shares")
+    .argument("[key]", "the key's full id; omit it to list the unused shares")
     .addHelpText(
       "after",
       `
-Use this if thsm key keep cannot reach this node, or if a key was destroyed or restored without your consent.
-From then on, no destruction or restore erases this node's share of the key; only thsm node erase does.
-To let a destroyed key sign again, run thsm key keep on a client.
-${example("keep KEYID")}`,
+Run this on the node's own machine if 'thsm key keep' cannot reach the node, or
+if a key was destroyed or restored without your consent. Afterwards, no
+destruction or restore erases this node's share of the key; only
+'thsm node erase' does. To let a destroyed key sign again, run 'thsm key keep'
+on a client.
+
+${example("keep KEYID")}
+
+${exitCodes}`,
     )
     .action((key: string | undefined) => run("keep", key));
 }
 
 function example(command: string): string {
-  return `  runuser -u thsm-node -- thsm node ${command} --config ${defaultNodeConfig}`;
+  return `Example:\n  runuser -u thsm-node -- thsm node ${command} --config ${defaultNodeConfig}`;
 }
 
 function describe({ key, label, epoch, publicKey, cause, secondsLeft }: KeptShare): string {
@@ -87,8 +98,8 @@ function describe({ key, label, epoch, publicKey, cause, secondsLeft }: KeptShar
       : `  ${quoted(label)}, epoch ${epoch}, public key SHA-256 ${publicKey}`;
   const fate =
     secondsLeft === undefined
-      ? "it stays until thsm node erase"
-      : `it is erased after ${(secondsLeft / 3600).toFixed(1)} more hours`;
+      ? "it is kept until you run thsm node erase"
+      : `it will be erased in ${(secondsLeft / 3600).toFixed(1)} hours`;
   return `${oneLine(key + names)}\n    ${causes[cause]}; ${fate}`;
 }
 

@@ -2,6 +2,7 @@
 import type { Command } from "commander";
 import { clearNode } from "../client/index.js";
 import { operatorConfigOf, print, type GlobalOptions } from "./context.js";
+import { exitCodes } from "./exit-codes.js";
 import { addConsoleCommands } from "./node-console.js";
 import { addErasureCommands } from "./node-erasures.js";
 import { addNodeReplace } from "./redeal.js";
@@ -15,29 +16,38 @@ interface ClearFlags {
 export function addNodeCommands(program: Command): void {
   const command = program
     .command("node")
-    .description("replace a node, approve on its own console, or let clients trust it again");
+    .description("replace or clear a node, and approve requests or manage shares on its console");
   addNodeReplace(command, program);
   addConsoleCommands(command, program);
   addErasureCommands(command, program);
   command
     .command("clear")
-    .description("let clients trust a culprit or suspect again")
+    .description("clear a culprit or suspect, so that clients use the node again")
     .argument("<node>", "the node's name")
-    .option("--reason <text>", "why, for the record")
-    .option("--operator <file>", "operator.toml (default: $THSM_OPERATOR_CONFIG)")
-    .option("--dir <dir>", "a development cluster's directory")
+    .option("--reason <text>", "the reason, which is recorded in the audit log")
+    .option(
+      "--operator <file>",
+      "the operator's configuration, operator.toml (default: $THSM_OPERATOR_CONFIG)",
+    )
+    .option("--dir <dir>", "use the operator of the development cluster in this directory")
     .addHelpText(
       "after",
       `
-Look at the evidence first (thsm status; thsm audit evidence FILE), and mend or replace the node:
+First examine the evidence with 'thsm status' and 'thsm audit evidence', and
+repair or replace the node. Once the node is cleared, all clients send it
+requests again. If it misbehaves again, it is reported again. See
+docs/incidents.md, “A misbehaving node”.
+
+Example:
   thsm node clear n2 --reason "memory replaced"
-Every client asks it again from then on. What it does afterwards counts again.`,
+
+${exitCodes}`,
     )
     .action(async (node: string, flags: ClearFlags) => {
       const { reason, operator, dir } = flags;
       const configFile = operatorConfigOf(operator, dir);
       const cleared = await clearNode(configFile, node, reason);
-      const text = `node ${node} is cleared by ${cleared.operator}, entry ${cleared.seq} of THSM_AUDIT`;
+      const text = `node ${node} was cleared by ${cleared.operator} (entry ${cleared.seq} of THSM_AUDIT)`;
       print(program.opts<GlobalOptions>(), cleared, text);
     });
 }

@@ -18,7 +18,7 @@ export function parseName(text: string): string {
 export function parseZone(text: string): string {
   const zone = absolute(text, ".");
   if (/^[^\s.]+(\.[^\s.]+)*\.$|^\.$/.test(zone)) return zone;
-  throw new InvalidArgumentError("expected a zone, as example.com");
+  throw new InvalidArgumentError("expected a zone name, such as example.com");
 }
 
 export function parsePort(text: string): number {
@@ -30,19 +30,19 @@ export function parsePort(text: string): number {
 /** Of NATS' servers: an address that each of them has, or each one's own. */
 export function parseListen(text: string): string {
   if (text === "host" || isIP(text) !== 0) return text;
-  throw new InvalidArgumentError('expected an address, like 0.0.0.0, or "host"');
+  throw new InvalidArgumentError('expected an IP address, such as 0.0.0.0, or "host"');
 }
 
 export function parseMetrics(text: string): string {
   if (metricsAddress.test(text)) return text;
-  throw new InvalidArgumentError("expected a port, or an address with one, as in 0.0.0.0:9748");
+  throw new InvalidArgumentError("expected a port or address:port, such as 0.0.0.0:9748");
 }
 
 export const productionDelayDays = 7;
 
 export function destroyDelayOption(byDefault: number): Option {
   const description =
-    "days that nodes keep the shares of a destroyed key, which can be revived meanwhile";
+    "deletion delay: days for which nodes keep the shares of a destroyed key, so that it can be revived";
   return new Option("--destroy-delay <days>", description).default(byDefault).argParser((text) => {
     if (/^\d+(\.\d+)?$/.test(text) && Number(text) <= longestDestroyDelayDays) return Number(text);
     throw new InvalidArgumentError(`expected 0 to ${longestDestroyDelayDays} days`);
@@ -69,7 +69,7 @@ export function parseToken(text: string, before: readonly TokenPlan[]): readonly
   const [, name, list] = /^([^=]+)=([^=]+)$/.exec(text) ?? [];
   const clients = list?.split(",") ?? [];
   if (name === undefined || ![name, ...clients].every((one) => memberName.test(one))) {
-    throw new InvalidArgumentError("expected a token and its clients, as in dns=alice,bob");
+    throw new InvalidArgumentError("expected a token and its clients, such as dns=alice,bob");
   }
   return [...before, { name, clients }];
 }

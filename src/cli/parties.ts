@@ -10,8 +10,8 @@ export interface PartiesFlags {
 
 export function withParties(command: Command): Command {
   return command
-    .option("--parties <n>", "how many nodes", parseCount, 5)
-    .option("--threshold <k>", "how many of them sign (default: a majority)", parseCount);
+    .option("--parties <n>", "number of nodes", parseCount, 5)
+    .option("--threshold <k>", "number of nodes needed to sign (default: a majority)", parseCount);
 }
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` when not more than half of the parties sign */
@@ -20,7 +20,7 @@ export function chooseThreshold({ parties, threshold }: PartiesFlags): number {
   if (isValidThreshold(chosen, parties)) return chosen;
   throw new HsmError(
     "ERR_INVALID_ARGUMENT",
-    `threshold ${chosen} of ${parties}: it must be more than half of the parties, and at most all`,
+    `threshold ${chosen} of ${parties} is invalid: it must be more than half of the nodes, and at most all of them`,
   );
 }
 

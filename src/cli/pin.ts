@@ -2,6 +2,7 @@
 import type { Command } from "commander";
 import { IdentityLock, readClientConfig } from "../client/index.js";
 import { configFile, print, readNewPin, readSecretText, type GlobalOptions } from "./context.js";
+import { exitCodes } from "./exit-codes.js";
 
 interface ChangeFlags {
   readonly pinSource?: string;
@@ -13,54 +14,72 @@ interface UnlockFlags {
   readonly newPinSource?: string;
 }
 
-const newPinMissing = "a new PIN is needed: --new-pin-source, or run this on a terminal";
+const newPinMissing = "a new PIN is needed: specify --new-pin-source, or run this on a terminal";
 
 export function addPinCommands(program: Command): void {
   const pin = program
     .command("pin")
-    .description("the PIN that the client's identity key is encrypted under");
+    .description("change or unlock the PIN that encrypts this client's identity key");
   const options = (): GlobalOptions => program.opts<GlobalOptions>();
   const open = async (): Promise<IdentityLock> =>
     await IdentityLock.of(await readClientConfig(configFile(options())));
 
   pin
     .command("change")
-    .description("replace the PIN; who is logged in stays so, resume tickets end")
-    .option("--pin-source <file>", "file with the PIN (default: ask)")
-    .option("--new-pin-source <file>", "file with the new PIN (default: ask)")
+    .description("change the PIN")
+    .option("--pin-source <file>", "read the current PIN from this file (default: prompt)")
+    .option("--new-pin-source <file>", "read the new PIN from this file (default: prompt)")
     .addHelpText(
       "after",
       `
-The key stays the same, and so does the recovery code. Sources are files of mode 0600.
+The identity key and the recovery code do not change. Applications that are
+logged in stay logged in, but their resume tickets become invalid, so they need
+the new PIN after the daemon restarts. Update each application's PIN file at
+once. PIN files must have mode 0600. See docs/pins.md.
 
+Examples:
   thsm pin change
-  thsm pin change --pin-source /etc/knot/thsm.pin --new-pin-source /etc/knot/thsm.pin.new`,
+  thsm pin change --pin-source /etc/knot/thsm.pin \\
+    --new-pin-source /etc/knot/thsm.pin.new
+
+${exitCodes}`,
     )
     .action(async ({ pinSource, newPinSource }: ChangeFlags) => {
       const lock = await open();
       const old = await readSecretText(
         pinSource,
         "PIN",
-        "the PIN is needed: --pin-source, or run this on a terminal",
+        "the PIN is needed: specify --pin-source, or run this on a terminal",
       );
       const ticket = await lock.changePin(old, await readNewPin(newPinSource, newPinMissing));
       ticket.fill(0);
-      print(options(), { changed: true }, "the PIN is changed; write it where pin-source points");
+      print(
+        options(),
+        { changed: true },
+        "the PIN was changed; now update it wherever applications read it, such as Knot's pin-source file",
+      );
     });
 
   pin
     .command("unlock")
-    .description("forget wrong PINs; with the recovery code, set a new PIN")
-    .option("--recovery-source <file>", "file with the recovery code: set a new PIN")
-    .option("--new-pin-source <file>", "file with the new PIN (default: ask)")
+    .description("reset the count of wrong PINs, or set a new PIN with the recovery code")
+    .option("--recovery-source <file>", "read the recovery code from this file, and set a new PIN")
+    .option("--new-pin-source <file>", "read the new PIN from this file (default: prompt)")
     .addHelpText(
       "after",
       `
-Wrong PINs are counted beside the identity, so whoever may write there may unlock. The recovery code was
-shown when the identity was made, and works any number of times.
+Wrong PINs are counted in a file on this host (pinAttemptsFile in client.toml),
+so anyone who can write that file can unlock the PIN. The recovery code was
+shown when the client's identity was created. It can be used any number of
+times.
 
-  thsm pin unlock                                  somebody else has guessed; the PIN is known
-  thsm pin unlock --recovery-source code.txt       the PIN is forgotten`,
+Examples:
+  # The PIN is locked, but you know it
+  thsm pin unlock
+  # The PIN is forgotten
+  thsm pin unlock --recovery-source code.txt
+
+${exitCodes}`,
     )
     .action(async ({ recoverySource, newPinSource }: UnlockFlags) => {
       const lock = await open();
@@ -71,17 +90,27 @@ shown when the identity was made, and works any number of times.
         const ticket = await lock.resetPin(code, await readNewPin(newPinSource, newPinMissing));
         ticket.fill(0);
       }
-      const done = recoverySource === undefined ? "unlocked" : "unlocked under the new PIN";
+      const done = recoverySource === undefined ? "unlocked" : "unlocked; the new PIN is set";
       print(options(), await lock.pinState(), done);
     });
 
   pin
     .command("status")
-    .description("how many wrong PINs there were, and how many may follow")
-    .addHelpText("after", "\n  thsm pin status --json")
+    .description("show the number of wrong PINs and of remaining attempts")
+    .addHelpText(
+      "after",
+      `
+Example:
+  thsm pin status --json
+
+${exitCodes}`,
+    )
     .action(async () => {
       const state = await (await open()).pinState();
-      const text = state.left === 0 ? "locked: thsm pin unlock" : `${state.left} more may be`;
-      print(options(), state, `${state.wrong} wrong PINs since the last right one; ${text}`);
+      const text =
+        state.left === 0
+          ? "the PIN is locked: run thsm pin unlock"
+          : `attempts left: ${state.left}`;
+      print(options(), state, `wrong PINs since the last correct one: ${state.wrong}; ${text}`);
     });
 }

@@ -30,23 +30,33 @@ const commands: Record<string, (parent: Command) => Promise<unknown>> = {
 export function createProgram(): Command {
   return new Command("thsm")
     .version(softwareVersion)
-    .description("Threshold HSM: keys split over n nodes, any k of which sign")
-    .option("--config <file>", "client.toml (default: $THSM_CONFIG, then /etc/thsm/client.toml)")
+    .description(
+      "Threshold HSM splits each private key among n nodes, any k of which can sign together",
+    )
+    .option(
+      "--config <file>",
+      "configuration file; for most commands, client.toml (default: $THSM_CONFIG, then /etc/thsm/client.toml)",
+    )
     .option("--json", "print results as JSON")
-    .option("--quiet", "print results only when the exit code is not 0, for cron and timers")
-    .option("--debug", "log what happens, and show stacks of errors")
-    .showHelpAfterError("(thsm --help shows how)")
+    .option("--quiet", "print results only if the exit code is not 0, for cron jobs and timers")
+    .option("--debug", "enable debug logging, and show stack traces of errors")
+    .showHelpAfterError("(add --help to see the usage)")
     .addHelpText(
       "after",
       `
-A first signature:
-  eval "$(thsm dev up --detach --dir ./dev)"      five nodes, NATS and the PKCS#11 daemon
-  thsm key generate --label demo                  about 15 s for 2048 bits
+These options apply to every command. Commands that sign or change keys read the
+PIN from $THSM_PIN or from pinSource in client.toml, or else prompt for it.
+
+Example: a first signature on a development cluster
+  eval "$(thsm dev up --detach --dir ./dev)"  # starts NATS, 5 nodes, the daemon
+  thsm key generate --label demo              # takes up to a minute
   thsm key show demo --pem > pub.pem
   thsm sign --key demo --hash sha256 -o file.sig file
   openssl dgst -sha256 -verify pub.pem -signature file.sig file
-  thsm audit verify                               who asked, who contributed, does it all fit
-  thsm dev down --dir ./dev`,
+  thsm audit verify                           # verifies the audit log
+  thsm dev down --dir ./dev
+
+Exit codes: 0 success, 1 usage error, 2 failure, 3 a check found problems.`,
     );
 }
 

@@ -25,7 +25,7 @@ export function findNatsServer(): string {
   if (found === undefined) {
     throw new HsmError(
       "ERR_INVALID_CONFIG",
-      "nats-server is missing: run bin/setup, or install the package nats-server",
+      "nats-server is missing: install it (docs/install.md), or run bin/setup in a source checkout",
     );
   }
   return found;

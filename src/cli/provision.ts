@@ -16,6 +16,7 @@ import { isPassing, provision, type Provisioned } from "../streams/provision.js"
 import { developmentLimits, type StreamLimits } from "../streams/settings.js";
 import { parseBytes } from "./bytes.js";
 import { print, say, type GlobalOptions } from "./context.js";
+import { exitCodes } from "./exit-codes.js";
 import { provisioner } from "../deployment/nats-permissions.js";
 
 export interface ProvisionOptions {
@@ -105,28 +106,36 @@ export function addProvisionCommand(program: Command): void {
   const { requests, shares, audit, keys } = developmentLimits;
   program
     .command("provision")
-    .description("create the streams, and the consumers of each node, where they are missing")
-    .option("--dir <dir>", "a directory made by thsm init, instead of --config")
-    .option("--requests <size>", `THSM_REQ: ${sizeHelp(requests)}`, parseBytes)
-    .option("--shares <size>", `THSM_SHARE: ${sizeHelp(shares)}`, parseBytes)
-    .option("--audit <size>", `THSM_AUDIT: ${sizeHelp(audit)}`, parseBytes)
-    .option("--keys <size>", `THSM_KEY: ${sizeHelp(keys)}`, parseBytes)
+    .description("create any missing NATS streams and node consumers")
+    .option("--dir <dir>", "use the provisioner in this cluster directory, instead of --config")
+    .option("--requests <size>", sizeHelp("THSM_REQ", requests), parseBytes)
+    .option("--shares <size>", sizeHelp("THSM_SHARE", shares), parseBytes)
+    .option("--audit <size>", sizeHelp("THSM_AUDIT", audit), parseBytes)
+    .option("--keys <size>", sizeHelp("THSM_KEY", keys), parseBytes)
     .option(
       "--replicas <n>",
-      "copies of each stream (default: 3 with three servers)",
+      "number of replicas of each stream (default: 3 with three or more NATS servers, otherwise 1)",
       parseReplicas,
     )
-    .option(
-      "--grow",
-      "raise the sizes of streams that exist (docs/operations.md, “Room in the streams”)",
-    )
+    .option("--grow", "increase the capacity of existing streams")
     .option("--wait <seconds>", "how long to wait for NATS", parseSeconds, 10)
     .addHelpText(
       "after",
       `
-Reads the provisioner's login from --config (default: ${defaultConfig}). Run it once
-after the servers have started for the first time, and again after adding a node; what exists is
-left alone. Signing ends when a stream is full: docs/install.md, “How much disk”, says how to choose sizes.`,
+The command logs in with the provisioner.toml given by --config (default:
+${defaultConfig}). Run it after the NATS servers have started for the
+first time, after you add a node, and after an upgrade. It is safe to repeat.
+Existing streams keep their capacity unless you specify --grow, which needs a
+temporary permission in server.conf.
+
+Warning: signing stops when a stream is full. To choose and change the sizes,
+see docs/storage.md, “Stream capacity”.
+
+Examples:
+  thsm provision --dir ./cluster
+  thsm provision --dir ./cluster --grow --requests 20GiB
+
+${exitCodes}`,
     )
     .action(async (flags: Flags) => {
       const options = program.opts<GlobalOptions>();
@@ -143,8 +152,8 @@ left alone. Signing ends when a stream is full: docs/install.md, “How much dis
     });
 }
 
-function sizeHelp(bytes: number): string {
-  return `size at which it is full (default: ${formatBytes(bytes)})`;
+function sizeHelp(stream: string, bytes: number): string {
+  return `capacity of ${stream} (default: ${formatBytes(bytes)})`;
 }
 
 function describe({ streams, nodes }: Provisioned): string {
@@ -157,8 +166,8 @@ function describe({ streams, nodes }: Provisioned): string {
     outgrown.length === 0
       ? []
       : [
-          `${outgrown.join(", ")}: made by an earlier version, for shorter messages, and with memory of the servers for each ` +
-            "request. Grow it when all members have this version: thsm provision --grow (docs/operations.md, “Growth”)",
+          `${outgrown.join(", ")}: created by an earlier release, with a lower message size limit or a higher memory use per ` +
+            "request. Once all members run this release, run thsm provision --grow (docs/upgrade.md)",
         ];
   return [...lines, `consumers of ${nodes.join(", ")}`, ...advice].join("\n");
 }

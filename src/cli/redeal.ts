@@ -41,35 +41,40 @@ interface KeyRedealFlags extends RedealFlags, BackupFlags {
 }
 
 const howItGoes = `
-The operators of the nodes that hold a key now have to approve, k of them, each on the node's own console with
-  thsm node approve --config /etc/thsm/node.toml
-and all of them when fewer nodes shall sign than now. Read them the fingerprint that this command shows: they must type it.
-Then a process on this machine puts the key together, deals it,
-and ends. Signing goes on all the while, and the public key stays. Ctrl-C ends it; nothing has changed then.`;
+The administrators of k nodes that currently hold a key must approve, each by
+running 'thsm node approve' on their own node. All of them must approve a lower
+threshold. Read them the fingerprint that this command shows: they must type it.
+
+A short-lived process on this machine then reconstructs the key and deals new
+shares. Signing continues, and the public key does not change. The old shares
+stay in use until every new share is stored, so you can repeat the command after
+a crash. Ctrl-C cancels the request.`;
+
+const redealExitCodes = "Exit codes: 0 success, 1 usage error, 2 at least one key was not redealt.";
 
 export function addKeyRedeal(key: Command, program: Command): void {
   const command = withTokenFlags(
     key
       .command("redeal")
       .description(
-        "give keys to other nodes, or a backup to custodians, or let another number of nodes sign",
+        "reconstruct keys and deal new shares, to change their nodes, threshold, clients or custodians",
       )
-      .argument("[keys...]", "labels, ids, or beginnings of ids")
-      .option("--all", "all keys of the token, or of all this client's tokens")
+      .argument("[keys...]", "the keys' labels, ids or id prefixes")
+      .option("--all", "select all keys of this client's tokens, or of --token")
       .option(
         "--client <name>",
-        "only this client may sign from then on (repeatable); all holders must approve",
+        "allow only this client to sign afterwards (repeatable)",
         collect,
         [],
       )
       .option(
         "--nodes <names>",
-        "who shall hold them, as n1,n2,n3 (default: all nodes)",
+        "the nodes that will hold the keys, such as n1,n2,n3 (default: all nodes)",
         parseNames,
       )
       .option(
         "--lost <node>",
-        "one that never comes back with its share; again for more",
+        "a node that is permanently gone, with its share (repeatable)",
         collect,
         [],
       ),
@@ -79,15 +84,20 @@ export function addKeyRedeal(key: Command, program: Command): void {
       "after",
       `${howItGoes}
 
-That custodians can open a key, all its holders have to approve.
+All administrators must also approve --client and --custodians.
 
-  thsm key redeal --all                          to all nodes that there are now
+Examples:
+  # Redeal all keys to all current nodes
+  thsm key redeal --all
   thsm key redeal zsk --nodes n1,n2,n3 --threshold 2
-  thsm key redeal ksk --custodians *.custodian.toml --backup /var/lib/thsm/backup`,
+  thsm key redeal ksk --custodians *.custodian.toml \\
+    --backup /var/lib/thsm/backup
+
+${redealExitCodes}`,
     )
     .action(async (wanted: string[], flags: KeyRedealFlags) => {
       if (wanted.length > 0 === (flags.all === true)) {
-        throw new HsmError("ERR_INVALID_ARGUMENT", "say which keys, or --all");
+        throw new HsmError("ERR_INVALID_ARGUMENT", "specify either keys or --all");
       }
       const backup = await backupIn(flags);
       const wishesOf = async (client: HsmClient): Promise<RedealWish[]> => {
@@ -109,19 +119,25 @@ export function addNodeReplace(node: Command, program: Command): void {
   withTokenFlags(
     node
       .command("replace")
-      .description("give all shares of one node to another, of every key of this client's tokens")
-      .argument("<old>", "the node that has them")
-      .argument("<new>", "the one that shall have them")
-      .option("--lost", "the old one never comes back with its shares"),
+      .description("redeal every key that a node holds, so that another node takes its place")
+      .argument("<old>", "the node to replace")
+      .argument("<new>", "the node that takes its place")
+      .option("--lost", "the old node is permanently gone, with its shares"),
   )
     .addHelpText(
       "after",
       `${howItGoes}
 
-First let the new node into the cluster: thsm cluster change --retire n2 n6.public.toml, and what it prints. A node that
-is retired counts as lost with its shares. One that is not has to run, and erases them.
+First add the new node with 'thsm cluster change', and follow the steps that it
+prints. If the old node is retired, it counts as lost. Otherwise it must be
+running, and it erases its shares. Only the keys of this client's tokens are
+redealt. See docs/members.md, “Replace a node”.
 
-  thsm node replace n2 n6`,
+Example:
+  thsm cluster change --dir ./cluster --retire n2 n6.public.toml
+  thsm node replace n2 n6
+
+${redealExitCodes}`,
     )
     .action(async (old: string, next: string, flags: RedealFlags & { lost?: boolean }) => {
       const reason = flags.reason ?? `${next} in place of ${old}`;
@@ -131,7 +147,10 @@ is retired counts as lost with its shares. One that is not has to run, and erase
           parties.includes(old),
         );
         if (keys.length === 0) {
-          throw new HsmError("ERR_UNKNOWN_KEY", `no key has a share on a node ${old}`);
+          throw new HsmError(
+            "ERR_UNKNOWN_KEY",
+            `node ${old} holds no share of any key of this client's tokens`,
+          );
         }
         return keys.map((one) => {
           const nodes = one.parties.map((name) => (name === old ? next : name));
@@ -142,7 +161,7 @@ is retired counts as lost with its shares. One that is not has to run, and erase
 }
 
 function withTokenFlags(command: Command): Command {
-  return withRedealFlags(command.option("--token <name>", "only this token's keys"), 60);
+  return withRedealFlags(command.option("--token <name>", "select only keys of this token"), 60);
 }
 
 /** `wait`: how many minutes, unless somebody says otherwise. */
@@ -150,12 +169,12 @@ export function withRedealFlags(command: Command, wait: number): Command {
   return command
     .option(
       "--threshold <k>",
-      "how many nodes sign from then on (default: as now, if so many can)",
+      "number of nodes needed to sign afterwards (default: unchanged if that is valid for the new nodes, otherwise a majority)",
       parseCount,
     )
-    .option("--reason <text>", "what the nodes' operators read")
-    .option("--without <client>", "one that need not follow now; again for more", collect, [])
-    .option("--wait <minutes>", "how long people have to approve", parseCount, wait);
+    .option("--reason <text>", "the reason, which is shown to those who approve")
+    .option("--without <client>", "do not wait for this client (repeatable)", collect, [])
+    .option("--wait <minutes>", "how long to wait for approvals", parseCount, wait);
 }
 
 async function redeal(
@@ -166,7 +185,7 @@ async function redeal(
 ): Promise<void> {
   await showRedeal(program, async (client, run) => {
     const wishes = await wishesOf(client);
-    if (wishes.length === 0) throw new HsmError("ERR_UNKNOWN_KEY", "there is no such key");
+    if (wishes.length === 0) throw new HsmError("ERR_UNKNOWN_KEY", "there are no keys to redeal");
     const { reason = "another choice of nodes", without, lost, wait } = flags;
     const timeoutMs = wait * 60_000;
     return await client.redealKeys({ wishes, reason, without, lost, ...backup, timeoutMs, ...run });
@@ -238,19 +257,19 @@ function describeProgress(
   const who = nodes.join(", ");
   switch (step) {
     case "proposed":
-      return `key ${name}: ${total} of these have to approve: ${open.join(", ")}\n  wish ${hash}`;
+      return `key ${name}: needs approval from ${total} of: ${open.join(", ")}\n  request ${hash}`;
     case "approved":
       return `key ${name}: approved by ${who || "nobody yet"}, ${total} needed`;
     case "vouched":
-      return `key ${name}: ${who} gave their parts, ${total} needed`;
+      return `key ${name}: ${who} sent their parts, ${total} needed`;
     case "given":
-      return `key ${name}: ${who} gave their shares`;
+      return `key ${name}: ${who} released their shares`;
     case "dealt":
-      return `key ${name}: dealt anew`;
+      return `key ${name}: new shares dealt`;
     case "accepted":
       return `key ${name}: ${nodes.length} of ${total} nodes have their new shares`;
     case "active":
-      return `key ${name}: ${who} sign from now on`;
+      return `key ${name}: the new shares are active on ${who}`;
   }
 }
 
@@ -261,31 +280,31 @@ function describeResult(
   const holders = `${threshold} of ${nodes.join(", ")}`;
   if (isRehearsed === true) {
     return failure === undefined
-      ? `key ${name} would come back; nothing was changed`
-      : `key ${name} would NOT come back: ${failure}`;
+      ? `key ${name} can be restored; nothing was changed`
+      : `key ${name} can NOT be restored: ${failure}`;
   }
   if (formerly !== undefined) {
     return failure === undefined
-      ? `key ${name} is back as ${keyId}, with the same public key; it signs by ${holders}. Its label and CKA_ID are those of the day of the backup`
-      : `key ${name} did not come back: ${failure}`;
+      ? `key ${name} was restored as ${keyId}, with the same public key; it signs with ${holders}. Its label and CKA_ID are those in the backup`
+      : `key ${name} was not restored: ${failure}`;
   }
   if (failure !== undefined) {
-    return `key ${name} was not dealt anew: ${failure}; it signs as before, by ${holders}`;
+    return `key ${name} was not redealt: ${failure}; it still signs with ${holders}`;
   }
-  return `key ${name} signs by ${holders} (epoch ${epoch}); ${describeReceipts(receipts)}`;
+  return `key ${name} now signs with ${holders} (epoch ${epoch}); ${describeReceipts(receipts)}`;
 }
 
 export function describeReceipts({ pending, unconfirmed }: OpenReceipts): string {
   if (pending.length === 0) return "no older share is left";
   return unconfirmed.length === 0
-    ? `still to erase older shares, when they run: ${pending.join(", ")}`
-    : `older shares stay until ${unconfirmed.join(", ")} has confirmed its new one: start it, or replace it`;
+    ? `these nodes will erase their older shares when they are running: ${pending.join(", ")}`
+    : `older shares are kept until ${unconfirmed.join(", ")} has confirmed its new share: start or replace that node`;
 }
 
 export function parseNames(text: string): string[] {
   const names = text.split(",");
   if (names.every((name) => memberName.test(name))) return names;
-  throw new InvalidArgumentError("expected names of nodes, as n1,n2,n3");
+  throw new InvalidArgumentError("expected node names, such as n1,n2,n3");
 }
 
 export function parseCount(text: string): number {

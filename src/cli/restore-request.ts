@@ -21,15 +21,17 @@ export function describeRequest({ restores }: RestoreRequest, zone?: string): st
   const [expires] = restores.map(({ wish }) => wish.expires).toSorted();
   const what = restores.length === 1 ? "a key" : `${restores.length} keys`;
   return [
-    `client     ${client} wants to bring ${what} back: ${quoted(reason)}`,
+    `client     ${client} requests a restore of ${what}: ${quoted(reason)}`,
     ...parties.map(
-      (node, i) => `will hold  ${node}, identity ${identityFingerprint(identities[i] ?? "")}`,
+      (node, i) => `holder     ${node}, identity ${identityFingerprint(identities[i] ?? "")}`,
     ),
     ...(lost.size === 0 ? [] : [`lost       ${[...lost].join(", ")}`]),
-    `until      ${expires}`,
+    `expires    ${expires}`,
     ...restores.flatMap(({ wish: { proposal, threshold, restores: hash = "" }, backup }) => [
       ...(proposal === nobody
-        ? ["NEW KEY    the cluster has none like the next one, or has destroyed it on purpose"]
+        ? [
+            "NEW KEY    the cluster has no record of the following key, or the key was deliberately destroyed",
+          ]
         : []),
       `key        ${JSON.stringify(backup.label)} of token ${backup.token}: ${threshold} of ${parties.length} nodes will sign`,
       ...describeBackup(backup, hash, zone),
@@ -44,10 +46,10 @@ function describeBackup(backup: Backup, hash: string, zone = backup.zone): strin
   const tags = [257, 256].map((flags) => keyTagOf({ ...dnskey, flags }));
   const who = guardText({ custodians: custodiansOf(backup), opening: backup.opening });
   return [
-    `  DNSKEY   tag ${tags[0]} as a KSK, ${tags[1]} as a ZSK of ${algorithmName(dnskey.algorithm)}`,
+    `  DNSKEY   tag ${tags[0]} as a KSK, ${tags[1]} as a ZSK, with ${algorithmName(dnskey.algorithm)}`,
     zone === undefined
-      ? `  SHA-256  of its public key: ${createHash("sha256").update(dnskey.key).digest("hex")}`
+      ? `  SHA-256  of the public key: ${createHash("sha256").update(dnskey.key).digest("hex")}`
       : `  DS       ${dsOf(zone, dnskey)}`,
-    `  backup   ${hash.slice(0, 16)}, open to ${who}`,
+    `  backup   ${hash.slice(0, 16)}, can be opened by ${who}`,
   ];
 }

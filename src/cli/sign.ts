@@ -10,6 +10,7 @@ import { toDer } from "../ecdsa-der.js";
 import { HsmError, reasonOf } from "../errors.js";
 import { toHex } from "../identity/encoding.js";
 import { chooseKey, login, print, withClient, type GlobalOptions } from "./context.js";
+import { exitCodes } from "./exit-codes.js";
 
 interface SignFlags {
   readonly key: string;
@@ -22,22 +23,33 @@ interface SignFlags {
 export function addSignCommand(program: Command): void {
   program
     .command("sign")
-    .description("sign a file: the raw signature, as openssl dgst -verify takes it")
-    .argument("<file>", "what to sign; - reads standard input")
-    .requiredOption("--key <key>", "label, id, or the beginning of an id")
-    .option("--token <name>", "look for the key only in this token")
+    .description("sign a file, and write a binary signature that OpenSSL can verify")
+    .argument("<file>", "the file to sign; - reads standard input")
+    .requiredOption("--key <key>", "the key's label, id or id prefix (required)")
+    .option("--token <name>", "search only this token")
     .addOption(
-      new Option("--hash <name>", "digest of the file").choices([...hashes]).default("sha256"),
+      new Option("--hash <name>", "the hash algorithm; ignored for Ed25519")
+        .choices([...hashes])
+        .default("sha256"),
     )
-    .option("--pss", "with an RSA key: RSASSA-PSS instead of PKCS#1 v1.5")
-    .option("-o, --output <file>", "write the signature here instead of standard output")
+    .option("--pss", "RSA only: use RSASSA-PSS instead of PKCS#1 v1.5")
+    .option("-o, --output <file>", "write the signature to this file instead of standard output")
     .addHelpText(
       "after",
       `
-An Ed25519 key signs the file itself, of 24 KiB at most, without --hash. To verify:
+RSA and P-256 keys sign a digest of the file. P-256 signatures are DER-encoded.
+An Ed25519 key signs the file itself, which may have at most 64 KiB.
 
+Example:
+  thsm sign --key demo -o file.sig file
+  thsm key show demo --pem > key.pem
+  # Verify an RSA or P-256 signature
   openssl dgst -sha256 -verify key.pem -signature file.sig file
-  openssl pkeyutl -verify -rawin -pubin -inkey ed25519.pem -sigfile file.sig -in file`,
+  # Verify an Ed25519 signature
+  openssl pkeyutl -verify -rawin -pubin -inkey key.pem -sigfile file.sig \\
+    -in file
+
+${exitCodes}`,
     )
     .action(async (file: string, flags: SignFlags) => {
       const options = program.opts<GlobalOptions>();
@@ -73,7 +85,7 @@ async function inputOf(
   if (algorithm !== "rsa" && pss === true) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `--pss is for RSA keys, and ${label} is ${algorithm}`,
+      `--pss needs an RSA key, but the algorithm of ${label} is ${algorithm}`,
     );
   }
   const input = file === "-" ? process.stdin : createReadStream(file);

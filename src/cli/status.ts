@@ -1,16 +1,11 @@
 /** @module `thsm status`: is everything there, does somebody lie, is there room. */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
-import {
-  clusterStatus,
-  oneLine,
-  UnseenStatusError,
-  type ClusterStatus,
-  type NodeStatus,
-} from "../client/index.js";
+import { clusterStatus, UnseenStatusError } from "../client/index.js";
 import { describeError, HsmError } from "../errors.js";
 import { configFile, print, say, type GlobalOptions } from "./context.js";
 import { statusMetrics, writeMetrics } from "./metrics-file.js";
+import { formatStatus } from "./status-text.js";
 
 interface StatusFlags {
   readonly as?: string;
@@ -23,20 +18,29 @@ const watchMs = 2000;
 export function addStatusCommand(program: Command): void {
   program
     .command("status")
-    .description("show nodes, culprits and suspects, keys, streams and the server")
+    .description(
+      "show whether signing works, and the state of nodes, keys, streams and NATS servers",
+    )
     .option(
       "--as <file>",
-      "client.toml, operator.toml or auditor.toml (default: $THSM_OPERATOR_CONFIG, then --config)",
+      "log in with this client.toml, operator.toml or auditor.toml (default: --config, then $THSM_OPERATOR_CONFIG, then the default client.toml)",
     )
-    .option("--metrics <file>", "also leave the figures there, for Prometheus (docs/metrics.md)")
-    .option("--watch", "again and again, also while NATS is away, until it is interrupted")
+    .option("--metrics <file>", "also write Prometheus metrics to this file (docs/metrics.md)")
+    .option("--watch", "repeat until interrupted, even while NATS is unreachable")
     .addHelpText(
       "after",
       `
-The first line says whether signing works now, and how many nodes and NATS servers may still fail.
-A client does not see the streams, an operator not how long answers take; an auditor sees all.
+The first line shows whether signing works, and how many more nodes and NATS
+servers may fail. An auditor sees everything. A client cannot see the streams or
+the nodes' lag, and an operator cannot see response times. On a terminal, nodes
+and streams are shown as tables. Scripts should prefer --json. See
+docs/monitoring.md, “Status”.
+
+Example:
   thsm status --as /etc/thsm/auditor.toml
-Exit code: 0 no warnings, 3 there are some, 2 NATS cannot be reached or the file is wrong.`,
+
+Exit codes: 0 no warnings, 1 usage error, 2 NATS is unreachable or the
+configuration is invalid, 3 there are warnings.`,
     )
     .action(async (flags: StatusFlags) => {
       const options = program.opts<GlobalOptions>();
@@ -52,7 +56,7 @@ Exit code: 0 no warnings, 3 there are some, 2 NATS cannot be reached or the file
             const { standing, nodes, streams } = status;
             await writeMetrics(flags.metrics, statusMetrics(standing, nodes, streams));
           }
-          print(options, status, formatStatus(status));
+          print(options, status, formatStatus(status, process.stdout.isTTY));
           process.exitCode = status.warnings.length > 0 ? 3 : 0;
         } catch (error) {
           if (error instanceof UnseenStatusError) {
@@ -74,54 +78,4 @@ Exit code: 0 no warnings, 3 there are some, 2 NATS cannot be reached or the file
 
 function isOutage(error: unknown): boolean {
   return error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE";
-}
-
-function formatStatus(status: ClusterStatus): string {
-  const { standing, nodes, blames, keys, backups, streams, server, seenBy, role, time } = status;
-  const { warnings, notes } = status;
-  const count = Object.entries(keys).map(([state, number]) => `${number} ${state}`);
-  const lines = [
-    standing.summary,
-    `${time}, as ${role} ${seenBy} sees it; nats-server ${server}`,
-    ...nodes.map(formatNode),
-    ...blames.flatMap(({ node, verdict, code, time: since, by, text, evidence, seq }) => [
-      `${verdict.toUpperCase()} ${node}, ${code}, since ${since}, says client ${by}`,
-      `    ${text}`,
-      `    evidence ${evidence.join(" ") || "none"}, entry ${seq} of THSM_AUDIT`,
-    ]),
-    `keys: ${count.join(", ")}`,
-    ...backups.map(
-      (one) =>
-        `backup: any ${one.opening} of ${one.custodians.join(", ")} can open ${one.keys.length === 1 ? "key" : "keys"} ${one.keys.join(", ")}, refreshed or not`,
-    ),
-    ...(streams ?? []).map(
-      ({ stream, messages, bytes, maxBytes, lastsMs }) =>
-        `${stream.padEnd(10)} ${messages} messages, ${((100 * bytes) / maxBytes).toFixed(1)} % full${lasts(lastsMs)}`,
-    ),
-    ...notes.map((text) => `note: ${text}`),
-    ...warnings.map((text) => `WARNING ${text}`),
-  ];
-  return lines.map(oneLine).join("\n");
-}
-
-function lasts(ms: number | undefined): string {
-  const days = Math.floor((ms ?? Infinity) / 86_400_000);
-  return days > 3650 ? "" : `, all of it in ${days} days`;
-}
-
-function formatNode({ node, alive, boot, beat, queued, activeKeys, ...rest }: NodeStatus): string {
-  const { clockMs, lag, latencyMs, software, sharesPerSecond } = rest;
-  if (!alive) return `${node}  not heard`;
-  const parts = [
-    `up ${beat} s`,
-    `boot ${boot?.slice(0, 6)}`,
-    ...(software === undefined ? [] : [`version ${software}`]),
-    `${activeKeys} keys`,
-    `${queued} queued`,
-    ...(sharesPerSecond === undefined ? [] : [`${sharesPerSecond} shares/s`]),
-    `clock ${clockMs} ms`,
-    ...(latencyMs === undefined ? [] : [`last answer ${latencyMs} ms`]),
-    ...(lag === undefined ? [] : [`lag ${lag}`]),
-  ];
-  return `${node}  ${parts.join(", ")}`;
 }

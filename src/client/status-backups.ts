@@ -41,8 +41,8 @@ export function custodyOf(records: Iterable<KeyRecord>, now: number): KeyCustody
       const { backup: source, wish, end, vouched } = redeal;
       if (source === undefined || end !== undefined || isExpired(redeal, now)) continue;
       warnings.push(
-        `client ${wish.client} has custodians bring key ${label} (${keyId.slice(0, 8)}) back for ${wish.parties.join(", ")}: ` +
-          `${vouched.size} of ${source.opening} have agreed, for this reason: ${wish.reason}`,
+        `client ${wish.client} is restoring key ${label} (${keyId.slice(0, 8)}) from a backup to ${wish.parties.join(", ")}: ` +
+          `${vouched.size} of ${source.opening} custodians have approved; the stated reason is: ${wish.reason}`,
       );
     }
   }

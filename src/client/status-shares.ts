@@ -49,12 +49,12 @@ export function sharesOf(
     ...(missing.length === 0
       ? []
       : [
-          `node ${node} lacks its share of ${named(missing)}: if the NATS store was put back, ${recover}; otherwise run thsm key redeal`,
+          `node ${node} lacks its share of ${named(missing)}: if the NATS store was rolled back, ${recover}; otherwise run thsm key redeal`,
         ]),
     ...(unrecorded.length === 0
       ? []
       : [
-          `node ${node} has a share of ${named(unrecorded)} that THSM_KEY has no record of: if the NATS store was lost or put back, ${recover}; if nobody needs the share, run thsm node erase there`,
+          `node ${node} has a share of ${named(unrecorded)} that THSM_KEY has no record of: if the NATS store was lost or rolled back, ${recover}; if the share is not needed, run thsm node erase on that node`,
         ]),
   ]);
   return { needs: [...needs, ...lost.map(() => ({ threshold, holders: [] }))], warnings };

@@ -27,13 +27,17 @@ export function warningsOf({
   Seen): string[] {
   return [
     ...greetings.flatMap(({ server, absence }) =>
-      absence === undefined ? [] : [`NATS server ${addressOf(server)} is away: ${absence}`],
+      absence === undefined ? [] : [`NATS server ${addressOf(server)} is unreachable: ${absence}`],
     ),
     ...(standing === undefined ? [] : warningsOfServers(standing.servers)),
-    ...nodes.flatMap(({ node, alive }) => (alive ? [] : [`node ${node} is not heard`])),
+    ...nodes.flatMap(({ node, alive }) =>
+      alive ? [] : [`node ${node} is down or unreachable: no heartbeat was received`],
+    ),
     ...nodes.flatMap(({ node, isTwice }) =>
       isTwice === true
-        ? [`node ${node} runs twice: stop the copy, before clients call the node a liar`]
+        ? [
+            `node ${node} is running twice: stop the duplicate before clients report the node as a culprit`,
+          ]
         : [],
     ),
     ...nodes.flatMap(({ node, halted }) =>
@@ -42,7 +46,7 @@ export function warningsOf({
     ...nodes.flatMap(({ node, lacks }) =>
       lacks === "room"
         ? [
-            `node ${node} signs nothing until there is room on its disk (docs/troubleshooting.md, “A full disk”)`,
+            `node ${node} cannot sign until there is free space on its disk (docs/troubleshooting.md, “A full disk”)`,
           ]
         : [],
     ),
@@ -50,7 +54,7 @@ export function warningsOf({
       .filter(isBehind)
       .map(
         ({ node, lag }) =>
-          `node ${node} is behind: it reads ${lag} older requests before it answers new ones`,
+          `node ${node} is behind: it must read ${lag} older requests before it answers new ones`,
       ),
     ...nodes.flatMap(({ node, clockMs = 0 }) =>
       Math.abs(clockMs) > clockAlarmMs ? [compareClocks(node, clockMs)] : [],
@@ -58,7 +62,8 @@ export function warningsOf({
     ...blames.map(({ node, verdict, code }) => `node ${node} is a ${verdict} (${code})`),
     ...olderShares.flatMap(warningsOfOlder),
     ...[...new Set(streams.flatMap(({ away = [] }) => away))].map(
-      (server) => `NATS server ${server} is away: without another one nothing is signed`,
+      (server) =>
+        `NATS server ${server} is down or unreachable${standing?.servers.spare === 0 ? ": signing stops if one more server fails" : ""}`,
     ),
     ...streams.flatMap(({ stream, bytes, maxBytes }) =>
       maxBytes > 0 && bytes >= alarmShare * maxBytes
@@ -76,15 +81,15 @@ function warningsOfOlder({
   unconfirmed,
   keeping = [],
 }: OlderShares): string[] {
-  const start = `key ${label} (${keyId.slice(0, 8)}) has newer shares, and`;
+  const start = `key ${label} (${keyId.slice(0, 8)}) has newer shares, but`;
   const others = nodes.filter((node) => !keeping.includes(node));
   const waiting =
     unconfirmed.length === 0
-      ? `${others.join(", ")} still has one of epoch ${epoch}: start it, or replace it if it never comes back`
-      : `those of epoch ${epoch} stay until ${unconfirmed.join(", ")} has confirmed its new one: start it, or replace it`;
-  const kept = `${keeping.join(", ")} keeps one of epoch ${epoch} on purpose: if the newer shares were dealt with your consent, run there: thsm node erase ${keyId}; if they were not, erase nothing and see docs/recovery.md, “After a restore that nobody ordered”`;
+      ? `${others.join(", ")} still has a share of epoch ${epoch}: start that node, or replace it if it is permanently gone`
+      : `the shares of epoch ${epoch} are kept until ${unconfirmed.join(", ")} has confirmed its new share: start or replace that node`;
+  const kept = `${keeping.join(", ")} deliberately keeps a share of epoch ${epoch}. If the newer shares were dealt with your consent, run thsm node erase ${keyId} on that node. Otherwise erase nothing and see docs/recovery.md, “After a restore that nobody ordered”`;
   return [
-    ...(others.length === 0 ? [] : [`${start} ${waiting} (docs/members.md, “A dead node”)`]),
+    ...(others.length === 0 ? [] : [`${start} ${waiting} (docs/members.md, “Replace a node”)`]),
     ...(keeping.length === 0 ? [] : [`${start} ${kept}`]),
   ];
 }
@@ -98,17 +103,19 @@ function warningsOfServers({
   return [
     ...stopped.map(
       (server) =>
-        `NATS server ${server} runs, but stores nothing: its disk is full, or was; make room and restart nats-server (docs/troubleshooting.md, “A full disk”)`,
+        `NATS server ${server} is running but stores nothing, because its disk is or was full: free some space and restart nats-server (docs/troubleshooting.md, “A full disk”)`,
     ),
-    ...behind.map((server) => `NATS server ${server} is behind: it lacks a part of the streams`),
+    ...behind.map(
+      (server) => `NATS server ${server} is behind: it has not yet replicated all messages`,
+    ),
     ...(missing.length === 0
       ? []
       : [
-          `there is no ${missing.join(", ")}: thsm provision makes the streams of a new cluster; one that has signed before has lost them and needs thsm cluster recover (docs/recovery.md)`,
+          `missing streams: ${missing.join(", ")}. For a new cluster, run thsm provision. If the cluster has signed before, it has lost its streams: run thsm cluster recover (docs/recovery.md)`,
         ]),
     ...leaderless.map(
       (stream) =>
-        `${stream} has no leader: too few NATS servers work, their disks are full, or they choose one, which takes seconds`,
+        `${stream} has no leader: too few NATS servers are running, their disks are full, or an election is in progress, which takes a few seconds`,
     ),
   ];
 }
@@ -120,11 +127,17 @@ export function notesOf({
   greetings = [],
 }: Pick<ClusterStatus, "nodes" | "server"> & Seen): string[] {
   const versions = new Set(nodes.flatMap(({ software }) => software ?? []));
+  const outdated = nodes.filter(({ software }) => software === "0.1.0").map(({ node }) => node);
   const servers = new Set([server, ...greetings.flatMap(({ version }) => version ?? [])]);
   return [
     ...[...servers].toSorted().flatMap((version) => knownHoles(version) ?? []),
     ...(versions.size > 1
       ? [`the nodes run different versions: ${[...versions].toSorted().join(", ")}`]
       : []),
+    ...(outdated.length === 0
+      ? []
+      : [
+          `release 0.1.0, which runs on ${outdated.join(", ")}, does not support P-256, Ed25519 or imported keys: upgrade all nodes, clients and auditors before you create one (docs/upgrade.md)`,
+        ]),
   ];
 }

@@ -234,7 +234,7 @@ async function look(
     ...(lives?.deletions ?? []),
     ...(without.length === 0
       ? []
-      : [`no custodian can bring these keys back, as others: ${without.join(", ")}`]),
+      : [`these keys have no backup, although other keys do: ${without.join(", ")}`]),
   ];
   const keys = lives?.counts ?? noKeys;
   return {

@@ -71,8 +71,10 @@ describe("thsm status, by the nodes' reports on their shares", () => {
       keeping: ["n2"],
     };
     const [absent, keeping] = warningsOf({ nodes: [], blames: [], olderShares: [older] });
-    expect(absent).to.include("and n1 still has one of epoch 0: start it");
-    expect(keeping).to.include("n2 keeps one").and.include(`thsm node erase ${keyId}`);
+    expect(absent).to.include("but n1 still has a share of epoch 0: start that node");
+    expect(keeping)
+      .to.include("n2 deliberately keeps a share")
+      .and.include(`thsm node erase ${keyId}`);
     expect(keeping).to.include("docs/recovery.md");
   });
 });

@@ -14,11 +14,20 @@ describe("the warnings of thsm status", () => {
   const warnings = (found: object): string[] =>
     warningsOf(Object.assign({ nodes: [node], blames: [], streams: [], server: "2.10.27" }, found));
 
+  const withSpareServers = (spare: number): object => ({
+    streams: [{ ...stream(1), away: ["nats-2"] }],
+    standing: { servers: { spare, behind: [], stopped: [], leaderless: [], missing: [] } },
+  });
+
   const cases: [what: string, found: object, expected: string[]][] = [
     ["none when all is well", { streams: [stream(799)] }, []],
     ["a stream from 80 % on", { streams: [stream(800)] }, ["THSM_REQ is 80 % full"]],
     ["none for a stream without a limit", { streams: [stream(800, -1)] }, []],
-    ["a node that is not heard", { nodes: [{ ...node, alive: false }] }, ["node n1 is not heard"]],
+    [
+      "a node that is not heard",
+      { nodes: [{ ...node, alive: false }] },
+      ["node n1 is down or unreachable: no heartbeat was received"],
+    ],
     [
       "a node that halted",
       { nodes: [{ ...node, halted: "history was changed" }] },
@@ -27,7 +36,7 @@ describe("the warnings of thsm status", () => {
     [
       "a node that is far behind",
       { nodes: [{ ...node, lag: 30_000 }] },
-      ["node n1 is behind: it reads 30000 older requests before it answers new ones"],
+      ["node n1 is behind: it must read 30000 older requests before it answers new ones"],
     ],
     [
       "a culprit",
@@ -37,7 +46,17 @@ describe("the warnings of thsm status", () => {
     [
       "a NATS server that is away, once for all streams",
       { streams: [1, 2].map(() => ({ ...stream(1), away: ["nats-2"] })) },
-      ["NATS server nats-2 is away: without another one nothing is signed"],
+      ["NATS server nats-2 is down or unreachable"],
+    ],
+    [
+      "that the next NATS server failure stops signing, if no server is spare",
+      withSpareServers(0),
+      ["NATS server nats-2 is down or unreachable: signing stops if one more server fails"],
+    ],
+    [
+      "nothing about the next failure, if a server is still spare",
+      withSpareServers(1),
+      ["NATS server nats-2 is down or unreachable"],
     ],
     ["none for an old server", { server: "2.9.10" }, []],
   ];
@@ -51,13 +70,20 @@ describe("the notes of thsm status", () => {
     notesOf({ server, nodes: versions.map((software) => ({ node: "n1", alive: true, software })) });
 
   it("tell an old server, and nodes of different versions", () => {
-    expect(notes("2.15.0", "0.1.0", "0.1.0")).to.deep.equal([]);
+    expect(notes("2.15.0", "0.2.0", "0.2.0")).to.deep.equal([]);
     expect(notes("2.9.10").join()).to.match(
       /^nats-server 2\.9\.10 has known security holes: run 2\./,
     );
-    expect(notes("2.15.0", "0.2.0", "0.1.0")).to.deep.equal([
-      "the nodes run different versions: 0.1.0, 0.2.0",
+    expect(notes("2.15.0", "0.3.0", "0.2.0")).to.deep.equal([
+      "the nodes run different versions: 0.2.0, 0.3.0",
     ]);
+  });
+
+  it("mention release 0.1.0 only if a node runs it", () => {
+    expect(notes("2.15.0", "0.2.0")).to.deep.equal([]);
+    expect(notes("2.15.0", "0.1.0").join()).to.match(
+      /^release 0\.1\.0, which runs on n1, does not support P-256, Ed25519 or imported keys: .* auditors/,
+    );
   });
 });
 

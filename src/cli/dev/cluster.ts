@@ -70,7 +70,7 @@ export async function bringUp(options: DevOptions): Promise<DevEnvironment> {
   if (Buffer.byteLength(join(dir, "pkcs11d.sock")) > longestSocketPath) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `${dir} is too long for a Unix socket in it: choose a directory with a shorter path`,
+      `the path ${dir} is too long for a Unix socket: choose a directory with a shorter path`,
     );
   }
   if (!(await exists(dir))) {
@@ -298,7 +298,7 @@ async function exists(dir: string): Promise<boolean> {
   if (!entries.includes(folders.provisioner)) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `${dir} holds other files: name a directory that is absent or empty, or a cluster's`,
+      `${dir} contains other files: specify a new or empty directory, or that of a development cluster`,
     );
   }
   return true;
@@ -310,12 +310,12 @@ async function requireNode(dir: string, name: string): Promise<void> {
     const cluster = await readCluster(file);
     if (cluster.find("node", name) !== undefined) return;
     const names = cluster.parties.map((node) => node.name).join(", ");
-    throw new HsmError("ERR_INVALID_ARGUMENT", `there is no node ${name}; there are ${names}`);
+    throw new HsmError("ERR_INVALID_ARGUMENT", `there is no node ${name}; the nodes are ${names}`);
   } catch (cause) {
     if (cause instanceof HsmError && cause.code === "ERR_INVALID_ARGUMENT") throw cause;
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `${dirname(file)} is not a development cluster's (${reasonOf(cause)})`,
+      `${dirname(file)} is not part of a development cluster (${reasonOf(cause)})`,
       { cause },
     );
   }

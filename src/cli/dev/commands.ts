@@ -2,6 +2,7 @@
 import { once } from "node:events";
 import type { Command } from "commander";
 import { print, say, type GlobalOptions } from "../context.js";
+import { exitCodes } from "../exit-codes.js";
 import { destroyDelayOption } from "../parse.js";
 import { chooseThreshold, withParties, type PartiesFlags } from "../parties.js";
 import {
@@ -24,22 +25,38 @@ interface UpFlags extends PartiesFlags {
 }
 
 export function addDevCommands(program: Command): void {
-  const dev = program.command("dev").description("a whole cluster on this machine, for trying it");
+  const dev = program
+    .command("dev")
+    .description("run a development cluster on this machine, for evaluation and tests");
   const dirFlag = [
     "--dir <dir>",
-    "the cluster's directory",
+    "the cluster directory; $THSM_DIR overrides the default",
     process.env["THSM_DIR"] ?? defaultDir,
   ] as const;
 
   withParties(dev.command("up"))
-    .description("start NATS, the nodes and the PKCS#11 daemon; again: start what does not run")
+    .description(
+      "start NATS, the nodes and the PKCS#11 daemon, and create the cluster if necessary",
+    )
     .option(...dirFlag)
     .option("--token <name>", "name of the token", "dns")
     .addOption(destroyDelayOption(0))
-    .option("--detach", "return when all is up, instead of staying until Ctrl-C")
+    .option("--detach", "return once the cluster is running, instead of waiting for Ctrl-C")
     .addHelpText(
       "after",
-      '\nPrints shell lines that tell programs where everything is:\n  eval "$(thsm dev up --detach)"',
+      `
+The command prints shell 'export' lines that tell thsm, the PKCS#11 module and
+the nats CLI where the cluster is. If the cluster already exists, the command
+starts only the processes that are not running, and ignores --parties,
+--threshold, --token and --destroy-delay.
+
+Warning: all key shares and the PIN are stored in one directory. Do not use a
+development cluster for production keys.
+
+Example:
+  eval "$(thsm dev up --detach)"
+
+${exitCodes}`,
     )
     .action(async (flags: UpFlags) => {
       const { dir, parties, token, destroyDelay: destroyDelayDays } = flags;
@@ -60,7 +77,7 @@ export function addDevCommands(program: Command): void {
       }
       print(program.opts<GlobalOptions>(), environment, exportLines(environment));
       if (flags.detach === true) return;
-      say("up; Ctrl-C ends it");
+      say("the cluster is running; press Ctrl-C to stop it");
       const held = setInterval(() => undefined, 60_000);
       await Promise.race([once(process, "SIGINT"), once(process, "SIGTERM")]);
       clearInterval(held);
@@ -69,46 +86,55 @@ export function addDevCommands(program: Command): void {
 
   dev
     .command("down")
-    .description("stop everything that `up` started; files stay")
+    .description("stop all processes of the development cluster, and keep its files")
+    .addHelpText("after", example("down"))
     .option(...dirFlag)
     .action(async ({ dir }: { dir: string }) => {
       const stopped = await takeDown(dir);
-      const text = stopped.length === 0 ? "nothing runs there" : `stopped ${stopped.join(", ")}`;
+      const text =
+        stopped.length === 0 ? "no processes are running" : `stopped ${stopped.join(", ")}`;
       print(program.opts<GlobalOptions>(), { stopped }, text);
     });
 
   dev
     .command("stop-node")
-    .description("stop one node")
-    .argument("<node>", "its number, or its name", parseNode)
+    .description("stop one node gracefully")
+    .addHelpText("after", example("stop-node n2"))
+    .argument("<node>", "the node's number or name, such as 2 or n2", parseNode)
     .option(...dirFlag)
     .action(async (node: string, { dir }: { dir: string }) => {
       const wasRunning = await stopNode(dir, node);
-      const text = wasRunning ? `stopped ${node}` : `${node} did not run`;
+      const text = wasRunning ? `stopped ${node}` : `${node} was not running`;
       print(program.opts<GlobalOptions>(), { node, wasRunning }, text);
     });
 
   dev
     .command("kill-node")
-    .description("end one node without warning, as a crash does")
-    .argument("<node>", "its number, or its name", parseNode)
+    .description("kill one node with SIGKILL, to simulate a crash")
+    .addHelpText("after", example("kill-node n2"))
+    .argument("<node>", "the node's number or name, such as 2 or n2", parseNode)
     .option(...dirFlag)
     .action(async (node: string, { dir }: { dir: string }) => {
       const wasRunning = await killNode(dir, node);
-      const text = wasRunning ? `killed ${node}` : `${node} did not run`;
+      const text = wasRunning ? `killed ${node}` : `${node} was not running`;
       print(program.opts<GlobalOptions>(), { node, wasRunning }, text);
     });
 
   dev
     .command("start-node")
-    .description("start one node again")
-    .argument("<node>", "its number, or its name", parseNode)
+    .description("start a stopped node")
+    .addHelpText("after", example("start-node n2"))
+    .argument("<node>", "the node's number or name, such as 2 or n2", parseNode)
     .option(...dirFlag)
     .action(async (node: string, { dir }: { dir: string }) => {
       await startOneNode(dir, node);
       await waitForNode(dir, node);
       print(program.opts<GlobalOptions>(), { node }, `started ${node}`);
     });
+}
+
+function example(command: string): string {
+  return `\nExample:\n  thsm dev ${command}\n\n${exitCodes}`;
 }
 
 function exportLines(environment: DevEnvironment): string {

@@ -24,5 +24,5 @@ export async function freePort(): Promise<number> {
     await once(server, "close");
     return port;
   }
-  throw new HsmError("ERR_INTERNAL", "no free port");
+  throw new HsmError("ERR_INTERNAL", "cannot find a free TCP port on 127.0.0.1");
 }

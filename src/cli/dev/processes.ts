@@ -117,7 +117,10 @@ export class Processes {
     const [, reason, code] = /(?:^|\n)thsm-\w+: (.*) \((\w+)\)$/.exec(end) ?? [];
     return isCode(code)
       ? new HsmError(code, `${what} did not start: ${reason}; its log is ${file}`)
-      : new HsmError("ERR_INVALID_CONFIG", `${what} did not start; the end of ${file}:\n${end}`);
+      : new HsmError(
+          "ERR_INVALID_CONFIG",
+          `${what} did not start; the last lines of ${file} are:\n${end}`,
+        );
   }
 
   async #read(name: string): Promise<Started | undefined> {

@@ -1,0 +1,3 @@
+/** @module The last line of the help of each command that has no exit code of its own. */
+
+export const exitCodes = "Exit codes: 0 success, 1 usage error, 2 failure.";

@@ -1,0 +1,74 @@
+/** @module The layout of `thsm status`, on a terminal and for scripts. */
+import { expect } from "chai";
+import { formatStatus } from "../../src/cli/status-text.js";
+import type { ClusterStatus } from "../../src/client/index.js";
+import { standingOf } from "../../src/client/standing.js";
+
+const alive = { alive: true, boot: "abcdefgh", software: "0.2.0", activeKeys: 2, lag: 0 };
+const nodes = [
+  { node: "n1", ...alive, beat: 300_000, queued: 120, sharesPerSecond: 75, clockMs: -12 },
+  { node: "site-b-0", ...alive, beat: 7, queued: 0, clockMs: 3 },
+  { node: "n3", alive: false, lag: 9 },
+];
+const status: ClusterStatus = {
+  version: 1,
+  standing: standingOf({
+    nodes: nodes.map((one) => ({ node: one.node, alive: one.alive, refuses: false })),
+    greetings: [{ server: "nats://host:4222", name: "s1" }],
+    isConnected: true,
+    keys: [{ threshold: 2, holders: nodes.map(({ node }) => node) }],
+  }),
+  time: "2026-03-01T12:00:00.000Z",
+  seenBy: "op",
+  role: "operator",
+  server: "2.15.0",
+  nodes,
+  blames: [],
+  keys: { proposed: 0, active: 2, abandoned: 0, destroyed: 0 },
+  olderShares: [],
+  backups: [],
+  streams: [
+    { stream: "THSM_REQ", messages: 123_456, bytes: 250, maxBytes: 1000, lastsMs: 30 * 86_400_000 },
+    { stream: "THSM_AUDIT", messages: 7, bytes: 1, maxBytes: 1000 },
+  ],
+  warnings: ["a\nwarning"],
+  notes: [],
+};
+const head = [
+  "SIGNING WORKS; nodes: 2 of 3 work, none may fail, away: n3; NATS servers: 1 of 1 work, none may fail",
+  "2026-03-01T12:00:00.000Z, queried as operator op; nats-server 2.15.0",
+];
+
+describe("the layout of thsm status", () => {
+  it("aligns nodes and streams on a terminal, and omits columns without values", () => {
+    expect(formatStatus(status, true).split("\n")).to.deep.equal([
+      ...head,
+      "",
+      "NODE      UPTIME  BOOT    VERSION  KEYS  QUEUED  SHARES/S  CLOCK   LAG",
+      "n1        3 d     abcdef  0.2.0    2     120     75        -12 ms  0",
+      "site-b-0  7 s     abcdef  0.2.0    2     0       -         3 ms    0",
+      "n3        no heartbeat",
+      "",
+      "keys: 0 proposed, 2 active, 0 abandoned, 0 destroyed",
+      "",
+      "STREAM      MESSAGES  USED    FULL IN",
+      "THSM_REQ    123456    25.0 %  30 days",
+      "THSM_AUDIT  7         0.1 %   -",
+      "",
+      String.raw`WARNING a\u{a}warning`,
+    ]);
+  });
+
+  it("keeps one labelled line for each node and stream for scripts", () => {
+    expect(formatStatus(status, false).split("\n")).to.deep.equal([
+      ...head,
+      "n1  up 300000 s, boot abcdef, version 0.2.0, 2 keys, 120 queued, 75 shares/s, clock -12 ms, lag 0",
+      "site-b-0  up 7 s, boot abcdef, version 0.2.0, 2 keys, 0 queued, clock 3 ms, lag 0",
+      "n3  no heartbeat",
+      "keys: 0 proposed, 2 active, 0 abandoned, 0 destroyed",
+      "THSM_REQ   123456 messages, 25.0 % full, full in 30 days",
+      "THSM_AUDIT 7 messages, 0.1 % full",
+      String.raw`WARNING a\u{a}warning`,
+    ]);
+  });
+});

@@ -1,0 +1,67 @@
+/** @module Commands print a warning or a next step only if it applies to this cluster. */
+import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { stepsAfterRecovery } from "../../src/cli/cluster-recover.js";
+import { stepsAfterCreation } from "../../src/cli/cluster.js";
+import { warningsAfterDestruction } from "../../src/cli/key-destroy.js";
+import { remarksOn } from "../../src/cli/key-import.js";
+import { p256Warnings } from "../../src/cli/key-kinds.js";
+
+describe("the warnings of thsm", () => {
+  it("give the limits of this cluster's P-256 keys, once for each threshold", () => {
+    const key = (threshold: number, nodes: number): Parameters<typeof p256Warnings>[0][number] => ({
+      algorithm: "p256",
+      threshold,
+      parties: Array.from({ length: nodes }, (_, i) => `n${i + 1}`),
+      mayBeStolen: (threshold - 1) / 2,
+    });
+    const warnings = p256Warnings([key(3, 3), key(3, 3), key(5, 7)]);
+    expect(warnings.slice(0, -1)).to.deep.equal([
+      "A 3-of-3 P-256 key needs all 3 nodes to sign, and tolerates only 1 compromised node.",
+      "A 5-of-7 P-256 key needs 5 of its 7 nodes to sign, and tolerates only 2 compromised nodes.",
+    ]);
+    expect(warnings.at(-1)).to.include("no external review");
+    expect(p256Warnings([{ ...key(3, 5), algorithm: "ed25519" }])).to.deep.equal([]);
+  });
+
+  it("are about the key's copies after an import, and not about old releases", () => {
+    const dnskeys = [{ flags: 257, algorithm: 8, keyTag: 12_345 }];
+    const text = remarksOn({ dnskeys, copies: ["my key.pem"] }).join("\n");
+    expect(text).to.include("tag 12345 as a KSK").and.include("shred -u 'my key.pem'");
+    expect(text).not.to.include("0.1.0");
+  });
+
+  it("mention a backup, or a key with the same key pair, only if the destroyed key has one", () => {
+    const own = { keyId: "a", publicKey: "A" };
+    const unrelated = { keyId: "b", publicKey: "B" };
+    expect(warningsAfterDestruction("a", [unrelated])).to.deep.equal([]);
+    expect(warningsAfterDestruction("a", [own, own, unrelated])).to.deep.equal([
+      "custodians can still restore this key: also destroy every copy of its backup",
+    ]);
+    const [, twin] = warningsAfterDestruction("a", [own, { keyId: "c", publicKey: "A" }]);
+    expect(twin).to.include("key c is the same key pair");
+  });
+
+  it("mention the CA only for a cluster with TLS", () => {
+    for (const flags of [{}, { server: ["tls://nats.example:4222"] }]) {
+      expect(stepsAfterCreation("/c", flags)).to.match(/ca\/.*renew certificates/);
+    }
+    const withoutTls = stepsAfterCreation("/c", { server: ["nats://127.0.0.1:4222"] });
+    expect(withoutTls).not.to.match(/ca\/|certificates/);
+  });
+
+  it("do not mention systemd after the recovery of a development cluster", () => {
+    const dir = mkdtempSync(join(tmpdir(), "thsm-warnings-"));
+    try {
+      expect(stepsAfterRecovery(dir).join()).to.match(/systemctl.*--accept-history/);
+      mkdirSync(join(dir, "nodes"));
+      const steps = stepsAfterRecovery(dir).join();
+      expect(steps).to.match(/--accept-history.*thsm dev up/);
+      expect(steps).not.to.include("systemctl");
+    } finally {
+      rmSync(dir, { recursive: true });
+    }
+  });
+});
