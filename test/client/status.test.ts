@@ -72,7 +72,7 @@ describe("the notes of thsm status", () => {
   it("tell an old server, and nodes of different versions", () => {
     expect(notes("2.15.0", "0.2.0", "0.2.0")).to.deep.equal([]);
     expect(notes("2.9.10").join()).to.match(
-      /^nats-server 2\.9\.10 has known security holes: run 2\./,
+      /^nats-server 2\.9\.10 has known vulnerabilities: upgrade to 2\./,
     );
     expect(notes("2.15.0", "0.3.0", "0.2.0")).to.deep.equal([
       "the nodes run different versions: 0.2.0, 0.3.0",
