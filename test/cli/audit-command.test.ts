@@ -26,7 +26,7 @@ describe("a command of thsm audit", function () {
     expect(clean.text).to.match(/wrote .*report\.html: 0 findings, \d+ notes/);
     expect(await readFile(page, "utf8"))
       .to.match(/^<!doctype html>/)
-      .and.to.contain("<strong>Nothing is wrong</strong>")
+      .and.to.contain("<strong>No problems found</strong>")
       .and.to.match(/<\/html>\s*$/);
 
     const found = await busy.thsm("report", "--html", busy.path("report.html"), "--json");
@@ -40,7 +40,7 @@ describe("a command of thsm audit", function () {
     expect(told.statistics.requests).to.equal(17);
     const text = await readFile(busy.path("report.html"), "utf8");
     expect(text).to.contain(`<title>${told.summary.findings} finding`);
-    expect(text).to.contain("What is wrong");
+    expect(text).to.contain("<h2>Findings</h2>");
   });
 
   it("report tells of what it was asked for only, and says so on the page", async () => {

@@ -30,6 +30,25 @@ function unclosed(page: string): string[] {
   return open;
 }
 
+const phoneWidth = 360;
+
+/**
+ * A page that shows others in frames as wide as a phone, and puts the width of their content into its title. The report
+ * allows no script of its own, and Chromium's window has a minimum width. Elements are measured one by one, because a
+ * table that scrolls sideways does not widen the document.
+ */
+function onPhone(urls: readonly string[]): string {
+  const frames = urls.map(
+    (url) => `<iframe src="${url}" width="${phoneWidth}" height="740"></iframe>`,
+  );
+  return `<!doctype html><title>not measured</title>${frames.join("")}<script>
+    const widthOf = ({ contentDocument: page }) => Math.round(Math.max(
+      page.documentElement.scrollWidth,
+      ...[...page.querySelectorAll("*")].map((one) => one.getBoundingClientRect().right)));
+    onload = () => (document.title = [...document.querySelectorAll("iframe")].map(widthOf).join(" "));
+  </script>`;
+}
+
 describe("thsm audit report", () => {
   let page: string;
   let clean: string;
@@ -47,12 +66,12 @@ describe("thsm audit report", () => {
 
   it("says first whether all is well", () => {
     expect(clean).to.match(/<title>Clean – audit of test</);
-    expect(clean).to.include("<strong>Nothing is wrong</strong>");
-    expect(clean).to.not.include("What is wrong");
+    expect(clean).to.include("<strong>No problems found</strong>");
+    expect(clean).to.not.include("<h2>Findings</h2>");
     expect(page).to.match(/<title>\d findings? – audit of test</);
-    expect(page).to.include("What is wrong");
+    expect(page).to.include("<h2>Findings</h2>");
     expect(page).to.include("AUDIT_WRONG_SHARE");
-    expect(page).to.match(/ada<\/bdi><\/th><td><span class="tag bad">/);
+    expect(page).to.match(/ada<\/bdi><\/th><td data-label="Status"><span class="tag bad">/);
   });
 
   it("tells figures that fit the history", async () => {
@@ -75,7 +94,7 @@ describe("thsm audit report", () => {
     const scope = { sinceMs: Date.parse("2027-01-01") };
     const none = await pageOf(busyHistory(), { scope, asked: ["--since 2027-01-01"] });
     expect(none).to.include("--since 2027-01-01");
-    expect(none).to.include("None: no node was blamed");
+    expect(none).to.include("No node was reported");
   }).timeout(60_000);
 
   it("is well-formed, and shows foreign text as text", () => {
@@ -111,6 +130,8 @@ describe("thsm audit report", () => {
         "http://report.test/page.html": page,
         // What the checks below must see.
         "http://report.test/bad.html": `<img src="http://elsewhere.test/x"><script>console.error("bad")</script>`,
+        "http://report.test/wide.html": `<body style="margin: 0"><div style="overflow: auto"><p style="width: 500px">wide</p></div>`,
+        "http://report.test/phone.html": onPhone(["page.html", "wide.html"]),
       };
       const proxy = createServer(({ url = "" }, response) => {
         asked.push(url);
@@ -155,8 +176,12 @@ describe("thsm audit report", () => {
         const { stdout, text } = await browse("--dump-dom", "http://report.test/page.html");
         expect(text).to.not.include("CONSOLE");
         expect(wishes()).to.deep.equal(["http://report.test/page.html"]);
-        expect(stdout).to.match(/findings?: this history is not what honest members leave behind/);
+        expect(stdout).to.match(/findings?: the audit log is not clean/);
         expect(stdout).to.not.include("<script");
+
+        const phone = await browse("--dump-dom", "http://report.test/phone.html");
+        const widths = /<title>(.*)<\/title>/.exec(phone.stdout)?.[1];
+        expect(widths, "widths of the report and of wide.html").to.equal(`${phoneWidth} 500`);
 
         const [pdf, png] = [join(directory, "page.pdf"), join(directory, "page.png")];
         await browse(`--print-to-pdf=${pdf}`, "http://report.test/page.html");

@@ -13,9 +13,9 @@ export function tiles({ statistics }: Report): Html {
   const other = decryptions === 0 ? "" : ` and ${counted(decryptions, "decryption")}`;
   return markup`<dl class="tiles">
 ${tile("Signatures", count(signatures), `in ${counted(requests, "request")}${other}`)}
-${latency.count === 0 ? "" : tile("Half of them within", duration(latency.percentileMs(0.5)), `99 of 100 within ${duration(latency.percentileMs(0.99))}`)}
-${tile("Escalated", percent(escalated, requests), counted(escalated, "request"))}
-${tile("Failed", count(failed), open === 0 ? "all others have a result" : `${counted(open, "more")} without an end`.replace("mores", "more"))}
+${latency.count === 0 ? "" : tile("Median latency", duration(latency.percentileMs(0.5)), `99th percentile: ${duration(latency.percentileMs(0.99))}`)}
+${tile("Needed more nodes", percent(escalated, requests), counted(escalated, "request"))}
+${tile("Failed", count(failed), open === 0 ? "all others have a result" : `${count(open)} more without a recorded result`)}
 ${tile("Refusals by nodes", count(refused), "answers without a share")}
 </dl>`;
 }
@@ -41,19 +41,19 @@ export function latencySection({ statistics: { latency, hours, attempts } }: Rep
 ${columnChart({
   id: "hours",
   title: `Signatures per ${series.unit}`,
-  text: `Signatures per ${series.unit}, by the clients' clocks; the most, ${count(most.value)}, from ${most.label}.`,
+  text: `Signatures per ${series.unit}, by the clients' clocks. The peak is ${count(most.value)}, starting at ${most.label}.`,
   columns: series.columns,
 })}</div>
-<div><h2>How long a signature takes</h2>
+<div><h2>Signing latency</h2>
 ${columnChart({
   id: "latency",
   title: "Requests by duration",
-  text: `Requests by the time from asking to a verified result: half within ${duration(latency.percentileMs(0.5))}, the longest ${duration(latency.longestMs)}.`,
+  text: `Time from a request to its verified result. The median is ${duration(latency.percentileMs(0.5))} and the maximum ${duration(latency.longestMs)}.`,
   columns,
 })}</div></section>
 <section>${table(
-    "Percentiles, within 2 %, as the clients measured them",
-    ["Requests", ...parts.map((part) => `#${100 * part} %`), "#Longest"],
+    "Latency percentiles as measured by the clients, accurate to 2 %",
+    ["Requests", ...parts.map((part) => `#${100 * part} %`), "#Maximum"],
     [
       [
         count(latency.count),
@@ -63,7 +63,7 @@ ${columnChart({
     ],
   )}
 ${table(
-  "Attempts: how many requests had to ask further nodes",
+  "Attempts per request. A client makes a further attempt when it needs more nodes.",
   ["Attempts", "#Requests"],
   [...attempts]
     .toSorted(([one], [other]) => one - other)
@@ -81,21 +81,21 @@ export function nodesSection({ statistics, findings }: Report): Html {
   ]);
   const standing = ({ node, asked, answered }: NodeStatistics): Html => {
     if (proven.has(node)) return tag("bad", "✗ culprit");
-    if (suspected.has(node)) return tag("warn", "! suspected");
+    if (suspected.has(node)) return tag("warn", "! suspect");
     if (asked > 0 && answered === 0) return tag("warn", "! silent");
-    return tag("good", "✓ nothing wrong");
+    return tag("good", "✓ no problems");
   };
   return markup`<section><h2>Nodes</h2>
 ${table(
-  "What each node contributed. A signature needs the shares of k nodes; the others' are not missed.",
+  "Contribution of each node. A signature needs the shares of only k nodes.",
   [
     "Node",
-    "Standing",
+    "Status",
     "#Signatures with its share",
-    "Part",
+    "Relative",
     "#Asked",
     "#Answered",
-    "#Silent",
+    "#Unanswered",
     "#Refused",
     "#Starts",
   ],
@@ -130,8 +130,8 @@ export function keysSection({ statistics: { keys } }: Report): Html {
   const most = all[0]?.signatures ?? 0;
   return markup`<section><h2>Keys</h2>
 ${table(
-  "What each key signed",
-  ["Key", "Label", "Token", "Kind", "#Signatures", "Part", "#Failed"],
+  "Signatures by key",
+  ["Key", "Label", "Token", "Algorithm", "#Signatures", "Relative", "#Failed"],
   all.map((one) => [
     markup`<code>${one.key.slice(0, 12)}</code>`,
     foreign(one.label),
@@ -143,8 +143,8 @@ ${table(
   ]),
 )}
 ${table(
-  "The life of each key, as it is on record: when, THSM_KEY entry, by whom",
-  ["Key", "Proposed", "Active", "Changed", "Destroyed or abandoned", "Erased by"],
+  "Recorded life cycle of each key: time, THSM_KEY entry and member",
+  ["Key", "Proposed", "Activated", "Relabelled", "Destroyed or abandoned", "Erased by"],
   all.map((one) => [
     markup`<code>${one.key.slice(0, 12)}</code>`,
     step(one, "proposed"),
@@ -174,11 +174,11 @@ export function usersSection({ statistics: { applications } }: Report): Html {
   const left =
     applications.left === 0
       ? ""
-      : ` ${counted(applications.left, "session")} of further programs are left out.`;
+      : ` Not listed: ${counted(applications.left, "session")} of other applications.`;
   return markup`<section><h2>Applications</h2>
 ${table(
-  `Who asked. The client's name is verified; what a program calls itself is its own word.${left}`,
-  ["Application", "Client", "#Sessions", "#Requests", "#Signatures", "Part", "#Failed"],
+  `Requests by application. Client names are verified; application names are self-reported.${left}`,
+  ["Application", "Client", "#Sessions", "#Requests", "#Signatures", "Relative", "#Failed"],
   all.map((one) => [
     foreign(one.application),
     foreign(one.client),

@@ -21,8 +21,8 @@ export interface ColumnChart {
 
 const width = 720;
 const height = 190;
-const left = 56;
-const right = 24;
+const left = 88;
+const right = 40;
 const bottom = 36;
 const top = 16;
 

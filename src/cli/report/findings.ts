@@ -1,7 +1,7 @@
 /** @module The verdict, and what is wrong: what a reader has to know first. */
 import { adviceFor, severities, type Finding, type FindingCode } from "../../audit/index.js";
 import { count, counted } from "./format.js";
-import { foreign, markup, type Html } from "./markup.js";
+import { foreign, markup, type Content, type Html } from "./markup.js";
 import type { Report } from "./page.js";
 import { table } from "./table.js";
 
@@ -10,16 +10,16 @@ export function verdict({ summary, isRecombined }: Report): Html {
   const messages = Object.values(summary.streams).reduce((sum, one) => sum + one.messages, 0);
   const isClean = findings === 0;
   const title = isClean
-    ? "Nothing is wrong"
-    : `${counted(findings, "finding")}: this history is not what honest members leave behind`;
+    ? "No problems found"
+    : `${counted(findings, "finding")}: the audit log is not clean`;
   const made = isRecombined
-    ? `${count(signaturesRecombined)} of them were made again from the shares on record`
-    : "they were not made again from their shares (--no-recombine)";
+    ? `${count(signaturesRecombined)} of them were recombined from the recorded shares`
+    : "they were not recombined from their shares (--no-recombine)";
   const left = [
-    ...(notVerified === 0
+    ...(notVerified === 0 ? [] : [`${counted(notVerified, "input")} excluded by the filters`]),
+    ...(summary.inFlight === 0
       ? []
-      : [`${counted(notVerified, "input")} outside of what was asked for`]),
-    ...(summary.inFlight === 0 ? [] : [`${counted(summary.inFlight, "check")} for the next audit`]),
+      : [`${counted(summary.inFlight, "check")} deferred to the next audit`]),
     ...(summary.notJudged === 0
       ? []
       : [`${counted(summary.notJudged, "check")} that need the exports of earlier rotations`]),
@@ -27,8 +27,8 @@ export function verdict({ summary, isRecombined }: Report): Html {
   return markup`<section class="verdict ${isClean ? "good" : "bad"}" aria-label="Verdict">
 <span class="sign" aria-hidden="true">${isClean ? "✓" : "✗"}</span>
 <div><strong>${title}</strong>
-<p>${counted(messages, "message")} were checked against their senders' keys and each other. ${counted(signaturesValid, "signature")}
-verify under their public key, tests of new keys included; ${made}.${notes === 0 ? "" : ` ${counted(notes, "note")}.`}</p>
+<p>${counted(messages, "message")} were checked against their senders' keys and against each other. ${counted(signaturesValid, "signature")}
+verify under their public key, including the test signatures of new keys; ${made}.${notes === 0 ? "" : ` ${counted(notes, "note")}.`}</p>
 ${left.length === 0 ? "" : markup`<p>Not verified: ${left.join(", ")}.</p>`}</div>
 </section>`;
 }
@@ -44,24 +44,33 @@ export function findingsSection({ summary, findings }: Report): Html {
     const all = kinds.reduce((sum, [, many]) => sum + many, 0);
     const what = severity === "finding" ? "Finding" : "Note";
     return markup`${table(
-      severity === "finding" ? "What was found, by kind" : "Worth knowing, and no finding",
-      [what, "#Times", "It means", "What to do"],
+      severity === "finding"
+        ? "Findings by code"
+        : "Notes by code. A note is informational and does not fail the audit.",
+      [what, "#Count", "Meaning", "What to do"],
       kinds
         .toSorted(([, one], [, other]) => other - one)
         .map(([code, many]) => {
           const { meaning, advice } = adviceFor[code];
-          return [markup`<code>${code}</code>`, count(many), meaning, advice];
+          return [markup`<code>${code}</code>`, count(many), withCode(meaning), withCode(advice)];
         }),
     )}${table(
-      all > listed.length ? `The first ${listed.length} of ${count(all)}` : "Each of them",
-      ["Where", "What", "Kind"],
+      all > listed.length ? `The first ${listed.length} of ${count(all)}` : `All ${severity}s`,
+      ["Stream and entries", "Description", "Code"],
       listed.map((one) => [where(one), foreign(one.text), markup`<code>${one.code}</code>`]),
     )}`;
   };
   if (codes.length === 0) return markup``;
-  return markup`<section><h2>${summary.findings > 0 ? "What is wrong" : "Notes"}</h2>
+  return markup`<section><h2>${summary.findings > 0 ? "Findings" : "Notes"}</h2>
 ${of("finding")}
 ${summary.findings > 0 && summary.notes > 0 ? markup`<h2>Notes</h2>` : ""}${of("note")}</section>`;
+}
+
+/** The advice marks commands and names with backticks. */
+function withCode(text: string): Content {
+  return text
+    .split("`")
+    .map((part, index) => (index % 2 === 0 ? part : markup`<code>${part}</code>`));
 }
 
 function where({ stream, seq }: Finding): Html {

@@ -29,7 +29,7 @@ function period({ statistics }: Report): string {
   const hours = statistics.hours.values().map(({ startMs }) => startMs);
   if (hours.length === 0) return "";
   const [from, to] = [Math.min(...hours), Math.max(...hours) + hourMs];
-  return `, with entries from ${minute(from)} to ${minute(to)}`;
+  return `, which has entries from ${minute(from)} to ${minute(to)}`;
 }
 
 export function renderPage(report: Report): string {
@@ -38,8 +38,8 @@ export function renderPage(report: Report): string {
   const policy = `default-src 'none'; style-src 'sha256-${hash}'; base-uri 'none'; form-action 'none'`;
   const asked =
     scope.length === 0
-      ? markup`the whole history`
-      : markup`of the history only ${scope.map((one) => markup`<code>${one}</code> `)}`;
+      ? markup`the whole audit log`
+      : markup`the audit log (filters:${scope.map((one) => markup` <code>${one}</code>`)})`;
   return String(markup`<!doctype html>
 <html lang="en" dir="ltr">
 <head>
@@ -53,7 +53,7 @@ export function renderPage(report: Report): string {
 <body>
 <header>
 <h1>Audit of ${foreign(cluster)}</h1>
-<p class="quiet">Made on ${minute(madeAt.toISOString())} by version ${softwareVersion} from ${asked}${period(report)}. All times are UTC.</p>
+<p class="quiet">Generated on ${minute(madeAt.toISOString())} by version ${softwareVersion} from ${asked}${period(report)}. All times are UTC.</p>
 </header>
 <main>
 ${verdict(report)}
@@ -67,8 +67,8 @@ ${keysSection(report)}
 ${usersSection(report)}
 ${streamsSection(report)}
 </main>
-<footer><p class="quiet">This page says what one audit saw; it proves nothing by itself.
-Repeat it with <code>thsm audit verify</code>; docs/verify.md tells how to verify without our code.</p></footer>
+<footer><p class="quiet">This report summarises one audit and is not itself a proof.
+To repeat the audit, run <code>thsm audit verify</code>. To verify the audit log with standard tools, see docs/verify.md.</p></footer>
 </body>
 </html>
 `);

@@ -11,8 +11,8 @@ export function troubleSection({ statistics }: Report): Html {
   const { blames, refusals, failures, clearings } = statistics;
   const parts = [
     table(
-      "What clients say of nodes; “culprit” is proven by signed messages unless a finding says otherwise",
-      ["Node", "Verdict", "What", "#Times", "Said by", "The newest", "THSM_AUDIT"],
+      "Misbehaviour reported by clients. A “culprit” is proven by signed messages, unless a finding contradicts the report.",
+      ["Node", "Verdict", "Code", "#Count", "Reported by", "Latest report", "THSM_AUDIT"],
       blames
         .values()
         .map((one) => [
@@ -26,8 +26,8 @@ export function troubleSection({ statistics }: Report): Html {
         ]),
     ),
     table(
-      "Operators who settled what was said of a node",
-      ["Node", "By", "When", "Why", "THSM_AUDIT"],
+      "Nodes cleared by an operator",
+      ["Node", "Operator", "Time", "Reason", "THSM_AUDIT"],
       clearings.map(({ node, operator, time, reason, seq }) => [
         foreign(node),
         foreign(operator),
@@ -38,18 +38,18 @@ export function troubleSection({ statistics }: Report): Html {
     ),
     table(
       "Refusals by nodes",
-      ["Code", "Node", "#Times", "The newest", "THSM_SHARE"],
+      ["Code", "Node", "#Count", "Latest reason", "THSM_SHARE"],
       codes(refusals),
     ),
     table(
-      "Requests that failed",
-      ["Code", "Client", "#Times", "The newest", "THSM_AUDIT"],
+      "Failed requests",
+      ["Code", "Client", "#Count", "Latest reason", "THSM_AUDIT"],
       codes(failures),
     ),
   ];
   const isEmpty = parts.every((part) => String(part) === "");
-  return markup`<section><h2>Suspicion, refusals, failures</h2>
-${isEmpty ? markup`<p>None: no node was blamed, nothing was refused, no request failed.</p>` : parts}</section>`;
+  return markup`<section><h2>Misbehaviour, refusals and failures</h2>
+${isEmpty ? markup`<p>No node was reported, and no request was refused or failed.</p>` : parts}</section>`;
 }
 
 function codes(tally: Report["statistics"]["refusals"]): Html[][] {
@@ -68,8 +68,8 @@ export function streamsSection({ summary, statistics }: Report): Html {
   const hours = statistics.hours.values().toSorted((one, other) => one.startMs - other.startMs);
   return markup`<section><h2>Streams</h2>
 ${table(
-  "How the record grew. Bytes are those of the messages' payloads, by the NATS server's clock.",
-  ["Stream", "#Messages", "#Entries", "#Bytes", "#A message", "Growth"],
+  "Growth of the audit log, by the NATS server's clock. Sizes count message payloads only.",
+  ["Stream", "#Messages", "#Entries", "#Size", "#Per message", "Growth"],
   keptStreams.map((stream) => {
     const { messages, first, last } = summary.streams[stream];
     let sum = 0;
@@ -95,20 +95,21 @@ function sample(values: readonly number[]): number[] {
 export function verifiedSection({ summary, statistics, isRecombined }: Report): Html {
   const { keys, sessions, requests, results, chainHeads } = summary;
   return markup`<section><h2>What was verified</h2>
+<p>The audit checked the following properties, and reports any violation as a finding.</p>
 <ul>
-<li>Every message: signed by the member it names, of the right shape, on the right subject.</li>
-<li>Every stream: entries 1, 2, 3 … without a gap.</li>
-<li>Every node's chain and every session's: each message names the one before it.</li>
-<li>${counted(keys, "key")}: every step in the life of each taken by who may take it, each activation with its test.</li>
+<li>Every message is well formed, is on the correct subject, and is signed by the member that it names.</li>
+<li>Every stream's sequence numbers start at 1 and have no gaps.</li>
+<li>In the hash chain of every node and session, each message links to the previous one.</li>
+<li>${counted(keys, "key")}: every life-cycle event comes from an authorised member, and every activation has a test signature.</li>
 <li>${counted(sessions, "session")}, ${counted(requests, "request")}, ${counted(results, "result")},
-${counted(statistics.tests, "test")} of keys, ${counted(statistics.explanations, "request")} for proofs: every answer fits its request, every result its answers.</li>
-<li>Every signature under its public key${isRecombined ? ", and made again from the shares on record" : "; not made again from shares"}.</li>
+${counted(statistics.tests, "key test")}, ${counted(statistics.explanations, "request")} for share proofs: every answer matches its request, and every result matches its answers.</li>
+<li>Every signature verifies under its public key${isRecombined ? " and can be recombined from the recorded shares" : ". Signatures were not recombined from their shares"}.</li>
 </ul>
-<p>What an audit cannot see: a history that ends too early, unless it is compared with what an earlier audit or a
-checkpoint says; and whatever k nodes together signed without saying so.</p>
+<p>An audit detects a truncated audit log only by comparing it with an earlier audit or a checkpoint.
+It cannot detect a signature that k colluding nodes produced without recording it.</p>
 ${table(
-  "Where each node's chain ends. Keep these: a later history must contain them.",
-  ["Node", "#Messages", "Newest message"],
+  "Head of each node's hash chain. Save these hashes: the audit log must still contain them later.",
+  ["Node", "#Messages", "Hash of the newest message"],
   chainHeads.map(({ node, n, hash }) => [
     foreign(node),
     count(n),

@@ -23,7 +23,7 @@ p { margin: .4rem 0; max-width: 46rem; } .quiet, figcaption, caption { color: va
 .tiles div { background: var(--panel); border: 1px solid var(--line); border-radius: .5rem; padding: .55rem .8rem; }
 .tiles dt { color: var(--quiet); font-size: .85rem; } .tiles dd { margin: 0; font-size: 1.35rem; }
 .tiles small { display: block; color: var(--quiet); font-size: .8rem; }
-.pair { display: grid; grid-template-columns: repeat(auto-fit, minmax(20rem, 1fr)); gap: 0 2rem; }
+.pair { display: grid; grid-template-columns: repeat(auto-fit, minmax(min(20rem, 100%), 1fr)); gap: 0 2rem; }
 .pair svg text { font-size: 20px; } .pair .minor { display: none; }
 figure { margin: .5rem 0; } figure svg { width: 100%; height: auto; display: block; }
 figcaption, caption { font-size: .88rem; text-align: left; } caption { padding: 0 0 .3rem; }
@@ -41,9 +41,15 @@ code { font: .85em/1.4 ui-monospace, "DejaVu Sans Mono", monospace; } .hash { wh
   .tag { border: 1px solid; border-radius: .3rem;
   padding: 0 .35rem; font-size: .82rem; white-space: nowrap; }
 summary { cursor: pointer; color: var(--quiet); } footer { margin-top: 2.5rem; border-top: 1px solid var(--line); }
-@media (max-width: 40rem) { body { padding: 1rem .8rem; font-size: 14px; } .verdict { padding: .8rem; }
-  svg text { font-size: 20px; } .minor { display: none; } .scroll table { min-width: 36rem; }
-  caption { max-width: 90vw; } }
+@media screen and (max-width: 40rem) { body { padding: 1rem .8rem; font-size: 14px; overflow-wrap: anywhere; }
+  .verdict { padding: .8rem; gap: .7rem; align-items: flex-start; } .verdict .sign { font-size: 1.6rem; }
+  .verdict strong { font-size: 1.15rem; } ul { padding-left: 1.2rem; } .pair svg text { font-size: 22px; }
+  table, caption, tbody, tr { display: block; } thead, td:empty, td:has(.bar) { display: none; }
+  .scroll { margin: .9rem 0; } tr { padding: .45rem 0; border-top: 1px solid var(--line); }
+  tbody th, td, .n { padding: .1rem 0 .1rem 6.4rem; border: 0; text-align: left; }
+  tbody th, td { display: flow-root; } .n, code { white-space: normal; overflow-wrap: anywhere; }
+  [data-label]::before { content: attr(data-label); float: left; width: 6rem; margin-left: -6.4rem;
+    color: var(--quiet); font-size: .8rem; font-weight: 400; line-height: 1.3rem; } }
 @media print { :root { color-scheme: light; --ground: #fff; --text: #000; --quiet: #444; --line: #bbb; --panel: #fff;
   --mark: #2f6f9f; --area: #c9dfee; --good: #14602a; --good-ground: #fff; --bad: #8f1d16; --bad-ground: #fff;
   --warn: #6b4600; --warn-ground: #fff; }

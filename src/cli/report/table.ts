@@ -12,12 +12,17 @@ export function table(
 ): Html {
   const isNumber = (column: number): boolean => titles[column]?.startsWith("#") === true;
   const kind = (column: number): Content => (isNumber(column) ? markup` class="n"` : "");
+  const name = (column: number): string => titles[column]?.replace("#", "") ?? "";
+  // A narrow screen has no header row: the style sheet puts this label beside each cell.
+  const label = (column: number): Content => markup` data-label="${name(column)}"`;
   if (rows.length === 0) return markup``;
   return markup`<div class="scroll"><table><caption>${caption}</caption>
-<thead><tr>${titles.map((title, column) => markup`<th scope="col"${kind(column)}>${title.replace("#", "")}</th>`)}</tr></thead>
+<thead><tr>${titles.map((_, column) => markup`<th scope="col"${kind(column)}>${name(column)}</th>`)}</tr></thead>
 <tbody>
 ${rows.map(([head, ...cells]) => {
-  const rest = cells.map((cell, column) => markup`<td${kind(column + 1)}>${cell}</td>`);
-  return markup`<tr><th scope="row">${head}</th>${rest}</tr>\n`;
+  const rest = cells.map(
+    (cell, column) => markup`<td${kind(column + 1)}${label(column + 1)}>${cell}</td>`,
+  );
+  return markup`<tr><th scope="row"${label(0)}>${head}</th>${rest}</tr>\n`;
 })}</tbody></table></div>`;
 }
