@@ -1,64 +1,16 @@
-/**
- * @module docs/audit.md: its list of findings is made from the code's own; `THSM_UPDATE_EXAMPLES=1` writes it anew. And
- * docs/verify.md: the way to verify a history without our code is carried out on a real export.
- */
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+/** @module docs/verify.md: the way to verify an audit log without our code is carried out on a real export. */
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { stringify } from "smol-toml";
-import { adviceFor } from "../../src/audit/checks/advice.js";
-import { severities } from "../../src/audit/checks/findings.js";
 import { writeHistory } from "../../src/audit/history/export.js";
 import { run } from "../support/run.js";
 import { commandsOf } from "../support/verify-page.js";
 import { memoryHistory } from "./audited.js";
 import { HistoryBuilder } from "./history.js";
 
-const file = fileURLToPath(new URL("../../../docs/audit.md", import.meta.url));
-const [start, end] = [/<!-- findings.*?-->\n/, "\n<!-- end of findings -->"] as const;
-
-/** What is to be done in the same way stands together. */
-function lists(severity: string): string[] {
-  const byAdvice = new Map<string, string[]>();
-  for (const [code, { meaning, advice }] of Object.entries(adviceFor)) {
-    if (!Object.entries(severities).some((one) => one.join() === [code, severity].join())) continue;
-    byAdvice.set(advice, [...(byAdvice.get(advice) ?? []), `- \`${code}\`: ${meaning}`]);
-  }
-  const groups = [...byAdvice].filter(([, all]) => all.length > 1);
-  const others = [...byAdvice].filter(([, all]) => all.length === 1);
-  return [
-    ...groups.flatMap(([advice, all]) => [`**${linked(advice)}**\n`, ...all, ""]),
-    "**Each by itself:**\n",
-    ...others.map(([advice, [line = ""]]) => `${line} _${linked(advice)}_`),
-  ];
-}
-
-/** What the programs say of a page is a link on another one. */
-function linked(advice: string): string {
-  return advice.replaceAll(
-    /docs\/([\w-]+\.md), “([^”]+)”/g,
-    (_all, page: string, title: string) => {
-      return `[${title}](${page}#${title.toLowerCase().replaceAll(" ", "-")})`;
-    },
-  );
-}
-
-function tables(): string {
-  return [`### Findings\n`, ...lists("finding"), `\n### Notes\n`, ...lists("note")].join("\n");
-}
-
 describe("docs/audit.md", () => {
-  it("has every code with its meaning and what to do", () => {
-    const text = readFileSync(file, "utf8");
-    const from = (start.exec(text)?.index ?? 0) + (start.exec(text)?.[0].length ?? 0);
-    const to = text.indexOf(end);
-    if (process.env["THSM_UPDATE_EXAMPLES"] === "1") {
-      writeFileSync(file, `${text.slice(0, from)}\n${tables()}\n${text.slice(to)}`);
-    } else expect(text.slice(from, to).trim()).to.equal(tables());
-  });
-
   describe("without our code", () => {
     const script = commandsOf("A history");
     let directory: string;

@@ -1,6 +1,6 @@
 /**
- * @module What each finding means to who has to deal with it, and what to do. docs/audit.md has the same table;
- * a test compares them.
+ * @module What each finding means, and what to do about it. The HTML report shows these texts, and docs/errors.md is
+ * generated from them. Backticks mark commands and names.
  */
 import type { FindingCode } from "./findings.js";
 
@@ -9,12 +9,12 @@ export interface Advice {
   readonly advice: string;
 }
 
-const history = "A history that was changed: docs/troubleshooting.md, “When history was changed”.";
+const altered = "Follow docs/incidents.md, “The audit log was altered”.";
 const client =
-  "Ask the client's administrator. If nobody can explain it, replace the client's identity and look at what it signed.";
+  "Ask the client's administrator. If there is no explanation, replace the client's identity and review what it signed.";
 const node =
-  "Look after the node: docs/troubleshooting.md, “A node that lies”. Replace it if nobody can explain it.";
-const nothing = "Nothing.";
+  "Follow docs/incidents.md, “A misbehaving node”. If there is no explanation, replace the node.";
+const nothing = "No action is needed.";
 
 function of(meaning: string, advice: string): Advice {
   return { meaning, advice };
@@ -22,168 +22,195 @@ function of(meaning: string, advice: string): Advice {
 
 export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
   AUDIT_BAD_SIGNATURE: of(
-    "A message is not signed by the member whose key it names: forged, or altered in the store.",
-    history,
+    "A message's signature does not verify under the identity key that it names. The message was forged, or altered in the NATS store.",
+    altered,
   ),
   AUDIT_UNKNOWN_SENDER: of(
-    "Signed by nobody in cluster.toml, or by another member than the message names.",
-    "Is cluster.toml the newest? If so somebody else writes to the bus: look at who may log in to NATS.",
+    "A message is signed by a key that is not in `cluster.toml`, or by a different member than the message names.",
+    "Check that you audit with the current `cluster.toml`. If you do, an unauthorised sender is publishing: review who can log in to NATS.",
   ),
   AUDIT_BAD_MESSAGE: of(
-    "A message has not the shape of its stream, or payload and subject disagree.",
-    "Its sender runs other software than this, or is taken over: look after it.",
+    "A message is malformed for its stream, or its payload does not match its subject.",
+    "Investigate the sender. It runs different software, or it is compromised.",
   ),
   AUDIT_UNKNOWN_EVENT: of(
-    "An event of a later version; signature and chain were checked, the meaning was not.",
-    "Audit with the newest version that runs in the cluster.",
+    "An event comes from a newer version. The audit checked its signature and hash chain, but not its content.",
+    "Repeat the audit with the newest version that runs in the cluster.",
   ),
-  AUDIT_SEQUENCE_GAP: of("Entries of a stream are missing: they were deleted.", history),
+  AUDIT_SEQUENCE_GAP: of(
+    "Entries of a stream are missing or out of order. They were deleted, or purged by a rotation whose export was not given to the audit.",
+    "After a rotation, add every export with `--with`. Otherwise follow docs/incidents.md, “The audit log was altered”.",
+  ),
   AUDIT_ROLLED_BACK: of(
-    "A stream is not what it was at an earlier audit: cut, replaced by a backup, or written anew.",
-    history,
+    "A stream differs from what an earlier audit read. It was truncated, restored from a backup, or rewritten.",
+    altered,
   ),
   AUDIT_EXPORT_DAMAGED: of(
-    "An export's file is not what its manifest says: a line was altered, lost or added since it was written.",
-    "Take another copy of the export. If all are so, its manifest's digest in AUDIT_ROTATED or in your own records tells whether the manifest is the one that was written.",
+    "A file of an export does not match the manifest. A line was changed, removed or added after the export.",
+    "Use another copy of the export. If every copy is damaged, check the manifest itself: compare its SHA-256 digest with the one in `AUDIT_ROTATED` or in your own records.",
   ),
   AUDIT_CHECKPOINT_BAD: of(
-    "A checkpoint is not its node's, or not one that an honest node writes.",
+    "A checkpoint is malformed, or is not signed by the node or key that it names.",
     node,
   ),
-  AUDIT_CHECKPOINT_WRONG_ROOT: of("A node has seen other requests than are stored.", history),
+  AUDIT_CHECKPOINT_WRONG_ROOT: of(
+    "A checkpoint's Merkle root does not match `THSM_REQ`. The node saw different requests than those that are stored.",
+    altered,
+  ),
   AUDIT_CHECKPOINT_BEYOND_STREAM: of(
-    "A node has seen more requests than are stored: the history's end was cut off.",
-    history,
+    "A checkpoint covers more requests than are stored. The audit log was truncated.",
+    altered,
   ),
   AUDIT_CHECKPOINT_NOT_RECORDED: of(
-    "A checkpoint kept elsewhere is signed by a node whose record lacks it: cut off or replaced.",
-    history,
+    "A saved checkpoint is signed by a node, but `THSM_AUDIT` has no such checkpoint from that node. The stream was truncated or replaced.",
+    altered,
   ),
   AUDIT_NODE_INCONSISTENT: of(
-    "A node says that THSM_REQ showed it another history than before.",
-    history,
+    "A node reports that `THSM_REQ` no longer matches what it read earlier. The node has stopped signing checkpoints.",
+    altered,
   ),
-  AUDIT_SESSION_NOT_OPENED: of("The event that opened a session is missing.", history),
+  AUDIT_SESSION_NOT_OPENED: of("The event that opened a session is missing.", altered),
   AUDIT_SESSION_GAP: of(
-    "Requests of a session are missing, doubled, or not as many as its end says.",
-    history,
+    "Requests of a session are missing or share a number, or their count differs from the count in the event that closed the session.",
+    altered,
   ),
-  AUDIT_SESSION_DUPLICATE: of("Two different events open or close one session.", client),
-  AUDIT_SESSION_WRONG_TOKEN: of("A request for a key of another token than its session's.", client),
-  AUDIT_SESSION_OPEN: of("A session was not closed: the program runs, or crashed.", nothing),
-  AUDIT_SESSION_OUTAGE: of(
-    "Requests of a session were never stored, or two have one number, as version 0.1.0 left it when NATS was away; checkpoints of k nodes show that none was removed.",
+  AUDIT_SESSION_DUPLICATE: of(
+    "Two different events open the same session, or two close it.",
+    client,
+  ),
+  AUDIT_SESSION_WRONG_TOKEN: of(
+    "A request uses a key of a different token than the one that its session was opened for.",
+    client,
+  ),
+  AUDIT_SESSION_OPEN: of(
+    "A session has not been closed. The application is still running, or it crashed.",
     nothing,
   ),
-  AUDIT_CHAIN_GAP: of(
-    "Messages of a node, or events of a session, are missing between others of it.",
-    history,
+  AUDIT_SESSION_OUTAGE: of(
+    "Requests of a session were never stored, or two share a number. Clients of version 0.1.0 cause this during a NATS outage. Checkpoints from k nodes prove that no request was removed.",
+    nothing,
   ),
+  AUDIT_CHAIN_GAP: of("Messages are missing from the hash chain of a node or a session.", altered),
   AUDIT_CHAIN_FORK: of(
-    "A node signed two different messages with one number, or a client two events of a session.",
-    "It ran twice with one identity, or from a restored copy, or it lies. Stop it, and put a node of another name in its place.",
+    "A node signed two different messages with the same chain number, or a client did so within one session.",
+    "The member ran twice with one identity, was restored from a copy, or is compromised. Stop it. Replace a node with one that has a new name: see docs/members.md, “Replace a node”.",
   ),
-  AUDIT_CHAIN_BROKEN: of("A message does not follow the one before it in its chain.", node),
+  AUDIT_CHAIN_BROKEN: of(
+    "A message does not link to the previous message in its hash chain.",
+    node,
+  ),
   AUDIT_CHAIN_ORDER: of(
-    "A message stands behind a later one of its chain: published again, or moved.",
-    "Nothing, if it is rare. Often: somebody replays messages.",
+    "A message is stored after a later message of the same hash chain. It was published again, or moved.",
+    "No action is needed if this is rare. If it is frequent, find out who is replaying messages.",
   ),
-  AUDIT_REQUEST_DUPLICATE: of("Two different requests of a client have one id.", client),
+  AUDIT_REQUEST_DUPLICATE: of("Two different requests from one client have the same id.", client),
   AUDIT_REQUEST_WRONG_ATTEMPT: of(
-    "An escalation of nothing, of something else, or after everything was over.",
+    "A further attempt (an escalation) refers to a request that is not stored, does not match it, or had already ended.",
     client,
   ),
   AUDIT_REQUEST_UNKNOWN_KEY: of(
-    "A request for a key that was never proposed; no honest node answers it.",
-    "Nothing, unless the program should know its keys.",
+    "A request names a key that was never proposed. An honest node does not sign it.",
+    "No action is needed, unless the application is expected to use only existing keys.",
   ),
   AUDIT_REQUEST_WITHOUT_RESULT: of(
-    "No event closes a request, or one calls it failed though its signature was made: the client crashed, was cut off, or gave up too early.",
-    "Nothing; see what the client's log says of that time.",
+    "A request has no recorded result, or is recorded as failed although its shares combine to a signature. The client crashed, lost its connection, or timed out early.",
+    "No action is needed. The client's log for that time shows the cause.",
   ),
-  AUDIT_SHARE_WITHOUT_REQUEST: of("A node answered a request that is not stored.", history),
+  AUDIT_SHARE_WITHOUT_REQUEST: of("A node answered a request that is not stored.", altered),
   AUDIT_SHARE_WRONG_REQUEST_HASH: of(
-    "A node saw another request, or saw it in another place, than is stored.",
-    history,
+    "A node's answer refers to a different request, or to a different position in `THSM_REQ`, than the stored one.",
+    altered,
   ),
-  AUDIT_SHARE_WRONG_TERMS: of("Key, epoch, kind or number of shares are not the request's.", node),
-  AUDIT_SHARE_NOT_ASKED: of("A node answered that was not asked.", node),
-  AUDIT_SHARE_WRONG_PARTY: of("A node answered for a party that it is not.", node),
+  AUDIT_SHARE_WRONG_TERMS: of(
+    "An answer's key, epoch, session, subject, kind or number of shares does not match the request.",
+    node,
+  ),
+  AUDIT_SHARE_NOT_ASKED: of("A node answered a request that was not addressed to it.", node),
+  AUDIT_SHARE_WRONG_PARTY: of("A node answered with a party index that is not its own.", node),
   AUDIT_SHARE_AFTER_EXPIRY: of(
     "A node answered after the request had expired.",
-    "Look at the node's clock.",
+    "Check the node's clock: see docs/monitoring.md, “Clocks”.",
   ),
   AUDIT_SHARE_DUPLICATE: of("A node gave two different answers to one request.", node),
   AUDIT_SHARE_NOT_JUDGED: of(
-    "An answer so late that the audit did not hold its request any more: a wrong share could hide there.",
-    "thsm audit explain with the request's id judges it. Do so if one node is often late.",
+    "An answer was stored so late that the audit no longer had its request in memory. Its shares were not verified and could be invalid.",
+    "If one node is often late, verify its answers with `thsm audit explain REQUEST_ID`.",
   ),
-  AUDIT_SHARE_AGAINST_POLICY: of("A node signed what the key's policy forbids.", node),
+  AUDIT_SHARE_AGAINST_POLICY: of("A node signed something that the key's policy forbids.", node),
   AUDIT_SHARE_AFTER_ERASED: of(
-    "A node signed with a share whose erasure it had confirmed: there is a copy.",
-    "The key is not destroyed until that copy is. Look after the node and its backups.",
+    "A node signed with a key share after it had confirmed erasing that share. A copy of the share exists.",
+    "Investigate the node and its backups. The key is not destroyed until the copy is erased.",
   ),
   AUDIT_SIGNED_WITH_INACTIVE_KEY: of(
-    "A node signed with a key that was not active for it.",
-    `Is it said of as many nodes as sign? Then the key's activation was taken out of THSM_KEY. Otherwise: ${node}`,
+    "A node signed with a key that was not active, or before it had accepted its share.",
+    `If this is reported for k nodes or more, the key's activation was removed from \`THSM_KEY\`. Otherwise the node misbehaved. ${node}`,
   ),
-  AUDIT_WRONG_SHARE: of("Proven: a node signed a share that is not its party's.", node),
+  AUDIT_WRONG_SHARE: of("A node is proven to have sent an invalid signature share.", node),
   AUDIT_SUSPECT_SHARE: of(
-    "Shares do not go together, and too few are there to tell which of them are wrong.",
-    "The nodes named in the text: look at their logs, and for a pattern over several such findings.",
+    "The shares for a request are inconsistent, and there are too few to identify the invalid one.",
+    "Read the logs of the nodes that the finding names. If there are several such findings, look for a node that they have in common.",
   ),
-  AUDIT_WRONG_PROOF: of("A share proof does not hold, or is missing where it is due.", node),
+  AUDIT_WRONG_PROOF: of("A share proof is invalid, or a required share proof is missing.", node),
   AUDIT_FALSE_WORDS: of(
-    "A node told others different things before they signed together, or says that it was told what it was not.",
+    "A node sent conflicting round messages to other nodes (equivocation), or based its shares on a round message that the sender did not sign.",
     node,
   ),
   AUDIT_RESULT_WITHOUT_REQUEST: of(
-    "A client recorded a result of nothing that is stored.",
-    history,
+    "A client recorded a result for a request that is not stored.",
+    altered,
   ),
   AUDIT_RESULT_WITHOUT_QUORUM: of(
-    "The shares that a result names are not stored, not k, or make no signature.",
-    "Shares were removed, or the client invents results. Is the signature valid? Then k nodes made it all the same: look at theirs and at the store.",
+    "The shares that a result names are not stored, are not k in number, or do not combine to the signature.",
+    "Shares were removed from the store, or the client fabricated the result. If the signature is valid, k nodes did produce it: investigate those nodes and the NATS store.",
   ),
   AUDIT_RESULT_WRONG_SIGNATURE: of(
-    "A recorded signature does not verify under the key.",
-    "The client records what it did not get: look after it. No harm came of the signature: nobody accepts it.",
+    "A recorded signature does not verify under the public key.",
+    "Investigate the client, which recorded a signature that the nodes did not produce. The signature itself is harmless, because no verifier accepts it.",
   ),
-  AUDIT_RESULT_WRONG_TERMS: of("Key, epoch or number of signatures are not the request's.", client),
-  AUDIT_RESULT_DUPLICATE: of("A request was closed by two different events.", client),
+  AUDIT_RESULT_WRONG_TERMS: of(
+    "A result's key, epoch, session or number of signatures does not match the request.",
+    client,
+  ),
+  AUDIT_RESULT_DUPLICATE: of("Two different events close the same request.", client),
   AUDIT_RESULT_NOT_JUDGED: of(
-    "A result so late that its signatures were not verified any more.",
-    "thsm audit explain with the request's id.",
+    "A result was stored so late that the audit no longer had its request in memory. Its signatures were not verified.",
+    "Verify it with `thsm audit explain REQUEST_ID`.",
   ),
   AUDIT_RESULT_FALSE_BLAME: of(
-    "A result calls a node a culprit, and nothing on record proves it.",
-    "The client is wrong or lies, or its proof was taken out of THSM_AUDIT: compare with the client's log. The node may be cleared (thsm node clear).",
+    "A result names a node as a culprit, but no recorded evidence proves it.",
+    "The client is faulty or compromised, or its evidence was removed from `THSM_AUDIT`. Compare with the client's log. You can clear the node with `thsm node clear`.",
   ),
-  AUDIT_NODE_CULPRIT: of("A client proved by signed messages what a node did.", node),
+  AUDIT_NODE_CULPRIT: of(
+    "A client recorded signed messages which prove that a node misbehaved.",
+    node,
+  ),
   AUDIT_NODE_SUSPECT: of(
-    "A client saw of a node what it cannot prove to others.",
-    "Look after the node if several clients say so, or one again and again.",
+    "A client observed misbehaviour by a node, but cannot prove it to others.",
+    "Investigate the node if several clients report it, or if one client reports it repeatedly.",
   ),
   AUDIT_FALSE_BLAME: of(
-    "A client calls a node a culprit, and its messages do not prove it.",
-    "The client is wrong or lies: look after it.",
+    "A client reported a node as a culprit, but its evidence does not prove it.",
+    "Investigate the client. It is faulty or compromised.",
   ),
   AUDIT_ROTATED: of(
-    "An operator let go of old entries, which an export keeps.",
-    "Was it you? Name the export with --with, and keep it: thsm audit import checks it by its manifest.",
+    "An operator exported old entries and purged them from the streams.",
+    "Confirm that the rotation was authorised. Keep the export, and add it to audits with `--with`. `thsm audit import` checks it against its manifest.",
   ),
-  AUDIT_NODE_CLEARED: of("An operator settled what was said of a node.", nothing),
+  AUDIT_NODE_CLEARED: of(
+    "An operator cleared the reports against a node with `thsm node clear`.",
+    nothing,
+  ),
   AUDIT_KEY_EVENT_ILLEGAL: of(
-    "A step of a key's life out of turn, by somebody who may not take it, or with impossible numbers.",
-    "It has no effect anywhere. Is it said of several nodes? Then the step that they answer was taken out of THSM_KEY. Otherwise look after who said it.",
+    "An event in a key's life cycle is out of order, comes from an unauthorised member, or has impossible values.",
+    "The event has no effect. If this is reported for several nodes, the event that they responded to was removed from `THSM_KEY`. Otherwise investigate the sender.",
   ),
   AUDIT_KEY_UNTESTED: of(
     "A key was activated without a recorded test signature.",
-    "Do not use the key before it has signed something that you verified; ask its dealer.",
+    "Do not use the key until you have verified a signature from it. Ask the administrator of the client that dealt the key.",
   ),
-  AUDIT_KEY_EVENT_REPEATED: of("A step of a key's life that had been taken before.", nothing),
+  AUDIT_KEY_EVENT_REPEATED: of("An event in a key's life cycle repeats an earlier one.", nothing),
   AUDIT_SHARES_RELEASED_UNUSED: of(
     "Nodes gave a client enough shares to reconstruct a key, and the redeal was not completed.",
-    "Ask who ran the redeal and why it ended. If nobody did, treat the key as compromised.",
+    "Find out who ran the redeal and why it ended. If it was not authorised, treat the key as compromised.",
   ),
 };

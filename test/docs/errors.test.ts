@@ -1,0 +1,113 @@
+/** @module docs/errors.md lists every error code with its PKCS#11 return value, and every finding of doctor and audit. */
+import { readFileSync } from "node:fs";
+import { expect } from "chai";
+import { adviceFor, type Advice } from "../../src/audit/checks/advice.js";
+import { severities, type Severity } from "../../src/audit/checks/findings.js";
+import { zoneAdvice } from "../../src/audit/questions/zone-advice.js";
+import { doctorCodes } from "../../src/cli/doctor/codes.js";
+import { errorAdvice } from "../../src/error-advice.js";
+import { HsmError, type HsmErrorCode } from "../../src/errors.js";
+import { ckr } from "../../src/pkcs11-bridge/ckr.js";
+import { ckrOf } from "../../src/pkcs11-bridge/errors-to-ckr.js";
+import { opNames, type OpName } from "../../src/pkcs11-bridge/rpc/ops.js";
+import { expectTables, tableOf } from "./tables.js";
+
+const page = "docs/errors.md";
+const errorCodes = Object.keys(errorAdvice).toSorted() as HsmErrorCode[];
+
+/** The PKCS#11 functions behind each operation of the daemon that has return values of its own. */
+const functionsOf: Readonly<Partial<Record<OpName, string>>> = {
+  sign: "`C_Sign`",
+  verify: "`C_Verify` with an RSA key",
+  generate: "`C_GenerateKeyPair` for an RSA token key whose halves have the same label and id",
+  decrypt: "`C_Decrypt`",
+  encrypt: "`C_Encrypt`",
+  relabel: "`C_SetAttributeValue`",
+  store: "`C_CreateObject`",
+  "set-pin": "`C_SetPIN`",
+  "check-code": "`C_Login` as security officer",
+  "reset-pin": "`C_InitPIN`",
+};
+
+const quoted = (name: string): string => `\`${name}\``;
+
+/** Turns the references to the manual that programs print into links. */
+function linked(text: string): string {
+  return text.replaceAll(/docs\/([\w-]+\.md)(?:, “([^”]+)”)?/g, (_, file: string, title?: string) =>
+    title === undefined
+      ? `[${file}](${file})`
+      : `[${title}](${file}#${title.toLowerCase().replaceAll(" ", "-")})`,
+  );
+}
+
+function adviceTable(entries: readonly (readonly [string, Advice])[]): string {
+  const rows = entries
+    .toSorted(([one], [other]) => (one < other ? -1 : 1))
+    .map(([code, { meaning, advice }]) => [quoted(code), meaning, linked(advice)]);
+  return tableOf(["code", "meaning", "what to do"], rows);
+}
+
+function auditTable(wanted: Severity): string {
+  const severityOf = new Map<string, Severity>(Object.entries(severities));
+  return adviceTable(Object.entries(adviceFor).filter(([code]) => severityOf.get(code) === wanted));
+}
+
+/** "logout" has no return values of its own, so it gives the default. */
+function returnValue(code: HsmErrorCode, op: OpName = "logout"): string {
+  const value = ckrOf(new HsmError(code, ""), op);
+  const [name] = Object.entries(ckr).find(([, one]) => one === value) ?? expect.fail(code);
+  return `\`CKR_${name}\` (0x${value.toString(16)})`;
+}
+
+describe(page, () => {
+  it("has every error code with its meaning, causes and remedy", async () => {
+    const rows = errorCodes.map((code) => {
+      const { meaning, causes, advice } = errorAdvice[code];
+      return [quoted(code), meaning, causes, linked(advice)];
+    });
+    await expectTables(page, {
+      "error codes": tableOf(["code", "meaning", "usual causes", "what to do"], rows),
+    });
+  });
+
+  it("has the PKCS#11 return value of every error code", async () => {
+    const values = [...new Set(errorCodes.map((code) => returnValue(code)))].toSorted();
+    const defaults = values.map((value) => {
+      const codes = errorCodes.filter((code) => returnValue(code) === value);
+      return [value, codes.map(quoted).join(", ")];
+    });
+    const exceptions = errorCodes.flatMap((code) =>
+      opNames
+        .filter((op) => returnValue(code, op) !== returnValue(code))
+        .map((op) => [
+          quoted(code),
+          functionsOf[op] ?? expect.fail(`add ${op} to functionsOf`),
+          returnValue(code, op),
+        ]),
+    );
+    await expectTables(page, {
+      "return values": tableOf(["return value", "error codes"], defaults),
+      "return values by function": tableOf(["error code", "function", "return value"], exceptions),
+    });
+  });
+
+  it("has what thsm doctor finds", async () => {
+    await expectTables(page, {
+      "findings of thsm doctor": adviceTable(Object.entries(doctorCodes)),
+    });
+  });
+
+  it("has every code with its meaning and what to do", async () => {
+    await expectTables(page, {
+      "findings of thsm audit": auditTable("finding"),
+      "findings of thsm audit: notes": auditTable("note"),
+      "findings of thsm audit zone": adviceTable(Object.entries(zoneAdvice)),
+    });
+  });
+
+  it("names no code that does not exist", () => {
+    const known = [errorAdvice, adviceFor, zoneAdvice].flatMap((codes) => Object.keys(codes));
+    const named = readFileSync(page, "utf8").match(/\b(?:ERR|AUDIT|ZONE)_[A-Z_]+/g) ?? [];
+    expect([...new Set(named)]).to.have.members(known);
+  });
+});
