@@ -1,5 +1,5 @@
-# Alerts of Threshold HSM for Prometheus: name this file under rule_files. docs/metrics.md says how to get the figures.
-# severity "page": signing stops, has stopped, or cannot be trusted. "ticket": within days.
+# Prometheus alerting rules for Threshold HSM. Add this file to rule_files. docs/metrics.md describes the metrics.
+# Severity "page": signing is about to stop, has stopped, or cannot be trusted. Severity "ticket": act within days.
 groups:
   - name: threshold-hsm
     rules:
@@ -8,41 +8,41 @@ groups:
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "Some key cannot sign: {{ $value }} nodes to spare, by {{ $labels.instance }}"
+          summary: "{{ $labels.instance }} has too few nodes to sign with at least one key (spare nodes: {{ $value }})"
           command: thsm status
-          manual: docs/operations.md#is-it-signing
+          manual: docs/monitoring.md#status
       - alert: ThsmNoReserve
         expr: min by (instance) (thsm_client_spare_nodes) == 0
         for: 15m
         labels: { severity: ticket }
         annotations:
-          summary: "If one more node fails, some key cannot sign, says {{ $labels.instance }}"
+          summary: "If one more node fails, {{ $labels.instance }} cannot sign with at least one key"
           command: thsm status
-          manual: docs/troubleshooting.md#a-node-that-is-away
+          manual: docs/troubleshooting.md#a-node-is-down
       - alert: ThsmCallsFail
         expr: >
           sum by (instance, code) (rate(thsm_client_failures_total{code=~"ERR_(QUORUM_NOT_REACHED|DEADLINE|BROKER.*|STREAM_FULL|COMBINE_FAILED|EXPIRED|AUDIT_MISMATCH|INTERNAL)"}[5m])) > 0
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "Calls to sign end in {{ $labels.code }} on {{ $labels.instance }}"
+          summary: "Signing calls fail with {{ $labels.code }} on {{ $labels.instance }}"
           command: thsm doctor
-          manual: docs/troubleshooting.md
+          manual: docs/errors.md#error-codes
       - alert: ThsmSlow
         expr: >
           histogram_quantile(0.95, sum by (instance, le) (rate(thsm_client_call_duration_seconds_bucket[10m]))) > 5
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "One signature in twenty takes {{ $value | humanizeDuration }} on {{ $labels.instance }}"
+          summary: "The 95th percentile of signing latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           command: thsm status
-          manual: docs/operations.md#is-it-signing
+          manual: docs/monitoring.md#status
       - alert: ThsmDown
         expr: up{job=~"thsm-.*"} == 0
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.job }} on {{ $labels.instance }} does not answer"
+          summary: "{{ $labels.job }} on {{ $labels.instance }} is down or unreachable"
           command: thsm doctor
           manual: docs/troubleshooting.md#a-node-that-does-not-start
       - alert: ThsmNodeNotServing
@@ -50,39 +50,39 @@ groups:
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "Node {{ $labels.node }} runs and does not serve: it waits for NATS, or for room on its disk"
+          summary: "Node {{ $labels.node }} is running but not serving requests: it is waiting for NATS or for free disk space"
           command: thsm doctor
           manual: docs/troubleshooting.md#a-node-that-does-not-start
       - alert: ThsmHistoryBroken
         expr: thsm_node_halted == 1
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} signs nothing because the streams are not those that it knew"
+          summary: "{{ $labels.instance }} refuses to sign because the streams differ from what it read earlier"
           command: thsm status
-          manual: docs/troubleshooting.md#when-history-was-changed
+          manual: docs/incidents.md#the-audit-log-was-altered
       - alert: ThsmCulprit
         expr: max by (node) (thsm_client_node_culprit) == 1
         labels: { severity: page }
         annotations:
-          summary: "Signed messages prove node {{ $labels.node }} guilty"
+          summary: "Signed messages prove that node {{ $labels.node }} misbehaved"
           command: thsm status
-          manual: docs/troubleshooting.md#a-node-that-lies
+          manual: docs/incidents.md#a-misbehaving-node
       - alert: ThsmNatsLost
         expr: thsm_client_connected == 0 or thsm_node_connected == 0
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: "No NATS server answers {{ $labels.instance }}"
+          summary: "{{ $labels.instance }} cannot reach any NATS server"
           command: thsm doctor
-          manual: docs/operations.md#while-nats-is-away
+          manual: docs/troubleshooting.md#nats-is-unreachable
       - alert: ThsmClockOff
         expr: max by (node) (abs(thsm_client_node_clock_offset_seconds)) > 1
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "The clock of node {{ $labels.node }} is {{ $value | humanizeDuration }} off; at 30 s signing stops"
+          summary: "The clock of node {{ $labels.node }} is off by {{ $value | humanizeDuration }}; signing stops at 30 s"
           command: thsm doctor
-          manual: docs/operations.md#clocks
+          manual: docs/monitoring.md#clocks
       - alert: ThsmStreamFills
         expr: >
           min by (stream) (thsm_stream_room_seconds) < 14 * 86400
@@ -90,9 +90,9 @@ groups:
         for: 1h
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.stream }} is full soon, and then nobody signs"
+          summary: "{{ $labels.stream }} is over 80 % full or will be full within 14 days; a full stream stops signing"
           command: thsm status
-          manual: docs/operations.md#room-in-the-streams
+          manual: docs/storage.md#stream-capacity
       - alert: ThsmStreamFull
         expr: max by (stream) (thsm_stream_size_bytes / thsm_stream_limit_bytes) > 0.95
         labels: { severity: page }
@@ -105,27 +105,27 @@ groups:
         for: 1h
         labels: { severity: ticket }
         annotations:
-          summary: "A certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
+          summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           command: thsm cluster renew
           manual: docs/members.md#certificates
       - alert: ThsmRecordWaits
         expr: min_over_time(thsm_client_unstored_messages[15m]) > 0 or min_over_time(thsm_node_unpublished_messages[15m]) > 100
         labels: { severity: ticket }
         annotations:
-          summary: "What {{ $labels.instance }} has said does not get to its stream"
+          summary: "Messages from {{ $labels.instance }} have been waiting for 15 minutes to be stored in NATS"
           command: thsm status
           manual: docs/troubleshooting.md#a-full-stream
       - alert: ThsmAuditFinding
         expr: thsm_audit_findings > 0
         labels: { severity: page }
         annotations:
-          summary: "The last audit has {{ $value }} findings"
+          summary: "The last audit reported {{ $value }} findings"
           command: thsm audit verify
-          manual: docs/audit.md
+          manual: docs/errors.md#audit-findings
       - alert: ThsmAuditOld
         expr: time() - thsm_audit_end_timestamp_seconds > 2 * 86400
         labels: { severity: ticket }
         annotations:
-          summary: "Nobody has verified the history for {{ $value | humanizeDuration }}"
+          summary: "The audit log has not been verified for {{ $value | humanizeDuration }}"
           command: thsm audit verify
-          manual: docs/operations.md#every-day
+          manual: docs/monitoring.md#daily-checks

@@ -46,7 +46,7 @@ export function parseCheckpoint(text: string): Checkpoint {
   if (root.length !== hashLength || root.toString("base64") !== base64) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      "no checkpoint: expected the lines origin, size and root (32 bytes in base64)",
+      "not a checkpoint: expected three lines with the origin, the size and the root hash (32 bytes in base64)",
     );
   }
   return { origin, size: Number(size), root };

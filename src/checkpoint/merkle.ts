@@ -32,7 +32,7 @@ export class GrowingTree {
     if (!isWhole || subtrees.some(({ length }) => length !== hashLength)) {
       throw new HsmError(
         "ERR_INVALID_ARGUMENT",
-        `${subtrees.length} subtrees are no tree of ${size}`,
+        `${subtrees.length} subtrees do not form a tree of ${size} leaves`,
       );
     }
     this.#size = size;
@@ -108,7 +108,7 @@ export function isIncluded(
 /** Proves that the first `older` of `newer` leaves are the tree of `older` leaves. */
 export function consistencyProof(older: number, newer: number, leaves: LeafHashes): Buffer[] {
   if (!(older >= 1 && older <= newer))
-    throw new RangeError(`${older} leaves are no part of ${newer}`);
+    throw new RangeError(`a tree of ${newer} leaves cannot extend one of ${older}`);
   const path = (size: number, from: number, to: number, isKnown: boolean): Buffer[] => {
     if (size === to - from) return isKnown ? [] : [subtreeHash(from, to, leaves)];
     const middle = from + splitOf(to - from);

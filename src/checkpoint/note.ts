@@ -59,18 +59,19 @@ export function formatNote({ text, signatures }: Note): string {
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` */
 export function parseNote(file: string): Note {
-  if (file.length > longestNote) throw invalid(`longer than ${longestNote} characters`);
+  if (file.length > longestNote) throw invalid(`it is longer than ${longestNote} characters`);
   // eslint-disable-next-line no-control-regex
   if (/[\u0000-\u0009\u000b-\u001f]/u.test(file)) throw invalid("it has control characters");
   const end = file.lastIndexOf(separator);
-  if (end < 0 || !file.endsWith("\n")) throw invalid("no signatures behind an empty line");
+  if (end < 0 || !file.endsWith("\n"))
+    throw invalid("expected an empty line followed by signature lines");
   const text = file.slice(0, end + 1);
   const lines = file.slice(end + separator.length, -1).split("\n");
   const signatures = lines.map((line) => {
     const [, name = "", base64 = ""] = signatureLine.exec(line) ?? [];
     const bytes = Buffer.from(base64, "base64");
     if (bytes.length <= keyHashLength || bytes.toString("base64") !== base64) {
-      throw invalid(`${JSON.stringify(line.slice(0, 80))} is no signature line`);
+      throw invalid(`${JSON.stringify(line.slice(0, 80))} is not a signature line`);
     }
     const keyHash = bytes.toString("hex", 0, keyHashLength);
     return { name, keyHash, signature: bytes.subarray(keyHashLength) };
@@ -79,5 +80,5 @@ export function parseNote(file: string): Note {
 }
 
 function invalid(why: string): HsmError {
-  return new HsmError("ERR_INVALID_ARGUMENT", `no signed note: ${why}`);
+  return new HsmError("ERR_INVALID_ARGUMENT", `not a signed note: ${why}`);
 }

@@ -17,19 +17,28 @@ interface CheckpointFlags extends SourceFlags {
 
 export function addCheckpointCommand(program: Command, audit: Command): void {
   withSource(audit.command("checkpoint"))
-    .description("the newest checkpoint that most nodes have signed, to keep elsewhere")
-    .option("--out <file>", "write it to a file instead of the terminal")
-    .option("--witnesses <n>", "how many nodes must agree (default: more than half)")
-    .option("--threshold <key>", "have the cluster sign it too, with this key (label or id)")
+    .description("print or save the newest checkpoint that a majority of nodes have signed")
+    .option("--out <file>", "write the checkpoint to this file instead of standard output")
+    .option("--witnesses <n>", "number of nodes that must have signed (default: more than half)")
+    .option("--threshold <key>", "also sign the checkpoint with this threshold key (label or id)")
     .addHelpText(
       "after",
       `
---threshold takes a key of thsm key generate --encoding checkpoint --hash sha256. Each node gives its share only to
-a checkpoint that it has made itself, so that fewer nodes than the threshold cannot forge one. It needs client.toml.
+A checkpoint is a signed Merkle root over all requests so far. Store it away from
+the NATS servers. Later, thsm audit verify --checkpoint FILE checks that every
+request that it covers is still present.
 
-Later, thsm audit verify --checkpoint FILE finds out whether all that it is over is still there.
+--threshold needs client.toml and a key that was generated with
+thsm key generate --encoding checkpoint --hash sha256. A node contributes its
+share only to a checkpoint that it has computed itself, so fewer nodes than the
+threshold cannot forge the signature.
 
-Example: thsm audit checkpoint --out 2026-03-01.checkpoint`,
+Example:
+  thsm audit checkpoint --out 2026-03-01.checkpoint
+
+Exit codes:
+  0  the checkpoint was printed or written
+  2  too few nodes have signed a checkpoint, or another error occurred`,
     )
     .action(async (flags: CheckpointFlags) => {
       await withHistory(flags, async ({ source, cluster }) => {
@@ -71,5 +80,5 @@ export function witnessesOf({ parties }: Cluster, flag: string | undefined): num
   const nodes = parties.length;
   const witnesses = Number(flag ?? majorityOf(nodes));
   if (Number.isInteger(witnesses) && witnesses >= 1 && witnesses <= nodes) return witnesses;
-  throw new HsmError("ERR_INVALID_ARGUMENT", `--witnesses takes a number from 1 to ${nodes}`);
+  throw new HsmError("ERR_INVALID_ARGUMENT", `--witnesses must be a number from 1 to ${nodes}`);
 }

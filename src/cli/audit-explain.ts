@@ -32,30 +32,38 @@ const found = 3;
 
 export function addExplainCommand(program: Command, audit: Command): void {
   withArithmetic(withSource(audit.command("explain")))
-    .description("who asked for a signature, which nodes made it, and whether all of it holds")
-    .argument("<what...>", "a request id, a signature in base64, RRSIG records; see below")
-    .option("--zone <file>", "a signed zone: <what> is then a name, a type and maybe a key tag")
+    .description("show who requested a signature and which nodes produced it, and verify it")
+    .argument("<what...>", "a request id, a signature in base64, or RRSIG records")
+    .option(
+      "--zone <file>",
+      "take the RRSIG from this signed zone file; <what> is then NAME TYPE [KEYTAG]",
+    )
     .addHelpText(
       "after",
       `
-Everything that is told was verified: the signatures of the messages, that the shares make the signature,
-and that it verifies under the public key. The times are the NATS server's, and only as good as its word.
-
-Exit code: 0 explained and in order, 3 nobody asked for it or something is wrong, 2 could not be read.
+Prints the request, each node's answer and the result. The command verifies the
+signature of each message, that the shares combine to the signature, and that
+the signature is valid under the public key. The times come from the NATS server
+and are not authenticated.
 
 Examples:
   thsm audit explain --zone example.org.zone www A
   thsm audit explain --zone example.org.zone example.org. DNSKEY 12345
   thsm audit explain "$(dig +dnssec +noall +answer www.example.org A | grep RRSIG)"
   thsm audit explain "$(base64 -w0 file.sig)"
-  thsm audit explain vD1mR1mPZ7Yt8Jq0K3xw5A`,
+  thsm audit explain vD1mR1mPZ7Yt8Jq0K3xw5A
+
+Exit codes:
+  0  the request was found, and there are no findings
+  2  the input or the audit log could not be read
+  3  no client requested the signature, or there are findings`,
     )
     .action(async (what: string[], flags: ExplainFlags) => {
       const options = program.opts<GlobalOptions>();
       const questions = await questionsOf(what, flags.zone);
       await withHistory(flags, async ({ source, cluster }) => {
         const progress = showProgress();
-        progress.update("looking for it");
+        progress.update("searching the audit log");
         const { stories, otherFindings, unknown } = await explainSignings(
           source,
           cluster,
@@ -65,11 +73,11 @@ Examples:
             onProgress: tellVerified(progress),
           },
         );
-        progress.end(stories.length === 0 ? "it is not in the history" : "explained");
+        progress.end(stories.length === 0 ? "not found in the audit log" : "explained");
         const nobody = unknown.map((one) =>
           isForeign(one)
-            ? `not of this cluster, which does not sign with its algorithm: ${nameQuestion(one)}`
-            : `nobody of the cluster asked for this signature: ${nameQuestion(one)} is not in the history`,
+            ? `${nameQuestion(one)} is not from this cluster, which does not support its algorithm`
+            : `no client of the cluster requested this signature: ${nameQuestion(one)} is not in the audit log`,
         );
         const text = [...stories.map(formatStory), ...nobody].join("\n\n");
         print(options, { version: 1, stories, otherFindings, unknown }, text);
@@ -98,7 +106,7 @@ async function questionsOf(
   if (type === "" || !isTag || more !== undefined) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      "with --zone say a name, a type and maybe a key tag, like: www A 12345",
+      "with --zone, specify a name, a type and optionally a key tag, for example: www A 12345",
     );
   }
   return await questionsOfZone(zone, { owner, type, ...(tag === undefined ? {} : { keyTag }) });

@@ -14,17 +14,23 @@ import { showProgress } from "./progress.js";
 
 export function addExportCommands(program: Command, audit: Command): void {
   withSource(audit.command("export"))
-    .description("write the history to a directory, one JSON object a line, to verify it elsewhere")
-    .argument("<target>", "a directory that is absent or empty, or one that was interrupted")
-    .option("--compress", "pack the files with gzip")
+    .description("write the audit log to a directory, for archiving or offline verification")
+    .argument("<target>", "a new or empty directory, or that of an interrupted export")
+    .option("--compress", "compress the files with gzip")
     .addHelpText(
       "after",
       `
-The same history gives the same bytes. Interrupted, the same command goes on where it was. manifest.json is written
-last: with it an export is whole.
+Writes one file per stream, with one JSON object per line. The same audit log
+always produces the same bytes. To resume an interrupted export, run the same
+command again. manifest.json is written last and marks the export as complete.
 
-Example: thsm audit export --compress /archive/2026-11-22
-         thsm audit verify --offline /archive/2026-11-22`,
+Example:
+  thsm audit export --compress /archive/2026-11-22
+  thsm audit verify --offline /archive/2026-11-22
+
+Exit codes:
+  0  the export is complete
+  2  the export failed`,
     )
     .action(async (target: string, flags: SourceFlags & { compress?: boolean }) => {
       await withHistory(flags, async ({ source }) => {
@@ -42,18 +48,22 @@ Example: thsm audit export --compress /archive/2026-11-22
 
   audit
     .command("import")
-    .description(
-      "put an export back, unpacked, after a look whether it is whole and as it was written",
-    )
-    .argument("<export>", "a directory that `thsm audit export` wrote")
-    .argument("<target>", "a directory that is absent or empty")
+    .description("check an export against its manifest and copy it, uncompressed, to a directory")
+    .argument("<export>", "a directory written by thsm audit export")
+    .argument("<target>", "a new or empty directory")
     .addHelpText(
       "after",
       `
-The manifest shows copying mistakes. That nobody changed the history only \`verify\` shows.
+The manifest detects only accidental damage, such as an incomplete copy. To
+detect tampering, run thsm audit verify. The cluster is not changed.
 
-Example: thsm audit import /archive/2026-11-22 /tmp/history
-         thsm audit verify --offline /tmp/history`,
+Example:
+  thsm audit import /archive/2026-11-22 /tmp/history
+  thsm audit verify --offline /tmp/history
+
+Exit codes:
+  0  the export was copied
+  2  the export is incomplete or damaged, or could not be copied`,
     )
     .action(async (directory: string, target: string) => {
       const streams = await importHistory(directory, target);
@@ -64,20 +74,32 @@ Example: thsm audit import /archive/2026-11-22 /tmp/history
 
   audit
     .command("replay")
-    .description("publish an exported history to a scratch nats-server, to study it there")
-    .argument("<export>", "a directory that `thsm audit export` wrote")
-    .requiredOption("--into <url>", "the server, with JetStream and without logins")
-    .option("--force", "delete the streams that the server has")
+    .description("publish an export to a scratch nats-server, to inspect it with NATS tools")
+    .argument("<export>", "a directory written by thsm audit export")
+    .requiredOption(
+      "--into <url>",
+      "the scratch server; it needs JetStream and must not require a login",
+    )
+    .option(
+      "--force",
+      "first delete the audit log's streams on that server, even if they hold messages",
+    )
     .addHelpText(
       "after",
       `
-Order, subjects, payloads, signatures and sequence numbers are the recorded ones; the server's times are new, and
-the streams have no limits. Never a server that signs: its logins may not make streams.
+The replay preserves the order, subjects, payloads, signatures and sequence
+numbers. The server assigns new timestamps, and the streams have no limits. Do
+not use a cluster's own NATS server: its logins may not create streams.
 
-Example: nats-server -js -sd /tmp/scratch -p 4333 &
-         thsm audit replay /archive/2026-11-22 --into nats://127.0.0.1:4333
-         thsm audit verify --server nats://127.0.0.1:4333
-         nats -s nats://127.0.0.1:4333 stream view THSM_REQ`,
+Example:
+  nats-server -js -sd /tmp/scratch -p 4333 &
+  thsm audit replay /archive/2026-11-22 --into nats://127.0.0.1:4333
+  thsm audit verify --server nats://127.0.0.1:4333
+  nats -s nats://127.0.0.1:4333 stream view THSM_REQ
+
+Exit codes:
+  0  the export was replayed
+  2  the replay failed`,
     )
     .action(async (directory: string, { into, force }: { into: string; force?: boolean }) => {
       const connection = await connectScratch(into);
@@ -90,7 +112,7 @@ Example: nats-server -js -sd /tmp/scratch -p 4333 &
           },
         });
         progress.end("replayed");
-        print(program.opts<GlobalOptions>(), { into }, `${directory} is replayed into ${into}`);
+        print(program.opts<GlobalOptions>(), { into }, `replayed ${directory} into ${into}`);
       } finally {
         await connection.close();
       }

@@ -27,26 +27,29 @@ const found = 3;
 /** Flags that choose signings. */
 export function withFilter(command: Command): Command {
   return withScope(command)
-    .option("--client <name>", "only what this client asked for")
-    .option("--node <name>", "only what this node was asked for")
-    .option("--failures", "only what went wrong");
+    .option("--client <name>", "show only requests from this client")
+    .option("--node <name>", "show only requests that were sent to this node")
+    .option("--failures", "show only requests that did not end with valid signatures");
 }
 
 export function addListCommand(program: Command, audit: Command): void {
   withArithmetic(withFilter(withSource(audit.command("list"))))
-    .description("every signing, one a line: when, who, which key, which nodes, how it ended")
+    .description("list signing requests with their time, client, key, nodes and outcome")
     .addHelpText(
       "after",
       `
-Messages and signatures are verified while they are listed; what does not hold is told on stderr. With --json each
-line is one object.
-
-Exit code: 0 nothing wrong, 3 something is, 2 the history could not be read.
+Prints one line per request, or one JSON object per line with --json. Messages
+and signatures are verified as they are listed. Findings go to standard error.
 
 Examples:
   thsm audit list --since 2026-03-01T00:00:00Z --key 0123456789abcdef0123456789abcdef
   thsm audit list --failures --client knot
-  thsm audit list --json | jq -r 'select(.elapsedMs > 500) | .rid'`,
+  thsm audit list --json | jq -r 'select(.elapsedMs > 500) | .rid'
+
+Exit codes:
+  0  no findings
+  2  the audit log could not be read
+  3  at least one finding`,
     )
     .action(async (flags: SourceFlags & FilterFlags & ArithmeticFlags) => {
       const options = program.opts<GlobalOptions>();
@@ -76,7 +79,7 @@ Examples:
             say(formatFinding(item.finding));
           }
         }
-        progress.end(`${lines} signings, ${findings} findings`);
+        progress.end(`${lines} requests, ${findings} findings`);
         if (findings > 0) process.exitCode = found;
       });
     });

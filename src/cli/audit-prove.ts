@@ -19,24 +19,31 @@ interface ProveFlags extends SourceFlags {
   readonly out?: string;
 }
 
-const exitCodes = `
-Exit code: 0 proven, 3 it is not so, 2 the history or a file could not be read.`;
+const exitCodes = `Exit codes:
+  0  the proof was created
+  2  an argument is invalid, or the audit log or a file could not be read
+  3  the audit log does not match the checkpoint`;
 
 export function addProofCommands(program: Command, audit: Command): void {
   const prove = audit
     .command("prove")
-    .description("prove to whoever has a checkpoint, and not the stream, what it is over");
+    .description("create a proof for someone who has a checkpoint but not the audit log");
 
   withSource(prove.command("inclusion"))
-    .description("prove that a request is under a checkpoint")
-    .argument("<request>", "the request's id, or its number in THSM_REQ")
-    .requiredOption("--checkpoint <file>", "the checkpoint, as thsm audit checkpoint wrote it")
-    .option("--out <file>", "write the proof to a file instead of the terminal")
+    .description("prove that a checkpoint covers a request")
+    .argument("<request>", "the request's id, or its sequence number in THSM_REQ")
+    .requiredOption("--checkpoint <file>", "a checkpoint written by thsm audit checkpoint")
+    .option("--out <file>", "write the proof to this file instead of standard output")
     .addHelpText(
       "after",
-      `${exitCodes}
+      `
+The proof contains the checkpoint, the signed request and a Merkle path. It
+reveals no other request. Verify it with thsm audit check-proof.
 
-Example: thsm audit prove inclusion 4711 --checkpoint today.checkpoint --out 4711.proof`,
+Example:
+  thsm audit prove inclusion 4711 --checkpoint today.checkpoint --out 4711.proof
+
+${exitCodes}`,
     )
     .action(async (request: string, flags: ProveFlags & { checkpoint: string }) => {
       const note = await readCheckpoint(flags.checkpoint);
@@ -46,15 +53,20 @@ Example: thsm audit prove inclusion 4711 --checkpoint today.checkpoint --out 471
     });
 
   withSource(prove.command("consistency"))
-    .description("prove that a checkpoint has all that an older one is over")
-    .argument("<older>", "a checkpoint")
-    .argument("<newer>", "a later one")
-    .option("--out <file>", "write the proof to a file instead of the terminal")
+    .description("prove that a checkpoint includes every request that an older one covers")
+    .argument("<older>", "file with the older checkpoint")
+    .argument("<newer>", "file with the newer checkpoint")
+    .option("--out <file>", "write the proof to this file instead of standard output")
     .addHelpText(
       "after",
-      `${exitCodes}
+      `
+The proof shows that no request was removed or changed between the two
+checkpoints. Verify it with thsm audit check-proof.
 
-Example: thsm audit prove consistency monday.checkpoint friday.checkpoint --out week.proof`,
+Example:
+  thsm audit prove consistency monday.checkpoint friday.checkpoint --out week.proof
+
+${exitCodes}`,
     )
     .action(async (older: string, newer: string, flags: ProveFlags) => {
       const [from, to] = [await readCheckpoint(older), await readCheckpoint(newer)];
@@ -65,17 +77,23 @@ Example: thsm audit prove consistency monday.checkpoint friday.checkpoint --out 
 
   audit
     .command("check-proof")
-    .description("check a proof of thsm audit prove, with cluster.toml and nothing else")
-    .argument("<file>", "the proof")
-    .option("--cluster <file>", "cluster.toml (default: beside $THSM_AUDITOR_CONFIG)")
-    .option("--witnesses <n>", "how many nodes must have signed (default: more than half)")
+    .description("verify a proof from thsm audit prove, using only cluster.toml")
+    .argument("<file>", "file with the proof")
+    .option("--cluster <file>", "cluster.toml (default: in the directory of $THSM_AUDITOR_CONFIG)")
+    .option("--witnesses <n>", "number of nodes that must have signed (default: more than half)")
     .addHelpText(
       "after",
       `
-Compare the checkpoint in the proof with the one that you have kept: the proof is about its own.
-Exit code: 0 it holds, 3 it does not, 2 the file could not be read.
+A proof applies only to the checkpoints that it contains. Compare these with the
+checkpoints that you saved.
 
-Example: thsm audit check-proof --cluster /etc/thsm/cluster.toml 4711.proof`,
+Example:
+  thsm audit check-proof --cluster /etc/thsm/cluster.toml 4711.proof
+
+Exit codes:
+  0  the proof holds
+  2  a file could not be read
+  3  the proof does not hold, or too few nodes signed its checkpoints`,
     )
     .action(async (file: string, flags: { cluster?: string; witnesses?: string }) => {
       const cluster = await clusterOf(flags.cluster);

@@ -27,26 +27,34 @@ interface ReportFlags extends SourceFlags, ScopeFlags, RecombineFlags {
 
 export function addReportCommand(program: Command, audit: Command): void {
   withRecombination(withScope(withSource(audit.command("report"))))
-    .description(
-      "the history as one page: verdict, findings, figures by hour, node, key and program",
-    )
-    .option("--html <file>", "where to write the page; it needs no network and prints well")
+    .description("verify the audit log and write an HTML report with findings and statistics")
+    .option("--html <file>", "write the report to this file")
     .addHelpText(
       "after",
       `
-Verifies all that thsm audit verify does, and writes the page whatever it finds. With --json the same figures
-are printed as one object; --html may then be left out.
+Runs the same checks as thsm audit verify, and writes the report whether or not
+there are findings. The report has statistics by hour, node, key and
+application. It is a single printable file that needs no network access.
 
-Exit code: 0 clean, 3 something was found, 2 the history could not be read or the page not written.
+With --json, the same data is printed as one object, and --html is optional.
 
 Examples:
   thsm audit report --auditor /etc/thsm/auditor.toml --html report.html
-  thsm audit report --html march.html --since 2026-03-01T00:00:00Z --until 2026-04-01T00:00:00Z`,
+  thsm audit report --html march.html \\
+    --since 2026-03-01T00:00:00Z --until 2026-04-01T00:00:00Z
+
+Exit codes:
+  0  no findings
+  2  the audit log could not be read, or the report could not be written
+  3  at least one finding`,
     )
     .action(async (flags: ReportFlags) => {
       const options = program.opts<GlobalOptions>();
       if (flags.html === undefined && options.json !== true) {
-        throw new HsmError("ERR_INVALID_ARGUMENT", "say where to: --html report.html, or --json");
+        throw new HsmError(
+          "ERR_INVALID_ARGUMENT",
+          "specify an output: --html report.html or --json",
+        );
       }
       const scope = scopeOf(flags);
       await withHistory(flags, async ({ source, cluster }) => {
@@ -60,7 +68,9 @@ Examples:
         });
         const { summary, statistics, findings } = report;
         if (flags.html !== undefined) await writeWhole(flags.html, renderPage(report));
-        progress.end(summary.findings === 0 ? "the history is clean" : "the history is NOT clean");
+        progress.end(
+          summary.findings === 0 ? "the audit log is clean" : "the audit log is NOT clean",
+        );
         const text = `wrote ${flags.html}: ${summary.findings} findings, ${summary.notes} notes`;
         print(options, { ...auditReport(summary, findings), statistics }, text);
         process.exitCode = auditExitCode(summary);

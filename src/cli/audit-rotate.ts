@@ -47,36 +47,61 @@ const hourMs = 3_600_000;
 export function addRotateCommand(program: Command, audit: Command): void {
   withArithmetic(withSource(audit.command("rotate")))
     .description(
-      "make room in the streams: verify and export the history, then let go of what is old",
+      "free space in the streams: export and verify the audit log, then purge old entries",
     )
-    .argument("<target>", "where to export to; an interrupted rotation goes on with the same one")
-    .option("--provisioner <file>", "provisioner.toml (default: that of --dir)")
-    .option("--operator <file>", "operator.toml (default: that of --dir, or $THSM_OPERATOR_CONFIG)")
-    .option("--keep <hours>", "younger entries stay", parseHours, 24)
-    .option("--keep-messages <n>", "so many of the newest stay, however old", parseCount, 1000)
+    .argument(
+      "<target>",
+      "directory for the export; to resume an interrupted rotation, specify the same one",
+    )
+    .option("--provisioner <file>", "provisioner.toml (default: the one in --dir)")
+    .option(
+      "--operator <file>",
+      "operator.toml (default: the one in --dir, or $THSM_OPERATOR_CONFIG)",
+    )
+    .option(
+      "--keep <hours>",
+      "keep the entries of this many hours before the newest entry",
+      parseHours,
+      24,
+    )
+    .option(
+      "--keep-messages <n>",
+      "keep at least this many entries in each stream, regardless of age",
+      parseCount,
+      1000,
+    )
     .option(
       "--without <node...>",
-      "nodes that never come back: do not wait for what they have not seen",
+      "also purge requests that these permanently lost nodes have not read",
     )
     .option(
       "--accept-findings",
-      "rotate though the history is not clean; the export keeps what shows it",
+      "rotate even if the audit has findings; the export preserves the evidence",
     )
     .addHelpText(
       "after",
       `
-The operator signs for what is let go, in THSM_AUDIT: entries of which stream, and the digest of the export's manifest.
-Nodes go on signing meanwhile. THSM_KEY stays whole. Name the exports of earlier rotations with --with, and keep all of
-them: from then on the whole history is \`thsm audit verify --with DIR …\`; without them the audit finds
-AUDIT_SEQUENCE_GAP, as it must.
+Purges exported entries from THSM_REQ, THSM_SHARE and THSM_AUDIT. THSM_KEY is
+never purged, and signing continues meanwhile. The operator signs an event in
+THSM_AUDIT that records the purged entries and the digest of the export's
+manifest.
 
-The provisioner's login may not change streams: docs/operations.md, “Room in the streams”, says how to allow it for a moment.
+Keep every export. Pass the earlier exports with --with, both to this command
+and to thsm audit verify. Without them, the audit reports AUDIT_SEQUENCE_GAP.
 
-Exit code: 0 done, 3 the history is not clean and nothing was let go, 2 failed.
+By default, the provisioner may not change streams. To allow it temporarily, see
+docs/storage.md, “Stream capacity”.
 
-Example, with the folders of three roles on one machine:
-  thsm audit rotate /archive/2026-11 --with /archive/2026-05 --auditor /etc/thsm/auditor/auditor.toml \\
-    --provisioner /etc/thsm/provisioner/provisioner.toml --operator /etc/thsm/operator/operator.toml`,
+Example, with the directories of all three roles on one machine:
+  thsm audit rotate /archive/2026-11 --with /archive/2026-05 \\
+    --auditor /etc/thsm/auditor/auditor.toml \\
+    --provisioner /etc/thsm/provisioner/provisioner.toml \\
+    --operator /etc/thsm/operator/operator.toml
+
+Exit codes:
+  0  the rotation is complete
+  2  the rotation failed
+  3  the audit has findings, and nothing was purged`,
     )
     .action(async (target: string, flags: RotateFlags) => {
       const options = program.opts<GlobalOptions>();
@@ -105,7 +130,7 @@ Example, with the folders of three roles on one machine:
         for await (const finding of run) if (finding.severity === "finding") findings.push(finding);
         for (const finding of findings) say(formatFinding(finding));
         if (findings.length > 0 && flags.acceptFindings !== true) {
-          progress.end("the history is NOT clean: nothing was let go");
+          progress.end("the audit log is NOT clean: nothing was purged");
           process.exitCode = 3;
           return;
         }
@@ -118,7 +143,7 @@ Example, with the folders of three roles on one machine:
           const streams: Omit<Extract<RotationStep, { type: "let-go" }>, "type">[] = [];
           let recorded: number | undefined;
           await withOperator(operatorFile, async (operator) => {
-            progress.update("letting go");
+            progress.update("purging old entries");
             for await (const step of rotate(cuts, manifest, operator, connection)) {
               if (step.type === "recorded") recorded = step.seq;
               if (step.type !== "let-go") continue;
@@ -129,9 +154,9 @@ Example, with the folders of three roles on one machine:
           progress.end(`rotated into ${target}`);
           const text = streams.map(
             ({ stream, first, dropped, heldBy }) =>
-              `${stream}: ${dropped} entries let go, begins at ${first} now (held by ${heldBy})`,
+              `${stream}: ${dropped} entries purged, now starts at entry ${first} (limited by ${heldBy})`,
           );
-          if (recorded !== undefined) text.push(`on record as entry ${recorded} of THSM_AUDIT`);
+          if (recorded !== undefined) text.push(`recorded as entry ${recorded} of THSM_AUDIT`);
           print(options, { target: resolve(target), manifest, recorded, streams }, text.join("\n"));
         } finally {
           await connection.close();
@@ -155,7 +180,7 @@ async function requireReady(
     const { bavail, bsize } = await statfs(target);
     // As lines an export is somewhat larger than the streams; it is packed when it is whole.
     if (bavail * bsize < 1.2 * needed) {
-      const text = `${target} has room for ${formatBytes(mebibytes(bavail * bsize))}, and the streams hold ${formatBytes(mebibytes(needed))}: export to another disk`;
+      const text = `${target} has ${formatBytes(mebibytes(bavail * bsize))} of free space, but the streams hold ${formatBytes(mebibytes(needed))} and the export needs 20 % more than that: export to another disk`;
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }
   } finally {
@@ -179,7 +204,7 @@ async function isWhole(directory: string): Promise<boolean> {
 function parseHours(text: string): number {
   const hours = Number(text);
   if (/^\d{1,6}(?:\.\d{1,4})?$/.test(text)) return hours;
-  throw new InvalidArgumentError("expected hours, like 24 or 0.5");
+  throw new InvalidArgumentError("expected a number of hours, such as 24 or 0.5");
 }
 
 function parseCount(text: string): number {

@@ -62,7 +62,7 @@ export function timeOf(text: string): number {
   if (Number.isNaN(ms)) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `${JSON.stringify(text)} is no time like 2026-03-01T12:00:00Z`,
+      `${JSON.stringify(text)} is not a valid time; use the form 2026-03-01T12:00:00Z`,
     );
   }
   return ms;
@@ -74,7 +74,10 @@ export interface ArithmeticFlags {
 
 /** Flags of what verifies many signatures. */
 export function withArithmetic(command: Command): Command {
-  return command.option("--jobs <n>", "threads for the arithmetic (default: one a processor)");
+  return command.option(
+    "--jobs <n>",
+    "number of threads that verify signatures (default: one per processor)",
+  );
 }
 
 export interface RecombineFlags extends ArithmeticFlags {
@@ -85,7 +88,7 @@ export interface RecombineFlags extends ArithmeticFlags {
 export function withRecombination(command: Command): Command {
   return withArithmetic(command).option(
     "--no-recombine",
-    "do not make the signatures again from their shares (faster)",
+    "do not recombine signatures from their shares (faster)",
   );
 }
 
@@ -99,16 +102,19 @@ export function jobsOf(text: string | undefined): number {
   if (text === undefined) return availableParallelism();
   const jobs = Number(text);
   if (Number.isInteger(jobs) && jobs >= 1 && jobs <= 256) return jobs;
-  throw new HsmError("ERR_INVALID_ARGUMENT", `--jobs takes a number from 1 to 256, not ${text}`);
+  throw new HsmError("ERR_INVALID_ARGUMENT", `--jobs must be a number from 1 to 256, not ${text}`);
 }
 
 /** Flags that say what of the history is asked for. */
 export function withScope(command: Command): Command {
   return command
-    .option("--since <time>", "tell of what was signed from then on, like 2026-03-01T12:00:00Z")
-    .option("--until <time>", "tell of what was signed until then")
-    .option("--session <id>", "tell of this session only")
-    .option("--key <id>", "tell of this key only");
+    .option(
+      "--since <time>",
+      "report only on requests from this time on, such as 2026-03-01T12:00:00Z (UTC unless the time has an offset)",
+    )
+    .option("--until <time>", "report only on requests up to this time")
+    .option("--session <id>", "report only on this session")
+    .option("--key <id>", "report only on this key");
 }
 
 /** Who is who, for what needs no history: cluster.toml as named, or the auditor's. */
@@ -116,7 +122,10 @@ export async function clusterOf(file: string | undefined): Promise<Cluster> {
   const beside = process.env["THSM_AUDITOR_CONFIG"];
   const path = file ?? (beside === undefined ? undefined : resolve(beside, "../cluster.toml"));
   if (path === undefined) {
-    throw new HsmError("ERR_INVALID_CONFIG", "say who is who: --cluster cluster.toml");
+    throw new HsmError(
+      "ERR_INVALID_CONFIG",
+      "specify the cluster's members with --cluster cluster.toml",
+    );
   }
   // Named by who asks, and perhaps somebody else's: what is verified with it is no more than that.
   const text = await readFile(path, "utf8").catch((cause: unknown) => {
@@ -129,10 +138,13 @@ export async function clusterOf(file: string | undefined): Promise<Cluster> {
 export function withSource(command: Command): Command {
   return command
     .option("--auditor <file>", "auditor.toml (default: $THSM_AUDITOR_CONFIG)")
-    .option("--dir <dir>", "a development cluster's directory, running or stopped")
-    .option("--offline <dir>", "an exported history instead of the cluster's streams")
-    .option("--server <url>", "a scratch server that `thsm audit replay` filled, instead")
-    .option("--with <dir...>", "exports from before rotations, oldest first, as well");
+    .option("--dir <dir>", "directory of a development cluster, running or stopped")
+    .option("--offline <dir>", "read this export instead of the cluster's streams")
+    .option(
+      "--server <url>",
+      "read a scratch server filled by thsm audit replay instead of the cluster's streams",
+    )
+    .option("--with <dir...>", "also read these exports from earlier rotations, oldest first");
 }
 
 /** @throws HsmError `ERR_INVALID_CONFIG` when neither flags nor environment say */
@@ -147,7 +159,7 @@ export function whose(flags: Pick<SourceFlags, "auditor" | "dir">): {
   if (configFile === undefined) {
     throw new HsmError(
       "ERR_INVALID_CONFIG",
-      "say whose history: --auditor auditor.toml, or --dir of a development cluster",
+      "specify which audit log to read: --auditor auditor.toml, or --dir for a development cluster",
     );
   }
   return { configFile, dir };
@@ -163,7 +175,7 @@ export async function withHistory(
   const sleepAgain = dir !== undefined && isLive ? await local?.wake(dir, configFile) : undefined;
   try {
     if (sleepAgain !== undefined) {
-      say("the cluster is down: its NATS runs for the time of this audit");
+      say("the cluster is down: started its NATS server for the duration of this audit");
     }
     const history = await openHistory({
       configFile,

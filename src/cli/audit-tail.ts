@@ -19,28 +19,36 @@ interface TailFlags {
 export function addTailCommand(program: Command, audit: Command): void {
   audit
     .command("tail")
-    .description("requests, answers, results, refusals, key and session events as they are stored")
+    .description(
+      "follow the audit log: print requests, answers, results and events as they are stored",
+    )
     .option("--auditor <file>", "auditor.toml (default: $THSM_AUDITOR_CONFIG)")
-    .option("--dir <dir>", "a development cluster's directory")
-    .option("--last <n>", "begin with the newest n messages that are stored already", "10")
-    .option("--session <id>", "only of this session")
-    .option("--key <id>", "only of this key")
-    .option("--client <name>", "only what this client says, or is answered")
-    .option("--node <name>", "only what this node says, is asked, or is blamed for")
-    .option("--failures", "only what went wrong")
+    .option("--dir <dir>", "directory of a development cluster")
+    .option("--last <n>", "start with the last n stored messages", "10")
+    .option("--session <id>", "show only messages about this session")
+    .option("--key <id>", "show only messages about this key")
+    .option("--client <name>", "show only messages from this client, and the answers to it")
+    .option("--node <name>", "show only messages from, to or about this node")
+    .option("--failures", "show only failures, refusals and misbehaviour")
     .addHelpText(
       "after",
       `
-Each message's signature is verified; what nobody answers for is shown as JUNK, with the reason, whatever the filter.
-Filters apply to the --last messages too. Messages are checked one by one: how they fit together, and
-whether a signature is right, says thsm audit verify. With --json each line is one object.
+Prints one line per message, or one JSON object per line with --json. The
+filters also apply to the messages that --last selects. The command runs until
+you press Ctrl-C, and resumes automatically after a NATS outage.
 
-Goes on when NATS was away. Ends on Ctrl-C.
-Exit code: 0 ended by Ctrl-C, 2 NATS cannot be reached at the start.
+Each message's signature is verified. A message that fails this check or is
+malformed is printed as JUNK with the reason, regardless of the filters.
+Messages are not checked against each other, and the threshold signatures in
+them are not verified: use thsm audit verify for that.
 
 Examples:
   thsm audit tail --failures
-  thsm audit tail --last 0 --client knot --json | jq -r 'select(.type == "result") | .rid'`,
+  thsm audit tail --last 0 --client knot --json | jq -r 'select(.type == "result") | .rid'
+
+Exit codes:
+  0  stopped with Ctrl-C
+  2  NATS was unreachable at the start`,
     )
     .action(async (flags: TailFlags) => {
       const options = program.opts<GlobalOptions>();
@@ -70,11 +78,11 @@ Examples:
 }
 
 function saySilence({ message }: HsmError): void {
-  say(`${message}; waiting for it`);
+  say(`${message}; waiting for NATS`);
 }
 
 function countOf(text: string): number {
   const count = Number(text);
   if (/^\d+$/.test(text) && count <= 100_000) return count;
-  throw new HsmError("ERR_INVALID_ARGUMENT", `--last takes a number up to 100000, not ${text}`);
+  throw new HsmError("ERR_INVALID_ARGUMENT", `--last must be a number up to 100000, not ${text}`);
 }

@@ -18,20 +18,31 @@ const found = 3;
 
 export function addZoneCommand(program: Command, audit: Command): void {
   withArithmetic(withSource(audit.command("zone")))
-    .description("compare a signed zone with the log: signatures nobody asked for, and old ones")
-    .argument("<file>", "the zone as its signer writes it: a master file with RRSIG and DNSKEY")
+    .description("check that every RRSIG of a signed zone is recorded in the audit log")
+    .argument("<file>", "the signed zone file, with its RRSIG and DNSKEY records")
     .addHelpText(
       "after",
       `
-An RRSIG by an RSA key that no client of the cluster has on record is a finding, whoever's key it is. What the log
-has beyond the zone (signatures that were replaced since, requests that failed) is counted by key, with its times.
-RRSIGs of other algorithms are counted only. Whether a signature covers what stands in the zone, a validator tells.
+Checks the RRSIGs of RSA (algorithms 5, 7, 8 and 10), ECDSA P-256 (13) and
+Ed25519 (15). Such an RRSIG is a finding if the audit log does not have its
+signature, even if the key is not one of the cluster's. RRSIGs of other
+algorithms are only counted.
 
-Exit code: 0 every RSA signature is recorded and verifies, 3 not, 2 zone or history cannot be read.
+For each key, the command also counts failed requests, and recorded signatures
+that are not in the zone, such as those that have since been replaced.
+
+The command does not check that an RRSIG matches the RRset in the zone. Use a
+DNSSEC validator for that.
 
 Examples:
-  knotc zone-flush example.org +outdir /tmp/zones && thsm audit zone /tmp/zones/example.org.zone
-  thsm audit zone --offline /archive/2026-11-22 example.org.signed --json`,
+  knotc zone-flush example.org +outdir /tmp/zones
+  thsm audit zone /tmp/zones/example.org.zone
+  thsm audit zone --offline /archive/2026-11-22 example.org.signed --json
+
+Exit codes:
+  0  every checked signature is recorded and valid
+  2  the zone file or the audit log could not be read
+  3  at least one signature is not recorded, or is invalid`,
     )
     .action(async (file: string, flags: SourceFlags & ArithmeticFlags) => {
       await withHistory(flags, async ({ source, cluster }) => {

@@ -46,28 +46,47 @@ interface VerifyFlags extends SourceFlags, ScopeFlags, RecombineFlags {
 export function addAuditCommands(program: Command): void {
   const audit = program
     .command("audit")
-    .description("replay the streams and verify what was asked, answered and signed");
+    .description("verify, search, export and rotate the audit log");
 
   withRecombination(withScope(withSource(audit.command("verify"))))
-    .description("check every message, chain and signature; say what does not fit")
-    .option("--notes", "also show what is unusual but no finding")
-    .option("--checkpoint <file>", "a checkpoint kept elsewhere: all that it is over must be there")
-    .option("--metrics <file>", "leave the verdict there, for Prometheus (docs/metrics.md)")
-    .option("--bookmark <file>", "go on from the last audit's bookmark, and leave one for the next")
+    .description("verify every message, hash chain and signature in the audit log")
+    .option("--notes", "also print notes: unusual events that are not findings")
+    .option(
+      "--checkpoint <file>",
+      "also check that every request covered by this checkpoint is still present",
+    )
+    .option(
+      "--metrics <file>",
+      "write the result to this file as Prometheus metrics (docs/metrics.md)",
+    )
+    .option(
+      "--bookmark <file>",
+      "continue from the previous audit's bookmark in this file, and update it",
+    )
     .addHelpText(
       "after",
       `
-The bookmark is signed with the auditor's identity key. The history must begin with what the last audit saw;
-what that one verified is not verified again, so that a daily audit costs what the day brought.
+Checks each message's signature, checks the messages against each other, and
+recombines every signature from its recorded shares. Each finding is printed
+with its code. See docs/errors.md, “Audit findings”.
 
-Every message is read, and checked against the others, whatever is asked for: --since, --until, --session
-and --key narrow which signatures are verified and which findings are told.
+--since, --until, --session and --key limit which signatures are verified and
+which findings are printed. The audit still reads and cross-checks every message.
 
-Exit code: 0 clean, 3 something was found, 2 the history could not be read.
+With --bookmark, the audit checks that the audit log starts with what the
+previous audit read, and verifies only new signatures. This keeps a daily audit
+fast. The bookmark is signed with the auditor's identity key.
 
 Examples:
   thsm audit verify --auditor /etc/thsm/auditor.toml --since 2026-03-01T00:00:00Z
-  thsm --quiet audit verify --auditor /etc/thsm/auditor.toml --bookmark /var/lib/thsm/bookmark   every night, by cron`,
+  # Every night, from cron:
+  thsm --quiet audit verify --auditor /etc/thsm/auditor.toml \\
+    --bookmark /var/lib/thsm/bookmark
+
+Exit codes:
+  0  no findings
+  2  the audit log could not be read
+  3  at least one finding`,
     )
     .action(async (flags: VerifyFlags) => {
       const options = program.opts<GlobalOptions>();
@@ -75,7 +94,7 @@ Examples:
       if (flags.bookmark !== undefined && Object.keys(scope).length > 0) {
         throw new HsmError(
           "ERR_INVALID_ARGUMENT",
-          "--bookmark is for whole audits: leave out --since, --until, --session and --key",
+          "--bookmark cannot be combined with --since, --until, --session or --key",
         );
       }
       const checkpoints = await readCheckpoints(flags.checkpoint);
@@ -111,7 +130,9 @@ Examples:
           step = await run.next();
         }
         const summary = step.value;
-        progress.end(summary.findings === 0 ? "the history is clean" : "the history is NOT clean");
+        progress.end(
+          summary.findings === 0 ? "the audit log is clean" : "the audit log is NOT clean",
+        );
         print(options, auditReport(summary, findings), formatSummary(summary).trimEnd());
         process.exitCode = auditExitCode(summary);
         if (flags.metrics !== undefined) await writeMetrics(flags.metrics, auditMetrics(summary));
@@ -122,18 +143,24 @@ Examples:
 
   audit
     .command("evidence")
-    .description("check what a misbehaviour event, or its messages alone, prove against a node")
-    .argument(
-      "<file>",
-      "the event's payload: nats stream get THSM_AUDIT N; thsm status says which N",
-    )
-    .option("--cluster <file>", "cluster.toml (default: beside $THSM_AUDITOR_CONFIG)")
+    .description("check whether recorded evidence proves that a node misbehaved")
+    .argument("<file>", "the payload of a misbehaviour event, or only its node and messages fields")
+    .option("--cluster <file>", "cluster.toml (default: in the directory of $THSM_AUDITOR_CONFIG)")
     .addHelpText(
       "after",
       `
-Needs nothing but the file and cluster.toml, no cluster that runs:
+A client that detects misbehaviour records the node's signed messages in
+THSM_AUDIT. thsm status shows the entry's number N, and nats stream get
+THSM_AUDIT N prints its payload. This command needs only that payload and
+cluster.toml; the cluster does not have to be running.
+
+Example:
   thsm audit evidence --cluster /etc/thsm/cluster.toml n2.json
-Exit code: 0 the node is proven guilty, 3 it is not, 2 the file could not be read.`,
+
+Exit codes:
+  0  the evidence proves that the node misbehaved
+  2  a file could not be read
+  3  the evidence proves nothing`,
     )
     .action(async (file: string, flags: { cluster?: string }) => {
       const cluster = await clusterOf(flags.cluster);

@@ -95,7 +95,7 @@ export function rrsigOf(record: ZoneRecord): Rrsig {
   const [covered = "", algorithm = "", , , expiration = "", inception = "", tag = "", signer = ""] =
     data;
   if (!typeForm.test(covered) || signer === "") {
-    throw malformed(line, "an RRSIG record with fields missing");
+    throw malformed(line, "the RRSIG record is incomplete");
   }
   return {
     line,
@@ -114,7 +114,7 @@ export function rrsigOf(record: ZoneRecord): Rrsig {
 function rrsigInWire(data: Buffer, line: number): Omit<Rrsig, "line" | "owner"> {
   const signer = nameInWire(data, 18);
   if (signer === undefined || data.length === signer.end)
-    throw malformed(line, "an RRSIG record with fields missing");
+    throw malformed(line, "the RRSIG record is incomplete");
   return {
     covered: typeOf(data.readUInt16BE(0)),
     algorithm: data.readUInt8(2),
@@ -130,13 +130,13 @@ function rrsigInWire(data: Buffer, line: number): Omit<Rrsig, "line" | "owner"> 
 export function zoneKeyOf(record: ZoneRecord): ZoneKey | undefined {
   const { line, owner } = record;
   const data = rawData(record) ?? keyInWire(record);
-  if (data.length < 5) throw malformed(line, "a DNSKEY record with fields missing");
+  if (data.length < 5) throw malformed(line, "the DNSKEY record is incomplete");
   const algorithm = data.readUInt8(3);
   if (!isOurs(algorithm)) return undefined;
   const key = data.subarray(4);
   const curve = curves.get(algorithm);
   if (curve !== undefined && key.length !== curve) {
-    throw malformed(line, `a DNSKEY record without the ${curve} bytes of its key`);
+    throw malformed(line, `the key in the DNSKEY record is not ${curve} bytes long`);
   }
   const publicKey = curve === undefined ? modulusOf(key, line) : key.toString("base64url");
   return { owner, flags: data.readUInt16BE(0), algorithm, keyTag: keyTagOfData(data), publicKey };
@@ -148,7 +148,7 @@ function modulusOf(key: Buffer, line: number): string {
   const at = isLong ? 3 + key.readUInt16BE(1) : 1 + (key[0] ?? 0);
   let modulus = key.subarray(at);
   while (modulus[0] === 0) modulus = modulus.subarray(1);
-  if (modulus.length < 64) throw malformed(line, "a DNSKEY record without an RSA key");
+  if (modulus.length < 64) throw malformed(line, "the DNSKEY record has no valid RSA key");
   return modulus.toString("base64url");
 }
 
@@ -197,7 +197,7 @@ class Entry {
 
   add(added: string, line: number): void {
     this.#bytes += added.length;
-    if (this.#bytes > maxEntryBytes) throw malformed(this.line, "an entry of more than 1 MiB");
+    if (this.#bytes > maxEntryBytes) throw malformed(this.line, "the entry is larger than 1 MiB");
     if (this.isEmpty) this.hasOwner = /^[^\s;]/.test(added);
     const text = this.#begun + added;
     this.#begun = "";
@@ -206,7 +206,7 @@ class Entry {
     while (token.lastIndex < text.length) {
       const at = token.lastIndex;
       const found = token.exec(text);
-      if (found === null) throw malformed(line, `nothing is understood from column ${at + 1} on`);
+      if (found === null) throw malformed(line, `syntax error at column ${at + 1}`);
       const [whole, quoted, plain, begun] = found;
       if (whole === "(") this.#depth++;
       else if (whole === ")") this.#depth--;
@@ -229,17 +229,17 @@ function recordOf(
     if (directive === "$ORIGIN") state.origin = absolute(tokens[1] ?? "@", state.origin);
     // What is included or generated would be missing without a word.
     else if (directive !== "$TTL" && directive !== "$DATE")
-      throw malformed(line, `${first} is not understood here`);
+      throw malformed(line, `the directive ${first} is not supported`);
     return undefined;
   }
   let at = 0;
   if (hasOwner) {
     state.owner = absolute(first, state.origin);
     at = 1;
-  } else if (state.owner === "") throw malformed(line, "the first record has no name");
+  } else if (state.owner === "") throw malformed(line, "the first record has no owner name");
   while (ttlForm.test(tokens[at] ?? "") || classForm.test(tokens[at] ?? "")) at++;
   const type = tokens[at] ?? "";
-  if (!typeForm.test(type)) throw malformed(line, "a record without a type");
+  if (!typeForm.test(type)) throw malformed(line, "the record has no type");
   const { owner, origin } = state;
   return { line, owner, type: typeName(type), data: tokens.slice(at + 1), origin };
 }
@@ -253,7 +253,7 @@ function numberOf(text: string, most: number, line: number): number {
 function algorithmOf(text: string, line: number): number {
   const number = algorithmNumber(text);
   if (number !== undefined) return number;
-  throw malformed(line, `expected an algorithm of DNSSEC, got ${text.slice(0, 40)}`);
+  throw malformed(line, `expected a DNSSEC algorithm, got ${text.slice(0, 40)}`);
 }
 
 /** As a number, or by the names that BIND takes. */
@@ -262,7 +262,7 @@ function flagsOf(text: string, line: number): number {
   let flags = 0;
   for (const name of text.toUpperCase().split("|")) {
     const bit = { ZONE: 0x100, REVOKE: 0x80, KSK: 1 }[name];
-    if (bit === undefined) throw malformed(line, "expected the flags of a DNSKEY, like 256");
+    if (bit === undefined) throw malformed(line, "expected DNSKEY flags, such as 256");
     flags |= bit;
   }
   return flags;
@@ -273,7 +273,7 @@ function timeOf(text: string, line: number): string {
   if (/^\d{14}$/.test(text)) return text;
   const seconds = Number(text);
   if (/^\d{1,10}$/.test(text) && seconds < 2 ** 32) return dateOf(seconds);
-  throw malformed(line, "expected a time like 20260301120000");
+  throw malformed(line, "expected a time such as 20260301120000");
 }
 
 function dateOf(seconds: number): string {

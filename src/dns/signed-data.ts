@@ -35,38 +35,39 @@ export function recordSetFault(
 ): string | undefined {
   const data = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   const signer = data.length > headLength ? nameInWire(data, headLength) : undefined;
-  if (signer === undefined || data[2] !== ed25519) return "no record set";
-  if (signer.name !== zone) return `a record set that is signed by ${signer.name}`;
+  if (signer === undefined || data[2] !== ed25519) return "not an RRset";
+  if (signer.name !== zone) return `an RRset with the signer name ${signer.name}`;
   const [type, ttl] = [data.readUInt16BE(0), data.readUInt32BE(4)];
   let owner: Buffer | undefined;
   let before: Buffer | undefined;
   for (let at = signer.end; at < data.length;) {
     const end = nameEnd(data, at);
-    if (end === undefined || end + fieldsLength > data.length) return "no whole record set";
+    if (end === undefined || end + fieldsLength > data.length) return "a truncated RRset";
     const own = data.subarray(at, end);
     at = end + fieldsLength + data.readUInt16BE(end + 8);
-    if (at > data.length) return "no whole record set";
+    if (at > data.length) return "a truncated RRset";
     const isOfSet =
       own.equals(owner ?? own) &&
       data.readUInt16BE(end) === type &&
       data.readUInt16BE(end + 2) === internet &&
       data.readUInt32BE(end + 4) === ttl;
-    if (!isOfSet) return "records that are no set";
+    if (!isOfSet) return "a list of records that do not form one RRset";
     const record = data.subarray(end + fieldsLength, at);
     // Each once, and in order: another one has another signature.
-    if (before !== undefined && before.compare(record) >= 0) return "records in no canonical order";
+    if (before !== undefined && before.compare(record) >= 0)
+      return "an RRset that is not in canonical order";
     owner = own;
     before = record;
   }
-  if (owner === undefined) return "a record set without records";
+  if (owner === undefined) return "an empty RRset";
   const labels = labelsAbove(owner, data.subarray(headLength, signer.end));
-  if (labels === undefined) return `records outside of ${zone}`;
-  if (labels !== data[3]) return "a record set with a wrong number of labels";
+  if (labels === undefined) return `an RRset outside ${zone}`;
+  if (labels !== data[3]) return "an RRset with a wrong label count";
   if (rules === "0.2.0") return undefined;
   if (owner.length > maxNameBytes)
-    return `a record set whose name is longer than ${maxNameBytes} bytes`;
+    return `an RRset whose owner name is longer than ${maxNameBytes} bytes`;
   const isKnownType = typeRanges.some(([least, most]) => type >= least && type <= most);
-  return isKnownType ? undefined : `a record set of the unassigned type ${type}`;
+  return isKnownType ? undefined : `an RRset of the unassigned type ${type}`;
 }
 
 /** How many labels a name has as an RRSIG counts them: no `*` in front. Undefined for one that is not in the zone. */

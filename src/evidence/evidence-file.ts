@@ -29,6 +29,8 @@ export async function readEvidence(path: string): Promise<EvidenceInFile> {
     return { node, messages: messages.map(unpack) };
   } catch (cause) {
     const why = reasonOf(cause);
-    throw new HsmError("ERR_INVALID_ARGUMENT", `${path} holds no evidence: ${why}`, { cause });
+    throw new HsmError("ERR_INVALID_ARGUMENT", `${path} does not contain evidence: ${why}`, {
+      cause,
+    });
   }
 }

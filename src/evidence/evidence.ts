@@ -66,7 +66,7 @@ export function limitOfProof(
 ): { maxHostile: number; unless: string } | undefined {
   const maxHostile = mayBeStolen(key);
   if (maxHostile >= Math.floor(key.parties / 2)) return undefined;
-  return { maxHostile, unless: `, unless at least ${maxHostile + 1} other nodes lie together` };
+  return { maxHostile, unless: `, unless at least ${maxHostile + 1} other nodes collude` };
 }
 
 /** What the messages prove against a node. Never throws for what they are. */
@@ -105,7 +105,7 @@ export function chainVerdict(links: readonly NodeLink[], node: string): Convicti
       const shown = [other.hash, link.hash];
       return {
         guilt: "chain-fork",
-        text: `node ${node} signed two different messages as its number ${link.n}`,
+        text: `node ${node} signed two different messages with the chain number ${link.n}`,
         shown,
       };
     }
@@ -117,7 +117,7 @@ export function chainVerdict(links: readonly NodeLink[], node: string): Convicti
       const shown = [before.hash, link.hash];
       return {
         guilt: "chain-broken",
-        text: `node ${node} signed as number ${link.n} a message that does not follow its number ${link.n - 1}`,
+        text: `node ${node} broke its hash chain: message ${link.n} does not link to message ${link.n - 1}`,
         shown,
       };
     }
@@ -144,7 +144,7 @@ function shareVerdict(cluster: Cluster, exhibits: Exhibits, node: string): Convi
       body.shares?.join() !== own[0]?.body.shares?.join(),
   );
   if (two !== undefined && own[0] !== undefined) {
-    const text = `node ${node} gave two different shares of the same inputs`;
+    const text = `node ${node} sent two different shares for the same inputs`;
     return { guilt: "wrong-share", text, shown: [own[0].hash, two.hash] };
   }
   if (key.wordsOf !== undefined) return wordsVerdict(cluster, answers, node, record, key);
@@ -197,13 +197,13 @@ function plainVerdict(
   const isDue =
     key.verifyProof !== undefined && (body.kind === "explanation" || proposal.proofs === "always");
   if (isDue && proofs?.length !== wanted) {
-    return { guilt: "wrong-proof", text: `${about} without the share proofs that are due`, shown };
+    return { guilt: "wrong-proof", text: `${about} without the required share proofs`, shown };
   }
   const attempt = attemptOf(request, body);
   const job = { key, terms: request, answers: [{ party, shares, attempt }], recombine: true };
   for (const index of request.inputs.keys()) {
     if (!judge(jobOfInput(job, index)).culprits.includes(party)) continue;
-    const text = `${about} with what is no share of input ${index + 1}`;
+    const text = `${about} with a malformed share for input ${index + 1}`;
     return { guilt: "wrong-share", text, shown };
   }
   return undefined;
@@ -230,7 +230,7 @@ function arithmeticVerdict(
       const { maxHostile, unless = "" } = limitOfProof(key) ?? {};
       return {
         guilt: "wrong-share",
-        text: `${about} with a wrong share of input ${index + 1}, as the other nodes' shares prove${unless}`,
+        text: `${about} with an invalid share for input ${index + 1}, as the other nodes' shares prove${unless}`,
         shown: [hash],
         ...(maxHostile === undefined ? {} : { maxHostile }),
       };
@@ -246,7 +246,7 @@ function arithmeticVerdict(
       if (!judge(job).wrongProofs.includes(party)) continue;
       return {
         guilt: "wrong-proof",
-        text: `${about} with a share proof of input ${index + 1} that does not hold`,
+        text: `${about} with an invalid share proof for input ${index + 1}`,
         shown: [proven.hash],
       };
     }
@@ -261,7 +261,7 @@ function arithmeticVerdict(
   if (![...together.culprits, ...together.suspects].includes(party)) return undefined;
   return {
     guilt: "wrong-share",
-    text: `${about} with a wrong share of input ${off + 1}, as the share proofs of ${others.length} other nodes show`,
+    text: `${about} with an invalid share for input ${off + 1}, as the share proofs of ${others.length} other nodes show`,
     shown: [hash],
   };
 }

@@ -114,7 +114,7 @@ export class Exhibits {
         request.dealing === requestedDealing(dealing) &&
         dealing.parties[body.party - 1] === body.node;
       if (!fits)
-        throw unfit(`the answer ${hash} does not belong to a request and the key that are here`);
+        throw unfit(`the answer ${hash} does not match the requests and the key in the evidence`);
       return [{ hash, body, request }];
     });
   }
@@ -128,11 +128,11 @@ function read(message: SignedMessage): Body {
   if (stream === streamNames.shares) return readShare(message);
   if (stream === streamNames.keys) return readKeyEvent(message) ?? unknownEvent();
   if (stream === streamNames.audit) return readAuditEvent(message) ?? unknownEvent();
-  throw unfit("there is a message that no stream keeps");
+  throw unfit("one message does not belong to a stream of the audit log");
 }
 
 function unknownEvent(): never {
-  throw unfit("there is an event of a type that this version does not know");
+  throw unfit("one event has a type that is unknown to this version");
 }
 
 function roleOf(body: Body): "node" | "client" | "operator" {

@@ -13,5 +13,5 @@ export function namedText({ culprits = [], suspects = [] }: Named): string {
     ...(culprits.length === 0 ? [] : [`CULPRIT ${culprits.join(",")}`]),
     ...(suspects.length === 0 ? [] : [`SUSPECT ${suspects.join(",")}`]),
   ];
-  return lists.length === 0 ? "" : `, NAMES ${lists.join(", ")}`;
+  return lists.length === 0 ? "" : `, reports ${lists.join(", ")}`;
 }

@@ -58,7 +58,7 @@ export function judgeWords(
         sayings.set(by, [...(sayings.get(by) ?? []), saying]);
         continue;
       }
-      const text = `rests its shares on words that node ${node} has not signed`;
+      const text = `based its shares on round messages that node ${node} did not sign`;
       const liar = { party, node: nodes[party - 1] ?? "" };
       verdicts.push({ ...liar, guilt: "false-words", isProven: true, text, shown: [hash] });
     }
@@ -85,8 +85,8 @@ function contradiction(
     isProven: proof !== undefined,
     text:
       proof === undefined
-        ? "told other nodes different things about one request from two processes, which a restart can explain"
-        : "told other nodes different things about one request",
+        ? "sent conflicting round messages for one request from two processes, which a restart can explain"
+        : "sent conflicting round messages for one request",
     shown: [one.shown, other.shown],
   };
 }

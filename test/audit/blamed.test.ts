@@ -172,14 +172,14 @@ describe("a node that a result names", () => {
     for await (const item of listSignings(source, history.cluster)) {
       if (item.type === "signing") lines.push(formatSigningLine(item.line));
     }
-    expect(lines.at(-2)).to.contain("signed by bob,cyd in 12 ms, NAMES CULPRIT ada");
-    expect(lines.at(-1)).to.contain("signed by bob,cyd in 12 ms, NAMES SUSPECT ada,eve");
+    expect(lines.at(-2)).to.contain("signed by bob,cyd in 12 ms, reports CULPRIT ada");
+    expect(lines.at(-1)).to.contain("signed by bob,cyd in 12 ms, reports SUSPECT ada,eve");
 
     const { rid } = asked.body;
     const { stories } = await explainSignings(source, history.cluster, [{ rid }]);
     const steps = stories.flatMap((story) => story.steps.map(({ by, text }) => `${by} ${text}`));
     expect(steps.join("\n"))
-      .to.contain("client knot says of node ada: culprit, as shown")
-      .and.contain("client knot signed with the shares of bob, cyd in 12 ms, NAMES CULPRIT ada");
+      .to.contain("client knot reported on node ada (culprit): as shown")
+      .and.contain("client knot signed with the shares of bob, cyd in 12 ms, reports CULPRIT ada");
   });
 });

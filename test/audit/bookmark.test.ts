@@ -77,7 +77,7 @@ describe("an audit that goes on from a bookmark", () => {
     expect(codes).to.include("AUDIT_BAD_SIGNATURE");
     const [finding] = findings.filter(({ code }) => code === "AUDIT_ROLLED_BACK");
     expect(finding).to.include({ stream: "THSM_AUDIT" });
-    expect(finding?.text).to.include("entry 2 is stored behind entry ");
+    expect(finding?.text).to.include("entry 2 is stored after entry ");
   });
 
   it("recombines what an audit without recombination left out", async () => {

@@ -32,7 +32,7 @@ describe("checkpoints", () => {
     expect((await audited(history, { checkpoints: [kept] })).codes).to.deep.equal([]);
     const many = witnessedCheckpoint(memoryHistory(history.streams), history.cluster, 4);
     const { message } = await failure(many, "ERR_QUORUM_NOT_REACHED");
-    expect(message).to.contain(`ada over ${size}, bob over ${size}, cyd over ${size}`);
+    expect(message).to.contain(`ada: ${size}, bob: ${size}, cyd: ${size}`);
   });
 
   it("name the node that has seen another history, or signs what is no checkpoint", async () => {
@@ -61,7 +61,7 @@ describe("checkpoints", () => {
     const { codes, findings } = await audited(history);
     expect(codes).to.deep.equal(["AUDIT_CHECKPOINT_WRONG_ROOT"]);
     const wrong = findings.filter(({ code }) => code === "AUDIT_CHECKPOINT_WRONG_ROOT");
-    expect(wrong.map(({ text }) => /of (\d) requests/.exec(text)?.[1])).to.have.members([
+    expect(wrong.map(({ text }) => /for (\d) requests/.exec(text)?.[1])).to.have.members([
       "5",
       "1",
       "8",
@@ -109,7 +109,7 @@ describe("checkpoints", () => {
       "AUDIT_CHECKPOINT_NOT_RECORDED",
     ]);
     const cut = findings.find(({ code }) => code === "AUDIT_CHECKPOINT_BEYOND_STREAM");
-    expect(cut?.text).to.contain(`is over ${size} requests, THSM_REQ has 4`);
+    expect(cut?.text).to.contain(`covers ${size} requests, but THSM_REQ has only 4`);
   });
 
   it("of strangers and of other clusters are none", async () => {

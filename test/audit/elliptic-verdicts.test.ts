@@ -156,7 +156,9 @@ describe("the audit of an elliptic signing", () => {
     ];
     const audited = parties.audit([...first, ...second], parties.signatureOf(second));
     expect(codesOf(audited)).to.deep.equal(["AUDIT_SUSPECT_SHARE"]);
-    expect(audited.findings[0]?.text).to.contain("at least one of n2, n4, n5 answered wrongly");
+    expect(audited.findings[0]?.text).to.contain(
+      "at least one of n2, n4, n5 sent an invalid share",
+    );
   });
 
   it("calls two different words proven only if one process signed both", async () => {
@@ -254,7 +256,7 @@ describe("two nodes of five that give the same wrong P-256 answer", () => {
   it("make the third no culprit, whatever a client calls it", async () => {
     const messages = await frame();
     const { text } = weigh(fiveNodes, "n3", messages);
-    expect(text).to.match(/unless at least 2 other nodes lie together$/);
+    expect(text).to.match(/unless at least 2 other nodes collude$/);
     for (const verdict of ["culprit", "suspect"]) {
       const head = {
         version: 1,

@@ -71,9 +71,9 @@ describe("the story of a signing", () => {
     const text = story === undefined ? "" : formatStory(story);
     expect(text)
       .to.match(/knotd 4711/)
-      .and.match(/bob +was asked, and is silent/);
+      .and.match(/bob +was asked but did not answer/);
     expect(text)
-      .to.match(/attempt 2: asked cyd as well/)
+      .to.match(/also asked cyd \(attempt 2\)/)
       .and.match(/verifies under the public key/);
   });
 
@@ -108,7 +108,7 @@ describe("the story of a signing", () => {
     const [story] = stories;
     expect(story?.culprits).to.deep.equal(["ada"]);
     expect(story?.findings.map(({ code }) => code)).to.deep.equal(["AUDIT_WRONG_SHARE"]);
-    expect(story === undefined ? "" : formatStory(story)).to.match(/its share is WRONG/);
+    expect(story === undefined ? "" : formatStory(story)).to.match(/its share is INVALID/);
   });
 
   it("knows a failure, and a request without an end", async () => {

@@ -184,7 +184,7 @@ describe("an export", () => {
       const error: unknown = await importHistory(at("one"), at(`of ${name}`)).catch(
         (cause: unknown) => cause,
       );
-      expect(String(error), name).to.contain("no regular file");
+      expect(String(error), name).to.contain("not a regular file");
       await rename(at("kept"), at("one", name));
     }
   });

@@ -96,7 +96,7 @@ describe("a key", () => {
       history.refresh(session, { verificationKeys });
     });
     expect(codes).to.include("AUDIT_KEY_EVENT_ILLEGAL");
-    expect(findings[0]?.text).to.match(/do not follow from what the dealers have committed to$/);
+    expect(findings[0]?.text).to.match(/do not match the dealers' commitments$/);
   });
 
   it("may not be put together without its holders' approvals, nor sign by shares that are not active", async () => {

@@ -59,7 +59,7 @@ for (const [type, dealAnew] of Object.entries(dealings)) {
       ).filter((one) => one.hash === hash);
       const found = weigh(history.cluster, "ada", [...messages(right), ...request, before]);
       expect(found.guilt).to.equal(undefined);
-      expect(found.text).to.match(/does not belong to a request and the key/);
+      expect(found.text).to.match(/does not match the requests and the key/);
     });
   });
 }

@@ -116,7 +116,7 @@ www\t\t\tIN 300 A\t192.0.2.1
       if (record === undefined || cut === undefined) throw new RangeError("no DNSKEY");
       const publicKey = Buffer.from(key, "base64").toString("base64url");
       expect(zoneKeyOf(record)).to.include({ algorithm, keyTag, publicKey });
-      expect(() => zoneKeyOf(cut)).to.throw(HsmError, /line 2 .* without the \d\d bytes/);
+      expect(() => zoneKeyOf(cut)).to.throw(HsmError, /line 2 .* is not \d\d bytes long/);
     }
   });
 

@@ -355,7 +355,9 @@ describe("a misbehaving member", () => {
     const { findings } = await audited(history);
     const [wrong] = findings.filter(({ code }) => code === "AUDIT_WRONG_SHARE");
     expect(wrong).to.include({ node: "ada", client: "knot", stream: "THSM_SHARE" });
-    expect(wrong?.text).to.match(/^node ada answered request .* of client knot with a wrong share/);
+    expect(wrong?.text).to.match(
+      /^node ada answered request .* of client knot with an invalid share/,
+    );
   });
 
   it("is only suspected while the shares do not tell who is wrong", async () => {
@@ -418,7 +420,7 @@ describe("what is only worth a note", () => {
     const { findings } = await audited(history);
     expect(findings.map(({ code }) => code)).to.deep.equal(["AUDIT_REQUEST_WITHOUT_RESULT"]);
     expect(findings[0]?.text).to.include(
-      "recorded as failed, though the stored shares make its signatures",
+      "recorded as failed, although the stored shares combine to its signatures",
     );
   });
 

@@ -97,7 +97,7 @@ describe("a proof", () => {
     }
     const once = await proveInclusion(source, cluster, noteOf(history, "ada", all), "3");
     expect(checkProof(cluster, once, 1).holds).to.equal(true);
-    expect(checkProof(cluster, once, 2).text).to.contain("signed by 1 nodes, 2 are asked for");
+    expect(checkProof(cluster, once, 2).text).to.contain("signed by 1 nodes, but 2 are required");
   });
 
   it("is not made of a history that is not what the checkpoint is over", async () => {

@@ -38,6 +38,7 @@ describe("entries that an operator let go of", () => {
     const notes = findings.filter(({ code }) => code === "AUDIT_ROTATED");
     expect(notes.map(({ text }) => text).join())
       .to.contain("oda")
+      .and.to.contain("THSM_REQ up to entry 3 (exported up to 5)")
       .and.to.contain(manifest);
   });
 
@@ -46,9 +47,7 @@ describe("entries that an operator let go of", () => {
     // Somewhat more than was said, because requests came meanwhile; the export has them.
     cut(history, 4);
     rotated(history, ["THSM_SHARE 1 9", "THSM_REQ 3 5"]);
-    expect(await gapOf(history)).to.match(
-      /entries 1 to 4 are missing: operator oda let go of them/,
-    );
+    expect(await gapOf(history)).to.match(/entries 1 to 4 are missing: operator oda purged them/);
     expect(await gapOf(history)).to.contain(manifest);
   });
 
@@ -90,11 +89,11 @@ describe("entries that an operator let go of", () => {
     const more = honestHistory();
     cut(more, 4);
     rotated(more, ["THSM_REQ 3 3"]);
-    expect(await gapOf(more)).to.contain("exported no more than 3");
+    expect(await gapOf(more)).to.contain("exported only up to entry 3");
     const other = honestHistory();
     cut(other, 4);
     rotated(other, ["THSM_SHARE 9 9"]);
-    expect(await gapOf(other)).to.contain("nothing can be deleted");
+    expect(await gapOf(other)).to.contain("does not allow deletion");
   });
 
   it("are nobody's but an operator's to let go of", async () => {
@@ -103,7 +102,7 @@ describe("entries that an operator let go of", () => {
     rotated(history, ["THSM_REQ 3 5"], "knot");
     const { codes } = await audited(history);
     expect(codes).to.include("AUDIT_UNKNOWN_SENDER");
-    expect(await gapOf(history)).to.contain("nothing can be deleted");
+    expect(await gapOf(history)).to.contain("does not allow deletion");
   });
 
   it("are none that blame a node, though an older word that cleared it is stored again", async () => {

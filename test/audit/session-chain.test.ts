@@ -20,7 +20,7 @@ describe("a session's events", () => {
     const fork = findings.find(({ code }) => code === "AUDIT_CHAIN_FORK");
     expect(fork).to.include({ client, stream: "THSM_AUDIT" });
     expect(fork?.text).to.equal(
-      `client ${client} in session ${id} signed two different messages as its number 2`,
+      `client ${client} in session ${id} signed two different messages with the chain number 2`,
     );
   });
 

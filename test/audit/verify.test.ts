@@ -310,7 +310,9 @@ describe("an audit that cannot hold all that is open", () => {
     expect(all.codes).to.deep.equal(codes);
     const lost = bounded.findings.filter(({ code }) => code === "AUDIT_SHARE_WITHOUT_REQUEST");
     // Two may wait until the end.
-    expect(lost.filter(({ text }) => text.includes("or more than 2 inputs"))).to.have.length(4);
+    expect(
+      lost.filter(({ text }) => text.includes("or is stored more than 2 inputs")),
+    ).to.have.length(4);
   });
 });
 
@@ -332,7 +334,7 @@ describe("what is told of an audit", () => {
     const history = honestHistory();
     const clean = await audited(history);
     expect(auditExitCode(clean.summary)).to.equal(0);
-    expect(formatSummary(clean.summary)).to.include("8 signatures are valid, 8 were made again");
+    expect(formatSummary(clean.summary)).to.include("8 signatures are valid, 8 were recombined");
     expect(auditReport(clean.summary, clean.findings)).to.deep.include({ version: 1, clean: true });
 
     history.streams.THSM_SHARE.splice(3, 1);
@@ -341,7 +343,7 @@ describe("what is told of an audit", () => {
     expect(auditExitCode(summary)).to.equal(3);
     expect(auditReport(summary, findings).clean).to.equal(false);
     expect(formatFinding(first)).to.equal(
-      "FINDING AUDIT_SEQUENCE_GAP THSM_SHARE 4: THSM_SHARE: entry 4 is missing, though nothing can be deleted there by the rules",
+      "FINDING AUDIT_SEQUENCE_GAP THSM_SHARE 4: THSM_SHARE: entry 4 is missing, although the stream does not allow deletion",
     );
     expect(formatSummary(summary)).to.include("AUDIT_CHAIN_GAP: 1");
   });

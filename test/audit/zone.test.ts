@@ -64,7 +64,7 @@ describe("a zone against the log", () => {
     expect(report.keys[0]?.elsewhere.count).to.equal(1);
     expect(report.keys[0]?.elsewhere.first).to.match(/^2026-03-01/);
     expect(formatZoneReport(report)).to.match(
-      /3 RRSIGs: 2 are recorded, 0 findings, 1 are of other algorithms \(ECDSAP384SHA384: 1\)/,
+      /3 RRSIGs: 2 are recorded, 0 findings, 1 use other algorithms \(ECDSAP384SHA384: 1\)/,
     );
   });
 
@@ -97,7 +97,7 @@ describe("a zone against the log", () => {
       keyTag: 777,
       line: 3,
     });
-    expect(findings[0]?.text).to.match(/no key of this cluster/);
+    expect(findings[0]?.text).to.match(/not a key of this cluster/);
     const [record] = (await audited(history, dnskey(history) + rrsig("a.z.", one))).keys;
     const ours = rrsig("b.z.", other).replace(" 777 ", ` ${record?.keyTags[0]} `);
     const named = await audited(history, `${dnskey(history)}${ours}`);

@@ -25,7 +25,10 @@ export function checkpointIn({ name }: Cluster, { text }: Note): Checkpoint {
   const checkpoint = parseCheckpoint(text);
   const origin = originOf(name);
   if (checkpoint.origin === origin) return checkpoint;
-  throw new HsmError("ERR_INVALID_ARGUMENT", `it is of ${checkpoint.origin}, not of ${origin}`);
+  throw new HsmError(
+    "ERR_INVALID_ARGUMENT",
+    `the checkpoint's origin is ${checkpoint.origin}, not ${origin}`,
+  );
 }
 
 /** The nodes whose signature lines are right. */

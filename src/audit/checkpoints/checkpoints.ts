@@ -83,7 +83,7 @@ export class CheckpointCheck {
       if (checkpoint.size !== size || !signedBy(this.#cluster, read).includes(node)) {
         throw new HsmError(
           "ERR_INVALID_SIGNATURE",
-          `it is not ${node}'s, or not of ${size} requests`,
+          `it is not signed by node ${node}, or does not cover ${size} requests`,
         );
       }
       this.#unrecorded.delete(`${node} ${read.text}`);
@@ -93,7 +93,7 @@ export class CheckpointCheck {
       else this.#compare(claim, root);
     } catch (error) {
       const why = reasonOf(error);
-      this.#tell("AUDIT_CHECKPOINT_BAD", { ...where, size, root: "" }, `is no checkpoint: ${why}`);
+      this.#tell("AUDIT_CHECKPOINT_BAD", { ...where, size, root: "" }, `is invalid: ${why}`);
     }
   }
 
@@ -104,7 +104,7 @@ export class CheckpointCheck {
     const tree = new GrowingTree();
     for (const claim of claims.toSorted((one, other) => one.size - other.size)) {
       if (claim.size > this.#leaves.size) {
-        const what = `is over ${claim.size} requests, THSM_REQ has ${this.#leaves.size}: its end is gone`;
+        const what = `covers ${claim.size} requests, but THSM_REQ has only ${this.#leaves.size}: the stream was truncated`;
         this.#tell("AUDIT_CHECKPOINT_BEYOND_STREAM", claim, what);
         continue;
       }
@@ -143,28 +143,28 @@ export class CheckpointCheck {
       if (this.#incomparable.has(node)) return;
       this.#incomparable.add(node);
     }
-    const what = `of ${claim.size} requests has the root ${claim.root}, THSM_REQ has ${root}`;
+    const what = `has the root ${claim.root} for ${claim.size} requests, but THSM_REQ has the root ${root}`;
     this.#tell("AUDIT_CHECKPOINT_WRONG_ROOT", claim, what);
   }
 
   #readKept(note: Note): Claim | undefined {
-    const who = "a checkpoint kept elsewhere";
+    const who = "the saved checkpoint";
     const claim = { seq: [], who, size: 0, root: "" };
     try {
       const { size, root } = checkpointIn(this.#cluster, note);
       const signers = signedBy(this.#cluster, note);
       const keys = this.#keysOf(note);
       if (signers.length === 0 && keys.length === 0) {
-        throw new HsmError("ERR_INVALID_SIGNATURE", "nobody of the cluster has signed it");
+        throw new HsmError("ERR_INVALID_SIGNATURE", "no node or key of this cluster has signed it");
       }
       for (const node of signers) {
         if (!this.#unrecorded.has(`${node} ${note.text}`)) continue;
-        const what = `of ${size} requests is signed by node ${node}, which recorded none such`;
+        const what = `of ${size} requests is signed by node ${node}, but THSM_AUDIT has no such checkpoint from that node`;
         this.#tell("AUDIT_CHECKPOINT_NOT_RECORDED", { ...claim, node }, what);
       }
       return { ...claim, size, root: hexOf(root) };
     } catch (error) {
-      this.#tell("AUDIT_CHECKPOINT_BAD", claim, `is none: ${reasonOf(error)}`);
+      this.#tell("AUDIT_CHECKPOINT_BAD", claim, `is invalid: ${reasonOf(error)}`);
       return undefined;
     }
   }
@@ -186,7 +186,7 @@ export class CheckpointCheck {
           clusterNoteKey(name, keyId, publicKeyDer(rsaPublicKeyOf(key.record.proposal))),
         )
       ) {
-        throw new HsmError("ERR_INVALID_SIGNATURE", `key ${keyId} has not signed it`);
+        throw new HsmError("ERR_INVALID_SIGNATURE", `the signature by key ${keyId} is invalid`);
       }
     }
     return named;

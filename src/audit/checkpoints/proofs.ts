@@ -77,8 +77,10 @@ export async function proveInclusion(
   const [one, another] = found;
   if (one === undefined || another !== undefined) {
     const what =
-      one === undefined ? "no request" : "more than one request, say which by its number";
-    throw new HsmError("ERR_INVALID_ARGUMENT", `${which}: ${what} under a checkpoint of ${size}`);
+      one === undefined
+        ? `no request ${which}`
+        : `several requests with the id ${which}: specify the sequence number in THSM_REQ instead`;
+    throw new HsmError("ERR_INVALID_ARGUMENT", `the checkpoint of ${size} requests covers ${what}`);
   }
   const { seq, message } = one;
   const proof: Proof = {
@@ -101,7 +103,7 @@ export async function proveConsistency(
 ): Promise<Proof> {
   const [from, to] = [checkpointIn(cluster, older).size, checkpointIn(cluster, newer).size];
   if (from < 1 || from > to) {
-    const text = `a checkpoint of ${to} requests does not continue one of ${from}: the older one first`;
+    const text = `a checkpoint of ${to} requests cannot extend one of ${from}: specify the older checkpoint first; it must cover at least one request`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   const { leaves } = await readLeaves(source, to);
@@ -126,7 +128,9 @@ export async function readProof(path: string): Promise<Proof> {
       : validated(ConsistencyProof, plain, "ERR_INVALID_ARGUMENT");
   } catch (cause) {
     const why = reasonOf(cause);
-    throw new HsmError("ERR_INVALID_ARGUMENT", `${path} holds no proof: ${why}`, { cause });
+    throw new HsmError("ERR_INVALID_ARGUMENT", `${path} does not contain a valid proof: ${why}`, {
+      cause,
+    });
   }
 }
 
@@ -141,7 +145,7 @@ export function checkProof(cluster: Cluster, proof: Proof, witnesses: number): P
       .map((note) => signedBy(cluster, note))
       .reduce((one, other) => one.filter((name) => other.includes(name)));
     if (signers.length >= witnesses) return { holds: true, text, signers };
-    const few = `signed by ${signers.length} nodes, ${witnesses} are asked for`;
+    const few = `signed by ${signers.length} nodes, but ${witnesses} are required`;
     return { holds: false, text: few, signers };
   } catch (error) {
     if (!(error instanceof HsmError)) throw error;
@@ -162,15 +166,16 @@ function checkInclusion(
   const note = parseNote(checkpoint);
   const { size, root } = checkpointIn(cluster, note);
   const [carried, more] = messages;
-  if (carried === undefined || more !== undefined) throw mismatch("it is not about one request");
+  if (carried === undefined || more !== undefined)
+    throw mismatch("the proof does not contain exactly one request");
   const message = unpack(carried);
   const { name } = verifyMessage(cluster, message);
   const leaf = leafOfMessage(message.hash);
   if (!isIncluded({ index: seq - 1, size, leaf }, bytes(proof), root)) {
-    throw mismatch(`the request is not entry ${seq} of what the checkpoint is over`);
+    throw mismatch(`the request is not entry ${seq} of the requests that the checkpoint covers`);
   }
   const { rid } = readRequest(message);
-  const text = `request ${rid} of ${name} is entry ${seq} of the ${size} that the checkpoint is over`;
+  const text = `request ${rid} of ${name} is entry ${seq} of the ${size} requests that the checkpoint covers`;
   return { text, notes: [note] };
 }
 
@@ -178,9 +183,9 @@ function checkConsistency(cluster: Cluster, proof: ConsistencyProof): Proven {
   const [from, to] = [parseNote(proof.older), parseNote(proof.newer)];
   const [older, newer] = [checkpointIn(cluster, from), checkpointIn(cluster, to)];
   if (!isConsistent(older, newer, bytes(proof.proof))) {
-    throw mismatch("the newer checkpoint does not have what the older one is over");
+    throw mismatch("the newer checkpoint does not extend the older one");
   }
-  const text = `the checkpoint of ${newer.size} has all ${older.size} requests of the older one, unchanged`;
+  const text = `the checkpoint of ${newer.size} requests includes all ${older.size} requests of the older one, unchanged`;
   return { text, notes: [from, to] };
 }
 
@@ -206,7 +211,7 @@ async function readLeaves(
     }
   }
   if (leaves.size < size) {
-    throw mismatch(`THSM_REQ has ${leaves.size} requests, the checkpoint is over ${size}`);
+    throw mismatch(`THSM_REQ has only ${leaves.size} requests, but the checkpoint covers ${size}`);
   }
   return { leaves, found };
 }
@@ -215,7 +220,9 @@ async function readLeaves(
 function whole(cluster: Cluster, proof: Proof): Proof {
   const { holds, text } = checkProof(cluster, proof, 1);
   if (holds) return proof;
-  throw mismatch(`cannot be proven, see thsm audit verify --checkpoint: ${text}`);
+  throw mismatch(
+    `cannot create the proof: ${text}; run thsm audit verify --checkpoint for details`,
+  );
 }
 
 function base64(hashes: readonly Buffer[]): string[] {

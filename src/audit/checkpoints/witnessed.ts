@@ -61,11 +61,11 @@ export async function witnessedCheckpoint(
   if (text !== "") return formatNote({ text, signatures: [...lines.values()] });
   const each = cluster.nodes.map(({ name }) => {
     const size = newestOf.get(name);
-    return `${name} ${size === undefined ? "none" : `over ${size}`}`;
+    return `${name}: ${size ?? "none"}`;
   });
   throw new HsmError(
     "ERR_QUORUM_NOT_REACHED",
-    `no checkpoint is signed by ${threshold} nodes yet (the newest of each, by requests: ${each.join(", ")}): wait for an interval to end, or see thsm audit verify`,
+    `no checkpoint is signed by ${threshold} nodes yet (requests covered by each node's newest checkpoint: ${each.join(", ")}); wait for the next checkpoint interval, or run thsm audit verify`,
   );
 }
 

@@ -91,7 +91,7 @@ export function admit(
   const isForged = claim !== undefined && !isSigned && "message" in entry;
   const wrong = isForged ? notSigned(entry.message, claim.member) : obstacle;
   if (wrong !== undefined) {
-    const where = "message" in entry ? `stored at ${entry.message.time}` : "no message of ours";
+    const where = "message" in entry ? `stored at ${entry.message.time}` : "not a valid message";
     report({
       code: codeOf(wrong),
       stream,
@@ -106,7 +106,7 @@ export function admit(
       code: "AUDIT_UNKNOWN_EVENT",
       stream,
       seq: [entry.seq],
-      text: `${claim?.member.role} ${claim?.member.name} stored an event of a type that this version does not know, on ${subject} at ${time}`,
+      text: `${claim?.member.role} ${claim?.member.name} published an event on ${subject} at ${time} whose type is unknown to this version`,
     });
   }
   return admitted;
@@ -185,7 +185,7 @@ function requireSender(sender: Member, { kind, message, body }: Admitted): void 
   if (named !== undefined && (named.role !== sender.role || named.name !== sender.name)) {
     throw new HsmError(
       "ERR_UNKNOWN_SENDER",
-      `message of ${named.role} ${named.name} is signed by ${sender.role} ${sender.name}`,
+      `a message from ${named.role} ${named.name} is signed by ${sender.role} ${sender.name}`,
     );
   }
 }

@@ -19,6 +19,7 @@ import type { Verdict } from "../../evidence/recombine.js";
 import type { SigningJob } from "../../evidence/signing-job.js";
 import { isSigningInScope } from "./scope.js";
 import { SequenceCheck } from "./sequence.js";
+import { describePurge } from "./purge-text.js";
 import { Sessions } from "./sessions.js";
 import type { Signing } from "./signing.js";
 import { Signings } from "./signings.js";
@@ -230,17 +231,17 @@ export class Audit {
         client: body.client,
         key: body.key,
         rid: body.rid,
-        text: `client ${body.client} activated key ${body.key} at ${body.time}, but the shares of its test ${body.rid} make no valid signature`,
+        text: `client ${body.client} activated key ${body.key} at ${body.time}, but the shares for its test request ${body.rid} do not combine to a valid signature`,
       });
     }
     this.#told.finish();
     const { key, session } = this.#options.scope ?? {};
     if (key !== undefined && this.#keys.get(key) === undefined) {
-      const text = `the history has no key ${key}: name it by its id, as thsm key list shows it`;
+      const text = `the audit log has no key ${key}: specify the key id that thsm key list shows`;
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }
     if (session !== undefined && !this.#sessions.has(session)) {
-      throw new HsmError("ERR_INVALID_ARGUMENT", `the history has no session ${session}`);
+      throw new HsmError("ERR_INVALID_ARGUMENT", `the audit log has no session ${session}`);
     }
   }
 
@@ -320,7 +321,7 @@ export class Audit {
         stream: "THSM_KEY",
         seq: [message.seq],
         client: body.client,
-        text: `client ${body.client} recorded ${error.message}, at ${body.time}, which is not right`,
+        text: `client ${body.client} recorded an invalid event at ${body.time}: ${error.message}`,
       });
     }
   }
@@ -344,7 +345,7 @@ export class Audit {
           stream: "THSM_AUDIT",
           seq: [message.seq],
           node: body.node,
-          text: `node ${body.node} signs no checkpoint any more since ${body.time}: ${body.reason}`,
+          text: `node ${body.node} stopped signing checkpoints at ${body.time}: ${body.reason}`,
         });
         return;
       case "rotated":
@@ -353,7 +354,7 @@ export class Audit {
           code: "AUDIT_ROTATED",
           stream: "THSM_AUDIT",
           seq: [message.seq],
-          text: `operator ${body.operator} let go of what an export keeps at ${body.time}, stream by stream up to which entry of how many: ${body.letGo.join(", ")}; the export's manifest.json has SHA-256 ${body.manifest}`,
+          text: `operator ${body.operator} purged exported entries at ${body.time}: ${describePurge(body)}; the export's manifest.json has SHA-256 ${body.manifest}`,
         });
         return;
       case "node-started":

@@ -56,7 +56,7 @@ export class Blames {
     const { client, node, verdict, code, text, time } = body;
     const messages = messagesOf(body);
     this.#remember(node, messages);
-    const said = `client ${client} at ${time} on ${code}: ${text}`;
+    const said = `client ${client} at ${time} (${code}: ${text})`;
     // What is taken back was reported as what it was, a suspicion.
     if (verdict === "withdrawn") return;
     if (verdict === "suspect") {
@@ -67,19 +67,19 @@ export class Blames {
     if (guilt !== undefined) {
       this.#proven.set(node, message.seq);
       const kind = maxHostile === undefined ? "AUDIT_NODE_CULPRIT" : "AUDIT_NODE_SUSPECT";
-      tell(kind, `${proven} (proven by ${said})`, client);
+      tell(kind, `${proven}; the evidence was recorded by ${said}`, client);
     }
     // Too large a proof stays in the streams, and the audit finds there what it is about.
     else if (body.messages === undefined) {
       tell(
         "AUDIT_NODE_SUSPECT",
-        `node ${node} is called a culprit without evidence by ${said}`,
+        `node ${node} was reported as a culprit, without evidence, by ${said}`,
         client,
       );
     } else
       tell(
         "AUDIT_FALSE_BLAME",
-        `node ${node} is called a culprit by ${said}; but ${proven}`,
+        `node ${node} was reported as a culprit by ${said}, but ${proven}`,
         client,
       );
   }

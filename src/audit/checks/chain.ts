@@ -81,17 +81,25 @@ export class Chain {
     const { before, after } = this.#runs.around(n);
     if (before !== undefined && n < before.end) {
       if (before.isAt(n, message.hash)) return "repeat";
-      this.#tell("AUDIT_CHAIN_FORK", message, `signed two different messages as its number ${n}`);
+      this.#tell(
+        "AUDIT_CHAIN_FORK",
+        message,
+        `signed two different messages with the chain number ${n}`,
+      );
       return "fork";
     }
     if (n < 1) {
-      this.#tell("AUDIT_CHAIN_BROKEN", message, `numbered a message ${n}; numbers start at 1`);
+      this.#tell(
+        "AUDIT_CHAIN_BROKEN",
+        message,
+        `gave a message the chain number ${n}, but chain numbers start at 1`,
+      );
       return "fork";
     }
     this.#insert({ before, after }, n, prev, message);
     const highest = this.#highest.get(message.stream) ?? 0;
     if (n < highest) {
-      const what = `is stored with its number ${n} behind its number ${highest}`;
+      const what = `has its message ${n} stored after its message ${highest}`;
       this.#tell("AUDIT_CHAIN_ORDER", message, what);
     } else this.#highest.set(message.stream, n);
     return "new";
@@ -104,8 +112,9 @@ export class Chain {
     for (const run of this.#runs) {
       if (run.first > expected) {
         const last = run.first - 1;
-        const which = last === expected ? `${last} is` : `${expected} to ${last} are`;
-        this.#tell("AUDIT_CHAIN_GAP", run.message, `numbered its messages, but ${which} missing`);
+        const which =
+          last === expected ? `message ${last} is` : `messages ${expected} to ${last} are`;
+        this.#tell("AUDIT_CHAIN_GAP", run.message, `has a gap in its hash chain: ${which} missing`);
       }
       expected = run.end;
       newest = run;
@@ -147,7 +156,7 @@ export class Chain {
     this.#tell(
       "AUDIT_CHAIN_BROKEN",
       message,
-      `signed as number ${n} a message that does not follow its number ${n - 1} as stored`,
+      `broke its hash chain: message ${n} does not link to the stored message ${n - 1}`,
     );
   }
 

@@ -115,13 +115,13 @@ export class KeyHistory {
     if (before !== undefined && !isRefusal(after)) this.#tellUnusedShares(event, before, after);
     if (isRepeat) return "repeat";
     if (wrong !== undefined) {
-      this.#tell("AUDIT_KEY_EVENT_ILLEGAL", event, `which is not right: ${wrong}`);
+      this.#tell("AUDIT_KEY_EVENT_ILLEGAL", event, `but the event is invalid: ${wrong}`);
     } else if (body.type === "proposed" && !isKnownScheme(body)) {
       const { algorithm, scheme } = body;
-      const what = `of ${algorithm} and scheme ${scheme}, which this version does not know: what it signs is not verified`;
+      const what = `with algorithm ${algorithm} and scheme ${scheme}, which this version does not support: the key's signatures are not verified`;
       this.#tell("AUDIT_UNKNOWN_EVENT", event, what);
     } else if (before === after && mayRepeat.has(body.type)) {
-      this.#tell("AUDIT_KEY_EVENT_REPEATED", event, "as had been recorded before");
+      this.#tell("AUDIT_KEY_EVENT_REPEATED", event, "which had already been recorded");
     }
     return "new";
   }
@@ -152,7 +152,7 @@ export class KeyHistory {
       const hasEnded = end !== undefined && open.has(hash);
       if (!hasEnded || dealing === after.dealing.hash) continue;
       if (released.size < baseOf(after, wish).threshold) continue;
-      const what = `which ended a redeal after ${[...released].join(", ")} had given their shares to client ${wish.client}`;
+      const what = `which ended a redeal after ${[...released].join(", ")} had released their shares to client ${wish.client}`;
       this.#tell("AUDIT_SHARES_RELEASED_UNUSED", event, what);
     }
   }
@@ -169,7 +169,7 @@ export class KeyHistory {
     const { keyId, proposal, dealing, isAuthorised } = record;
     const isKnown = isKnownScheme(proposal);
     const key = isKnown ? keyOf(proposal) : undefined;
-    if (isKnown && key === undefined) return "its numbers are out of range";
+    if (isKnown && key === undefined) return "the key's public values are out of range";
     const nothing = {
       activation: undefined,
       acceptedAt: new Map(),
@@ -187,7 +187,7 @@ export class KeyHistory {
       },
     });
     const hadRight = isAuthorised || this.mayUse(proposal.client, proposal.token);
-    return hadRight ? undefined : `it has no right to token ${proposal.token}`;
+    return hadRight ? undefined : `the client may not use token ${proposal.token}`;
   }
 
   /** What is wrong with the record of refreshed shares: everybody can compute it. */
@@ -204,7 +204,7 @@ export class KeyHistory {
     } catch (error) {
       if (!(error instanceof HsmError)) throw error;
     }
-    return "its numbers do not follow from what the dealers have committed to";
+    return "the new public values do not match the dealers' commitments";
   }
 
   #remember({ message, body }: Read<KeyEvent>): void {
@@ -276,13 +276,13 @@ function oddAnswer(before: KeyRecord, body: KeyEvent): string | undefined {
   if (dealing === undefined) return undefined;
   const word = wordOf(body);
   if (word === "accepted") {
-    if (dealing.accepted.has(body.party)) return "it had answered the dealing before";
+    if (dealing.accepted.has(body.party)) return "the node had already answered this dealing";
     const wasReady =
       dealing.kind === "refreshed" || dealing.ready.has(body.party) || dealing.state !== "proposed";
-    return wasReady ? undefined : "it was not ready for a share";
+    return wasReady ? undefined : "the node had not announced that it was ready for a share";
   }
   if (word === "rejected" && dealing.rejected.has(body.party)) {
-    return "it had answered the dealing before";
+    return "the node had already answered this dealing";
   }
   return undefined;
 }

@@ -34,23 +34,29 @@ export function formatSummary(summary: AuditSummary): string {
   const lines = [
     ...keptStreams.map((stream) => {
       const { messages, last } = summary.streams[stream];
-      return `${stream.padEnd(10)} ${messages} messages, to entry ${last}`;
+      return `${stream.padEnd(10)} ${messages} messages, up to entry ${last}`;
     }),
     `${keys} keys, ${sessions} sessions, ${requests} requests, ${results} results`,
-    `${signaturesValid} signatures are valid, ${signaturesRecombined} were made again from their shares`,
+    `${signaturesValid} signatures are valid, ${signaturesRecombined} were recombined from their shares`,
     ...summary.chainHeads.map(({ node, n, hash }) => `node ${node}: ${n} messages, newest ${hash}`),
     ...Object.entries(summary.byCode).map(([code, count]) => `${code}: ${count}`),
-    ...(summary.inFlight === 0 ? [] : [`${summary.inFlight} checks are left to the next audit`]),
+    ...(summary.inFlight === 0
+      ? []
+      : [`${summary.inFlight} checks are deferred to the next audit`]),
     ...(summary.notJudged === 0
       ? []
-      : [`${summary.notJudged} checks need the exports that are missing: name them with --with`]),
+      : [
+          `${summary.notJudged} checks were skipped because they need earlier exports: specify these with --with`,
+        ]),
     ...(summary.verifiedBefore === 0
       ? []
-      : [`${summary.verifiedBefore} signatures were verified by the audit that left the bookmark`]),
+      : [
+          `${summary.verifiedBefore} signatures were already verified by the audit that wrote the bookmark`,
+        ]),
     ...(summary.notVerified === 0 && summary.outOfScope === 0
       ? []
       : [
-          `outside of what was asked for: ${summary.notVerified} inputs whose signatures were not verified, ${summary.outOfScope} findings and notes`,
+          `excluded by the filters: ${summary.notVerified} inputs whose signatures were not verified, ${summary.outOfScope} findings and notes`,
         ]),
     ...(summary.repeats === 0 ? [] : [`${summary.repeats} messages were stored more than once`]),
     `${summary.findings} findings, ${summary.notes} notes in ${seconds.toFixed(1)} s${rate}`,

@@ -35,7 +35,7 @@ export class SequenceCheck {
         code: "AUDIT_SEQUENCE_GAP",
         stream: this.#stream,
         seq: [seq],
-        text: `${this.#stream} has entry ${seq} again or out of order, after entry ${this.#next - 1}`,
+        text: `${this.#stream} has a duplicate or out-of-order entry ${seq} after entry ${this.#next - 1}`,
       });
     }
     this.#next = Math.max(this.#next, seq + 1);
@@ -67,23 +67,19 @@ export class SequenceCheck {
     if (this.#rotated === undefined) return undefined;
     const { exported, event } = this.#rotated;
     const { operator, time, manifest } = event;
-    const exports = `name with --with the exports up to the one whose manifest.json has SHA-256 ${manifest}`;
+    const exports = `use --with to add all exports up to the one whose manifest.json has SHA-256 ${manifest}`;
     if (from === 1) {
       return exported < to
-        ? `, though operator ${operator} exported no more than ${exported} before letting go of them at ${time}`
-        : `: operator ${operator} let go of them at ${time}; ${exports}`;
+        ? `, but operator ${operator} had exported only up to entry ${exported} before the rotation at ${time}`
+        : `: operator ${operator} purged them at ${time}; ${exports}`;
     }
     // An export that was not named leaves a gap like this, and so does whoever deletes.
     return exported < to
       ? undefined
-      : `: operator ${operator} says to have exported them by ${time}; ${exports}`;
+      : `: operator ${operator} recorded at ${time} that they were exported; ${exports}`;
   }
 
-  #missing(
-    from: number,
-    to: number,
-    why = ", though nothing can be deleted there by the rules",
-  ): void {
+  #missing(from: number, to: number, why = ", although the stream does not allow deletion"): void {
     const which = from === to ? `entry ${from} is` : `entries ${from} to ${to} are`;
     this.#report({
       code: "AUDIT_SEQUENCE_GAP",

@@ -92,7 +92,7 @@ export class Sessions {
     const { seq } = message;
     const known = body.type === "session-opened" ? session.opened : session.closed;
     if (known !== undefined) {
-      const what = `has a second ${body.type} event of ${body.time}`;
+      const what = `has a second ${body.type} event, dated ${body.time}`;
       this.#tell("AUDIT_SESSION_DUPLICATE", "THSM_AUDIT", seq, session, what);
     } else if (body.type === "session-opened") {
       const { token, application, time } = body;
@@ -104,7 +104,11 @@ export class Sessions {
   unstored(read: Read<SigningFailure>): void {
     const session = this.#of(read.body);
     session.lastMs = Math.max(session.lastMs, Date.parse(read.body.time));
-    const facts = closingFacts("AUDIT_RESULT_WITHOUT_REQUEST", read, "which is not stored");
+    const facts = closingFacts(
+      "AUDIT_RESULT_WITHOUT_REQUEST",
+      read,
+      "but that request is not stored",
+    );
     if (unacknowledged.has(read.body.code)) session.doubtful.push(facts);
     else this.#report(facts);
   }
@@ -117,13 +121,13 @@ export class Sessions {
         this.#tell(code, stream, seq, session, what);
 
       if (opened === undefined) {
-        const what = "was never opened";
+        const what = "has no session-opened event";
         if (closed !== undefined) tell("AUDIT_SESSION_NOT_OPENED", "THSM_AUDIT", closed.seq, what);
         else tell("AUDIT_SESSION_NOT_OPENED", "THSM_REQ", session.firstAt, what);
       } else {
         for (const [token, seq] of session.tokens) {
           if (token === opened.token) continue;
-          const what = `was opened for token ${opened.token} and used a key of ${token}`;
+          const what = `was opened for token ${opened.token} but used a key of token ${token}`;
           tell("AUDIT_SESSION_WRONG_TOKEN", "THSM_REQ", seq, what);
         }
       }
@@ -134,7 +138,7 @@ export class Sessions {
         this.#report(isVouched ? { ...facts, code: "AUDIT_SESSION_OUTAGE" } : facts);
       }
       if (opened !== undefined && closed === undefined) {
-        const what = `of ${opened.application}, opened at ${opened.time}, is still open`;
+        const what = `is still open; ${opened.application} opened it at ${opened.time}`;
         tell("AUDIT_SESSION_OPEN", "THSM_AUDIT", opened.seq, what);
       }
     }
@@ -148,12 +152,12 @@ export class Sessions {
     for (const [seq, at] of [...ahead].toSorted(([one], [other]) => one - other)) {
       const last = seq - 1;
       const which = last === expected ? `request ${last}` : `requests ${expected} to ${last}`;
-      if (last >= expected) tell("THSM_REQ", at, `lacks its ${which}`);
+      if (last >= expected) tell("THSM_REQ", at, `is missing ${which}`);
       expected = seq + 1;
     }
     const found = expected - 1;
     if (closed !== undefined && closed.requests !== found) {
-      const what = `was closed after ${closed.requests} requests, but the last stored is number ${found}`;
+      const what = `was closed after ${closed.requests} requests, but the last stored request is number ${found}`;
       tell("THSM_AUDIT", closed.seq, what);
     }
   }

@@ -76,14 +76,17 @@ export function checkAnswer(
     report(answerFacts(code, attempt, { message, body }, what));
 
   if (body.request !== attempt.hash) {
-    tell("AUDIT_SHARE_WRONG_REQUEST_HASH", "as another message than is stored");
+    tell(
+      "AUDIT_SHARE_WRONG_REQUEST_HASH",
+      "with a request hash that does not match the stored request",
+    );
     return false;
   }
   if (seatOf(message) !== attempt.seat) {
-    tell("AUDIT_SHARE_WRONG_TERMS", "where its client does not look for answers");
+    tell("AUDIT_SHARE_WRONG_TERMS", "on a subject that the client does not read answers from");
   }
   if (key !== undefined && key.record.dealing.parties[body.party - 1] !== body.node) {
-    tell("AUDIT_SHARE_WRONG_PARTY", `as party ${body.party}, which it is not`);
+    tell("AUDIT_SHARE_WRONG_PARTY", `as party ${body.party}, which is not its party index`);
     return false;
   }
   if (!request.parties.includes(body.party)) tell("AUDIT_SHARE_NOT_ASKED", "without being asked");
@@ -93,7 +96,7 @@ export function checkAnswer(
     body.client !== request.client ||
     body.session !== request.session
   ) {
-    tell("AUDIT_SHARE_WRONG_TERMS", "under another key, epoch or session");
+    tell("AUDIT_SHARE_WRONG_TERMS", "with a different key, epoch or session than the request");
     return false;
   }
   if (body.shares === undefined) return false;
@@ -101,27 +104,30 @@ export function checkAnswer(
   if (key !== undefined && key.key === undefined) return false;
   const kind = request.kind === "explain" ? "explanation" : "shares";
   if (body.kind !== kind || body.shares.length !== request.inputs.length) {
-    tell("AUDIT_SHARE_WRONG_TERMS", `with ${body.shares.length} shares as ${body.kind}`);
+    tell(
+      "AUDIT_SHARE_WRONG_TERMS",
+      `with the wrong kind or number of shares (${body.shares.length}, of kind ${body.kind})`,
+    );
     return false;
   }
   if (body.proofs === undefined && needsProofs(request, key)) {
-    tell("AUDIT_WRONG_PROOF", "without the share proofs that are due");
+    tell("AUDIT_WRONG_PROOF", "without the required share proofs");
   }
   if (Date.parse(body.time) > Date.parse(request.expires)) {
-    tell("AUDIT_SHARE_AFTER_EXPIRY", `after it had expired at ${request.expires}`);
+    tell("AUDIT_SHARE_AFTER_EXPIRY", `after the request had expired at ${request.expires}`);
   }
   if (key === undefined) {
     const what =
       request.dealing === undefined
         ? "a key that was never proposed"
-        : "shares of a dealing that is not on record";
+        : "shares of a dealing that is not recorded";
     tell("AUDIT_SIGNED_WITH_INACTIVE_KEY", `with ${what}`);
     return false;
   }
   if (!keys.mayServe(request.client, key.record, body)) {
     tell(
       "AUDIT_SHARE_AGAINST_POLICY",
-      `though it has no right to token ${key.record.proposal.token}`,
+      `although the client may not use token ${key.record.proposal.token}`,
     );
   }
   checkKeyUse(request, key, body, tell);
@@ -171,7 +177,7 @@ function checkKeyUse(
     policyObstacle(request, record) ??
     (keepsToZone ? zoneObstacle(request, record.proposal, "0.2.0") : undefined);
   if (obstacle !== undefined) {
-    tell("AUDIT_SHARE_AGAINST_POLICY", `though the key's policy does not allow it: ${obstacle}`);
+    tell("AUDIT_SHARE_AGAINST_POLICY", `although the key's policy does not allow it: ${obstacle}`);
   }
   // A test comes before activation, and the key may be abandoned after it.
   const isOfKey = request.epoch === record.dealing.epoch;
@@ -179,7 +185,7 @@ function checkKeyUse(
   if (!wasActive || n < (acceptedAt.get(party) ?? Infinity)) {
     const why = wasActive
       ? "before it had accepted its share"
-      : `though epoch ${request.epoch} of the key was never active`;
+      : `although epoch ${request.epoch} of the key was never active`;
     tell("AUDIT_SIGNED_WITH_INACTIVE_KEY", why);
   }
   if (n > (erasedAt.get(party) ?? Infinity)) {

@@ -92,7 +92,9 @@ export class Signings {
     const { report } = this.#options;
     const { of, kind, attempt } = read.body;
     if (this.#attempts.has(nameOf(read.body)) || this.#settled.has(read.body)) {
-      report(requestFacts("AUDIT_REQUEST_DUPLICATE", read, "is stored twice"));
+      report(
+        requestFacts("AUDIT_REQUEST_DUPLICATE", read, "has the same id as an earlier request"),
+      );
       // Whoever answers it has done no wrong.
       this.#begin(read, doubleOf(read.body, read.message.hash));
       return;
@@ -102,7 +104,7 @@ export class Signings {
         requestFacts(
           "AUDIT_REQUEST_WRONG_ATTEMPT",
           read,
-          `calls itself attempt ${attempt} of ${of}`,
+          `is attempt ${attempt} but refers to ${of === undefined ? "no earlier request" : `the earlier request ${of}`}`,
         ),
       );
     } else if (of !== undefined) {
@@ -135,16 +137,24 @@ export class Signings {
     if (attempt === undefined) {
       if (!this.#settled.has(body)) this.#wait(name, { kind: "share", ...read });
       else if (this.#settled.takeOwed(body, body.party)) {
-        const what = "so late that its shares were not judged any more";
+        const what = "too late for this audit to verify the shares";
         report(shareFacts("AUDIT_SHARE_NOT_JUDGED", read, what));
       } else
-        report(shareFacts("AUDIT_SHARE_NOT_ASKED", read, "after everybody asked had answered"));
+        report(
+          shareFacts(
+            "AUDIT_SHARE_NOT_ASKED",
+            read,
+            "after all nodes that were asked had already answered",
+          ),
+        );
       return;
     }
     const { signing, answered } = attempt;
     const copyThatIsOver = answered.get(body.node);
     if (copyThatIsOver === 0 || copyThatIsOver === body.reqSeq) {
-      report(shareFacts("AUDIT_SHARE_DUPLICATE", read, "a second time, in other words"));
+      report(
+        shareFacts("AUDIT_SHARE_DUPLICATE", read, "a second time and with a different answer"),
+      );
     }
     const isUsable = checkAnswer(attempt, keys, read, report);
     if (body.request === attempt.hash) this.#checkPlace(attempt, read);
@@ -164,7 +174,9 @@ export class Signings {
         const asked = { request: attempt.hash, parties };
         signing.answers.push({ party, node, shares, heard, seq, hash, attempt: asked, ...proven });
       } else if (known.shares.join() !== shares.join()) {
-        report(shareFacts("AUDIT_SHARE_DUPLICATE", read, "with other shares of the same inputs"));
+        report(
+          shareFacts("AUDIT_SHARE_DUPLICATE", read, "with different shares for the same inputs"),
+        );
       }
     }
     this.#queue(signing);
@@ -182,8 +194,8 @@ export class Signings {
     if (reqSeq === attempt.seq || this.#isCopy(body)) return;
     const { report, openInputs } = this.#options;
     const tell = (): void => {
-      const there = reqSeq <= this.#readTo ? "another one" : "not there";
-      const what = `as entry ${reqSeq} of THSM_REQ, which is ${there}`;
+      const there = reqSeq <= this.#readTo ? "a different request" : "not stored";
+      const what = `and referred to entry ${reqSeq} of THSM_REQ, which is ${there}`;
       report(answerFacts("AUDIT_SHARE_WRONG_REQUEST_HASH", attempt, read, what));
     };
     if (reqSeq <= this.#readTo || this.#unplaced.length >= openInputs) tell();
@@ -197,11 +209,15 @@ export class Signings {
     const name = nameOf(body);
     const attempt = this.#attempts.get(name);
     if (attempt === undefined && this.#settled.has(body) && !this.#settled.close(body)) {
-      const what = "so late that its signatures were not verified any more";
+      const what = "too late for this audit to verify the signatures";
       report(closingFacts("AUDIT_RESULT_NOT_JUDGED", read, what));
     } else if (attempt?.signing.closing !== undefined || this.#settled.has(body)) {
       report(
-        closingFacts("AUDIT_RESULT_DUPLICATE", read, "which had been closed otherwise before"),
+        closingFacts(
+          "AUDIT_RESULT_DUPLICATE",
+          read,
+          "but a different event had already closed that request",
+        ),
       );
     } else if (attempt === undefined) this.#wait(name, { kind: "closing", ...read });
     else {
@@ -220,7 +236,7 @@ export class Signings {
   /** Settles what is left, complete or not, and reports what has waited in vain. */
   finish(): void {
     for (const { body, tell } of this.#unplaced) if (!this.#isCopy(body)) tell();
-    const what = "which is not stored";
+    const what = "but that request is not stored";
     this.#giveUp(
       this.#waiting.all().filter(({ kind }) => kind === "request"),
       what,
@@ -267,7 +283,11 @@ export class Signings {
       else if (kind === "explain") this.#begin(read);
       else {
         report(
-          requestFacts("AUDIT_REQUEST_WRONG_ATTEMPT", read, `comes long after ${of} was over`),
+          requestFacts(
+            "AUDIT_REQUEST_WRONG_ATTEMPT",
+            read,
+            `is a further attempt of request ${of}, which had ended long before`,
+          ),
         );
         this.#begin(read);
       }
@@ -281,7 +301,7 @@ export class Signings {
           first.body.session === session &&
           first.signing.attempts.every(({ body }) => body.attempt !== attempt)));
     if (!fits) {
-      const what = `does not repeat ${of}, which it says it does`;
+      const what = `refers to request ${of} but does not match it`;
       report(requestFacts("AUDIT_REQUEST_WRONG_ATTEMPT", read, what));
     }
     if (fits && kind !== "explain") this.#join(read, first.signing);
@@ -303,7 +323,7 @@ export class Signings {
 
   #wait(name: string, waiting: Waiting): void {
     this.#waiting.add(name, waiting);
-    const what = `which is not stored, or more than ${this.#options.openInputs} inputs behind it`;
+    const what = `but that request is not stored, or is stored more than ${this.#options.openInputs} inputs later`;
     for (;;) {
       const gone = this.#waiting.takeOverflow();
       if (gone.length === 0) return;
@@ -321,7 +341,7 @@ export class Signings {
         if (body.type === "failure") onUnstored({ message, body });
         else report(closingFacts("AUDIT_RESULT_WITHOUT_REQUEST", one, what));
       } else if (!this.#attempts.has(nameOf(one.body))) {
-        const first = `is an attempt of ${one.body.of}, ${what}`;
+        const first = `is a further attempt of request ${one.body.of}, ${what}`;
         report(requestFacts("AUDIT_REQUEST_WRONG_ATTEMPT", one, first));
         this.#begin(one);
       }
@@ -391,13 +411,13 @@ function wrongTerms(
   request: SignRequest,
   body: SigningResult | SigningFailure,
 ): string | undefined {
-  if (request.attempt !== 1) return "naming not its first attempt but a later one";
+  if (request.attempt !== 1) return "but it names a later attempt instead of the first";
   if (body.session !== request.session) {
-    return "in a session that is not the request's";
+    return "but in a different session than the request";
   }
   const epoch = body.type === "result" ? body.epoch : request.epoch;
   if (body.key !== request.key || epoch !== request.epoch) {
-    return "under a key or epoch that is not the request's";
+    return "but with a different key or epoch than the request";
   }
   if (body.type === "result" && body.signatures.length !== request.inputs.length) {
     return `with ${body.signatures.length} signatures for ${request.inputs.length} inputs`;

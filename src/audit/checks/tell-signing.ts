@@ -68,7 +68,9 @@ export function tellSigning(
   if (request.body.kind === "sign" && (signing.closing === undefined || (isFailed && made > 0))) {
     const ended = isFailed ? "is recorded as failed" : "has no recorded result";
     const what =
-      made > 0 ? "though the stored shares make its signatures" : "nor shares that make one";
+      made > 0
+        ? "although the stored shares combine to its signatures"
+        : "and no stored shares combine to a signature";
     report({
       ...atRequest,
       code: "AUDIT_REQUEST_WITHOUT_RESULT",
@@ -82,7 +84,7 @@ export function tellSigning(
   }
   if (verdict === undefined) return;
   if (verdict.unencodable !== undefined && signing.answers.length > 0) {
-    const text = `${subject} was answered with shares though there is nothing to sign: ${verdict.unencodable}`;
+    const text = `${subject} was answered with shares although its input cannot be signed: ${verdict.unencodable}`;
     report({ ...atRequest, code: "AUDIT_SHARE_AGAINST_POLICY", text });
   }
   for (const hash of verdict.spoiled) {
@@ -90,13 +92,13 @@ export function tellSigning(
     // A node that another attempt has convicted explains this one too.
     if (together.some(({ party }) => verdict.culprits.includes(party))) continue;
     const nodes = together.map(({ node }) => node).join(", ");
-    const text = `${subject} has an attempt whose shares make no signature: at least one of ${nodes} answered wrongly`;
+    const text = `${subject} has an attempt whose shares do not combine to a signature: at least one of ${nodes} sent an invalid share`;
     const seq = together.map((one) => one.seq);
     report({ ...about, code: "AUDIT_SUSPECT_SHARE", stream: "THSM_SHARE", seq, text });
   }
   if (result === undefined && verdict.inconsistent.length > 0 && verdict.spoiled.length === 0) {
     const nodes = signing.answers.map(({ node }) => node).join(", ");
-    const text = `${subject} has shares of ${nodes} of which no quorum makes a signature of input ${verdict.inconsistent.join(", ")}`;
+    const text = `${subject} has shares from ${nodes}, but no quorum of them combines to a signature of input ${verdict.inconsistent.join(", ")}`;
     report({ ...atRequest, code: "AUDIT_SUSPECT_SHARE", text });
   }
   const words = wordsOf(signing, key, verdict, cluster);
@@ -130,7 +132,7 @@ function tellResult(facts: ResultFacts): void {
   if (key === undefined || verdict?.unencodable !== undefined) {
     tell(
       "AUDIT_RESULT_WITHOUT_QUORUM",
-      "cannot be right: there is no such key, or nothing to sign",
+      "is invalid: the key does not exist, or the input cannot be signed",
     );
     return;
   }
@@ -140,7 +142,7 @@ function tellResult(facts: ResultFacts): void {
   if (quorum.length !== threshold) {
     tell(
       "AUDIT_RESULT_WITHOUT_QUORUM",
-      `names ${quorum.length} parties where it takes ${threshold}`,
+      `names ${quorum.length} parties, but the threshold is ${threshold}`,
     );
   } else if (missing.length > 0) {
     for (const party of missing) {
@@ -157,12 +159,12 @@ function tellResult(facts: ResultFacts): void {
   } else if (verdict !== undefined && verdict.otherQuorum.length > 0) {
     tell(
       "AUDIT_RESULT_WITHOUT_QUORUM",
-      "names nodes whose stored shares do not make its signatures",
+      "names nodes whose stored shares do not combine to its signatures",
     );
   }
   const wrong = verdict?.wrongSignatures ?? [];
   if (wrong.length > 0) {
-    tell("AUDIT_RESULT_WRONG_SIGNATURE", `has wrong signatures of input ${wrong.join(", ")}`);
+    tell("AUDIT_RESULT_WRONG_SIGNATURE", `has an invalid signature for input ${wrong.join(", ")}`);
   }
 }
 
@@ -205,7 +207,7 @@ function tellShares(
   );
   const nodes = [...new Set(right.map(({ node }) => node))].join(", ");
   for (const party of culprits) {
-    tell(party, "AUDIT_WRONG_SHARE", `a wrong share, as the shares of ${nodes} prove${unless}`);
+    tell(party, "AUDIT_WRONG_SHARE", `an invalid share, as the shares of ${nodes} prove${unless}`);
   }
   for (const { node, text, shown, isProven } of words ?? []) {
     const seq = answers.flatMap((one) => (shown.includes(one.hash) ? [one.seq] : []));
@@ -217,11 +219,10 @@ function tellShares(
     tell(
       party,
       "AUDIT_SUSPECT_SHARE",
-      `a share that does not go with those of ${nodes}; who of them is wrong takes a share proof, or more shares, to tell`,
+      `a share that is inconsistent with those of ${nodes}; a share proof or more shares are needed to identify the invalid one`,
     );
   }
-  for (const party of wrongProofs)
-    tell(party, "AUDIT_WRONG_PROOF", "a share proof that does not hold");
+  for (const party of wrongProofs) tell(party, "AUDIT_WRONG_PROOF", "an invalid share proof");
 }
 
 /**
@@ -241,14 +242,16 @@ function tellFalseBlame(
     const isUnjudged = answer === undefined && attempts.some(({ answered }) => answered.has(node));
     if (isUnjudged || wrong.includes(answer?.party ?? 0) || blames.isProven(node, seq)) continue;
     const what =
-      answer === undefined ? "nothing on record proves it" : "its stored shares are right";
+      answer === undefined
+        ? "no recorded evidence proves it"
+        : "the node's stored shares are valid";
     report({
       ...about,
       code: "AUDIT_RESULT_FALSE_BLAME",
       stream: "THSM_AUDIT",
       seq: [seq, ...(answer === undefined ? [] : [answer.seq])],
       node,
-      text: `client ${client} called node ${node} a culprit of request ${rid} at ${time}, but ${what}`,
+      text: `client ${client} reported node ${node} as a culprit in request ${rid} at ${time}, but ${what}`,
     });
   }
 }

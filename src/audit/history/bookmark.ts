@@ -75,13 +75,13 @@ export async function readBookmark(
   if (identity?.verify(signedBytes(line), bytesOf(signature)) !== true) {
     throw new HsmError(
       "ERR_UNTRUSTED_FILE",
-      `the bookmark ${path} is not signed by auditor ${auditor} of cluster ${cluster.name}; remove it to begin anew`,
+      `the bookmark ${path} is not signed by auditor ${auditor} of cluster ${cluster.name}; remove it to start with a full audit`,
     );
   }
   const file = validated(BookmarkFile, parseJson(Buffer.from(line)), "ERR_INVALID_ARGUMENT");
   if (file.cluster !== cluster.name || file.auditor !== auditor) {
     const owner = `auditor ${file.auditor} of cluster ${file.cluster}`;
-    throw new HsmError("ERR_UNTRUSTED_FILE", `the bookmark ${path} is that of ${owner}`);
+    throw new HsmError("ERR_UNTRUSTED_FILE", `the bookmark ${path} belongs to ${owner}`);
   }
   const { time, recombined } = file;
   const position = (stream: KeptStream): Position =>
@@ -102,7 +102,10 @@ export async function writeBookmark(
   const { time, recombined, again } = mark;
   const streams = { ...mark.streams, ...(mark.knowsSeats ? { [seatsField]: {} } : {}) };
   if (Object.values(again).some((seqs) => seqs.length > maxAgain)) {
-    throw new HsmError("ERR_INVALID_ARGUMENT", "too much is wrong to be remembered in a bookmark");
+    throw new HsmError(
+      "ERR_INVALID_ARGUMENT",
+      "cannot write the bookmark: too many entries have findings",
+    );
   }
   const head = { version: 1, cluster: cluster.name, auditor };
   const line = JSON.stringify({ ...head, time, recombined, streams, again });

@@ -56,13 +56,13 @@ export async function planCuts(
   const cuts: Cut[] = [];
   for (const { stream, old, last } of ends) {
     const limits: [upTo: number, heldBy: string][] = [
-      [old, "its age"],
-      [last - options.keepMessages, `the newest ${options.keepMessages}`],
+      [old, "the retention period"],
+      [last - options.keepMessages, `the minimum of ${options.keepMessages} entries`],
     ];
     if (stream === "THSM_REQ") {
       for (const { name } of cluster.parties) {
         if (options.without?.includes(name) === true) continue;
-        limits.push([await ackedBy(manager, name), `node ${name}, which has not seen more`]);
+        limits.push([await ackedBy(manager, name), `node ${name}, which has not read any further`]);
       }
     }
     if (stream === "THSM_AUDIT") {
@@ -70,7 +70,10 @@ export async function planCuts(
       // Nobody asks a retired one, whatever is said of it.
       for (const { name } of cluster.parties) {
         for (const { seq } of ledger.of(name)) {
-          limits.push([seq - 1, `node ${name}, which is blamed and not cleared`]);
+          limits.push([
+            seq - 1,
+            `node ${name}, which was reported for misbehaviour and has not been cleared`,
+          ]);
         }
       }
     }
@@ -106,7 +109,7 @@ async function ackedBy(manager: JetStreamManager, node: string): Promise<number>
     const info = await manager.consumers.info("THSM_REQ", nodeConsumer(node));
     return info.ack_floor.stream_seq;
   } catch (cause) {
-    const text = `cannot see what node ${node} has read: ${reasonOf(cause)}`;
+    const text = `cannot determine how far node ${node} has read THSM_REQ: ${reasonOf(cause)}`;
     throw new HsmError("ERR_BROKER", text, { cause });
   }
 }

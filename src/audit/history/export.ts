@@ -61,7 +61,7 @@ export async function writeHistory(
 ): Promise<void> {
   await mkdir(directory, { recursive: true });
   if (await exists(manifestOf(directory))) {
-    const text = `${directory} holds a whole export already: name another directory`;
+    const text = `${directory} already contains a complete export: specify another directory`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   const boundsFile = join(directory, "bounds.json");
@@ -92,7 +92,7 @@ export async function importHistory(directory: string, target: string): Promise<
   const manifest = await readManifest(directory);
   await mkdir(target, { recursive: true });
   if (await exists(manifestOf(target))) {
-    const text = `${target} holds a history already: name another directory`;
+    const text = `${target} already contains an audit log: specify another directory`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   for (const stream of keptStreams) {
@@ -147,7 +147,7 @@ export async function readManifest(directory: string): Promise<Manifest> {
     );
   } catch (cause) {
     const why = reasonOf(cause);
-    const text = `${file} is not the manifest of a whole export: ${why}`;
+    const text = `${file} is not the manifest of a complete export: ${why}`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text, { cause });
   }
 }
@@ -212,7 +212,7 @@ async function keptUntil(part: string, { source, stream }: StreamJob): Promise<n
   const { seq } = parseEntry(stream, line);
   const again = await firstOf(source.entries(stream, seq));
   if (again === undefined || formatEntry(again) !== `${line}\n`) {
-    const text = `${part} was begun from another history: entry ${seq} of ${stream} is not the same`;
+    const text = `${part} was started from a different audit log: entry ${seq} of ${stream} differs; export to another directory`;
     throw new HsmError("ERR_AUDIT_MISMATCH", text);
   }
   return seq + 1;
@@ -266,7 +266,7 @@ async function* promisedLines(
     for await (const chunk of input as AsyncIterable<Buffer>) {
       tally.add(chunk);
       if (tally.entries > entries || tally.begun > longestLine) {
-        const text = `${file} is not what its manifest says: it goes on after ${entries} entries, or has one without an end`;
+        const text = `${file} does not match its manifest: it has more than ${entries} entries, or an overlong line`;
         throw new HsmError("ERR_AUDIT_MISMATCH", text);
       }
       yield chunk;
@@ -278,7 +278,7 @@ async function* promisedLines(
   }
   const found = tally.digest();
   if (found.sha256 === sha256 && found.entries === entries) return;
-  const text = `${file} is not what its manifest says: ${found.entries} entries with digest ${found.sha256}, not ${entries} with ${sha256}`;
+  const text = `${file} does not match its manifest: expected ${entries} entries with digest ${sha256}, found ${found.entries} with digest ${found.sha256}`;
   throw new HsmError("ERR_AUDIT_MISMATCH", text);
 }
 

@@ -104,7 +104,7 @@ export async function readExported(file: string): Promise<Buffer> {
 /** Whoever filled the directory may have put a pipe there, which would be waited for without an end. */
 function requireFile(path: string): void {
   if (statSync(path, { throwIfNoEntry: false })?.isFile() !== false) return;
-  throw new HsmError("ERR_INVALID_ARGUMENT", `${path} is no regular file`);
+  throw new HsmError("ERR_INVALID_ARGUMENT", `${path} is not a regular file`);
 }
 
 export function unreadable(file: string, cause: unknown): HsmError {

@@ -53,7 +53,7 @@ export class Positions {
       this.#differs(
         stream,
         entry.seq,
-        `entry ${entry.seq} is stored behind entry ${this.#seqs[stream]}`,
+        `entry ${entry.seq} is stored after entry ${this.#seqs[stream]}`,
       );
     }
     const what = "message" in entry ? entry.message.hash : `junk ${entry.junk.message}`;
@@ -61,7 +61,7 @@ export class Positions {
     this.#digests[stream] = digest;
     this.#seqs[stream] = Math.max(entry.seq, this.#seqs[stream]);
     if (entry.seq === end?.seq && digest !== end.digest) {
-      this.#differs(stream, entry.seq, `its entries up to ${end.seq} are not the same`);
+      this.#differs(stream, entry.seq, `its entries up to ${end.seq} differ`);
     }
   }
 
@@ -97,7 +97,7 @@ export class Positions {
     for (const stream of keptStreams) {
       const { seq = 0 } = this.#before?.streams[stream] ?? {};
       const last = this.#seqs[stream];
-      if (last < seq) this.#differs(stream, last, `it ends at entry ${last}, and ended at ${seq}`);
+      if (last < seq) this.#differs(stream, last, `it now ends at entry ${last} instead of ${seq}`);
     }
   }
 
@@ -110,7 +110,7 @@ export class Positions {
       code: "AUDIT_ROLLED_BACK",
       stream,
       seq: [seq],
-      text: `${stream} has changed since the audit of ${this.#before?.time}: ${what}; what was verified then was not verified again, so audit without the bookmark`,
+      text: `${stream} has changed since the audit of ${this.#before?.time}: ${what}; this audit skipped the signatures that were verified then, so repeat it without --bookmark`,
     });
   }
 }

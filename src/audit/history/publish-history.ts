@@ -63,7 +63,7 @@ async function requireFree(
   if (force || last === undefined || last === 0) return;
   throw new HsmError(
     "ERR_CONFLICT",
-    `the server has ${stream} with messages up to ${last} already: take an empty server, or --force to delete them`,
+    `the server already has ${stream} with messages up to ${last}: use an empty server, or --force to delete them`,
   );
 }
 
@@ -73,7 +73,7 @@ async function lastOf(manager: JetStreamManager, stream: KeptStream): Promise<nu
     return (await manager.streams.info(stream)).state.last_seq;
   } catch (error) {
     if (describeError(error).includes("stream not found")) return undefined;
-    throw failed(`look at ${stream}`, error);
+    throw failed(`read the state of ${stream}`, error);
   }
 }
 
@@ -83,7 +83,7 @@ async function makeEmpty(manager: JetStreamManager, stream: KeptStream): Promise
     const settings = { storage: StorageType.File, allow_direct: true };
     await manager.streams.add({ name: stream, subjects: [filters[stream]], ...settings });
   } catch (error) {
-    throw failed(`make ${stream}`, error);
+    throw failed(`create ${stream}`, error);
   }
 }
 
@@ -111,14 +111,14 @@ class Filler {
   async skipTo(stream: KeptStream, seq: number): Promise<void> {
     const next = this.#next[stream];
     if (seq < next) {
-      const text = `entry ${seq} of ${stream} comes after entry ${next - 1}: no server stores it so`;
+      const text = `entry ${seq} of ${stream} comes after entry ${next - 1}: entries that are out of order cannot be replayed`;
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }
     if (seq === next) return;
     await this.settle();
     if (next === 1) {
       // A stream whose beginning is gone: an empty one begins where one says.
-      await this.#try(`begin ${stream} at ${seq}`, () =>
+      await this.#try(`start ${stream} at entry ${seq}`, () =>
         this.#manager.streams.purge(stream, { seq }),
       );
       this.#next[stream] = seq;
@@ -126,14 +126,14 @@ class Filler {
     }
     this.#missing += seq - next;
     if (this.#missing > mostMissing) {
-      const text = `${stream} lacks entries ${next} to ${seq - 1}: more than ${mostMissing} are missing, too many to leave out; if other exports have them, join all first: thsm audit export --offline EXPORT --with OTHER... JOINED`;
+      const text = `${stream} lacks entries ${next} to ${seq - 1}, and a replay can skip at most ${mostMissing} missing entries; if other exports have them, join the exports first: thsm audit export --offline EXPORT --with OTHER... JOINED`;
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }
     while (this.#next[stream] < seq) {
       const gone = this.#next[stream];
       this.#publish(stream, { seq: gone, junk: new HsmError("ERR_INVALID_MESSAGE", "missing") });
       await this.settle();
-      await this.#try(`leave out entry ${gone} of ${stream}`, () =>
+      await this.#try(`skip entry ${gone} of ${stream}`, () =>
         this.#manager.streams.deleteMessage(stream, gone),
       );
     }
@@ -149,7 +149,10 @@ class Filler {
     const pending = this.#try(`publish entry ${seq} of ${stream}`, async () => {
       const ack = await this.#send(stream, entry);
       if (ack.seq === seq && !ack.duplicate) return;
-      throw new HsmError("ERR_CONFLICT", `entry ${seq} of ${stream} was stored as ${ack.seq}`);
+      throw new HsmError(
+        "ERR_CONFLICT",
+        `entry ${seq} of ${stream} was stored as entry ${ack.seq}`,
+      );
     });
     // Awaited in its turn; until then a failure must not count as unhandled.
     pending.catch(() => undefined);

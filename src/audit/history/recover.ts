@@ -58,7 +58,7 @@ export async function recoverKeys(options: RecoverOptions): Promise<RecoveredKey
     for (const file of more) members.push(await openMember(file));
     const reader = members.find(({ role }) => role !== "operator" && role !== "client");
     if (reader !== undefined) {
-      const text = `${reader.role} ${reader.name} cannot recover keys: name an operator.toml or a client.toml`;
+      const text = `${reader.role} ${reader.name} cannot recover keys: specify an operator.toml or a client.toml`;
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }
     return await recover(options, sources, first, members);
@@ -96,7 +96,7 @@ async function recover(
     } else if (object === "") {
       throw new HsmError(
         "ERR_BROKER",
-        `server.conf does not let ${member.name} publish on thsm.v1.key.*: use --as with a client.toml`,
+        `server.conf does not allow ${member.name} to publish on thsm.v1.key.*: use --as with a client.toml`,
       );
     } else {
       waiting.set(object, client);
@@ -145,11 +145,11 @@ async function readSources(paths: readonly string[]): Promise<KeySource[]> {
   const all = [...sources.values()];
   if (exports.size > 0 && all.some(({ name }) => !exports.has(name))) {
     const text =
-      "name either key logs or exports: an export comes from the NATS servers, and must not vote as a node";
+      "specify either key logs or exports, not both: an export comes from the NATS servers, so it must not count as a node's copy";
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   if (all.some(({ messages }) => messages.length > 0)) return all;
-  const text = `${paths.join(", ")}: no message of THSM_KEY; name the nodes' THSM_KEY.ndjson, or the directory of an export`;
+  const text = `${paths.join(", ")}: found no THSM_KEY messages; specify the nodes' THSM_KEY.ndjson, or the directory of an export`;
   throw new HsmError("ERR_INVALID_ARGUMENT", text);
 }
 
@@ -177,7 +177,7 @@ async function readStream({
   let entries = 0;
   for await (const entry of reader.replay(streamNames.keys, 1, last)) {
     if (entry.seq !== ++entries) {
-      const text = `THSM_KEY has lost message ${entries}, and nodes accept no such stream: move the store of every NATS server aside, run thsm provision, and repeat this command`;
+      const text = `THSM_KEY has lost message ${entries}, and nodes do not accept a stream with gaps: move the store of every NATS server aside, run thsm provision, and repeat this command`;
       throw new HsmError("ERR_CONFLICT", text);
     }
     if ("message" in entry) stored.push(entry.message);
@@ -224,6 +224,6 @@ async function publishAt(
   if (ack.seq === seq) return true;
   throw new HsmError(
     "ERR_CONFLICT",
-    `somebody else has published on THSM_KEY during the recovery. ${repeat}`,
+    `another member published on THSM_KEY during the recovery. ${repeat}`,
   );
 }

@@ -118,7 +118,7 @@ async function* cutStream(connection: NatsConnection, cut: Cut): AsyncGenerator<
   }
   const { state } = await infoOf(connection, stream);
   if (state.first_seq > exported + 1) {
-    const text = `${stream} begins at ${state.first_seq}, the export ends at ${exported}: entries between them are lost, unless a later export has them`;
+    const text = `${stream} now starts at entry ${state.first_seq}, but the export ends at entry ${exported}: the entries in between are lost, unless a later export has them`;
     throw new HsmError("ERR_AUDIT_MISMATCH", text);
   }
   const dropped = Math.max(0, state.first_seq - first);

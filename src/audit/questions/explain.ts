@@ -159,16 +159,19 @@ class Teller {
     };
     if ("inputs" in body) {
       const nodes = who.parties(body, body.parties).join(", ");
-      const what = { sign: "asked", test: "tested", explain: "asked to explain" }[body.kind];
-      const how = body.attempt > 1 ? `attempt ${body.attempt}: asked ${nodes} as well` : what;
+      const what = { sign: "signature", test: "test signature", explain: "share proof" }[body.kind];
       this.#askedMs.set(body.rid, storedMs);
-      const text = body.attempt > 1 ? how : `${what} ${nodes} for ${count(body.inputs.length)}`;
-      step(`client ${client}`, `${text}, until ${body.expires}`);
+      const text =
+        body.attempt > 1
+          ? `also asked ${nodes} (attempt ${body.attempt})`
+          : `asked ${nodes} for ${count(body.inputs.length, what)}`;
+      step(`client ${client}`, `${text}, valid until ${body.expires}`);
     } else if ("kind" in body) {
       const { node, rid, kind, code, reason } = body;
       const answer = { rid, storedMs, code, reason };
       this.#answers.set(node, [...(this.#answers.get(node) ?? []), answer]);
-      const what = kind === "refusal" ? `refused: ${reason} (${code})` : `answered with ${kind}`;
+      const sent = kind === "explanation" ? "share proofs" : kind;
+      const what = kind === "refusal" ? `refused: ${reason} (${code})` : `answered with ${sent}`;
       step(`node ${node}`, what);
     } else if (body.type === "result") {
       const quorum = who.parties(body, body.quorum).join(", ");
@@ -177,7 +180,7 @@ class Teller {
     } else if (body.type === "failure") {
       step(`client ${client}`, `gave up: ${body.reason} (${body.code})`);
     } else if (body.type === "misbehaviour") {
-      step(`client ${client}`, `says of node ${body.node}: ${body.verdict}, ${body.text}`);
+      step(`client ${client}`, `reported on node ${body.node} (${body.verdict}): ${body.text}`);
     }
   }
 
@@ -268,6 +271,6 @@ class Teller {
   }
 }
 
-function count(inputs: number): string {
-  return inputs === 1 ? "1 signature" : `${inputs} signatures`;
+function count(inputs: number, noun: string): string {
+  return `${inputs} ${noun}${inputs === 1 ? "" : "s"}`;
 }

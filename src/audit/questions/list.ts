@@ -79,8 +79,8 @@ export function formatSigningLine(line: SigningLine): string {
   const ended = {
     signed: `signed by ${quorum.join(",")}${line.elapsedMs === undefined ? "" : ` in ${line.elapsedMs} ms`}`,
     failed: `FAILED ${line.code}`,
-    open: `no end recorded, asked ${asked.join(",")}`,
-    wrong: `WRONG SIGNATURE by ${quorum.join(",")}`,
+    open: `no result recorded, asked ${asked.join(",")}`,
+    wrong: `INVALID SIGNATURE by ${quorum.join(",")}`,
   }[line.outcome];
   const what = [kind === "sign" ? undefined : kind, encoding, hash].filter(Boolean).join(" ");
   const more = attempts > 1 ? `, ${attempts} attempts` : "";

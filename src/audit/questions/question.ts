@@ -31,7 +31,7 @@ const namelessForm = /^(?=(?:RRSIG|TYPE46)\s)/gim;
  */
 export async function parseQuestion(text: string): Promise<Question> {
   const [first] = await parseQuestions(text);
-  if (first === undefined) throw new RangeError("a text without a question");
+  if (first === undefined) throw new RangeError("the text names no request or signature");
   return first;
 }
 
@@ -74,7 +74,7 @@ export function nameQuestion(question: Question): string {
   if (rrsig === undefined) return `the signature ${signature.slice(0, 12)}…`;
   const { owner, covered, keyTag, algorithm, inception } = rrsig;
   const whose = `by key ${keyTag} (${algorithmName(algorithm)})`;
-  return `the signature of ${owner} ${covered} ${whose} from ${inception}`;
+  return `the signature of ${owner} ${covered} ${whose} with inception ${inception}`;
 }
 
 /** The RRSIGs of a name and type in a zone file. @throws HsmError `ERR_INVALID_ARGUMENT` for none */
@@ -95,7 +95,7 @@ export async function questionsOfZone(
   }
   if (questions.length > 0) return questions;
   const by = keyTag === undefined ? "" : ` by key ${keyTag}`;
-  const text = `${file} has no RRSIG of ${owner} ${type.toUpperCase()}${by}`;
+  const text = `${file} has no RRSIG for ${owner} ${type.toUpperCase()}${by}`;
   throw new HsmError("ERR_INVALID_ARGUMENT", text);
 }
 
@@ -118,7 +118,7 @@ async function* textLines(lines: AsyncIterable<string>): AsyncGenerator<string> 
   for await (const line of lines) {
     if (line.includes("\u0000")) {
       const text =
-        "it is no text in UTF-8; named-compilezone -f raw -F text makes one of BIND's raw format";
+        "it is not a UTF-8 text file; to convert BIND's raw format, run named-compilezone -f raw -F text";
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }
     // Editors of Windows begin a file with a mark.

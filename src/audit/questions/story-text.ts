@@ -6,20 +6,17 @@ import type { NodePart, SigningStory } from "./explain.js";
 /** Lines, without a line feed at the end. */
 export function formatStory(story: SigningStory): string {
   const { client, rid, session, key, encoding, hash, outcome, quorum, signatures } = story;
-  const application = story.application ?? "a program that its session does not name";
+  const application = story.application ?? "unknown application";
   const ended = {
     signed: `signed in ${story.elapsedMs} ms with the shares of ${quorum.join(", ")}`,
     failed: `failed: ${story.reason} (${story.code})`,
-    open: "no end is recorded",
+    open: "no result is recorded",
   }[outcome];
   const lines = [
     `request ${rid}: ${ended}`,
     field("asked by", `client ${client}, ${application}`),
     field("session", `${session} on token ${story.token ?? "unknown"}`),
-    field(
-      "key",
-      `${key} ${JSON.stringify(story.label ?? "")}, any ${story.threshold} of its nodes`,
-    ),
+    field("key", `${key} ${JSON.stringify(story.label ?? "")}, threshold ${story.threshold}`),
     field("to sign", `${[encoding, hash].filter(Boolean).join(" with ")} (${story.kind})`),
     ...story.inputs.map((input, index) => field(`  ${index + 1}`, input)),
     "",
@@ -35,7 +32,7 @@ export function formatStory(story: SigningStory): string {
         `${signature.slice(0, 24)}… ${isValid ? "verifies under the public key" : "DOES NOT VERIFY"}`,
       ),
     ),
-    field("made again", `${story.recombined} of ${story.inputs.length} from the stored shares`),
+    field("recombined", `${story.recombined} of ${story.inputs.length} from the stored shares`),
     ...story.findings.map(formatFinding),
   ];
   return lines.map(oneLine).join("\n");
@@ -46,11 +43,11 @@ function partText({ asked, did, code, reason, isInQuorum, node }: NodePart, stor
     const after = answeredAfterMs === undefined ? "no answer" : `after ${answeredAfterMs} ms`;
     return asked.length === 1 ? after : `attempt ${attempt} ${after}`;
   });
-  if (did === "silence") return "was asked, and is silent";
+  if (did === "silence") return "was asked but did not answer";
   if (did === "refusal") return `refused ${when.join(", ")}: ${reason} (${code})`;
-  const use = isInQuorum ? "is in the signature" : "was not needed";
-  const blame = story.culprits.includes(node) ? "; its share is WRONG" : "";
-  return `gave shares ${when.join(", ")}, ${blame === "" ? use : "not in the signature"}${blame}`;
+  const use = isInQuorum ? "used in the signature" : "not needed";
+  const blame = story.culprits.includes(node) ? "; its share is INVALID" : "";
+  return `sent shares ${when.join(", ")}, ${blame === "" ? use : "not used in the signature"}${blame}`;
 }
 
 function field(name: string, text: string): string {

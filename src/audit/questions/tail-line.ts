@@ -2,6 +2,7 @@
 import { oneLine } from "../../one-line.js";
 import type { Admitted } from "../checks/admit.js";
 import type { FindingFacts } from "../checks/findings.js";
+import { describePurge } from "../checks/purge-text.js";
 import { guardText } from "../../identity/custodian.js";
 import { guardOf } from "../../keys/backups.js";
 import { namedText } from "../../evidence/named.js";
@@ -118,10 +119,16 @@ function saying(admitted: Admitted, names: TailContext): Saying {
     const { kind, code, reason, shares = [] } = admitted.body;
     return kind === "refusal"
       ? { type: kind, text: `REFUSES, ${code}: ${reason}`, isFailure: true }
-      : { type: kind, text: `answers with ${kind} x${shares.length}` };
+      : {
+          type: kind,
+          text: `answers with ${kind === "explanation" ? "proofs" : kind} x${shares.length}`,
+        };
   }
   if (admitted.kind === "unknown") {
-    return { type: "unknown", text: `an event of a later version on ${admitted.message.subject}` };
+    return {
+      type: "unknown",
+      text: `unknown event type from a newer version on ${admitted.message.subject}`,
+    };
   }
   const { body } = admitted;
   const { type } = body;
@@ -145,15 +152,22 @@ function saying(admitted: Admitted, names: TailContext): Saying {
         isFailure: body.verdict !== "withdrawn",
       };
     case "node-cleared":
-      return { type, text: `cleared by operator ${body.operator}: ${body.reason ?? "no reason"}` };
+      return {
+        type,
+        text: `cleared by operator ${body.operator}: ${body.reason ?? "no reason given"}`,
+      };
     case "rotated":
-      return { type, text: `let go by operator ${body.operator}: ${body.letGo.join(", ")}` };
+      return { type, text: `purged by operator ${body.operator}: ${describePurge(body)}` };
     case "ignored":
       return { type, text: `IGNORED ${body.counts.join(", ")}`, isFailure: true };
     case "inconsistent":
-      return { type, text: `SEES ANOTHER HISTORY at ${body.seq}: ${body.reason}`, isFailure: true };
+      return {
+        type,
+        text: `INCONSISTENT THSM_REQ at entry ${body.seq}: ${body.reason}`,
+        isFailure: true,
+      };
     case "checkpoint":
-      return { type, text: `vouches for ${body.size} requests` };
+      return { type, text: `signs a checkpoint of ${body.size} requests` };
     case "rejected":
       return { type, text: `key REJECTED, ${body.code}: ${body.reason}`, isFailure: true };
     case "abandoned":
@@ -163,14 +177,15 @@ function saying(admitted: Admitted, names: TailContext): Saying {
     case "accepted":
     case "activated":
     case "relabelled":
-    case "kept":
     case "destroyed":
     case "erased":
       return { type, text: `key ${type}` };
+    case "kept":
+      return { type, text: "key kept: its scheduled deletion is cancelled" };
     case "revived":
       return { type, text: "key revived: its destruction is cancelled" };
     case "undestroyable":
-      return { type, text: "key is undestroyable: only node administrators erase its shares" };
+      return { type, text: "key is undestroyable: only node administrators can erase its shares" };
     case "erasure-scheduled": {
       const when =
         body.seconds === undefined
@@ -186,45 +201,45 @@ function saying(admitted: Admitted, names: TailContext): Saying {
         text: `runs with a deletion delay of ${body.destroyDelaySeconds} s and the clients ${body.members.join(",")}`,
       };
     case "zone-known":
-      return { type, text: "keeps to the key's zone" };
+      return { type, text: "enforces the key's zone restriction" };
     case "redeal-proposed": {
       const to = `${body.threshold} of ${body.parties.join(",")}`;
-      return { type, text: `wishes the key dealt anew to ${to}: ${body.reason}` };
+      return { type, text: `requests a redeal to ${to}: ${body.reason}` };
     }
     case "redeal-wished": {
       const to = `${body.threshold} of ${body.parties.join(",")}`;
       const guard = guardOf(body);
       const how = [
-        ...(body.restores === undefined ? [] : ["out of a backup"]),
-        ...(guard === undefined ? [] : [`and open to ${guardText(guard)}`]),
+        ...(body.restores === undefined ? [] : ["from a backup"]),
+        ...(guard === undefined ? [] : [`recoverable by ${guardText(guard)}`]),
         ...(body.clients === undefined ? [] : [`for the clients ${body.clients.join(",")}`]),
       ].join(", ");
-      return { type, text: `wishes the key dealt anew to ${to}, ${how}: ${body.reason}` };
+      return { type, text: `requests a redeal to ${to}, ${how}: ${body.reason}` };
     }
     case "redeal-vouched":
-      return { type, text: "has a custodian's part of the backup" };
+      return { type, text: "has received a custodian's approval and part of the backup" };
     case "backed-up": {
       const guard = guardOf(body);
       return {
         type,
-        text: `key BACKED UP${guard === undefined ? "" : `: open to ${guardText(guard)}`}`,
+        text: `key BACKED UP${guard === undefined ? "" : `: recoverable by ${guardText(guard)}`}`,
       };
     }
     case "redeal-known":
     case "redeal-seen":
-      return { type, text: "knows that the key may be dealt anew" };
+      return { type, text: "acknowledges the redeal request" };
     case "redeal-approved":
-      return { type, text: "its operator APPROVES that the key is dealt anew" };
+      return { type, text: "its administrator APPROVES the redeal" };
     case "redeal-vetoed":
-      return { type, text: "its operator REFUSES that the key is dealt anew", isFailure: true };
+      return { type, text: "its administrator REJECTS the redeal", isFailure: true };
     case "redeal-released":
-      return { type, text: "gives its share to who deals the key anew" };
+      return { type, text: "releases its share to the dealer" };
     case "redeal-ended":
-      return { type, text: `key is not dealt anew: ${body.reason}`, isFailure: true };
+      return { type, text: `redeal cancelled: ${body.reason}`, isFailure: true };
     case "redealt":
       return {
         type,
-        text: `deals the key anew, epoch ${body.epoch}, to ${body.parties.join(",")}`,
+        text: `redeals the key to ${body.parties.join(",")} as epoch ${body.epoch}`,
       };
     case "redealt-rejected":
       return { type, text: `new share REJECTED, ${body.code}: ${body.reason}`, isFailure: true };
@@ -237,19 +252,22 @@ function saying(admitted: Admitted, names: TailContext): Saying {
     case "redealt-erased":
       return { type, text: "old share erased" };
     case "refresh-proposed":
-      return { type, text: "wishes new shares of the key for its holders" };
+      return { type, text: "requests a refresh of the key's shares" };
     case "refresh-known":
-      return { type, text: "can follow when the key's shares are refreshed" };
+      return { type, text: "supports refreshes of this key" };
     case "refresh-ready":
-      return { type, text: "takes part in refreshing the key's shares" };
+      return { type, text: "is ready for the refresh" };
     case "refresh-refused":
-      return { type, text: `takes NO part in refreshing: ${body.reason}`, isFailure: true };
+      return { type, text: `REFUSES the refresh: ${body.reason}`, isFailure: true };
     case "refresh-dealt":
-      return { type, text: "has dealt new parts of the key's shares" };
+      return { type, text: "has dealt its sub-shares" };
     case "refresh-ended":
-      return { type, text: `key's shares are not refreshed: ${body.reason}`, isFailure: true };
+      return { type, text: `refresh cancelled: ${body.reason}`, isFailure: true };
     case "refreshed":
-      return { type, text: `says the record of the key's refreshed shares, epoch ${body.epoch}` };
+      return {
+        type,
+        text: `publishes the public record of the refreshed shares, epoch ${body.epoch}`,
+      };
     case "refreshed-rejected":
       return { type, text: `new share REJECTED, ${body.code}: ${body.reason}`, isFailure: true };
     case "refreshed-accepted":
@@ -261,11 +279,11 @@ function saying(admitted: Admitted, names: TailContext): Saying {
       return { type, text: "old share erased" };
     case "public-relabelled":
     case "public-removed":
-      return { type, text: `key's ${type.replace("-", " half ")}` };
+      return { type, text: type.replace("-", " key object ") };
     case "bound":
-      return { type, text: `key is for a program's session, until ${body.ends} at most` };
+      return { type, text: `key is a session key: it is destroyed by ${body.ends} at the latest` };
     case "let-go":
-      return { type, text: `key let go: it is destroyed at ${body.ends}` };
+      return { type, text: `key is scheduled for deletion at ${body.ends}` };
     case "node-started":
     case "object-stored":
     case "object-described":

@@ -119,7 +119,7 @@ class Tail {
     const ends = await this.#ends();
     for (const stream of effectsFirst) {
       if (ends[stream] >= this.#told[stream]) continue;
-      const text = `${stream} ends at ${ends[stream]}, and ${this.#told[stream]} of it have been told`;
+      const text = `${stream} now ends at entry ${ends[stream]}, but had reached entry ${this.#told[stream]}`;
       const seq = [ends[stream]];
       this.#told[stream] = ends[stream];
       yield junkLine({ code: "AUDIT_ROLLED_BACK", stream, seq, text }, new Date().toISOString());

@@ -69,7 +69,7 @@ export async function auditZone(
 ): Promise<ZoneReport> {
   const zone = await read(file);
   if (zone.rrsigs === 0) {
-    const text = `${file} has no RRSIG: take the zone as its signer writes it, not as it was before`;
+    const text = `${file} has no RRSIG: specify the signed zone file, not the unsigned one`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   const log = new Log(zone);
@@ -177,16 +177,16 @@ class Log {
     const key = this.#who.keyOf(published?.publicKey ?? "")?.key;
     const whose =
       key === undefined
-        ? "which is no key of this cluster"
-        : `the cluster's key ${key}: nobody of the cluster asked for it`;
-    const what = `line ${line}: the signature of ${owner} ${covered}, from ${inception}, by key ${keyTag}, ${whose}`;
+        ? "which is not a key of this cluster"
+        : `which is the cluster's key ${key}`;
+    const what = `line ${line}: the signature of ${owner} ${covered} with inception ${inception} names key ${keyTag}, ${whose}`;
     const isWrong = state === "wrong";
     return [
       {
         ...rrsig,
         code: isWrong ? "ZONE_SIGNATURE_WRONG" : "ZONE_SIGNATURE_NOT_RECORDED",
         ...(key === undefined ? {} : { key }),
-        text: isWrong ? `${what}; it is recorded, and does not verify` : what,
+        text: `${what}; ${isWrong ? "the signature is recorded but does not verify" : "no client of the cluster requested it"}`,
       },
     ];
   }
@@ -230,21 +230,19 @@ export function formatZoneReport(report: ZoneReport): string {
   const { rrsigs, matched, otherAlgorithms, findings, keys, historyFindings } = report;
   const named = Object.entries(report.others).map(([name, count]) => `${name}: ${count}`);
   const others =
-    otherAlgorithms === 0
-      ? ""
-      : `, ${otherAlgorithms} are of other algorithms (${named.join(", ")})`;
+    otherAlgorithms === 0 ? "" : `, ${otherAlgorithms} use other algorithms (${named.join(", ")})`;
   const lines = [
     ...findings.map(({ code, text }) => `FINDING ${code} ${text}`),
     ...keys.map(({ key, label, keyTags, inZone, elsewhere, failed }) => {
       const tags = keyTags.length === 0 ? "not published" : `tag ${keyTags.join(", ")}`;
       const { count, first, last } = elsewhere;
       const when = first === undefined ? "" : `, ${first} to ${last}`;
-      return `key ${key} ${JSON.stringify(label)} (${tags}): ${inZone} in the zone; recorded and not in the zone: ${count}${when}; requests without signatures: ${failed}`;
+      return `key ${key} ${JSON.stringify(label)} (${tags}): ${inZone} in the zone; recorded but not in the zone: ${count}${when}; requests without signatures: ${failed}`;
     }),
     `${rrsigs} RRSIGs: ${matched} are recorded, ${findings.length} findings${others}`,
     ...(historyFindings === 0
       ? []
-      : [`the history itself has ${historyFindings} findings: see thsm audit verify`]),
+      : [`the audit log itself has ${historyFindings} findings: run thsm audit verify`]),
   ];
   return lines.map(oneLine).join("\n");
 }

@@ -28,40 +28,45 @@ interface DoctorFlags {
 export function addDoctorCommand(program: Command): void {
   program
     .command("doctor")
-    .description("say what is wrong on this machine, and what to type")
+    .description("diagnose problems on this machine and suggest a command for each")
     .argument(
       "[paths...]",
-      "configuration files, or folders with some (default: /etc/thsm, /etc/nats)",
+      "configuration files, or directories that contain them (default: /etc/thsm, /etc/nats)",
     )
-    .option("--verbose", "also say what was looked at")
+    .option("--verbose", "also list the checks that were run")
     .option(
       "--pin-file <file>",
-      "a program's file with the PIN, as Knot's pin-source (default: pinSource)",
+      "check the PIN in this file, such as Knot's pin-source (default: pinSource in client.toml)",
     )
-    .option(
-      "--sign <key>",
-      "sign something with this key; that is put on record as all signatures are",
-    )
-    .option("--module <file>", "the PKCS#11 module, where it is not installed")
+    .option("--sign <key>", "make a test signature with this key; it is recorded in the audit log")
+    .option("--module <file>", "path of the PKCS#11 module (default: the installed one)")
     .addHelpText(
       "after",
       `
-Looks at owners and modes of files, room on disks, certificates, clocks, NATS servers and what they allow,
-streams, nodes, the daemon, the PKCS#11 module, core dumps and swap: whatever this machine has a
-configuration for. Run it as root, or as the user whose files they are. It changes nothing, and talks to
-nobody but the cluster's own servers.
+Checks every component that is configured on this machine: file owners and
+modes, free disk space, certificates, clocks, NATS servers and their
+permissions, streams, nodes, the daemon, the PKCS#11 module, core dumps and
+swap. Each finding has a code, a description and a suggested command. See
+docs/errors.md, “Doctor findings”.
 
-Exit code: 0 and no word when all is well, 3 something was found, 2 there is nothing of ours here.
+Run it as root, or as the user who owns the files. It changes nothing, and
+connects only to the cluster's own servers.
 
+Examples:
   thsm doctor
-  thsm doctor --pin-file /etc/knot/thsm.pin --sign example.org /etc/thsm/client.toml`,
+  thsm doctor --pin-file /etc/knot/thsm.pin --sign example.org /etc/thsm/client.toml
+
+Exit codes:
+  0  no findings; nothing is printed
+  2  no Threshold HSM configuration was found
+  3  at least one finding`,
     )
     .action(async (paths: string[], flags: DoctorFlags) => {
       const options = program.opts<GlobalOptions>();
       const named = options.config === undefined ? paths : [options.config, ...paths];
       const round = await examine(named, flags);
       const { findings, looked } = round;
-      const seen = flags.verbose === true ? looked.map((what) => `looked at: ${what}`) : [];
+      const seen = flags.verbose === true ? looked.map((what) => `checked: ${what}`) : [];
       const lines = [...seen, ...findings.map(formatDoctorFinding)];
       if (options.json === true || lines.length > 0) {
         print(options, { version: 1, findings, looked }, lines.join("\n"));
@@ -79,7 +84,7 @@ async function examine(named: readonly string[], flags: DoctorFlags): Promise<Ro
   if (places.length === 0) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `no configuration of ours that this user can read in ${named.join(", ") || "/etc/thsm and /etc/nats"}: run this as root, name a file, or see docs/install.md`,
+      `found no readable Threshold HSM configuration in ${named.join(", ") || "/etc/thsm and /etc/nats"}: run this command as root, specify a file, or see docs/install.md`,
     );
   }
   const round = new Round();
@@ -127,7 +132,11 @@ async function lookAtMember(
     dataDir !== undefined ? "node" : pinAttemptsFile === undefined ? undefined : "client";
   const owner = await ownerOf([...secrets, ...(dataDir === undefined ? [] : [dataDir])], role);
   if (owner === undefined) {
-    round.find("FILE_MISSING", `there is none of ${secrets.join(", ")}`, `ls -l ${dirname(path)}`);
+    round.find(
+      "FILE_MISSING",
+      `none of these files exists: ${secrets.join(", ")}`,
+      `ls -l ${dirname(path)}`,
+    );
     return undefined;
   }
   const custodians = (file.custodians ?? []).map((one) => resolve(dirname(path), one));

@@ -29,11 +29,11 @@ async function lookAtSecret(round: Round, owner: Owner, path: string): Promise<b
   const found = await stat(path).catch(() => undefined);
   if (found === undefined) {
     const command = `cp -a BACKUP/${basename(path)} ${path}`;
-    round.find("FILE_MISSING", `there is no ${path}`, command);
+    round.find("FILE_MISSING", `${path} does not exist`, command);
     return false;
   }
   if (found.uid !== owner.uid) {
-    const text = `${path} belongs to uid ${found.uid}, and its program runs as ${owner.name}`;
+    const text = `${path} belongs to uid ${found.uid}, but the program that uses it runs as ${owner.name}`;
     round.find("FILE_OWNER", text, `chown ${owner.name} ${path}`);
     return false;
   }
@@ -49,7 +49,7 @@ export async function lookAtSettings(
 ): Promise<boolean> {
   let isGood = true;
   for (const path of paths) {
-    round.look(`who may write ${path}`);
+    round.look(`write permissions of ${path}`);
     const isRead = await asOwner(owner, () =>
       round.ask("FILE_MODE", `chmod 644 ${path}`, () => readSettings(path)),
     );
@@ -68,12 +68,12 @@ export async function lookAtRoom(
     // A node makes its own at the first start.
     const disk = await statfs(folder).catch(() => undefined);
     if (disk === undefined) continue;
-    round.look(`room in ${folder}`);
+    round.look(`free space in ${folder}`);
     const free = disk.bavail * disk.bsize;
     if (free < Math.min(leastFree, leastPart * disk.blocks * disk.bsize)) {
       const mebibyte = 2 ** 20;
       const left = formatBytes(Math.floor(free / mebibyte) * mebibyte);
-      const text = `${folder} has ${left} left`;
+      const text = `${folder} has only ${left} of free space`;
       round.find("DISK_FULL", text, `du -xh ${folder}/.. | sort -h | tail`);
     }
     const isWritable = await asOwner(owner, () => access(folder, constants.W_OK)).then(

@@ -27,7 +27,7 @@ export async function lookAtNatsServer(round: Round, configFile: string): Promis
   await asOwner(owner, () => askNatsServer(round, configFile));
   const [caFile] = all("ca_file");
   for (const [index, certFile] of all("cert_file").entries()) {
-    round.look(`when ${certFile} ends`);
+    round.look(`expiry of ${certFile}`);
     const files = { certFile, caFile: all("ca_file")[index] ?? caFile ?? certFile, keyFile: "" };
     const ending = await endingFiles(files).catch(() => []);
     for (const sentence of ending) {

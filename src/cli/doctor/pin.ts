@@ -13,7 +13,7 @@ function rewrite(pinFile: string): string {
 export async function readPin(round: Round, pinFile: string): Promise<string | undefined> {
   const owner = await ownerOf([pinFile], undefined);
   if (owner === undefined) {
-    round.find("FILE_MISSING", `there is no ${pinFile}`, rewrite(pinFile));
+    round.find("FILE_MISSING", `${pinFile} does not exist`, rewrite(pinFile));
     return undefined;
   }
   let pin: string | undefined;
@@ -30,7 +30,7 @@ export async function lookAtPin(
   pinFile: string,
   pin: string,
 ): Promise<void> {
-  round.look(`whether the PIN in ${pinFile} opens ${identityFile}`);
+  round.look(`whether the PIN in ${pinFile} unlocks ${identityFile}`);
   await round.ask("PIN_WRONG", rewrite(pinFile), async () => {
     const { ticket } = await (await readIdentityFile(identityFile)).open(pin);
     ticket.fill(0);

@@ -17,11 +17,11 @@ export async function lookAtProcesses(
     const limits = await read(`/proc/${pid}/limits`);
     const [, core = "0"] = /^Max core file size\s+(\S+)/m.exec(limits) ?? [];
     if (core !== "0") {
-      const text = `a crash of ${program}, process ${pid}, may leave its memory on the disk (LimitCORE=0 in its unit keeps that from coming back)`;
+      const text = `${program} (process ${pid}) may write its memory to disk if it crashes; to disable core dumps permanently, set LimitCORE=0 in its systemd unit`;
       round.find("CORE_DUMPS", text, `prlimit --pid ${pid} --core=0:0`);
     }
     if (await maySwap(pid)) {
-      const text = `memory of ${program}, process ${pid}, may be swapped to disk (or set MemorySwapMax=0 in its unit)`;
+      const text = `the memory of ${program} (process ${pid}) may be swapped to disk; set MemorySwapMax=0 in its systemd unit, or disable swap`;
       round.find("SWAP", text, "swapoff -a");
     }
   }

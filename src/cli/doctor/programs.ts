@@ -26,7 +26,7 @@ interface Said {
 }
 
 export async function askNode(round: Round, configFile: string): Promise<void> {
-  round.look(`thsm-node --check-files, of ${configFile}`);
+  round.look(`thsm-node --check-files on ${configFile}`);
   if (!(await canRead(round, "thsm-node.js"))) return;
   const { code, error } = await say(process.execPath, [
     join(programs, "thsm-node.js"),
@@ -48,7 +48,7 @@ class DaemonFinding {
 }
 
 export async function askDaemon(round: Round, configFile: string, socket: string): Promise<void> {
-  round.look(`thsm-pkcs11d --check, of ${configFile}`);
+  round.look(`thsm-pkcs11d --check on ${configFile}`);
   if (!(await canRead(round, "thsm-pkcs11d.js"))) return;
   const args = [join(programs, "thsm-pkcs11d.js"), "--check", "--json", "--config", configFile];
   const { out, error } = await say(process.execPath, args);
@@ -58,11 +58,7 @@ export async function askDaemon(round: Round, configFile: string, socket: string
     if (!Array.isArray(plain)) throw new Error("no list");
     findings = plain.map((one) => validated(DaemonFinding, one, "ERR_INVALID_MESSAGE"));
   } catch {
-    round.find(
-      "DAEMON",
-      `thsm-pkcs11d --check ended with: ${error.trim()}`,
-      "thsm-pkcs11d --check",
-    );
+    round.find("DAEMON", `thsm-pkcs11d --check failed: ${error.trim()}`, "thsm-pkcs11d --check");
     return;
   }
   for (const { what, text } of findings.filter(({ isGood }) => !isGood)) {
@@ -87,7 +83,7 @@ export async function trySigning(
   pin: string | undefined,
   key: string,
 ): Promise<void> {
-  round.look(`a signature with ${key}`);
+  round.look(`a test signature with key ${key}`);
   if (!(await canRead(round, "thsm.js"))) return;
   const args = ["--config", configFile, "sign", "--key", key, "-o", "/dev/null", configFile];
   const env = { ...(pin === undefined ? {} : { THSM_PIN: pin }), ...process.env };
@@ -99,23 +95,23 @@ export async function trySigning(
 export async function askNatsServer(round: Round, configFile: string): Promise<void> {
   const program = findProgram("nats-server");
   if (program === undefined) return;
-  round.look(`nats-server -t, of ${configFile}`);
+  round.look(`nats-server -t on ${configFile}`);
   const { code, out, error } = await say(program, ["-t", "-c", configFile]);
   if (code === 0) return;
-  const text = `nats-server does not take ${configFile}: ${(error || out).trim()}`;
+  const text = `nats-server rejects ${configFile}: ${(error || out).trim()}`;
   round.find("SETTING_WRONG", text, "thsm cluster change --dir ./cluster");
 }
 
 /** Programs load it by dlopen(), and so does Node.js, before it sees that this is no module of its own. */
 export async function loadModule(round: Round, file: string = installed): Promise<void> {
-  round.look(`whether programs can load ${file}`);
+  round.look(`whether applications can load ${file}`);
   const script =
     "try { process.dlopen({ exports: {} }, process.argv[1]) } catch (error) { console.log(error.message) }";
   const { code, out } = await say(process.execPath, ["-e", script, file]);
   const isLoaded = code === 0 && (out === "" || out.includes("did not self-register"));
   if (!isLoaded) {
-    const why = out.trim() || `a process that loads it ends with ${code}`;
-    round.find("MODULE", `programs cannot load ${file}: ${why}`, reinstall);
+    const why = out.trim() || `a process that loads it exits with code ${code}`;
+    round.find("MODULE", `applications cannot load ${file}: ${why}`, reinstall);
     return;
   }
   const p11Kit = findProgram("p11-kit");
@@ -123,7 +119,11 @@ export async function loadModule(round: Round, file: string = installed): Promis
   round.look("p11-kit list-modules");
   const modules = await say(p11Kit, ["list-modules"]);
   if (!modules.out.includes("libthsm-pkcs11.so")) {
-    round.find("MODULE", `p11-kit does not show what ${p11KitEntry} names`, reinstall);
+    round.find(
+      "MODULE",
+      `p11-kit does not list the module that ${p11KitEntry} configures`,
+      reinstall,
+    );
   }
 }
 
@@ -134,7 +134,7 @@ async function canRead(round: Round, program: string): Promise<boolean> {
     await (await open(file)).close();
     return true;
   } catch (error) {
-    const text = `uid ${process.geteuid?.()} cannot read its program (${describeError(error)}): it has to be let into each folder on the way`;
+    const text = `uid ${process.geteuid?.()} cannot read the program that it must run (${describeError(error)}): give it access to every directory in the path`;
     round.find("PROGRAM_UNREADABLE", text, `namei -l ${file}`);
     return false;
   }

@@ -47,9 +47,9 @@ export async function lookAtServers(round: Round, login: Login): Promise<boolean
   for (const one of greeted) lookAtGreeting(round, one);
   const servers = greeted.flatMap(({ server, absence }) => (absence === undefined ? [server] : []));
   if (servers.length === 0) return false;
-  round.look(`the login of ${name}, what it may say and hear, clock and streams`);
+  round.look(`the NATS login and permissions of ${name}, the clock and the streams`);
   let connection: NatsConnection | undefined;
-  const command = `nats-server --signal reload    # with the server.conf of the newest thsm cluster change`;
+  const command = `nats-server --signal reload    # after installing the server.conf from the latest thsm cluster change`;
   const isIn = await round.ask("SERVER_REFUSES", command, async () => {
     connection = await connectBus({ ...login, servers, log: silentLogger, timeoutMs: answerMs });
   });
@@ -69,11 +69,11 @@ export function lookAtGreeting(round: Round, { server, absence, version = "" }: 
   const there = isLoopback(hostname) ? "" : `ssh ${hostname} `;
   round.look(`the NATS server ${address}`);
   if (absence !== undefined) {
-    const text = `the NATS server ${address} is away: ${absence}`;
+    const text = `the NATS server ${address} is unreachable: ${absence}`;
     round.find("SERVER_AWAY", text, `${there}${restart}`);
   }
   if (knownHoles(version) !== undefined) {
-    const text = `the NATS server ${address} is ${version}, which has known security holes: install ${recommendedServer} (docs/install.md, “nats-server”)`;
+    const text = `the NATS server ${address} runs version ${version}, which has known vulnerabilities: install ${recommendedServer} (docs/upgrade.md, “nats-server”)`;
     const install = "install -m 755 nats-server-v*/nats-server /usr/local/bin/";
     round.find("SERVER_OLD", text, `${there}${install} && ${there}${restart}`);
   }
@@ -91,7 +91,9 @@ async function lookAtCertificates(
     `cp -a cluster/NAME/ca.pem ${caFile}`,
     async () => {
       if (await isBy(certFile, caFile)) return;
-      throw new Error(`${certFile} is not by the CA of ${caFile}: NATS would be a stranger`);
+      throw new Error(
+        `${certFile} was not issued by the CA in ${caFile}, so TLS connections to NATS would fail`,
+      );
     },
   );
   if (!isOurs) return false;
@@ -153,7 +155,7 @@ async function lookAtPermissions(
   if (denied.size === 0) return;
   const [token] = cluster.tokens;
   const same = `--token ${token?.name}=${token?.clients.join(",")}`;
-  const text = `${role} ${name} may not ${[...denied].join(", ")}: the servers have another version's permissions; write their server.conf anew, and reload them`;
+  const text = `${role} ${name} may not ${[...denied].join(", ")}: the NATS servers use the permissions of another version; regenerate their server.conf and reload them`;
   round.find("PERMISSION_MISSING", text, `thsm cluster change --dir ./cluster ${same}`);
 }
 
@@ -191,8 +193,8 @@ function lookAtRoomOf(
   const { bytes, maxBytes } = room;
   const left = lastsMs(room, Date.now()) ?? Infinity;
   if (maxBytes <= 0 || (bytes < alarmShare * maxBytes && left > soonMs)) return;
-  const days = left === Infinity ? "" : `, and all of it in ${Math.floor(left / dayMs)} days`;
-  const text = `${stream} is ${Math.floor((100 * bytes) / maxBytes)} % full${days} (docs/operations.md, “Room in the streams”)`;
+  const days = left === Infinity ? "" : ` and will be full in ${Math.floor(left / dayMs)} days`;
+  const text = `${stream} is ${Math.floor((100 * bytes) / maxBytes)} % full${days} (docs/storage.md, “Stream capacity”)`;
   round.find("STREAM_FILLS", text, "thsm audit rotate /archive/$(date +%F)");
 }
 
@@ -202,6 +204,6 @@ function lookAtClock(round: Round, said: unknown, fromMs: number, toMs: number):
   const offMs = Math.max(fromMs - theirs, theirs - toMs);
   if (!(offMs > mostClockMs)) return;
   const seconds = Math.round(offMs / 1000);
-  const text = `this machine's clock and the NATS server's are ${seconds} s apart`;
+  const text = `this machine's clock differs from the NATS server's by ${seconds} s`;
   round.find("CLOCK_OFF", text, "timedatectl set-ntp true");
 }
