@@ -111,7 +111,9 @@ describe("an exported history", () => {
     await writeFile(file, `${lines.slice(0, 2).join("\n")}\n${lines[2]?.slice(0, 99)}`);
     const reading = auditedSource(exportedHistory(directory), history.cluster);
     const { message } = await failure(reading, "ERR_INVALID_ARGUMENT");
-    expect(message).to.equal(`cannot read ${file}: line 3 is not JSON; is the file whole?`);
+    expect(message).to.equal(
+      `cannot read ${file}: line 3 is not JSON: the file may be truncated or damaged`,
+    );
   });
 
   it("is refused when its small files hardly end", async () => {
