@@ -38,6 +38,7 @@ Example:
 
 Exit codes:
   0  the checkpoint was printed or written
+  1  usage error
   2  too few nodes have signed a checkpoint, or another error occurred`,
     )
     .action(async (flags: CheckpointFlags) => {

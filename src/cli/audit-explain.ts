@@ -55,6 +55,7 @@ Examples:
 
 Exit codes:
   0  the request was found, and there are no findings
+  1  usage error
   2  the input or the audit log could not be read
   3  no client requested the signature, or there are findings`,
     )

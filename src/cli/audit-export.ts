@@ -30,6 +30,7 @@ Example:
 
 Exit codes:
   0  the export is complete
+  1  usage error
   2  the export failed`,
     )
     .action(async (target: string, flags: SourceFlags & { compress?: boolean }) => {
@@ -63,6 +64,7 @@ Example:
 
 Exit codes:
   0  the export was copied
+  1  usage error
   2  the export is incomplete or damaged, or could not be copied`,
     )
     .action(async (directory: string, target: string) => {
@@ -99,6 +101,7 @@ Example:
 
 Exit codes:
   0  the export was replayed
+  1  usage error
   2  the replay failed`,
     )
     .action(async (directory: string, { into, force }: { into: string; force?: boolean }) => {

@@ -48,6 +48,7 @@ Examples:
 
 Exit codes:
   0  no findings
+  1  usage error
   2  the audit log could not be read
   3  at least one finding`,
     )

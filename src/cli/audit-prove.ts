@@ -21,6 +21,7 @@ interface ProveFlags extends SourceFlags {
 
 const exitCodes = `Exit codes:
   0  the proof was created
+  1  usage error
   2  an argument is invalid, or the audit log or a file could not be read
   3  the audit log does not match the checkpoint`;
 
@@ -92,6 +93,7 @@ Example:
 
 Exit codes:
   0  the proof holds
+  1  usage error
   2  a file could not be read
   3  the proof does not hold, or too few nodes signed its checkpoints`,
     )

@@ -45,6 +45,7 @@ Examples:
 
 Exit codes:
   0  no findings
+  1  usage error
   2  the audit log could not be read, or the report could not be written
   3  at least one finding`,
     )

@@ -100,6 +100,7 @@ Example, with the directories of all three roles on one machine:
 
 Exit codes:
   0  the rotation is complete
+  1  usage error
   2  the rotation failed
   3  the audit has findings, and nothing was purged`,
     )

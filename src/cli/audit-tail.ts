@@ -48,6 +48,7 @@ Examples:
 
 Exit codes:
   0  stopped with Ctrl-C
+  1  usage error
   2  NATS was unreachable at the start`,
     )
     .action(async (flags: TailFlags) => {

@@ -41,6 +41,7 @@ Examples:
 
 Exit codes:
   0  every checked signature is recorded and valid
+  1  usage error
   2  the zone file or the audit log could not be read
   3  at least one signature is not recorded, or is invalid`,
     )

@@ -85,6 +85,7 @@ Examples:
 
 Exit codes:
   0  no findings
+  1  usage error
   2  the audit log could not be read
   3  at least one finding`,
     )
@@ -159,6 +160,7 @@ Example:
 
 Exit codes:
   0  the evidence proves that the node misbehaved
+  1  usage error
   2  a file could not be read
   3  the evidence proves nothing`,
     )

@@ -58,6 +58,7 @@ Examples:
 
 Exit codes:
   0  no findings; nothing is printed
+  1  usage error
   2  no Threshold HSM configuration was found
   3  at least one finding`,
     )
