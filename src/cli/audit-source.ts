@@ -14,6 +14,7 @@ import { parseCluster, type Cluster } from "../identity/cluster.js";
 import { settingsError } from "../identity/settings-file.js";
 import { say } from "./context.js";
 import type { Progress } from "./progress.js";
+import { timeOf } from "./time.js";
 
 export interface SourceFlags {
   readonly auditor?: string;
@@ -53,19 +54,6 @@ export function scopeOf({ since, until, session, key }: ScopeFlags): AuditScope 
     ...(session === undefined ? {} : { session }),
     ...(key === undefined ? {} : { key }),
   };
-}
-
-/** Times are shown in UTC everywhere: one without a zone means that, too, wherever the terminal stands. */
-export function timeOf(text: string): number {
-  const isBare = /^\s*\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d(?:\.\d+)?)?\s*$/.test(text);
-  const ms = Date.parse(isBare ? `${text.trim()}Z` : text);
-  if (Number.isNaN(ms)) {
-    throw new HsmError(
-      "ERR_INVALID_ARGUMENT",
-      `${JSON.stringify(text)} is not a valid time; use the form 2026-03-01T12:00:00Z`,
-    );
-  }
-  return ms;
 }
 
 export interface ArithmeticFlags {

@@ -3,7 +3,7 @@ import { existsSync } from "node:fs";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import type { Command } from "commander";
-import type { RecoveredKeys } from "../audit/index.js";
+import type { RecoveredKeys, RecoverOptions } from "../audit/index.js";
 import { HsmError, reasonOf } from "../errors.js";
 import { readCluster } from "../identity/cluster.js";
 import { LoginSettings } from "../identity/login-settings.js";
@@ -12,12 +12,15 @@ import { readConfig } from "../identity/settings-file.js";
 import { oneLine } from "../one-line.js";
 import { keyLogName } from "../streams/key-log.js";
 import { Matches } from "../validators.js";
+import { timeOf } from "./time.js";
 import { print, type GlobalOptions } from "./context.js";
 import { showProgress } from "./progress.js";
 
 interface RecoverFlags {
   readonly dir?: string;
   readonly as?: readonly string[];
+  readonly omit?: string;
+  readonly since?: string;
   readonly dryRun?: boolean;
 }
 
@@ -42,6 +45,11 @@ export function addRecoverCommand(program: Command, cluster: Command): void {
       "log in with this operator.toml or client.toml (repeatable)",
       (file: string, earlier: string[] | undefined) => [...(earlier ?? []), file],
     )
+    .option(
+      "--omit <client>",
+      "leave out the keys and objects that this retired client has created since --since",
+    )
+    .option("--since <time>", "with --omit: when the flood began, such as 2026-03-01T12:00:00Z")
     .option("--dry-run", "show the result without publishing anything")
     .addHelpText(
       "after",
@@ -50,6 +58,9 @@ Stop all nodes and clients first. If the store is empty, run 'thsm provision'
 before this command. Specify the key logs of all nodes, so that the command can
 check them against each other. Key logs contain no secrets. The command only
 appends to THSM_KEY, and you can safely repeat it. See docs/recovery.md.
+
+Use --omit if a compromised client has created so many keys or objects that the
+members cannot replay THSM_KEY. The store must then be empty. No share is erased.
 
 Example:
   scp n1.example.net:/var/lib/thsm/${keyLogName} n1.ndjson
@@ -67,8 +78,9 @@ warnings.`,
 
 async function recoverCluster(
   files: readonly string[],
-  { dir, as, dryRun = false }: RecoverFlags,
+  { dir, as, dryRun = false, ...flags }: RecoverFlags,
 ): Promise<RecoveredKeys> {
+  const omission = omissionIn(flags);
   const [login, ...more] = as ?? (dir === undefined ? [] : await loginsIn(dir));
   if (login === undefined) {
     const text =
@@ -90,6 +102,7 @@ async function recoverCluster(
     return await recoverKeys({
       sources,
       logins: [login, ...more],
+      ...omission,
       isDryRun: dryRun,
       onProgress: (done, total) => progress.update(`published ${done} of ${total} messages`),
     });
@@ -97,6 +110,14 @@ async function recoverCluster(
     progress.end("finished");
     await stopNats?.();
   }
+}
+
+export function omissionIn({ omit, since }: RecoverFlags): Pick<RecoverOptions, "omit"> {
+  if (omit === undefined && since === undefined) return {};
+  if (omit === undefined || since === undefined) {
+    throw new HsmError("ERR_INVALID_ARGUMENT", "--omit and --since must be specified together");
+  }
+  return { omit: { client: omit, since: new Date(timeOf(since)) } };
 }
 
 /** The configurations of active members whose login keys are here, operators first. */

@@ -64,13 +64,13 @@ export function statusMetrics(
     {
       name: "thsm_stream_size_bytes",
       type: "gauge",
-      help: "Current size of the stream.",
+      help: "Size of the stream, in bytes.",
       samples: byStream(({ bytes }) => bytes),
     },
     {
       name: "thsm_stream_limit_bytes",
       type: "gauge",
-      help: "Capacity of the stream; signing stops when the stream is full.",
+      help: "Size limit of the stream, in bytes. Signing stops when the stream is full.",
       samples: byStream(({ maxBytes }) => (maxBytes > 0 ? maxBytes : undefined)),
     },
     {

@@ -72,7 +72,7 @@ function metricsOfClient({ client, isConnected, certificateEnds }: ClientFigures
     {
       name: "thsm_certificate_end_timestamp_seconds",
       type: "gauge",
-      help: "Expiry time of a certificate for the connection to NATS, in seconds since 1970.",
+      help: "Expiry time of a certificate for the NATS connection, in seconds since 1970.",
       samples: Object.entries(certificateEnds).map(([certificate, ms]) => ({
         labels: { certificate },
         value: ms / 1000,

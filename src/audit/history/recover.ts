@@ -2,28 +2,29 @@
  * @module Rebuilds THSM_KEY from the nodes' key logs or from exports. It only appends, and plans each run from what the
  * stream holds, so it may be killed and repeated at any instant.
  */
-import { realpath, stat } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
 import { HsmError, reasonOf } from "../../errors.js";
 import { revived } from "../../keys/destruction.js";
 import { oneHistory } from "../../keys/histories.js";
-import { fateOf, planRecovery, type KeySource } from "../../keys/recovery.js";
+import type { Omission } from "../../keys/omission.js";
+import { fateOf, planRecovery } from "../../keys/recovery.js";
 import { openMember, type OpenMember } from "../../members/member.js";
 import { readAck } from "../../streams/acks.js";
 import type { StoredMessage } from "../../streams/envelope.js";
 import { signatureHeaders } from "../../streams/headers.js";
 import { listenForBeats } from "../../streams/heartbeats.js";
-import { readKeyLog } from "../../streams/key-log.js";
 import { maxKeyMessageBytes } from "../../streams/keys.js";
 import { StreamReader } from "../../streams/read.js";
 import { allKeys, parseSubject, streamNames } from "../../streams/subjects.js";
-import { exportedHistory, unreadable } from "./ndjson.js";
+import { readSources, type ReadSource } from "./key-sources.js";
 
 export interface RecoverOptions {
   /** Key logs of nodes, and directories of exports. */
   readonly sources: readonly string[];
   /** Each is an operator.toml or a client.toml. The first publishes whatever is not an object of one of the others. */
   readonly logins: readonly [string, ...string[]];
+  /** Leaves out the keys and objects that a retired client has created since a given time. */
+  readonly omit?: Omission;
   /** Publishes nothing. */
   readonly isDryRun?: boolean;
   readonly onProgress?: (done: number, total: number) => void;
@@ -50,7 +51,6 @@ const repeat = "Keep all nodes and clients stopped, and repeat this command";
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_CONFLICT`, `ERR_BROKER`, `ERR_BROKER_UNREACHABLE` */
 export async function recoverKeys(options: RecoverOptions): Promise<RecoveredKeys> {
-  const sources = await readSources(options.sources);
   const [login, ...more] = options.logins;
   const first = await openMember(login);
   const members = [first];
@@ -61,6 +61,7 @@ export async function recoverKeys(options: RecoverOptions): Promise<RecoveredKey
       const text = `${reader.role} ${reader.name} cannot recover keys: specify an operator.toml or a client.toml`;
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }
+    const sources = await readSources(options.sources, first.cluster, options.omit);
     return await recover(options, sources, first, members);
   } finally {
     await Promise.all(members.map(({ connection }) => connection.close()));
@@ -68,8 +69,8 @@ export async function recoverKeys(options: RecoverOptions): Promise<RecoveredKey
 }
 
 async function recover(
-  { isDryRun = false, onProgress }: RecoverOptions,
-  sources: readonly KeySource[],
+  { isDryRun = false, omit, onProgress }: RecoverOptions,
+  sources: readonly ReadSource[],
   first: OpenMember,
   members: readonly OpenMember[],
 ): Promise<RecoveredKeys> {
@@ -92,7 +93,8 @@ async function recover(
     if (waiting.has(object)) continue;
     const member = members.find(({ name }) => name === client) ?? first;
     if (await publishAt(member, message, last + published + 1)) {
-      onProgress?.(++published, append.length);
+      published++;
+      onProgress?.(published, append.length);
     } else if (object === "") {
       throw new HsmError(
         "ERR_BROKER",
@@ -109,6 +111,12 @@ async function recover(
         `certificates or data objects of client ${client} are still missing: repeat this command with --as and its client.toml`,
     ),
   ];
+  if (omit !== undefined) {
+    const count = Math.max(...sources.map(({ omitted }) => omitted));
+    warnings.push(
+      `left out ${count} keys and objects that ${omit.client} created since ${omit.since.toISOString()}: if a key that you need is not listed, repeat this command with a later --since`,
+    );
+  }
   if (sources.length < cluster.parties.length) {
     warnings.push(
       `only ${sources.length} of ${cluster.parties.length} key logs were given: a later refresh, destruction or thsm key keep may be missing`,
@@ -126,43 +134,6 @@ async function recover(
       .map((one) => ({ keyId: one.keyId, label: one.label, fate: fateOf(one) })),
     warnings,
   };
-}
-
-async function readSources(paths: readonly string[]): Promise<KeySource[]> {
-  const sources = new Map<string, KeySource>();
-  const exports = new Set<string>();
-  for (const name of paths) {
-    try {
-      if ((await stat(name)).isDirectory()) exports.add(name);
-      // A file that is named twice must not vote twice.
-      sources.set(await realpath(name), { name, messages: await messagesIn(name) });
-    } catch (cause) {
-      throw cause instanceof HsmError && cause.message.includes(name)
-        ? cause
-        : unreadable(name, cause);
-    }
-  }
-  const all = [...sources.values()];
-  if (exports.size > 0 && all.some(({ name }) => !exports.has(name))) {
-    const text =
-      "specify either key logs or exports, not both: an export comes from the NATS servers, so it must not count as a node's copy";
-    throw new HsmError("ERR_INVALID_ARGUMENT", text);
-  }
-  if (all.some(({ messages }) => messages.length > 0)) return all;
-  const text = `${paths.join(", ")}: found no THSM_KEY messages; specify the nodes' THSM_KEY.ndjson, or the directory of an export`;
-  throw new HsmError("ERR_INVALID_ARGUMENT", text);
-}
-
-async function messagesIn(path: string): Promise<StoredMessage[]> {
-  const messages: StoredMessage[] = [];
-  if ((await stat(path)).isDirectory()) {
-    for await (const entry of exportedHistory(path).entries(streamNames.keys)) {
-      if ("message" in entry) messages.push(entry.message);
-    }
-  } else {
-    for await (const message of readKeyLog(path)) if (message !== undefined) messages.push(message);
-  }
-  return messages;
 }
 
 async function readStream({

@@ -1,0 +1,59 @@
+/** @module Reads the key logs or exports from which THSM_KEY is recovered. */
+import { realpath, stat } from "node:fs/promises";
+import { HsmError } from "../../errors.js";
+import type { Cluster } from "../../identity/cluster.js";
+import { OmissionFilter, type Omission } from "../../keys/omission.js";
+import type { KeySource } from "../../keys/recovery.js";
+import type { StoredMessage } from "../../streams/envelope.js";
+import { readKeyLog } from "../../streams/key-log.js";
+import { streamNames } from "../../streams/subjects.js";
+import { exportedHistory, unreadable } from "./ndjson.js";
+
+export interface ReadSource extends KeySource {
+  /** How many keys and objects were left out. */
+  readonly omitted: number;
+}
+
+/** @throws HsmError `ERR_INVALID_ARGUMENT` */
+export async function readSources(
+  paths: readonly string[],
+  cluster: Cluster,
+  omit: Omission | undefined,
+): Promise<ReadSource[]> {
+  const sources = new Map<string, ReadSource>();
+  const exports = new Set<string>();
+  for (const name of paths) {
+    const filter = omit && new OmissionFilter(cluster, omit);
+    try {
+      if ((await stat(name)).isDirectory()) exports.add(name);
+      const messages: StoredMessage[] = [];
+      for await (const message of messagesIn(name))
+        if (filter?.omits(message) !== true) messages.push(message);
+      // A file that is named twice must not vote twice.
+      sources.set(await realpath(name), { name, messages, omitted: filter?.count ?? 0 });
+    } catch (cause) {
+      throw cause instanceof HsmError && cause.message.includes(name)
+        ? cause
+        : unreadable(name, cause);
+    }
+  }
+  const all = [...sources.values()];
+  if (exports.size > 0 && all.some(({ name }) => !exports.has(name))) {
+    const text =
+      "specify either key logs or exports, not both: an export comes from the NATS servers, so it must not count as a node's copy";
+    throw new HsmError("ERR_INVALID_ARGUMENT", text);
+  }
+  if (all.some(({ messages }) => messages.length > 0)) return all;
+  const text = `${paths.join(", ")}: found no THSM_KEY messages; specify the nodes' THSM_KEY.ndjson, or the directory of an export`;
+  throw new HsmError("ERR_INVALID_ARGUMENT", text);
+}
+
+async function* messagesIn(path: string): AsyncGenerator<StoredMessage> {
+  if ((await stat(path)).isDirectory()) {
+    for await (const entry of exportedHistory(path).entries(streamNames.keys)) {
+      if ("message" in entry) yield entry.message;
+    }
+  } else {
+    for await (const message of readKeyLog(path)) if (message !== undefined) yield message;
+  }
+}
