@@ -1,14 +1,15 @@
 /**
- * @module docs/held.md and docs/attacks.md cite tests and code. This checks that the cited text exists. It cannot
- * check that a cited test supports the claim.
+ * @module docs/security-tests.md cites tests and code. This checks that the cited text exists. It cannot check that a
+ * cited test supports the claim. THSM_UPDATE_EXAMPLES=1 regenerates the page.
  */
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { expect } from "chai";
-import { existsSync, readFileSync } from "node:fs";
+import { format } from "oxfmt";
 import { aims, harmful, harmless } from "../support/lies.js";
+import { pageOf, readSections, type Citation } from "./security-claims.js";
 
+const page = "docs/security-tests.md";
 const read = (file: string): string => readFileSync(file, "utf8");
-const sections = (file: string): string[] =>
-  [...read(file).matchAll(/^## (.+)$/gm)].map(([, title = ""]) => title);
 
 /** The broker's tests compose their titles at run time. */
 const composed = Object.keys(aims).flatMap((aim) => [
@@ -16,22 +17,30 @@ const composed = Object.keys(aims).flatMap((aim) => [
   ...Object.keys(harmful).map((lie) => `${aim}: each ${lie}, and nothing wrong comes of it`),
 ]);
 
+function exists({ file, text }: Citation): boolean {
+  return existsSync(file) && (composed.includes(text) || read(file).includes(text));
+}
+
 describe("the pages that cite tests", () => {
   it("cite an existing test or piece of code for every entry", () => {
-    for (const page of ["docs/held.md", "docs/attacks.md"]) {
-      const entries = [...read(page).matchAll(/^- .+\n {2}`([^`]+)`: (.+)$/gm)];
-      expect(entries, page).to.have.lengthOf(read(page).match(/^- /gm)?.length ?? -1);
-      expect(entries.length, page).to.be.above(40);
-      const missing = entries.filter(
-        ([, file = "", text = ""]) =>
-          !existsSync(file) || !(composed.includes(text) || read(file).includes(text)),
-      );
-      expect(missing.map(([entry]) => entry)).to.deep.equal([]);
-    }
+    const claims = readSections().flatMap((section) => section.claims);
+    expect(claims.length).to.be.above(150);
+    expect(claims.filter(({ citations }) => citations.length === 0)).to.deep.equal([]);
+    const missing = claims.flatMap(({ citations }) => citations).filter((one) => !exists(one));
+    expect(missing).to.deep.equal([]);
   });
 
   it("cover every section of the threat model that promises something", () => {
-    const promised = sections("docs/threat-model.md").filter((one) => one !== "Out of scope");
-    expect(sections("docs/held.md")).to.include.members(promised);
+    const promised = [...read("docs/threat-model.md").matchAll(/^## (.+)$/gm)]
+      .map(([, title]) => title)
+      .filter((title) => title !== "Out of scope");
+    const covered = readSections().filter(({ claims }) => claims.length > 0);
+    expect(covered.map(({ title }) => title)).to.include.members(promised);
+  });
+
+  it("are generated from the list of claims", async () => {
+    const { code: wanted } = await format("page.md", pageOf(readSections()));
+    if (process.env["THSM_UPDATE_EXAMPLES"] === "1") writeFileSync(page, wanted);
+    else expect(read(page)).to.equal(wanted);
   });
 });
