@@ -456,7 +456,7 @@ describe("a lying node among five", function () {
         proven,
       );
       expect(wrong.body).to.include({ verdict: "culprit", code: "wrong-proof" });
-      expect(wrong.body.text).to.match(/does not hold/);
+      expect(wrong.body.text).to.match(/with an invalid share proof for input/);
     });
   });
 

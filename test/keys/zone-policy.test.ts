@@ -40,44 +40,48 @@ describe("a key's zone", () => {
 
   const whole = signedData(www);
   const wrong: [name: string, data: Uint8Array, fault: string][] = [
-    ["a text", Buffer.from("I owe you a million, and more than that"), "no record set"],
-    ["a digest", Buffer.alloc(32, 7), "no record set"],
-    ["another zone's", signedData({ ...www, signer: "example.net." }), "signed by example.net."],
+    ["a text", Buffer.from("I owe you a million, and more than that"), "not an RRset"],
+    ["a digest", Buffer.alloc(32, 7), "not an RRset"],
+    [
+      "another zone's",
+      signedData({ ...www, signer: "example.net." }),
+      "with the signer name example.net.",
+    ],
     [
       "a child zone's",
       signedData({ ...www, signer: "www.example.com." }),
-      "signed by www.example.com.",
+      "with the signer name www.example.com.",
     ],
     [
       "a name elsewhere",
       signedData({ ...www, owner: "www.example.net." }),
-      "outside of example.com.",
+      "an RRset outside example.com.",
     ],
     [
       "a name that only ends so",
       signedData({ ...www, owner: "www.badexample.com." }),
-      "outside of",
+      "an RRset outside",
     ],
-    ["the parent", signedData({ ...www, owner: "com." }), "outside of"],
-    ["no record", signedData({ ...www, records: [] }), "without records"],
+    ["the parent", signedData({ ...www, owner: "com." }), "an RRset outside"],
+    ["no record", signedData({ ...www, records: [] }), "an empty RRset"],
     ["records twice", signedData({ ...www, records: [Buffer.of(1), Buffer.of(1)] }), "canonical"],
     ["another order", signedData({ ...www, records: www.records.toReversed() }), "canonical"],
-    ["another algorithm's", signedData({ ...www, algorithm: 13 }), "no record set"],
-    ["a wrong number of labels", signedData({ ...www, labels: 2 }), "number of labels"],
+    ["another algorithm's", signedData({ ...www, algorithm: 13 }), "not an RRset"],
+    ["a wrong number of labels", signedData({ ...www, labels: 2 }), "wrong label count"],
     [
       "another text behind it",
       Buffer.concat([whole, Buffer.from("and more")]),
-      "no whole record set",
+      "a truncated RRset",
     ],
     ["a name of 256 bytes", signedData({ ...www, owner: nameOf(256) }), "longer than 255 bytes"],
-    ["a signer of 256 bytes", signedData({ ...www, signer: nameOf(256) }), "no record set"],
+    ["a signer of 256 bytes", signedData({ ...www, signer: nameOf(256) }), "not an RRset"],
     ["what begins like a certificate", signedData({ ...www, type: 0x3082 }), "unassigned type"],
     ["what begins like CMS attributes", signedData({ ...www, type: 0x3182 }), "unassigned type"],
-    ["a part", whole.subarray(0, -1), "no whole record set"],
+    ["a part", whole.subarray(0, -1), "a truncated RRset"],
     [
       "two sets",
       Buffer.concat([whole, signedData({ ...www, type: 28 }).subarray(18 + 13)]),
-      "records that are no set",
+      "records that do not form one RRset",
     ],
   ];
   for (const [name, data, fault] of wrong) {
@@ -88,7 +92,7 @@ describe("a key's zone", () => {
     const faults = [{ type: 0x3082 }, { owner: nameOf(256) }, { owner: "com." }].map((change) =>
       recordSetFault(signedData({ ...www, ...change }), zone, "0.2.0"),
     );
-    expect(faults).to.deep.equal([undefined, undefined, "records outside of example.com."]);
+    expect(faults).to.deep.equal([undefined, undefined, "an RRset outside example.com."]);
   });
 
   it("does not copy a long name once for each label", () => {
@@ -101,7 +105,7 @@ describe("a key's zone", () => {
       return buffer;
     };
     replace.value(Buffer, "from", counting as typeof Buffer.from);
-    expect(recordSetFault(data, zone)).to.contain("number of labels");
+    expect(recordSetFault(data, zone)).to.contain("wrong label count");
     expect(copied).to.be.below(2 * data.length);
   });
 

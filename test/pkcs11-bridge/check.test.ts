@@ -92,10 +92,10 @@ describe("thsm-pkcs11d --check", function () {
   it("finds that wrong PINs could not be counted, and so nobody could log in", async () => {
     const path = join(cluster.dir, "alice.toml");
     appendFileSync(path, '\npinAttemptsFile = "state/pin.attempts"\n');
-    await expectBad(5, "login", /nobody can log in.*install -d -m 700 -o \d+ \S+state/);
+    await expectBad(5, "login", /login is impossible.*install -d -m 700 -o \d+ \S+state/);
     // Nobody may write there, root neither.
     writeFileSync(path, readFileSync(path, "utf8").replace("state/", "/sys/"));
-    await expectBad(5, "login", /nobody can log in.*pinAttemptsFile in client\.toml/);
+    await expectBad(5, "login", /login is impossible.*pinAttemptsFile in client\.toml/);
   });
 
   it("finds an identity without a PIN: nobody could log in", async () => {
@@ -109,7 +109,7 @@ describe("thsm-pkcs11d --check", function () {
     await expectBad(5, "socket", /create it, or enable thsm-pkcs11d\.socket/);
     writeDaemonConfig("alice.toml");
     chmodSync(join(cluster.dir, "run"), 0o777);
-    await expectBad(5, "socket", /can be written by everybody/);
+    await expectBad(5, "socket", /is world-writable/);
     chmodSync(join(cluster.dir, "run"), 0o700);
   });
 

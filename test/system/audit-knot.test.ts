@@ -158,7 +158,7 @@ describe("the audit of a zone that Knot signed", function () {
     const other = Buffer.alloc(128, 7).toString("base64");
     const nobody = await cluster.thsm("audit", "explain", other);
     expect(nobody.code).to.equal(3);
-    expect(nobody.text).to.contain("nobody of the cluster asked for this signature");
+    expect(nobody.text).to.contain("no client of the cluster requested this signature");
   });
 });
 

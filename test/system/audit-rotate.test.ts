@@ -111,9 +111,7 @@ describe("thsm audit rotate", function () {
       const { codes, findings } = await auditOf(cluster);
       expect(codes).to.include("AUDIT_SEQUENCE_GAP");
       const gap = findings.find((one) => one.code === "AUDIT_SEQUENCE_GAP");
-      expect(gap?.text).to.match(
-        /^THSM_REQ: .* operator op let go of them at .*; name with --with/,
-      );
+      expect(gap?.text).to.match(/^THSM_REQ: .* operator op purged them at .*; use --with/);
       const whole = await cluster.thsm("audit", "verify", "--with", cluster.path("one"));
       expect(whole.code, whole.text).to.equal(0);
     },

@@ -148,7 +148,7 @@ describe("thsm audit tail", function () {
     await cluster.kill("nats");
     const [late] = await Promise.all([
       cluster.thsm("audit", "tail"),
-      until("it says so", () => other.stderr.includes("waiting for it")),
+      until("it says so", () => other.stderr.includes("; waiting for NATS")),
     ]);
     expect(await other.interrupt(), other.stderr).to.equal(0);
     expect(late.code, late.text).to.equal(2);

@@ -71,7 +71,7 @@ describe("thsm audit", function () {
     const { code, text } = await cluster.thsm("audit", "verify");
     expect(code, text).to.equal(0);
     // Twelve wishes and two keys' tests.
-    expect(text).to.contain("14 signatures are valid, 14 were made again from their shares");
+    expect(text).to.contain("14 signatures are valid, 14 were recombined from their shares");
     expect(text).to.match(/\b0 findings/);
     expect(await report()).to.deep.include({ clean: true, findings: [] });
   });
@@ -135,7 +135,7 @@ describe("thsm audit", function () {
     try {
       const { code, text } = await cluster.thsm("audit", "verify", "--dir", cluster.dir);
       expect(code, text).to.equal(0);
-      expect(text).to.contain("the cluster is down").and.to.contain("14 were made again");
+      expect(text).to.contain("the cluster is down").and.to.contain("14 were recombined");
       expect(await cluster.processes.find("nats")).to.equal(undefined);
     } finally {
       const members = await readCluster(`${cluster.dir}/provisioner/cluster.toml`);

@@ -62,7 +62,7 @@ describe("elliptic keys on a cluster", function () {
       const named = ["--label", "kept", "--algorithm", "15", "--zone", zone.toUpperCase()];
       const made = await cluster.thsm("key", "generate", ...named);
       expect(made.code, made.text).to.equal(0);
-      expect(made.text).to.not.contain("did not say that they keep to the key's zone");
+      expect(made.text).to.not.contain("did not confirm that they enforce the key's zone");
       const shown = await cluster.thsm("key", "show", "kept");
       expect(shown.text).to.match(new RegExp(`^zone +${zone}\\.$`, "m"));
       const client = await cluster.client();
@@ -76,7 +76,7 @@ describe("elliptic keys on a cluster", function () {
       await knot.stop();
       writeFileSync(cluster.path("data"), "a text");
       const refused = await cluster.thsm("sign", "--key", "kept", cluster.path("data"));
-      const why = `the key signs record sets of ${zone}. only, and this is no record set`;
+      const why = `the key signs only RRsets of ${zone}., and this is not an RRset`;
       expect([refused.code, refused.text.includes(why)], refused.text).to.deep.equal([2, true]);
     });
   });

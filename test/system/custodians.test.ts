@@ -108,7 +108,7 @@ describe("keys that custodians can open", function () {
     expect(hasty.text).not.to.contain(fingerprint);
     const other = fingerprint.replace(/^./, (digit) => (digit === "0" ? "1" : "0"));
     const misled = await approve("anna", "--fingerprint", other);
-    expect(misled.text).to.contain("do not answer it");
+    expect(misled.text).to.contain("do not approve the request");
     for (const name of ["carla", "anna"]) {
       const given = await approve(name, "--fingerprint", fingerprint.toUpperCase());
       expect(given.code, given.text).to.equal(0);
@@ -182,7 +182,7 @@ describe("keys that custodians can open", function () {
     expect(verified.match(/^good/gm)).to.have.length(5);
     const { text: status } = await cluster.thsm("status");
     expect(status).to.match(
-      /backup: any 2 of anna \(.*can open keys rsa, ed, ec, imported, token, refreshed or not/,
+      /backup: any 2 of anna \(.*can restore keys rsa, ed, ec, imported, token, even after a refresh/,
     );
   });
 
@@ -206,7 +206,7 @@ describe("keys that custodians can open", function () {
           processes,
         );
       });
-      expect(text.match(/signs by \d of n3, n4, n5 \(epoch 2\)/g)).to.have.length(5);
+      expect(text.match(/now signs with \d of n3, n4, n5 \(epoch 2\)/g)).to.have.length(5);
       const now = await listed();
       const publicOf = ({ keyId, modulus, point }: Listed): string =>
         `${keyId} ${modulus ?? point}`;
@@ -220,7 +220,7 @@ describe("keys that custodians can open", function () {
     const gone = made.filter(({ label }) => label === "rsa" || label === "imported");
     for (const { label } of gone) {
       const destroyed = await run("key", "destroy", label);
-      expect(destroyed).to.contain("its custodians can still bring it back");
+      expect(destroyed).to.contain("custodians can still restore this key");
       expect(destroyed).to.not.contain("never sign again");
     }
     expect((await cluster.thsm("key", "backup", "verify", backups)).text).to.match(/^DESTROYED/m);
@@ -231,7 +231,7 @@ describe("keys that custodians can open", function () {
     for (const wish of [files, ["--as-new", backups]]) {
       const { code, text } = await cluster.thsm(...restore, ...wish);
       expect(code, text).to.equal(2);
-      expect(text).to.contain("destroyed, and left as it is");
+      expect(text).to.contain("skipped, because its key is destroyed");
     }
     const narrower = await cluster.thsm(...restore, "--as-new", "--nodes", "n1,n2", ...files);
     expect(narrower.text).to.match(/gives shares to all nodes.*ERR_INVALID_ARGUMENT/);
@@ -275,7 +275,7 @@ describe("keys that custodians can open", function () {
     const exchange = exchangeIn("rehearsal");
     const restore = ["key", "restore", "--rehearse", "--exchange", exchange, backups];
     const text = await answer(restore, exchange);
-    expect(text.match(/would come back; nothing was changed/g)).to.have.length(before.length);
+    expect(text.match(/can be restored; nothing was changed/g)).to.have.length(before.length);
     expect(await listed()).to.deep.equal(before);
     const said = (await readHistory(cluster)).map(({ payload }) => Buffer.from(payload).toString());
     const tried = said.filter((one) =>

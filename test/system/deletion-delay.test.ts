@@ -71,7 +71,9 @@ describe("a KSK on nodes with a deletion delay of seven days", function () {
   step("is erased seven days after the next destruction, if nobody revives it", async () => {
     const { code, text } = await cluster.thsm("key", "destroy", "--wait", "ksk");
     expect(code, text).to.equal(0);
-    expect(text).to.match(new RegExp(`To undo this, at least until 20.*: thsm key keep ${keyId}`));
+    expect(text).to.match(
+      new RegExp(`You can revive the key at least until 20.* with: thsm key keep ${keyId}`),
+    );
     expect(await sharesOf(keyId)).to.equal(3);
     await runUntil(13.001);
     await until("all shares are erased", async () => (await sharesOf(keyId)) === 0);

@@ -123,7 +123,7 @@ describe("an Ed25519 key", function () {
     const foreign = signedData({ ...set, signer: "example.net." });
     const request = await ask({ inputs: [...right, foreign].map(toHex) });
     const reason =
-      "the key signs record sets of example.com. only, and this is a record set that is signed by example.net.";
+      "the key signs only RRsets of example.com., and this is an RRset with the signer name example.net.";
     for (const node of ["n1", "n3"]) {
       const refusal = { kind: "refusal", code: "ERR_REFUSED_BY_POLICY", reason };
       expect(await answerOf(node, request)).to.include(refusal);
@@ -212,7 +212,7 @@ describe("an Ed25519 key", function () {
           const named = findings.filter(({ node }) => node !== undefined);
           expect(named.filter(({ node }) => node !== "n2")).to.deep.equal([]);
           const told = named.filter(({ code }) => code === "AUDIT_NODE_CULPRIT");
-          expect(told.some(({ text }) => text.includes(` on ${guilt}: `))).to.equal(
+          expect(told.some(({ text }) => text.includes(` (${guilt}: `))).to.equal(
             guilt !== undefined,
           );
           await client.forgive("n2");

@@ -321,11 +321,15 @@ describe("bad members", function () {
     /** Not accused: nothing that anybody else would believe. Refused, counted in the log, and left out. */
     const junk: [what: string, expected: RegExp, lie: Lie][] = [
       ["party 0", /"code":"ERR_INVALID_MESSAGE"/, instead(() => ({ party: 0 }))],
-      ["party 6 of 5", /answer to another question/, instead(() => ({ party: 6 }))],
-      ["the party of another node", /answer to another question/, instead(() => ({ party: 3 }))],
+      ["party 6 of 5", /"event":"answer-to-another-question"/, instead(() => ({ party: 6 }))],
+      [
+        "the party of another node",
+        /"event":"answer-to-another-question"/,
+        instead(() => ({ party: 3 })),
+      ],
       [
         "the wrong request",
-        /answer to another question/,
+        /"event":"answer-to-another-question"/,
         instead(() => ({ request: "0".repeat(64) })),
       ],
       [

@@ -85,7 +85,7 @@ describe("importing keys", function () {
 
   it("takes a short key when it is told to, and what a pipe gives", async () => {
     const refused = await take(`${zsk}.private`);
-    expect(refused.text).to.contain("1280 bits, fewer than 2048").and.contain("allow short keys");
+    expect(refused.text).to.contain("1280 bits, fewer than 2048").and.contain("use --allow-short");
     const piped = await importZsk();
     expect(piped.text).to.contain(`tag ${tagOf(zsk)} as a ZSK`);
   });
@@ -115,21 +115,21 @@ describe("importing keys", function () {
     copyFileSync(`${zsk}.private`, other);
 
     const wrong: [file: string, more: Partial<ImportKeyOptions>, code: string, text: string][] = [
-      [`${ksk}.private`, {}, "ERR_CONFLICT", "token dns has this key already"],
+      [`${ksk}.private`, {}, "ERR_CONFLICT", "token dns already has this key"],
       [`${ksk}.private`, { keyTag: 1 }, "ERR_INVALID_ARGUMENT", "expected a key with tag 1"],
-      [`${ksk}.key`, {}, "ERR_INVALID_ARGUMENT", "name the .private file beside it"],
+      [`${ksk}.key`, {}, "ERR_INVALID_ARGUMENT", "specify the matching .private file"],
       [
         exponent3,
         {},
         "ERR_UNSUPPORTED_MECHANISM",
-        "at most 2 nodes can sign, and the cluster has 3",
+        "at most 2 nodes can sign, but the cluster has 3",
       ],
-      [other, { allowShort: true }, "ERR_INVALID_ARGUMENT", "has another key than its name says"],
+      [other, { allowShort: true }, "ERR_INVALID_ARGUMENT", "does not match the file name"],
       [
         `${sha1}.private`,
         {},
         "ERR_INVALID_ARGUMENT",
-        "signs sha1, which its policy would not allow",
+        "sign sha1 digests, which the policy does not allow",
       ],
       [cluster.path("keys"), {}, "ERR_INVALID_ARGUMENT", "is a directory"],
       [cluster.path("nothing"), {}, "ERR_INVALID_ARGUMENT", "no such file"],

@@ -248,15 +248,15 @@ describe("thsm init and thsm provision", function () {
   for (const [why, flags, expected] of [
     ["a minority that signs", { parties: 4, threshold: 2 }, /more than half/],
     ["plain text beyond loopback", { tls: false, host: ["nats.example"] }, /needs TLS/],
-    ["a host that is none", { host: ["not a host"] }, /no host name or address/],
-    ["two servers", { host: ["a", "b"] }, /of two, none may be lost/],
-    ["more nodes than compose.yaml has", { compose: true, parties: 7 }, /has 5 nodes/],
+    ["a host that is none", { host: ["not a host"] }, /is not a host name or IPv4 address/],
+    ["two servers", { host: ["a", "b"] }, /a NATS cluster of two cannot tolerate a failure/],
+    ["more nodes than compose.yaml has", { compose: true, parties: 7 }, /has only 5 nodes/],
     [
       "servers that cluster.yaml does not have",
       { compose: true, host: ["a", "b", "c"] },
       /are nats-1 nats-2 nats-3/,
     ],
-    ["a zone that is a path", { compose: true, zone: "../x" }, /no domain name/],
+    ["a zone that is a path", { compose: true, zone: "../x" }, /is not a domain name/],
     ["a token too long for PKCS#11", { token: "t".repeat(33) }, /32 characters/],
   ] as const) {
     it(`refuses ${why}`, async () => {
@@ -281,7 +281,7 @@ describe("thsm init and thsm provision", function () {
     await init({ storage: 64 * 2 ** 20 });
     await startServers("nats");
     expect(await failure(provision())).to.match(
-      /with 1 of each, the streams reserve 1608 MiB: ask for less, or raise max_file/,
+      /with replication factor 1, the streams reserve 1608 MiB: choose smaller limits, or raise max_file/,
     );
   });
 
@@ -302,7 +302,7 @@ describe("thsm init and thsm provision", function () {
     const { streams } = await provision(larger);
     expect(streams[0]).to.include({ maxBytes: 300 * 2 ** 20, done: "grown" });
     const smaller = { grow: true, limits: { requests: 2 ** 20 } };
-    expect(await failure(provision(smaller))).to.match(/never downwards/);
+    expect(await failure(provision(smaller))).to.match(/a limit cannot be lowered/);
 
     // As 0.1.0 made it: too short for the long messages of Ed25519 keys.
     await asProvisioner(async (manager) => {
@@ -344,11 +344,11 @@ describe("thsm init and thsm provision", function () {
 
     await allowing();
     expect(await failure(provision())).to.match(
-      /THSM_DEAL of an earlier version \(max_age = 3600000000000, allow_direct = false\).*add "\$JS\.API\.STREAM\.UPDATE\.THSM_DEAL"/,
+      /THSM_DEAL, which an earlier version created \(max_age = 3600000000000, allow_direct = false\).*add "\$JS\.API\.STREAM\.UPDATE\.THSM_DEAL"/,
     );
     await allowing(update, remove);
     expect(await failure(provision())).to.match(
-      /consumer node-n2 of THSM_REQ \(deliver_policy new, expected all\); remove .*A node's consumer anew/,
+      /consumer node-n2 of THSM_REQ \(deliver_policy new, expected all\); remove .*Recreate a node's consumer/,
     );
     await asProvisioner(async (manager) => {
       await manager.consumers.delete("THSM_REQ", "node-n2");

@@ -56,7 +56,9 @@ describe("the PKCS#11 module without its daemon", function () {
     }
     const { code, stderr } = await outcome;
     expect(code, stderr).to.equal(0);
-    expect(stderr.match(/fail at once until there is one/g), stderr).to.have.length(outages);
+    expect(stderr.match(/fail immediately until the daemon answers/g), stderr).to.have.length(
+      outages,
+    );
   });
 
   it("finds the keys that it made, though the daemon has started anew and lacks its cluster", async () => {

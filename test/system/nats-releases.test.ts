@@ -30,7 +30,7 @@ describe("a publisher", () => {
         const error = await publisher.publish(message, { timeoutMs: 3000 }).catch(String);
         // From 2.12 on the server says nothing.
         const expected = /v2\.1[01]\./.test(binary)
-          ? /disk of a NATS server is full .*make room/
+          ? /disk of a NATS server is full .*free some space/
           : /no acknowledgement/;
         expect(error).to.match(expected);
       } finally {

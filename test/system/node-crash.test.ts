@@ -82,7 +82,7 @@ describe("a node that crashes", function () {
     expect(answers.length).to.equal(earlier + sent.length);
     const check = spawnNode(config, "--check");
     expect(await check.ended()).to.equal(0);
-    expect(check.output()).to.contain(`journal of ${chain.length} messages good`);
+    expect(check.output()).to.contain(`, ${chain.length} journal messages verified`);
     node = await startServing(config);
   });
 

@@ -256,7 +256,7 @@ describe("nonces of elliptic keys", function () {
       const damaged = "ERR_INVALID_KEY_SHARE";
       expect(codes).to.deep.equal([undefined, undefined, damaged, damaged]);
     }
-    expect(nodes.get("n3")?.output()).to.contain('"stopped"');
+    expect(nodes.get("n3")?.output()).to.contain('"event":"stopped"');
     // The others still wait for n3, and would do so before they stop.
     await Promise.all(["n1", "n2"].map(async (name) => await nodes.get(name)?.kill()));
   });

@@ -124,7 +124,7 @@ describe("a P-256 key", function () {
       "AUDIT_WRONG_SHARE",
     ]);
     const proof = findings.find(({ code }) => code === "AUDIT_NODE_SUSPECT");
-    expect(proof?.text).to.contain("unless at least 2 other nodes lie together");
+    expect(proof?.text).to.contain("unless at least 2 other nodes collude");
     expect(findings.every(({ node }) => node === undefined || node === "n2")).to.equal(true);
     expect(summary.signaturesRecombined).to.equal(signed + 1);
   });

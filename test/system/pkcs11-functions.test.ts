@@ -138,6 +138,8 @@ describe("PKCS#11 functions on a cluster", function () {
     ];
     const refused = await cluster.pkcs11Tool(...importing);
     expect(refused.text).to.contain("CKR_ATTRIBUTE_VALUE_INVALID");
-    expect(await cluster.log("pkcs11d")).to.contain("a private key was to be imported");
+    expect(await cluster.log("pkcs11d")).to.contain(
+      "the application tried to import a private key",
+    );
   });
 });

@@ -98,8 +98,8 @@ describe("a cluster whose keys never travel", function () {
     const bob = [{ name: "dns", clients: ["bob"] }];
     expect(await refused(parts, { token: bob })).to.match(/no client is named bob/);
     const plain = { server: ["nats://10.0.0.1:4222"] };
-    expect(await refused(parts, plain)).to.match(/must be tls:\/\//);
-    expect(await refused([...parts, parts[0] ?? ""], {})).to.match(/the name n1 is taken/);
+    expect(await refused(parts, plain)).to.match(/must use tls:\/\//);
+    expect(await refused([...parts, parts[0] ?? ""], {})).to.match(/the name n1 is already in use/);
     expect(await readdir(shared())).not.to.include("cluster");
     const said = await ok("cluster", "create", ...made, "--token", "dns=alice", ...parts);
     expect(said).to.match(/[0-9a-f]{4}( [0-9a-f]{4}){7} {2}node n1/);
@@ -240,15 +240,15 @@ describe("a cluster whose keys never travel", function () {
       const { code, text } = await status();
       expect(code, text).to.equal(3);
       expect(text).to.match(
-        /WARNING certificate \S+aud\/cert\.pem ends on \S+, in 11 days: thsm clu/,
+        /WARNING certificate \S+aud\/cert\.pem expires on \S+, in 11 days: .*thsm cluster renew/,
       );
       expect(text).to.match(
-        /WARNING certificate of the NATS server tls:\S+ ends on \S+, in 11 days/,
+        /WARNING certificate of the NATS server tls:\S+ expires on \S+, in 11 days/,
       );
 
       const key = await readFile(host("aud", "key.pem"));
       expect(await ok("cluster", "renew", "--dir", shared("cluster"))).to.match(
-        /nothing is restarted/,
+        /No restart is needed/,
       );
       for (const [name, file] of Object.entries(parts)) {
         await cp(shared("cluster", name, file), host(name, file));
@@ -272,24 +272,26 @@ describe("a cluster whose keys never travel", function () {
     const change = ["cluster", "change", "--dir", shared("cluster")];
     const before = await readFile(shared("cluster", "plan.toml"), "utf8");
     for (const [wrong, why] of [
-      [["--retire", "n9"], /no node is named n9/],
+      [["--retire", "n9"], /has no node or client named n9/],
       [["--token", "dns=carol"], /no client is named carol/],
       [["--retire", "n1", "--retire", "n2"], /threshold 2 of 1/],
-      [[host("nats-1", "nats-1.public.toml")], /NATS servers are not added this way/],
-      [[host("n1", "n1.public.toml"), "--retire", "n3"], /the name n1 is taken/],
+      [[host("nats-1", "nats-1.public.toml")], /cannot add a NATS server/],
+      [[host("n1", "n1.public.toml"), "--retire", "n3"], /the name n1 is already in use/],
       [[], /nothing to change/],
     ] as const) {
       expect((await thsm(...change, ...wrong)).text).to.match(why);
     }
     await rename(shared("cluster", "ca"), shared("offline"));
     expect((await thsm(...change, ...added, "--retire", "n3")).text).to.match(
-      /ca\.key is needed: put ca\/ back/,
+      /ca\.key is missing: restore ca\/ from offline storage/,
     );
     await rename(shared("offline"), shared("cluster", "ca"));
     expect(await readFile(shared("cluster", "plan.toml"), "utf8")).to.equal(before);
 
     const said = await ok(...change, "--retire", "n3", "--token", "dns=alice,bob", ...added);
-    expect(said).to.match(/1\. to each NATS server[^]*2\. thsm provision[^]*3\. n4\/[^]*5\. bob\//);
+    expect(said).to.match(
+      /1\. Copy each NATS server's[^]*2\. Run: thsm provision[^]*3\. Copy the contents of n4\/[^]*5\. Copy the contents of bob\//,
+    );
     await cp(shared("cluster", "nats-1", "server.conf"), host("nats-1", "server.conf"));
     await writeFile(root.path("nats", "nats-server.conf"), await natsConfig(), { mode: 0o600 });
     await server?.restart();
@@ -319,7 +321,7 @@ describe("a cluster whose keys never travel", function () {
     const { code, text } = await replacing;
     expect(code, text).to.equal(0);
     expect(text).to.match(
-      /"demo" \(\w+\) signs by 2 of n1, n2, n4 \(epoch 1\); no older share is left/,
+      /"demo" \(\w+\) now signs with 2 of n1, n2, n4 \(epoch 1\); no older share is left/,
     );
     expect((await asBob("key", "list")).text).to.not.include("without a share");
   });

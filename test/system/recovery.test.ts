@@ -209,7 +209,7 @@ describe("keys without custodians, when the NATS store fails", function () {
       await approvals;
       expect(redealt).to.include("no older share is left");
       await thsm(0, "audit", "export", cluster.path("export"));
-      expect(await recover(0)).to.include("THSM_KEY lacks nothing");
+      expect(await recover(0)).to.include("THSM_KEY is complete");
     },
   );
 

@@ -80,7 +80,9 @@ describe("a key that outlives its nodes", function () {
     const elliptic = (await client.keys("dns")).filter(({ label }) => label === "e");
     const mistyped = await cluster.thsm("node", "replace", "n0", "n6");
     expect(mistyped.code).to.equal(2);
-    expect(mistyped.text).to.contain("no key has a share on a node n0 (ERR_UNKNOWN_KEY)");
+    expect(mistyped.text).to.contain(
+      "node n0 holds no share of any key of this client's tokens (ERR_UNKNOWN_KEY)",
+    );
     await destroyNode(cluster, "n2");
     let screen = "";
     const onScreen = (text: string): void => void (screen += text);
@@ -92,13 +94,13 @@ describe("a key that outlives its nodes", function () {
       await shownAt(configOf(cluster, node), "n6 in place of n2");
       const console = ["--config", configOf(cluster, node), "node"];
       const asked = await cluster.thsm(...console, "approve");
-      expect(asked.text).to.match(/leaves +n2 \(lost: nobody can erase its share\)/);
-      expect(asked.text).to.match(/comes +n6, identity [0-9a-f]{4} /);
+      expect(asked.text).to.match(/leaves +n2 \(lost: its share cannot be erased\)/);
+      expect(asked.text).to.match(/joins +n6, identity [0-9a-f]{4} /);
       const hashes = asked.text.match(/^[0-9a-f]{64}/gm) ?? [];
       expect(hashes).to.have.length(3);
       const [hash = ""] = hashes;
       const early = await cluster.thsm(...console, "approve", "--yes", hash.slice(0, 16));
-      expect(early.text).to.match(/give the whole hash/);
+      expect(early.text).to.match(/specify the full hash/);
       expect(asked.text).to.not.include(fingerprint());
       const approval =
         node === "n1" ? ["--yes", ...hashes] : ["--fingerprint", fingerprint() ?? ""];
@@ -107,7 +109,9 @@ describe("a key that outlives its nodes", function () {
     }
     const { code, text } = await replacing;
     expect(code, text).to.equal(0);
-    expect(text).to.match(/signs by 3 of n1, n6, n3, n4, n5 \(epoch 1\); no older share is left/);
+    expect(text).to.match(
+      /now signs with 3 of n1, n6, n3, n4, n5 \(epoch 1\); no older share is left/,
+    );
     await expectSigning();
     expect(elliptic).to.have.length(2);
     for (const { keyId, point } of elliptic) {
@@ -191,7 +195,7 @@ describe("a key that outlives its nodes", function () {
           async () => (await shownAt(configOf(cluster, "n3"), "left alone")).approved.length === 2,
         );
         ending.abort();
-        expect(await left.then(() => "", String)).to.match(/given up/);
+        expect(await left.then(() => "", String)).to.match(/the redeal was cancelled/);
 
         const refused = client.redealKeys({ wishes, reason: "refused" });
         await sayAt(configOf(cluster, "n3"), "refused");
@@ -229,10 +233,10 @@ describe("a key that outlives its nodes", function () {
 
   step("shows an auditor who wished, approved, refused, dealt and erased", async () => {
     const untold = new Set([
-      "c1: wishes the key dealt anew to 2 of n8,n6,n3",
-      "n7: its operator APPROVES that the key is dealt anew",
-      "n5: its operator REFUSES that the key is dealt anew",
-      "c1: deals the key anew, epoch 4, to n8,n6,n3",
+      "c1: requests a redeal to 2 of n8,n6,n3",
+      "n7: its administrator APPROVES the redeal",
+      "n5: its administrator REJECTS the redeal",
+      "c1: redeals the key to n8,n6,n3 as epoch 4",
       "n7: old share erased",
     ]);
     const live = await openLive(auditorConfigOf(cluster.dir));

@@ -113,14 +113,16 @@ describe("a key whose shares are refreshed", function () {
       expect(files.filter((name) => name.startsWith(key.keyId))).to.have.length(1);
     }
     const young = await cluster.thsm("key", "refresh", "--all", "--older-than", "1");
-    expect(young.text).to.contain("no key has shares that are so old");
+    expect(young.text).to.contain("no key is due for a refresh");
   });
 
   step("names a node that is away, and is what it was", async () => {
     await cluster.kill("n5");
     const { code, text } = await cluster.thsm("key", "refresh", "zsk");
     expect(code).to.equal(2);
-    expect(text).to.match(/was not refreshed: no answer from n5: .*; it signs as before/);
+    expect(text).to.match(
+      /was not refreshed: no response from n5\. .*; it still signs with its previous shares/,
+    );
     await expectSigning();
     expect((await now()).epoch).to.equal(times);
     await startServing(cluster, "n5");

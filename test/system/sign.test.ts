@@ -185,7 +185,7 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
         "a wrong PIN",
         ["sign", "--key", "demo"],
         { THSM_PIN: "1" },
-        /the PIN does not open .* \(ERR_WRONG_PIN\)/,
+        /wrong PIN for .* \(ERR_WRONG_PIN\)/,
       ],
       [
         "an unknown key",
@@ -203,7 +203,7 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
         "a token that there is not",
         ["sign", "--key", "demo", "--token", "none"],
         {},
-        /has no token none \(ERR_UNKNOWN_KEY\)/,
+        /has no access to a token named none \(ERR_UNKNOWN_KEY\)/,
       ],
       [
         "no configuration",
@@ -377,7 +377,7 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
       });
       expect(await cluster.survivors()).to.deep.equal([]);
       const again = await cluster.thsm("dev", "down", "--dir", cluster.dir);
-      expect(again.text).to.equal("nothing runs there\n");
+      expect(again.text).to.equal("no processes are running\n");
     });
 
     step("keeps the other keys over a restart of everything", async () => {

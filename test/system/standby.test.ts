@@ -67,10 +67,12 @@ describe("a token of two name servers", function () {
     expect((await tool("--list-objects")).text).to.not.include("zsk");
     expect(await sign(keyId)).to.equal(128);
     const listed = await cluster.thsm("key", "list");
-    expect(listed.text).to.match(/destroyed by programs of c1; for others until 20.*thsm key keep/);
+    expect(listed.text).to.match(
+      /destroyed by an application of c1; other clients can use it until 20.*thsm key keep/,
+    );
 
     const kept = await cluster.thsm("key", "keep", "zsk");
-    expect(kept.text).to.include("stays, for c1 too");
+    expect(kept.text).to.include("is cancelled, and c1 can use it again");
     expect((await tool("--list-objects")).text).to.include("zsk");
 
     // Its end is by the clocks of the nodes, and any client's to see to.
@@ -116,7 +118,7 @@ describe("a token of two name servers", function () {
     await standby.keys("dns");
     const now = performance.now.bind(performance);
     performance.now = () => now() + 20_000;
-    for (const text of await unanswered) expect(text).to.contain("no answer from c1:");
+    for (const text of await unanswered) expect(text).to.match(/no response from c1(\.| within) /);
     const first = await cluster.client();
     try {
       void approveAll(cluster, redealt.parties, approving.signal);

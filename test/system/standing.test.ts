@@ -136,7 +136,7 @@ describe("the first line of thsm status, on the usual and the newest nats-server
       const { code, text } = await status(site, "op");
       expect(code, text).to.equal(3);
       expect(text).to.match(
-        /WARNING NATS server test-2 runs, but stores nothing.*restart nats-server/,
+        /WARNING NATS server test-2 is running but stores nothing.*restart nats-server/,
       );
     });
   }
@@ -171,7 +171,7 @@ describe("the first line of thsm status, on the usual and the newest nats-server
     expect(code, text).to.equal(2);
     expect(text).to.contain("ERR_BROKER_UNREACHABLE");
     // The command gave up at the missing greeting. An attempt to log in would have taken much longer.
-    expect(text).to.contain(`${first} (does not answer)`);
+    expect(text).to.contain(`${first} (no response)`);
     const { standing } = JSON.parse(stdout.toString("utf8")) as ClusterStatus;
     expect(standing.signing).to.equal("fails");
     expect(standing.servers.away).to.deep.equal([first, second, third]);

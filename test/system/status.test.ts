@@ -102,7 +102,7 @@ describe("thsm status", function () {
     await repair();
     expect(code, text).to.equal(3);
     expect(text).to.match(/n1 {2}up \d+ s.*version \d.*shares\/s/);
-    expect(text).to.match(/n3 {2}not heard[^]*WARNING node n3 is not heard/);
+    expect(text).to.match(/n3 {2}no heartbeat[^]*WARNING node n3 is down or unreachable/);
   });
 
   it("ends with 2 when NATS or the configuration is not there; --watch outlives an outage", async () => {

@@ -129,12 +129,14 @@ describe("TLS between servers and members", function () {
       changed.writeUInt8(changed.readUInt8(i) ^ 1, i);
       const lines = changed.toString("base64").replace(/.{64}(?=.)/g, "$&\n");
       const pem = request.replace(/\n[^-]+\n/, () => `\n${lines}\n`);
-      expect(() => ca.certify(pem, subject), `byte ${i}`).to.throw(/no certificate request/);
+      expect(() => ca.certify(pem, subject), `byte ${i}`).to.throw(
+        /expected a valid certificate request/,
+      );
     }
-    expect(() => ca.certify("", subject)).to.throw(/no certificate request/);
+    expect(() => ca.certify("", subject)).to.throw(/expected a valid certificate request/);
     const again = new Authority(ca.pem);
     expect(new X509Certificate(again.certify(request, subject)).subject).to.equal("CN=alice");
-    expect(() => new Authority({ ...ca.pem, key: createTlsKey("x").key })).to.throw(/no CA/);
+    expect(() => new Authority({ ...ca.pem, key: createTlsKey("x").key })).to.throw(/invalid CA/);
   });
 
   it("lets in who shows a certificate of the members' CA, and nobody else", async () => {

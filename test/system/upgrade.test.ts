@@ -200,7 +200,8 @@ async function provisionAsToldTo(cluster: TestCluster): Promise<void> {
   expect(first.code, first.text).to.equal(0);
   if (!first.text.includes("thsm provision --grow")) return;
   const refused = await provision("--grow");
-  const [, calls = ""] = /add (".*") to what the provisioner may publish/.exec(refused.text) ?? [];
+  const [, calls = ""] =
+    /add (".*") to the provisioner's publish permissions/.exec(refused.text) ?? [];
   expect(calls, refused.text).to.include("$JS.API.STREAM.UPDATE.");
   const allowed = `"$JS.API.INFO"\n${calls.replaceAll(", ", "\n")}`;
   await reload(config.replace('"$JS.API.INFO"', () => allowed));

@@ -76,7 +76,9 @@ describe("access", function () {
         const { code, text } = await sign();
         expect(code, text).to.equal(2);
         expect(text).to.match(/thsm pin unlock.*ERR_PIN_LOCKED/);
-        expect((await cluster.thsm("pin", "status")).text).to.contain("locked: thsm pin unlock");
+        expect((await cluster.thsm("pin", "status")).text).to.contain(
+          "the PIN is locked: run thsm pin unlock",
+        );
       },
     );
 
@@ -106,7 +108,7 @@ describe("access", function () {
       expect(refused.text).to.contain("2 attempts are left");
       expect(refused.code).to.equal(2);
       const changed = await cluster.thsm("pin", "change", ...old, ...next);
-      expect(changed.text).to.contain("the PIN is changed");
+      expect(changed.text).to.contain("the PIN was changed");
       expect(changed.code).to.equal(0);
       expect((await logIn(cluster.pin)).text).to.contain("CKR_PIN_INCORRECT");
       expect((await logIn("a new PIN")).code).to.equal(0);
@@ -140,7 +142,9 @@ describe("access", function () {
       expect(text)
         .to.contain("refuses the user of this process")
         .and.to.contain("CKR_DEVICE_ERROR");
-      expect(await cluster.log("pkcs11d")).to.match(/uid 65534 \(process \d+\) is not among/);
+      expect(await cluster.log("pkcs11d")).to.match(
+        /uid 65534 \(process \d+\) is not listed under peers/,
+      );
       expect((await logIn(cluster.pin)).code).to.equal(0);
     });
   }
@@ -215,7 +219,7 @@ describe("access", function () {
       ]);
       expect(status.text).to.match(/the clock of n1 is (59\d|60\d) s ahead of this host's/);
       expect(code, text).to.equal(2);
-      expect(text).to.match(/n1 says: .*this node's clock is wrong.*ERR_QUORUM_NOT_REACHED/);
+      expect(text).to.match(/n1 reports: .*this node's clock is wrong.*ERR_QUORUM_NOT_REACHED/);
       expect(text).to.match(/the clock of n1 is (59\d|60\d) s ahead of this host's/);
       await cluster.kill("n1");
       await cluster.up();

@@ -121,14 +121,20 @@ describe("a broker that stores nothing and forges everything", function () {
       // Of five nodes three are asked each time, so that one at least has seen both; when all three have, no quorum is left.
       const { error } = await sign();
       expect(error?.code).to.be.oneOf([undefined, "ERR_AUDIT_MISMATCH"]);
-      await until("a node halts", async () => (await telling(/has held two requests as/)) > 0);
+      await until(
+        "a node halts",
+        async () => (await telling(/delivered two different requests as/)) > 0,
+      );
       await until("no checkpoints", async () => {
-        const pattern = /another entry \d+ than before.*no checkpoints/;
+        const pattern =
+          /"event":"no-checkpoints-until-an-operator-acts".*entry \d+ of THSM_REQ has changed/;
         return (await telling(pattern)) === nodeNames.length;
       });
       const { code, text } = await place.cluster.thsm("status");
       expect(code, text).to.equal(3);
-      expect(text).to.match(/WARNING node n\d refuses to sign: THSM_REQ has held two requests/);
+      expect(text).to.match(
+        /WARNING node n\d refuses to sign: THSM_REQ delivered two different requests/,
+      );
     },
   );
 });

@@ -280,7 +280,7 @@ describe(`floods (THSM_SEED=${seed})`, function () {
         config,
         "--check",
       ]);
-      expect(text).to.match(/journal of \d+ messages good/);
+      expect(text).to.match(/, \d+ journal messages verified/);
     }
   });
 

@@ -136,7 +136,9 @@ describe("keys that are over, and keys of others", function () {
       await cluster.kill("n4");
       const partly = await cluster.thsm("key", "destroy", "ends");
       expect(partly.code, partly.text).to.equal(0);
-      expect(partly.text).to.include("it can never sign again").and.include("still to erase: n4");
+      expect(partly.text)
+        .to.include("it can never sign again")
+        .and.include("not yet erased on: n4");
       const waiting = cluster.thsm("key", "destroy", keyId, "--wait");
       await cluster.startNode("n4");
       const { code: status, text } = await waiting;

@@ -149,7 +149,7 @@ async function eraseKeysAndExpectRefusal(place: Place): Promise<void> {
     "a quorum has noticed",
     async () => (await logging(place, /THSM_KEY begins with/)) >= threshold,
   );
-  await expectRefusal(place, /THSM_KEY begins with message \d+: those before it are gone/);
+  await expectRefusal(place, /THSM_KEY begins with message \d+: the earlier messages were removed/);
 }
 
 async function acceptAll({ cluster }: Place): Promise<void> {
@@ -162,7 +162,7 @@ async function acceptAll({ cluster }: Place): Promise<void> {
       config,
       "--accept-history",
     ]);
-    expect(text).to.equal(`${name}: the next start takes the streams as they are\n`);
+    expect(text).to.equal(`${name}: the node will accept the current streams at its next start\n`);
     await cluster.startNode(name);
   }
 }
@@ -219,7 +219,7 @@ describe("changed history", function () {
       await cluster.processes.stop("nats");
       await rm(storeOf(place), { recursive: true });
       await startServer(place);
-      const another = /THSM_\w+ was made at [^"]*: it is another one/;
+      const another = /THSM_\w+ was replaced: its creation time changed/;
       await until(
         "the nodes have noticed",
         async () => (await logging(place, another)) === nodes.length,
@@ -247,7 +247,7 @@ describe("changed history", function () {
       await startServer(place);
       await expectRefusal(
         place,
-        /THSM_REQ (ends at \d+, and had \d+ messages before|has another message \d+ than before|has held two requests)/,
+        /THSM_REQ (was truncated: it ends at message \d+, but had reached message \d+|delivered two different requests)|message \d+ of THSM_REQ has changed/,
       );
       expect(await shareFiles(place)).to.deep.equal(shares);
       // The operator finds the newest copy.
@@ -278,7 +278,7 @@ describe("changed history", function () {
       await cluster.thsm("provision", "--dir", cluster.dir);
       await expectRefusal(
         place,
-        /THSM_REQ (is gone|was made at .*: it is another one|has held two requests)/,
+        /THSM_REQ (no longer exists|was replaced: its creation time changed|delivered two different requests)/,
       );
       await acceptAll(place);
       await marked(place);
