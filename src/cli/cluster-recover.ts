@@ -21,6 +21,7 @@ interface RecoverFlags {
   readonly as?: readonly string[];
   readonly omit?: string;
   readonly since?: string;
+  readonly keep?: readonly string[];
   readonly dryRun?: boolean;
 }
 
@@ -50,6 +51,11 @@ export function addRecoverCommand(program: Command, cluster: Command): void {
       "leave out the keys and objects that this retired client has created since --since",
     )
     .option("--since <time>", "with --omit: when the flood began, such as 2026-03-01T12:00:00Z")
+    .option(
+      "--keep <keyid>",
+      "with --omit: leave out nothing of this key (repeatable)",
+      (id: string, earlier: string[] | undefined) => [...(earlier ?? []), id],
+    )
     .option("--dry-run", "show the result without publishing anything")
     .addHelpText(
       "after",
@@ -60,7 +66,9 @@ check them against each other. Key logs contain no secrets. The command only
 appends to THSM_KEY, and you can safely repeat it. See docs/recovery.md.
 
 Use --omit if a compromised client has created so many keys or objects that the
-members cannot replay THSM_KEY. The store must then be empty. No share is erased.
+members cannot replay THSM_KEY. On each older key, the client's first 5000
+messages since then stay. The command names every activated key that is affected:
+check that list with --dry-run first. The store must be empty. No share is erased.
 
 Example:
   scp n1.example.net:/var/lib/thsm/${keyLogName} n1.ndjson
@@ -112,12 +120,15 @@ async function recoverCluster(
   }
 }
 
-export function omissionIn({ omit, since }: RecoverFlags): Pick<RecoverOptions, "omit"> {
-  if (omit === undefined && since === undefined) return {};
+export function omissionIn({ omit, since, keep = [] }: RecoverFlags): Pick<RecoverOptions, "omit"> {
+  if (omit === undefined && since === undefined && keep.length === 0) return {};
   if (omit === undefined || since === undefined) {
-    throw new HsmError("ERR_INVALID_ARGUMENT", "--omit and --since must be specified together");
+    throw new HsmError(
+      "ERR_INVALID_ARGUMENT",
+      "--omit and --since must be specified together, and --keep needs both",
+    );
   }
-  return { omit: { client: omit, since: new Date(timeOf(since)) } };
+  return { omit: { client: omit, since: new Date(timeOf(since)), keep } };
 }
 
 /** The configurations of active members whose login keys are here, operators first. */

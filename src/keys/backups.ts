@@ -118,11 +118,11 @@ export function recordOfBackup(
       mayUse(record.proposal.token) &&
       record.backups.some((one) => one.hash === file.hash && isFinished(record, one)),
   );
-  return (
-    finished.find(({ state }) => state === "active") ??
-    finished[0] ??
-    records.find(({ keyId }) => keyId === file.keyId)
-  );
+  const active = finished.filter(({ state }) => state === "active");
+  const isOwn = ({ keyId }: KeyRecord): boolean => keyId === file.keyId;
+  // No node has to accept a proposal, so one that was never activated proves nothing.
+  const own = records.find((one) => isOwn(one) && wasActivated(one.dealing.state));
+  return active.find(isOwn) ?? active[0] ?? finished[0] ?? own;
 }
 
 export function isFinished(record: KeyRecord, { dealing }: BackupRecord): boolean {

@@ -17,7 +17,7 @@ import type {
   PublicRemoved,
 } from "../streams/keys.js";
 import type { KeyBackedUp } from "../streams/backups.js";
-import type { KeyUndestroyable } from "../streams/erasures.js";
+import { settingsKey, type KeyUndestroyable } from "../streams/erasures.js";
 import type { RedealEvent } from "../streams/redeals.js";
 import type { RefreshEvent } from "../streams/refreshes.js";
 import {
@@ -173,6 +173,7 @@ export function dealingsOf({ dealing, others }: KeyRecord): DealingRecord[] {
 }
 
 function propose(members: Members, event: KeyProposed, hash: string): KeyRecord | KeyRefusal {
+  if (event.key === settingsKey) return conflict("the key id is reserved");
   const parties = event.parties.length;
   const unknown = event.parties.find((node) => members.find("node", node) === undefined);
   if (unknown !== undefined) return conflict(`the cluster has no node ${unknown}`);

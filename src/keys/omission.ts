@@ -1,50 +1,91 @@
 /**
- * @module Lets a recovery leave out the keys and objects with which a compromised client has flooded THSM_KEY. Each key has a
- * subject of its own, and no rule relates two keys, so leaving out whole subjects cannot change another key.
+ * @module Lets a recovery leave out the messages with which a compromised client has flooded THSM_KEY. Each key has a subject
+ * of its own, and no rule relates two keys, so what is left out on one subject cannot change another key.
  */
 import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { claimedSender, type StoredMessage } from "../streams/envelope.js";
 import { settingsKey } from "../streams/erasures.js";
 import { formatSubject } from "../streams/subjects.js";
+import { parseJson } from "../validate.js";
 
-/** The keys and objects that this client has created since this time, by the NATS server's clock. */
+/** The keys and objects that this client has created since this time, and its floods on older ones. */
 export interface Omission {
   readonly client: string;
+  /** By the NATS server's clock. */
   readonly since: Date;
+  /** Ids of keys whose messages all stay. */
+  readonly keep?: readonly string[];
+}
+
+/** A key that may be in use, and of which messages were left out. */
+export interface OmittedKey {
+  readonly keyId: string;
+  /** Undefined for an older key, which only lacks the client's later messages. */
+  readonly label: string | undefined;
+}
+
+/** More than a client publishes on one key in years of daily refreshes. */
+const mostOnOlderSubject = 5000;
+
+interface SubjectState {
+  /** The client created it since that time. The first message decides, because a recovery stores copies with a new time. */
+  readonly isNew: boolean;
+  readonly label: string | undefined;
+  /** The client's messages since that time. */
+  count: number;
 }
 
 /** Filters one key log while it is read, because the whole log may not fit in memory. */
 export class OmissionFilter {
+  /** How many messages were left out so far. */
+  count = 0;
+  /** By subject. */
+  readonly keys: Map<string, OmittedKey> = new Map();
   readonly #cluster: Cluster;
   readonly #omission: Omission;
-  /** Subject → whether it is omitted. The first message decides, because a recovery stores the later copies with a new time. */
-  readonly #subjects = new Map([[formatSubject({ kind: "key", key: settingsKey }), false]]);
+  readonly #kept: ReadonlySet<string>;
+  readonly #subjects = new Map<string, SubjectState>([
+    [subjectOf(settingsKey), { isNew: false, label: undefined, count: 0 }],
+  ]);
+  #lastSeq = 0;
 
-  /** @throws HsmError `ERR_INVALID_ARGUMENT` unless the client is retired */
+  /** @throws HsmError `ERR_INVALID_ARGUMENT` unless the client is retired and the time and the ids are valid */
   constructor(cluster: Cluster, omission: Omission) {
-    const member = cluster.find("client", omission.client);
-    if (member?.retired !== true) {
-      const text =
-        member === undefined
-          ? `cluster.toml has no client ${omission.client}`
-          : `client ${omission.client} is not retired, so it could publish the same again. Retire it first (docs/members.md)`;
-      throw new HsmError("ERR_INVALID_ARGUMENT", text);
-    }
+    const fault = faultOf(cluster, omission);
+    if (fault !== undefined) throw new HsmError("ERR_INVALID_ARGUMENT", fault);
     this.#cluster = cluster;
     this.#omission = omission;
-  }
-
-  /** How many keys and objects were omitted so far. */
-  get count(): number {
-    return [...this.#subjects.values()].filter(Boolean).length;
+    this.#kept = new Set(omission.keep?.map(subjectOf));
   }
 
   /** Verifies no signature: a log that lies here only omits messages, which it could do anyway. */
   omits(message: StoredMessage): boolean {
-    const isOmitted = this.#subjects.get(message.subject) ?? this.#isCovered(message);
-    this.#subjects.set(message.subject, isOmitted);
+    // This entry is the only sign that the log continues with another history.
+    const startsHistory = message.seq <= this.#lastSeq;
+    this.#lastSeq = message.seq;
+    const isOmitted = this.#isFlood(message) && !startsHistory;
+    if (isOmitted) this.count++;
     return isOmitted;
+  }
+
+  #isFlood(message: StoredMessage): boolean {
+    const { subject } = message;
+    if (this.#kept.has(subject)) return false;
+    const isCovered = this.#isCovered(message);
+    const { type, label } = isCovered ? claimsOf(message) : {};
+    const state = this.#subjects.get(subject) ?? { isNew: isCovered, label, count: 0 };
+    this.#subjects.set(subject, state);
+    const isExcess = isCovered && ++state.count > mostOnOlderSubject;
+    const keyId = /^thsm\.v1\.key\.([0-9a-f]{32})$/.exec(subject)?.[1];
+    if (
+      keyId !== undefined &&
+      keyId !== settingsKey &&
+      (state.isNew ? type === "activated" : isExcess)
+    ) {
+      this.keys.set(subject, { keyId, label: state.isNew ? (state.label ?? "") : undefined });
+    }
+    return state.isNew || isExcess;
   }
 
   #isCovered(message: StoredMessage): boolean {
@@ -56,5 +97,35 @@ export class OmissionFilter {
       if (error instanceof HsmError) return false;
       throw error;
     }
+  }
+}
+
+function faultOf(cluster: Cluster, { client, since, keep = [] }: Omission): string | undefined {
+  const member = cluster.find("client", client);
+  if (member === undefined) return `cluster.toml has no client ${client}`;
+  if (!member.retired) {
+    return `client ${client} is not retired, so it could publish the same again. Retire it first (docs/members.md)`;
+  }
+  if (Number.isNaN(since.getTime())) return "the time since which to omit is not a valid date";
+  const other = keep.find((id) => !/^[0-9a-f]{32}$/.test(id));
+  return other === undefined
+    ? undefined
+    : `${JSON.stringify(other)} is not a whole key id of 32 hex digits`;
+}
+
+function subjectOf(key: string): string {
+  return formatSubject({ kind: "key", key });
+}
+
+function claimsOf({ payload }: StoredMessage): { type?: unknown; label?: string } {
+  try {
+    const { type, label }: { type?: unknown; label?: unknown } = Object(parseJson(payload));
+    // A copy, because a slice would keep a long label in memory.
+    return typeof label === "string"
+      ? { type, label: Buffer.from(label.slice(0, 64)).toString() }
+      : { type };
+  } catch (error) {
+    if (error instanceof HsmError) return {};
+    throw error;
   }
 }

@@ -325,7 +325,7 @@ function deal(before: KeyRecord, event: KeyRedealt, hash: string): KeyRecord | K
       : vouched.size >= backup.opening;
   if (end !== undefined && !isBacked) {
     // Any client can publish this without an approval, so it must not take the epoch of an approved dealing.
-    if (dealing !== undefined || event.epoch < nextEpoch(before)) return before;
+    if (dealing !== undefined || event.epoch !== nextEpoch(before)) return before;
     return after({ ...before, claimedEpoch: event.epoch }, redeal, { dealing: hash });
   }
   if (end !== undefined) {
@@ -351,6 +351,12 @@ export function nextEpoch(record: KeyRecord): number {
 export function firstFreeEpoch({ dealing, others }: KeyRecord): number {
   return 1 + Math.max(...[dealing, ...others].map(({ epoch }) => epoch));
 }
+
+/**
+ * Under 0.2.0, any client could use up an epoch, in more ways than `claimedEpoch` follows, and the next real dealing took the
+ * epoch after it. So a dealing that the holders support may skip epochs. The limit keeps epochs within 32 bits.
+ */
+const highestSkippedEpoch = 1_000_000;
 
 /** What a dealing has of its own. In all else it is the key that it was. */
 const ownFields: ReadonlySet<string> = new Set([
@@ -381,7 +387,7 @@ export function differenceOf(
   const proposal =
     clients === undefined ? before.proposal : Object.assign({}, before.proposal, { clients });
   const next = nextEpoch(before);
-  if (epoch > next) return `its epoch is ${epoch}, and not ${next}`;
+  if (epoch > Math.max(next, highestSkippedEpoch)) return `its epoch is ${epoch}, and not ${next}`;
   if (threshold !== wish.threshold || parties.join() !== wish.parties.join()) {
     return "its holders approved other parties, or another threshold";
   }

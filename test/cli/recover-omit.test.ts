@@ -50,7 +50,7 @@ describe("a recovery that omits a client's flood", () => {
 
     const [early, warning] = await recover("2026-01-02T00:00");
     expect(early).to.deep.equal(hashes(0, 2));
-    expect(warning).to.include("left out 3 keys and objects that bob created");
+    expect(warning).to.include("left out 3 messages because of what bob published");
     const [later] = await recover("2026-01-03T00:00");
     expect([...new Set(later)]).to.have.members(hashes(0, 1, 2));
   });
@@ -58,6 +58,7 @@ describe("a recovery that omits a client's flood", () => {
   it("needs both the client and a valid time", () => {
     for (const flags of [
       { omit: "bob" },
+      { keep: ["a".repeat(32)] },
       { since: "2026-01-01" },
       { omit: "bob", since: "yesterday" },
     ]) {

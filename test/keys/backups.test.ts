@@ -99,8 +99,10 @@ describe("the custodians of a key", () => {
     expect(chosen(failed, restored, destroyed)).to.equal("restored");
     // After the loss of the streams, the file is on no record, and --as-new takes it.
     expect(chosen(failed, foreign)).to.equal(undefined);
-    // The file's own record still shows that its dealing never became active.
-    expect(chosen({ ...failed, keyId })).to.equal(keyId);
+    // Any client can propose the file's key id after the loss of the streams.
+    expect(chosen({ ...failed, keyId })).to.equal(undefined);
+    // A client and a node can activate a newer record that lists the file.
+    expect(chosen(restored, { ...restored, keyId })).to.equal(keyId);
   });
 
   it("get a key that there is when all of its holders approve them, and no others", async () => {

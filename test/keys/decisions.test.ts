@@ -5,7 +5,8 @@ import type { KeyRecord } from "../../src/keys/key-life.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
 import { HsmError } from "../../src/errors.js";
 import { signMessage, type StoredMessage } from "../../src/streams/envelope.js";
-import { reasonAfter, type NodeSettings } from "../../src/streams/erasures.js";
+import { reasonAfter, settingsKey, type NodeSettings } from "../../src/streams/erasures.js";
+import type { KeyProposed } from "../../src/streams/keys.js";
 import { examples } from "../streams/examples.js";
 import { cluster, keyOf, say } from "./members.js";
 
@@ -45,6 +46,13 @@ function after(...messages: readonly StoredMessage[]): KeyRecord {
   if (record === undefined) throw new TypeError("no key");
   return record;
 }
+
+describe("the announcements' subject", () => {
+  it("cannot be proposed as a key", () => {
+    const proposal = { ...examples["proposed"]?.body, key: settingsKey } as KeyProposed;
+    expect(new KeyLives(cluster).judge(proposal, "")).to.include({ code: "ERR_CONFLICT" });
+  });
+});
 
 describe("a flood of announcements", () => {
   const { body } = examples["node-settings"] ?? {};

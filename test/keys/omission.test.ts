@@ -1,5 +1,6 @@
 /** @module What `thsm cluster recover --omit` leaves out of a key log. */
 import { expect } from "chai";
+import { omissionWarnings } from "../../src/audit/history/key-sources.js";
 import { OmissionFilter } from "../../src/keys/omission.js";
 import { signMessage, type StoredMessage } from "../../src/streams/envelope.js";
 import { settingsKey } from "../../src/streams/erasures.js";
@@ -7,14 +8,27 @@ import { failure } from "../support/errors.js";
 import { cluster, keyOf, withoutEve } from "./members.js";
 
 const day = (number: number): Date => new Date(Date.UTC(2026, 0, number));
-const stored = (sender: string, subject: string, number: number): StoredMessage => ({
-  ...signMessage(keyOf(sender), "THSM_KEY", `thsm.v1.key.${subject}`, {}),
-  seq: 1,
+let seq = 0;
+const stored = (sender: string, subject: string, number: number, body = {}): StoredMessage => ({
+  ...signMessage(keyOf(sender), "THSM_KEY", `thsm.v1.key.${subject}`, body),
+  seq: ++seq,
   time: day(number).toISOString(),
 });
 const [a, b] = ["a".repeat(32), "b".repeat(32)];
+const omission = { client: "eve", since: day(10) };
+function warningsFor(log: readonly StoredMessage[], keep: string[] = []): string[] {
+  const filter = new OmissionFilter(withoutEve, { ...omission, keep });
+  const messages = log.filter((message) => !filter.omits(message));
+  const source = {
+    name: "n1",
+    messages,
+    omitted: filter.count,
+    omittedKeys: [...filter.keys.values()],
+  };
+  return omissionWarnings([source, source], omission);
+}
 const omitted = (...log: StoredMessage[]): boolean[] => {
-  const filter = new OmissionFilter(withoutEve, { client: "eve", since: day(10) });
+  const filter = new OmissionFilter(withoutEve, omission);
   return log.map((message) => filter.omits(message));
 };
 
@@ -41,6 +55,42 @@ describe("the omission of a client's flood", () => {
       stored("n1", settingsKey, 11),
     ];
     expect(omitted(...log)).to.deep.equal([false, false, false, false]);
+  });
+
+  it("names each activated key that it leaves out, and keeps it on request", () => {
+    const log = [
+      stored("eve", a, 11, { type: "proposed", label: "junk" }),
+      stored("eve", b, 11, { type: "proposed", label: "ksk" }),
+      stored("eve", b, 11, { type: "activated" }),
+    ];
+    const [count, key, ...more] = warningsFor(log);
+    expect(count).to.include("left out 3 messages");
+    expect(key).to.include(`key "ksk" (${b})`).and.include(`--keep ${b}`);
+    expect(more).to.deep.equal([]);
+    expect(warningsFor(log, [b])).to.have.lengthOf(1);
+    expect(warningsFor(log, [b])[0]).to.include("left out 1 messages");
+  });
+
+  it("cuts the client's flood on an older key, and names that key", () => {
+    const [proposal, junk] = [stored("alice", a, 9), stored("eve", a, 11)];
+    const flood = Array.from({ length: 5003 }, () => ({ ...junk, seq: ++seq }));
+    const [count, key] = warningsFor([proposal, ...flood, stored("alice", a, 12)]);
+    expect(count).to.include("left out 3 messages");
+    expect(key).to.include(`the later messages of eve on key ${a}`);
+  });
+
+  it("keeps the entry with which a log begins another history", () => {
+    const [lost, one, two] = [stored("alice", a, 9), stored("eve", b, 11), stored("eve", b, 11)];
+    expect(omitted(lost, { ...one, seq: lost.seq }, two)).to.deep.equal([false, false, true]);
+  });
+
+  it("is refused with an invalid time or a shortened key id", () => {
+    for (const wrong of [{ since: new Date("yesterday") }, { keep: ["aaaaaaaa"] }]) {
+      failure(
+        () => new OmissionFilter(withoutEve, { ...omission, ...wrong }),
+        "ERR_INVALID_ARGUMENT",
+      );
+    }
   });
 
   it("is refused for a client that is unknown or not retired", () => {

@@ -152,6 +152,46 @@ describe("a flood of redeal requests", () => {
   });
 });
 
+describe("a history in which another token's client has used up epochs under release 0.2.0", () => {
+  const request = (base: string): StoredMessage =>
+    byClient("redeal-proposed", base, "eve", {
+      parties: ["n1", "n3", "n4"],
+      identities: ["n1", "n3", "n4"].map(identityOf),
+      threshold: 2,
+      lost: undefined,
+    });
+  const claim = ({ hash }: StoredMessage, epoch: number): StoredMessage =>
+    say("eve", {
+      ...JSON.parse(Buffer.from(next.dealt.payload).toString()),
+      client: "eve",
+      redeal: hash,
+      epoch,
+    });
+  const own = request(first.hash);
+  const [ended, claimed] = [byClient("redeal-ended", own.hash, "eve"), claim(own, 1)];
+  const second = request(claimed.hash);
+  const histories = {
+    "for a request that is forgotten": [2, own, ended, ...requests("eve", 16), claimed],
+    "on the basis of an earlier claim": [3, own, ended, claimed, second, claim(second, 2)],
+    "with a message that is stored twice": [2, own, claimed, ended, claimed],
+  } as const;
+
+  for (const [how, [epoch, ...claims]] of Object.entries(histories)) {
+    it(`keeps the dealing that followed a claim ${how}`, () => {
+      const real = course(first.hash, epoch, ["n1", "n3"], ["n1", "n3", "n4"]);
+      const lives = new KeyLives(cluster);
+      for (const message of [...made, ...claims, ...real.whole])
+        lives.judge(readKeyEvent(message)!, message.hash);
+      expect(lives.get(keyId)?.dealing).to.include({ epoch, hash: real.dealt.hash });
+    });
+  }
+
+  it("lets no claim skip an epoch", () => {
+    expect(recordAfter(...made, own, ended, claimed).claimedEpoch).to.equal(1);
+    expect(recordAfter(...made, own, ended, claim(own, 2)).claimedEpoch).to.equal(0);
+  });
+});
+
 describe("a key that is dealt anew", () => {
   it("signs with its old shares until all new holders have theirs, and then with those", () => {
     const almost = recordAfter(...made, ...next.whole.slice(0, -1));
@@ -269,7 +309,7 @@ describe("a key that is dealt anew", () => {
       { maxInputs: 1 },
       { clients: ["alice"] },
       { token: "other" },
-      { epoch: 2 },
+      { epoch: 1_000_001 },
       { threshold: 3 },
       { parties: ["n2", "n3", "n4"] },
       { minimum: 2 },

@@ -2,7 +2,7 @@
 import { realpath, stat } from "node:fs/promises";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { OmissionFilter, type Omission } from "../../keys/omission.js";
+import { OmissionFilter, type Omission, type OmittedKey } from "../../keys/omission.js";
 import type { KeySource } from "../../keys/recovery.js";
 import type { StoredMessage } from "../../streams/envelope.js";
 import { readKeyLog } from "../../streams/key-log.js";
@@ -10,8 +10,9 @@ import { streamNames } from "../../streams/subjects.js";
 import { exportedHistory, unreadable } from "./ndjson.js";
 
 export interface ReadSource extends KeySource {
-  /** How many keys and objects were left out. */
+  /** How many messages were left out. */
   readonly omitted: number;
+  readonly omittedKeys: readonly OmittedKey[];
 }
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` */
@@ -30,7 +31,12 @@ export async function readSources(
       for await (const message of messagesIn(name))
         if (filter?.omits(message) !== true) messages.push(message);
       // A file that is named twice must not vote twice.
-      sources.set(await realpath(name), { name, messages, omitted: filter?.count ?? 0 });
+      sources.set(await realpath(name), {
+        name,
+        messages,
+        omitted: filter?.count ?? 0,
+        omittedKeys: [...(filter?.keys.values() ?? [])],
+      });
     } catch (cause) {
       throw cause instanceof HsmError && cause.message.includes(name)
         ? cause
@@ -56,4 +62,25 @@ async function* messagesIn(path: string): AsyncGenerator<StoredMessage> {
   } else {
     for await (const message of readKeyLog(path)) if (message !== undefined) yield message;
   }
+}
+
+/** Every key that may be in use is named, because nothing else would show that it is missing. */
+export function omissionWarnings(
+  sources: readonly ReadSource[],
+  { client, since }: Omission,
+): string[] {
+  const count = Math.max(...sources.map(({ omitted }) => omitted));
+  const keys = new Map(
+    sources.flatMap(({ omittedKeys }) => omittedKeys.map(({ keyId, label }) => [keyId, label])),
+  );
+  return [
+    `left out ${count} messages because of what ${client} published since ${since.toISOString()}`,
+    ...[...keys].map(([keyId, label]) => {
+      const what =
+        label === undefined
+          ? `the later messages of ${client} on key ${keyId}`
+          : `key ${JSON.stringify(label)} (${keyId}), which was activated`;
+      return `left out ${what}: if you need this key, repeat the recovery with --keep ${keyId}, and do not erase its shares`;
+    }),
+  ];
 }

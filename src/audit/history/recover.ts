@@ -16,14 +16,14 @@ import { listenForBeats } from "../../streams/heartbeats.js";
 import { maxKeyMessageBytes } from "../../streams/keys.js";
 import { StreamReader } from "../../streams/read.js";
 import { allKeys, parseSubject, streamNames } from "../../streams/subjects.js";
-import { readSources, type ReadSource } from "./key-sources.js";
+import { omissionWarnings, readSources, type ReadSource } from "./key-sources.js";
 
 export interface RecoverOptions {
   /** Key logs of nodes, and directories of exports. */
   readonly sources: readonly string[];
   /** Each is an operator.toml or a client.toml. The first publishes whatever is not an object of one of the others. */
   readonly logins: readonly [string, ...string[]];
-  /** Leaves out the keys and objects that a retired client has created since a given time. */
+  /** Leaves out the flood of a retired client. */
   readonly omit?: Omission;
   /** Publishes nothing. */
   readonly isDryRun?: boolean;
@@ -105,18 +105,13 @@ async function recover(
     }
   }
   const warnings = [
+    ...(omit === undefined ? [] : omissionWarnings(sources, omit)),
     ...plan.warnings,
     ...[...new Set(waiting.values())].map(
       (client) =>
         `certificates or data objects of client ${client} are still missing: repeat this command with --as and its client.toml`,
     ),
   ];
-  if (omit !== undefined) {
-    const count = Math.max(...sources.map(({ omitted }) => omitted));
-    warnings.push(
-      `left out ${count} keys and objects that ${omit.client} created since ${omit.since.toISOString()}: if a key that you need is not listed, repeat this command with a later --since`,
-    );
-  }
   if (sources.length < cluster.parties.length) {
     warnings.push(
       `only ${sources.length} of ${cluster.parties.length} key logs were given: a later refresh, destruction or thsm key keep may be missing`,

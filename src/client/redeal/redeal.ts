@@ -279,7 +279,8 @@ class Run {
         ({ wish, end }) => wish.client === client && end === undefined,
       );
       const other = open.find((one) => one.hash !== hash);
-      if (other === undefined || open.length < 2) continue;
+      // The other process may have displaced this run's request with many of its own.
+      if (other === undefined || this.#redealOf(record.keyId, hash)?.end !== undefined) continue;
       const text = `another process has requested a redeal of key ${record.keyId} as client ${client}`;
       await this.#end({ record, hash: other.hash }, text);
       const advice = `If that was not you, the client is compromised: retire it with thsm cluster change --retire ${client}`;
