@@ -1,6 +1,6 @@
 # Three NATS servers, five nodes, the PKCS#11 daemon and Knot. Each node has its own network, which it shares only with
 # the NATS servers, so members can communicate only through NATS. Each container mounts its own directory of the
-# deployment read-only, and writes only to its own volume. README.md describes the contents of the directories.
+# deployment read-only, and writes only to its own volume. See docs/deployment.md, “Container directories”.
 name: threshold-hsm
 
 x-hardened: &hardened

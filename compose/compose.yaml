@@ -1,5 +1,5 @@
 # One container for each participant. Each container mounts its own directory of the deployment
-# read-only, and writes only to its own volume. README.md describes the contents of the directories.
+# read-only, and writes only to its own volume. See docs/deployment.md, “Container directories”.
 name: threshold-hsm
 
 x-hardened: &hardened

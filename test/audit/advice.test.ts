@@ -12,7 +12,7 @@ import { HistoryBuilder } from "./history.js";
 
 describe("docs/audit.md", () => {
   describe("without our code", () => {
-    const script = commandsOf("A history");
+    const script = commandsOf("Verify an export");
     let directory: string;
 
     beforeEach(() => {

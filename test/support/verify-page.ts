@@ -9,5 +9,9 @@ export function commandsOf(heading: string, from: number = 0, to: number = Infin
     if (section === undefined) throw new Error(`docs/verify.md has no section ${title}`);
     return [...section.matchAll(/^```sh\n([^]*?)^```$/gm)].map(([, block = ""]) => block);
   };
-  return ["set -euo pipefail", ...blocks("Helpers"), ...blocks(heading).slice(from, to)].join("\n");
+  return [
+    "set -euo pipefail",
+    ...blocks("Helper functions"),
+    ...blocks(heading).slice(from, to),
+  ].join("\n");
 }

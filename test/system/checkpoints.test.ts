@@ -162,8 +162,11 @@ describe("checkpoints of a real cluster", function () {
 
   it("are verified with the page's commands, which find what was changed", async () => {
     const proof = await inclusion();
-    const all = commandsOf("A checkpoint");
-    const [node, key] = [commandsOf("A checkpoint", 0, 1), commandsOf("A checkpoint", 1, 2)];
+    const all = commandsOf("Verify a checkpoint");
+    const [node, key] = [
+      commandsOf("Verify a checkpoint", 0, 1),
+      commandsOf("Verify a checkpoint", 1, 2),
+    ];
     const good = await shell(all);
     expect(good.code, good.text).to.equal(0);
     expect(good.text).to.contain("Signature Verified Successfully");

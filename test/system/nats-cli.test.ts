@@ -1,5 +1,5 @@
 /**
- * @module The `nats` command line as auditor, operator and archive reader: what docs/audit.md lists works,
+ * @module The `nats` command line as auditor, operator and archive reader: what nats/README.md lists works,
  * everything that writes is refused. Registers where the program is; `bin/setup --with-nats-cli` builds it.
  */
 import { spawn } from "node:child_process";
@@ -16,8 +16,9 @@ const docs = (file: string): string =>
   readFileSync(new URL(`../../../${file}`, import.meta.url), "utf8");
 
 /** "$ nats …" lines of the section; a word in quotes is one argument. */
-const documented = (docs("docs/audit.md").split("\n## With the nats command line\n")[1] ?? "")
-  .split("\n```\n")[1]
+const documented = (docs("nats/README.md").split("\n## With the nats command line\n")[1] ?? "")
+  .split("\n```console\n")[1]
+  ?.split("\n```\n")[0]
   ?.matchAll(/^\$ nats (.*)$/gm);
 const commands = [...(documented ?? [])].map(([, line = ""]) =>
   (line.match(/'[^']*'|\S+/g) ?? []).map((word) => word.replaceAll("'", "")),

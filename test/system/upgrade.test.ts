@@ -1,5 +1,5 @@
 /**
- * @module A cluster of each released build is upgraded while Knot signs, in the order of docs/operations.md: nodes, the
+ * @module A cluster of each released build is upgraded while Knot signs, in the order of docs/upgrade.md: nodes, the
  * daemon, the command line, the streams. `bin/setup --with-released` makes the builds.
  */
 import { randomBytes } from "node:crypto";
