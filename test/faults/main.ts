@@ -35,7 +35,7 @@ const command = new Command("npm run faults --")
   .option("--nats <file>", "this nats-server instead of the installed one")
   .option("--bits <number>", "size of the key", "2048")
   .option("--dir <dir>", "keep logs, calls and history there; absent or empty")
-  .option("--write", "put the outcomes into docs/faults.md")
+  .option("--write", "update the failover times in docs/performance.md")
   .addHelpText(
     "after",
     `\nFaults:\n${schedule.map((one) => `  ${one.name.padEnd(30)}${tell(one)}`).join("\n")}`,

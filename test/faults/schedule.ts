@@ -311,7 +311,7 @@ export const schedule: readonly Fault[] = [
   },
   {
     name: "storm",
-    what: "a minute of one fault after the other: servers, nodes and the daemon killed, frozen, cut off",
+    what: "two minutes of one fault after the other: servers, nodes and the daemon killed, frozen, cut off",
     needsNetwork: true,
     // Their pauses add up.
     promised: { waitS: 25 },

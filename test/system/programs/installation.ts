@@ -1,4 +1,4 @@
-/** @module A cluster of five nodes, and a machine on which the Debian packages are installed to use it. */
+/** @module A 2-of-3 cluster, and a machine on which the Debian packages are installed to use it. */
 import { cpSync, readFileSync, writeFileSync } from "node:fs";
 import { appendFile } from "node:fs/promises";
 import { fileURLToPath } from "node:url";

@@ -42,7 +42,7 @@ describe("name servers of Debian", function () {
       const soon = { ": 365d": ": 8s", ": 30d": ": 6s", ": 2d": ": 1s" };
       const rolling = guide("knot", { ...fast, ...soon });
       await rolling.follow("Configure");
-      await rolling.follow("A zone");
+      await rolling.follow("Create a zone");
       server = await rolling.start("Start");
       await until("Knot has signed", () => server.said.includes("successfully signed"), 120_000);
       await until("the first two keys are known", async () => {
@@ -70,7 +70,7 @@ describe("name servers of Debian", function () {
           await until("Knot waits for the parent", () =>
             /waiting for conf/.test(server.said.slice(said)),
           );
-          await told.follow("The parent has the new DS");
+          await told.follow("Confirm the new DS record");
         }
         await until(`${title} has ended`, async () => {
           const now = await activeKeys();
@@ -81,7 +81,7 @@ describe("name servers of Debian", function () {
     });
 
     step("Knot DNS", knot, "rolled from RSASHA256 to ED25519", async () => {
-      await guide("knot").follow("Another algorithm");
+      await guide("knot").follow("Change the algorithm");
       await until("all keys are of Ed25519", async () => {
         await quiet();
         const keys = ["-c", "/etc/knot/knot.conf", "example.com", "list"];
@@ -98,7 +98,7 @@ describe("name servers of Debian", function () {
           .text;
       await until("two keys are left", async () => {
         if (/waiting for confirmation(?!.*confirmed)/s.test(server.said)) {
-          await guide("knot").attempt("The parent has the new DS");
+          await guide("knot").attempt("Confirm the new DS record");
         }
         return (await keys()).trim().split("\n").length === 2;
       });
@@ -114,7 +114,7 @@ describe("name servers of Debian", function () {
     }
 
     async function checkZone(): Promise<void> {
-      const text = await guide("knot").follow("Look at the signed zone");
+      const text = await guide("knot").follow("Verify the signed zone");
       expect(text).to.contain("Zone fully signed");
     }
   });
@@ -129,7 +129,7 @@ describe("name servers of Debian", function () {
       await resetKnot();
       const own = guide("knot", { "size: 2048": "size: 1024" });
       await own.follow("Configure");
-      await own.follow("A zone");
+      await own.follow("Create a zone");
       await machine.succeed("mkdir", ["-p", "/etc/bind/keys"]);
       server = await own.start("Start");
       await until("Knot has signed", () => server.said.includes("successfully signed"), 120_000);
@@ -151,7 +151,9 @@ printf '${records}\n' >/var/lib/knot/example.org.zone`;
       await move.follow("Let Knot sign");
       const signed = /\[example\.org\.\] DNSSEC, successfully signed/;
       await until("Knot has signed the zone", () => signed.test(server.said));
-      expect(await move.follow("Is it still the same key?")).to.contain("the DS stays as it is");
+      expect(await move.follow("Check that the DS record is unchanged")).to.contain(
+        "the DS stays as it is",
+      );
       await move.follow("Destroy the copies");
     });
   });
@@ -159,18 +161,18 @@ printf '${records}\n' >/var/lib/knot/example.org.zone`;
   describe("PowerDNS", () => {
     const step = rowsOf(procedure());
     for (const [what, title, algorithm] of [
-      ["a zone signed by the server", "Make a key and sign with it", "RSASHA256"],
+      ["a zone signed by the server", "Generate and assign a key", "RSASHA256"],
       ["the same with ECDSAP256SHA256", "Sign with ECDSA P-256", "ECDSAP256SHA256"],
     ] as const) {
       step("PowerDNS", packaged("pdns-server"), what, async () => {
         const port = String(await reservePort());
         const powerdns = guide("powerdns", { "5353": port });
-        await powerdns.follow("Tell PowerDNS where its zones are");
+        await powerdns.follow("Configure a zone");
         expect(await powerdns.follow(title)).to.contain(algorithm);
         const server = await powerdns.start("Run the server");
         try {
           await until("PowerDNS answers", () => server.said.includes("ready to distribute"));
-          expect(await powerdns.follow("Look at the signatures")).to.contain("Zone fully signed");
+          expect(await powerdns.follow("Verify the signatures")).to.contain("Zone fully signed");
         } finally {
           await server.stop();
         }
@@ -208,23 +210,23 @@ printf '${records}\n' >/var/lib/knot/example.org.zone`;
 
     before(async () => {
       await machine.succeed("mkdir", ["-p", "/run/opendnssec"]);
-      await follow("Tell OpenDNSSEC about the token");
+      await follow("Configure");
     });
     // The first of the zone's steps leaves the daemons running.
     after(killDaemons);
 
     row("OpenDNSSEC", opendnssec, "ods-hsmutil info, list", async () => {
-      expect(await follow("Look at the token")).to.match(/Token Label: +dns/);
+      expect(await follow("Inspect the token")).to.match(/Token Label: +dns/);
     });
     row("OpenDNSSEC", opendnssec, "ods-hsmutil generate, dnskey, remove", async () => {
-      const text = await follow("Make a key and remove it");
+      const text = await follow("Generate and remove a key");
       expect(text)
         .to.match(/IN\s+DNSKEY\s+256 3 8/)
         .and.to.match(/IN\s+DNSKEY\s+256 3 13/)
         .and.to.contain("Key remove successful");
     });
     row("OpenDNSSEC", opendnssec, "ods-hsmspeed, 8 threads", async () => {
-      expect(await follow("How fast it is")).to.match(/[1-9][\d.]* sig\/s/);
+      expect(await follow("Measure the speed")).to.match(/[1-9][\d.]* sig\/s/);
     });
     /** Follows a section that has a zone signed, and the one that looks at the zone. */
     async function signZone(title: string, zone: string): Promise<string> {
@@ -235,7 +237,7 @@ printf '${records}\n' >/var/lib/knot/example.org.zone`;
         async () => (await machine.run("test", ["-s", signed])).code === 0,
         120_000,
       );
-      return await guide("opendnssec", { "example.com": zone }).follow("Look at the signed zone");
+      return await guide("opendnssec", { "example.com": zone }).follow("Verify the signed zone");
     }
     step("OpenDNSSEC", opendnssec, "a zone signed by enforcer and signer", async () => {
       expect(await signZone("Sign a zone", "example.com")).to.contain("Zone fully signed");
@@ -293,7 +295,7 @@ printf '${records}\n' >/var/lib/knot/example.org.zone`;
         },
       );
       row("OpenDNSSEC", opendnssec, "ods-hsmutil test", async () => {
-        const { text } = await guide("opendnssec").attempt("The test of ods-hsmutil");
+        const { text } = await guide("opendnssec").attempt("Run the HSM test");
         for (const bits of [1024, 2048, 4096]) {
           expect(text).to.match(
             new RegExp(`${bits}-bit RSA key... OK\nExtr.*OK.*\n(Sign.*OK\n){3}Deleting key... OK`),
@@ -302,7 +304,6 @@ printf '${records}\n' >/var/lib/knot/example.org.zone`;
         expect(text)
           .to.match(/ECDSA.*P-256.* OK/)
           .and.to.match(/ED25519.* OK/);
-        return "works with RSA keys of 1024, 2048 and 4096 bits, P-256 and Ed25519; the token has no others";
       });
     }
     row("OpenDNSSEC", opendnssec, "ods-hsmutil purge", async () => {

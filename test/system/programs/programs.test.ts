@@ -1,6 +1,6 @@
 /**
  * @module Programs that know nothing of us, on a machine that the Debian packages were installed on,
- * against one cluster of five nodes. Everything they do is what docs/guides tells to do.
+ * against one 2-of-3 cluster. Everything they do is what docs/guides tells to do.
  * name-servers.test.ts has the programs that sign zones.
  */
 import { expect } from "chai";
@@ -62,28 +62,28 @@ describe("programs of Debian", function () {
     row("pkcs11-tool", opensc, "--test", async () => {
       // It tries every key that there is.
       await site.emptyToken();
-      expect(await guide("tools").follow("The test of pkcs11-tool")).to.contain("No errors");
+      expect(await guide("tools").follow("Run the self-test")).to.contain("No errors");
     });
     row("p11tool, pkcs11-tool", opensc, "list tokens, mechanisms and objects", async () => {
-      const text = await guide("tools").follow("Look at the token");
+      const text = await guide("tools").follow("Inspect the token");
       expect(text).to.contain("Label: dns").and.to.contain("SHA256-RSA-PKCS");
     });
     row("pkcs11-tool", opensc, "--keypairgen --sign --verify --delete-object", async () => {
-      const text = await guide("tools").follow("Make a key and sign");
+      const text = await guide("tools").follow("Generate a key and sign");
       expect(text).to.contain("Signature is valid").and.to.contain("Verified OK");
     });
     row("pkcs11-tool", opensc, "--write-object cert, --read-object, --delete-object", async () => {
-      await guide("tools").follow("A certificate");
+      await guide("tools").follow("Store a certificate");
     });
     row("pkcs11-tool", opensc, "--decrypt, OAEP and PKCS #1 v1.5", async () => {
       await guide("tools").follow("Decrypt");
     });
     row("pkcs11-tool", opensc, "keys on P-256 and Ed25519", async () => {
-      const text = await guide("tools").follow("Keys on P-256 and Ed25519");
+      const text = await guide("tools").follow("Use P-256 and Ed25519 keys");
       expect(text).to.contain("Verified OK").and.to.contain("Signature Verified Successfully");
     });
     row("p11tool", gnutls, "--generate-privkey --test-sign --delete, all kinds", async () => {
-      const text = await guide("tools").follow("Make a key with p11tool");
+      const text = await guide("tools").follow("Generate a key with p11tool");
       expect(text.match(/Verifying against public key in the token... ok/g)).to.have.length(3);
     });
   });
@@ -94,15 +94,15 @@ describe("programs of Debian", function () {
     const nginx = version(/nginx\/([\d.]+)/, "nginx", "-v");
     let changes: Record<string, string>;
     const follow = (title: string): Promise<string> => guide("openssl", changes).follow(title);
-    const certificate = fixture(() => follow("A self-signed certificate"));
+    const certificate = fixture(() => follow("Create a self-signed certificate"));
 
     before(async () => {
       const [one, two, three] = [await reservePort(), await reservePort(), await reservePort()];
       changes = { "8443": String(one), "9443": String(two), "7443": String(three) };
       // The engine finds no key at all on a token that has an Ed25519 key.
       await site.emptyToken();
-      await follow("Make a key");
-      await follow("Tell OpenSSL about the engine");
+      await follow("Generate a key");
+      await follow("Configure the engine");
     });
 
     row(
@@ -114,24 +114,29 @@ describe("programs of Debian", function () {
       },
     );
     row("OpenSSL with its engine", openssl, "ECDSA: dgst and req -x509", async () => {
-      const text = await follow("An ECDSA key");
+      const text = await follow("Use an ECDSA key");
       expect(text).to.contain("Verified OK").and.to.contain("www-ecdsa.pem: OK");
     });
     row("OpenSSL with its engine", openssl, "req -x509", async () => {
       expect(await certificate()).to.contain("www.pem: OK");
     });
     row("OpenSSL with its engine", openssl, "req -new", async () => {
-      expect(await follow("A certificate request")).to.contain("verify OK");
+      expect(await follow("Create a certificate request")).to.contain("verify OK");
     });
     row("OpenSSL with its engine", openssl, "s_server, TLS 1.2 and 1.3", async () => {
-      await serve("A TLS server", "Connect to it", /ACCEPT/, /Verification: OK/);
+      await serve(
+        "Run a TLS server with OpenSSL",
+        "Connect with OpenSSL",
+        /ACCEPT/,
+        /Verification: OK/,
+      );
     });
     row("GnuTLS", gnutls, "gnutls-serv", async () => {
-      const end = "Connect to that one";
-      await serve("A TLS server with GnuTLS", end, /IPv4 .*done/, /Handshake was completed/);
+      const end = "Connect with GnuTLS";
+      await serve("Run a TLS server with GnuTLS", end, /IPv4 .*done/, /Handshake was completed/);
     });
     row("nginx with OpenSSL's engine", nginx, "HTTPS", async () => {
-      await serve("nginx", "Ask nginx", undefined, /signed by three of five/);
+      await serve("Run nginx", "Connect to nginx", undefined, /signed by three of five/);
     });
 
     async function serve(
@@ -168,13 +173,13 @@ describe("programs of Debian", function () {
     });
 
     step("OpenSSH", ssh, "ssh-keygen -D", async () => {
-      await guide("ssh").follow("Make a key and show it to the server");
+      await guide("ssh").follow("Generate and authorize a key");
       expect(readFileSync(guide("ssh").path("authorized_keys"), "utf8")).to.match(
         /^ssh-rsa .* ssh$/m,
       );
     });
     step("OpenSSH", ssh, "ssh-keygen -D, P-256", async () => {
-      await guide("ssh").follow("An ECDSA key");
+      await guide("ssh").follow("Use an ECDSA key");
       expect(readFileSync(guide("ssh").path("authorized_keys"), "utf8")).to.match(
         /^ecdsa-sha2-nistp256 .* ssh-ecdsa$/m,
       );
@@ -212,10 +217,10 @@ UsePAM no
     const bind = version(/keyfromlabel ([\d.]+)/, "dnssec-keyfromlabel", "-V");
 
     row("BIND", bind, "dnssec-keyfromlabel -E pkcs11", async () => {
-      const { code, text } = await guide("bind").attempt("What Debian 12 says");
+      const { code, text } = await guide("bind").attempt("The error on Debian 12");
       expect(code).not.to.equal(0);
       expect(text).to.contain("fatal: failed to get key example.com/RSASHA256: no engine");
-      return 'cannot: "no engine"';
+      return 'fails with "no engine"';
     });
   });
 
@@ -226,12 +231,12 @@ UsePAM no
       const step = rowsOf(procedure());
 
       step("Java SunPKCS11", java, "make a key, sign, verify; RSA and P-256", async () => {
-        const text = await guide("java").follow("Make a key, sign and verify");
+        const text = await guide("java").follow("Generate a key, sign and verify");
         expect(text).to.contain("SHA256withRSA true").and.to.contain("SHA512withRSA true");
         expect(text).to.contain("SHA256withECDSA true").and.to.contain("SHA512withECDSA true");
       });
       step("Java SunPKCS11", java, "key store with a certificate", async () => {
-        const text = await guide("java").follow("A key that Java's key store shows");
+        const text = await guide("java").follow("Use a key from the key store");
         expect(text).to.contain("java, PrivateKeyEntry");
       });
     });

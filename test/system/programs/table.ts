@@ -1,4 +1,4 @@
-/** @module The table of docs/guides/README.md: each of its rows is a test. */
+/** @module The table of docs/guides/README.md: one row for each program, which all tests of that program must confirm. */
 import { expect } from "chai";
 import { readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
@@ -7,7 +7,6 @@ import { run } from "../../support/run.js";
 import type { Step } from "../../support/steps.js";
 
 const file = fileURLToPath(new URL("../../../../docs/guides/README.md", import.meta.url));
-const mark = "## Programs that were run\n";
 
 type Version = () => Promise<string>;
 
@@ -32,47 +31,44 @@ type Row = (
   test: () => Promise<string | void>,
 ) => void;
 
-/** Rows whose tests `declare` registers. Each fails if the table lacks it; with UPDATE_DOCS=1 it writes itself first. */
+/**
+ * Tests that `declare` registers. Each fails unless the row of its program states its result. With UPDATE_DOCS=1, it first
+ * writes its result and the program's version. A test of several programs names them with commas, and writes no version.
+ */
 export function rowsOf(declare: Step): Row {
   return (program, versionOf, what, test) =>
     declare(`${program}: ${what}`, async () => {
       const result = (await test()) ?? "works";
-      // Versions may differ from machine to machine.
-      const isIt = ([name, , done]: readonly string[]): boolean =>
-        name === program && done === what;
-      if (process.env["UPDATE_DOCS"] === "1") {
-        const { prose, cells } = read();
-        const at = cells.findIndex(isIt);
-        cells[at < 0 ? cells.length : at] = [program, await versionOf(), what, result];
-        writeFileSync(file, prose + render(cells));
+      if (process.env["UPDATE_DOCS"] === "1" && !program.includes(", ")) {
+        await update(program, await versionOf(), result);
       }
-      expect(read().cells.find(isIt)?.[3], "the result in docs/guides/README.md").to.equal(result);
+      // Versions may differ from machine to machine.
+      for (const name of program.split(", ")) {
+        const cells = rowOf(readFileSync(file, "utf8"), name).split("|");
+        expect(cells[4]?.trim(), `the result of ${name} in docs/guides/README.md`).to.equal(result);
+      }
     });
 }
 
 export const row: Row = rowsOf((title, body) => void it(title, body));
 
-/** The text before the table, and the table's head and rows. */
-function read(): { prose: string; cells: string[][] } {
-  const text = readFileSync(file, "utf8");
-  const begin = text.indexOf("\n| program", text.indexOf(mark)) + 1;
-  const lines = text.slice(begin).trim().split("\n").toSpliced(1, 1);
-  const cellsOf = (line: string): string[] =>
-    line
-      .split("|")
-      .slice(1, -1)
-      .map((cell) => cell.trim());
-  return { prose: text.slice(0, begin), cells: lines.map(cellsOf) };
+function rowOf(text: string, program: string): string {
+  const line = text.split("\n").find((one) => one.startsWith(`| [${program}](`));
+  return line ?? expect.fail(`docs/guides/README.md has no row for ${program}`);
 }
 
-/** The table as the formatter aligns it. */
-function render(cells: readonly (readonly string[])[]): string {
-  const widths = [0, 1, 2, 3].map((column) =>
-    Math.max(...cells.map((one) => (one[column] ?? "").length)),
+async function update(program: string, release: string, result: string): Promise<void> {
+  const { format } = await import("oxfmt");
+  const text = readFileSync(file, "utf8");
+  const line = rowOf(text, program);
+  const updated = line.split("|").with(2, release).with(4, result).join("|");
+  writeFileSync(
+    file,
+    (
+      await format(
+        file,
+        text.replace(line, () => updated),
+      )
+    ).code,
   );
-  const line = (one: readonly string[]): string =>
-    `| ${one.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join(" | ")} |\n`;
-  const [top = [], ...rest] = cells.map(line);
-  const rule = line(widths.map((width) => "-".repeat(width)));
-  return `${String(top)}${rule}${rest.join("")}`;
 }

@@ -1,0 +1,36 @@
+/** @module Runs docs/tutorial.md, and checks the output that it tells its reader to expect. */
+import { expect } from "chai";
+import { pasteSections, sectionsOf } from "./pasted-page.js";
+
+const expected: Readonly<Record<string, readonly RegExp[]>> = {
+  "Start a development cluster": [],
+  "Generate a key": [/^example\.com\. DS \d+ 15 2 [0-9A-F]{64}$/m],
+  "Configure Knot": [],
+  "Sign the zone": [/^Zone fully signed:/m],
+  "Lose a node": [
+    /^SIGNING WORKS; nodes: 2 of 3 work, none may fail, away: n1;/m,
+    /^Zone fully signed:/m,
+  ],
+  "Verify the audit log": [
+    /\(knotd\[\d+\]\) "csk" .* signed by n2,n3 /,
+    /^0 findings,/m,
+    /^8 RRSIGs: 8 are recorded, 0 findings$/m,
+  ],
+  "Clean up": [],
+};
+
+const sections = sectionsOf("docs/tutorial.md").filter(({ script }) => script !== "");
+expect(sections.map(({ title }) => title)).to.deep.equal(Object.keys(expected));
+
+describe("the tutorial", function () {
+  this.timeout(600_000);
+  pasteSections({
+    sections,
+    cleanUp: `cd tutorial || exit
+PATH=$PATH:/usr/sbin knotc -c knot.conf stop
+thsm dev down --dir cluster`,
+    check({ title }, output) {
+      for (const pattern of expected[title] ?? []) expect(output).to.match(pattern);
+    },
+  });
+});
