@@ -17,10 +17,10 @@ export class ActiveDealings {
     this.#commits = new GroupCommit({
       what: path,
       gatherMs: 0,
-      write: async (hashes) => {
-        await append(path, hashes.map((hash) => `\n${hash}`).join(""));
-        for (const hash of hashes) known.add(hash);
-        return hashes;
+      write: async (lines) => {
+        await append(path, lines.map((line) => `\n${line}`).join(""));
+        for (const line of lines) apply(known, line);
+        return lines;
       },
       // The node signs on. It confirms no later dealing, so that the shares before it stay.
       onFailure: () => undefined,
@@ -31,7 +31,9 @@ export class ActiveDealings {
     const path = join(dataDir, "active");
     await append(path, "");
     await syncDirectory(dataDir);
-    return new ActiveDealings(path, new Set((await readFile(path, "utf8")).split("\n")));
+    const known = new Set<string>();
+    for (const line of (await readFile(path, "utf8")).split("\n")) apply(known, line);
+    return new ActiveDealings(path, known);
   }
 
   has(hash: string): boolean {
@@ -42,6 +44,16 @@ export class ActiveDealings {
   async add(hash: string): Promise<void> {
     if (!this.has(hash)) await this.#commits.add(hash);
   }
+
+  /** Never rejects: a full disk must not prevent the erasure that follows. */
+  async remove(hash: string): Promise<void> {
+    if (this.has(hash)) await this.#commits.add(`-${hash}`).catch(() => undefined);
+  }
+}
+
+function apply(known: Set<string>, line: string): void {
+  if (line.startsWith("-")) known.delete(line.slice(1));
+  else known.add(line);
 }
 
 async function append(path: string, text: string): Promise<void> {

@@ -14,7 +14,7 @@ import type { IgnoredMessages } from "./ignored.js";
 import type { KeyEntry } from "./key-directory.js";
 import { KeyVoice } from "./key-voice.js";
 import type { Refreshes } from "./refreshes.js";
-import { openShare, ShareIntake } from "./share-intake.js";
+import { openShare, ShareIntake, takenKeyId } from "./share-intake.js";
 
 export interface CustodyOptions extends ErasuresOptions {
   readonly ignored: IgnoredMessages;
@@ -169,9 +169,7 @@ export class Custody {
     }
     if (!active.has(binding.proposal) && !(await store.holds(binding))) {
       if (entry.state === "proposed" && entry.isAuthorised && !said.has("rejected")) {
-        const text =
-          "this node holds a share of another key with this id: run thsm cluster recover, or generate a new key";
-        await this.#voice.reject(entry, new HsmError("ERR_CONFLICT", text));
+        await this.#voice.reject(entry, takenKeyId);
       }
       return false;
     }

@@ -247,9 +247,11 @@ export class Erasures {
   }
 
   async #erase(entry: KeyEntry): Promise<void> {
-    const { store, state, onDead } = this.#options;
-    const { key, proposal } = entry.binding;
+    const { store, state, active, onDead } = this.#options;
+    const { key, epoch, proposal } = entry.binding;
     await onDead(entry);
+    // Another key with this id may get the same file name, and its share must not pass for this one.
+    if (epoch === 0) await active.remove(proposal);
     await store.erase(entry.binding);
     this.#setPending(entry, undefined);
     await state.setDelay(key, proposal);

@@ -12,13 +12,18 @@ export interface ShareGapParts {
 
 /** Undefined if they agree. */
 export function shareGapsOf({ directory, store, custody }: ShareGapParts): ShareGaps | undefined {
+  const unrecorded = custody.kept.filter(({ cause }) => cause === "unrecorded");
+  // The file of a first dealing may hold the share of another key with the same id.
+  const foreign = new Set(unrecorded.filter(({ dealing }) => dealing === "").map(({ key }) => key));
   const missing = directory.active
     .filter(({ keyId: key, dealing: { hash, epoch, holders } }) => {
       const isHolder = holders.includes(directory.entryOf(hash)?.party ?? 0);
-      return isHolder && !store.has({ key, epoch, proposal: hash });
+      return (
+        isHolder &&
+        (!store.has({ key, epoch, proposal: hash }) || (epoch === 0 && foreign.has(key)))
+      );
     })
     .map(({ keyId }) => keyId);
-  const unrecorded = custody.kept.filter(({ cause }) => cause === "unrecorded");
   if (missing.length + unrecorded.length === 0) return undefined;
   return {
     missing: missing.slice(0, mostListedKeys),

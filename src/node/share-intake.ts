@@ -13,6 +13,11 @@ import type { KeyStore } from "./key-store.js";
 /** Keys that are not dead, at most, those of one token half of them: nobody must fill the node's disk and memory. */
 const maxKeys = 20_000;
 
+export const takenKeyId: HsmError = new HsmError(
+  "ERR_CONFLICT",
+  "this node holds a share of another key with this id: run thsm cluster recover, or generate a new key",
+);
+
 export interface ShareIntakeOptions {
   readonly cluster: Cluster;
   readonly store: Pick<KeyStore, "keys">;
@@ -73,6 +78,9 @@ export class ShareIntake {
     if (dealing.hash === entry.record.hash && dealing.epoch !== 0) {
       throw new HsmError("ERR_UNSUPPORTED_MECHANISM", `a new key must have epoch 0`);
     }
+    // After the loss of the NATS store, a client derives the same id again. The recovery can keep only one of the two keys.
+    if (dealing.epoch === 0 && this.#options.store.keys.includes(entry.record.keyId))
+      throw takenKeyId;
     this.#requireSamePoint(entry);
     this.#requireRoom(proposal.token);
     if (!entry.key().isSound()) {

@@ -3,6 +3,7 @@
  * about a server that has just lost its leader, its disk or its breath, while the next one would take the same bytes.
  */
 import type { Msg } from "nats";
+import { isFound } from "./replies.js";
 
 export type Ack = Taken | NotTaken;
 
@@ -38,6 +39,8 @@ const unavailable = 503;
 
 /** Undefined for what is no acknowledgement. */
 export function readAck(reply: Msg): Ack | undefined {
+  // A stored message. Any member can have NATS deliver one to a reply subject that it has seen.
+  if (isFound(reply)) return undefined;
   const status = reply.headers?.code ?? 0;
   // Nobody listens: the stream is being created, or elects its leader.
   if (status === unavailable) return { refusal: "passing", reason: "no leader" };

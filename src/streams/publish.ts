@@ -3,7 +3,8 @@
  * until the stream has the message or the deadline has come. Same durability as the library's
  * `js.publish` at a fifth of its processor time.
  */
-import { createInbox, type Msg, type NatsConnection } from "nats";
+import { randomUUID } from "node:crypto";
+import type { Msg, NatsConnection } from "nats";
 import { HsmError, type HsmErrorCode } from "../errors.js";
 import { readAck, type NotTaken } from "./acks.js";
 import { isConnected, onPublishDenied } from "./connection.js";
@@ -90,13 +91,12 @@ export class Publisher {
   readonly #takenMs = new Map<string, number>();
   /** Runs while something waits. */
   #sweeper: NodeJS.Timeout | undefined;
-  #count = 0;
   #isClosed = false;
 
   constructor(connection: NatsConnection, reader: StreamReader, name: string) {
     this.#connection = connection;
     this.#reader = reader;
-    this.#inbox = createInbox(`_INBOX_${name}`);
+    this.#inbox = `_INBOX_${name}.${randomUUID()}`;
     connection.subscribe(`${this.#inbox}.*`, {
       callback: (error, reply) => {
         if (error === null) this.#acknowledge(reply);
@@ -129,7 +129,8 @@ export class Publisher {
         reject(new PublishError("ERR_ABORTED", reason, false));
         return;
       }
-      const id = (++this.#count).toString(36);
+      // Subscribers see the reply subject, and NATS lets them send bytes to any subject that they can guess.
+      const id = randomUUID();
       const deadline = performance.now() + (options.timeoutMs ?? defaultTimeoutMs);
       const waiting: Waiting = {
         message,

@@ -65,6 +65,13 @@ describe("whom to ask together", () => {
     ["or else others", "a b c d e", ["a b c"], false, "a b d"],
     ["nobody, when each three were three times", "a b c", ["a b c", "b a c", "c b a"], false, ""],
     ["no culprit among all", "a b bad c d", ["a b c"], true, "a b c d"],
+    [
+      "a culprit once the others have failed three times",
+      "a b c bad",
+      ["a b c", "a b c", "a b c"],
+      false,
+      "a b bad",
+    ],
     ["a culprit to make three", "a b bad", [], true, "a b bad"],
     ["all for three times", "a b c d", ["a b c", "a b c d", "a b c d"], true, "a b c d"],
     [

@@ -216,6 +216,20 @@ const reduced = (...histories: Messages[]): string[] =>
 describe("a key log with several histories", () => {
   const other = say("bob", { ...examples["proposed"]?.body, client: "bob" });
 
+  it("prefers a key in use to a destroyed one with the same id", () => {
+    const about = { proposal: other.hash };
+    const second = [
+      other,
+      ...[1, 2, 3].map((party) =>
+        say(`n${party}`, { ...examples["accepted"]?.body, ...about, node: `n${party}`, party }),
+      ),
+      byClient("activated", "bob", about),
+      byClient("destroyed", "bob", about),
+    ];
+    expect(reduced(active, second)).to.deep.equal(hashes(active));
+    expect(reduced(second, active)).to.deep.equal(hashes(active));
+  });
+
   it("keeps the proposal that was activated, whichever history has it", () => {
     expect(reduced([other], active)).to.deep.equal(hashes(active));
     expect(reduced(active, [other])).to.deep.equal(hashes(active));

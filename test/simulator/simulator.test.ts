@@ -45,6 +45,8 @@ const regressions = {
   "a file that a killed node had overwritten passed for a share": [12998],
   "a key that was destroyed after a forged restore could not be revived": [13245],
   "the recovery preferred a forged restore to a refresh that was rolled back": [60731],
+  "a share of another key with the same id passed for one that was erased": [36299, 44417],
+  "a new key took the id of a redealt key after the loss of the store": [50217],
 };
 
 /** It replaces files and clocks for good, so it needs a process of its own. A violation rejects, with its steps. */

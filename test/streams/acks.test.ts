@@ -39,6 +39,7 @@ describe("an answer to a message", () => {
   /** Given in the stream's place; behind them the stream answers itself. */
   let answers: Answer[];
   let ids: string[];
+  let replies: string[];
   let hasReachedStream: boolean;
 
   before(async () => {
@@ -54,6 +55,7 @@ describe("an answer to a message", () => {
     proxy.lie = (packet, link) => {
       if (packet.way === "down" || !packet.subject.startsWith("thsm.v1.req.")) return [packet];
       ids.push(/Nats-Msg-Id: *(\S+)/.exec(packet.headers)?.[1] ?? "");
+      replies.push(packet.reply);
       const answer = answers.shift();
       hasReachedStream = answer === undefined;
       if (answer === undefined) return [packet];
@@ -65,7 +67,7 @@ describe("an answer to a message", () => {
     };
   });
   beforeEach(() => {
-    [answers, ids, hasReachedStream] = [[], [], false];
+    [answers, ids, replies, hasReachedStream] = [[], [], [], false];
     clock.install();
     publisher = new Publisher(connection, new StreamReader(connection), "alice");
   });
@@ -118,6 +120,21 @@ describe("an answer to a message", () => {
       expect(new Set(ids)).to.have.lengthOf(1);
     });
   }
+
+  it("cannot be forged by a stored message that another member has delivered to the reply subject", async () => {
+    const headers = "NATS/1.0\r\nNats-Stream: THSM_KEY\r\nNats-Sequence: 1\r\n\r\n";
+    answers = [{ headers, body: { stream: "THSM_REQ", seq: 1e12 } }];
+    expect((await publish()).seq).to.be.below(1e12);
+  });
+
+  it("goes to a subject that the previous one does not reveal", async () => {
+    await publish();
+    await publish();
+    const [one, two] = replies.map((subject) => subject.split(".").at(-1));
+    expect(one)
+      .to.match(/^[0-9a-f-]{36}$/)
+      .and.not.equal(two);
+  });
 
   const final: [string, Answer, HsmErrorCode][] = [
     ["too long", refused(10054, 400, "message size exceeds maximum allowed"), "ERR_BROKER"],

@@ -72,6 +72,13 @@ describe("reading from a server that is behind the others", () => {
     expect(entries.map(({ seq }) => seq)).to.deep.equal([last - 2, last - 1, last]);
   });
 
+  it("does not skip a message that arrives, with a later one, just after the last try", async () => {
+    const last = await publish(2);
+    // Each of the eight tries asks twice.
+    lag(last - 2, 16);
+    expect((await reader.at(stream, last - 1))?.seq).to.equal(last - 1);
+  });
+
   it("asks another one soon when the first says nothing", async () => {
     const last = await publish(1);
     const publishIt = connection.publish.bind(connection);

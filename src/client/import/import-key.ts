@@ -103,13 +103,14 @@ async function readKey(
 
 /** @throws HsmError `ERR_CONFLICT`: two keys of one number would be one key with twice as many shares to steal */
 function requireNew(bus: Bus, token: string, { publicKey }: ForeignKey): void {
-  for (const { keyId, label, state, proposal } of bus.keys.all()) {
+  for (const { keyId, label, state, proposal, isAuthorised } of bus.keys.all()) {
     if (proposal.token !== token || dnskeyNameOf(proposal) !== publicKey) continue;
     const name = `${keyId} (${label})`;
     if (state === "active") {
       throw new HsmError("ERR_CONFLICT", `token ${token} already has this key: ${name}`);
     }
-    if (state === "proposed" && Date.now() < expiryOf(proposal)) {
+    // Any client can publish a proposal for any token and public key.
+    if (state === "proposed" && isAuthorised && Date.now() < expiryOf(proposal)) {
       throw new HsmError("ERR_CONFLICT", `an import of this key is already in progress: ${name}`);
     }
   }

@@ -109,7 +109,9 @@ function keyOf(
   const mayUse = (token: string): boolean => cluster.mayUse(client, token);
   const found = recordOfBackup(records, { hash, keyId: file.key }, mayUse);
   const known = keys.record(file.key);
-  if (found !== undefined || known?.state !== "active") return found;
+  // After the loss of its record, any client can create another key under the file's id.
+  if (found !== undefined || known?.state !== "active" || keys.publicKey(known) !== file.publicKey)
+    return found;
   const text =
     `backup ${hash.slice(0, 16)} of key ${known.label} is not recorded: it is damaged, was made by someone else, or is newer than THSM_KEY. ` +
     `If the NATS store was restored, run thsm cluster recover. If the nodes have lost key ${known.keyId}, destroy it and restore this file with --as-new`;

@@ -77,7 +77,10 @@ export function anotherQuorum(start: NewStart): readonly string[] {
   // Otherwise hostile nodes could keep some honest node busy at all times.
   const isWorthWaiting =
     soon.length > 0 && undisputedQuorum([...alive, ...soon], threshold, disputes) !== undefined;
-  return isWorthWaiting ? [] : leastTried(now, threshold, triesOf);
+  if (isWorthWaiting) return [];
+  // A culprit may be an honest node that a dishonest dealer has framed, and the only way around a node that spoils every round.
+  const next = leastTried(now, threshold, triesOf);
+  return next.length > 0 ? next : leastTried(open, threshold, triesOf);
 }
 
 /** The best `threshold` nodes that do not include all members of any dispute. */

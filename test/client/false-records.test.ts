@@ -1,0 +1,96 @@
+/** @module A client's false record on THSM_KEY must not block another client's import or restore. */
+import { generateKeyPairSync } from "node:crypto";
+import { mkdtempSync } from "node:fs";
+import { rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { importKey } from "../../src/client/import/import-key.js";
+import { restoreKeys } from "../../src/client/redeal/restore.js";
+import { sealBackup } from "../../src/custodians/backup.js";
+import { custodianOf } from "../../src/custodians/custodian-key.js";
+import { HsmError } from "../../src/errors.js";
+import { KeyLives } from "../../src/keys/key-lives.js";
+import { cluster, say } from "../keys/members.js";
+import { examples } from "../streams/examples.js";
+import { failure } from "../support/errors.js";
+
+const proposal = { ...examples["proposed"]?.body };
+const { signal } = new AbortController();
+/** Stands for the step after the checks. */
+const proceed = (): never => {
+  throw new HsmError("ERR_ABORTED", "the checks have passed");
+};
+
+describe("a false record by a client of another token", () => {
+  let dir: string;
+  before(() => (dir = mkdtempSync(join(tmpdir(), "thsm-records-"))));
+  after(() => rm(dir, { recursive: true }));
+
+  it("does not block an import, unlike a proposal of the token's own client", async () => {
+    const { publicKey, privateKey } = generateKeyPairSync("rsa", { modulusLength: 1024 });
+    const file = join(dir, "key.pem");
+    await writeFile(file, privateKey.export({ format: "pem", type: "pkcs8" }), { mode: 0o600 });
+    const { n: modulus } = publicKey.export({ format: "jwk" });
+    const importAfter = (client: string): Promise<unknown> => {
+      const keys = new KeyLives(cluster);
+      keys.apply(
+        say(client, { ...proposal, client, modulus, expires: "9999-01-01T00:00:00.000Z" }),
+      );
+      const context = { bus: { keys }, parties: 3, make: proceed };
+      const options = { token: "zones", label: "k", file, allowShort: true };
+      return importKey(context as never, options, signal);
+    };
+    await failure(importAfter("eve"), "ERR_ABORTED");
+    await failure(importAfter("bob"), "ERR_CONFLICT");
+  });
+
+  it("does not block a restore by taking the key's id, unlike the key itself", async () => {
+    const custodians = await Promise.all(
+      ["anna", "bert"].map((name, i) => custodianOf(name, Buffer.alloc(32, 50 + i))),
+    );
+    const policy = {
+      encodings: ["pkcs1v15"],
+      hashes: ["sha256"],
+      maxInputs: 64,
+      proofs: "on-failure",
+    };
+    const names = {
+      key: String(proposal["key"]),
+      epoch: 0,
+      token: "zones",
+      label: "ksk",
+      id: "01",
+      client: "alice",
+    };
+    const own = generateKeyPairSync("rsa", { modulusLength: 1024 })
+      .publicKey.export({ format: "der", type: "spki" })
+      .toString("base64url");
+    const about = { ...names, ...policy, algorithm: "rsa", scheme: "shoup", publicKey: own };
+    const path = join(dir, "ksk.backup");
+    await writeFile(
+      path,
+      await sealBackup(Buffer.alloc(32, 1), about as never, { custodians, opening: 2 }),
+    );
+    const restoreBeside = (publicKey: string): Promise<unknown> => {
+      const active = { state: "active", proposal, keyId: names.key };
+      const keys = {
+        catchUp: () => Promise.resolve(),
+        all: () => [active],
+        record: () => active,
+        withBackup: () => [],
+        publicKey: () => publicKey,
+      };
+      const context = { bus: { keys }, cluster, client: "alice", check: proceed };
+      const options = {
+        backups: [path],
+        exchange: dir,
+        reason: "lost",
+        asNew: true,
+        revived: [path],
+      };
+      return restoreKeys(context as never, options, signal);
+    };
+    await failure(restoreBeside("AQAB"), "ERR_ABORTED");
+    await failure(restoreBeside(own), "ERR_CONFLICT");
+  });
+});
