@@ -30,6 +30,14 @@ function proposed(): KeyEntry {
 }
 
 describe("what a node takes from a dealer", () => {
+  it("excludes a new key whose id is that of a redealt key on its disk", async () => {
+    const entry = proposed();
+    const times = { clockToleranceMs: 30_000, dealLifetimeMs: 120_000, now: Date.now };
+    const store = { keys: [entry.record.keyId] };
+    const intake = new ShareIntake({ cluster, store, directory: { find: () => entry }, ...times });
+    await failure(() => intake.requireAcceptable(entry), "ERR_CONFLICT");
+  });
+
   it("leaves room for other tokens' keys, however many one has", async () => {
     const entry = proposed();
     /** Of a node that has so many keys of this token, and so many of another one. */

@@ -17,7 +17,8 @@
  * administrators accept. With a delay, each of those takes the whole delay, and a revival that a node has confirmed, or
  * its administrator's order to keep the share, holds against all of them.
  *
- * Two limits apply. A new key is protected from a lying broker only after its honest holders have read its activation.
+ * Two limits apply. A new key is protected from a lying broker only after its honest holders have read its activation,
+ * and only if none of them had withdrawn by then.
  * A node is expected to notice a changed history only if the newest event that it knew has left its place.
  *
  * **Secrecy.** An honest node releases a share only for a request that its own administrator and enough others approved.
@@ -49,8 +50,10 @@ export class Invariants {
     for (const node of honest) this.#noteProgress(node);
     for (const key of ledger.keys) {
       key.isEstablished ||= this.#honestAmong(key.first).every(
-        ({ isResponsive, link }) =>
-          isResponsive && key.history.every((message, at) => link?.read[at] === message),
+        ({ name, isResponsive, link }) =>
+          isResponsive &&
+          !ledger.of(name).rejected.has(key.first) &&
+          key.history.every((message, at) => link?.read[at] === message),
       );
       if (this.isProtected(key) && !this.#hasQuorum(key, true)) {
         this.#world.violate("no loss", `no dealing of ${nameOf(key.first)} has a quorum of shares`);
@@ -104,6 +107,7 @@ export class Invariants {
     const [facts, dealing] = [ledger.of(node.name), ledger.dealings.get(proposal)];
     if (type === "closed") facts.closed.add(id);
     if (dealing === undefined) return;
+    if (type === "rejected") facts.rejected.add(dealing);
     if (type.endsWith("confirmed")) facts.confirmed.add(dealing);
     if (type.endsWith("erased")) facts.reportedErased.add(dealing);
     const isFalse = type.endsWith("erased")

@@ -37,6 +37,8 @@ export class NodeFacts {
   /** The dealings whose shares it has erased with authority. */
   readonly excused: Set<Dealing> = new Set<Dealing>();
   readonly confirmed: Set<Dealing> = new Set<Dealing>();
+  /** The first dealings from which it has withdrawn. */
+  readonly rejected: Set<Dealing> = new Set<Dealing>();
   readonly reportedErased: Set<Dealing> = new Set<Dealing>();
   /** The causes for which it must never erase a share: it has promised that, or taken an order to keep the share. */
   readonly closed: Set<string> = new Set<string>();
