@@ -55,14 +55,14 @@ describe("a recovery that omits a client's flood", () => {
     expect([...new Set(later)]).to.have.members(hashes(0, 1, 2));
   });
 
-  it("needs both the client and a valid time", () => {
+  it("needs both the client and a valid time", async () => {
     for (const flags of [
       { omit: "bob" },
       { keep: ["a".repeat(32)] },
       { since: "2026-01-01" },
       { omit: "bob", since: "yesterday" },
     ]) {
-      failure(() => omissionIn(flags), "ERR_INVALID_ARGUMENT");
+      await failure(() => omissionIn(flags), "ERR_INVALID_ARGUMENT");
     }
   });
 });

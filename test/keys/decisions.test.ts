@@ -49,8 +49,8 @@ function after(...messages: readonly StoredMessage[]): KeyRecord {
 
 describe("the announcements' subject", () => {
   it("cannot be proposed as a key", () => {
-    const proposal = { ...examples["proposed"]?.body, key: settingsKey } as KeyProposed;
-    expect(new KeyLives(cluster).judge(proposal, "")).to.include({ code: "ERR_CONFLICT" });
+    const event = { ...examples["proposed"]?.body, key: settingsKey } as KeyProposed;
+    expect(new KeyLives(cluster).judge(event, "")).to.include({ code: "ERR_CONFLICT" });
   });
 });
 

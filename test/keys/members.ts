@@ -1,5 +1,5 @@
 /** @module The members that tell of a key in the tests of its rules, and what they say as THSM_KEY has it. */
-import { Cluster, type ClusterFile } from "../../src/identity/cluster.js";
+import { Cluster } from "../../src/identity/cluster.js";
 import { IdentityKey } from "../../src/identity/identity-key.js";
 import { signMessage, type StoredMessage } from "../../src/streams/envelope.js";
 import { examples } from "../streams/examples.js";
@@ -27,14 +27,14 @@ const file = {
     { name: "other", clients: ["eve"] },
   ],
 };
-export const cluster: Cluster = new Cluster(file as ClusterFile, "/");
+export const cluster: Cluster = new Cluster(file, "/");
 /** The same after eve was retired. */
 export const withoutEve: Cluster = new Cluster(
   {
     ...file,
     client: [entry("alice"), entry("bob"), { ...entry("eve"), retired: true }],
     token: file.token.slice(0, 1),
-  } as ClusterFile,
+  },
   "/",
 );
 

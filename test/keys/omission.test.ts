@@ -84,18 +84,18 @@ describe("the omission of a client's flood", () => {
     expect(omitted(lost, { ...one, seq: lost.seq }, two)).to.deep.equal([false, false, true]);
   });
 
-  it("is refused with an invalid time or a shortened key id", () => {
+  it("is refused with an invalid time or a shortened key id", async () => {
     for (const wrong of [{ since: new Date("yesterday") }, { keep: ["aaaaaaaa"] }]) {
-      failure(
+      await failure(
         () => new OmissionFilter(withoutEve, { ...omission, ...wrong }),
         "ERR_INVALID_ARGUMENT",
       );
     }
   });
 
-  it("is refused for a client that is unknown or not retired", () => {
+  it("is refused for a client that is unknown or not retired", async () => {
     for (const client of ["eve", "mallory", "n1"]) {
-      failure(
+      await failure(
         () => new OmissionFilter(cluster, { client, since: day(10) }),
         "ERR_INVALID_ARGUMENT",
       );
