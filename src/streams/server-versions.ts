@@ -1,26 +1,26 @@
-/** @module Which releases of nats-server have holes that everybody can read of. */
+/** @module Which releases of nats-server have known vulnerabilities. */
 
 /**
- * By release series, the first one without a hole that the NATS project's advisories name (advisories.nats.io, as of
- * 2026-06-29). Series that are not here get no more fixes, or came later.
+ * The first safe release of each maintained series. Earlier ones execute a JetStream API call that a member names as its reply
+ * subject, without checking that member's permissions. These releases also fix all that advisories.nats.io listed on 2026-06-29.
  */
-const mended: readonly (readonly [major: number, minor: number, patch: number])[] = [
-  [2, 12, 12],
-  [2, 14, 3],
+const fixed: readonly (readonly [major: number, minor: number, patch: number])[] = [
+  [2, 14, 10],
+  [2, 15, 3],
 ];
 
 /** What to run, for people. */
-export const recommendedServer = "2.14.3 or later (2.12.12 or later in the 2.12 series)";
+export const recommendedServer = "2.15.3 or later (2.14.10 or later in the 2.14 series)";
 
 /** A sentence when this release has known holes; undefined for one that has none, and for what is no release. */
 export function knownHoles(version: string): string | undefined {
   const [major = NaN, minor = NaN, patch = NaN] = version
     .split(".")
     .map((part) => parseInt(part, 10));
-  const [newest] = mended.slice(-1);
+  const [newest] = fixed.slice(-1);
   if (Number.isNaN(major + minor + patch) || newest === undefined) return undefined;
   const isLater = major > newest[0] || (major === newest[0] && minor > newest[1]);
-  const first = mended.find((one) => one[0] === major && one[1] === minor);
+  const first = fixed.find((one) => one[0] === major && one[1] === minor);
   if (isLater || (first !== undefined && patch >= first[2])) return undefined;
   return `nats-server ${version} has known vulnerabilities: upgrade to ${recommendedServer}`;
 }

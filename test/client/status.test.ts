@@ -70,18 +70,18 @@ describe("the notes of thsm status", () => {
     notesOf({ server, nodes: versions.map((software) => ({ node: "n1", alive: true, software })) });
 
   it("tell an old server, and nodes of different versions", () => {
-    expect(notes("2.15.0", "0.2.0", "0.2.0")).to.deep.equal([]);
+    expect(notes("2.15.3", "0.2.0", "0.2.0")).to.deep.equal([]);
     expect(notes("2.9.10").join()).to.match(
       /^nats-server 2\.9\.10 has known vulnerabilities: upgrade to 2\./,
     );
-    expect(notes("2.15.0", "0.3.0", "0.2.0")).to.deep.equal([
+    expect(notes("2.15.3", "0.3.0", "0.2.0")).to.deep.equal([
       "the nodes run different versions: 0.2.0, 0.3.0",
     ]);
   });
 
   it("mention release 0.1.0 only if a node runs it", () => {
-    expect(notes("2.15.0", "0.2.0")).to.deep.equal([]);
-    expect(notes("2.15.0", "0.1.0").join()).to.match(
+    expect(notes("2.15.3", "0.2.0")).to.deep.equal([]);
+    expect(notes("2.15.3", "0.1.0").join()).to.match(
       /^release 0\.1\.0, which runs on n1, does not support P-256, Ed25519 or imported keys: .* auditors/,
     );
   });

@@ -11,19 +11,13 @@ describe("releases of nats-server", () => {
       "2.11.17",
       "2.12.11",
       "2.13.0",
-      "2.14.2",
+      "2.12.15",
+      "2.14.9",
+      "2.15.2",
       "1.4.1",
     ];
     expect(open.filter((version) => !isOpen(version))).to.deep.equal([]);
-    const mended = [
-      "2.12.12",
-      "2.12.15",
-      "2.14.3",
-      "2.15.0",
-      "2.15.3-preview.1",
-      "3.0.0",
-      "unknown",
-    ];
+    const mended = ["2.14.10", "2.15.3", "2.16.0", "2.15.3-preview.1", "3.0.0", "unknown"];
     expect(mended.filter(isOpen)).to.deep.equal([]);
   });
 });

@@ -5,14 +5,41 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader } from "../../src/streams/read.js";
+import { knownHoles } from "../../src/streams/server-versions.js";
 import { startCluster } from "../support/cluster.js";
-import { natsServers, outlastsFullDisk } from "../support/nats-servers.js";
+import { eventually } from "../support/eventually.js";
+import { natsServers, outlastsFullDisk, versionOf } from "../support/nats-servers.js";
 import { fillDisk, serverOnSmallDisk } from "../support/small-disk.js";
 import { request } from "../streams/messages.js";
 import { describeReplay } from "../streams/replay-suite.js";
 
 // The fast tier covers the first one.
 for (const binary of natsServers.slice(1)) describeReplay(binary);
+
+describe("a JetStream API call that a client names as its reply subject", () => {
+  for (const binary of natsServers) {
+    it(`deletes a stream on ${binary} only if the product warns about that release`, async () => {
+      const cluster = await startCluster({ natsServer: () => binary, nodes: ["n1", "n2"] });
+      try {
+        const eve = await cluster.connect("eve");
+        const reader = new StreamReader(await cluster.connect("op"));
+        const isDeleted = async (): Promise<boolean> =>
+          (await reader.state("THSM_KEY")) === undefined;
+        const get = "$JS.API.DIRECT.GET.THSM_KEY";
+        eve.publish(get, '{"seq":1}', { reply: "$JS.API.STREAM.DELETE.THSM_KEY" });
+        if (knownHoles(versionOf(binary)) === undefined) {
+          // The server answers direct gets in order.
+          await eve.request(get, '{"seq":1}', { timeout: 20_000 });
+          expect(await isDeleted()).to.equal(false);
+        } else {
+          await eventually("the stream's deletion", isDeleted);
+        }
+      } finally {
+        await cluster.stop();
+      }
+    });
+  }
+});
 
 describe("a publisher", () => {
   for (const binary of natsServers.filter(outlastsFullDisk)) {
