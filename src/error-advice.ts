@@ -158,13 +158,14 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
   },
   ERR_NOT_LOGGED_IN: {
     meaning: "The client's identity key is locked, and a PIN is needed.",
-    causes: "The application has not logged in, or the PIN was changed since it did.",
+    causes:
+      "The application has not logged in. A login also ends when the daemon restarts after a PIN change.",
     advice:
       "Log in. For `thsm` without a terminal, set `pinSource` in `client.toml`, or `THSM_PIN`.",
   },
   ERR_WRONG_PIN: {
     meaning:
-      "A PIN, recovery code, custodian's code or passphrase is wrong, or a login ticket is stale.",
+      "A PIN, recovery code, custodian's code or passphrase is wrong, or the PIN has changed since the application logged in.",
     causes: "The PIN was changed, and an application still has the old one.",
     advice:
       "Update the PIN in the application before repeated failures lock it. `thsm pin status` shows the count: see docs/pins.md.",

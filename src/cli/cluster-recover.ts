@@ -53,7 +53,7 @@ export function addRecoverCommand(program: Command, cluster: Command): void {
     .option("--since <time>", "with --omit: when the flood began, such as 2026-03-01T12:00:00Z")
     .option(
       "--keep <keyid>",
-      "with --omit: leave out nothing of this key (repeatable)",
+      "with --omit: keep all events of this key (repeatable)",
       (id: string, earlier: string[] | undefined) => [...(earlier ?? []), id],
     )
     .option("--dry-run", "show the result without publishing anything")
@@ -66,9 +66,10 @@ check them against each other. Key logs contain no secrets. The command only
 appends to THSM_KEY, and you can safely repeat it. See docs/recovery.md.
 
 Use --omit if a compromised client has created so many keys or objects that the
-members cannot replay THSM_KEY. On each older key, the client's first 5000
-messages since then stay. The command names every activated key that is affected:
-check that list with --dry-run first. The store must be empty. No share is erased.
+members cannot replay THSM_KEY. For each key created before --since, the command
+keeps only the first 5000 messages that the client published after that time. It
+names every activated key that is affected: check that list with --dry-run first.
+The store must be empty. No share is erased.
 
 Example:
   scp n1.example.net:/var/lib/thsm/${keyLogName} n1.ndjson

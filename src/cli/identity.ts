@@ -73,7 +73,7 @@ as a phone call.
 Examples:
   thsm identity create --role node --name n1 --out /etc/thsm
   thsm identity create --role client --name alice --out /etc/thsm \\
-    --pin-source /etc/knot/thsm.pin
+    --pin-source pin.txt
   thsm identity create --role server --name nats-1 --out /etc/nats \\
     --host nats1.example.net
 

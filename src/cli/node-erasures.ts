@@ -69,7 +69,7 @@ ${exitCodes}`,
     .action((key: string | undefined, { yes }: { yes?: boolean }) => run("erase", key, yes));
   node
     .command("keep")
-    .description("on a node: stop a key's deletion delay, so that the node keeps its shares")
+    .description("on a node: cancel the pending erasure of a key's shares")
     .argument("[key]", "the key's full id; omit it to list the unused shares")
     .addHelpText(
       "after",

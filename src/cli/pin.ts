@@ -33,14 +33,15 @@ export function addPinCommands(program: Command): void {
       "after",
       `
 The identity key and the recovery code do not change. Applications that are
-logged in stay logged in, but their resume tickets become invalid, so they need
-the new PIN after the daemon restarts. Update each application's PIN file at
-once. PIN files must have mode 0600. See docs/pins.md.
+logged in can still sign until the daemon restarts, and need the new PIN after
+that. Update each application's PIN file at once. See docs/pins.md.
+
+A file given to this command must have mode 0600, and must belong to the user
+who runs the command.
 
 Examples:
   thsm pin change
-  thsm pin change --pin-source /etc/knot/thsm.pin \\
-    --new-pin-source /etc/knot/thsm.pin.new
+  thsm pin change --pin-source old-pin.txt --new-pin-source new-pin.txt
 
 ${exitCodes}`,
     )

@@ -166,10 +166,7 @@ export interface KeyInfo {
    * a session key's lease.
    */
   readonly ends?: string;
-  /**
-   * The key's current backup. Without one, only the nodes can sign, and custodians cannot restore
-   * the key.
-   */
+  /** The key's current backup. Absent if the key has no backup. */
   readonly backup?: KeyBackup;
 }
 
@@ -367,7 +364,10 @@ export interface RedealOptions extends CallOptions {
   /** How long to wait for approval. Default: one hour. */
   readonly timeoutMs?: number;
   readonly onProgress?: (progress: RedealProgress) => void;
-  /** Called when the requests are published, and again when a node has fewer of them left to approve. */
+  /**
+   * Called when the requests are published. Called again whenever a node's set of pending requests
+   * shrinks, because that changes the fingerprint for that node.
+   */
   readonly onFingerprint?: (approval: ApprovalFingerprint) => void;
 }
 
@@ -716,7 +716,7 @@ export interface HsmClient {
   /**
    * Schedules the deletion of a key that this client no longer needs. The token's other clients can
    * use it until `ends`, when one of the clients destroys it. If several clients schedule the
-   * deletion, the first call sets the time.
+   * deletion, the earliest `ends` applies.
    */
   letKeyGo(keyId: string, ends: Date, options?: CallOptions): Promise<void>;
   /**

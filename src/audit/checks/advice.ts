@@ -14,6 +14,8 @@ const client =
   "Ask the client's administrator. If there is no explanation, replace the client's identity and review what it signed.";
 const node =
   "Follow docs/incidents.md, “A misbehaving node”. If there is no explanation, replace the node.";
+const fullStream =
+  "If a stream was full at that time, the cause may be harmless: see docs/troubleshooting.md, “A full stream”.";
 const nothing = "No action is needed.";
 
 function of(meaning: string, advice: string): Advice {
@@ -72,7 +74,7 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
   AUDIT_SESSION_NOT_OPENED: of("The event that opened a session is missing.", altered),
   AUDIT_SESSION_GAP: of(
     "Requests of a session are missing or share a number, or their count differs from the count in the event that closed the session.",
-    altered,
+    `${altered} ${fullStream}`,
   ),
   AUDIT_SESSION_DUPLICATE: of(
     "Two different events open the same session, or two close it.",
@@ -131,7 +133,10 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
     "A node answered after the request had expired.",
     "Check the node's clock: see docs/monitoring.md, “Clocks”.",
   ),
-  AUDIT_SHARE_DUPLICATE: of("A node gave two different answers to one request.", node),
+  AUDIT_SHARE_DUPLICATE: of(
+    "A node gave two different answers to one request.",
+    `${node} ${fullStream}`,
+  ),
   AUDIT_SHARE_NOT_JUDGED: of(
     "An answer was stored so late that the audit no longer had its request in memory. Its shares were not verified and could be invalid.",
     "If one node is often late, verify its answers with `thsm audit explain REQUEST_ID`.",
@@ -157,7 +162,7 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
   ),
   AUDIT_RESULT_WITHOUT_REQUEST: of(
     "A client recorded a result for a request that is not stored.",
-    altered,
+    `${altered} ${fullStream}`,
   ),
   AUDIT_RESULT_WITHOUT_QUORUM: of(
     "The shares that a result names are not stored, are not k in number, or do not combine to the signature.",
@@ -202,7 +207,7 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
   ),
   AUDIT_KEY_EVENT_ILLEGAL: of(
     "An event in a key's life cycle is out of order, comes from an unauthorised member, or has impossible values.",
-    "The event has no effect. If this is reported for several nodes, the event that they responded to was removed from `THSM_KEY`. Otherwise investigate the sender.",
+    "The event has no effect. If the events of several nodes are reported, an earlier event was removed from `THSM_KEY`: follow docs/incidents.md, “The audit log was altered”. Otherwise investigate the sender.",
   ),
   AUDIT_KEY_UNTESTED: of(
     "A key was activated without a recorded test signature.",

@@ -54,7 +54,7 @@ connects only to the cluster's own servers.
 
 Examples:
   thsm doctor
-  thsm doctor --pin-file /etc/knot/thsm.pin --sign example.org /etc/thsm/client.toml
+  thsm doctor --pin-file pin.txt --sign example.org /etc/thsm/client.toml
 
 Exit codes:
   0  no findings; nothing is printed
