@@ -116,8 +116,7 @@ export async function readPlan(dir: string): Promise<{ plan: ClusterPlan; parts:
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
       `${file} does not exist: --dir must be the directory that thsm cluster create or thsm init created. If the file is lost, run ` +
-        `thsm cluster create --out ./next with the original arguments, then cp ${join(dir, "ca")}/* next/ca/, then ` +
-        "thsm cluster renew --dir ./next (docs/members.md, “If plan.toml is lost”)",
+        "thsm cluster create --out ./next and complete all steps in docs/members.md, “If plan.toml is lost”. Otherwise retired members get their logins back",
     );
   }
   try {
