@@ -68,9 +68,11 @@ export class StreamReader {
       if (next?.seq === seq) return next;
       if (next === undefined) await delay(lagMs * 2 ** attempt);
     }
-    // One question settles it: the message may have been stored since the last try, and others after it.
-    const next = await this.nextEntry(stream, ">", seq);
-    if (next !== undefined) return next.seq === seq ? next : undefined;
+    if ((await this.nextEntry(stream, ">", seq + 1)) !== undefined) {
+      // The message may have been stored since the last try, together with the later one.
+      const next = await this.nextEntry(stream, ">", seq);
+      return next?.seq === seq ? next : undefined;
+    }
     throw new HsmError(
       "ERR_BROKER_UNREACHABLE",
       `NATS does not return message ${seq} of ${stream}`,
