@@ -26,7 +26,7 @@ import { readWords, receiptOf, signWords } from "../../src/streams/rounds.js";
 import type { ShareMessage } from "../../src/streams/shares.js";
 
 export const nodeNames: readonly string[] = ["n1", "n2", "n3", "n4", "n5"];
-export const keyId: string = "0".repeat(32);
+export const keyId: string = "c".repeat(32);
 
 export function identityOf(name: string): IdentityKey {
   const key = identities.get(name) ?? new IdentityKey(createHash("sha256").update(name).digest());
