@@ -60,7 +60,7 @@ export function addRotateCommand(program: Command, audit: Command): void {
     )
     .option(
       "--keep <hours>",
-      "keep the entries of this many hours before the newest entry",
+      "keep entries that are at most this many hours older than the newest one",
       parseHours,
       24,
     )
@@ -94,9 +94,9 @@ docs/storage.md, “Stream capacity”.
 
 Example, with the directories of all three roles on one machine:
   thsm audit rotate /archive/2026-11 --with /archive/2026-05 \\
-    --auditor /etc/thsm/auditor/auditor.toml \\
-    --provisioner /etc/thsm/provisioner/provisioner.toml \\
-    --operator /etc/thsm/operator/operator.toml
+    --auditor /etc/thsm-auditor/auditor.toml \\
+    --provisioner ./cluster/provisioner/provisioner.toml \\
+    --operator /etc/thsm-operator/operator.toml
 
 Exit codes:
   0  the rotation is complete

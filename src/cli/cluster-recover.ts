@@ -39,7 +39,7 @@ export function addRecoverCommand(program: Command, cluster: Command): void {
     )
     .option(
       "--dir <dir>",
-      "the cluster directory, which provides the logins and, for a development cluster, the key logs",
+      "use the logins in this directory from 'thsm init', or the logins and key logs of a development cluster",
     )
     .option(
       "--as <file>",
@@ -69,11 +69,12 @@ Use --omit if a compromised client has created so many keys or objects that the
 members cannot replay THSM_KEY. For each key created before --since, the command
 keeps only the first 5000 messages that the client published after that time. It
 names every activated key that is affected: check that list with --dry-run first.
-The store must be empty. No share is erased.
+With --omit, the store must be empty. No share is erased.
 
 Example:
   scp n1.example.net:/var/lib/thsm/${keyLogName} n1.ndjson
-  thsm cluster recover --dir ./cluster n1.ndjson n2.ndjson n3.ndjson
+  thsm cluster recover --as /etc/thsm/operator.toml \\
+    n1.ndjson n2.ndjson n3.ndjson
 
 Exit codes: 0 success, 1 usage error, 2 refused or failed, 3 success with
 warnings.`,

@@ -133,8 +133,8 @@ for keepDestroyedDays (pkcs11d.toml); 'thsm key list' shows until when.
 After that period, or after 'thsm key destroy', the nodes keep their shares for
 their deletion delay, and 'thsm key list --destroyed' shows the key.
 
-This command works during both periods. It fails unless every node that has a
-share confirms. In that case, start the missing node and repeat the command.
+This command works during both periods. Every node that has a share must
+confirm. If a node is down, the command fails: start the node and repeat it.
 
 Example:
   thsm key keep old-ksk

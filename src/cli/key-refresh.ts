@@ -29,7 +29,7 @@ export function addKeyRefresh(key: Command, program: Command): void {
       "replace the shares of a key without reconstructing it, so that leaked shares become useless",
     )
     .argument("[keys...]", "the keys' labels, ids or id prefixes")
-    .option("--all", "select all keys of this client's tokens, or of --token")
+    .option("--all", "select all keys of this client's tokens; --token narrows this")
     .option("--older-than <days>", "select only keys whose shares are older than this", parseCount)
     .option("--token <name>", "select only keys of this token")
     .option("--without <client>", "do not wait for this client (repeatable)", collect, [])

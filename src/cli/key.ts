@@ -249,7 +249,7 @@ export function withWishFlags(command: Command): Command {
     .option("--max-inputs <n>", "maximum number of signatures in one request, 1 to 64", parseCount)
     .option(
       "--rate <n/seconds>",
-      "maximum number of signatures per node and period, such as 1000/3600",
+      "rate limit, counted by each node; 1000/3600 means 1000 signatures an hour",
       parseRate,
     )
     .option(

@@ -53,8 +53,8 @@ fingerprint. Otherwise it only lists the requests, unless you specify
 Warning: anyone whose request is approved by k node administrators obtains the
 private keys. Call the requester on a number that you already know, and type the
 fingerprint that they read from their screen. This command does not show it.
-Never take the hashes for --yes from this command's own list. Compare the
-identity of each new node with what this command shows on that node.
+Never take the hashes for --yes from this command's own list. For each new node,
+compare its identity with the one that 'thsm node approve' shows on that node.
 
 Example:
   runuser -u thsm-node -- thsm node approve --config ${defaultNodeConfig}

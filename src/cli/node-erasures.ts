@@ -57,8 +57,8 @@ export function addErasureCommands(node: Command, program: Command): void {
       `
 Run this on the node's own machine, as the node's user, with node.toml as
 --config. A node keeps the shares of a destroyed key for its destroyDelayDays.
-It keeps a share until you erase it if the key is undestroyable, or if THSM_KEY
-does not explain why the share is unused.
+In two cases, the share stays until you erase it: the key is undestroyable, or
+THSM_KEY does not explain why the share is unused.
 
 Warning: an erasure cannot be undone.
 

@@ -60,7 +60,7 @@ export function addKeyRedeal(key: Command, program: Command): void {
         "reconstruct keys and deal new shares, to change their nodes, threshold, clients or custodians",
       )
       .argument("[keys...]", "the keys' labels, ids or id prefixes")
-      .option("--all", "select all keys of this client's tokens, or of --token")
+      .option("--all", "select all keys of this client's tokens; --token narrows this")
       .option(
         "--client <name>",
         "allow only this client to sign afterwards (repeatable)",
@@ -129,9 +129,9 @@ export function addNodeReplace(node: Command, program: Command): void {
       `${howItGoes}
 
 First add the new node with 'thsm cluster change', and follow the steps that it
-prints. If the old node is retired, it counts as lost. Otherwise it must be
-running, and it erases its shares. Only the keys of this client's tokens are
-redealt. See docs/members.md, “Replace a node”.
+prints. A retired node counts as lost. If the old node is not lost, it must be
+running, so that it can erase its shares. Only the keys of this client's tokens
+are redealt. See docs/members.md, “Replace a node”.
 
 Example:
   thsm cluster change --dir ./cluster --retire n2 n6.public.toml

@@ -91,8 +91,8 @@ export interface KeyPolicy {
 }
 
 /**
- * A limit that each node enforces: a burst of up to `signatures`, and the same number again in
- * every period of `perSeconds` seconds.
+ * A limit that each node enforces: `signatures` every `perSeconds` seconds on average, in bursts of
+ * up to `signatures`.
  */
 export interface RateLimit {
   readonly signatures: number;
@@ -399,7 +399,7 @@ export interface RestoreOptions extends Omit<RedealOptions, "wishes" | "backup">
   readonly isRehearsal?: boolean;
   /** Restore the keys that are not recorded in the audit log, as new keys on all nodes. */
   readonly asNew?: boolean;
-  /** The files in `backups` whose keys are restored as new keys although they were destroyed. */
+  /** Backup files of destroyed keys to restore as new keys. Each must also be in `backups`. */
   readonly revived?: readonly string[];
   /** For keys that are restored as new keys: the token. Default: as in the backup. */
   readonly token?: string;
@@ -533,8 +533,8 @@ export interface StoreObjectOptions extends Omit<TokenObject, "objectId" | "fiel
 }
 
 /**
- * The state of a key's destruction. Once at most `mayBeStolen` shares remain, the key can never
- * sign again.
+ * The state of a key's destruction. The key can never sign again if `mayBeStolen` or fewer shares
+ * remain.
  */
 export interface DestroyResult {
   readonly keyId: string;

@@ -35,7 +35,7 @@ export interface SigningFigures {
   readonly stages: Readonly<Record<"nodes" | "record", Histogram>>;
   readonly nodes: readonly BlamedNode[];
   /**
-   * How many more nodes can fail with every key still able to sign. A negative value is the number
+   * How many more node failures every key tolerates. A negative value is the number
    * of missing nodes. Undefined if there is no key.
    */
   readonly spareNodes: number | undefined;

@@ -87,7 +87,7 @@ function metricsOf(figures: NodeFigures): Metric[] {
     {
       name: "thsm_node_kept_shares",
       type: "gauge",
-      help: "Shares that the node keeps but does not sign with, by the cause that thsm node erase shows.",
+      help: "Shares that the node keeps but does not sign with, by cause, as listed by 'thsm node erase'.",
       samples: labelled("cause", figures.keptShares),
     },
     {

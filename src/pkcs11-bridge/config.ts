@@ -41,7 +41,7 @@ export class DaemonConfig {
   readonly socketMode: string = "0600";
 
   @Setting(
-    "users who may connect besides root, the daemon's user and the socket's group; set peers = \"modes\" to skip this check and rely on the socket's permissions",
+    "additional users who may connect; root, the daemon's user and the socket's group always may; set peers = \"modes\" to skip this check and rely on the socket's permissions",
   )
   @ValidateIf(({ peers }: DaemonConfig) => peers !== "modes")
   @IsArray()
@@ -83,7 +83,7 @@ export class DaemonConfig {
   readonly maxCallsPerUser: number = 128;
 
   @Setting(
-    "days for which other clients can still use a key that an application on this client has destroyed; if unset, a key that has no other client is destroyed at once",
+    "days for which other clients can still use a key after an application on this client deletes it; the default is 0 if no other client may use the key",
     "14",
   )
   @ValidateIf((_, value) => value !== undefined)

@@ -87,7 +87,7 @@ function metricsOfSigning(figures: SigningFigures): Metric[] {
     {
       name: "thsm_client_spare_nodes",
       type: "gauge",
-      help: "Number of additional nodes that can fail with every key still able to sign; a negative value is the number of missing nodes.",
+      help: "Number of additional node failures that every key tolerates; if negative, the number of missing nodes.",
       samples: figures.spareNodes,
     },
     {
@@ -123,7 +123,7 @@ function metricsOfSigning(figures: SigningFigures): Metric[] {
     {
       name: "thsm_client_node_answers",
       type: "counter",
-      help: "Answers from the node, by kind; silence counts the requests that timed out while other nodes answered.",
+      help: "Answers from the node, by kind; the kind silence counts requests that timed out while other nodes answered.",
       samples: nodes.flatMap(({ node, answers }) =>
         labelled("answer", answers).map(({ labels, value }) => ({
           labels: { node, ...labels },

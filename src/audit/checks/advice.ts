@@ -95,7 +95,7 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
   AUDIT_CHAIN_GAP: of("Messages are missing from the hash chain of a node or a session.", altered),
   AUDIT_CHAIN_FORK: of(
     "A node signed two different messages with the same chain number, or a client did so within one session.",
-    "The member ran twice with one identity, was restored from a copy, or is compromised. Stop it. Replace a node with one that has a new name: see docs/members.md, “Replace a node”.",
+    "The member ran twice with one identity, was restored from a copy, or is compromised. Stop it. If it is a node, replace it under a new name: see docs/members.md, “Replace a node”.",
   ),
   AUDIT_CHAIN_BROKEN: of(
     "A message does not link to the previous message in its hash chain.",
@@ -107,7 +107,7 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
   ),
   AUDIT_REQUEST_DUPLICATE: of("Two different requests from one client have the same id.", client),
   AUDIT_REQUEST_WRONG_ATTEMPT: of(
-    "A further attempt (an escalation) refers to a request that is not stored, does not match it, or had already ended.",
+    "A retry refers to an earlier request that is not stored, differs from the retry, or had already ended.",
     client,
   ),
   AUDIT_REQUEST_UNKNOWN_KEY: of(
