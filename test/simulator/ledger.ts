@@ -102,6 +102,16 @@ export class Ledger {
   generated(hash: string, history: readonly StoredMessage[], isUndestroyable: boolean): void {
     const first = this.dealings.get(hash);
     if (first === undefined) throw new Error(`nobody has proposed ${hash}`);
+    // A client of the token has destroyed the key before its dealer learned of the activation.
+    const isDestroyed = [...this.events.values()].some(
+      ({ type, proposal, client = "" }) =>
+        type === "destroyed" && proposal === hash && this.everMembers.has(client),
+    );
+    if (
+      isDestroyed &&
+      [...this.#nodes.values()].some(({ reportedErased }) => reportedErased.has(first))
+    )
+      return;
     const state = { isEstablished: false, isEnding: false };
     this.keys.push({ first, isUndestroyable, history: [...history], ...state });
   }

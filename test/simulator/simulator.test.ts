@@ -48,6 +48,9 @@ const regressions = {
   "a share of another key with the same id passed for one that was erased": [36299, 44417],
   "a new key took the id of a redealt key after the loss of the store": [50217],
   "the invariant counted a holder that had withdrawn while the activation was hidden": [57973],
+  "the invariant protected a key that was destroyed before its dealer reported success": [
+    77082, 79761,
+  ],
 };
 
 /** It replaces files and clocks for good, so it needs a process of its own. A violation rejects, with its steps. */
