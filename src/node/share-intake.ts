@@ -86,7 +86,7 @@ export class ShareIntake {
     if (!entry.key().isSound()) {
       throw new HsmError(
         "ERR_INVALID_MESSAGE",
-        "group key: the verification keys are inconsistent",
+        "group key: the verification keys are inconsistent, or the modulus is prime",
       );
     }
   }

@@ -4,6 +4,7 @@
  * are not of one polynomial an honest party's signature share is wrong, however right it is by v_i: the others'
  * would prove it guilty.
  */
+import { modPow } from "bigint-mod-arith";
 import { productOfPowers, publicPower } from "./modexp.js";
 import { interpolation } from "./polynomial.js";
 import { verificationKey } from "./group-key.js";
@@ -17,6 +18,8 @@ import type { GroupKey } from "./types.js";
  */
 export function verifyGroupKey(group: GroupKey): boolean {
   const { modulus, publicExponent, threshold, parties, verificationBase: v } = group;
+  // OpenSSL tests every modulus for primality, which takes seconds if it is prime. So this test must not use OpenSSL.
+  if (modPow(2n, modulus - 1n, modulus) === 1n) return false;
   for (let party = threshold + 1; party <= parties; party++) {
     const { denominator, positive, negative } = interpolated(group, party);
     const own = productOfPowers([[verificationKey(group, party), denominator]], modulus);

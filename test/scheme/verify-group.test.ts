@@ -40,6 +40,18 @@ describe("scheme/verify-group", () => {
     }
   });
 
+  it("refuses a prime modulus, although its verification keys are consistent", () => {
+    const another = dealKey({ p, q, parties: 3, threshold: 2 }).group;
+    const modulo = (divisor: bigint): GroupKey => ({
+      ...another,
+      modulus: divisor,
+      verificationBase: another.verificationBase % divisor,
+      verificationKeys: another.verificationKeys.map((one) => one % divisor),
+    });
+    expect(verifyGroupKey(modulo(modulus))).to.equal(true);
+    expect(verifyGroupKey(modulo(p))).to.equal(false);
+  });
+
   it("refuses a share that is not of the others' polynomial, whosever it is", () => {
     for (const party of group.verificationKeys.keys()) {
       const keys = verificationKeys.with(party, ((verificationKeys[party] ?? 0n) * v) % modulus);
