@@ -172,6 +172,11 @@ export const brokerFaults: Actions = {
         created,
         messages: messages.with(hidden.seq - 1, { ...filler, seq: hidden.seq }),
       };
+      // A running node compares the newest event that it has read, even if it has had no time to write that down.
+      for (const { name, link } of world.honest) {
+        const facts = world.ledger.of(name);
+        if (facts.known?.seq === hidden.seq) facts.known = link?.read.at(-1) ?? facts.known;
+      }
       const reaction = await replaceStore(world, dice, store);
       return `the broker overwrites ${bodyOf(hidden).type} (${hidden.seq}); ${reaction}`;
     },

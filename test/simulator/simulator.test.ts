@@ -51,6 +51,7 @@ const regressions = {
   "the invariant protected a key that was destroyed before its dealer reported success": [
     77082, 79761,
   ],
+  "the invariant expected a node to compare an event that was not its newest": [85287],
 };
 
 /** It replaces files and clocks for good, so it needs a process of its own. A violation rejects, with its steps. */
