@@ -80,7 +80,7 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
   ERR_ROUND_FAILED: {
     meaning:
       "The nodes in one attempt could not complete their exchange of round messages or sub-shares.",
-    causes: "A node failed or restarted during the attempt, or a link between nodes is slow.",
+    causes: "A node failed or restarted during the attempt, or a node's link to NATS is slow.",
     advice:
       "Another attempt may succeed, and a signing client makes one automatically. If the error persists, check the nodes that the message names and their links.",
   },

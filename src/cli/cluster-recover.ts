@@ -66,9 +66,9 @@ check them against each other. Key logs contain no secrets. The command only
 appends to THSM_KEY, and you can safely repeat it. See docs/recovery.md.
 
 Use --omit if a compromised client has created so many keys or objects that the
-members cannot replay THSM_KEY. For each key created before --since, the command
-keeps only the first 5000 messages that the client published after that time. It
-names every activated key that is affected: check that list with --dry-run first.
+members cannot replay THSM_KEY. The client may also have flooded older keys with
+messages. For each such key, the command keeps 5000 of them and drops the rest.
+It names every activated key that is affected: check that list with --dry-run first.
 With --omit, the store must be empty. No share is erased.
 
 Example:

@@ -40,7 +40,7 @@ export function statusMetrics(
     {
       name: "thsm_cluster_spare_nodes",
       type: "gauge",
-      help: "Number of additional node failures that every key tolerates; if negative, the number of missing nodes.",
+      help: "How many more nodes may fail before some key cannot sign. A value of -1 means that one more node is needed.",
       samples: standing.nodes.spare,
     },
     {

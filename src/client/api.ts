@@ -533,8 +533,8 @@ export interface StoreObjectOptions extends Omit<TokenObject, "objectId" | "fiel
 }
 
 /**
- * The state of a key's destruction. The key can never sign again if `mayBeStolen` or fewer shares
- * remain.
+ * The state of a key's destruction. The key can never sign again once the number of remaining shares is at
+ * most `mayBeStolen`.
  */
 export interface DestroyResult {
   readonly keyId: string;

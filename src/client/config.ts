@@ -71,7 +71,7 @@ export class ClientConfig extends LoginSettings {
 
   @Setting(
     "number of nodes that must store their share before a new key is activated",
-    "all nodes, or all but one",
+    "n−1, but at least k+1 and at most n",
   )
   @IsOptional()
   @IsInt()

@@ -87,7 +87,7 @@ function metricsOfSigning(figures: SigningFigures): Metric[] {
     {
       name: "thsm_client_spare_nodes",
       type: "gauge",
-      help: "Number of additional node failures that every key tolerates; if negative, the number of missing nodes.",
+      help: "How many more nodes may fail before some key cannot sign. A value of -1 means that one more node is needed.",
       samples: figures.spareNodes,
     },
     {

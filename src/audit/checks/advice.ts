@@ -56,7 +56,7 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
     node,
   ),
   AUDIT_CHECKPOINT_WRONG_ROOT: of(
-    "A checkpoint's Merkle root does not match `THSM_REQ`. The node saw different requests than those that are stored.",
+    "A checkpoint's Merkle root does not match `THSM_REQ`. The requests that the node read differ from the stored ones.",
     altered,
   ),
   AUDIT_CHECKPOINT_BEYOND_STREAM: of(
@@ -165,7 +165,7 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
     `${altered} ${fullStream}`,
   ),
   AUDIT_RESULT_WITHOUT_QUORUM: of(
-    "The shares that a result names are not stored, are not k in number, or do not combine to the signature.",
+    "A result does not list exactly k shares, or its shares are missing or do not combine to the signature.",
     "Shares were removed from the store, or the client fabricated the result. If the signature is valid, k nodes did produce it: investigate those nodes and the NATS store.",
   ),
   AUDIT_RESULT_WRONG_SIGNATURE: of(
