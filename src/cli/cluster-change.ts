@@ -11,7 +11,7 @@ import { extendCluster } from "../deployment/cluster-files.js";
 import { readPlan, tokensOf, type TokenPlan } from "../deployment/cluster-plan.js";
 import { print, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
-import { parseToken } from "./parse.js";
+import { collect, parseToken } from "./parse.js";
 import { chooseThreshold } from "./parties.js";
 import { fingerprintOf, readPart, type PublicPart } from "../deployment/public-part.js";
 
@@ -53,7 +53,7 @@ export function addChangeCommands(program: Command, cluster: Command): void {
     .option(
       "--retire <name>",
       "retire a node or client that is permanently gone or compromised (repeatable)",
-      (name: string, before: readonly string[]) => [...before, name],
+      collect,
       [],
     )
     .option(

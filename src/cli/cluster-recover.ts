@@ -12,9 +12,10 @@ import { readConfig } from "../identity/settings-file.js";
 import { oneLine } from "../one-line.js";
 import { keyLogName } from "../streams/key-log.js";
 import { Matches } from "../validators.js";
-import { timeOf } from "./time.js";
 import { print, type GlobalOptions } from "./context.js";
+import { collect } from "./parse.js";
 import { showProgress } from "./progress.js";
+import { timeOf } from "./time.js";
 
 interface RecoverFlags {
   readonly dir?: string;
@@ -41,21 +42,13 @@ export function addRecoverCommand(program: Command, cluster: Command): void {
       "--dir <dir>",
       "use the logins in this directory from 'thsm init', or the logins and key logs of a development cluster",
     )
-    .option(
-      "--as <file>",
-      "log in with this operator.toml or client.toml (repeatable)",
-      (file: string, earlier: string[] | undefined) => [...(earlier ?? []), file],
-    )
+    .option("--as <file>", "log in with this operator.toml or client.toml (repeatable)", collect)
     .option(
       "--omit <client>",
       "leave out the keys and objects that this retired client has created since --since",
     )
     .option("--since <time>", "with --omit: when the flood began, such as 2026-03-01T12:00:00Z")
-    .option(
-      "--keep <keyid>",
-      "with --omit: keep all events of this key (repeatable)",
-      (id: string, earlier: string[] | undefined) => [...(earlier ?? []), id],
-    )
+    .option("--keep <keyid>", "with --omit: keep all events of this key (repeatable)", collect)
     .option("--dry-run", "show the result without publishing anything")
     .addHelpText(
       "after",

@@ -11,7 +11,8 @@ import {
   withClient,
   type GlobalOptions,
 } from "./context.js";
-import { collect, describeReceipts, keysOf, labelsOf, parseCount } from "./redeal.js";
+import { collect } from "./parse.js";
+import { describeReceipts, keysOf, labelsOf, parseCount } from "./redeal.js";
 
 interface RefreshFlags {
   readonly all?: boolean;

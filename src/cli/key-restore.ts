@@ -6,7 +6,8 @@ import { HsmError } from "../errors.js";
 import { backupFiles } from "./backup-flags.js";
 import { say } from "./context.js";
 import { parseZone } from "./parse.js";
-import { collect, parseNames, showRedeal, withRedealFlags, type RedealFlags } from "./redeal.js";
+import { collect } from "./parse.js";
+import { parseNames, showRedeal, withRedealFlags, type RedealFlags } from "./redeal.js";
 import { describeRequest } from "./restore-request.js";
 
 /** Couriers are slow. */

@@ -37,7 +37,7 @@ import { addKeyRefresh } from "./key-refresh.js";
 import { backupIn, withBackupFlags, type BackupFlags } from "./backup-flags.js";
 import { addKeyBackup } from "./key-backup.js";
 import { addKeyRestore } from "./key-restore.js";
-import { parseZone } from "./parse.js";
+import { collect, parseZone } from "./parse.js";
 import { addKeyRedeal } from "./redeal.js";
 
 interface GenerateFlags extends WishFlags, BackupFlags {
@@ -335,10 +335,6 @@ function distinct<T>(values: readonly T[]): T[] {
 
 function all(names: readonly string[]): string {
   return names.join(", ");
-}
-
-function collect(name: string, before: readonly string[] = []): string[] {
-  return [...before, name];
 }
 
 function parseCount(text: string): number {

@@ -78,3 +78,8 @@ export function parseToken(text: string, before: readonly TokenPlan[]): readonly
 export function bareFingerprint(text: string): string {
   return text.replace(/\s/g, "").toLowerCase();
 }
+
+/** The values of a repeatable flag. */
+export function collect(value: string, before: readonly string[] = []): string[] {
+  return [...before, value];
+}

@@ -24,6 +24,7 @@ import {
   withClient,
   type GlobalOptions,
 } from "./context.js";
+import { collect } from "./parse.js";
 
 export interface RedealFlags {
   readonly token?: string;
@@ -310,8 +311,4 @@ export function parseNames(text: string): string[] {
 export function parseCount(text: string): number {
   if (!/^[1-9]\d{0,4}$/.test(text)) throw new InvalidArgumentError("expected a positive number");
   return Number(text);
-}
-
-export function collect(name: string, before: readonly string[]): string[] {
-  return [...before, name];
 }

@@ -2,11 +2,11 @@
  * @module Lets a recovery leave out the messages with which a compromised client has flooded THSM_KEY. Each key has a subject
  * of its own, and no rule relates two keys, so what is left out on one subject cannot change another key.
  */
-import { HsmError } from "../errors.js";
+import { HsmError, unlessRefused } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { claimedSender, type StoredMessage } from "../streams/envelope.js";
 import { settingsKey } from "../streams/erasures.js";
-import { formatSubject } from "../streams/subjects.js";
+import { keySubject, parseSubject } from "../streams/subjects.js";
 import { parseJson } from "../validate.js";
 
 /** The keys and objects that this client has created since this time, and its floods on older ones. */
@@ -27,6 +27,7 @@ export interface OmittedKey {
 
 /** More than a client publishes on one key in years of daily refreshes. */
 const mostOnOlderSubject = 5000;
+const wholeKeyId = /^[0-9a-f]{32}$/;
 
 interface SubjectState {
   /** The client created it since that time. The first message decides, because a recovery stores copies with a new time. */
@@ -46,7 +47,7 @@ export class OmissionFilter {
   readonly #omission: Omission;
   readonly #kept: ReadonlySet<string>;
   readonly #subjects = new Map<string, SubjectState>([
-    [subjectOf(settingsKey), { isNew: false, label: undefined, count: 0 }],
+    [keySubject(settingsKey), { isNew: false, label: undefined, count: 0 }],
   ]);
   #lastSeq = 0;
 
@@ -56,7 +57,7 @@ export class OmissionFilter {
     if (fault !== undefined) throw new HsmError("ERR_INVALID_ARGUMENT", fault);
     this.#cluster = cluster;
     this.#omission = omission;
-    this.#kept = new Set(omission.keep?.map(subjectOf));
+    this.#kept = new Set(omission.keep?.map(keySubject));
   }
 
   /** Verifies no signature: a log that lies here only omits messages, which it could do anyway. */
@@ -77,26 +78,21 @@ export class OmissionFilter {
     const state = this.#subjects.get(subject) ?? { isNew: isCovered, label, count: 0 };
     this.#subjects.set(subject, state);
     const isExcess = isCovered && ++state.count > mostOnOlderSubject;
-    const keyId = /^thsm\.v1\.key\.([0-9a-f]{32})$/.exec(subject)?.[1];
-    if (
-      keyId !== undefined &&
-      keyId !== settingsKey &&
-      (state.isNew ? type === "activated" : isExcess)
-    ) {
-      this.keys.set(subject, { keyId, label: state.isNew ? (state.label ?? "") : undefined });
-    }
+    if (state.isNew ? type === "activated" : isExcess) this.#note(subject, state);
     return state.isNew || isExcess;
+  }
+
+  #note(subject: string, { isNew, label = "" }: SubjectState): void {
+    const parsed = parseSubject(subject);
+    if (parsed.kind !== "key" || !wholeKeyId.test(parsed.key) || parsed.key === settingsKey) return;
+    this.keys.set(subject, { keyId: parsed.key, label: isNew ? label : undefined });
   }
 
   #isCovered(message: StoredMessage): boolean {
     const { client, since } = this.#omission;
     if (Date.parse(message.time) < since.getTime()) return false;
-    try {
-      return claimedSender(this.#cluster, message) === this.#cluster.find("client", client);
-    } catch (error) {
-      if (error instanceof HsmError) return false;
-      throw error;
-    }
+    const sender = unlessRefused(() => claimedSender(this.#cluster, message));
+    return sender?.role === "client" && sender.name === client;
   }
 }
 
@@ -107,25 +103,18 @@ function faultOf(cluster: Cluster, { client, since, keep = [] }: Omission): stri
     return `client ${client} is not retired, so it could publish the same again. Retire it first (docs/members.md)`;
   }
   if (Number.isNaN(since.getTime())) return "the time since which to omit is not a valid date";
-  const other = keep.find((id) => !/^[0-9a-f]{32}$/.test(id));
+  const other = keep.find((id) => !wholeKeyId.test(id));
   return other === undefined
     ? undefined
     : `${JSON.stringify(other)} is not a whole key id of 32 hex digits`;
 }
 
-function subjectOf(key: string): string {
-  return formatSubject({ kind: "key", key });
-}
-
 function claimsOf({ payload }: StoredMessage): { type?: unknown; label?: string } {
-  try {
-    const { type, label }: { type?: unknown; label?: unknown } = Object(parseJson(payload));
-    // A copy, because a slice would keep a long label in memory.
-    return typeof label === "string"
-      ? { type, label: Buffer.from(label.slice(0, 64)).toString() }
-      : { type };
-  } catch (error) {
-    if (error instanceof HsmError) return {};
-    throw error;
-  }
+  const { type, label }: { type?: unknown; label?: unknown } = Object(
+    unlessRefused(() => parseJson(payload)),
+  );
+  // A copy, because a slice would keep a long label in memory.
+  return typeof label === "string"
+    ? { type, label: Buffer.from(label.slice(0, 64)).toString() }
+    : { type };
 }

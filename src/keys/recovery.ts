@@ -4,7 +4,7 @@
  * order counts as far as k logs agree on it, and beyond that only if it changes no key.
  */
 import { isDeepStrictEqual } from "node:util";
-import { HsmError } from "../errors.js";
+import { HsmError, unlessRefused } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { verifyMessage, type StoredMessage } from "../streams/envelope.js";
 import { maxKeyPayloadBytes, type KeyEvent } from "../streams/keys.js";
@@ -328,13 +328,4 @@ function namesOf(logs: readonly Log[]): string {
 
 function hashesOf(items: readonly Item[]): Set<string> {
   return new Set(items.map(({ message }) => message.hash));
-}
-
-function unlessRefused<T>(action: () => T): T | undefined {
-  try {
-    return action();
-  } catch (error) {
-    if (error instanceof HsmError) return undefined;
-    throw error;
-  }
 }

@@ -20,7 +20,7 @@ export const takenKeyId: HsmError = new HsmError(
 
 export interface ShareIntakeOptions {
   readonly cluster: Cluster;
-  readonly store: Pick<KeyStore, "keys">;
+  readonly store: Pick<KeyStore, "keys" | "hasShareOf">;
   readonly directory: Pick<KeyDirectory, "find">;
   readonly clockToleranceMs: number;
   /** How far ahead a proposal may expire. */
@@ -79,8 +79,7 @@ export class ShareIntake {
       throw new HsmError("ERR_UNSUPPORTED_MECHANISM", `a new key must have epoch 0`);
     }
     // After the loss of the NATS store, a client derives the same id again. The recovery can keep only one of the two keys.
-    if (dealing.epoch === 0 && this.#options.store.keys.includes(entry.record.keyId))
-      throw takenKeyId;
+    if (dealing.epoch === 0 && this.#options.store.hasShareOf(entry.record.keyId)) throw takenKeyId;
     this.#requireSamePoint(entry);
     this.#requireRoom(proposal.token);
     if (!entry.key().isSound()) {

@@ -144,6 +144,10 @@ export function answeredSubject(subject: string): string {
 }
 
 /** Every request, key event, …: what a stream captures. */
+export function keySubject(key: string): string {
+  return formatSubject({ kind: "key", key });
+}
+
 export const allRequests = "thsm.v1.req.>";
 export const allShares = "thsm.v1.share.>";
 export const allAudit = "thsm.v1.audit.>";

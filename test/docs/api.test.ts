@@ -2,13 +2,13 @@
  * @module docs/api.md lists every export of the package. The page's markers choose what is shown in full, and
  * THSM_UPDATE_EXAMPLES=1 rewrites the text between each marker and its `<!-- end -->`.
  */
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { relative } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
-import { format } from "oxfmt";
 import * as api from "../../src/index.js";
 import { exportsOf, membersOf, type Declaration } from "./declarations.js";
+import { expectPage } from "./tables.js";
 
 const page = "docs/api.md";
 const sources = fileURLToPath(new URL("../../src/", import.meta.url));
@@ -93,8 +93,6 @@ describe(page, () => {
     expect([...all.keys()]).to.include.members(Object.keys(api));
     const before = readFileSync(page, "utf8");
     expect(before).to.include("<!-- other names -->");
-    const { code: wanted } = await format("page.md", rendered(before, all));
-    if (process.env["THSM_UPDATE_EXAMPLES"] === "1") writeFileSync(page, wanted);
-    else expect(before).to.equal(wanted);
+    await expectPage(page, rendered(before, all));
   });
 });

@@ -2,11 +2,11 @@
  * @module docs/security-tests.md cites tests and code. This checks that the cited text exists. It cannot check that a
  * cited test supports the claim. THSM_UPDATE_EXAMPLES=1 regenerates the page.
  */
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { expect } from "chai";
-import { format } from "oxfmt";
 import { aims, harmful, harmless } from "../support/lies.js";
 import { pageOf, readSections, type Citation } from "./security-claims.js";
+import { expectPage } from "./tables.js";
 
 const page = "docs/security-tests.md";
 const read = (file: string): string => readFileSync(file, "utf8");
@@ -39,8 +39,6 @@ describe("the pages that cite tests", () => {
   });
 
   it("are generated from the list of claims", async () => {
-    const { code: wanted } = await format("page.md", pageOf(readSections()));
-    if (process.env["THSM_UPDATE_EXAMPLES"] === "1") writeFileSync(page, wanted);
-    else expect(read(page)).to.equal(wanted);
+    await expectPage(page, pageOf(readSections()));
   });
 });

@@ -1,12 +1,9 @@
 /** @module docs/cli.md is the help of every command. THSM_UPDATE_EXAMPLES=1 rewrites it. */
-import { readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
-import { expect } from "chai";
 import type { Command } from "commander";
-import { format } from "oxfmt";
 import { addCommands, createProgram } from "../../src/cli/program.js";
 import { succeed } from "../support/run.js";
-import { tableOf } from "./tables.js";
+import { expectPage, tableOf } from "./tables.js";
 
 const page = "docs/cli.md";
 
@@ -86,8 +83,6 @@ describe(page, () => {
       ])
     ).flat();
     const text = [introduction, index(all), ...all.map(section)].join("\n\n");
-    const { code: wanted } = await format("page.md", text);
-    if (process.env["THSM_UPDATE_EXAMPLES"] === "1") writeFileSync(page, wanted);
-    else expect(readFileSync(page, "utf8")).to.equal(wanted);
+    await expectPage(page, text);
   });
 });

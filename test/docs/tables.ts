@@ -14,15 +14,19 @@ export async function expectTables(
   page: string,
   tables: Readonly<Record<string, string>>,
 ): Promise<void> {
-  const before = readFileSync(page, "utf8");
-  let text = before;
+  let text = readFileSync(page, "utf8");
   for (const [name, table] of Object.entries(tables)) {
     const mark = `<!-- ${name} -->\n`;
     expect(text, name).to.include(mark);
     const [head = "", rest = ""] = text.split(mark);
     text = `${head}${mark}\n${table}\n\n${rest.replace(/^\n*(\|.*\n)*/, "")}`;
   }
+  await expectPage(page, text);
+}
+
+/** Compares the page with the formatted text. With THSM_UPDATE_EXAMPLES=1, it writes the page instead. */
+export async function expectPage(page: string, text: string): Promise<void> {
   const { code: wanted } = await format("page.md", text);
   if (process.env["THSM_UPDATE_EXAMPLES"] === "1") writeFileSync(page, wanted);
-  else expect(before).to.equal(wanted);
+  else expect(readFileSync(page, "utf8")).to.equal(wanted);
 }

@@ -33,7 +33,7 @@ describe("what a node takes from a dealer", () => {
   it("excludes a new key whose id is that of a redealt key on its disk", async () => {
     const entry = proposed();
     const times = { clockToleranceMs: 30_000, dealLifetimeMs: 120_000, now: Date.now };
-    const store = { keys: [entry.record.keyId] };
+    const store = { keys: [], hasShareOf: (key: string) => key === entry.record.keyId };
     const intake = new ShareIntake({ cluster, store, directory: { find: () => entry }, ...times });
     await failure(() => intake.requireAcceptable(entry), "ERR_CONFLICT");
   });
@@ -46,7 +46,7 @@ describe("what a node takes from a dealer", () => {
         Array.from({ length: count }, (_, i) => `${name}${i}`);
       new ShareIntake({
         cluster,
-        store: { keys: [...held("own", own), ...held("other", others)] },
+        store: { keys: [...held("own", own), ...held("other", others)], hasShareOf: () => false },
         directory: { find: (key) => (key.startsWith("own") ? entry : undefined) },
         clockToleranceMs: 30_000,
         dealLifetimeMs: 120_000,

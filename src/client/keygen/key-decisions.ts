@@ -9,7 +9,7 @@ import type { KeyEvent, KeyProposed } from "../../streams/keys.js";
 import type { KeyRedealt, RedealProposed } from "../../streams/redeals.js";
 import type { KeyRefreshed, RefreshProposed } from "../../streams/refreshes.js";
 import type { PublishLimits } from "../../streams/publish.js";
-import { formatSubject, streamNames, type StreamName } from "../../streams/subjects.js";
+import { keySubject, streamNames, type StreamName } from "../../streams/subjects.js";
 import type { Bus } from "../bus.js";
 
 /** A key, and the message that is decided on: its first proposal, or what was said of dealing it anew. */
@@ -87,8 +87,4 @@ export async function abandon(
       "cannot record that the key was abandoned; its proposal will expire",
     );
   }
-}
-
-export function keySubject(key: string): string {
-  return formatSubject({ kind: "key", key });
 }

@@ -8,14 +8,14 @@ import type { Cluster } from "../../identity/cluster.js";
 import { fromHex } from "../../identity/encoding.js";
 import type { KeyRecord } from "../../keys/key-life.js";
 import { testDigest } from "../../keys/policy.js";
-import { streamNames } from "../../streams/subjects.js";
+import { keySubject, streamNames } from "../../streams/subjects.js";
 import type { KeygenProgress } from "../api.js";
 import type { Bus } from "../bus.js";
 import type { Dealer } from "./dealer.js";
 import { requireProposed, sealAndAwait } from "./enrollment.js";
 import { decideAll, firstWords } from "../key-care.js";
 import { backUp, removeBackup } from "./key-backup.js";
-import { abandon, decide, keySubject, publishSigned, type DecidedKey } from "./key-decisions.js";
+import { abandon, decide, publishSigned, type DecidedKey } from "./key-decisions.js";
 import { proposalOf, type KeyWish, type ProposalTerms } from "./key-proposal.js";
 import type { Session } from "../session.js";
 

@@ -11,7 +11,7 @@ import { longestWishMs } from "../../keys/redeal-life.js";
 import type { SealedShare } from "../../streams/deals.js";
 import { signMessage, type SignedMessage } from "../../streams/envelope.js";
 import { listenForShares } from "../../streams/heartbeats.js";
-import { streamNames } from "../../streams/subjects.js";
+import { keySubject, streamNames } from "../../streams/subjects.js";
 import type {
   RedealOptions,
   RedealProgress,
@@ -22,7 +22,7 @@ import type {
 import type { Bus } from "../bus.js";
 import { sealAndAwait } from "../keygen/enrollment.js";
 import { backUp, guardIn, removeBackup, requireBackup } from "../keygen/key-backup.js";
-import { decide, keySubject, publishSigned } from "../keygen/key-decisions.js";
+import { decide, publishSigned } from "../keygen/key-decisions.js";
 import { testKey } from "../keygen/keygen.js";
 import { awaitReceipts, openReceipts } from "../receipts.js";
 import type { Session } from "../session.js";
