@@ -13,8 +13,8 @@ import type { GroupKey } from "./types.js";
 
 /**
  * Whether the v_i are v^f(i) for one f of degree below k, with f(0) = K·d: each key share that fits its v_i then
- * goes with all others. What is left to the dealer's honesty is that N has two safe factors. Costs milliseconds, for
- * many parties some hundred: for a new key, once.
+ * goes with all others. What is left to the dealer's honesty is that N has two safe factors. Also refuses a prime N.
+ * A node runs this for every dealing. The test of N alone takes about 30 ms at 2048 bits, and 200 ms at 4096.
  */
 export function verifyGroupKey(group: GroupKey): boolean {
   const { modulus, publicExponent, threshold, parties, verificationBase: v } = group;

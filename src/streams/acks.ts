@@ -39,7 +39,8 @@ const unavailable = 503;
 
 /** Undefined for what is no acknowledgement. */
 export function readAck(reply: Msg): Ack | undefined {
-  // A stored message. Any member can have NATS deliver one to a reply subject that it has seen.
+  // Any member can have NATS deliver a stored message to a reply subject that it has seen. Newer servers can omit this
+  // header on request, so the main defence is the publisher's random reply subject.
   if (isFound(reply)) return undefined;
   const status = reply.headers?.code ?? 0;
   // Nobody listens: the stream is being created, or elects its leader.

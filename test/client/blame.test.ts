@@ -146,7 +146,7 @@ describe("a lying node among five", function () {
 
   const lie: Behaviour = { lie: spoil };
 
-  it("is proven guilty by share proofs of the others, though it explains nothing", async () => {
+  it("is proven a culprit by the others' share proofs, although it sends none itself", async () => {
     const standing = await charged({
       lie: (shares, request) => {
         if (request.kind === "explain") throw new Error("says nothing");
@@ -202,7 +202,7 @@ describe("a lying node among five", function () {
     });
   });
 
-  it("is proven guilty when it takes its share back", async () => {
+  it("is proven a culprit when it takes its share back", async () => {
     const standing = await charged({
       lie: (shares, request) => (request.kind === "explain" ? shares : spoil(shares)),
     });
@@ -217,7 +217,7 @@ describe("a lying node among five", function () {
     expect(many.body).to.include({ verdict: "culprit", code: "wrong-terms" });
   });
 
-  it("is proven guilty by a chain that forks or does not hold", async () => {
+  it("is proven a culprit by a chain that forks or does not hold", async () => {
     const fork = await charged({ forge: (body) => ({ ...body, n: 4_000_000 }) });
     expect(fork.body).to.include({ verdict: "culprit", code: "chain-fork" });
     await clear();
@@ -387,7 +387,7 @@ describe("a lying node among five", function () {
     expect(verdict()).to.equal("culprit 8");
   });
 
-  it("is not trusted anew by an old word that whoever keeps the streams stores again", async () => {
+  it("is not trusted again because of an old message that the NATS server stores again", async () => {
     const { body } = await charged(lie);
     const at = (ms: number): string => new Date(Date.parse(body.time) + ms).toISOString();
     const cleared = (ms: number): SignedMessage => {
@@ -414,7 +414,7 @@ describe("a lying node among five", function () {
     expect(verdictAfter(cleared(9000), blamed(0), cleared(1000))).to.equal(undefined);
   });
 
-  it("cannot make a guilty one of messages that are altered, cut or of another key", async () => {
+  it("cannot make a culprit with messages that are altered, truncated or about another key", async () => {
     const { body } = await charged(lie);
     const messages = messagesOf(body);
     const { guilt, key, text } = weigh(cluster.cluster, "n3", messages);
@@ -445,7 +445,7 @@ describe("a lying node among five", function () {
       expect(said.join()).to.not.match(/culprit|suspect/);
     });
 
-    it("is guilty of a right share without its proof, or with a wrong one", async () => {
+    it("is a culprit if it sends a valid share without its proof, or with an invalid proof", async () => {
       nodeOf(3).proves = false;
       const bare = await charged("sign", proven);
       expect(bare.body).to.include({ verdict: "culprit", code: "wrong-proof" });

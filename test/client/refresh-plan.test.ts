@@ -106,8 +106,8 @@ describe("quarrels over pieces", () => {
     heard(quarrels, 3, { wrong: [1] });
     heard(quarrels, 3, { wrong: [1] });
     heard(quarrels, 1, { missing: [2] });
-    expect(quarrels.liarsAmong(base)).to.deep.equal([]);
+    expect(quarrels.misbehavingAmong(base)).to.deep.equal([]);
     heard(quarrels, 3, { wrong: [2] });
-    expect(quarrels.liarsAmong(base)).to.deep.equal(["n3"]);
+    expect(quarrels.misbehavingAmong(base)).to.deep.equal(["n3"]);
   });
 });

@@ -178,7 +178,7 @@ describe("signing through five nodes, three of which are enough", () => {
     expect(nodeOf("n3").asked).to.have.lengthOf.below(3);
   });
 
-  it("signs with two liars among five", async () => {
+  it("signs with two misbehaving nodes among five", async () => {
     nodeOf("n1").behaviour = { lie: spoil };
     nodeOf("n4").behaviour = {
       lie: (shares) => shares.map(() => toBase64url(new Uint8Array(128))),

@@ -161,7 +161,7 @@ describe("the custodians of a key", () => {
     }
   });
 
-  it("bring it back in the holders' place, m of them, each by his own signature", async () => {
+  it("bring it back in the holders' place, m of them, each with their own signature", async () => {
     const made = [first, backedUp(), ...accepted, activated];
     const wish = wishFor(first.hash, { restores: backup, lost: ["n2"] });
     const dealt = dealtFor(wish);

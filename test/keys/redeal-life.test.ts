@@ -223,7 +223,7 @@ describe("a key that is dealt anew", () => {
     after(...all).apply(byNode("redealt-erased", "n2", first.hash, { party: 2 }));
   });
 
-  it("takes k holders' approvals of the very same wish, before a share leaves", async () => {
+  it("takes k holders' approvals of the very same request, before a share leaves", async () => {
     const { wish, approvals, releases, dealt } = next;
     const [a1 = first, a3 = first] = approvals;
     const [r1 = first, r3 = first] = releases;
@@ -284,7 +284,7 @@ describe("a key that is dealt anew", () => {
     expect(recordAfter(...made, ...next.whole, tooLate).dealing.epoch).to.equal(1);
   });
 
-  it("does not ask a node that is declared lost, so that no thief keeps its share of use", async () => {
+  it("does not ask a node that is declared lost, so that no attacker can keep its share in use", async () => {
     const { wish, approvals } = next;
     for (const type of ["redeal-vetoed", "redeal-approved", "redeal-released"]) {
       const said = byNode(type, "n2", wish.hash);

@@ -216,7 +216,7 @@ describe("a key whose shares are refreshed", () => {
     ]);
   });
 
-  it("signs with the shares of before when too few are left of the new ones", async () => {
+  it("signs with the previous shares when too few of the new ones are left", async () => {
     const third = course(next.record.hash, 2);
     const gone = nodes.map((node, i) =>
       byNode("refreshed-erased", node, next.record.hash, { party: i + 1 }),

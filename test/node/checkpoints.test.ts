@@ -210,7 +210,7 @@ describe("a node's checkpoints", () => {
     now = 1_000_000 * minute;
   });
 
-  it("are over what was stored in an interval, whoever counts, and over the last when it is over", async () => {
+  it("cover what was stored in an interval, on every node, and cover the last interval when it ends", async () => {
     const checkpoints = await start();
     const times = [0, 10, 20, 70, 80, 200].map((seconds) => now + seconds * 1000);
     now += 3 * minute;

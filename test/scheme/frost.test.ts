@@ -319,7 +319,7 @@ describe("Ed25519 by FROST", function () {
       }
     });
 
-    it("commits to other nonces each time, whatever is asked, and whoever else has its share", async () => {
+    it("commits to new nonces for every request, even if another process has its share", async () => {
       const attempt = attemptOf(asked);
       const again = await partiesOf(dealt, [1]);
       const words = [...parties.slice(0, 1), ...again].flatMap(({ signer }) =>

@@ -272,7 +272,7 @@ describe("scheme/integers", function () {
       expect(verifyShareProof(dealing.group, message, share, proof, context)).to.equal(true);
     });
 
-    it("lets him make no culprit of an honest party, which can still prove its share", () => {
+    it("lets that attacker make no culprit of an honest party, which can still prove its share", () => {
       // v is of order 1009 modulo p. A share that is off by a multiple of v's order fits its v_i, and signs wrongly.
       const [p, q] = [primeAbove(3n << 510n, 1009n), primeAbove(7n << 509n, 3n)];
       const honest = dealt({ p, q, publicExponent: 65537n }, [5, 3], "framed");

@@ -70,7 +70,7 @@ describe("threshold ECDSA", () => {
     }
   });
 
-  it("answers the same, whoever else speaks, lies or is silent", () => {
+  it("gives the same answer whether other nodes respond, misbehave or are silent", () => {
     const messages = [messageOf("a"), messageOf("b")];
     const attempt = { request: newRequest(), parties: allOf(5) };
     const words = five.words(messages, attempt);
@@ -298,7 +298,7 @@ describe("answers that are wrong", () => {
     expect(certain).to.deep.include({ culprits: [3, 6], suspects: [], quorum: [1, 2, 4, 5, 7] });
   });
 
-  it("do not make honest ones look guilty when the signature is right all the same", () => {
+  it("do not make honest ones look like culprits when the signature is valid", () => {
     const honest = answersOf(allOf(5));
     const signature = signatureOf(honest.slice(0, 3)) ?? new Uint8Array();
     const s = BigInt(`0x${Buffer.from(signature.subarray(32)).toString("hex")}`);

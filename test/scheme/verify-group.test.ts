@@ -79,7 +79,7 @@ describe("scheme/verify-group", () => {
     }
   });
 
-  it("so no dealer can have the others' shares prove an honest party guilty", () => {
+  it("so no dealer can have the others' shares make an honest party a culprit", () => {
     const own = new KeyShare(5, numberToBytes((shares[4]?.secret ?? 0n) + 1n, 128));
     const keys = verificationKeys.with(4, ((verificationKeys[4] ?? 0n) * v) % modulus);
     const record = withKeys(keys);

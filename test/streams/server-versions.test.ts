@@ -17,7 +17,7 @@ describe("releases of nats-server", () => {
       "1.4.1",
     ];
     expect(open.filter((version) => !isOpen(version))).to.deep.equal([]);
-    const mended = ["2.14.10", "2.15.3", "2.16.0", "2.15.3-preview.1", "3.0.0", "unknown"];
-    expect(mended.filter(isOpen)).to.deep.equal([]);
+    const fixed = ["2.14.10", "2.15.3", "2.16.0", "2.15.3-preview.1", "3.0.0", "unknown"];
+    expect(fixed.filter(isOpen)).to.deep.equal([]);
   });
 });

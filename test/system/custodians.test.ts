@@ -171,7 +171,7 @@ describe("keys that custodians can open", function () {
       .and.match(/^MISSING .*key ed/m);
   });
 
-  step("keep their backups when their shares are refreshed, or dealt anew", async () => {
+  step("keep their backups when their shares are refreshed or redealt", async () => {
     expect(await run("key", "refresh", "--all")).to.match(/only if you name them.*: imported$/m);
     await run("key", "refresh", "imported");
     const redealing = run("key", "redeal", "ec", "--reason", "newer shares");
@@ -187,7 +187,7 @@ describe("keys that custodians can open", function () {
   });
 
   step(
-    "come back when one node too many is lost, and a thief cannot use the old shares",
+    "come back when one node too many is lost, and an attacker cannot use the old shares",
     async () => {
       await destroyNode(cluster, "n1");
       await destroyNode(cluster, "n2");

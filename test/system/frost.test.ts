@@ -72,7 +72,7 @@ describe("an Ed25519 key", function () {
     expect(areRight(client, record, messages, signatures)).to.equal(true);
   });
 
-  step("signs on while a node dies and starts anew, and nobody is blamed", async () => {
+  step("signs on while a node dies and restarts, and nobody is blamed", async () => {
     const messages = Array.from({ length: 60 }, () => randomBytes(100));
     const signing = client.sign(record, how, messages);
     await nodes.get("n1")?.kill();
@@ -112,23 +112,26 @@ describe("an Ed25519 key", function () {
     };
   }
 
-  step("keeps to its zone: each node refuses by itself what is no record set of it", async () => {
-    const zone = "example.com.";
-    const kept = await client.makeKey(["eddsa"], ["sha512"], undefined, undefined, { zone });
-    expect([...kept.dealing.knowZone]).to.have.members([1, 2, 3]);
-    const set = { owner: `www.${zone}`, signer: zone, records: [Buffer.of(192, 0, 2, 1)] };
-    const right = [signedData(set)];
-    expect(areRight(client, kept, right, await client.sign(kept, how, right))).to.equal(true);
-    const { ask, answerOf } = await openAsker(kept.keyId);
-    const foreign = signedData({ ...set, signer: "example.net." });
-    const request = await ask({ inputs: [...right, foreign].map(toHex) });
-    const reason =
-      "the key signs only RRsets of example.com., and this is an RRset with the signer name example.net.";
-    for (const node of ["n1", "n3"]) {
-      const refusal = { kind: "refusal", code: "ERR_REFUSED_BY_POLICY", reason };
-      expect(await answerOf(node, request)).to.include(refusal);
-    }
-  });
+  step(
+    "is restricted to its zone: each node refuses anything but an RRset of that zone",
+    async () => {
+      const zone = "example.com.";
+      const kept = await client.makeKey(["eddsa"], ["sha512"], undefined, undefined, { zone });
+      expect([...kept.dealing.knowZone]).to.have.members([1, 2, 3]);
+      const set = { owner: `www.${zone}`, signer: zone, records: [Buffer.of(192, 0, 2, 1)] };
+      const right = [signedData(set)];
+      expect(areRight(client, kept, right, await client.sign(kept, how, right))).to.equal(true);
+      const { ask, answerOf } = await openAsker(kept.keyId);
+      const foreign = signedData({ ...set, signer: "example.net." });
+      const request = await ask({ inputs: [...right, foreign].map(toHex) });
+      const reason =
+        "the key signs only RRsets of example.com., and this is an RRset with the signer name example.net.";
+      for (const node of ["n1", "n3"]) {
+        const refusal = { kind: "refusal", code: "ERR_REFUSED_BY_POLICY", reason };
+        expect(await answerOf(node, request)).to.include(refusal);
+      }
+    },
+  );
 
   step(
     "is not signed with by a node that has started since the request was stored, nor explained",

@@ -170,7 +170,7 @@ describe("a key that outlives its nodes", function () {
   };
 
   step(
-    "gives away no share without k approvals on consoles, for another wish, or against a veto",
+    "gives away no share without k approvals on consoles, for another request, or against a veto",
     async () => {
       const members = await readCluster(`${cluster.dir}/client/cluster.toml`);
       const connection = await connectBus({

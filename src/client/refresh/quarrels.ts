@@ -40,7 +40,7 @@ export class Quarrels {
   }
 
   /** Who disagrees with k others, one of whom is honest, has lied: only then there is a name to tell. */
-  liarsAmong({ parties, threshold }: DealingRecord): string[] {
+  misbehavingAmong({ parties, threshold }: DealingRecord): string[] {
     return parties.filter((_, i) => (this.#disputes.get(i + 1)?.size ?? 0) >= threshold);
   }
 

@@ -240,8 +240,9 @@ class Run {
         const reasons = [...rejected].map(
           ([party, why]) => `${parties[party - 1]} reports: ${why}`,
         );
-        const liars = this.#quarrels.liarsAmong(dealing);
-        if (liars.length > 0) reasons.push(`${liars.join(", ")} misbehaved and should be replaced`);
+        const misbehaving = this.#quarrels.misbehavingAmong(dealing);
+        if (misbehaving.length > 0)
+          reasons.push(`${misbehaving.join(", ")} misbehaved and should be replaced`);
         return { reason: reasons.join("; "), isPassing: true };
       }
       if (performance.now() > endsMs) {

@@ -62,7 +62,7 @@ if (isSlow) {
       },
     };
     for (const [kind, renew] of Object.entries(ways)) {
-      scenario(`has them sign with those of before, when they are ${kind}`, async () => {
+      scenario(`has them sign with the previous shares, when they are ${kind}`, async () => {
         const before = (await now())?.epoch ?? 0;
         const hidden = `"type":"${kind}-activated"`;
         place.proxy.lie = (packet, { member }) =>
