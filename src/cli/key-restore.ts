@@ -5,8 +5,7 @@ import { readRequest } from "../custodians/restore-request.js";
 import { HsmError } from "../errors.js";
 import { backupFiles } from "./backup-flags.js";
 import { say } from "./context.js";
-import { parseZone } from "./parse.js";
-import { collect } from "./parse.js";
+import { collect, parseZone } from "./parse.js";
 import { parseNames, showRedeal, withRedealFlags, type RedealFlags } from "./redeal.js";
 import { describeRequest } from "./restore-request.js";
 
