@@ -13,8 +13,9 @@ import {
   type KeyInfo,
   type RecordedBackup,
 } from "../client/index.js";
-import { HsmError } from "../errors.js";
+import { HsmError, WrongPinError } from "../errors.js";
 import { readSecretFile } from "../identity/secret-file.js";
+import { parseSecret, type SecretText } from "../identity/secret-text.js";
 import { createLogger } from "../log.js";
 
 export interface GlobalOptions {
@@ -95,23 +96,33 @@ export async function withClient<T>(
 /** Opens the identity key: PIN from THSM_PIN, the configuration's pinSource, or the terminal. */
 export async function login(options: GlobalOptions, client: HsmClient): Promise<void> {
   if (client.unlocked) return;
-  const ticket = await client.unlock(await findPin(options));
-  ticket.fill(0);
+  const fromEnvironment = process.env["THSM_PIN"];
+  if (fromEnvironment !== undefined) return void (await client.unlock(fromEnvironment)).fill(0);
+  const { pinSource } = await readClientConfig(configFile(options));
+  const otherwise =
+    "a PIN is needed: set pinSource in client.toml or THSM_PIN, or run this on a terminal";
+  (await withPin(pinSource, otherwise, (pin) => client.unlock(pin))).fill(0);
 }
 
-async function findPin(options: GlobalOptions): Promise<string> {
-  const fromEnvironment = process.env["THSM_PIN"];
-  if (fromEnvironment !== undefined) return fromEnvironment;
-  const { pinSource } = await readClientConfig(configFile(options));
-  return await readSecretText(
-    pinSource,
-    "PIN",
-    "a PIN is needed: set pinSource in client.toml or THSM_PIN, or run this on a terminal",
-  );
+/** Runs `use` with the current PIN. If the PIN is wrong, the error names anything unusual about its file. */
+export async function withPin<T>(
+  source: string | undefined,
+  otherwise: string,
+  use: (pin: string) => Promise<T>,
+): Promise<T> {
+  if (source === undefined) return await use(await promptSecret("PIN", otherwise));
+  const { line, extras } = await readSecret(source);
+  try {
+    return await use(line);
+  } catch (error) {
+    if (!(error instanceof WrongPinError) || extras.length === 0) throw error;
+    const text = `${error.message}; ${source} has ${extras.join(" and ")}, which thsm ignores. If the PIN begins or ends with a blank, type it on a terminal, or set THSM_PIN`;
+    throw new WrongPinError(error.attemptsLeft, text);
+  }
 }
 
 /**
- * A secret line out of a file that only its owner may read, or from the terminal.
+ * A code from the terminal, or from a file that only its owner may read. The code may span several lines.
  * @throws HsmError `ERR_NOT_LOGGED_IN` with the text `otherwise` when there is neither
  */
 export async function readSecretText(
@@ -119,7 +130,36 @@ export async function readSecretText(
   prompt: string,
   otherwise: string,
 ): Promise<string> {
-  if (source !== undefined) return (await readSecretFile(source)).toString("utf8").trim();
+  return source === undefined
+    ? await promptSecret(prompt, otherwise)
+    : (await readSecret(source)).whole;
+}
+
+/**
+ * The passphrases to try, in order. OpenSSL takes a file's first line with its blanks and its CR, whereas a person who
+ * wrote the file in an editor means the line without them.
+ * @throws as `readSecretText`
+ */
+export async function readPassphrases(
+  source: string | undefined,
+  prompt: string,
+  otherwise: string,
+): Promise<string[]> {
+  if (source === undefined) return [await promptSecret(prompt, otherwise)];
+  const { rawLine, line, whole } = await readSecret(source);
+  return [...new Set([rawLine, rawLine.replace(/\r$/, ""), line, whole])];
+}
+
+async function readSecret(source: string): Promise<SecretText> {
+  const bytes = await readSecretFile(source);
+  try {
+    return parseSecret(bytes);
+  } finally {
+    bytes.fill(0);
+  }
+}
+
+async function promptSecret(prompt: string, otherwise: string): Promise<string> {
   if (!process.stdin.isTTY) throw new HsmError("ERR_NOT_LOGGED_IN", otherwise);
   process.stderr.write(`${prompt}: `);
   const muted = new Writable({ write: (_chunk, _encoding, done) => done() });
@@ -134,9 +174,21 @@ export async function readSecretText(
 
 /** A PIN that is new: from the terminal it is asked for twice. */
 export async function readNewPin(source: string | undefined, otherwise: string): Promise<string> {
-  const pin = await readSecretText(source, "new PIN", otherwise);
-  if (source !== undefined) return pin;
-  if ((await readSecretText(undefined, "repeat the new PIN", otherwise)) === pin) return pin;
+  if (source !== undefined) {
+    const { line, whole, extras } = await readSecret(source);
+    if (whole !== line) {
+      const text = `${source} has more than one line: write only the new PIN to it`;
+      throw new HsmError("ERR_INVALID_ARGUMENT", text);
+    }
+    if (extras.length > 0) {
+      say(
+        `warning: ${source} has ${extras.join(" and ")}, which is not part of the PIN. Knot would send it to the token, so give Knot a file with only the PIN`,
+      );
+    }
+    return line;
+  }
+  const pin = await promptSecret("new PIN", otherwise);
+  if ((await promptSecret("repeat the new PIN", otherwise)) === pin) return pin;
   throw new HsmError("ERR_INVALID_ARGUMENT", "the new PINs do not match");
 }
 

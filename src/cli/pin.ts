@@ -1,7 +1,15 @@
 /** @module `thsm pin`: the PIN of this host's client. Needs its files, and no connection. */
 import type { Command } from "commander";
 import { IdentityLock, readClientConfig } from "../client/index.js";
-import { configFile, print, readNewPin, readSecretText, type GlobalOptions } from "./context.js";
+import { HsmError } from "../errors.js";
+import {
+  configFile,
+  print,
+  readNewPin,
+  readSecretText,
+  withPin,
+  type GlobalOptions,
+} from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 
 interface ChangeFlags {
@@ -47,12 +55,10 @@ ${exitCodes}`,
     )
     .action(async ({ pinSource, newPinSource }: ChangeFlags) => {
       const lock = await open();
-      const old = await readSecretText(
-        pinSource,
-        "PIN",
-        "the PIN is needed: specify --pin-source, or run this on a terminal",
+      const otherwise = "the PIN is needed: specify --pin-source, or run this on a terminal";
+      const ticket = await withPin(pinSource, otherwise, async (old) =>
+        lock.changePin(old, await readNewPin(newPinSource, newPinMissing)),
       );
-      const ticket = await lock.changePin(old, await readNewPin(newPinSource, newPinMissing));
       ticket.fill(0);
       print(
         options(),
@@ -83,6 +89,11 @@ Examples:
 ${exitCodes}`,
     )
     .action(async ({ recoverySource, newPinSource }: UnlockFlags) => {
+      if (recoverySource === undefined && newPinSource !== undefined) {
+        const text =
+          "--new-pin-source needs --recovery-source; to change a PIN that you know, run thsm pin change";
+        throw new HsmError("ERR_INVALID_ARGUMENT", text);
+      }
       const lock = await open();
       if (recoverySource === undefined) {
         await lock.forgiveWrongPins();

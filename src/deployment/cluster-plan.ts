@@ -2,12 +2,13 @@
  * @module Out of what a cluster's files are made, and plan.toml in its directory, which keeps it: with it a member is
  * added, and certificates are made anew, without asking everybody again. Holds no secret.
  */
+import { existsSync } from "node:fs";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { parse, stringify } from "smol-toml";
-import { HsmError, reasonOf } from "../errors.js";
+import { stringify } from "smol-toml";
+import { HsmError } from "../errors.js";
 import { memberName } from "../identity/names.js";
-import { readIfPresent } from "../identity/secret-file.js";
+import { fileProblem, readToml } from "../identity/settings-file.js";
 import { validated } from "../validate.js";
 import {
   Equals,
@@ -111,8 +112,7 @@ export async function writePlan(plan: ClusterPlan, parts: readonly PublicPart[])
 /** @throws HsmError `ERR_INVALID_ARGUMENT` when `dir` is no cluster's directory, or not all of it */
 export async function readPlan(dir: string): Promise<{ plan: ClusterPlan; parts: PublicPart[] }> {
   const file = join(dir, fileName);
-  const text = await readIfPresent(file);
-  if (text === undefined) {
+  if (!existsSync(file)) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
       `${file} does not exist: --dir must be the directory that thsm cluster create or thsm init created. If the file is lost, run ` +
@@ -124,7 +124,7 @@ export async function readPlan(dir: string): Promise<{ plan: ClusterPlan; parts:
       version: _,
       members,
       ...facts
-    } = validated(PlanFile, parse(text.toString("utf8")), "ERR_INVALID_ARGUMENT");
+    } = validated(PlanFile, await readToml(file), "ERR_INVALID_ARGUMENT");
     const folders = new Map<string, string>();
     const parts = Object.entries(members).map(([place, plain]) => {
       const part = checkedPart(plain);
@@ -135,7 +135,7 @@ export async function readPlan(dir: string): Promise<{ plan: ClusterPlan; parts:
   } catch (cause) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `${file}: ${reasonOf(cause)}; --dir must be the directory that thsm cluster create or thsm init created`,
+      `${fileProblem(file, cause)}; --dir must be the directory that thsm cluster create or thsm init created`,
       { cause },
     );
   }

@@ -3,11 +3,11 @@
  * `thsm identity create`, put together by `thsm cluster create`. Holds no secret.
  */
 import { createHash } from "node:crypto";
-import { readFile } from "node:fs/promises";
-import { parse, stringify } from "smol-toml";
-import { HsmError, reasonOf } from "../errors.js";
+import { stringify } from "smol-toml";
+import { HsmError } from "../errors.js";
 import { roles, type Role } from "../identity/cluster.js";
 import { memberName, userNKey } from "../identity/names.js";
+import { fileProblem, readToml } from "../identity/settings-file.js";
 import { validated } from "../validate.js";
 import {
   ArrayMinSize,
@@ -86,8 +86,8 @@ export function fingerprintOf(part: PublicPart): string {
 /** @throws HsmError `ERR_INVALID_ARGUMENT` naming the file */
 export async function readPart(path: string): Promise<PublicPart> {
   try {
-    return checkedPart(parse(await readFile(path, "utf8")));
+    return checkedPart(await readToml(path));
   } catch (cause) {
-    throw new HsmError("ERR_INVALID_ARGUMENT", `${path}: ${reasonOf(cause)}`, { cause });
+    throw new HsmError("ERR_INVALID_ARGUMENT", fileProblem(path, cause), { cause });
   }
 }

@@ -3,7 +3,6 @@
  * key is nobody's. Contains no secret and is the same on every machine of a cluster.
  */
 import { dirname, resolve } from "node:path";
-import { parse } from "smol-toml";
 import { HsmError, reasonOf } from "../errors.js";
 import { Setting } from "../setting.js";
 import { maxParties } from "../threshold.js";
@@ -21,7 +20,7 @@ import {
 import { fromBase64url, toBase64url } from "./encoding.js";
 import { IdentityPublicKey } from "./identity-key.js";
 import { isLoopback, memberName, nkeyBytes, userNKey } from "./names.js";
-import { readSettings } from "./settings-file.js";
+import { parseToml, readSettings, settingsError } from "./settings-file.js";
 
 export const roles = ["node", "client", "operator", "auditor"] as const;
 export type Role = (typeof roles)[number];
@@ -257,15 +256,17 @@ export async function readCluster(path: string): Promise<Cluster> {
 /** What stands, or will stand, in the file `path`. @throws as `readCluster` */
 export function parseCluster(text: string, path: string): Cluster {
   try {
-    return new Cluster(validated(ClusterFile, parse(text), "ERR_INVALID_CONFIG"), dirname(path));
+    return new Cluster(
+      validated(ClusterFile, parseToml(text), "ERR_INVALID_CONFIG"),
+      dirname(path),
+    );
   } catch (cause) {
     return refuse(path, cause);
   }
 }
 
 function refuse(path: string, cause: unknown): never {
-  if (cause instanceof HsmError && cause.code === "ERR_UNTRUSTED_FILE") throw cause;
-  throw new HsmError("ERR_INVALID_CONFIG", `${path}: ${reasonOf(cause)}`, { cause });
+  throw settingsError(path, cause);
 }
 
 /** What goes over a network is encrypted, to a server that shows who it is. */

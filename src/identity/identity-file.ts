@@ -5,7 +5,8 @@
  */
 import { randomBytes } from "node:crypto";
 import { asHsmError, HsmError } from "../errors.js";
-import { parseJson, validated } from "../validate.js";
+import { decodeText } from "../small-file.js";
+import { validated } from "../validate.js";
 import { Equals, IsIn, IsInt, Matches, Max, Min, ValidateIf } from "../validators.js";
 import { fromBase64url, toBase64url } from "./encoding.js";
 import { IdentityKey, IdentityPublicKey, seedLength } from "./identity-key.js";
@@ -110,13 +111,22 @@ export async function readIdentityFile(path: string): Promise<IdentityFile> {
   let content: IdentityFileContent;
   let publicKey: IdentityPublicKey;
   try {
-    content = validated(IdentityFileContent, parseJson(bytes), "ERR_INVALID_CONFIG");
+    content = validated(IdentityFileContent, JSON.parse(decodeText(bytes)), "ERR_INVALID_CONFIG");
     for (const field of encodedFields) {
       fromBase64url(content[field] ?? "", field);
     }
     publicKey = new IdentityPublicKey(fromBase64url(content.publicKey, "publicKey"));
   } catch (cause) {
-    throw new HsmError("ERR_INVALID_CONFIG", `${path} is not an identity file`, { cause });
+    // The JSON parser's error quotes the file, which holds a secret.
+    const isJson = cause instanceof HsmError;
+    const why =
+      bytes.length === 0
+        ? "it is empty"
+        : isJson
+          ? "a field is missing or invalid"
+          : "it is not complete JSON";
+    const text = `${path} is not an identity file: ${why}`;
+    throw new HsmError("ERR_INVALID_CONFIG", text, isJson ? { cause } : {});
   } finally {
     bytes.fill(0);
   }

@@ -7,10 +7,14 @@ import { constants, type Stats } from "node:fs";
 import { open, readdir, readFile, realpath, rename, stat, unlink } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { HsmError, reasonOf } from "../errors.js";
+import { readOpenFile } from "../small-file.js";
+
+/** Far above the largest secret, which is a key share. */
+const maxSecretBytes = 1 << 20;
 
 /**
  * The bytes of a file that only its owner may read.
- * @throws HsmError `ERR_INVALID_CONFIG` when it cannot be read or is no regular file, `ERR_UNTRUSTED_FILE` when its group
+ * @throws HsmError `ERR_INVALID_CONFIG` when it cannot be read, exceeds 1 MiB or is no regular file, `ERR_UNTRUSTED_FILE` when its group
  * or others can read it, when it belongs to somebody other than this process or root, or when everybody
  * may write its directory.
  */
@@ -26,7 +30,11 @@ export async function readSecretFile(path: string): Promise<Buffer> {
     // Of the open file: nothing can be swapped between check and use.
     requireOwnersOnly(path, await file.stat());
     await requireSafeDirectory(dirname(path));
-    return await file.readFile();
+    return await readOpenFile(file, path, maxSecretBytes).catch((cause: unknown) => {
+      const text =
+        cause instanceof HsmError ? cause.message : `cannot read ${path}: ${reasonOf(cause)}`;
+      throw new HsmError("ERR_INVALID_CONFIG", text, { cause });
+    });
   } finally {
     await file.close();
   }

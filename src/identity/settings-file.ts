@@ -5,11 +5,16 @@
 import type { Stats } from "node:fs";
 import { open, readFile } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
-import { parse } from "smol-toml";
+import { parse, TomlError } from "smol-toml";
 import { HsmError, reasonOf } from "../errors.js";
+import { decodeText, readOpenFile, readSmallFile } from "../small-file.js";
 import { validated } from "../validate.js";
 import { getMetadataStorage, IsNotEmpty, IsString } from "../validators.js";
 import { requireSafeDirectory } from "./secret-file.js";
+
+/** A cluster.toml takes 150 bytes per member, and a plan.toml 1,500. */
+const maxSettingsBytes = 4 << 20;
+const maxReasonLength = 1000;
 
 /**
  * The text of a file that nobody but its owner and root can change; a group is warned of.
@@ -20,11 +25,35 @@ export async function readSettings(path: string): Promise<string> {
   const file = await open(path, "r");
   try {
     const stats = await file.stat();
+    if (stats.isDirectory() || stats.isCharacterDevice() || stats.isBlockDevice()) {
+      const kind = stats.isDirectory() ? "directory" : "device";
+      throw new HsmError("ERR_INVALID_CONFIG", `expected a configuration file, found a ${kind}`);
+    }
     await requireUntouched(path, stats);
     await requireSafeDirectory(dirname(path));
-    return await file.readFile("utf8");
+    return decodeText(await readOpenFile(file, path, maxSettingsBytes));
   } finally {
     await file.close();
+  }
+}
+
+/** A TOML file that needs no protection, such as NAME.public.toml. @throws as `readSmallFile` and `parseToml` */
+export async function readToml(path: string): Promise<Record<string, unknown>> {
+  return parseToml(decodeText(await readSmallFile(path, maxSettingsBytes)));
+}
+
+/**
+ * The library's own error quotes three lines, which may be huge, or a secret if the wrong file was named.
+ * @throws HsmError `ERR_INVALID_CONFIG` with the position
+ */
+export function parseToml(text: string): Record<string, unknown> {
+  try {
+    return parse(text);
+  } catch (error) {
+    if (!(error instanceof TomlError)) throw error;
+    const [reason = ""] = error.message.replace("Invalid TOML document: ", "").split("\n", 1);
+    const place = `line ${error.line}, column ${error.column}`;
+    throw new HsmError("ERR_INVALID_CONFIG", `Invalid TOML document at ${place}: ${reason}`);
   }
 }
 
@@ -49,7 +78,7 @@ export async function readConfig<T extends object>(
   isShared = false,
 ): Promise<T> {
   try {
-    const all = Object.entries(parse(await readSettings(path)));
+    const all = Object.entries(parseToml(await readSettings(path)));
     const known = new type();
     const own = isShared ? all.filter(([field]) => Object.hasOwn(known, field)) : all;
     const config = validated(type, Object.fromEntries(own), "ERR_INVALID_CONFIG");
@@ -68,7 +97,14 @@ export async function readConfig<T extends object>(
 /** What is wrong with the settings at `path`, in one sentence that names them. */
 export function settingsError(path: string, cause: unknown): HsmError {
   if (cause instanceof HsmError && cause.code === "ERR_UNTRUSTED_FILE") return cause;
-  return new HsmError("ERR_INVALID_CONFIG", `${path}: ${reasonOf(cause)}`, { cause });
+  return new HsmError("ERR_INVALID_CONFIG", fileProblem(path, cause), { cause });
+}
+
+/** Names the file once. The reason is cut, because it may quote a setting of any length. */
+export function fileProblem(path: string, cause: unknown): string {
+  const reason = reasonOf(cause);
+  const shown = reason.length > maxReasonLength ? `${reason.slice(0, maxReasonLength)}…` : reason;
+  return shown.startsWith(`${path} `) ? shown : `${path}: ${shown}`;
 }
 
 async function requireUntouched(path: string, { mode, uid, gid }: Stats): Promise<void> {

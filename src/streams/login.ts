@@ -7,12 +7,13 @@ import type { Authenticator } from "nats";
 import { HsmError } from "../errors.js";
 import { IdentityKey } from "../identity/identity-key.js";
 import { readSecretFile } from "../identity/secret-file.js";
+import { decodeText } from "../small-file.js";
 
 /** @throws HsmError `ERR_INVALID_CONFIG` for a file that holds no NKey seed, and what `readSecretFile` throws */
 export async function readLogin(path: string): Promise<Authenticator> {
   const bytes = await readSecretFile(path);
   try {
-    const { prefix, buf: seed } = Codec.decodeSeed(Buffer.from(bytes.toString("utf8").trim()));
+    const { prefix, buf: seed } = Codec.decodeSeed(Buffer.from(decodeText(bytes).trim()));
     const key = new IdentityKey(seed);
     seed.fill(0);
     const publicKey = Buffer.from(key.publicKey.text, "base64url");

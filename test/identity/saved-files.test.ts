@@ -1,0 +1,103 @@
+/** @module Configuration, identity and PIN files as editors save them, and files that are too long. */
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { readNewPin, readPassphrases, withPin } from "../../src/cli/context.js";
+import { readClientConfig } from "../../src/client/config.js";
+import { createMember } from "../../src/deployment/member-files.js";
+import { fingerprintOf, readPart, renderPart } from "../../src/deployment/public-part.js";
+import { WrongPinError } from "../../src/errors.js";
+import { readIdentityFile } from "../../src/identity/identity-file.js";
+import { readSecretFile } from "../../src/identity/secret-file.js";
+import { parseSecret } from "../../src/identity/secret-text.js";
+import { readSmallFile } from "../../src/small-file.js";
+import { readLogin } from "../../src/streams/login.js";
+
+const utf16 = (text: string): Buffer => Buffer.from(text, "utf16le");
+const forms: Record<string, (text: string) => string | Buffer> = {
+  "a byte order mark": (text) => `\uFEFF${text}`,
+  "CR LF": (text) => text.replaceAll("\n", "\r\n"),
+  "CR alone": (text) => text.replaceAll("\n", "\r"),
+  "UTF-16": (text) => utf16(`\uFEFF${text.replaceAll("\n", "\r\n")}`),
+  "big-endian UTF-16": (text) => utf16(`\uFEFF${text}`).swap16(),
+  "UTF-16 without a mark": utf16,
+  "trailing blanks": (text) => text.replace(/\n$/, " \t\n"),
+  "an extra line": (text) => `${text}\n`,
+  "ten times the size": (text) => text + "\n".repeat(10 * text.length),
+};
+const clientToml =
+  'version = 1\nname = "c"\ncluster = "cluster.toml"\nloginFile = "l"\nidentityFile = "i"\n';
+
+describe("files as people save them", () => {
+  let dir = "";
+  beforeEach(async () => (dir = await mkdtemp(join(tmpdir(), "thsm-saved-"))));
+  afterEach(() => rm(dir, { recursive: true }));
+
+  async function save(content: string | Buffer): Promise<string> {
+    await writeFile(join(dir, "file"), content, { mode: 0o600 });
+    return join(dir, "file");
+  }
+
+  const messageOf = (work: Promise<unknown>): Promise<string> =>
+    work.then(
+      () => expect.fail("no error"),
+      (error: Error) => error.message,
+    );
+
+  for (const [name, form] of Object.entries(forms)) {
+    it(`gives the same result with ${name}`, async () => {
+      const config = await readClientConfig(await save(clientToml));
+      expect(await readClientConfig(await save(form(clientToml)))).to.deep.equal(config);
+      const part = await createMember({ dir, role: "node", name: "n1", tls: false });
+      const read = await readPart(await save(form(renderPart(part))));
+      expect(fingerprintOf(read)).to.equal(fingerprintOf(part));
+      const identity = await readFile(join(dir, "identity.json"), "utf8");
+      const { publicKey } = await readIdentityFile(await save(form(identity)));
+      expect(publicKey.text).to.equal(part.identity);
+      const seed = await readFile(join(dir, "login.nk"), "utf8");
+      expect((await readLogin(await save(form(`${seed}\n`))))()).to.include({ nkey: part.login });
+      const pin = await withPin(await save(form("my pin\n")), "", (one) => Promise.resolve(one));
+      expect(pin).to.equal("my pin");
+      expect(await readPassphrases(await save(form("my pin\n")), "", "")).to.include("my pin");
+    });
+  }
+
+  it("names what GnuTLS would take for a part of the PIN", () => {
+    const extrasOf = (text: string | Buffer): readonly string[] =>
+      parseSecret(Buffer.from(text)).extras;
+    for (const text of ["1234", "1234\n", "1234\r\n"]) expect(extrasOf(text)).to.deep.equal([]);
+    expect(extrasOf("\uFEFF1234\n")).to.deep.equal(["a byte order mark"]);
+    expect(extrasOf("1234\r")).to.deep.equal(["a carriage return"]);
+    expect(extrasOf("1234 \n")).to.deep.equal(["leading or trailing blanks"]);
+    expect(extrasOf("1234\n\n")).to.deep.equal(["an extra line"]);
+    expect(extrasOf(utf16("1234\n"))).to.deep.equal(["UTF-16 encoding"]);
+  });
+
+  it("reads the first line of a PIN or passphrase file", async () => {
+    const file = await save(" two words \r\n# for Knot\n");
+    expect((await readPassphrases(file, "", ""))[0]).to.equal(" two words \r");
+    const wrong = withPin(file, "", (pin) => Promise.reject(new WrongPinError(3, `<${pin}>`)));
+    expect(await messageOf(wrong)).to.match(/^<two words>; .* blanks and an extra line/);
+    expect(await messageOf(readNewPin(file, ""))).to.include("more than one line");
+  });
+
+  it("quotes neither a long line nor a secret", async () => {
+    for (const text of ["SUASECRET", `name = "SUASECRET`, "SUASECRET".repeat(100_000)]) {
+      const message = await messageOf(readClientConfig(await save(text)));
+      expect(message).to.include("at line 1").and.not.include("SECRET");
+    }
+    const unknown = await messageOf(readClientConfig(await save(`${"a".repeat(100_000)} = 1`)));
+    expect(unknown.length).to.be.below(2000);
+  });
+
+  it("stops reading at the limit", async () => {
+    expect(await readSmallFile(await save("x".repeat(70_000)), 70_000)).to.have.length(70_000);
+    expect(await messageOf(readSmallFile("/dev/zero", 70_000))).to.include("longer than 70000");
+    expect(await messageOf(readPart("/dev/zero"))).to.include("longer than 4194304");
+    expect(await messageOf(readClientConfig("/dev/zero"))).to.include("found a device");
+    const large = await save(Buffer.alloc(5 << 20, "#"));
+    expect(await messageOf(readClientConfig(large))).to.include("longer than 4194304");
+    expect(await messageOf(readSecretFile(large))).to.include("longer than 1048576");
+  });
+});
