@@ -33,8 +33,9 @@ export function addReportCommand(program: Command, audit: Command): void {
       "after",
       `
 Runs the same checks as thsm audit verify, and writes the report whether or not
-there are findings. The report has statistics by hour, node, key and
-application. It is a single printable file that needs no network access.
+there are findings. The report lists every import, backup, redeal, restore and
+destruction of a key, and has statistics by hour, node, key and application. It
+is a single printable file that needs no network access.
 
 With --json, the same data is printed as one object, and --html is optional.
 
@@ -67,13 +68,13 @@ Exit codes:
           threads: jobsOf(flags.jobs),
           onProgress: tellVerified(progress),
         });
-        const { summary, statistics, findings } = report;
+        const { summary, statistics, findings, operations } = report;
         if (flags.html !== undefined) await writeWhole(flags.html, renderPage(report));
         progress.end(
           summary.findings === 0 ? "the audit log is clean" : "the audit log is NOT clean",
         );
         const text = `wrote ${flags.html}: ${summary.findings} findings, ${summary.notes} notes`;
-        print(options, { ...auditReport(summary, findings), statistics }, text);
+        print(options, { ...auditReport(summary, findings), statistics, operations }, text);
         process.exitCode = auditExitCode(summary);
       });
     });

@@ -295,8 +295,22 @@ function describeResult(
   return `key ${name} now signs with ${holders} (epoch ${epoch}); ${describeReceipts(receipts)}`;
 }
 
-export function describeReceipts({ pending, unconfirmed }: OpenReceipts): string {
-  if (pending.length === 0) return "no older share is left";
+export function describeReceipts(receipts: OpenReceipts): string {
+  const { pending, lost = [], canLostReconstruct } = receipts;
+  if (lost.length === 0)
+    return pending.length === 0 ? "no older share is left" : describePending(receipts);
+  const others =
+    pending.length === 0
+      ? "the remaining nodes have erased their older shares"
+      : describePending(receipts);
+  const advice =
+    canLostReconstruct === true
+      ? "TOGETHER THESE SHARES REVEAL THE KEY: wipe the disks, or roll the key"
+      : "these shares are too few to reveal the key, but wipe the disks if you can";
+  return `${others}; lost nodes never erased theirs (${lost.join(", ")}); ${advice}`;
+}
+
+function describePending({ pending, unconfirmed }: OpenReceipts): string {
   return unconfirmed.length === 0
     ? `these nodes will erase their older shares when they are running: ${pending.join(", ")}`
     : `older shares are kept until ${unconfirmed.join(", ")} has confirmed its new share: start or replace that node`;

@@ -429,6 +429,10 @@ export interface OpenReceipts {
   readonly pending: readonly string[];
   /** The nodes that have not confirmed their new shares. The erasure waits for them. */
   readonly unconfirmed: readonly string[];
+  /** The nodes that were declared lost and never erased their old shares. Absent if there are none. */
+  readonly lost?: readonly string[];
+  /** The old shares of the `lost` nodes are enough to reconstruct the key. */
+  readonly canLostReconstruct?: boolean;
 }
 
 /** The outcome of a redeal or restore for one key. A failed redeal leaves the old shares in use. */

@@ -1,5 +1,6 @@
 /** @module What is left of a key's older shares once newer ones sign, and the wait until nothing is. */
-import { nodesWithShare, unconfirmedNodes } from "../keys/dealing.js";
+import { nodesWithShare, unconfirmedNodes, type DealingRecord } from "../keys/dealing.js";
+import { mayBeStolen } from "../keys/group-key.js";
 import type { OpenReceipts } from "./api.js";
 import type { Bus } from "./bus.js";
 
@@ -10,7 +11,18 @@ export function openReceipts(bus: Pick<Bus, "keys">, keyId: string): OpenReceipt
   const record = bus.keys.record(keyId);
   if (record?.state !== "active") return { pending: [], unconfirmed: [] };
   const pending = [...new Set(record.others.flatMap((dealing) => nodesWithShare(dealing)))];
-  return { pending, unconfirmed: pending.length === 0 ? [] : unconfirmedNodes(record.dealing) };
+  const unconfirmed = pending.length === 0 ? [] : unconfirmedNodes(record.dealing);
+  const lost = [...new Set(record.others.flatMap(lostWithShare))];
+  if (lost.length === 0) return { pending, unconfirmed };
+  const canLostReconstruct = record.others.some(
+    (dealing) => lostWithShare(dealing).length > mayBeStolen(dealing.proposal),
+  );
+  return { pending, unconfirmed, lost, canLostReconstruct };
+}
+
+/** Nobody waits for a lost node to erase its share, but its disk may still exist. */
+function lostWithShare(dealing: DealingRecord): string[] {
+  return nodesWithShare({ ...dealing, lost: [] }).filter((node) => dealing.lost.includes(node));
 }
 
 /** The results with what is still out when it has come, or does not come soon. */

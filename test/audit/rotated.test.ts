@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { connect } from "nats";
 import { planCuts } from "../../src/audit/history/cuts.js";
+import type { Mark } from "../../src/audit/history/positions.js";
 import { startNatsServer } from "../support/nats-server.js";
 import { audited, memoryHistory } from "./audited.js";
 import { noteOf, publish } from "./checkpoint-notes.js";
@@ -68,6 +69,27 @@ describe("entries that an operator let go of", () => {
     const letGo = await audited(history);
     expect(letGo.codes).to.deep.equal(["AUDIT_SEQUENCE_GAP"]);
     expect(letGo.summary.notJudged).to.be.greaterThan(0);
+  });
+
+  it("are not a rollback for an audit with a bookmark, which keeps the bookmark", async () => {
+    const history = honestHistory();
+    const marks: Mark[] = [];
+    const onMark = (mark: Mark): void => void marks.push(mark);
+    await audited(history, { onMark });
+    const [bookmark = expect.fail("no bookmark")] = marks;
+    cut(history, 4);
+    expect((await audited(history, { bookmark })).codes).to.include("AUDIT_ROLLED_BACK");
+    rotated(history, ["THSM_REQ 4 5"]);
+    const { codes } = await audited(history, { bookmark, onMark });
+    expect(codes).to.deep.equal(["AUDIT_SEQUENCE_GAP"]);
+    expect(marks).to.have.length(1);
+
+    // Nothing vouches for the remaining entries, so their signatures are verified again.
+    const [forged = expect.fail("no request")] = history.streams.THSM_REQ;
+    forged.payload = Buffer.concat([forged.payload, Buffer.from(" ")]);
+    expect((await audited(history, { bookmark })).codes).to.include("AUDIT_BAD_SIGNATURE");
+    history.streams.THSM_REQ.pop();
+    expect((await audited(history, { bookmark })).codes).to.include("AUDIT_ROLLED_BACK");
   });
 
   it("are what checkpoints are made of: without them nobody's is wrong", async () => {

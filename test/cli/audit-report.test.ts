@@ -11,7 +11,7 @@ import { renderPage } from "../../src/cli/report/page.js";
 import { memoryHistory } from "../audit/audited.js";
 import { HistoryBuilder } from "../audit/history.js";
 import { run } from "../support/run.js";
-import { busyHistory } from "./report-history.js";
+import { busyHistory, hostile } from "./report-history.js";
 
 async function pageOf(history: HistoryBuilder, options: CollectOptions = {}): Promise<string> {
   const report = await collectReport(memoryHistory(history.streams), history.cluster, options);
@@ -88,6 +88,41 @@ describe("thsm audit report", () => {
     expect(Object.fromEntries(statistics.attempts)).to.deep.equal({ 1: 16, 2: 1 });
     expect(statistics.latency.longestMs).to.equal(1800);
     expect(JSON.parse(JSON.stringify(statistics))).to.deep.include({ requests: 17, failed: 1 });
+  }).timeout(60_000);
+
+  it("lists redeals and destructions, but not a destruction that did not count", async () => {
+    expect(clean).to.include("No key was imported");
+    const history = new HistoryBuilder();
+    const session = history.openSession();
+    history.makeKey(session, { label: hostile });
+    const first = history.streams.THSM_KEY.length;
+    history.redeal(session, 2);
+    history.clientKeyEvent("destroyed", { proposal: "0".repeat(64) });
+    const report = await collectReport(memoryHistory(history.streams), history.cluster);
+    expect(report.operations).to.have.length(1);
+    const approvedBy = history.nodes.slice(0, 2);
+    const [redeal] = report.operations;
+    expect(redeal).to.deep.include({ kind: "redeal", client: "knot", seq: first + 1, approvedBy });
+    expect(renderPage(report)).to.include("<strong>redeal</strong>").and.not.include("<script");
+
+    const other = new HistoryBuilder();
+    other.makeKey(other.openSession());
+    other.clientKeyEvent("destroyed", {});
+    expect(await pageOf(other)).to.include("<strong>destruction</strong>");
+  }).timeout(60_000);
+
+  it("shows a culprit whose proof comes after the last listed finding", async () => {
+    const history = new HistoryBuilder();
+    const session = history.openSession();
+    history.makeKey(session);
+    for (let i = 0; i < 301; i++) history.clientKeyEvent("destroyed", { proposal: "0".repeat(64) });
+    const asked = history.request(session, { parties: [1, 2, 3] });
+    history.answer(1, asked, { shares: history.shares(1, history.request(session).body) });
+    for (const party of [2, 3]) history.answer(party, asked);
+    history.result(asked, [2, 3]);
+    expect(await pageOf(history)).to.match(
+      /ada<\/bdi><\/th><td data-label="Status"><span class="tag bad">/,
+    );
   }).timeout(60_000);
 
   it("tells only of what is asked for", async () => {

@@ -10,6 +10,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
+import type { KeyOperation } from "../../src/audit/index.js";
 import { startNats } from "../../src/cli/dev/cluster.js";
 import { readRequest } from "../../src/custodians/restore-request.js";
 import { readCluster } from "../../src/identity/cluster.js";
@@ -207,6 +208,8 @@ describe("keys that custodians can open", function () {
         );
       });
       expect(text.match(/now signs with \d of n3, n4, n5 \(epoch 2\)/g)).to.have.length(5);
+      expect(text).to.not.include("no older share is left");
+      expect(text).to.match(/never erased theirs \(n1, n2\); TOGETHER THESE SHARES REVEAL THE KEY/);
       const now = await listed();
       const publicOf = ({ keyId, modulus, point }: Listed): string =>
         `${keyId} ${modulus ?? point}`;
@@ -282,6 +285,21 @@ describe("keys that custodians can open", function () {
       one.includes("it was a rehearsal: the backup opens the key"),
     );
     expect(tried).to.have.length(before.length);
+  });
+
+  step("are listed in the audit report with every import, restore and destruction", async () => {
+    const { operations } = await cluster.thsmJson<{ operations: KeyOperation[] }>(
+      "audit",
+      "report",
+    );
+    const of = (label: string): KeyOperation[] => operations.filter((one) => one.label === label);
+    const kinds = of("imported").map(({ kind }) => kind);
+    expect(kinds[0]).to.equal("import");
+    expect(kinds).to.include.members(["backup", "redeal", "restore", "destruction"]);
+    const [restore, ...later] = of("rsa").filter(({ kind }) => kind === "restore");
+    expect(restore?.approvedBy).to.have.length(2);
+    expect(restore?.text).to.include("Declared lost: n1, n2");
+    expect(later.map(({ text }) => text).join()).to.include(`key ${restore?.key} under a new id`);
   });
 
   step("leave a history without a finding", async () => {

@@ -58,7 +58,11 @@ if (isSlow) {
           await destroyNode(cluster, old);
           const { code, text } = await cluster.thsm("node", "replace", old, next, "--lost");
           expect(code, text).to.equal(0);
-          expect(text.match(/no older share is left/g), text).to.have.length(2);
+          expect(
+            text.match(/the remaining nodes have erased their older shares/g),
+            text,
+          ).to.have.length(2);
+          expect(text).to.match(new RegExp(`lost nodes never erased theirs \\([^)]*${old}`));
           const signed = signings;
           await until("Knot has signed with all of them", () => signings > signed + 1);
         }

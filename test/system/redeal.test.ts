@@ -110,7 +110,7 @@ describe("a key that outlives its nodes", function () {
     const { code, text } = await replacing;
     expect(code, text).to.equal(0);
     expect(text).to.match(
-      /now signs with 3 of n1, n6, n3, n4, n5 \(epoch 1\); no older share is left/,
+      /now signs with 3 of n1, n6, n3, n4, n5 \(epoch 1\); the remaining nodes have erased their older shares; lost nodes never erased theirs \(n2\); these shares are too few/,
     );
     await expectSigning();
     expect(elliptic).to.have.length(2);

@@ -206,7 +206,7 @@ export class Audit {
   /** After the last entry: everything that is still held is settled. */
   finish(): void {
     for (const stream of keptStreams) this.#sequences[stream].finish();
-    this.#positions?.finish();
+    this.#positions?.finish((stream) => this.#sequences[stream].beginning === "let-go");
     this.#signings.finish();
   }
 
@@ -245,14 +245,15 @@ export class Audit {
     }
   }
 
-  /** What the next audit may rely on; undefined when this one was not asked for it. */
+  /** What the next audit may rely on; undefined when this one was not asked for it, or lacks an export. */
   mark(): Mark | undefined {
-    if (this.#positions === undefined) return undefined;
+    const streams = this.#positions?.mark();
+    if (streams === undefined) return undefined;
     return {
       time: new Date().toISOString(),
       recombined: this.#options.recombine ?? true,
       knowsSeats: true,
-      streams: this.#positions.mark(),
+      streams,
       again: this.#again,
     };
   }

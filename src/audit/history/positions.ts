@@ -35,6 +35,11 @@ export class Positions {
   readonly #taken = byStream(() => 0);
   readonly #digests = byStream(() => start);
   readonly #again: Record<KeptStream, ReadonlySet<number>>;
+  /** Streams whose first entries are missing, so that their digests may not be comparable. */
+  readonly #headless = new Set<KeptStream>();
+  /** Differences that a rotation would explain. Whether there was one is known only at the end. */
+  readonly #deferred: { stream: KeptStream; seq: number; what: string }[] = [];
+  #isCompared = true;
 
   constructor(before: Mark | undefined, report: Reporter) {
     this.#before = before;
@@ -46,7 +51,7 @@ export class Positions {
   see(stream: KeptStream, entry: Entry): void {
     const end = this.#before?.streams[stream];
     if (end !== undefined && this.#seqs[stream] < end.seq && entry.seq > end.seq) {
-      this.#differs(stream, entry.seq, `entry ${end.seq} is missing`);
+      this.#defer(stream, entry.seq, `entry ${end.seq} is missing`);
     }
     // It has the number of one that was verified, and is another.
     if (end !== undefined && entry.seq <= this.#seqs[stream]) {
@@ -61,12 +66,13 @@ export class Positions {
     this.#digests[stream] = digest;
     this.#seqs[stream] = Math.max(entry.seq, this.#seqs[stream]);
     if (entry.seq === end?.seq && digest !== end.digest) {
-      this.#differs(stream, entry.seq, `its entries up to ${end.seq} differ`);
+      this.#defer(stream, entry.seq, `its entries up to ${end.seq} differ`);
     }
   }
 
   /** `isKnown`, for every entry in the stream's order: what comes behind its place was not there. */
   takeKnown(stream: KeptStream, seq: number): boolean {
+    if (this.#taken[stream] === 0 && seq > 1) this.#headless.add(stream);
     const isInOrder = seq > this.#taken[stream];
     this.#taken[stream] = Math.max(seq, this.#taken[stream]);
     return isInOrder && this.isKnown(stream, seq);
@@ -74,6 +80,7 @@ export class Positions {
 
   /** Whether the last audit saw this entry and found its signature to hold. */
   isKnown(stream: KeptStream, seq: number): boolean {
+    if (this.#headless.has(stream)) return false;
     return seq <= (this.#before?.streams[stream].seq ?? 0) && !this.#again[stream].has(seq);
   }
 
@@ -93,7 +100,12 @@ export class Positions {
     return this.#before?.knowsSeats === true;
   }
 
-  finish(): void {
+  /** `isRotated`: whether an operator signed for all entries that are missing at the start of a stream. */
+  finish(isRotated: (stream: KeptStream) => boolean): void {
+    for (const { stream, seq, what } of this.#deferred) {
+      if (isRotated(stream)) this.#isCompared = false;
+      else this.#differs(stream, seq, what);
+    }
     for (const stream of keptStreams) {
       const { seq = 0 } = this.#before?.streams[stream] ?? {};
       const last = this.#seqs[stream];
@@ -101,8 +113,15 @@ export class Positions {
     }
   }
 
-  mark(): Mark["streams"] {
+  /** Undefined if a rotation prevented the comparison: the previous mark must stay for an audit that has the export. */
+  mark(): Mark["streams"] | undefined {
+    if (!this.#isCompared) return undefined;
     return byStream((stream) => ({ seq: this.#seqs[stream], digest: this.#digests[stream] }));
+  }
+
+  #defer(stream: KeptStream, seq: number, what: string): void {
+    if (this.#headless.has(stream)) this.#deferred.push({ stream, seq, what });
+    else this.#differs(stream, seq, what);
   }
 
   #differs(stream: KeptStream, seq: number, what: string): void {

@@ -71,17 +71,21 @@ ${table(
 )}</section>`;
 }
 
-export function nodesSection({ statistics, findings }: Report): Html {
+export function nodesSection({
+  statistics,
+  nodes: { culprits, suspects, named, retired },
+}: Report): Html {
   const nodes = statistics.nodes.values();
   const most = Math.max(...nodes.map(({ combined }) => combined));
-  const proven = new Set(findings.filter(isProof).map(({ node }) => node));
-  const suspected = new Set([
-    ...statistics.blames.values().map(({ node }) => node),
-    ...findings.filter(({ code }) => code === "AUDIT_SUSPECT_SHARE").map(({ node }) => node),
-  ]);
+  const reported = statistics.blames.values();
   const standing = ({ node, asked, answered }: NodeStatistics): Html => {
-    if (proven.has(node)) return tag("bad", "✗ culprit");
-    if (suspected.has(node)) return tag("warn", "! suspect");
+    const reports = reported.filter((one) => one.node === node);
+    if (culprits.has(node)) return tag("bad", "✗ culprit");
+    if (reports.some(({ verdict }) => verdict === "culprit"))
+      return tag("warn", "! reported as a culprit");
+    if (suspects.has(node) || reports.length > 0) return tag("warn", "! suspect");
+    if (named.has(node)) return tag("warn", "! named in a finding");
+    if (retired.has(node)) return markup`retired`;
     if (asked > 0 && answered === 0) return tag("warn", "! silent");
     return tag("good", "✓ no problems");
   };
@@ -111,12 +115,6 @@ ${table(
     count(one.starts),
   ]),
 )}</section>`;
-}
-
-function isProof({ code }: { readonly code: string }): boolean {
-  return (
-    code === "AUDIT_WRONG_SHARE" || code === "AUDIT_NODE_CULPRIT" || code === "AUDIT_CHAIN_FORK"
-  );
 }
 
 /** Of a later version too, by the name that it has on record. */

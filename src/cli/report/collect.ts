@@ -1,8 +1,10 @@
 /** @module An audit to its end, with all that a report tells. Memory does not grow with the history. */
 import {
+  KeyOperations,
   replayHistory,
   Statistics,
   type Finding,
+  type FindingCode,
   type HistorySource,
   type VerifyOptions,
 } from "../../audit/index.js";
@@ -20,6 +22,12 @@ export interface CollectOptions extends Pick<
 /** Of each severity: a page with a million rows helps nobody. */
 const mostListed = 300;
 
+const proofs: readonly FindingCode[] = [
+  "AUDIT_WRONG_SHARE",
+  "AUDIT_NODE_CULPRIT",
+  "AUDIT_CHAIN_FORK",
+];
+
 export async function collectReport(
   source: HistorySource,
   cluster: Cluster,
@@ -28,13 +36,24 @@ export async function collectReport(
   const nodes = cluster.nodes.map(({ name }) => name);
   const statistics = new Statistics(nodes, options.scope);
   const findings: Finding[] = [];
+  const operations = new KeyOperations(cluster);
+  // From all findings: the proof against a node may come after the last one that is listed.
+  const culprits = new Set<string>();
+  const suspects = new Set<string>();
+  const named = new Set<string>();
   const listed = { finding: 0, note: 0 };
   const run = replayHistory(source, cluster, { ...options, events: true, signings: true });
   let step = await run.next();
   while (step.done !== true) {
     const item = step.value;
-    if (item.type !== "finding") statistics.add(item);
-    else if (listed[item.finding.severity]++ < mostListed) findings.push(item.finding);
+    if (item.type === "event") operations.add(item.event);
+    if (item.type === "finding") {
+      const { code, node, severity } = item.finding;
+      if (listed[severity]++ < mostListed) findings.push(item.finding);
+      if (node !== undefined && proofs.includes(code)) culprits.add(node);
+      if (node !== undefined && code === "AUDIT_SUSPECT_SHARE") suspects.add(node);
+      if (node !== undefined && severity === "finding") named.add(node);
+    } else statistics.add(item);
     step = await run.next();
   }
   return {
@@ -45,5 +64,12 @@ export async function collectReport(
     summary: step.value,
     statistics,
     findings,
+    operations: operations.list(),
+    nodes: {
+      culprits,
+      suspects,
+      named,
+      retired: new Set(nodes.filter((node) => !cluster.parties.some(({ name }) => name === node))),
+    },
   };
 }

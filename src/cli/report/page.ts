@@ -3,12 +3,19 @@
  * First what an auditor asks: the verdict, what is wrong, what was verified. Then what happened, for who runs it.
  */
 import { createHash } from "node:crypto";
-import { hourMs, type AuditSummary, type Finding, type Statistics } from "../../audit/index.js";
+import {
+  hourMs,
+  type AuditSummary,
+  type Finding,
+  type KeyOperation,
+  type Statistics,
+} from "../../audit/index.js";
 import { softwareVersion } from "../../package.js";
 import { counted, minute } from "./format.js";
 import { foreign, Html, markup } from "./markup.js";
 import { findingsSection, verdict } from "./findings.js";
 import { keysSection, latencySection, nodesSection, tiles, usersSection } from "./activity.js";
+import { operationsSection } from "./operations.js";
 import { streamsSection, troubleSection, verifiedSection } from "./record.js";
 import { style } from "./style.js";
 
@@ -22,6 +29,12 @@ export interface Report {
   readonly statistics: Statistics;
   /** The first ones; `summary` counts them all. */
   readonly findings: readonly Finding[];
+  /** Of the whole audit log, whatever the scope. */
+  readonly operations: readonly KeyOperation[];
+  /** `named`: the nodes that any finding names. */
+  readonly nodes: Readonly<
+    Record<"culprits" | "suspects" | "named" | "retired", ReadonlySet<string>>
+  >;
 }
 
 /** From the first hour with something on record to the end of the last one. */
@@ -59,6 +72,7 @@ export function renderPage(report: Report): string {
 ${verdict(report)}
 ${tiles(report)}
 ${findingsSection(report)}
+${operationsSection(report)}
 ${verifiedSection(report)}
 ${latencySection(report)}
 ${nodesSection(report)}

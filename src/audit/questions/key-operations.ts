@@ -1,0 +1,148 @@
+/**
+ * @module The operations that exposed a private key or put it at risk: imports, backups, redeals, restores and
+ * destructions. Only events that count by the life-cycle rules are listed. The audit reports the others as findings.
+ */
+import type { Cluster } from "../../identity/cluster.js";
+import { wasActivated } from "../../keys/dealing.js";
+import { dnskeyNameOf, isFromElsewhere } from "../../keys/group-key.js";
+import { dealingsOf, isRefusal, type KeyRecord, type RedealRecord } from "../../keys/key-life.js";
+import { KeyLives } from "../../keys/key-lives.js";
+import type { KeyEvent } from "../../streams/keys.js";
+import type { AuditedEvent } from "../checks/audit-items.js";
+
+export interface KeyOperation {
+  readonly kind: "import" | "backup" | "redeal" | "restore" | "destruction" | "revival";
+  readonly key: string;
+  readonly label: string;
+  /** The client that requested the operation. */
+  readonly client: string;
+  /** By that client's clock. */
+  readonly time: string;
+  /** The entry of THSM_KEY that began the operation. */
+  readonly seq: number;
+  /** The nodes that approved a redeal, or the custodians who approved a restore. */
+  readonly approvedBy: readonly string[];
+  readonly text: string;
+}
+
+type Origin = Pick<KeyOperation, "client" | "time" | "seq">;
+type Described = Pick<KeyOperation, "kind" | "text"> & { readonly approvedBy?: readonly string[] };
+
+const origins: ReadonlySet<KeyEvent["type"]> = new Set<KeyEvent["type"]>([
+  "proposed",
+  "redeal-proposed",
+  "redeal-wished",
+  "destroyed",
+]);
+
+export class KeyOperations {
+  readonly #lives: KeyLives;
+  /** By message hash. */
+  readonly #origins = new Map<string, Origin>();
+  /** A key's final record does not name these events. */
+  readonly #completed: KeyOperation[] = [];
+
+  constructor(cluster: Cluster) {
+    this.#lives = new KeyLives(cluster);
+  }
+
+  add({ stream, message, body }: AuditedEvent): void {
+    if (stream !== "THSM_KEY" || body === undefined || !isKeyEvent(body)) return;
+    const before = this.#lives.get(body.key);
+    const after = this.#lives.judge(body, message.hash);
+    if (!("client" in body)) return;
+    const origin = { client: body.client, time: body.time, seq: message.seq };
+    if (origins.has(body.type) && !this.#origins.has(message.hash)) {
+      this.#origins.set(message.hash, origin);
+    }
+    if (before === undefined || after === undefined || isRefusal(after)) return;
+    if (before.state === "destroyed" && after.state === "active") {
+      const text = "The destruction was cancelled, and the key signs again.";
+      this.#completed.push(operation(after, origin, { kind: "revival", text }));
+    } else if (body.type === "backed-up" && after.backups.length > before.backups.length) {
+      const text = `Any ${body.opening} of the custodians ${body.custodians.join(", ")} can reconstruct the key.`;
+      this.#completed.push(operation(after, origin, { kind: "backup", text }));
+    }
+  }
+
+  /** In the order of THSM_KEY. */
+  list(): KeyOperation[] {
+    const firstKeyIds = new Map<string, string>();
+    const recorded = [...this.#lives.all()].flatMap((record) =>
+      [...describeOrigin(record, firstKeyIds), ...describeLife(record)].flatMap(
+        ([hash, described]) => {
+          const origin = this.#origins.get(hash);
+          return origin === undefined ? [] : [operation(record, origin, described)];
+        },
+      ),
+    );
+    return [...recorded, ...this.#completed].toSorted((one, other) => one.seq - other.seq);
+  }
+}
+
+function isKeyEvent(body: NonNullable<AuditedEvent["body"]>): body is KeyEvent {
+  return "type" in body && "key" in body && !("object" in body);
+}
+
+function operation({ keyId, label }: KeyRecord, origin: Origin, what: Described): KeyOperation {
+  return { key: keyId, label, ...origin, approvedBy: [], ...what };
+}
+
+/** An operation with the hash of the message that began it. */
+type Entry = readonly [hash: string, described: Described];
+
+/**
+ * A restore under a new key id records no request, so it is recognised by its public key.
+ * `firstKeyIds`: for each public key so far, the first key that had it.
+ */
+function describeOrigin(record: KeyRecord, firstKeyIds: Map<string, string>): Entry[] {
+  const first = dealingsOf(record).find(({ hash }) => hash === record.hash);
+  if (first === undefined || !wasActivated(first.state)) return [];
+  const publicKey = dnskeyNameOf(first.proposal) ?? record.keyId;
+  const earlier = firstKeyIds.get(publicKey);
+  if (earlier !== undefined) {
+    const text = `This is key ${earlier} under a new id. It came from a backup or a key file.`;
+    return [[record.hash, { kind: "restore", text }]];
+  }
+  firstKeyIds.set(publicKey, record.keyId);
+  const text = "The key came from a key file or a backup. Any copy of it can still sign.";
+  return isFromElsewhere(first.proposal) ? [[record.hash, { kind: "import", text }]] : [];
+}
+
+function describeLife(record: KeyRecord): Entry[] {
+  const destroyed = record.owner === undefined ? "The key" : "The session key";
+  return [
+    // Any client can publish requests without end, so one that nobody approved is not listed.
+    ...record.redeals
+      .filter(({ approved, vouched }) => approved.size + vouched.size > 0)
+      .map((redeal) => [redeal.hash, describeRedeal(record, redeal)] as const),
+    ...record.destructions.map(
+      (hash) => [hash, { kind: "destruction", text: `${destroyed} stopped signing.` }] as const,
+    ),
+  ];
+}
+
+function describeRedeal(record: KeyRecord, redeal: RedealRecord): Described {
+  const { wish, backup, approved, released, vouched, end } = redeal;
+  const custodians = (backup?.custodians ?? []).filter(({ key }) => vouched.has(key));
+  const names = custodians.map(({ name }) => name);
+  const sources = backup === undefined ? [...released] : names;
+  const what = backup === undefined ? "their shares" : "their parts of the backup";
+  const dealing = dealingsOf(record).find(({ hash }) => hash === redeal.dealing);
+  const outcome = wasActivated(dealing?.state)
+    ? `The key then signed with ${wish.threshold} of ${wish.parties.join(", ")}.`
+    : end === undefined
+      ? "The operation has not finished."
+      : `The operation ended without new shares: ${end}.`;
+  const sentences = [
+    ...(sources.length === 0 ? [] : [`${sources.join(", ")} gave ${what} to ${wish.client}.`]),
+    outcome,
+    ...(wish.lost === undefined ? [] : [`Declared lost: ${wish.lost.join(", ")}.`]),
+    `Stated reason: ${wish.reason}`,
+  ];
+  return {
+    kind: backup === undefined ? "redeal" : "restore",
+    approvedBy: backup === undefined ? [...approved] : names,
+    text: sentences.join(" "),
+  };
+}
