@@ -47,8 +47,9 @@ install-programs:
 	install -D -m 644 packaging/sysusers.conf "$(DESTDIR)$(PREFIX)/lib/sysusers.d/threshold-hsm.conf"
 	install -D -m 644 -t "$(DESTDIR)$(DOC)/examples" packaging/examples/pkcs11d.toml examples/*
 	install -D -m 644 -t "$(DESTDIR)$(DOC)/monitoring" packaging/monitoring/*
-	install -D -m 644 -t "$(DESTDIR)$(DOC)" docs/*.md CHANGELOG.md
-	install -D -m 644 -t "$(DESTDIR)$(DOC)/guides" docs/guides/*.md
+	for page in *.md docs/*.md docs/guides/*.md nats/* compose/README.md; do \
+	  install -D -m 644 "$$page" "$(DESTDIR)$(DOC)/$$page" || exit 1; \
+	done
 
 # Configuration and data are not removed.
 uninstall:

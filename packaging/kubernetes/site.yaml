@@ -1,6 +1,9 @@
 # One site of a cluster on Kubernetes: a NATS server and two nodes. See docs/deployment.md, “Kubernetes”.
 # For another site, run: sed 's/site-a/site-b/g; s/nats-a/nats-b/g' site.yaml
 #
+# Replace THSM_DIGEST and NATS_DIGEST. With a tag instead of a digest, whoever controls the registry could run their own
+# code on the nodes of all sites.
+#
 # Each pod generates its own keys on its own volume. Only the public keys leave the pod.
 apiVersion: v1
 kind: Namespace
@@ -49,7 +52,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       initContainers:
         - name: keys
-          image: registry.example/threshold-hsm-thsm:latest
+          image: registry.example/threshold-hsm-thsm@sha256:THSM_DIGEST
           command:
             - bash
             - -c
@@ -65,7 +68,7 @@ spec:
             - { name: data, subPath: etc, mountPath: /etc/nats }
       containers:
         - name: nats
-          image: registry.example/threshold-hsm-nats:latest
+          image: registry.example/threshold-hsm-nats@sha256:NATS_DIGEST
           # Waits until server.conf has been copied from the admin workstation.
           command:
             - bash
@@ -130,7 +133,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       initContainers:
         - name: keys
-          image: registry.example/threshold-hsm-thsm:latest
+          image: registry.example/threshold-hsm-thsm@sha256:THSM_DIGEST
           command:
             - bash
             - -c
@@ -146,7 +149,7 @@ spec:
             - { name: data, subPath: etc, mountPath: /etc/thsm }
       containers:
         - name: node
-          image: registry.example/threshold-hsm-thsm:latest
+          image: registry.example/threshold-hsm-thsm@sha256:THSM_DIGEST
           command:
             - bash
             - -c

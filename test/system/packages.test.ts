@@ -9,6 +9,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { run, succeed } from "../support/run.js";
+import { isSlow } from "../support/slow.js";
 
 const checkout = fileURLToPath(new URL("../../../", import.meta.url));
 const quick = ["--no-audit", "--no-fund", "--prefer-offline"];
@@ -73,6 +74,18 @@ describe("a package", function () {
     expect(await readdir(dir)).to.deep.equal(["package.json"]);
   });
 
+  it("from a git URL installs globally", async () => {
+    await inDir("npm", "install", "--global", "--prefix", dir, ...quick, `git+file://${checkout}`);
+    const installed = join(dir, "lib/node_modules/threshold-hsm");
+    expect(existsSync(join(installed, "dist/module/libthsm-pkcs11.so"))).to.equal(true);
+    expect(await inDir("bin/thsm", "--version")).to.match(/^\d+\.\d+\.\d+/);
+    const imported = 'import("threshold-hsm").then((all) => console.log(typeof all.connect))';
+    const { text } = await succeed(process.execPath, ["-e", imported], { cwd: join(dir, "lib") });
+    expect(text.trim()).to.equal("function");
+  });
+
+  // The global installation runs the same build.
+  if (!isSlow) return;
   it("from a git URL builds itself", async () => {
     await inDir("npm", "install", ...quick, `git+file://${checkout}`);
     const installed = join(dir, "node_modules/threshold-hsm");

@@ -1,12 +1,16 @@
 /** @module Name servers and zone signers of Debian follow docs/guides, like the programs of programs.test.ts. */
+import { existsSync } from "node:fs";
+import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { reservePort } from "../../support/ports.js";
 import { isSlow } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
-import type { Running } from "./guide.js";
+import type { Guide, Running } from "./guide.js";
 import { startInstallation, type Installation } from "./installation.js";
 import { packaged, row, rowsOf, version } from "./table.js";
+
+const bindFiles = fileURLToPath(new URL("../../../../.tools/bind", import.meta.url));
 
 describe("name servers of Debian", function () {
   // With SLOW=1 a key of 4096 bits is made: minutes, on a busy machine many.
@@ -157,6 +161,64 @@ printf '${records}\n' >/var/lib/knot/example.org.zone`;
       await move.follow("Destroy the copies");
     });
   });
+
+  // bin/setup --with-bind unpacks it.
+  if (existsSync(bindFiles)) {
+    describe("BIND 9.20", () => {
+      const bind = async (): Promise<string> =>
+        /BIND ([\d.]+)/.exec((await machine.succeed("named", ["-v"])).text)?.[1] ?? "";
+      const zone = "$TTL 1h\n@ SOA ns1 hostmaster 1 1h 15m 1w 1h\n@ NS ns1\nns1 A 192.0.2.1\n";
+      const privateFiles = async (): Promise<string> =>
+        (await machine.run("sh", ["-c", "cat /var/cache/bind/K*.private"])).text;
+
+      before(async () => {
+        const copy = 'cp -R "$1/usr/sbin/named" /usr/sbin/; cp -R "$1/usr/lib" /usr/';
+        await machine.succeed("sh", ["-euc", copy, "sh", bindFiles]);
+      });
+
+      async function serve(
+        algorithm: string,
+        test: (bind: Guide, server: Running) => Promise<void>,
+      ) {
+        const port = await reservePort();
+        const own = guide("bind", {
+          "port 53": `port ${port}`,
+          "-p 53": `-p ${port}`,
+          "rsasha256 2048": algorithm,
+          "chgrp bind": "chgrp root",
+        });
+        await machine.succeed("sh", ["-euc", "rm -rf /var/cache/bind; mkdir /var/cache/bind"]);
+        await machine.succeed("tee", ["/var/cache/bind/example.com.zone"], { input: zone });
+        await own.follow("Configure");
+        const server = await own.start("Start");
+        try {
+          await test(own, server);
+        } catch (cause) {
+          throw new Error(`named logged: ${server.said}`, { cause });
+        } finally {
+          await server.stop();
+        }
+      }
+
+      for (const algorithm of ["rsasha256 2048", "ecdsap256sha256"]) {
+        row("BIND", bind, `a zone signed with ${algorithm}`, () =>
+          serve(algorithm, async (own) => {
+            const isSigned = async (): Promise<boolean> =>
+              (await own.attempt("Verify the signed zone")).text.includes("Zone fully signed");
+            await until("BIND has signed the zone", isSigned, 120_000);
+            const files = await privateFiles();
+            expect(files.match(/^Label:/gm)).to.have.length(2);
+            expect(files).to.not.match(/^(PrivateKey|PrivateExponent):/m);
+          }),
+        );
+      }
+
+      it("writes Ed25519 keys to disk, as its guide warns", () =>
+        serve("ed25519", () =>
+          until("a private key is on disk", async () => /^PrivateKey:/m.test(await privateFiles())),
+        ));
+    });
+  }
 
   describe("PowerDNS", () => {
     const step = rowsOf(procedure());

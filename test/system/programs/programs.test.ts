@@ -38,6 +38,16 @@ describe("programs of Debian", function () {
       expect(enabled.text).to.equal("");
     });
 
+    it("contain every page that their manual links to", async () => {
+      const script = `cd /usr/share/doc/threshold-hsm && ls docs/install.md &&
+        find . -name '*.md' | while read -r page; do
+          grep -o '](\\([^):#]*[.]md\\)' "$page" | cut -c 3- | while read -r link; do
+            [ -e "$(dirname "$page")/$link" ] || echo "$page links to $link"
+          done
+        done`;
+      expect((await machine.succeed("sh", ["-c", script])).text.trim()).to.equal("docs/install.md");
+    });
+
     it("go again, and take nothing of the administrator's along", async () => {
       const other = await site.install("purged");
       // A program that has run may have left files that dpkg does not know.
@@ -214,15 +224,32 @@ UsePAM no
   });
 
   describe("BIND", () => {
-    const bind = version(/keyfromlabel ([\d.]+)/, "dnssec-keyfromlabel", "-V");
-
-    row("BIND", bind, "dnssec-keyfromlabel -E pkcs11", async () => {
-      const { code, text } = await guide("bind").attempt("The error on Debian 12");
+    it("of Debian 12 fails as its guide says", async () => {
+      const key = ["-a", "RSASHA256", "-l", "pkcs11:token=dns;object=www", "example.com"];
+      const { code, text } = await machine.run("dnssec-keyfromlabel", ["-E", "pkcs11", ...key]);
       expect(code).not.to.equal(0);
       expect(text).to.contain("fatal: failed to get key example.com/RSASHA256: no engine");
-      return 'fails with "no engine"';
     });
   });
+
+  // bin/setup does not install it: the build takes minutes.
+  if (findProgram("step-ca") !== undefined) {
+    describe("step-ca", () => {
+      const stepCa = version(/CA\/([\w.-]+)/, "step-ca", "--version");
+
+      row("step-ca", stepCa, "issues a certificate", async () => {
+        const ca = guide("step-ca", { "9000": String(await reservePort()) });
+        await ca.follow("Create the CA");
+        const server = await ca.start("Start");
+        try {
+          await until("step-ca answers", () => server.said.includes("Serving HTTPS"));
+          await ca.follow("Issue a certificate");
+        } finally {
+          await server.stop();
+        }
+      });
+    });
+  }
 
   // bin/setup installs no JDK.
   if (findProgram("java") !== undefined) {
