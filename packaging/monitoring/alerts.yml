@@ -20,14 +20,77 @@ groups:
           command: thsm status
           manual: docs/troubleshooting.md#a-node-is-down
       - alert: ThsmCallsFail
+        # Knot ends a signing run at its first error and tries again an hour later, so one failure must be enough.
         expr: >
-          sum by (instance, code) (rate(thsm_client_failures_total{code=~"ERR_(QUORUM_NOT_REACHED|DEADLINE|BROKER.*|STREAM_FULL|COMBINE_FAILED|EXPIRED|AUDIT_MISMATCH|INTERNAL)"}[5m])) > 0
-        for: 5m
+          sum by (instance, code) (increase(thsm_client_failures_total{code=~"ERR_(QUORUM_NOT_REACHED|DEADLINE|BROKER.*|STREAM_FULL|COMBINE_FAILED|EXPIRED|AUDIT_MISMATCH|INTERNAL)"}[90m])) > 0
         labels: { severity: page }
         annotations:
-          summary: "Signing calls fail with {{ $labels.code }} on {{ $labels.instance }}"
+          summary: "A signing call has failed with {{ $labels.code }} on {{ $labels.instance }} in the last 90 minutes"
           command: thsm doctor
           manual: docs/errors.md#error-codes
+      - alert: ThsmStatusFails
+        expr: thsm_cluster_signing == 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "The last status check on {{ $labels.instance }} found that at least one key cannot sign"
+          command: thsm status
+          manual: docs/monitoring.md#status
+      - alert: ThsmStatusWarns
+        expr: max by (code) (thsm_cluster_warnings) > 0
+        for: 2h
+        labels: { severity: ticket }
+        annotations:
+          summary: "thsm status has reported the warning {{ $labels.code }} for two hours"
+          command: thsm status
+          manual: docs/monitoring.md#status
+      - alert: ThsmNatsServerDown
+        expr: max(thsm_node_nats_servers_away) > 0 or max(thsm_cluster_servers_away) > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "A NATS server is down or stores nothing; signing stops without a majority of the servers"
+          command: thsm status
+          manual: docs/troubleshooting.md#nats-is-unreachable
+      - alert: ThsmShareUnusable
+        expr: sum by (instance, cause) (thsm_node_unusable_shares{cause!="rate-limited"}) > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} cannot use {{ $value }} of its key shares ({{ $labels.cause }}); do not restart it before you have run thsm status"
+          command: thsm status
+          manual: docs/monitoring.md#margins
+      - alert: ThsmNodeFault
+        expr: max by (instance, code) (thsm_node_faults{code!="server-away"}) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The self-check of {{ $labels.instance }} reports {{ $labels.code }}"
+          command: thsm status
+          manual: docs/monitoring.md#margins
+      - alert: ThsmClusterFileDiffers
+        expr: max by (node) (thsm_client_node_cluster_file_differs) == 1
+        for: 1h
+        labels: { severity: ticket }
+        annotations:
+          summary: "Node {{ $labels.node }} and a name server use different versions of cluster.toml"
+          command: thsm status
+          manual: docs/members.md#apply-a-change
+      - alert: ThsmKeysNotMoved
+        expr: max(thsm_client_keys_on_retired_nodes) > 0
+        for: 2h
+        labels: { severity: ticket }
+        annotations:
+          summary: "Retired nodes still hold valid shares of {{ $value }} keys"
+          command: thsm key redeal --all
+          manual: docs/members.md#replace-a-node
+      - alert: ThsmKeyDestroyed
+        expr: max(thsm_client_destroyed_keys - min_over_time(thsm_client_destroyed_keys[1d])) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} keys were destroyed in the last day; if that was not intended, revive them within the deletion delay"
+          command: thsm key list --destroyed
+          manual: docs/keys.md#revive-a-destroyed-key
       - alert: ThsmSlow
         expr: >
           histogram_quantile(0.95, sum by (instance, le) (rate(thsm_client_call_duration_seconds_bucket[10m]))) > 5

@@ -22,12 +22,47 @@ const cases: Readonly<Record<string, Case>> = {
   ThsmNoReserve: { series: { thsm_client_spare_nodes: "1x9 0x60" }, at: 40, notAt: 12 },
   ThsmCallsFail: {
     series: {
-      'thsm_client_failures_total{code="ERR_QUORUM_NOT_REACHED"}': "0x9 0+1x60",
+      'thsm_client_failures_total{code="ERR_QUORUM_NOT_REACHED"}': "0x9 1x60",
       'thsm_client_failures_total{code="ERR_INVALID_ARGUMENT"}': "0+9x70",
     },
     at: 20,
     notAt: 9,
   },
+  ThsmStatusFails: { series: { thsm_cluster_signing: "1x9 0x9" }, at: 12, notAt: 9 },
+  ThsmStatusWarns: {
+    series: { 'thsm_cluster_warnings{code="redeal-unfinished"}': "0x9 1x150" },
+    at: 135,
+    notAt: 70,
+  },
+  ThsmNatsServerDown: {
+    series: { thsm_node_nats_servers_away: "0x9 1x30", thsm_cluster_servers_away: "0x40" },
+    at: 21,
+    notAt: 15,
+  },
+  ThsmShareUnusable: {
+    series: {
+      'thsm_node_unusable_shares{cause="in-memory"}': "0x9 1x9",
+      'thsm_node_unusable_shares{cause="rate-limited"}': "1x20",
+    },
+    at: 12,
+    notAt: 9,
+  },
+  ThsmNodeFault: {
+    series: { 'thsm_node_faults{code="node-stalled"}': "0x9 1x9" },
+    at: 16,
+    notAt: 12,
+  },
+  ThsmClusterFileDiffers: {
+    series: { 'thsm_client_node_cluster_file_differs{node="n1"}': "0x9 1x70" },
+    at: 72,
+    notAt: 30,
+  },
+  ThsmKeysNotMoved: {
+    series: { thsm_client_keys_on_retired_nodes: "0x9 2x150" },
+    at: 135,
+    notAt: 70,
+  },
+  ThsmKeyDestroyed: { series: { thsm_client_destroyed_keys: "3x9 4x9" }, at: 11, notAt: 9 },
   ThsmSlow: {
     series: {
       'thsm_client_call_duration_seconds_bucket{le="5.0"}': "0+9x15 144+1x60",
