@@ -4,25 +4,32 @@
  */
 import { open, readFile } from "node:fs/promises";
 import { join } from "node:path";
+import { HsmError } from "../errors.js";
 import { syncDirectory } from "../identity/secret-file.js";
 import { GroupCommit } from "./group-commit.js";
 
 export class ActiveDealings {
   /** Hashes of their proposals. */
   readonly #known: Set<string>;
-  readonly #commits: GroupCommit<string, string>;
+  readonly #commits: GroupCommit<string, HsmError | undefined>;
 
   private constructor(path: string, known: Set<string>) {
     this.#known = known;
     this.#commits = new GroupCommit({
       what: path,
       gatherMs: 0,
+      // A failed write is returned, not thrown, so that later ones are tried. Each line starts with its own line break,
+      // so a torn one cannot damage the next.
       write: async (lines) => {
-        await append(path, lines.map((line) => `\n${line}`).join(""));
-        for (const line of lines) apply(known, line);
-        return lines;
+        const failure = await append(path, lines.map((line) => `\n${line}`).join("")).then(
+          () => undefined,
+          (cause: unknown) => new HsmError("ERR_JOURNAL", `${path} cannot be written`, { cause }),
+        );
+        // A removal may have reached the disk despite the failure, so a later `add` must write its line again.
+        for (const line of lines)
+          if (failure === undefined || line.startsWith("-")) apply(known, line);
+        return lines.map(() => failure);
       },
-      // The node signs on. It confirms no later dealing, so that the shares before it stay.
       onFailure: () => undefined,
     });
   }
@@ -40,14 +47,18 @@ export class ActiveDealings {
     return this.#known.has(hash);
   }
 
-  /** Resolves when it is on disk. @throws HsmError `ERR_JOURNAL` */
+  /**
+   * Resolves when it is on disk.
+   * @throws HsmError `ERR_JOURNAL`. The node signs on, but confirms no later dealing, so that the earlier shares stay.
+   */
   async add(hash: string): Promise<void> {
-    if (!this.has(hash)) await this.#commits.add(hash);
+    const failure = this.has(hash) ? undefined : await this.#commits.add(hash);
+    if (failure !== undefined) throw failure;
   }
 
   /** Never rejects: a full disk must not prevent the erasure that follows. */
   async remove(hash: string): Promise<void> {
-    if (this.has(hash)) await this.#commits.add(`-${hash}`).catch(() => undefined);
+    if (this.has(hash)) await this.#commits.add(`-${hash}`);
   }
 }
 
