@@ -14,12 +14,11 @@ import type { GroupKey } from "./types.js";
 /**
  * Whether the v_i are v^f(i) for one f of degree below k, with f(0) = K·d: each key share that fits its v_i then
  * goes with all others. What is left to the dealer's honesty is that N has two safe factors. Also refuses a prime N.
- * A node runs this for every dealing. The test of N alone takes about 30 ms at 2048 bits, and 200 ms at 4096.
+ * A node runs this for every dealing.
  */
 export function verifyGroupKey(group: GroupKey): boolean {
   const { modulus, publicExponent, threshold, parties, verificationBase: v } = group;
-  // OpenSSL tests every modulus for primality, which takes seconds if it is prime. So this test must not use OpenSSL.
-  if (modPow(2n, modulus - 1n, modulus) === 1n) return false;
+  if (!isComposite(modulus)) return false;
   for (let party = threshold + 1; party <= parties; party++) {
     const { denominator, positive, negative } = interpolated(group, party);
     const own = productOfPowers([[verificationKey(group, party), denominator]], modulus);
@@ -30,6 +29,21 @@ export function verifyGroupKey(group: GroupKey): boolean {
   const one = productOfPowers([[v, denominator * multiplierOf(group)]], modulus);
   const raised = (side: bigint): bigint => publicPower(group, side, publicExponent);
   return (one * raised(negative) - raised(positive)) % modulus === 0n;
+}
+
+/** Moduli that have passed `isComposite`, the oldest first. All dealings of a key have the same one. */
+const composites = new Set<bigint>();
+const mostComposites = 4096;
+
+/** The test takes about 30 ms at 2048 bits, and 200 ms at 4096, so its result is remembered. */
+function isComposite(modulus: bigint): boolean {
+  if (composites.has(modulus)) return true;
+  // OpenSSL tests every modulus for primality, which takes seconds if it is prime. So this test must not use OpenSSL.
+  if (modPow(2n, modulus - 1n, modulus) === 1n) return false;
+  const [oldest = modulus] = composites;
+  if (composites.size >= mostComposites) composites.delete(oldest);
+  composites.add(modulus);
+  return true;
 }
 
 /** v^(D·f(at)) by the keys of the parties 1 … k, as a quotient: the inverse is dearer than another product. */
