@@ -9,6 +9,7 @@ import { HsmError } from "../errors.js";
 import { caFolder, writeCertificates } from "../deployment/cluster-certificates.js";
 import { extendCluster } from "../deployment/cluster-files.js";
 import { readPlan, tokensOf, type TokenPlan } from "../deployment/cluster-plan.js";
+import { majorityOf } from "../threshold.js";
 import { print, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { collect, parseToken } from "./parse.js";
@@ -28,6 +29,8 @@ export interface ChangedCluster {
   readonly retired: readonly string[];
   /** What is left to do, in this order. */
   readonly steps: readonly string[];
+  /** Why signing may stop during the steps. Absent if it continues. */
+  readonly warning?: string;
 }
 
 export function addChangeCommands(program: Command, cluster: Command): void {
@@ -36,11 +39,13 @@ export function addChangeCommands(program: Command, cluster: Command): void {
       ({ role, name, fingerprint }) => `${fingerprint}  ${role} ${name}`,
     );
     const todo = steps.map((step, index) => `${index + 1}. ${step}`);
-    const text = [
-      ...added,
-      "Next steps, in this order (signing continues throughout):",
-      ...todo,
-    ].join("\n");
+    const heading =
+      made.warning === undefined
+        ? [
+            "Next steps, in this order (signing continues if each key can spare a node, which thsm status shows):",
+          ]
+        : [`WARNING ${made.warning}`, "Next steps, in this order:"];
+    const text = [...added, ...heading, ...todo].join("\n");
     print(program.opts<GlobalOptions>(), { steps, ...made }, text);
   };
   const directory =
@@ -168,6 +173,11 @@ export async function changeCluster(
     const before = tokensOf(plan, name);
     return tokensOf(next, name).some((token) => !before.includes(token));
   });
+  const holders = parts.flatMap(({ role, name }) =>
+    role === "node" && plan.retired?.includes(name) !== true ? [name] : [],
+  );
+  const left = holders.filter((name) => !retired.includes(name)).length;
+  const needed = plan.threshold ?? majorityOf(holders.length);
   const steps = [
     `Copy each NATS server's server.conf from ${plan.dir} to that server, reapply any local changes, and run there: nats-server --signal reload`,
     ...(isNodes ? [`Run: thsm provision --dir ${plan.dir}`] : []),
@@ -182,13 +192,31 @@ export async function changeCluster(
     ),
     // Nodes refuse whom they do not know yet.
     ...arrive(({ role }) => role !== "node"),
-    ...redealSteps(
-      added.flatMap(({ role, name }) => (role === "node" ? [name] : [])),
-      flags.retire.filter((name) => nodes.includes(name)),
-    ),
+    ...(left < needed
+      ? restoreSteps
+      : redealSteps(
+          added.flatMap(({ role, name }) => (role === "node" ? [name] : [])),
+          flags.retire.filter((name) => nodes.includes(name)),
+        )),
   ];
-  return { dir: plan.dir, added: added.map(shown), retired, steps };
+  const warning = quorumWarning(left, needed);
+  return { dir: plan.dir, added: added.map(shown), retired, steps, ...(warning && { warning }) };
 }
+
+/** The workstation has no record of keys, so this assumes that all nodes hold them with the cluster's threshold. */
+function quorumWarning(left: number, needed: number): string | undefined {
+  if (left > needed) return undefined;
+  const start = `${left} of the existing nodes ${left === 1 ? "remains" : "remain"}, and a key needs ${needed}`;
+  return left === needed
+    ? `${start}, so signing stops while any of them restarts`
+    : `${start}. Such keys stop signing, and cannot be redealt: you must restore them from their backups. If the retired nodes still work, redeal the keys before you apply this change`;
+}
+
+const restoreSteps: readonly string[] = [
+  "Run thsm status, which names the keys that have too few shares",
+  "Restore each of them from its backup with thsm key restore (docs/backup.md)",
+  "If thsm status still reports shares on retired nodes, run on a name server, as the daemon's user: thsm key redeal --all",
+];
 
 /** What gives the new nodes their shares of the keys that there are. */
 function redealSteps(added: readonly string[], retired: readonly string[]): string[] {
