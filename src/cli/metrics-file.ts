@@ -2,8 +2,14 @@
  * @module Figures of what has no port: `thsm status` and `thsm audit verify` leave them in a file, which the textfile
  * collector of Prometheus' node_exporter reads. docs/metrics.md is made from this.
  */
+import { chmod } from "node:fs/promises";
 import type { AuditSummary } from "../audit/index.js";
-import type { NodeStatus, Standing, StreamStatus } from "../client/index.js";
+import {
+  warningCodes,
+  type ClusterStatus,
+  type NodeStatus,
+  type StreamStatus,
+} from "../client/index.js";
 import { describeError, HsmError } from "../errors.js";
 import { writeFileDurably } from "../identity/secret-file.js";
 import { metricsText, type Metric } from "../open-metrics.js";
@@ -12,6 +18,8 @@ import { metricsText, type Metric } from "../open-metrics.js";
 export async function writeMetrics(file: string, metrics: readonly Metric[]): Promise<void> {
   try {
     await writeFileDurably(file, metricsText(metrics, "prometheus"), 0o644);
+    // The umask restricts the mode of a new file, and node_exporter runs as another user.
+    await chmod(file, 0o644);
   } catch (cause) {
     const why = `cannot write ${file}: ${describeError(cause)}`;
     throw new HsmError("ERR_INVALID_ARGUMENT", why, { cause });
@@ -20,12 +28,11 @@ export async function writeMetrics(file: string, metrics: readonly Metric[]): Pr
 
 const signing = { works: 1, partly: 0, fails: 0, unknown: undefined } as const;
 
-/** `nodes` and `streams`: as far as they can be seen. */
+/** Only `standing` is known while no NATS server lets the member in. */
 export function statusMetrics(
-  standing: Standing,
-  nodes: readonly NodeStatus[] = [],
-  streams: readonly StreamStatus[] = [],
+  status: Pick<ClusterStatus, "standing"> & Partial<ClusterStatus>,
 ): Metric[] {
+  const { standing, nodes = [], streams = [], margins = [], findings } = status;
   const byNode = (value: (node: NodeStatus) => number | undefined): Metric["samples"] =>
     nodes.map((one) => ({ labels: { node: one.node }, value: value(one) }));
   const byStream = (value: (stream: StreamStatus) => number | undefined): Metric["samples"] =>
@@ -42,6 +49,30 @@ export function statusMetrics(
       type: "gauge",
       help: "How many more nodes may fail before some key cannot sign. A value of -1 means that one more node is needed.",
       samples: standing.nodes.spare,
+    },
+    {
+      name: "thsm_cluster_key_spare_nodes",
+      type: "gauge",
+      help: "How many more nodes may fail before the key cannot sign. Only nodes with a usable share count.",
+      samples: margins.map(({ keyId: key, label, token, spare: value }) => ({
+        labels: { key, label, token },
+        value,
+      })),
+    },
+    {
+      name: "thsm_cluster_warnings",
+      type: "gauge",
+      help: "Warnings of the last status check, by code.",
+      samples: warningCodes.map((code) => ({
+        labels: { code },
+        value: findings?.filter((one) => one.code === code).length,
+      })),
+    },
+    {
+      name: "thsm_cluster_servers_away",
+      type: "gauge",
+      help: "NATS servers that are down, unreachable or storing nothing.",
+      samples: standing.servers.away.length + standing.servers.stopped.length,
     },
     {
       name: "thsm_cluster_spare_servers",

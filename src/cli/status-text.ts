@@ -2,9 +2,11 @@
 import {
   oneLine,
   type ClusterStatus,
+  type KeyMargin,
   type NodeStatus,
   type StreamStatus,
 } from "../client/index.js";
+import { groupKeys, keysText } from "../client/status-findings.js";
 import { alignColumns } from "./columns.js";
 
 export function formatStatus(status: ClusterStatus, isTerminal: boolean): string {
@@ -21,6 +23,7 @@ export function formatStatus(status: ClusterStatus, isTerminal: boolean): string
     ]),
     [
       `keys: ${counts.join(", ")}`,
+      ...marginLines(status.margins),
       ...backups.map(
         (one) =>
           `backup: any ${one.opening} of ${one.custodians.join(", ")} can restore ${one.keys.length === 1 ? "key" : "keys"} ${one.keys.join(", ")}, even after a refresh`,
@@ -33,6 +36,18 @@ export function formatStatus(status: ClusterStatus, isTerminal: boolean): string
     .filter((lines) => lines.length > 0)
     .map((lines) => lines.map(oneLine).join("\n"))
     .join(isTerminal ? "\n\n" : "\n");
+}
+
+/** One line for all keys that have the same threshold and the same usable nodes, the smallest margin first. */
+function marginLines(margins: readonly KeyMargin[]): string[] {
+  const groups = groupKeys(
+    margins.toSorted((a, b) => a.spare - b.spare),
+    ({ threshold, usable, spare }) => {
+      const reserve = spare < 0 ? `${-spare} missing` : `${spare || "none"} may fail`;
+      return `${reserve} (${threshold} needed, usable: ${usable.join(" ") || "none"})`;
+    },
+  );
+  return groups.map(([text, keys]) => `margin of ${keysText(keys)}: ${text}`);
 }
 
 function nodeLine({ node, alive, boot, beat, queued, activeKeys, ...rest }: NodeStatus): string {

@@ -31,10 +31,11 @@ export function addStatusCommand(program: Command): void {
       "after",
       `
 The first line shows whether signing works, and how many more nodes and NATS
-servers may fail. An auditor sees everything. A client cannot see the streams or
-the nodes' lag, and an operator cannot see response times. On a terminal, nodes
-and streams are shown as tables. Scripts should prefer --json. See
-docs/monitoring.md, “Status”.
+servers may fail. Only nodes that have verified their share of a key count. An
+auditor sees everything. A client cannot see the sizes of the streams, and an
+operator cannot see response times. On a terminal, nodes and streams are shown
+as tables. Scripts should prefer --json, which has each key's margin and a code
+for each warning. See docs/monitoring.md, “Status”.
 
 Example:
   thsm status --as /etc/thsm/auditor.toml
@@ -52,17 +53,14 @@ configuration is invalid, 3 there are warnings.`,
       for (;;) {
         try {
           const status = await clusterStatus(file, { isQuick });
-          if (flags.metrics !== undefined) {
-            const { standing, nodes, streams } = status;
-            await writeMetrics(flags.metrics, statusMetrics(standing, nodes, streams));
-          }
+          if (flags.metrics !== undefined) await writeMetrics(flags.metrics, statusMetrics(status));
           print(options, status, formatStatus(status, process.stdout.isTTY));
           process.exitCode = status.warnings.length > 0 ? 3 : 0;
         } catch (error) {
           if (error instanceof UnseenStatusError) {
             const { standing } = error;
             if (flags.metrics !== undefined) {
-              await writeMetrics(flags.metrics, statusMetrics(standing));
+              await writeMetrics(flags.metrics, statusMetrics({ standing }));
             }
             print(options, { version: 1, standing }, standing.summary);
           }

@@ -4,9 +4,13 @@
  */
 import type { HsmErrorCode } from "../errors.js";
 import type { Histogram } from "../measures.js";
+import { clusterDigest } from "../streams/cluster-digest.js";
+import { reportsOf } from "../streams/heartbeats.js";
 import type { Bus } from "./bus.js";
+import { ClientConfig } from "./config.js";
 import type { NodeSeen } from "./signing/node-health.js";
-import { margins, needsOf } from "./standing.js";
+import { isOutOfOrder, marginsOf, type KeyMargin } from "./margins.js";
+import { isUsable } from "./standing.js";
 
 /** A snapshot of a client's metrics. */
 export interface ClientFigures {
@@ -39,6 +43,12 @@ export interface SigningFigures {
    * of missing nodes. Undefined if there is no key.
    */
   readonly spareNodes: number | undefined;
+  /** The margin of each active key of all tokens. */
+  readonly margins: readonly KeyMargin[];
+  /** The number of keys that were destroyed and not revived, without session keys. */
+  readonly destroyedKeys: number;
+  /** The nodes whose cluster.toml differs from this client's. */
+  readonly differingNodes: readonly string[];
   /** The number of active keys of all tokens, by epoch. */
   readonly epochs: ReadonlyMap<number, number>;
   /** The number of messages rejected because they were not valid answers, by error code. */
@@ -54,25 +64,31 @@ export interface BlamedNode extends NodeSeen {
 }
 
 export function signingFigures(bus: Bus): SigningFigures {
-  const { calls, health, book, keys, collector, outbox } = bus;
+  const { cluster, connection, calls, health, book, keys, collector, outbox } = bus;
   const nodes = health.seen().map((one) => ({
     ...one,
     isCulprit: book.isCulprit(one.node),
     isAvoided: book.isAvoided(one.node),
   }));
-  const needs = [];
+  const records = [...keys.all()];
   const epochs = new Map<number, number>();
-  for (const { state, dealing } of keys.all()) {
-    if (state !== "active") continue;
-    needs.push(needsOf(dealing));
-    epochs.set(dealing.epoch, (epochs.get(dealing.epoch) ?? 0) + 1);
+  for (const { state, dealing } of records) {
+    if (state === "active") epochs.set(dealing.epoch, (epochs.get(dealing.epoch) ?? 0) + 1);
   }
-  const facts = nodes.map(({ node, isAlive, isHalted, isCulprit }) => ({
-    node,
-    alive: isAlive,
-    refuses: isHalted || isCulprit,
-  }));
-  const spare = margins({ nodes: facts, keys: needs }).map((one) => one.spare);
+  const reports = reportsOf(connection);
+  const { timeoutMs } = new ClientConfig();
+  const client = cluster.byKeyId(bus.identity.keyId)?.name;
+  const working = nodes.filter(({ node, isAlive, isHalted, isCulprit, clockMs }) => {
+    // Signing assumes that nodes are alive until it has heard any of them. A margin must not.
+    const alive = isAlive && clockMs !== undefined;
+    const report = reports.get(node);
+    const refuses = isHalted || isCulprit || isOutOfOrder(report, clockMs, timeoutMs);
+    return isUsable({ node, alive, refuses, lag: report?.lag });
+  });
+  const isWorking = (node: string): boolean => working.some((one) => one.node === node);
+  const margins = marginsOf(records, { cluster, reports, isWorking, client });
+  const spare = margins.map((one) => one.spare);
+  const digest = clusterDigest(cluster);
   return {
     underWay: calls.underWay,
     calls: calls.whole,
@@ -80,6 +96,10 @@ export function signingFigures(bus: Bus): SigningFigures {
     stages: { nodes: calls.nodes, record: calls.record },
     nodes,
     spareNodes: spare.length === 0 ? undefined : Math.min(...spare),
+    margins,
+    destroyedKeys: records.filter((one) => one.state === "destroyed" && one.owner === undefined)
+      .length,
+    differingNodes: [...reports].flatMap(([node, one]) => (one.cluster === digest ? [] : [node])),
     epochs,
     refused: collector.refused,
     unstored: outbox.waiting,

@@ -32,6 +32,8 @@ export {
   type StatusOptions,
   type StreamStatus,
 } from "./status.js";
+export type { KeyMargin, LackCause } from "./margins.js";
+export { warningCodes, type StatusFinding, type WarningCode } from "./status-findings.js";
 export type { KeyGuard } from "./status-backups.js";
 export type { SigningFigures } from "./figures.js";
 export type { NodeReserve, Reserve, ServerReserve, Standing } from "./standing.js";

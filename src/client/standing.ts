@@ -38,6 +38,8 @@ export interface ServerReserve extends Reserve {
   readonly missing: readonly string[];
   /** Streams that have reached their limit. */
   readonly full: readonly string[];
+  /** Streams whose settings make them refuse messages. Absent if there are none. */
+  readonly misconfigured?: readonly string[];
 }
 
 export interface Standing {
@@ -76,6 +78,8 @@ export interface StreamCopies {
   readonly leader?: string | undefined;
   readonly replicas: readonly Replica[];
   readonly isFull: boolean;
+  /** Its settings make it refuse messages. */
+  readonly isMisconfigured?: boolean;
 }
 
 export interface NodeFacts {
@@ -99,14 +103,19 @@ export interface Facts {
   readonly streams?: readonly StreamCopies[] | undefined;
   /** A node says that a stream takes nothing from it. */
   readonly isUnheard?: boolean;
+  /**
+   * Every working node would report it if too many of its answers were waiting for THSM_SHARE. Until then, clients
+   * receive answers directly, even if that stream stores none.
+   */
+  readonly areBacklogsKnown?: boolean;
+  /** The asking client has no token, or lacks a NATS permission that signing needs. */
+  readonly isExcluded?: boolean;
 }
 
 /** A leader hears of each copy every second. */
 const silenceMs = 5000;
 /** A node reads some thousand requests a second, and clients have far fewer under way: with more, calls time out. */
 const mostLag = 20_000;
-/** Without these nothing is signed. */
-const vital: readonly string[] = [streamNames.requests, streamNames.shares];
 
 export function standingOf(facts: Facts): Standing {
   const nodes = nodesOf(facts);
@@ -127,9 +136,13 @@ function signingOf(facts: Facts, servers: ServerReserve): Standing["signing"] {
   const greeting = greetings.filter(({ absence }) => absence === undefined).length;
   if (greeting === 0) return "fails";
   if (!isConnected) return "unknown";
-  const isBlocked = vital.some((stream) =>
-    [servers.leaderless, servers.missing, servers.full].flat().includes(stream),
-  );
+  const { leaderless, missing, full, misconfigured = [] } = servers;
+  const refusing = new Set([...missing, ...full, ...misconfigured]);
+  const isBlocked =
+    facts.isExcluded === true ||
+    [streamNames.requests, streamNames.shares].some((one) => leaderless.includes(one)) ||
+    refusing.has(streamNames.requests) ||
+    (refusing.has(streamNames.shares) && facts.areBacklogsKnown !== true);
   // One that is behind still votes. A leader that has just lost the others does not know yet.
   const { total, away, stopped } = servers;
   const isMinority = total - away.length - stopped.length < majorityOf(total);
@@ -140,7 +153,7 @@ function signingOf(facts: Facts, servers: ServerReserve): Standing["signing"] {
   return usable === 0 ? "fails" : "partly";
 }
 
-function isUsable(node: NodeFacts): boolean {
+export function isUsable(node: NodeFacts): boolean {
   return node.alive && !node.refuses && node.isFull !== true && !isBehind(node);
 }
 
@@ -153,7 +166,7 @@ export function needsOf({ threshold, parties, holders }: Dealt): KeyNeeds {
 }
 
 /** How many more nodes than it needs each key has. */
-export function margins({
+function margins({
   keys = [],
   nodes,
 }: Pick<Facts, "keys" | "nodes">): { needed: number; spare: number }[] {
@@ -214,8 +227,11 @@ function serversOf({ greetings, streams = [], isUnheard = false }: Facts): Serve
   const all =
     names.length === 0 ? greetings.map(({ server }) => addressOf(server)) : [...new Set(names)];
   const full = streams.filter(({ isFull }) => isFull).map(({ stream }) => stream);
+  const missing = streams.filter(({ isMissing }) => isMissing).map(({ stream }) => stream);
+  const misconfigured = streams.filter((one) => one.isMisconfigured).map(({ stream }) => stream);
+  const isExplained = away.length + full.length + missing.length + misconfigured.length > 0;
   // One that stands alone has no leader to miss it. What was stored before it still tells.
-  if (isUnheard && all.length === 1 && away.length + full.length === 0) stopped.push(...all);
+  if (isUnheard && all.length === 1 && !isExplained) stopped.push(...all);
   const total = all.length;
   const present = total - away.length - behind.length - stopped.length;
   const needed = majorityOf(total);
@@ -230,8 +246,9 @@ function serversOf({ greetings, streams = [], isUnheard = false }: Facts): Serve
     leaderless: streams
       .filter(({ isLed, isMissing }) => !isLed && !isMissing)
       .map(({ stream }) => stream),
-    missing: streams.filter(({ isMissing }) => isMissing).map(({ stream }) => stream),
+    missing,
     full,
+    ...(misconfigured.length === 0 ? {} : { misconfigured }),
   };
 }
 
@@ -250,6 +267,7 @@ function serversText({
   leaderless,
   missing,
   full,
+  misconfigured = [],
   ...reserve
 }: ServerReserve): string {
   return [
@@ -259,6 +277,7 @@ function serversText({
     ...list("without a leader", leaderless),
     ...list("without the streams", missing),
     ...list("full", full),
+    ...list("misconfigured", misconfigured),
   ].join(", ");
 }
 

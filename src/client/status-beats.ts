@@ -1,7 +1,7 @@
 /** @module What `thsm status` hears of the nodes, and for how long it listens. */
 import { setTimeout as delay } from "node:timers/promises";
 import type { OpenMember } from "../members/member.js";
-import type { Heartbeat, ShareGaps } from "../streams/beats.js";
+import type { Heartbeat } from "../streams/beats.js";
 import { listenForBeats } from "../streams/heartbeats.js";
 import { rollCall } from "../streams/subjects.js";
 import type { NodeStatus } from "./status.js";
@@ -29,8 +29,6 @@ export interface Heard {
 
 interface Beats {
   readonly heard: Map<string, Heard>;
-  /** By node, for those whose disks disagree with THSM_KEY. */
-  readonly gaps: Map<string, ShareGaps>;
   /** Resolves when each node has beaten twice; after all the time when one has not, or in two boots. */
   readonly settled: Promise<void>;
 }
@@ -40,7 +38,6 @@ export function listen(
   isCalling: boolean,
 ): Beats {
   const heard = new Map<string, Heard>();
-  const gaps = new Map<string, ShareGaps>();
   const isSettled = ({ name }: { readonly name: string }): boolean => {
     const { first, body, boots } = heard.get(name) ?? {};
     // What a node lacks it says beside its beat.
@@ -54,19 +51,13 @@ export function listen(
       await delay(Math.max(0, restMs), undefined, { ref: false });
       if (cluster.parties.every(isSettled)) resolve();
     };
-    listenForBeats(
-      cluster,
-      connection,
-      (body) => {
-        heard.set(body.node, hear(body, heard.get(body.node)));
-        if (cluster.parties.every(isSettled)) void end();
-      },
-      undefined,
-      (body) => gaps.set(body.node, body),
-    );
+    listenForBeats(cluster, connection, (body) => {
+      heard.set(body.node, hear(body, heard.get(body.node)));
+      if (cluster.parties.every(isSettled)) void end();
+    });
   });
   if (isCalling) connection.publish(rollCall);
-  return { heard, gaps, settled: atMost(listenMs, [all]) };
+  return { heard, settled: atMost(listenMs, [all]) };
 }
 
 function hear(body: Heartbeat, before: Heard | undefined): Heard {

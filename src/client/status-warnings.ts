@@ -3,7 +3,8 @@ import { addressOf, type Greeting } from "../streams/greetings.js";
 import { knownHoles } from "../streams/server-versions.js";
 import { compareClocks } from "./clocks.js";
 import { isBehind, type Standing } from "./standing.js";
-import type { ClusterStatus, OlderShares } from "./status.js";
+import type { StatusFinding, WarningCode } from "./status-findings.js";
+import type { ClusterStatus, NodeStatus, OlderShares } from "./status.js";
 
 const alarmShare = 0.8;
 /** Far below what nodes allow, and far above what a busy host takes to hear a beat. */
@@ -14,8 +15,8 @@ interface Seen {
   readonly greetings?: readonly Greeting[];
 }
 
-/** What somebody should look at. */
-export function warningsOf({
+/** The warnings that follow from the state of the servers, nodes and streams. */
+export function findingsOf({
   nodes,
   blames,
   streams = [],
@@ -24,54 +25,78 @@ export function warningsOf({
   greetings = [],
 }: Pick<ClusterStatus, "nodes" | "blames" | "streams"> &
   Partial<Pick<ClusterStatus, "olderShares">> &
-  Seen): string[] {
+  Seen): StatusFinding[] {
+  const isLast = standing?.servers.spare === 0;
   return [
-    ...greetings.flatMap(({ server, absence }) =>
-      absence === undefined ? [] : [`NATS server ${addressOf(server)} is unreachable: ${absence}`],
-    ),
-    ...(standing === undefined ? [] : warningsOfServers(standing.servers)),
-    ...nodes.flatMap(({ node, alive }) =>
-      alive ? [] : [`node ${node} is down or unreachable: no heartbeat was received`],
-    ),
-    ...nodes.flatMap(({ node, isTwice }) =>
-      isTwice === true
-        ? [
-            `node ${node} is running twice: stop the duplicate before clients report the node as a culprit`,
-          ]
-        : [],
-    ),
-    ...nodes.flatMap(({ node, halted }) =>
-      halted === undefined ? [] : [`node ${node} refuses to sign: ${halted}`],
-    ),
-    ...nodes.flatMap(({ node, lacks }) =>
-      lacks === "room"
-        ? [
-            `node ${node} cannot sign until there is free space on its disk (docs/troubleshooting.md, “A full disk”)`,
-          ]
-        : [],
-    ),
-    ...nodes
-      .filter(isBehind)
-      .map(
-        ({ node, lag }) =>
-          `node ${node} is behind: it must read ${lag} older requests before it answers new ones`,
+    ...coded(
+      "server-away",
+      greetings.flatMap(({ server, absence }) =>
+        absence === undefined ? [] : `NATS server ${addressOf(server)} is unreachable: ${absence}`,
       ),
-    ...nodes.flatMap(({ node, clockMs = 0 }) =>
-      Math.abs(clockMs) > clockAlarmMs ? [compareClocks(node, clockMs)] : [],
     ),
-    ...blames.map(({ node, verdict, code }) => `node ${node} is a ${verdict} (${code})`),
-    ...olderShares.flatMap(warningsOfOlder),
-    ...[...new Set(streams.flatMap(({ away = [] }) => away))].map(
-      (server) =>
-        `NATS server ${server} is down or unreachable${standing?.servers.spare === 0 ? ": signing stops if one more server fails" : ""}`,
+    ...(standing === undefined ? [] : findingsOfServers(standing.servers)),
+    ...nodeChecks.flatMap(([code, textOf]) =>
+      nodes.flatMap((one): StatusFinding[] => {
+        const text = textOf(one);
+        return text === false ? [] : [{ code, node: one.node, text }];
+      }),
     ),
-    ...streams.flatMap(({ stream, bytes, maxBytes }) =>
-      maxBytes > 0 && bytes >= alarmShare * maxBytes
-        ? [`${stream} is ${Math.floor((100 * bytes) / maxBytes)} % full`]
-        : [],
+    ...blames.map(({ node, verdict, code }): StatusFinding => {
+      return { code: "node-blamed", node, text: `node ${node} is a ${verdict} (${code})` };
+    }),
+    ...coded("older-shares", olderShares.flatMap(warningsOfOlder)),
+    ...coded(
+      "server-away",
+      [...new Set(streams.flatMap(({ away = [] }) => away))].map(
+        (server) =>
+          `NATS server ${server} is down or unreachable${isLast ? ": signing stops if one more server fails" : ""}`,
+      ),
+    ),
+    ...coded(
+      "stream-filling",
+      streams
+        .filter(({ bytes, maxBytes }) => maxBytes > 0 && bytes >= alarmShare * maxBytes)
+        .map((one) => `${one.stream} is ${Math.floor((100 * one.bytes) / one.maxBytes)} % full`),
     ),
   ];
 }
+
+function coded(code: WarningCode, texts: readonly string[]): StatusFinding[] {
+  return texts.map((text) => ({ code, text }));
+}
+
+const nodeChecks: readonly (readonly [WarningCode, (node: NodeStatus) => string | false])[] = [
+  [
+    "node-away",
+    ({ node, alive }) => !alive && `node ${node} is down or unreachable: no heartbeat was received`,
+  ],
+  [
+    "node-twice",
+    ({ node, isTwice }) =>
+      isTwice === true &&
+      `node ${node} is running twice: stop the duplicate before clients report the node as a culprit`,
+  ],
+  [
+    "node-halted",
+    ({ node, halted }) => halted !== undefined && `node ${node} refuses to sign: ${halted}`,
+  ],
+  [
+    "node-disk-full",
+    ({ node, lacks }) =>
+      lacks === "room" &&
+      `node ${node} cannot sign until there is free space on its disk (docs/troubleshooting.md, “A full disk”)`,
+  ],
+  [
+    "node-behind",
+    (one) =>
+      isBehind(one) &&
+      `node ${one.node} is behind: it must read ${one.lag} older requests before it answers new ones`,
+  ],
+  [
+    "clock-off",
+    ({ node, clockMs = 0 }) => Math.abs(clockMs) > clockAlarmMs && compareClocks(node, clockMs),
+  ],
+];
 
 function warningsOfOlder({
   keyId,
@@ -94,28 +119,40 @@ function warningsOfOlder({
   ];
 }
 
-function warningsOfServers({
+function findingsOfServers({
   behind,
   stopped,
   leaderless,
   missing,
-}: Standing["servers"]): string[] {
+}: Standing["servers"]): StatusFinding[] {
   return [
-    ...stopped.map(
-      (server) =>
-        `NATS server ${server} is running but stores nothing, because its disk is or was full: free some space and restart nats-server (docs/troubleshooting.md, “A full disk”)`,
+    ...coded(
+      "server-stopped",
+      stopped.map(
+        (server) =>
+          `NATS server ${server} is running but stores nothing, because its disk is or was full: free some space and restart nats-server (docs/troubleshooting.md, “A full disk”)`,
+      ),
     ),
-    ...behind.map(
-      (server) => `NATS server ${server} is behind: it has not yet replicated all messages`,
+    ...coded(
+      "server-behind",
+      behind.map(
+        (server) => `NATS server ${server} is behind: it has not yet replicated all messages`,
+      ),
     ),
-    ...(missing.length === 0
-      ? []
-      : [
-          `missing streams: ${missing.join(", ")}. For a new cluster, run thsm provision. If the cluster has signed before, it has lost its streams: run thsm cluster recover (docs/recovery.md)`,
-        ]),
-    ...leaderless.map(
-      (stream) =>
-        `${stream} has no leader: too few NATS servers are running, their disks are full, or an election is in progress, which takes a few seconds`,
+    ...coded(
+      "stream-missing",
+      missing.length === 0
+        ? []
+        : [
+            `missing streams: ${missing.join(", ")}. For a new cluster, run thsm provision. If the cluster has signed before, it has lost its streams: run thsm cluster recover (docs/recovery.md)`,
+          ],
+    ),
+    ...coded(
+      "stream-leaderless",
+      leaderless.map(
+        (stream) =>
+          `${stream} has no leader: too few NATS servers are running, their disks are full, or an election is in progress, which takes a few seconds`,
+      ),
     ),
   ];
 }

@@ -2,12 +2,6 @@
  * @module The state of a cluster, as far as the asking member may see it: whether it signs, who is alive, who is
  * blamed, what room the streams have. Reads only, and has an answer also while everything is away.
  */
-import {
-  jetstreamManager,
-  JetStreamApiCodes,
-  JetStreamApiError,
-  type StreamInfo,
-} from "@nats-io/jetstream";
 import { HsmError } from "../errors.js";
 import type { Role } from "../identity/cluster.js";
 import { endingFiles, endingServers } from "../streams/certificates.js";
@@ -17,18 +11,33 @@ import { retentionOf } from "../keys/destruction.js";
 import type { KeyRecord, KeyState } from "../keys/key-life.js";
 import { KeyLives } from "../keys/key-lives.js";
 import { StreamReader } from "../streams/read.js";
-import { lastsMs } from "../streams/room.js";
-import { nodeConsumer } from "../streams/settings.js";
+import { clusterDigest } from "../streams/cluster-digest.js";
+import { reportsOf } from "../streams/heartbeats.js";
+import type { NodeReport } from "../streams/beats.js";
 import { readShare } from "../streams/open.js";
 import { allKeys, answeredSubject, streamNames } from "../streams/subjects.js";
 import { Ledger, ledgerSubjects, readLedger } from "../evidence/ledger.js";
 import { openMember, readMember, type OpenMember } from "../members/member.js";
-import { standingOf, type Standing, type StreamCopies } from "./standing.js";
+import { ClientConfig, readClientConfig } from "./config.js";
+import { isOutOfOrder, ownFaults, type KeyMargin } from "./margins.js";
+import { isUsable, standingOf, type NodeFacts, type Standing } from "./standing.js";
 import { custodyOf, type KeyCustody, type KeyGuard } from "./status-backups.js";
 import { listen, saidBy, type Heard } from "./status-beats.js";
 import { deletionNotesOf } from "./status-deletions.js";
+import type { StatusFinding } from "./status-findings.js";
+import { exclusionOf, findingsOfMembers } from "./status-members.js";
 import { sharesOf } from "./status-shares.js";
-import { notesOf, warningsOf } from "./status-warnings.js";
+import {
+  clusterFaultsOf,
+  copiesOf,
+  findingsOfStreams,
+  lagOf,
+  lookAtStreams,
+  notesOnRetiredConsumers,
+  statusOf,
+  type StreamsSeen,
+} from "./status-streams.js";
+import { findingsOf, notesOf } from "./status-warnings.js";
 
 export interface NodeStatus {
   readonly node: string;
@@ -53,7 +62,9 @@ export interface NodeStatus {
   readonly lacks?: "room" | "streams";
   /** What the node's clock says less ours, the way of the message included. */
   readonly clockMs?: number;
-  /** Requests on the stream that it has not taken yet; only operators and auditors see it. */
+  /** A digest of the members and tokens in its cluster.toml. Absent for releases up to 0.2.0. */
+  readonly clusterDigest?: string;
+  /** Requests in the stream that it has not processed yet. A client gets this figure from the node. */
   readonly lag?: number;
   /** How long its newest answer to this client, or an auditor to any, took from stream to stream. */
   readonly latencyMs?: number;
@@ -107,6 +118,10 @@ export interface ClusterStatus {
   readonly blames: readonly BlameStatus[];
   /** State → how many keys. */
   readonly keys: Readonly<Record<KeyState, number>>;
+  /** One entry for each active key. */
+  readonly margins: readonly KeyMargin[];
+  /** A digest of the members and tokens in this host's cluster.toml, to compare with each node's. */
+  readonly clusterDigest: string;
   /** Shares of earlier dealings that are still there: who has k of one of them has the key. */
   readonly olderShares: readonly OlderShares[];
   /** Who can open keys without the nodes. */
@@ -115,6 +130,8 @@ export interface ClusterStatus {
   readonly streams?: readonly StreamStatus[];
   /** What somebody should look at. */
   readonly warnings: readonly string[];
+  /** The same warnings in the same order, with their codes. Never empty unless every key can sign. */
+  readonly findings: readonly StatusFinding[];
   /** What is good to know, and no reason for an alarm. */
   readonly notes: readonly string[];
 }
@@ -128,7 +145,6 @@ export interface StatusOptions {
 }
 
 const greetMs = 3000;
-const answerMs = 3000;
 
 /** No server lets the asking member in. What shows all the same is in `standing`. */
 export class UnseenStatusError extends HsmError {
@@ -145,7 +161,8 @@ export async function clusterStatus(
   configFile: string,
   { isQuick = false }: StatusOptions = {},
 ): Promise<ClusterStatus> {
-  const { cluster } = await readMember(configFile);
+  const { cluster, role } = await readMember(configFile);
+  const requestMs = await requestMsOf(configFile, role);
   const greeted = await greetings(cluster.servers, greetMs);
   const servers = greeted.flatMap(({ server, absence }) => (absence === undefined ? [server] : []));
   const unseen = (cause: HsmError): UnseenStatusError => {
@@ -165,10 +182,17 @@ export async function clusterStatus(
     throw unseen(error);
   }
   try {
-    return await look(member, greeted, isQuick);
+    return await look(member, greeted, { isQuick, requestMs });
   } finally {
     await member.connection.close();
   }
+}
+
+/** How far ahead a signing request expires. The doctor, not the status, reports an invalid client.toml. */
+async function requestMsOf(configFile: string, role: Role): Promise<number> {
+  const own =
+    role === "client" ? await readClientConfig(configFile).catch(() => undefined) : undefined;
+  return (own ?? new ClientConfig()).timeoutMs;
 }
 
 function nobodyThere(greeted: readonly Greeting[]): HsmError {
@@ -179,75 +203,155 @@ function nobodyThere(greeted: readonly Greeting[]): HsmError {
   );
 }
 
-async function look(
+/** What the asking member could find out. */
+interface Observed {
+  readonly greeted: readonly Greeting[];
+  readonly isEveryServerUp: boolean;
+  readonly nodes: readonly NodeStatus[];
+  /** Of the nodes that are alive. */
+  readonly reports: ReadonlyMap<string, NodeReport>;
+  readonly blames: readonly BlameStatus[];
+  readonly lives: Lives | undefined;
+  readonly streams: StreamsSeen;
+  readonly endings: readonly string[];
+  readonly retiredConsumers: readonly string[];
+}
+
+async function observe(
   member: OpenMember,
   greeted: readonly Greeting[],
   isQuick: boolean,
-): Promise<ClusterStatus> {
-  const { connection, name, role } = member;
+): Promise<Observed> {
+  const { connection, role } = member;
   const reader = new StreamReader(connection);
-  const { heard: beats, gaps, settled } = listen(member, isQuick && role !== "auditor");
-  const [blames, lives, infos, endings] = await Promise.all([
+  const isEveryServerUp = greeted.every(({ absence }) => absence === undefined);
+  const { heard, settled } = listen(member, isQuick && role !== "auditor");
+  const [blames = [], lives, streams, endings, retiredConsumers] = await Promise.all([
     unlessAway(blamesOf(member, reader)),
     unlessAway(keysOf(member, reader)),
-    role === "client" ? undefined : infosOf(member),
+    lookAtStreams(member, isEveryServerUp),
     endingsOf(member),
+    notesOnRetiredConsumers(member),
     settled,
   ]);
-  const nodes = await nodesOf(member, beats, lives === undefined ? undefined : reader);
-  const shares = lives === undefined ? undefined : sharesOf(lives.records, gaps, member.cluster);
+  const isLed = (stream: string): boolean =>
+    streams.views.some((one) => one.stream === stream && one.isLed);
+  const isReadable = lives !== undefined && isLed(streamNames.requests);
+  const reports = new Map(
+    [...reportsOf(connection)].filter(([node, { boot }]) => heard.get(node)?.boots.has(boot)),
+  );
+  const nodes = await nodesOf(member, heard, reports, {
+    isReadable,
+    reader: isReadable && isLed(streamNames.shares) ? reader : undefined,
+  });
+  return {
+    greeted,
+    isEveryServerUp,
+    nodes,
+    reports,
+    blames,
+    lives,
+    streams,
+    endings,
+    retiredConsumers,
+  };
+}
+
+interface Verdict {
+  readonly standing: Standing;
+  readonly margins: readonly KeyMargin[];
+  /** Those that `findingsOf` does not derive from the status itself. */
+  readonly findings: readonly StatusFinding[];
+}
+
+function judge(
+  { cluster, name, role }: OpenMember,
+  observed: Observed,
+  requestMs: number,
+): Verdict {
+  const { greeted, isEveryServerUp, nodes, reports, blames, lives, streams } = observed;
+  const facts = nodes.map(({ node, alive, halted, lacks, lag, clockMs }): NodeFacts => {
+    const report = reports.get(node);
+    const refuses =
+      halted !== undefined || isCulprit(node, blames) || isOutOfOrder(report, clockMs, requestMs);
+    return { node, alive, refuses, isFull: lacks === "room", lag };
+  });
+  const working = new Set(facts.filter(isUsable).map(({ node }) => node));
+  const client = role === "client" ? name : undefined;
+  const view = { cluster, reports, client, isWorking: (node: string) => working.has(node) };
+  const shares = lives && sharesOf(lives.records, view);
+  const exclusion = exclusionOf(lives?.records ?? [], view);
+  const faults = clusterFaultsOf(streams.views, [...reports.values()]);
+  const isDenied = (node: string): boolean =>
+    ownFaults(reports.get(node)).some(({ code }) => code === "permission-denied");
   const standing = standingOf({
-    nodes: nodes.map(({ node, alive, halted, lacks, lag }) => ({
-      node,
-      alive,
-      refuses: halted !== undefined || isCulprit(node, blames),
-      isFull: lacks === "room",
-      lag,
-    })),
+    nodes: facts,
     greetings: greeted,
     isConnected: true,
     keys: shares?.needs,
-    streams: infos?.map(copiesOf),
-    isUnheard: nodes.some(({ lacks }) => lacks === "streams"),
+    streams: streams.views.map((one) => copiesOf(one, faults)),
+    isUnheard: nodes.some(({ node, lacks }) => lacks === "streams" && !isDenied(node)),
+    areBacklogsKnown: [...working].every((node) => reports.has(node)),
+    isExcluded: exclusion !== undefined || streams.denied.length > 0,
   });
-  const server = connection.info?.version ?? "unknown";
-  const streams = infos?.flatMap(({ info }) => (info === undefined ? [] : [statusOf(info)]));
-  const found = {
-    nodes,
-    blames: blames ?? [],
-    server,
-    ...(streams === undefined ? {} : { streams }),
-  };
-  const time = new Date().toISOString();
-  const olderShares = lives?.older ?? [];
-  const seen = { ...found, olderShares, standing, greetings: greeted };
-  const custody = lives?.custody;
-  const warnings = [
-    ...warningsOf(seen),
-    ...(shares?.warnings ?? []),
-    ...(custody?.warnings ?? []),
-    ...endings,
+  const findings = [
+    ...(exclusion === undefined ? [] : [exclusion]),
+    ...findingsOfStreams(streams, faults, isEveryServerUp),
+    ...findingsOfMembers(nodes, view, requestMs),
+    ...(shares?.findings ?? []),
+    ...(lives?.custody.warnings ?? []).map(
+      (text) => ({ code: "restore-in-progress", text }) as const,
+    ),
+    ...observed.endings.map((text) => ({ code: "certificate-ends", text }) as const),
   ];
-  const without = custody?.without ?? [];
+  return { standing, margins: shares?.margins ?? [], findings };
+}
+
+async function look(
+  member: OpenMember,
+  greeted: readonly Greeting[],
+  { isQuick, requestMs }: { readonly isQuick: boolean; readonly requestMs: number },
+): Promise<ClusterStatus> {
+  const { connection, cluster, name, role } = member;
+  const observed = await observe(member, greeted, isQuick);
+  const { nodes, blames, lives } = observed;
+  const { standing, margins, findings: judged } = judge(member, observed, requestMs);
+  const streams = observed.streams.views.flatMap(({ info }) => (info ? [statusOf(info)] : []));
+  const server = connection.info?.version ?? "unknown";
+  const found = { nodes, blames, server, ...(role === "client" ? {} : { streams }) };
+  const olderShares = lives?.older ?? [];
+  const findings = [
+    ...findingsOf({ ...found, olderShares, standing, greetings: greeted }),
+    ...judged,
+  ];
+  // Monitors read the exit code, which follows the warnings.
+  if (standing.signing !== "works" && findings.length === 0) {
+    const cause = lives === undefined ? "THSM_KEY cannot be read" : "not every key can sign";
+    findings.push({ code: "no-signing", text: `${cause}: run thsm doctor` });
+  }
+  const without = lives?.custody.without ?? [];
   const notes = [
     ...notesOf({ ...found, greetings: greeted }),
     ...(lives?.deletions ?? []),
     ...(without.length === 0
       ? []
       : [`these keys have no backup, although other keys do: ${without.join(", ")}`]),
+    ...observed.retiredConsumers,
   ];
-  const keys = lives?.counts ?? noKeys;
   return {
     version: 1,
     standing,
-    time,
+    time: new Date().toISOString(),
     seenBy: name,
     role,
-    keys,
+    keys: lives?.counts ?? noKeys,
+    margins,
+    clusterDigest: clusterDigest(cluster),
     olderShares,
-    backups: custody?.guards ?? [],
+    backups: lives?.custody.guards ?? [],
     ...found,
-    warnings,
+    warnings: findings.map(({ text }) => text),
+    findings,
     notes,
   };
 }
@@ -266,24 +370,27 @@ async function unlessAway<T>(answer: Promise<T>): Promise<T | undefined> {
   }
 }
 
-/** @param reader undefined when the streams cannot be read */
+/** `isReadable`: THSM_REQ answers. `reader` is undefined unless THSM_SHARE does too. */
 async function nodesOf(
   member: OpenMember,
   beats: ReadonlyMap<string, Heard>,
-  reader: StreamReader | undefined,
+  reports: ReadonlyMap<string, NodeReport>,
+  { isReadable, reader }: { isReadable: boolean; reader: StreamReader | undefined },
 ): Promise<NodeStatus[]> {
   const { cluster, role } = member;
   return await Promise.all(
     cluster.parties.map(async ({ name: node }): Promise<NodeStatus> => {
       const heard = beats.get(node);
+      const report = reports.get(node);
       const [lag, latencyMs] = await Promise.all([
-        role === "client" || reader === undefined ? undefined : lagOf(member, node),
+        role === "client" || !isReadable ? report?.lag : lagOf(member, node),
         reader === undefined ? undefined : unlessAway(latencyOf(member, reader, node)),
       ]);
       return {
         node,
         alive: heard !== undefined,
         ...(heard === undefined ? {} : saidBy(heard)),
+        ...(report === undefined ? {} : { clusterDigest: report.cluster }),
         ...(lag === undefined ? {} : { lag }),
         ...(latencyMs === undefined ? {} : { latencyMs }),
       };
@@ -315,16 +422,15 @@ const noKeys: Readonly<Record<KeyState, number>> = {
   destroyed: 0,
 };
 
-async function keysOf(
-  { cluster }: OpenMember,
-  reader: StreamReader,
-): Promise<{
-  counts: Record<KeyState, number>;
-  records: KeyRecord[];
-  deletions: string[];
-  older: OlderShares[];
-  custody: KeyCustody;
-}> {
+interface Lives {
+  readonly counts: Record<KeyState, number>;
+  readonly records: readonly KeyRecord[];
+  readonly deletions: readonly string[];
+  readonly older: readonly OlderShares[];
+  readonly custody: KeyCustody;
+}
+
+async function keysOf({ cluster }: OpenMember, reader: StreamReader): Promise<Lives> {
   // A node's one-time key concerns who deals to it, and no rule: these are two in five of a key's events.
   const lives = new KeyLives(cluster, { needs: (type) => type !== "ready" });
   const last = await reader.lastSeq(streamNames.keys, allKeys);
@@ -354,69 +460,6 @@ async function keysOf(
   }
   const deletions = deletionNotesOf(records, (node) => lives.settingsOf(node)?.destroyDelaySeconds);
   return { counts, records, deletions, older, custody: custodyOf(records, Date.now()) };
-}
-
-interface Looked {
-  readonly stream: string;
-  /** Absent when nobody answers for the stream, or there is none. */
-  readonly info?: StreamInfo;
-  readonly isMissing?: boolean;
-}
-
-async function infosOf({ connection }: OpenMember): Promise<Looked[]> {
-  const manager = await jetstreamManager(connection, { checkAPI: false, timeout: answerMs });
-  return await Promise.all(
-    Object.values(streamNames).map(async (stream): Promise<Looked> => {
-      try {
-        return { stream, info: await manager.streams.info(stream) };
-      } catch (error) {
-        const isMissing =
-          error instanceof JetStreamApiError && error.code === JetStreamApiCodes.StreamNotFound;
-        return { stream, isMissing };
-      }
-    }),
-  );
-}
-
-function statusOf({ config, state, cluster }: StreamInfo): StreamStatus {
-  const away = cluster?.replicas?.flatMap(({ name, offline }) => (offline ? [name] : [])) ?? [];
-  const { messages, bytes, first_ts: since } = state;
-  const { name: stream, max_bytes: maxBytes } = config;
-  const lasts = lastsMs({ bytes, maxBytes, since }, Date.now());
-  const lasting = lasts === undefined ? {} : { lastsMs: lasts };
-  return { stream, messages, bytes, maxBytes, ...lasting, away };
-}
-
-const nanosInMs = 1_000_000;
-/** No message of ours is as short as what is left then. */
-const shortest = 256;
-
-function copiesOf({ stream, info, isMissing = false }: Looked): StreamCopies {
-  if (info === undefined) return { stream, isMissing, isLed: false, replicas: [], isFull: false };
-  const { cluster, config, state } = info;
-  return {
-    stream,
-    isMissing,
-    isLed: true,
-    leader: cluster?.leader,
-    replicas: (cluster?.replicas ?? []).map(({ name, current, offline, active }) => ({
-      name,
-      current,
-      offline,
-      silentMs: active / nanosInMs,
-    })),
-    isFull: config.max_bytes > 0 && state.bytes + shortest > config.max_bytes,
-  };
-}
-
-async function lagOf({ connection }: OpenMember, node: string): Promise<number | undefined> {
-  const manager = await jetstreamManager(connection, { checkAPI: false, timeout: answerMs });
-  try {
-    const info = await manager.consumers.info(streamNames.requests, nodeConsumer(node));
-    return info.num_pending + info.num_ack_pending;
-  } catch {
-    return undefined;
-  }
 }
 
 /** By the server's own times of both messages: no clock but its is asked. */

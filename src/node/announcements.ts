@@ -1,10 +1,10 @@
 /** @module What a node says of itself: that it has started, that it lives, what it ignored. */
 import type { NodeIgnored, NodeStarted } from "../streams/audit-events.js";
-import type { ShareGaps } from "../streams/beats.js";
 import type { SignedMessage } from "../streams/envelope.js";
 import { formatVersion } from "../streams/fields.js";
 import { formatSubject, rollCall, streamNames } from "../streams/subjects.js";
 import type { NodeFigures } from "./figures.js";
+import type { Health } from "./health.js";
 import type { IgnoredMessages } from "./ignored.js";
 import type { NodeOutbox, Said } from "./outbox.js";
 import { Pulse, type Condition, type PulseOptions } from "./pulse.js";
@@ -13,7 +13,7 @@ export interface AnnouncementOptions extends PulseOptions {
   readonly outbox: NodeOutbox;
   readonly ignored: IgnoredMessages;
   readonly figures: () => NodeFigures;
-  readonly gaps: () => ShareGaps | undefined;
+  readonly health: Pick<Health, "report" | "check">;
 }
 
 /** Who has just come hears after so many seconds what a node can do. */
@@ -54,8 +54,8 @@ export class Announcements {
   beat(): void {
     const figures = this.#options.figures();
     const { isUnheard, skills } = figures;
-    // The gaps are published first, so that a subscriber has them when the heartbeat arrives.
-    this.#pulse.showGaps(this.#options.gaps());
+    // The report is published first, so that a subscriber has it when the heartbeat arrives.
+    this.#pulse.report(this.#options.health.report);
     this.#lastTwo = [...this.#lastTwo.slice(-1), this.#pulse.beat(conditionOf(figures))];
     this.#calls = 0;
     // Beside the other, for it lives.
@@ -76,10 +76,17 @@ export class Announcements {
   #answer(): void {
     const [earlier] = this.#lastTwo;
     const figures = this.#options.figures();
-    this.#pulse.showGaps(this.#options.gaps());
+    this.#pulse.report(this.#options.health.report);
     if (earlier !== undefined) this.#pulse.send(earlier);
     if (figures.isUnheard) this.#pulse.beatBetween({ ...conditionOf(figures), lacks: "streams" });
     this.#pulse.beatBetween(conditionOf(figures));
+    void this.#reportAnew();
+  }
+
+  /** The caller of a roll call may just have changed something, and listens a little longer than the answers take. */
+  async #reportAnew(): Promise<void> {
+    const { health, connection } = this.#options;
+    if ((await health.check()) && !connection.isClosed()) this.#pulse.report(health.report);
   }
 
   #say(event: Unchained<NodeStarted | NodeIgnored>): Promise<Said> {

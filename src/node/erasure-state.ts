@@ -6,6 +6,7 @@ import { erasuresDirectory, keptSharesFile } from "../identity/erasure-console.j
 import {
   eraseDrafts,
   eraseFile,
+  isMissing,
   readIfPresent,
   syncDirectory,
   writeSecretFile,
@@ -56,6 +57,18 @@ export class ErasureState {
     const counted = (await readIfPresent(join(directory, "counted")))?.toString("utf8") ?? "";
     // A lost counter only lengthens the delays.
     return new ErasureState(directory, keys, /^\d{1,15}$/.test(counted) ? Number(counted) : 0);
+  }
+
+  /** Reads the state files and changes nothing. @throws as `open` */
+  static async check(dataDir: string): Promise<void> {
+    const directory = erasuresDirectory(dataDir);
+    try {
+      for (const name of await readdir(directory)) {
+        if (stateFile.test(name)) await readState(join(directory, name));
+      }
+    } catch (error) {
+      if (!isMissing(error)) throw error;
+    }
   }
 
   has(key: string): boolean {

@@ -7,9 +7,11 @@ import type { HsmErrorCode } from "../errors.js";
 import type { Histogram } from "../measures.js";
 import { softwareVersion } from "../package.js";
 import { isConnected } from "../streams/connection.js";
-import type { Skill } from "../streams/beats.js";
+import type { ShareCause, Skill } from "../streams/beats.js";
+import type { Fault } from "../streams/faults.js";
 import type { Room } from "../streams/room.js";
 import type { Custody } from "./custody.js";
+import type { Health } from "./health.js";
 import type { HistoryGuard } from "./history-guard.js";
 import type { IgnoredMessages } from "./ignored.js";
 import type { Journal } from "./journal.js";
@@ -45,6 +47,15 @@ export interface NodeFigures {
   readonly stages: Readonly<Record<NodeStage, Histogram>>;
   /** Of the streams that it acts on. */
   readonly streams: ReadonlyMap<string, Room>;
+  readonly health: HealthFigures;
+}
+
+/** What only the metrics show. */
+export interface HealthFigures {
+  /** By key id. */
+  readonly unusableShares: ReadonlyMap<string, ShareCause>;
+  readonly faults: readonly Fault[];
+  readonly serversAway: number | undefined;
 }
 
 /** In a thread, or waiting for one; to the disk; to the stream. */
@@ -60,6 +71,7 @@ export interface NodeParts {
   readonly journal: Pick<Journal, "last">;
   readonly outbox: Pick<NodeOutbox, "published" | "isStuck" | "writing" | "publishing">;
   readonly handler: Pick<RequestHandler, "answers">;
+  readonly health: Health;
   readonly ignored: Pick<IgnoredMessages, "total">;
 }
 
@@ -83,6 +95,7 @@ export function figuresOf(parts: NodeParts): NodeFigures {
     isUnheard: outbox.isStuck,
     stages: { sign: pool.signing, journal: outbox.writing, publish: outbox.publishing },
     streams: guard.rooms,
+    health: parts.health,
   };
 }
 

@@ -104,7 +104,11 @@ export interface KeyDirectoryOptions {
   readonly onRefresh?: (record: KeyRecord) => void;
   /** Called for an event in this node's name that it has not said: somebody has a copy of its identity. */
   readonly onCopy?: (event: KeyEvent) => void;
+  /** Called for a new event that names a member, or relies on a token, that this node's cluster.toml lacks. */
+  readonly onUnknownMember?: (reason: string) => void;
 }
+
+const tellEveryMs = 60_000;
 
 export class KeyDirectory {
   readonly #options: KeyDirectoryOptions;
@@ -116,6 +120,7 @@ export class KeyDirectory {
   /** Hashes of what this node has journaled in this life, or had not published before. */
   readonly #journaled = new Set<string>();
   #isWhole = false;
+  #toldMs = -Infinity;
   #ownSettings: NodeSettings | undefined;
   #lastOwn: StoredMessage | undefined;
   #last: StoredMessage | undefined;
@@ -228,6 +233,11 @@ export class KeyDirectory {
     // Also one that no rule takes: the chain continues behind it.
     if (isOwn) this.#lastOwn = message;
     if (isOwn && this.#isWhole && !this.#journaled.has(message.hash)) onCopy?.(event);
+    const unknown = ("parties" in event ? event.parties : []).find(
+      (name) => this.#options.cluster.find("node", name) === undefined,
+    );
+    if (unknown !== undefined)
+      this.#tell(`${event.type} of key ${event.key} names the unknown node ${unknown}`);
     const { record } = this.#lives.take(event, message.hash);
     if (isOwn) this.#remember(event);
     if (record === undefined) return;
@@ -269,6 +279,14 @@ export class KeyDirectory {
 
   #ignore(code: HsmErrorCode, why: string): void {
     this.#options.ignored.count(code, why);
+    if (code === "ERR_UNKNOWN_SENDER") this.#tell(why);
+  }
+
+  /** At most once a minute, because any member can publish such events. */
+  #tell(reason: string): void {
+    if (!this.#isWhole || performance.now() - this.#toldMs < tellEveryMs) return;
+    this.#toldMs = performance.now();
+    this.#options.onUnknownMember?.(reason);
   }
 }
 

@@ -64,6 +64,11 @@ export class KeyLog {
     return keyLog;
   }
 
+  /** Why the file cannot be written. Undefined while it can, and while writing only waits for an intact history. */
+  get writeFailure(): string | undefined {
+    return this.#failure === inDoubt ? undefined : this.#failure?.message;
+  }
+
   /** As `verifyMessage`, but skips the arithmetic for a message that is in the log. */
   readonly verify: typeof verifyMessage = (cluster, message) =>
     (this.#verified.has(nameOf(message)) ? claimedSender : verifyMessage)(cluster, message);

@@ -3,10 +3,16 @@
  * secret. A copy of the share files without the secret is worth nothing, and a file that was swapped
  * for another key's, or for an older dealing's, does not open.
  */
-import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from "node:crypto";
-import { mkdir, readdir, rename } from "node:fs/promises";
+import {
+  createCipheriv,
+  createDecipheriv,
+  hkdfSync,
+  randomBytes,
+  timingSafeEqual,
+} from "node:crypto";
+import { mkdir, readdir, rename, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { HsmError } from "../errors.js";
+import { HsmError, reasonOf } from "../errors.js";
 import {
   eraseDrafts,
   eraseFile,
@@ -25,6 +31,7 @@ const nonceLength = 12;
 const tagLength = 16;
 /** File format 1: magic ‖ salt ‖ nonce ‖ ciphertext ‖ tag. */
 const magic = Buffer.from("THSMKS\0\x01", "latin1");
+const headerLength = magic.length + saltLength + nonceLength;
 /** A key's first dealing goes by its id alone; the proposal's hash tells the later ones. */
 const shareFile = /^([0-9a-f]{32})(?:-([0-9a-f]{64}))?\.share$/;
 
@@ -68,17 +75,24 @@ export class KeyStore {
     await eraseDrafts(directory);
     // A killed process may have renamed or removed a share without syncing, and this one will report on what it finds.
     await syncDirectory(directory);
-    const names = await readdir(directory);
-    const present = new Set(names.filter((name) => shareFile.test(name)));
     const path = join(dataDir, "secret");
-    if ((await readIfPresent(path)) === undefined) {
-      if (present.size > 0) {
-        throw new HsmError(
-          "ERR_INVALID_CONFIG",
-          `${path} is missing: restore it, or remove ${directory} and replace the node with one that has a new name`,
-        );
-      }
+    if ((await sharesIn(directory)).size === 0 && (await readIfPresent(path)) === undefined) {
       await writeSecretFile(path, randomBytes(secretLength));
+    }
+    return await KeyStore.inspect(dataDir);
+  }
+
+  /** As `open`, but changes nothing. The directory of a node that has never run gives an empty store. */
+  static async inspect(dataDir: string): Promise<KeyStore> {
+    const directory = join(dataDir, "keys");
+    const present = await sharesIn(directory);
+    const path = join(dataDir, "secret");
+    if (await stat(path).then(() => false, isMissing)) {
+      if (present.size === 0) return new KeyStore(directory, Buffer.alloc(0), present);
+      throw new HsmError(
+        "ERR_INVALID_CONFIG",
+        `${path} is missing: restore it, or remove ${directory} and replace the node with one that has a new name`,
+      );
     }
     const secret = await readSecretFile(path);
     if (secret.length !== secretLength) {
@@ -101,6 +115,34 @@ export class KeyStore {
       .filter((name) => shareFile.test(name))
       .map((name) => join(directory, name));
     await requireSecretFiles(shares.length > 0 ? [join(dataDir, "secret"), ...shares] : []);
+  }
+
+  /** Why the secret on disk would not open the shares after a restart. Undefined if it would. */
+  async secretFault(): Promise<string | undefined> {
+    const path = join(this.#directory, "..", "secret");
+    const advice = "the node loses all its shares if it restarts before you repair this file";
+    try {
+      const onDisk = await readSecretFile(path);
+      const isSame = onDisk.length === secretLength && timingSafeEqual(onDisk, this.#secret);
+      onDisk.fill(0);
+      return isSame ? undefined : `${path} has changed; ${advice}`;
+    } catch (error) {
+      return `${reasonOf(error)}; ${advice}`;
+    }
+  }
+
+  /** Changes whenever the share's file is written, replaced, removed, or gets another owner or mode. */
+  async stampOf(share: Dealt): Promise<string> {
+    return await stat(this.#path(share)).then(
+      ({ ino, size, ctimeMs, mode, uid }) => [ino, size, ctimeMs, mode, uid].join(" "),
+      () => "",
+    );
+  }
+
+  /** Checks what can be checked without the share's binding. @throws as `load` */
+  async requireWellFormed({ key, proposal }: StoredShare): Promise<void> {
+    const epoch = proposal === undefined ? 0 : 1;
+    await readShareFile(this.#path({ key, epoch, proposal: proposal ?? "" }));
   }
 
   /** The key of each share that is here. */
@@ -161,20 +203,16 @@ export class KeyStore {
    */
   async load(binding: ShareBinding): Promise<Uint8Array> {
     const path = this.#path(binding);
-    const bytes = await readSecretFile(path);
-    const body = magic.length + saltLength + nonceLength;
-    if (bytes.length < body + tagLength || !bytes.subarray(0, magic.length).equals(magic)) {
-      throw new HsmError("ERR_INVALID_KEY_SHARE", `${path} is not a key share file`);
-    }
+    const bytes = await readShareFile(path);
     const salt = bytes.subarray(magic.length, magic.length + saltLength);
     const key = this.#deriveKey(salt, binding.key);
-    const nonce = bytes.subarray(magic.length + saltLength, body);
+    const nonce = bytes.subarray(magic.length + saltLength, headerLength);
     let share: Buffer | undefined;
     try {
       const decipher = createDecipheriv("aes-256-gcm", key, nonce, { authTagLength: tagLength })
         .setAAD(associatedData(binding))
         .setAuthTag(bytes.subarray(-tagLength));
-      share = decipher.update(bytes.subarray(body, -tagLength));
+      share = decipher.update(bytes.subarray(headerLength, -tagLength));
       // GCM is a stream: nothing is held back, `final` only checks the tag.
       decipher.final();
       return share;
@@ -218,6 +256,18 @@ export class KeyStore {
 
 function nameOf({ key, epoch, proposal }: Dealt): string {
   return epoch === 0 ? `${key}.share` : `${key}-${proposal}.share`;
+}
+
+async function readShareFile(path: string): Promise<Buffer> {
+  const bytes = await readSecretFile(path);
+  if (bytes.length < headerLength + tagLength || !bytes.subarray(0, magic.length).equals(magic)) {
+    throw new HsmError("ERR_INVALID_KEY_SHARE", `${path} is not a key share file`);
+  }
+  return bytes;
+}
+
+async function sharesIn(directory: string): Promise<Set<string>> {
+  return new Set((await readIfThere(directory))?.filter((name) => shareFile.test(name)));
 }
 
 async function readIfThere(directory: string): Promise<string[] | undefined> {

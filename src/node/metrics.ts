@@ -1,5 +1,7 @@
 /** @module What a node tells monitoring: each figure with its name and a sentence. docs/metrics.md is made from this. */
 import { labelled, type Metric } from "../open-metrics.js";
+import { shareCauses } from "../streams/beats.js";
+import { faultCodes } from "../streams/faults.js";
 import { lastsMs } from "../streams/room.js";
 import type { NodeFigures } from "./figures.js";
 
@@ -28,7 +30,9 @@ export function nodeMetrics(
 }
 
 function metricsOf(figures: NodeFigures): Metric[] {
-  const { streams, stages } = figures;
+  const { streams, stages, health } = figures;
+  const causes = [...health.unusableShares.values()];
+  const faults = health.faults.map(({ code }) => code);
   return [
     {
       name: "thsm_node_connected",
@@ -85,6 +89,24 @@ function metricsOf(figures: NodeFigures): Metric[] {
       samples: labelled("epoch", figures.epochs),
     },
     {
+      name: "thsm_node_unusable_shares",
+      type: "gauge",
+      help: "Shares of active keys that the node should hold but cannot use, by cause.",
+      samples: labelled("cause", countsOf(shareCauses, causes)),
+    },
+    {
+      name: "thsm_node_faults",
+      type: "gauge",
+      help: "Faults that the node's check of itself has found, by the code of the warning in 'thsm status'.",
+      samples: labelled("code", countsOf(faultCodes, faults)),
+    },
+    {
+      name: "thsm_node_nats_servers_away",
+      type: "gauge",
+      help: "NATS servers that should replicate THSM_REQ but do not, according to its leader.",
+      samples: health.serversAway,
+    },
+    {
       name: "thsm_node_kept_shares",
       type: "gauge",
       help: "Shares that the node keeps but does not sign with, by cause, as listed by 'thsm node erase'.",
@@ -114,4 +136,9 @@ function metricsOf(figures: NodeFigures): Metric[] {
       }),
     },
   ];
+}
+
+/** Includes zeros, so that each series exists before its first fault. */
+function countsOf(kinds: readonly string[], found: readonly string[]): [string, number][] {
+  return kinds.map((kind) => [kind, found.filter((one) => one === kind).length]);
 }

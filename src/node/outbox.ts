@@ -7,7 +7,7 @@
 import { setMaxListeners } from "node:events";
 import { readFile, rename, writeFile } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
-import { describeError, HsmError } from "../errors.js";
+import { describeError, HsmError, reasonOf } from "../errors.js";
 import type { Logger } from "../log.js";
 import { Histogram } from "../measures.js";
 import type { Publisher } from "../streams/publish.js";
@@ -39,7 +39,15 @@ interface Item {
 interface Lane {
   readonly queue: Item[];
   inFlight: number;
-  isFailing: boolean;
+  /** Why the last attempt failed. Undefined after a success. */
+  error: string | undefined;
+}
+
+export interface LaneFailure {
+  readonly stream: string;
+  readonly error: string;
+  /** So many messages are unacknowledged that new ones are not even sent, and no client receives them. */
+  readonly isBlocked: boolean;
 }
 
 export interface NodeOutboxOptions {
@@ -72,6 +80,7 @@ export class NodeOutbox {
   readonly #ahead = new Set<number>();
   #published: number;
   #marked: number;
+  #unwritten = 0;
 
   constructor(options: NodeOutboxOptions) {
     this.#options = options;
@@ -90,7 +99,18 @@ export class NodeOutbox {
 
   /** A stream has taken nothing since the last time that it was waited for in vain. */
   get isStuck(): boolean {
-    return [...this.#lanes.values()].some(({ isFailing }) => isFailing);
+    return this.failures.length > 0;
+  }
+
+  get failures(): LaneFailure[] {
+    return [...this.#lanes].flatMap(([stream, { error, inFlight }]) =>
+      error === undefined ? [] : [{ stream, error, isBlocked: inFlight >= maxInFlight }],
+    );
+  }
+
+  /** Whether messages are waiting for the journal's disk, and how many it has taken. */
+  get progress(): { isWaiting: boolean; done: number } {
+    return { isWaiting: this.#unwritten > 0, done: this.#options.journal.last?.n ?? 0 };
   }
 
   /**
@@ -103,14 +123,16 @@ export class NodeOutbox {
     body: { time: string; type?: string },
   ): Promise<Said> {
     if (body.type?.endsWith("-confirmed") === true) await this.#options.beforeConfirming?.();
-    const entry = await this.writing.during(this.#options.journal.speak(stream, subject, body));
+    const written = this.writing.during(this.#options.journal.speak(stream, subject, body));
+    this.#unwritten++;
+    const entry = await written.finally(() => this.#unwritten--);
     return { entry, stored: this.publish(entry) };
   }
 
   /** Publishes what the journal has, for the first time or again. */
   publish(entry: JournalEntry): Promise<void> {
     const { stream } = entry.message;
-    const lane = this.#lanes.get(stream) ?? { queue: [], inFlight: 0, isFailing: false };
+    const lane = this.#lanes.get(stream) ?? { queue: [], inFlight: 0, error: undefined };
     this.#lanes.set(stream, lane);
     const stored = this.publishing.during(
       new Promise<void>((resolve, reject) => {
@@ -151,22 +173,22 @@ export class NodeOutbox {
     for (let retryMs = firstRetryMs; !signal.aborted; retryMs = nextRetry(retryMs)) {
       try {
         await publisher.publish(entry.message, { timeoutMs: tryMs, signal });
-        if (lane.isFailing)
+        if (lane.error !== undefined)
           log.info({ event: "publishing-works-again", n: entry.n }, "publishing works again");
-        lane.isFailing = false;
+        lane.error = undefined;
         this.#advance(entry.n);
         resolve();
         return;
       } catch (error) {
         if (signal.aborted) break;
-        if (!lane.isFailing) {
+        if (lane.error === undefined) {
           const { stream } = entry.message;
           log.warn(
             { event: "cannot-publish", stream, n: entry.n, error: describeError(error) },
             "cannot publish; retrying",
           );
         }
-        lane.isFailing = true;
+        lane.error = reasonOf(error);
         // The publisher itself has waited for the stream, and is to be there when it is back.
         if (error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE") {
           retryMs = firstRetryMs;

@@ -1,7 +1,13 @@
 /** @module A node's heartbeats: signed, and not stored. Only who listens now learns of them. */
 import type { NatsConnection } from "nats";
 import type { IdentityKey } from "../identity/identity-key.js";
-import type { Heartbeat, NodeShares, NodeSkills, ShareGaps, Skill } from "../streams/beats.js";
+import type {
+  Heartbeat,
+  NodeReport,
+  NodeSkills,
+  NodeHealthReport,
+  Skill,
+} from "../streams/beats.js";
 import { messageHeaders, signMessage, type SignedMessage } from "../streams/envelope.js";
 import { formatVersion } from "../streams/fields.js";
 import { formatSubject } from "../streams/subjects.js";
@@ -46,8 +52,8 @@ export class Pulse {
     this.#say({ ...this.#head(), skills: [...skills] });
   }
 
-  showGaps(gaps: ShareGaps | undefined): void {
-    if (gaps !== undefined) this.#say({ ...this.#head(), ...gaps });
+  report(report: NodeHealthReport): void {
+    this.#say({ ...this.#head(), ...report });
   }
 
   #head(): Pick<Heartbeat, "version" | "node" | "boot" | "time"> {
@@ -55,7 +61,7 @@ export class Pulse {
     return { version: formatVersion, node, boot, time: new Date(now()).toISOString() };
   }
 
-  #say(body: Heartbeat | NodeSkills | NodeShares): SignedMessage {
+  #say(body: Heartbeat | NodeSkills | NodeReport): SignedMessage {
     const { node, key } = this.#options;
     const message = signMessage(key, "", formatSubject({ kind: "beat", node }), body);
     this.send(message);

@@ -37,6 +37,8 @@ export class RateLimits {
   readonly #buckets = new Map<string, Bucket>();
   /** The tail of each key's chain: its takings never overlap. */
   readonly #tails = new Map<string, Promise<void>>();
+  /** Keys whose file could not be read or written at the last attempt. */
+  readonly #failing = new Set<string>();
 
   private constructor(directory: string, now: () => number) {
     this.#directory = directory;
@@ -68,11 +70,23 @@ export class RateLimits {
     await taken;
   }
 
+  /** Why the key's next signature would be refused, as far as is known without reading its file. */
+  obstacle(key: string): "rate-limited" | "rate-file" | undefined {
+    if (this.#failing.has(key)) return "rate-file";
+    const bucket = this.#buckets.get(key);
+    if (bucket === undefined) return undefined;
+    // `refill` must not change a bucket while `take` is writing it.
+    const now = { ...bucket };
+    refill(now);
+    return now.left + now.inHand < 1 ? "rate-limited" : undefined;
+  }
+
   /** The key is no more. */
   async forget(key: string): Promise<void> {
     await this.#tails.get(key);
     this.#tails.delete(key);
     this.#buckets.delete(key);
+    this.#failing.delete(key);
     await eraseFile(this.#path(key));
   }
 
@@ -82,9 +96,15 @@ export class RateLimits {
     periodSeconds: number,
     signatures: number,
   ): Promise<void> {
-    const bucket = this.#buckets.get(key) ?? (await this.#load(key, limit, periodSeconds));
-    this.#buckets.set(key, bucket);
-    await this.#take(key, bucket, signatures);
+    try {
+      const bucket = this.#buckets.get(key) ?? (await this.#load(key, limit, periodSeconds));
+      this.#buckets.set(key, bucket);
+      await this.#take(key, bucket, signatures);
+      this.#failing.delete(key);
+    } catch (error) {
+      if (!(error instanceof HsmError && error.code === "ERR_RATE_LIMITED")) this.#failing.add(key);
+      throw error;
+    }
   }
 
   async #take(key: string, bucket: Bucket, signatures: number): Promise<void> {

@@ -11,7 +11,6 @@ import { toBase64url } from "../identity/encoding.js";
 import type { IdentityKey } from "../identity/identity-key.js";
 import { eraseDrafts } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
-import type { ShareGaps } from "../streams/beats.js";
 import { consume, type Junk } from "../streams/consume.js";
 import { StreamFollower } from "../streams/follow.js";
 import { Publisher } from "../streams/publish.js";
@@ -24,16 +23,19 @@ import { Answers } from "./answers.js";
 import { connectUnlessStopped, persist, watchConnection, type BrokerOptions } from "./broker.js";
 import { Checkpoints } from "./checkpoints.js";
 import { Custody } from "./custody.js";
+import { Denials } from "./denials.js";
 import { ErasureState } from "./erasure-state.js";
 import { figuresOf, type NodeFigures } from "./figures.js";
+import { checkMs, Health } from "./health.js";
 import { HistoryGuard, rememberedRequests } from "./history-guard.js";
 import { IgnoredMessages } from "./ignored.js";
 import { allOf, Journal } from "./journal.js";
 import type { WrittenEntry } from "./journal-segments.js";
-import { KeyDirectory } from "./key-directory.js";
+import { KeyDirectory, type KeyEntry } from "./key-directory.js";
 import { KeyLog } from "./key-log.js";
 import { KeyStore } from "./key-store.js";
 import { NodeOutbox, readMarker } from "./outbox.js";
+import { PathWatch } from "./path-watch.js";
 import { beatMs } from "./pulse.js";
 import { RateLimits } from "./rate-limits.js";
 import { Redeals } from "./redeals.js";
@@ -41,7 +43,7 @@ import { Refreshes } from "./refreshes.js";
 import { RequestHandler } from "./request-handler.js";
 import { Rounds } from "./rounds.js";
 import { announceSettings } from "./settings-announcement.js";
-import { shareGapsOf } from "./share-gaps.js";
+import { ShareWatch } from "./share-watch.js";
 import { SigningKeys } from "./signing-keys.js";
 import { SigningPool } from "./signing-pool.js";
 import { reconcile } from "./reconcile.js";
@@ -164,6 +166,7 @@ interface BusParts {
   readonly connection: NatsConnection;
   readonly reader: StreamReader;
   readonly outbox: NodeOutbox;
+  readonly denials: Denials;
 }
 
 async function connectToBus(
@@ -174,6 +177,7 @@ async function connectToBus(
   const { config, log } = options;
   const connection = await connectUnlessStopped(options);
   undo.push(() => connection.close());
+  const denials = new Denials(connection, config.name);
   const reader = new StreamReader(connection);
   const publisher = new Publisher(connection, reader, config.name);
   undo.push(() => publisher.close());
@@ -189,7 +193,7 @@ async function connectToBus(
   });
   undo.push(() => outbox.close());
   checkpoints.speakBy(outbox);
-  return { connection, reader, outbox };
+  return { connection, reader, outbox, denials };
 }
 
 interface History {
@@ -221,6 +225,11 @@ async function readHistory(
     onChange: (entry) => told.custody?.consider(entry),
     onRedeal: (record) => told.redeals?.consider(record),
     onRefresh: (record) => told.refreshes?.consider(record),
+    onUnknownMember: (reason) =>
+      log.warn(
+        { event: "key-event-of-unknown-member", reason },
+        "ignored a key event that does not match this node's cluster.toml: check whether the file is current",
+      ),
     onCopy: ({ key, type }) =>
       log.error(
         { event: "somebody-speaks-in-this-node-s-name", key, type },
@@ -292,6 +301,7 @@ interface Signer {
   readonly boot: string;
   readonly rounds: Rounds;
   readonly pool: SigningPool;
+  readonly keys: SigningKeys;
   readonly custody: Custody;
   readonly redeals: Redeals;
   readonly refreshes: Refreshes;
@@ -366,7 +376,7 @@ async function makeSigner(
     requestsBefore,
     maxRequestLifetimeMs,
   });
-  return { boot, pool, rounds, custody, redeals, refreshes, handler, announce };
+  return { boot, pool, keys, rounds, custody, redeals, refreshes, handler, announce };
 }
 
 interface Parts extends Files, BusParts, History, Signer {
@@ -379,8 +389,16 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
   const { connection, outbox, answers, checkpoints, custody, handler, ignored, directory } = parts;
   const { boot, rounds, redeals, refreshes } = parts;
   const { name: node } = config;
-  const figures = (): NodeFigures => figuresOf({ ...parts, node });
-  const gaps = (): ShareGaps | undefined => shareGapsOf(parts);
+  const stopping = new AbortController();
+  const undelivered = new UndeliveredRequests({
+    reader: parts.reader,
+    log,
+    after: parts.requestsBefore,
+    handle: (one) => handler.handle(one),
+    signal: stopping.signal,
+  });
+  const health = await watchHealth(options, parts, undelivered);
+  const figures = (): NodeFigures => figuresOf({ ...parts, node, health });
   const voice = new Announcements({
     node,
     boot,
@@ -389,7 +407,7 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
     outbox,
     ignored,
     figures,
-    gaps,
+    health,
     now,
   });
   const resumeKeyLog = async (): Promise<void> => {
@@ -406,6 +424,7 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
   };
   const timers = [
     setInterval(() => voice.beat(), beatMs),
+    setInterval(() => void health.check(), checkMs),
     setInterval(() => void custody.lookForShares(), beatMs),
     setInterval(() => void custody.tick(), beatMs),
     setInterval(() => void parts.announce().catch(logFailure), beatMs),
@@ -422,8 +441,7 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
     setInterval(() => void parts.requireHistory().catch(() => undefined), compareMs),
   ];
   undo.push(() => timers.forEach((timer) => clearInterval(timer)));
-  const stopping = new AbortController();
-  const consumers = consumeAll(node, parts, log, stopping.signal);
+  const consumers = consumeAll(node, parts, undelivered, log, stopping.signal);
   undo.push(() => stopping.abort());
   void watchConnection(
     connection,
@@ -433,6 +451,7 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
       if (!stopping.signal.aborted) onFailure(error);
     },
   );
+  void health.check();
   voice.answerRollCalls();
   voice.beat();
   log.info({ event: "serving", keys: directory.active.length }, "serving");
@@ -450,20 +469,35 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
   };
 }
 
+/** Resolves when every share file is verified, so that the first heartbeat already counts only usable shares. */
+async function watchHealth(
+  { config, cluster, log }: NodeOptions,
+  parts: Parts,
+  requests: UndeliveredRequests,
+): Promise<Health> {
+  const { name: node, maxRequestLifetimeMs } = config;
+  const { connection, directory, store, keys, pool, outbox } = parts;
+  const isLoaded = (entry: KeyEntry): boolean => keys.isLoaded(entry);
+  const shares = new ShareWatch({ node, directory, store, isLoaded, log });
+  await shares.check();
+  const path = new PathWatch({
+    node,
+    connection,
+    requests,
+    threads: () => pool.progress,
+    journal: () => outbox.progress,
+  });
+  return new Health({ ...parts, cluster, maxRequestLifetimeMs, shares, path, log });
+}
+
 /** Requests, and shares that are dealt to this node. */
 function consumeAll(
   node: string,
-  { connection, reader, requestsBefore, ignored, checkpoints, handler, custody }: Parts,
+  { connection, ignored, checkpoints, handler, custody }: Parts,
+  undelivered: UndeliveredRequests,
   log: Logger,
   signal: AbortSignal,
 ): Promise<void>[] {
-  const undelivered = new UndeliveredRequests({
-    reader,
-    log,
-    after: requestsBefore,
-    handle: (one) => handler.handle(one),
-    signal,
-  });
   const consumer = {
     connection,
     consumer: nodeConsumer(node),

@@ -9,6 +9,8 @@ export class SigningKeys {
   readonly #pool: SigningPool;
   /** By dealing: the hash of its proposal. */
   readonly #loaded = new Map<string, Promise<PoolKey>>();
+  /** Those of `#loaded` that have finished loading. */
+  readonly #ready = new WeakMap<Promise<PoolKey>, PoolKey>();
   /** Hashes are never used again. A request that was let in before its key died may still ask for it. */
   readonly #erased = new Set<string>();
 
@@ -26,12 +28,29 @@ export class SigningKeys {
       throw new HsmError("ERR_KEY_NOT_ACTIVE", `key ${keyId} is destroyed`);
     let loaded = this.#loaded.get(hash);
     if (loaded === undefined) {
-      loaded = this.#load(entry);
+      const loading = (loaded = this.#load(entry));
       this.#loaded.set(hash, loaded);
       // A file that cannot be read now may be readable later.
-      loaded.catch(() => this.#loaded.delete(hash));
+      loading.then(
+        (key) => this.#ready.set(loading, key),
+        () => this.#loaded.delete(hash),
+      );
     }
     return await loaded;
+  }
+
+  isLoaded(entry: KeyEntry): boolean {
+    return this.#inMemory(entry) !== undefined;
+  }
+
+  isStopped(entry: KeyEntry): boolean {
+    const key = this.#inMemory(entry);
+    return key !== undefined && this.#pool.isStopped(key);
+  }
+
+  #inMemory({ dealing: { hash } }: KeyEntry): PoolKey | undefined {
+    const loaded = this.#loaded.get(hash);
+    return loaded && this.#ready.get(loaded);
   }
 
   /** As `unload`, for good. */

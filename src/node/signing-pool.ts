@@ -83,6 +83,7 @@ export class SigningPool {
    */
   readonly #faults = new WeakMap<KeyMaterial, HsmError>();
   #signed = 0;
+  #portions = 0;
   #handles = 0;
 
   /** `maxWaiting`: inputs that may wait for a thread, those of one owner half of them. */
@@ -109,6 +110,11 @@ export class SigningPool {
     return this.#waiting.total;
   }
 
+  /** Whether the threads have work, and how many portions they have finished. */
+  get progress(): { isWaiting: boolean; done: number } {
+    return { isWaiting: this.#threads.some(({ inWork }) => inWork > 0), done: this.#portions };
+  }
+
   /** Shares made so far. */
   get signed(): number {
     return this.#signed;
@@ -124,6 +130,11 @@ export class SigningPool {
       price,
       material: { record, share: shared },
     };
+  }
+
+  /** Whether a thread has found a fault in the share, so that none signs with it any more. */
+  isStopped({ material }: PoolKey): boolean {
+    return this.#faults.has(material);
   }
 
   /** Overwrites the share. Resolves when no thread holds anything of it. */
@@ -275,6 +286,7 @@ export class SigningPool {
     } catch (error) {
       this.#drop(job, error);
     } finally {
+      this.#portions++;
       thread.inWork--;
       job.inWork--;
       this.#dispatch();

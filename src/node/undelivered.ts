@@ -37,6 +37,15 @@ export class UndeliveredRequests {
     this.#next = options.after + 1;
   }
 
+  /** The number of the newest request that has reached the node, or that was stored before its start. */
+  get newest(): number {
+    return this.#next - 1;
+  }
+
+  get mayRead(): boolean {
+    return this.#mayRead;
+  }
+
   /** To be told of everything that the consumer brings. */
   delivered(seq: number): void {
     this.#next = Math.max(this.#next, seq + 1);

@@ -2,6 +2,7 @@
  * @module What the daemon tells monitoring: each figure with its name and a sentence. docs/metrics.md is made from this.
  */
 import type { ClientFigures, SigningFigures } from "../client/index.js";
+import type { HsmErrorCode } from "../errors.js";
 import { labelled, type Metric } from "../open-metrics.js";
 import { ckr } from "./ckr.js";
 import type { OpName } from "./rpc/ops.js";
@@ -81,6 +82,19 @@ function metricsOfClient({ client, isConnected, certificateEnds }: ClientFigures
   ];
 }
 
+/** The failures that ThsmCallsFail watches. Their counters start at 0, or `increase` would miss the first failure. */
+const outageCodes: readonly HsmErrorCode[] = [
+  "ERR_QUORUM_NOT_REACHED",
+  "ERR_DEADLINE",
+  "ERR_BROKER",
+  "ERR_BROKER_UNREACHABLE",
+  "ERR_STREAM_FULL",
+  "ERR_COMBINE_FAILED",
+  "ERR_EXPIRED",
+  "ERR_AUDIT_MISMATCH",
+  "ERR_INTERNAL",
+];
+
 function metricsOfSigning(figures: SigningFigures): Metric[] {
   const { nodes, stages } = figures;
   return [
@@ -89,6 +103,38 @@ function metricsOfSigning(figures: SigningFigures): Metric[] {
       type: "gauge",
       help: "How many more nodes may fail before some key cannot sign. A value of -1 means that one more node is needed.",
       samples: figures.spareNodes,
+    },
+    {
+      name: "thsm_client_key_spare_nodes",
+      type: "gauge",
+      help: "How many more nodes may fail before the key cannot sign. Only nodes with a usable share count.",
+      samples: figures.margins.map(({ keyId: key, label, token, spare: value }) => ({
+        labels: { key, label, token },
+        value,
+      })),
+    },
+    {
+      name: "thsm_client_keys_on_retired_nodes",
+      type: "gauge",
+      help: "Active keys of which a retired node still holds a valid share.",
+      samples: figures.margins.filter(({ lacking }) =>
+        lacking.some(({ cause }) => cause === "retired"),
+      ).length,
+    },
+    {
+      name: "thsm_client_destroyed_keys",
+      type: "gauge",
+      help: "Keys of all tokens that were destroyed and not revived, without session keys.",
+      samples: figures.destroyedKeys,
+    },
+    {
+      name: "thsm_client_node_cluster_file_differs",
+      type: "gauge",
+      help: "1 if the node's cluster.toml lists other members or tokens than the client's.",
+      samples: nodes.map(({ node }) => ({
+        labels: { node },
+        value: Number(figures.differingNodes.includes(node)),
+      })),
     },
     {
       name: "thsm_client_call_duration_seconds",
@@ -106,7 +152,10 @@ function metricsOfSigning(figures: SigningFigures): Metric[] {
       name: "thsm_client_failures",
       type: "counter",
       help: "Failed sign and decrypt calls, by error code.",
-      samples: labelled("code", figures.failures),
+      samples: labelled(
+        "code",
+        new Map([...outageCodes.map((code) => [code, 0] as const), ...figures.failures]),
+      ),
     },
     {
       name: "thsm_client_open_calls",

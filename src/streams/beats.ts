@@ -1,5 +1,6 @@
 /** @module `thsm.v1.beat.<node>`: what a node says of itself again and again. Not stored; signed all the same. */
 import { IsIn, Matches } from "../validators.js";
+import { faultForm, longestFault, mostFaults } from "./faults.js";
 import {
   formatVersion,
   IsCount,
@@ -53,19 +54,54 @@ export class NodeSkills {
   @IsTime() readonly time!: string;
 }
 
-/** Each list of `NodeShares` has at most this many key ids, because every client receives it every second. */
+/** Each list of keys in a `NodeReport` has at most this many ids, because every client receives it every second. */
 export const mostListedKeys = 256;
+export const mostGrants = 1024;
 
-/** Where a node's disk and THSM_KEY disagree. A node sends it before each heartbeat, and only while they disagree. */
-export class NodeShares {
+/**
+ * Why a node does not sign with a share that THSM_KEY lists.
+ * - `missing`: it started without the share's file.
+ * - `damaged`: the file was deleted, cannot be read, or fails authentication.
+ * - `in-memory`: as `damaged`, but the node signs with a copy in memory until it stops.
+ * - `stopped`: a signing thread has found a fault in the share.
+ * - `inactive`: by the node's own cluster.toml, the key was never activated.
+ * - `rate-limited`: the key has reached its rate limit.
+ * - `rate-file`: the node cannot read or write the file that counts the key's signatures.
+ */
+export type ShareCause = (typeof shareCauses)[number];
+export const shareCauses = [
+  "missing",
+  "damaged",
+  "in-memory",
+  "stopped",
+  "inactive",
+  "rate-limited",
+  "rate-file",
+] as const;
+
+/** What a node has found by checking itself. It precedes each heartbeat. Releases up to 0.2.0 neither send nor read it. */
+export class NodeReport {
   @IsVersion() readonly version: number = formatVersion;
   @IsName() readonly node!: string;
   @IsRandomId() readonly boot!: string;
-  /** Active keys whose record names this node as a holder, although it has no share of that dealing. */
+  /** `clusterDigest` of its cluster.toml. */
+  @Matches(/^[0-9a-f]{32}$/) readonly cluster!: string;
+  /** `grantsOf` its cluster.toml. Absent if they are too many. */
+  @MayBeAbsent() @IsList(/^[0-9a-f]{8}$/, 0, mostGrants, 8) readonly grants?: string[];
+  /** Its `maxRequestLifetimeMs`. */
+  @IsCount() readonly lifetimeMs!: number;
+  /** The backlog of its consumer on THSM_REQ. */
+  @MayBeAbsent() @IsCount() readonly lag?: number;
+  /** Active keys whose record names this node as a holder, although it cannot use a share of that dealing. */
   @IsList(/^[0-9a-f]{32}$/, 0, mostListedKeys, 32) readonly missing!: string[];
+  /** The `ShareCause` of each key in `missing`. Later releases may add causes. */
+  @IsList(/^[a-z-]{1,40}$/, 0, mostListedKeys, 40) readonly causes!: string[];
   /** Keys of which it has a share that THSM_KEY has no record of. */
   @IsList(/^[0-9a-f]{32}$/, 0, mostListedKeys, 32) readonly unrecorded!: string[];
+  /** Each as `formatFault` writes it. */
+  @IsList(faultForm, 0, mostFaults, longestFault) readonly faults!: string[];
   @IsTime() readonly time!: string;
 }
 
-export type ShareGaps = Pick<NodeShares, "missing" | "unrecorded">;
+export type NodeHealthReport = Omit<NodeReport, "version" | "node" | "boot" | "time">;
+export type ShareGaps = Pick<NodeReport, "missing" | "causes" | "unrecorded">;

@@ -1,27 +1,51 @@
 /** @module What nodes say and nobody stores, as it comes: heartbeats, and shares for a key that is dealt anew. */
 import type { NatsConnection, Subscription } from "nats";
 import type { Cluster } from "../identity/cluster.js";
-import { Heartbeat, NodeSkills, type NodeShares } from "./beats.js";
+import { Heartbeat, NodeSkills, type NodeReport } from "./beats.js";
 import type { SealedShare } from "./deals.js";
 import { assembleMessage, signatureOf, type SignedMessage } from "./envelope.js";
 import { readHeartbeat, readReleasedShare, verifySender } from "./open.js";
 import { allBeats } from "./subjects.js";
 
+type Listener = Pick<NatsConnection, "subscribe">;
+
+/** A node sends a report every second. One that has sent none for this long has stopped, or runs an earlier release. */
+const reportLifeMs = 10_000;
+const reports = new WeakMap<Listener, Map<string, { body: NodeReport; atMs: number }>>();
+
+/** The current report of each node, as far as `listenForBeats` has received them on this connection. */
+export function reportsOf(connection: Listener): Map<string, NodeReport> {
+  const current = [...(reports.get(connection) ?? [])].filter(([, one]) => isCurrent(one));
+  return new Map(current.map(([node, { body }]) => [node, body]));
+}
+
+function isCurrent({ atMs }: { readonly atMs: number }): boolean {
+  return performance.now() - atMs < reportLifeMs;
+}
+
+function remember(connection: Listener, body: NodeReport): void {
+  const known = reports.get(connection) ?? new Map<string, { body: NodeReport; atMs: number }>();
+  reports.set(connection, known);
+  const before = known.get(body.node);
+  // A replayed report must not hide a newer one.
+  if (before !== undefined && isCurrent(before) && body.time < before.body.time) return;
+  known.set(body.node, { body, atMs: performance.now() });
+}
+
 /**
- * Reports each signed heartbeat, each list of skills and each report on shares. The callbacks must not throw. The
- * caller unsubscribes.
+ * Passes on each signed heartbeat and each list of skills, and keeps the reports for `reportsOf`. The callbacks must
+ * not throw. The caller unsubscribes.
  */
 export function listenForBeats(
   cluster: Cluster,
   connection: Pick<NatsConnection, "subscribe">,
   heard: (beat: Heartbeat) => void,
   learnt?: (skills: NodeSkills) => void,
-  reported?: (shares: NodeShares) => void,
 ): Subscription {
   return listen(cluster, connection, readHeartbeat, (body) => {
     if (body instanceof Heartbeat) heard(body);
     else if (body instanceof NodeSkills) learnt?.(body);
-    else reported?.(body);
+    else remember(connection, body);
   });
 }
 

@@ -6,7 +6,7 @@ import { HsmError } from "../errors.js";
 import type { Cluster, Member, Role } from "../identity/cluster.js";
 import { parseJson, validated } from "../validate.js";
 import { auditEvents, type AuditEvent } from "./audit-events.js";
-import { Heartbeat, NodeShares, NodeSkills } from "./beats.js";
+import { Heartbeat, NodeReport, NodeSkills } from "./beats.js";
 import { SealedShare } from "./deals.js";
 import { verifyMessage, type SignedMessage } from "./envelope.js";
 import { maxInputBytes } from "./fields.js";
@@ -146,11 +146,11 @@ export function readPiece(message: SignedMessage): SealedShare {
 }
 
 /** @see readRequest */
-export function readHeartbeat(message: SignedMessage): Heartbeat | NodeSkills | NodeShares {
+export function readHeartbeat(message: SignedMessage): Heartbeat | NodeSkills | NodeReport {
   const plain = parseJson(message.payload);
   const has = (field: string): boolean => Object.hasOwn(Object(plain), field);
-  const type = has("skills") ? NodeSkills : has("missing") ? NodeShares : Heartbeat;
-  const body = validated<Heartbeat | NodeSkills | NodeShares>(type, plain, code);
+  const type = has("skills") ? NodeSkills : has("missing") ? NodeReport : Heartbeat;
+  const body = validated<Heartbeat | NodeSkills | NodeReport>(type, plain, code);
   const { node } = subjectOf(message, "beat");
   requireAgreement(message, { node }, body);
   return body;

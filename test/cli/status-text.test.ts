@@ -25,6 +25,9 @@ const status: ClusterStatus = {
   nodes,
   blames: [],
   keys: { proposed: 0, active: 2, abandoned: 0, destroyed: 0 },
+  margins: [],
+  clusterDigest: "",
+  findings: [],
   olderShares: [],
   backups: [],
   streams: [

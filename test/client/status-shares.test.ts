@@ -1,11 +1,13 @@
 import { expect } from "chai";
+import type { MarginView } from "../../src/client/margins.js";
 import { standingOf } from "../../src/client/standing.js";
 import { deletionNotesOf } from "../../src/client/status-deletions.js";
 import { sharesOf } from "../../src/client/status-shares.js";
-import { warningsOf } from "../../src/client/status-warnings.js";
+import { findingsOf } from "../../src/client/status-warnings.js";
 import type { KeyRecord } from "../../src/keys/key-life.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
-import { mostListedKeys, type ShareGaps } from "../../src/streams/beats.js";
+import { mostListedKeys, type NodeHealthReport, type ShareGaps } from "../../src/streams/beats.js";
+import { clusterDigest } from "../../src/streams/cluster-digest.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import { cluster, say } from "../keys/members.js";
 import { examples } from "../streams/examples.js";
@@ -26,10 +28,18 @@ function recordsAfter(...messages: StoredMessage[]): KeyRecord[] {
   return [...lives.all()];
 }
 
+/** All nodes work, and those in `nodes` have sent a report with these changes. */
+function viewOf(nodes: string[], changes: Partial<NodeHealthReport> = {}): MarginView {
+  const lists = { missing: [], causes: [], unrecorded: [], faults: [] };
+  const report = { cluster: clusterDigest(cluster), lifetimeMs: 120_000, ...lists, ...changes };
+  return { cluster, reports: new Map(nodes.map((node) => [node, report])), isWorking: () => true };
+}
+
 describe("thsm status, by the nodes' reports on their shares", () => {
   function look(records: KeyRecord[], nodes: string[], gaps: Partial<ShareGaps>): [string, string] {
-    const reports = new Map(nodes.map((node) => [node, { missing: [], unrecorded: [], ...gaps }]));
-    const { needs, warnings } = sharesOf(records, reports, cluster);
+    const causes = gaps.missing?.map(() => "missing") ?? [];
+    const { needs, findings } = sharesOf(records, viewOf(nodes, { causes, ...gaps }));
+    const warnings = findings.map(({ text }) => text);
     const { summary } = standingOf({
       nodes: parties.map((party) => ({ node: `n${party}`, alive: true, refuses: false })),
       greetings: [{ server: "nats://host:4222", name: "s1" }],
@@ -70,7 +80,9 @@ describe("thsm status, by the nodes' reports on their shares", () => {
       unconfirmed: [],
       keeping: ["n2"],
     };
-    const [absent, keeping] = warningsOf({ nodes: [], blames: [], olderShares: [older] });
+    const [absent, keeping] = findingsOf({ nodes: [], blames: [], olderShares: [older] }).map(
+      ({ text }) => text,
+    );
     expect(absent).to.include("but n1 still has a share of epoch 0: start that node");
     expect(keeping)
       .to.include("n2 deliberately keeps a share")

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { Heartbeat } from "../../src/streams/beats.js";
 import { sharesPerSecond } from "../../src/client/status-beats.js";
-import { notesOf, warningsOf } from "../../src/client/status-warnings.js";
+import { findingsOf, notesOf } from "../../src/client/status-warnings.js";
 
 describe("the warnings of thsm status", () => {
   const node = { node: "n1", alive: true };
@@ -12,7 +12,9 @@ describe("the warnings of thsm status", () => {
     maxBytes,
   });
   const warnings = (found: object): string[] =>
-    warningsOf(Object.assign({ nodes: [node], blames: [], streams: [], server: "2.10.27" }, found));
+    findingsOf(
+      Object.assign({ nodes: [node], blames: [], streams: [], server: "2.10.27" }, found),
+    ).map(({ text }) => text);
 
   const withSpareServers = (spare: number): object => ({
     streams: [{ ...stream(1), away: ["nats-2"] }],

@@ -62,7 +62,7 @@ describe("a secret file that", function () {
       writeFileSync(join(dir, file), text, { mode: 0o600 });
     mkdirSync(join(dir, "n1/data/keys"), { recursive: true, mode: 0o700 });
     write("n1/data/secret", "0".repeat(32));
-    write(`n1/data/keys/${"0".repeat(32)}.share`, "");
+    write(`n1/data/keys/${"0".repeat(32)}.share`, "THSMKS\0\u0001".padEnd(100));
     write("c1/pin", "12345678");
     write("c1/identity.json.attempts", '{"version":1,"wrong":0}');
   });

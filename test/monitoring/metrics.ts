@@ -1,6 +1,6 @@
 /** @module Every metric that our programs have, with an example of each label. */
 import { auditMetrics, statusMetrics } from "../../src/cli/metrics-file.js";
-import type { StreamStatus } from "../../src/client/index.js";
+import type { KeyMargin, StreamStatus } from "../../src/client/index.js";
 import { standingOf } from "../../src/client/standing.js";
 import { Histogram } from "../../src/measures.js";
 import { nodeMetrics } from "../../src/node/metrics.js";
@@ -11,6 +11,20 @@ const histogram = new Histogram();
 const ends = { own: 0, ca: 0 };
 const room = { bytes: 1, maxBytes: 2, since: "2026-01-01T00:00:00Z" };
 const stream: StreamStatus = { stream: "THSM_REQ", messages: 1, bytes: 1, maxBytes: 2, lastsMs: 1 };
+
+const margins: KeyMargin[] = [
+  {
+    keyId: "0".repeat(32),
+    label: "ksk",
+    token: "dns",
+    threshold: 2,
+    usable: ["n1", "n2", "n3"],
+    lacking: [],
+    spare: 1,
+    needsRestore: false,
+    hasBackup: false,
+  },
+];
 
 export const programs: Readonly<Record<string, readonly Metric[]>> = {
   "thsm-node": nodeMetrics(
@@ -32,6 +46,7 @@ export const programs: Readonly<Record<string, readonly Metric[]>> = {
       unpublished: 0,
       stages: { sign: histogram, journal: histogram, publish: histogram },
       streams: new Map([["THSM_REQ", room]]),
+      health: { unusableShares: new Map(), faults: [], serversAway: 0 },
     },
     ends,
   ),
@@ -59,17 +74,22 @@ export const programs: Readonly<Record<string, readonly Metric[]>> = {
           },
         ],
         spareNodes: 1,
+        margins,
+        destroyedKeys: 0,
+        differingNodes: [],
         epochs: new Map([[0, 1]]),
         refused: new Map([["ERR_INVALID_MESSAGE", 1]]),
         unstored: 0,
       },
     },
   ),
-  "thsm status": statusMetrics(
-    standingOf({ nodes: [], greetings: [], isConnected: true }),
-    [{ node: "n1", alive: true, lag: 0 }],
-    [stream],
-  ),
+  "thsm status": statusMetrics({
+    standing: standingOf({ nodes: [], greetings: [], isConnected: true }),
+    nodes: [{ node: "n1", alive: true, lag: 0 }],
+    streams: [stream],
+    margins,
+    findings: [],
+  }),
   "thsm audit verify": auditMetrics({ findings: 0, notes: 0, signaturesValid: 0 }),
 };
 

@@ -21,6 +21,7 @@ import { Redeals } from "../../src/node/redeals.js";
 import { Refreshes } from "../../src/node/refreshes.js";
 import { announceSettings } from "../../src/node/settings-announcement.js";
 import { shareGapsOf } from "../../src/node/share-gaps.js";
+import { ShareWatch } from "../../src/node/share-watch.js";
 import {
   chainStart,
   claimedSender,
@@ -43,6 +44,7 @@ const lossWindowMs = 600_000;
 interface Serving {
   readonly directory: KeyDirectory;
   readonly store: KeyStore;
+  readonly shares: ShareWatch;
   readonly guard: HistoryGuard;
   readonly custody: Custody;
   readonly tick: () => void;
@@ -97,7 +99,7 @@ export class SimulatedNode {
   /** The dealings whose shares `thsm status` counts on: the node is a holder, and does not report the share missing. */
   get countedOn(): string[] {
     if (this.#serving === undefined) return [];
-    const { missing = [] } = shareGapsOf(this.#serving) ?? {};
+    const { missing } = shareGapsOf({ ...this.#serving, ...withoutSigning });
     return this.#serving.directory.active
       .filter(
         ({ keyId, dealing }) =>
@@ -247,6 +249,8 @@ export class SimulatedNode {
     await custody.start();
     const redeals = await Redeals.open(shared);
     told.redeals = redeals;
+    const shares = new ShareWatch({ node, directory, store, isLoaded: () => false, log });
+    await shares.check();
     if (!link.isOpen) return;
 
     const resumeKeyLog = async (): Promise<void> => {
@@ -269,7 +273,7 @@ export class SimulatedNode {
       await catchUp();
       await link.ask(() => this.#sayWhatIsUnsaid(directory));
     };
-    this.#serving = { directory, store, guard, custody, tick, afterReconnect };
+    this.#serving = { directory, store, shares, guard, custody, tick, afterReconnect };
   }
 
   /** The journal syncs each entry, so an entry is one durable write. */
@@ -312,6 +316,12 @@ export class SimulatedNode {
     this.#published = this.#journal.length;
   }
 }
+
+/** The simulator does not sign, so no share is in memory and no rate limit is reached. */
+const withoutSigning = {
+  keys: { isLoaded: () => false, isStopped: () => false },
+  rates: { obstacle: () => undefined },
+};
 
 async function persist(step: () => Promise<void>): Promise<void> {
   for (;;) {

@@ -349,7 +349,20 @@ export const examples: Readonly<Record<string, Example>> = {
   },
   "share-gaps": {
     subject: "thsm.v1.beat.n1",
-    body: { version: 1, node: "n1", boot: id, missing: [key], unrecorded: [], time },
+    body: {
+      version: 1,
+      node: "n1",
+      boot: id,
+      cluster: key,
+      grants: ["0123abcd"],
+      lifetimeMs: 120_000,
+      lag: 0,
+      missing: [key],
+      causes: ["damaged"],
+      unrecorded: [],
+      faults: ["consumer-missing nothing its consumer on THSM_DEAL does not exist"],
+      time,
+    },
   },
   beat: {
     subject: "thsm.v1.beat.n1",

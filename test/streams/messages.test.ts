@@ -109,6 +109,7 @@ const hostile: readonly unknown[] = [
 const free = new Set(["label", "reason", "application", "text", "note"]);
 const attributes = ["subject", "issuer", "serialNumber", "application", "objectId"];
 const absent: Readonly<Record<string, readonly string[]>> = {
+  "share-gaps": ["grants", "lag"],
   beat: ["software", "signed"],
   misbehaviour: ["party", "key", "rid", "messages"],
   relabelled: ["label", "id"],
@@ -168,7 +169,7 @@ describe("messages", () => {
             if (value === "" && empty[name]?.includes(field) === true) continue;
             const mayBeEmpty =
               ["members", "unrecorded"].includes(field) ||
-              (name === "share-gaps" && field === "missing");
+              (name === "share-gaps" && ["missing", "causes", "grants", "faults"].includes(field));
             if (mayBeEmpty && JSON.stringify(value) === "[]") continue;
             await refused({ ...example.body, [field]: value });
           }

@@ -1,6 +1,10 @@
 /** @module The dealer's wait for its nodes: seals to every `ready` as it comes, until enough accepted. */
 import { HsmError } from "../../errors.js";
 import { recordInDealing, type DealingRecord, type KeyRecord } from "../../keys/key-life.js";
+import { oneLine } from "../../one-line.js";
+import { clusterDigest } from "../../streams/cluster-digest.js";
+import { parseFault } from "../../streams/faults.js";
+import { reportsOf } from "../../streams/heartbeats.js";
 import type { KeyReady } from "../../streams/keys.js";
 import { isFirstScheme } from "../../streams/open.js";
 import { formatSubject, streamNames } from "../../streams/subjects.js";
@@ -51,9 +55,9 @@ export async function sealAndAwait(
       const known = bus.keys.recordIn(keyId, dealing);
       if (!late.aborted || known === undefined) throw error;
       const outdated = outdatedNodes(known, context);
-      if (outdated.length > 0) throw ignorance(outdated, enrollmentMs);
+      if (outdated.length > 0) throw ignorance(outdated, context);
       if (known.dealing.accepted.size >= minimum) return ascending(known.dealing.accepted);
-      throw absence(known, minimum, enrollmentMs);
+      throw absence(known, context);
     }
     const { accepted, ready, parties } = record.dealing;
     const total = parties.length;
@@ -150,27 +154,55 @@ function outdatedNodes({ proposal, dealing }: KeyRecord, { bus }: EnrollmentCont
   return silentParties(dealing).filter((node) => !bus.health.isGone(node));
 }
 
-function ignorance(nodes: readonly string[], limitMs: number): HsmError {
+function ignorance(nodes: readonly string[], { bus, enrollmentMs }: EnrollmentContext): HsmError {
+  const causes = nodes.map(
+    (node) =>
+      causeOfSilence(node, bus) ??
+      `${node} sends no health reports, so it runs release 0.2.0 or earlier. Check that it has the current cluster.toml. ` +
+        "Nodes of release 0.1.0 do not support this type of key: upgrade them first",
+  );
   return new HsmError(
     "ERR_KEY_ABANDONED",
-    `${nodes.join(", ")} did not answer within ${limitMs / 1000} s. Nodes of release 0.1.0 do not support this type of key:` +
-      " upgrade them first",
+    `${nodes.join(", ")} did not answer within ${enrollmentMs / 1000} s. ${causes.join(". ")}`,
   );
+}
+
+/** By the node's own report. Undefined for a node that sends heartbeats but no reports. */
+function causeOfSilence(node: string, { cluster, connection, health }: Bus): string | undefined {
+  if (!health.isAlive(node)) return `${node} sends no heartbeats: start it`;
+  const report = reportsOf(connection).get(node);
+  if (report === undefined) return undefined;
+  if (report.cluster !== clusterDigest(cluster)) {
+    return `${node} uses a different cluster.toml than this client: copy the current file to the host that lacks it, and restart its node or daemon`;
+  }
+  const [fault] = report.faults.map(parseFault);
+  if (fault !== undefined) return `${node} reports: ${oneLine(fault.text)}`;
+  return `${node} is running: see its log, and run thsm status`;
 }
 
 function ascending(parties: Iterable<number>): number[] {
   return [...parties].toSorted((a, b) => a - b);
 }
 
-function absence({ dealing }: KeyRecord, minimum: number, limitMs: number): HsmError {
-  const { accepted, parties, kind } = dealing;
+function absence(
+  { dealing }: KeyRecord,
+  { bus, minimum, enrollmentMs }: EnrollmentContext,
+): HsmError {
+  const { accepted, rejected, parties, kind } = dealing;
   const missing = parties.filter((_, index) => !accepted.has(index + 1));
+  const causes = [
+    ...[...rejected].map(([party, why]) => `${parties[party - 1]} rejected its share: ${why}`),
+    ...silentParties(dealing).flatMap((node) =>
+      bus.health.isAlive(node) ? (causeOfSilence(node, bus) ?? []) : [],
+    ),
+  ];
+  const cure =
+    causes.length === 0 ? "start them" : `${causes.join(". ")}. Repair or start those nodes`;
   // A key that is dealt anew goes to all of them, or to none.
   const way = kind === "proposed" ? `, or set minimumAccepted in client.toml below ${minimum}` : "";
   return new HsmError(
     "ERR_KEY_ABANDONED",
-    `${missing.join(", ")} did not accept a share within ${limitMs / 1000} s;` +
-      ` start them${way}`,
+    `${missing.join(", ")} did not accept a share within ${enrollmentMs / 1000} s; ${cure}${way}`,
   );
 }
 

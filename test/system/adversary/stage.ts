@@ -89,7 +89,10 @@ export class Stage {
     });
     const stage = new Stage(cluster, members, auditor);
     auditor.subscribe("thsm.v1.>", {
-      callback: (_error, { subject, data }) => stage.#onSight(subject, data),
+      callback: (_error, { subject, data }) => {
+        // Members test their permissions with empty messages, which are no step of any operation.
+        if (!subject.endsWith(".probe")) stage.#onSight(subject, data);
+      },
     });
     await auditor.flush();
     await stage.#startDealer();

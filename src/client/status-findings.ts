@@ -1,0 +1,98 @@
+/** @module The warnings of `thsm status` with their codes, for programs. */
+
+export const warningCodes = [
+  "no-signing",
+  "server-away",
+  "server-stopped",
+  "server-behind",
+  "stream-missing",
+  "stream-leaderless",
+  "stream-full",
+  "stream-filling",
+  "stream-misconfigured",
+  "consumer-missing",
+  "permission-denied",
+  "cannot-publish",
+  "node-away",
+  "node-twice",
+  "node-halted",
+  "node-disk-full",
+  "node-behind",
+  "node-stalled",
+  "node-files",
+  "node-fault",
+  "node-blamed",
+  "clock-off",
+  "request-lifetime",
+  "cluster-file-differs",
+  "client-without-token",
+  "share-unusable",
+  "share-unrecorded",
+  "older-shares",
+  "key-needs-restore",
+  "key-without-quorum",
+  "key-without-client",
+  "key-not-moved",
+  "redeal-unfinished",
+  "refresh-unfinished",
+  "restore-in-progress",
+  "certificate-ends",
+] as const;
+
+/** The kind of a warning. Later releases may add codes. */
+export type WarningCode = (typeof warningCodes)[number];
+
+/** A warning of `thsm status`. */
+export interface StatusFinding {
+  readonly code: WarningCode;
+  /** What is wrong and what to do. The wording may change between releases. */
+  readonly text: string;
+  /** The node on whose host the cause lies, if there is one. */
+  readonly node?: string;
+  /** The ids of the affected keys. */
+  readonly keys?: readonly string[];
+}
+
+const mostNamed = 5;
+
+export interface NamedKey {
+  readonly keyId: string;
+  readonly label?: string | undefined;
+}
+
+/** "keys ksk (0123abcd), zsk (4567cdef) and 3 more" */
+export function keysText(keys: readonly NamedKey[]): string {
+  const names = keys.slice(0, mostNamed).map(({ keyId, label }) => {
+    const id = keyId.slice(0, 8);
+    return label === undefined ? id : `${label} (${id})`;
+  });
+  const more = keys.length > mostNamed ? ` and ${keys.length - mostNamed} more` : "";
+  return `${keys.length === 1 ? "key" : "keys"} ${names.join(", ")}${more}`;
+}
+
+/** Groups keys by a text, so that a fault that affects a thousand keys takes one line. Omits keys without a text. */
+export function groupKeys<T>(
+  keys: readonly T[],
+  textOf: (key: T) => string | undefined,
+): [text: string, keys: T[]][] {
+  const groups = new Map<string, T[]>();
+  for (const key of keys) {
+    const text = textOf(key);
+    if (text === undefined) continue;
+    if (groups.get(text)?.push(key) === undefined) groups.set(text, [key]);
+  }
+  return [...groups];
+}
+
+/** `textOf` returns what follows the names of the keys, or undefined for a key that is not affected. */
+export function findingsByKeys<T extends NamedKey>(
+  code: WarningCode,
+  keys: readonly T[],
+  textOf: (key: T) => string | undefined,
+): StatusFinding[] {
+  return groupKeys(keys, textOf).map(([text, group]) => ({
+    code,
+    text: `${keysText(group)}${text}`,
+    keys: group.map(({ keyId }) => keyId),
+  }));
+}

@@ -1,0 +1,124 @@
+/** @module Checks a node's data directory without NATS. It changes nothing, so the node may be running. */
+import { access, constants, readdir } from "node:fs/promises";
+import { join } from "node:path";
+import { describeError, HsmError, reasonOf } from "../errors.js";
+import type { Cluster } from "../identity/cluster.js";
+import { isMissing } from "../identity/secret-file.js";
+import type { KeyRecord } from "../keys/key-life.js";
+import { KeyLives } from "../keys/key-lives.js";
+import { silentLogger } from "../log.js";
+import { claimedSender, type StoredMessage } from "../streams/envelope.js";
+import { keyLogName, readKeyLog } from "../streams/key-log.js";
+import { checkpointFiles, readCheckpointState } from "./checkpoint-state.js";
+import { ErasureState } from "./erasure-state.js";
+import { HistoryGuard } from "./history-guard.js";
+import { KeyStore } from "./key-store.js";
+
+export interface UnusableShare {
+  readonly keyId: string;
+  /** Undefined if the node's key log has no record of the key. */
+  readonly label: string | undefined;
+  readonly cause: "missing" | "damaged";
+  /** Names the file and what is wrong with it. */
+  readonly text: string;
+}
+
+export interface ShareCheck {
+  /** Shares of active keys that were decrypted and authenticated. */
+  readonly verified: number;
+  /** Other share files. Without a record of the key, only the form of a file can be checked. */
+  readonly unverified: number;
+  readonly unusable: readonly UnusableShare[];
+}
+
+/**
+ * Checks that the node can decrypt its share of each key that its key log lists as active.
+ * @throws HsmError `ERR_UNTRUSTED_FILE`, `ERR_INVALID_CONFIG` if the node would not start with these files
+ */
+export async function checkShares(
+  dataDir: string,
+  node: string,
+  cluster: Cluster,
+): Promise<ShareCheck> {
+  const store = await KeyStore.inspect(dataDir);
+  const records = await loggedKeys(dataDir, cluster);
+  const unusable: UnusableShare[] = [];
+  let verified = 0;
+  for (const { keyId, label, state, dealing } of records.values()) {
+    const party = dealing.parties.indexOf(node) + 1;
+    if (state !== "active" || !dealing.holders.includes(party)) continue;
+    const binding = { key: keyId, epoch: dealing.epoch, party, proposal: dealing.hash };
+    try {
+      (await store.load(binding)).fill(0);
+      verified++;
+    } catch (error) {
+      const cause = store.has(binding) ? "damaged" : "missing";
+      unusable.push({ keyId, label, cause, text: reasonOf(error) });
+    }
+  }
+  // Without a key log, any of the files may be in use.
+  for (const share of records.size === 0 ? store.shares : []) {
+    await store.requireWellFormed(share).catch((error: unknown) => {
+      unusable.push({
+        keyId: share.key,
+        label: undefined,
+        cause: "damaged",
+        text: reasonOf(error),
+      });
+    });
+  }
+  const damaged = unusable.filter(({ cause }) => cause === "damaged").length;
+  return { verified, unverified: store.shares.length - verified - damaged, unusable };
+}
+
+/**
+ * Checks the other files that a node reads at its start, and that it can write its directories.
+ * @throws HsmError `ERR_JOURNAL`, `ERR_INVALID_CONFIG`
+ */
+export async function checkStateFiles(dataDir: string): Promise<void> {
+  const entries = await readdir(dataDir, { withFileTypes: true }).catch((cause: unknown) => {
+    if (isMissing(cause)) return undefined;
+    throw new HsmError("ERR_INVALID_CONFIG", `cannot read ${dataDir}: ${reasonOf(cause)}`, {
+      cause,
+    });
+  });
+  if (entries === undefined) return;
+  const written = new Set(["keys", "journal", "rates", "active", keyLogName]);
+  const paths = entries.filter(({ name }) => written.has(name)).map(({ name }) => name);
+  for (const path of [dataDir, ...paths.map((name) => join(dataDir, name))]) {
+    await access(path, constants.R_OK | constants.W_OK).catch((cause: unknown) => {
+      const text = `this user cannot write to ${path}: ${reasonOf(cause)}`;
+      throw new HsmError("ERR_INVALID_CONFIG", text, { cause });
+    });
+  }
+  await HistoryGuard.open({ dataDir, log: silentLogger });
+  await readCheckpointState(checkpointFiles(dataDir).state);
+  await ErasureState.check(dataDir);
+}
+
+/** The keys by the newest history in the node's key log, which holds only verified messages. */
+async function loggedKeys(dataDir: string, cluster: Cluster): Promise<Map<string, KeyRecord>> {
+  const history: StoredMessage[] = [];
+  const path = join(dataDir, keyLogName);
+  try {
+    for await (const message of readKeyLog(path)) {
+      if (message === undefined) continue;
+      while ((history.at(-1)?.seq ?? 0) >= message.seq && history.length > 0) history.pop();
+      history.push(message);
+    }
+  } catch (cause) {
+    // Releases up to 0.2.0 keep no key log.
+    if (!isMissing(cause))
+      throw new HsmError("ERR_JOURNAL", `cannot read ${path}: ${describeError(cause)}`, { cause });
+  }
+  const lives = new KeyLives(cluster, { verify: claimedSender, needs: (type) => type !== "ready" });
+  for (const message of history) {
+    try {
+      lives.apply(message);
+    } catch (error) {
+      // An event that breaks the rules changes no key.
+      if (!(error instanceof HsmError)) throw error;
+    }
+  }
+  return new Map([...lives.all()].map((record) => [record.keyId, record]));
+}

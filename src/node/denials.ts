@@ -1,0 +1,63 @@
+/** @module What NATS has refused this node's login, and what each refusal stops. */
+import { PermissionViolationError, type NatsConnection } from "nats";
+import { isConnected } from "../streams/connection.js";
+import type { Fault } from "../streams/faults.js";
+import { probeHeaders } from "../streams/probe.js";
+
+/** The node repeats a refused publication within 5 s, so one that has not recurred for this long is permitted again. */
+const rememberMs = 12_000;
+/** The server.conf of an earlier release lacks these permissions, and the node signs without them. */
+const optional = /^(thsm\.v1\.(call$|prep\.)|\$JS\.API\.DIRECT\.GET\.THSM_(REQ|DEAL))/;
+
+export class Denials {
+  readonly #connection: NatsConnection;
+  readonly #node: string;
+  /** By operation and the first tokens of the subject, which bounds their number. */
+  readonly #denied = new Map<string, { readonly fault: Fault; readonly untilMs: number }>();
+
+  /** Create it before the node subscribes to anything. */
+  constructor(connection: NatsConnection, node: string) {
+    this.#connection = connection;
+    this.#node = node;
+    void this.#listen();
+  }
+
+  get faults(): Fault[] {
+    const now = performance.now();
+    return [...this.#denied.values()].filter((one) => one.untilMs > now).map(({ fault }) => fault);
+  }
+
+  /** Tries the subjects that only a signature would use. Nobody stores or reads these messages. */
+  probe(hasRounds: boolean): void {
+    const connection = this.#connection;
+    if (!isConnected(connection)) return;
+    const headers = probeHeaders(connection);
+    if (headers !== undefined)
+      connection.publish(`thsm.v1.share.${this.#node}.probe`, "", { headers });
+    if (hasRounds) connection.publish(`thsm.v1.round.${this.#node}.probe`);
+  }
+
+  async #listen(): Promise<void> {
+    for await (const status of this.#connection.status()) {
+      if (status.type !== "error" || !(status.error instanceof PermissionViolationError)) continue;
+      const { operation, subject } = status.error;
+      if (optional.test(subject)) continue;
+      const isPublish = operation === "publish";
+      const prefix = subject.split(".", subject.startsWith("_INBOX") ? 1 : 4).join(".");
+      // The client library never renews a subscription that the server has refused.
+      const [what, cure] = isPublish
+        ? ["publish to", "and reload the NATS servers"]
+        : ["subscribe to", "reload the NATS servers, and restart the node"];
+      const text = `NATS does not permit it to ${what} subjects that start with ${prefix}: restore its permissions in server.conf, ${cure}`;
+      this.#denied.set(`${operation} ${prefix}`, {
+        fault: { code: "permission-denied", stops: effectOf(subject), text },
+        untilMs: isPublish ? performance.now() + rememberMs : Infinity,
+      });
+    }
+  }
+}
+
+function effectOf(subject: string): Fault["stops"] {
+  if (subject.startsWith("thsm.v1.share.") || subject.startsWith("_INBOX")) return "signing";
+  return subject.startsWith("thsm.v1.round.") ? "rounds" : "nothing";
+}

@@ -1,0 +1,94 @@
+/** @module Faults that a node finds in itself or in the streams, and their form in its reports. */
+import type { StreamInfo } from "@nats-io/jetstream";
+import { developmentLimits, streamSettings } from "./settings.js";
+import { streamNames } from "./subjects.js";
+
+export const faultCodes = [
+  "consumer-missing",
+  "node-stalled",
+  "permission-denied",
+  "cannot-publish",
+  "node-files",
+  "stream-missing",
+  "stream-full",
+  "stream-misconfigured",
+  "server-away",
+] as const;
+export type FaultCode = (typeof faultCodes)[number];
+
+export interface Fault {
+  /** `node-fault` stands for a code of a later release. */
+  readonly code: FaultCode | "node-fault";
+  /** `rounds`: Ed25519 and P-256 keys, whose nodes exchange round messages. */
+  readonly stops: "nothing" | "rounds" | "signing";
+  /** What is wrong and what to do. For a `stream-` code, it starts with the name of the stream. */
+  readonly text: string;
+}
+
+export const faultForm: RegExp = /^[a-z-]{1,40} [a-z]{1,16} \S/;
+export const longestFault = 500;
+export const mostFaults = 32;
+
+export function formatFault({ code, stops, text }: Fault): string {
+  return `${code} ${stops} ${text}`.slice(0, longestFault);
+}
+
+export function parseFault(line: string): Fault {
+  const [code, stops, ...words] = line.split(" ");
+  return {
+    code: faultCodes.find((one) => one === code) ?? "node-fault",
+    stops: stops === "rounds" || stops === "signing" ? stops : "nothing",
+    text: words.join(" "),
+  };
+}
+
+/** Whether the fault is one of NATS, which every node sees, and not one of the reporting node. */
+export function isClusterFault({ code }: Fault): boolean {
+  return code.startsWith("stream-") || code === "server-away";
+}
+
+/** The size of a usual request or answer with its headers. A stream with less room refuses them. */
+const usualBytes = 2048;
+const declared = streamSettings(developmentLimits, 1);
+
+/** `stops` is `signing` if the stream refuses messages, whether or not signing needs this stream. */
+export function streamFaultsOf({ config, state }: Pick<StreamInfo, "config" | "state">): Fault[] {
+  const { name } = config;
+  const wanted = declared.find((one) => one.name === name);
+  const isFull =
+    (config.max_bytes > 0 && state.bytes + usualBytes > config.max_bytes) ||
+    (config.max_msgs > 0 && state.messages >= config.max_msgs);
+  const [subject = ""] = wanted?.subjects ?? [];
+  const refusing = labelsOf({
+    "it is sealed": config.sealed,
+    "no_ack is set": config.no_ack === true,
+    [`its subjects lack ${subject}`]: config.subjects?.includes(subject) !== true,
+    [`max_msg_size is ${config.max_msg_size}`]:
+      config.max_msg_size > 0 && config.max_msg_size < usualBytes,
+  });
+  const isKept = name !== streamNames.deals;
+  const drifted = labelsOf({
+    [`retention is ${config.retention}`]: config.retention !== wanted?.retention,
+    [`discard is ${config.discard}`]: config.discard !== wanted?.discard,
+    "max_age is set": isKept && config.max_age > 0,
+    "allow_direct is not set": isKept && !config.allow_direct,
+    "republish is not set": wanted?.republish !== undefined && config.republish === undefined,
+  });
+  const faults: Fault[] = [];
+  if (isFull && config.discard === wanted?.discard) {
+    const text = `${name} is full and refuses messages (docs/troubleshooting.md, “A full stream”)`;
+    faults.push({ code: "stream-full", stops: "signing", text });
+  }
+  if (refusing.length + drifted.length > 0) {
+    faults.push({
+      code: "stream-misconfigured",
+      stops: refusing.length > 0 ? "signing" : "nothing",
+      text: `${name} is not configured as thsm provision created it (${[...refusing, ...drifted].join(", ")}): restore its settings with nats stream edit. A sealed stream cannot be edited (docs/recovery.md)`,
+    });
+  }
+  return faults;
+}
+
+function labelsOf(conditions: Readonly<Record<string, boolean>>): string[] {
+  return Object.keys(conditions).filter((label) => conditions[label]);
+}
