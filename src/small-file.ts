@@ -66,3 +66,9 @@ export function encodingOf(bytes: Uint8Array): "utf-8" | "utf-16le" | "utf-16be"
 export function decodeText(bytes: Uint8Array): string {
   return new TextDecoder(encodingOf(bytes)).decode(bytes).replaceAll(/\r\n?/g, "\n");
 }
+
+/** `decodeText` for a file that thsm wrote, without the blanks and empty lines that editors and mail programs add. */
+export function normalizedText(bytes: Uint8Array): string {
+  const lines = decodeText(bytes).trim().split("\n");
+  return `${lines.map((line) => line.trimEnd()).join("\n")}\n`;
+}

@@ -34,8 +34,10 @@ export interface Note {
 }
 
 const keyHashLength = 4;
-const longestNote = 64 * 1024;
-const signatureLine = /^\u2014 ([^\s+]{1,200}) ([A-Za-z0-9+/]{8,2000}={0,2})$/u;
+const longestText = 64 * 1024;
+/** A witness's post-quantum signature has up to 67,000 characters, and C2SP requires room for 16 signatures. */
+const longestNote = 2 << 20;
+const signatureLine = /^\u2014 ([^\s+]{1,200}) ([A-Za-z0-9+/]+={0,2})$/;
 const separator = "\n\n";
 
 export function noteKeyHash({ name, type, publicKey }: NoteKey): string {
@@ -66,6 +68,7 @@ export function parseNote(file: string): Note {
   if (end < 0 || !file.endsWith("\n"))
     throw invalid("expected an empty line followed by signature lines");
   const text = file.slice(0, end + 1);
+  if (text.length > longestText) throw invalid(`its text is longer than ${longestText} characters`);
   const lines = file.slice(end + separator.length, -1).split("\n");
   const signatures = lines.map((line) => {
     const [, name = "", base64 = ""] = signatureLine.exec(line) ?? [];

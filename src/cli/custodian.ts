@@ -2,7 +2,6 @@
  * @module `thsm custodian …`: what the people do who can bring keys back. Nothing here speaks to NATS or needs a
  * configuration: a machine without a network will do.
  */
-import { readFile } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import type { Command } from "commander";
 import { oneLine } from "../client/index.js";
@@ -16,6 +15,7 @@ import {
 import type { CustodianKey } from "../custodians/custodian-key.js";
 import { createCustodian, openCustodian, readCustodian } from "../custodians/key-file.js";
 import { answerText, readRequest, type RestoreRequest } from "../custodians/restore-request.js";
+import { readSavedFile } from "../custodians/saved-file.js";
 import { describeError, HsmError, reasonOf } from "../errors.js";
 import { custodianFingerprint, guardText } from "../identity/custodian.js";
 import { writeFileDurably, writeSecretFile } from "../identity/secret-file.js";
@@ -177,7 +177,7 @@ function plain({ file, state, text }: CheckedPart): object {
 
 async function checkPart(custodian: CustodianKey, file: string): Promise<CheckedPart> {
   try {
-    const bytes = await readFile(file);
+    const bytes = await readSavedFile(file, "backup");
     const backup = readBackup(bytes);
     const guard = { custodians: custodiansOf(backup), opening: backup.opening };
     const text = `key ${backup.label}, backup ${backupHash(bytes).slice(0, 16)}, can be opened by ${guardText(guard)}`;
@@ -235,7 +235,7 @@ Example:
 ${exitCodes}`,
     )
     .action(async (path: string, flags: ApproveFlags) => {
-      const request = readRequest(await readFile(path).catch(refuse));
+      const request = readRequest(await readSavedFile(path, "request").catch(refuse));
       say(describeRequest(request, flags.zone));
       await requireSame(request, flags);
       const custodian = await openWith(flags);

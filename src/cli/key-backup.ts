@@ -1,9 +1,9 @@
 /** @module `thsm key backup verify`: whether the files are there that custodians would need, and none that nobody should have. */
-import { createHash } from "node:crypto";
-import { readFile } from "node:fs/promises";
 import type { Command } from "commander";
 import type { HsmClient, KeyInfo, RecordedBackup } from "../client/index.js";
-import { readBackup, type Backup } from "../custodians/backup.js";
+import { backupHash, readBackup, type Backup } from "../custodians/backup.js";
+import { readSavedFile } from "../custodians/saved-file.js";
+import { HsmError } from "../errors.js";
 import { guardText } from "../identity/custodian.js";
 import { oneLine } from "../one-line.js";
 import { backupFiles } from "./backup-flags.js";
@@ -65,8 +65,14 @@ damaged or unknown, or should be deleted.`,
 }
 
 async function judge(file: string, recorded: readonly RecordedBackup[]): Promise<Verdict> {
-  const bytes = await readFile(file);
-  const hash = createHash("sha256").update(bytes).digest("hex");
+  let bytes: Buffer;
+  try {
+    bytes = await readSavedFile(file, "backup");
+  } catch (error) {
+    if (!(error instanceof HsmError)) throw error;
+    return { file, state: "unknown", text: `not a backup, or damaged (${error.message})` };
+  }
+  const hash = backupHash(bytes);
   const says = headOf(bytes);
   // Anybody can say this hash of a key of his own.
   const same = recorded.filter((one) => one.hash === hash && one.publicKey === says?.publicKey);

@@ -3,7 +3,7 @@
  * elsewhere: what people choose themselves can be guessed by who has the file. NAME.custodian.toml is public.
  */
 import { randomBytes } from "node:crypto";
-import { access, constants, mkdir, readFile, stat } from "node:fs/promises";
+import { access, constants, mkdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { asHsmError, HsmError, reasonOf } from "../errors.js";
 import { custodianFingerprint, custodianKey, type Custodian } from "../identity/custodian.js";
@@ -17,6 +17,7 @@ import { readConfig } from "../identity/settings-file.js";
 import { parseJson, validated } from "../validate.js";
 import { Equals, IsInt, Matches, Max, Min } from "../validators.js";
 import { custodianOf, type CustodianKey } from "./custodian-key.js";
+import { readSavedFile } from "./saved-file.js";
 
 class PublicFile {
   @Equals(1) readonly version!: number;
@@ -145,7 +146,7 @@ export async function openCustodian(
 
 /** Whoever may read it: on a stick that any machine can use, no file belongs to anybody. His code keeps the secret. */
 async function readKeyFile(path: string): Promise<KeyFile> {
-  const bytes = await readFile(path).catch((cause: unknown) => {
+  const bytes = await readSavedFile(path, "key file").catch((cause: unknown) => {
     throw new HsmError("ERR_INVALID_CONFIG", `cannot read ${path}: ${reasonOf(cause)}`, { cause });
   });
   try {

@@ -9,12 +9,12 @@ import {
 import { parseNote, type Note } from "../../checkpoint/note.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { readSmallFile } from "../../small-file.js";
+import { normalizedText, readSmallFile } from "../../small-file.js";
 
 /** A checkpoint in a file, whosever. @throws HsmError `ERR_INVALID_ARGUMENT` */
 export async function readCheckpoint(path: string): Promise<Note> {
   try {
-    return parseNote((await readSmallFile(path)).toString("utf8"));
+    return parseNote(normalizedText(await readSmallFile(path)));
   } catch (cause) {
     throw new HsmError("ERR_INVALID_ARGUMENT", `${path}: ${reasonOf(cause)}`, { cause });
   }

@@ -2,7 +2,7 @@
  * @module How custodians are asked for their parts of backups: a request is written to a directory, and their answers are
  * looked for there. People carry the files; no custodian speaks to NATS.
  */
-import { mkdir, readdir, readFile, rm, stat } from "node:fs/promises";
+import { mkdir, readdir, rm, stat } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import {
   readAnswer,
@@ -10,6 +10,7 @@ import {
   requestText,
   type RestoreAnswer,
 } from "../../custodians/restore-request.js";
+import { readSavedFile } from "../../custodians/saved-file.js";
 import { describeError, HsmError, reasonOf } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import type { SignedMessage } from "../../streams/envelope.js";
@@ -36,8 +37,6 @@ export interface TakenPart {
 }
 
 const lookMs = 500;
-/** Larger ones are no answers. */
-const mostBytes = 4 << 20;
 
 export class Exchange {
   readonly #options: Pick<RestoreOptions, "onRequest" | "onRemark">;
@@ -126,8 +125,7 @@ export class Exchange {
       const state = `${path} ${size} ${mtimeMs}`;
       if (this.#seen.has(state)) return undefined;
       this.#seen.add(state);
-      if (size > mostBytes) throw new HsmError("ERR_INVALID_ARGUMENT", "it is too large");
-      return readAnswer(await readFile(path));
+      return readAnswer(await readSavedFile(path, "answer"));
     } catch {
       // Neither its name nor what is wrong with it: both may be written for who reads them on the operator's screen.
       this.#refuse("a file that is damaged or is not an answer");

@@ -2,8 +2,8 @@
  * @module Keys come out of backups, with their custodians' parts in place of their holders' shares. A key that is there,
  * with too few shares, is dealt anew; of one that is not there `bring-back.ts` makes a new one.
  */
-import { readFile } from "node:fs/promises";
 import { backupHash, readBackup } from "../../custodians/backup.js";
+import { readSavedFile } from "../../custodians/saved-file.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { guardText } from "../../identity/custodian.js";
 import { guardOf, isFinished, recordOfBackup } from "../../keys/backups.js";
@@ -92,7 +92,7 @@ async function openAll(
 /** @throws HsmError `ERR_INVALID_ARGUMENT` */
 async function openFile(path: string): Promise<OpenedBackup> {
   try {
-    const bytes = await readFile(path);
+    const bytes = await readSavedFile(path, "backup");
     return { path, bytes, file: readBackup(bytes) };
   } catch (cause) {
     throw new HsmError("ERR_INVALID_ARGUMENT", `${path}: ${reasonOf(cause)}`, { cause });

@@ -1,0 +1,35 @@
+/** @module Reads the JSON files that people carry by mail and on removable media: key files, backups, requests and answers. */
+import { HsmError } from "../errors.js";
+import { normalizedText, readSmallFile } from "../small-file.js";
+
+type Kind = "key file" | "backup" | "answer" | "request";
+
+/** A backup for 16 custodians has about 10 kB, and a request has up to 1000 backups. */
+const maxBytes: Readonly<Record<Kind, number>> = {
+  "key file": 1 << 20,
+  backup: 1 << 20,
+  answer: 4 << 20,
+  request: 32 << 20,
+};
+
+/**
+ * The file as thsm wrote it, even if a program has changed its encoding or line ends. A backup thus keeps its recorded hash.
+ * @throws HsmError `ERR_INVALID_ARGUMENT` for a file that is too long or is not JSON, and what `node:fs` throws
+ */
+export async function readSavedFile(path: string, kind: Kind): Promise<Buffer> {
+  const text = normalizedText(await readSmallFile(path, maxBytes[kind]));
+  try {
+    JSON.parse(text);
+  } catch {
+    // Without the parser's message, which quotes the file.
+    throw new HsmError("ERR_INVALID_ARGUMENT", `not a valid ${kind}: ${faultOf(text)}`);
+  }
+  return Buffer.from(text, "utf8");
+}
+
+function faultOf(text: string): string {
+  if (text === "\n") return "the file is empty";
+  if (!text.startsWith("{")) return "the file is not JSON, or has other text before the first {";
+  if (text.endsWith("}\n")) return "its JSON is damaged, or a mail program has wrapped its lines";
+  return "the file is truncated, or has other text after the last }";
+}
