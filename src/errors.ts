@@ -113,6 +113,9 @@ export class WrongPinError extends HsmError {
   }
 }
 
+/** The message ends with lines of a log. In other messages, a terminal shows line feeds escaped. */
+export class ErrorWithLog extends HsmError {}
+
 /** `error` itself when it is one of ours, else an `HsmError` of the given code with it as cause. */
 export function asHsmError(error: unknown, code: HsmErrorCode, message: string): HsmError {
   return error instanceof HsmError ? error : new HsmError(code, message, { cause: error });

@@ -3,6 +3,7 @@
  * Callers must pass no secret. The redaction below is only a second line of defence.
  */
 import { pino } from "pino";
+import { escapeJson } from "./one-line.js";
 
 /**
  * `fields.event` is the line's name. Alerts match on it, so a released name never changes, and no other field may be
@@ -28,6 +29,7 @@ export function createLogger(name: string, level: LogLevel = "info"): Logger {
       level: logLevels.find((known) => known === wanted) ?? level,
       timestamp: pino.stdTimeFunctions.isoTime,
       redact: ["secret", "share", "pin", "*.secret", "*.share", "*.pin"],
+      hooks: { streamWrite: escapeJson },
     },
     pino.destination({ dest: 2, sync: true }),
   );

@@ -3,8 +3,8 @@
  * something.
  */
 import { inspect } from "node:util";
-import { describeError } from "../errors.js";
-import { oneLine } from "../one-line.js";
+import { describeError, ErrorWithLog, HsmError } from "../errors.js";
+import { oneLine, printable } from "../one-line.js";
 import { withDashedValues } from "./parse.js";
 import { addCommands, createProgram } from "./program.js";
 
@@ -16,11 +16,12 @@ try {
   await addCommands(program, name);
   await program.parseAsync(argv);
 } catch (error) {
-  // Some libraries' errors are several lines.
-  const lines = describeError(error).split("\n").map(oneLine);
-  process.stderr.write(`thsm: ${lines.join("\n")}\n`);
+  // A library's error or a quoted log may have several lines. In any other error, a line feed comes from a user's text.
+  const escape =
+    error instanceof HsmError && !(error instanceof ErrorWithLog) ? oneLine : printable;
+  process.stderr.write(`thsm: ${escape(describeError(error))}\n`);
   if (program.opts<{ debug?: boolean }>().debug === true && error instanceof Error) {
-    process.stderr.write(`${inspect(error)}\n`);
+    process.stderr.write(`${printable(inspect(error))}\n`);
   }
   process.exitCode = 2;
 }

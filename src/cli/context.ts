@@ -17,6 +17,7 @@ import { HsmError, WrongPinError } from "../errors.js";
 import { readSecretFile } from "../identity/secret-file.js";
 import { parseSecret, type SecretText } from "../identity/secret-text.js";
 import { createLogger } from "../log.js";
+import { escapeJson, printable } from "../one-line.js";
 
 export interface GlobalOptions {
   readonly config?: string;
@@ -27,9 +28,12 @@ export interface GlobalOptions {
 
 const defaultConfig = "/etc/thsm/client.toml";
 
-/** The answer of a command: one JSON value with --json, else text. With --quiet only when the command ends badly. */
+/**
+ * Prints a command's result: one JSON value with --json, otherwise the text. With --quiet, it prints only if the command
+ * fails. This function and `say` escape all control characters except line feeds, which the caller escapes with `oneLine`.
+ */
 export function print(options: GlobalOptions, value: unknown, text: string): void {
-  const answer = options.json === true ? `${JSON.stringify(value)}\n` : `${text}\n`;
+  const answer = `${options.json === true ? escapeJson(JSON.stringify(value)) : printable(text)}\n`;
   if (options.quiet !== true) {
     process.stdout.write(answer);
     return;
@@ -41,7 +45,7 @@ export function print(options: GlobalOptions, value: unknown, text: string): voi
 
 /** What is to be known beside the answer. */
 export function say(text: string): void {
-  process.stderr.write(`${text}\n`);
+  process.stderr.write(`${printable(text)}\n`);
 }
 
 /** Something for the person who waits, if there is one. */

@@ -2,6 +2,7 @@
 import type { Command } from "commander";
 import type { RefreshProgress, RefreshResult } from "../client/index.js";
 import { HsmError } from "../errors.js";
+import { oneLine } from "../one-line.js";
 import {
   chooseKey,
   login,
@@ -73,14 +74,14 @@ async function refresh(program: Command, wanted: string[], flags: RefreshFlags):
     const others = known.filter(({ algorithm }) => algorithm === "p256");
     if (others.length > 0) {
       say(
-        `P-256 keys cannot be refreshed and were skipped; use thsm key redeal for: ${others.map(({ label }) => label).join(", ")}`,
+        `P-256 keys cannot be refreshed and were skipped; use thsm key redeal for: ${others.map(({ label }) => oneLine(label)).join(", ")}`,
       );
     }
     const imported = known.filter(
       ({ algorithm, isImported }) => algorithm === "rsa" && isImported === true,
     );
     if (imported.length > 0) {
-      const labels = imported.map(({ label }) => label).join(", ");
+      const labels = imported.map(({ label }) => oneLine(label)).join(", ");
       say(
         `imported RSA keys are refreshed only if you name them (docs/threat-model.md): ${labels}`,
       );
@@ -100,9 +101,9 @@ async function refresh(program: Command, wanted: string[], flags: RefreshFlags):
       keyIds: due.map(({ keyId }) => keyId),
       without,
       signal: untilInterrupted(),
-      onProgress: (so) => say(describeProgress(so, nameOf(so.keyId))),
+      onProgress: (so) => say(oneLine(describeProgress(so, nameOf(so.keyId)))),
     });
-    const lines = results.map((one) => describeResult(one, nameOf(one.keyId)));
+    const lines = results.map((one) => oneLine(describeResult(one, nameOf(one.keyId))));
     print(options, results, lines.join("\n"));
     if (results.some(({ failure }) => failure !== undefined)) process.exitCode = 2;
   });

@@ -1,4 +1,5 @@
 /** @module One line on the terminal that keeps changing. Where there is none nobody waits, and cron would send it as mail. */
+import { oneLine } from "../one-line.js";
 
 export interface Progress {
   update(text: string): void;
@@ -20,7 +21,9 @@ export function showProgress(): Progress {
     // Somebody may be asked for a passphrase before there is anything to show.
     if (current === "") return;
     const seconds = ((Date.now() - startedMs) / 1000).toFixed(0);
-    process.stderr.write(`\r\u001B[K${frames[frame++ % frames.length]} ${current} (${seconds} s)`);
+    process.stderr.write(
+      `\r\u001B[K${frames[frame++ % frames.length]} ${oneLine(current)} (${seconds} s)`,
+    );
   };
   const timer = setInterval(draw, refreshMs);
 
@@ -33,7 +36,7 @@ export function showProgress(): Progress {
     end(text) {
       clearInterval(timer);
       const seconds = ((Date.now() - startedMs) / 1000).toFixed(1);
-      process.stderr.write(`\r\u001B[K${text} after ${seconds} s\n`);
+      process.stderr.write(`\r\u001B[K${oneLine(text)} after ${seconds} s\n`);
     },
   };
 }

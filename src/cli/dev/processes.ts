@@ -7,7 +7,7 @@ import { closeSync, openSync } from "node:fs";
 import { mkdir, readFile, readdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { HsmError, type HsmErrorCode } from "../../errors.js";
+import { ErrorWithLog, HsmError, type HsmErrorCode } from "../../errors.js";
 
 const stopMs = 8000;
 
@@ -117,7 +117,7 @@ export class Processes {
     const [, reason, code] = /(?:^|\n)thsm-\w+: (.*) \((\w+)\)$/.exec(end) ?? [];
     return isCode(code)
       ? new HsmError(code, `${what} did not start: ${reason}; its log is ${file}`)
-      : new HsmError(
+      : new ErrorWithLog(
           "ERR_INVALID_CONFIG",
           `${what} did not start; the last lines of ${file} are:\n${end}`,
         );
