@@ -5,7 +5,7 @@
  */
 import { HsmError } from "../errors.js";
 import { keyTagOfData } from "./dnskey.js";
-import { absolute, algorithmNumber, nameInWire, typeName, typeOf } from "./names.js";
+import { absolute, algorithmNumber, nameInWire, typeName, typeOf, wireOf } from "./names.js";
 
 /** One record; its name is lower-case and absolute. */
 export interface ZoneRecord {
@@ -59,6 +59,8 @@ export function isOurs(algorithm: number): boolean {
 
 /** A DNSKEY set of a thousand keys is far below it; what is above is no master file. */
 const maxEntryBytes = 1 << 20;
+/** A name has at most 255 bytes, each written with up to four characters. */
+const maxNameCharacters = 1020;
 const ttlForm = /^(?:\d{1,10}[smhdw]?){1,5}$/i;
 const classForm = /^(?:IN|CH|HS|CS|CLASS\d{1,5})$/i;
 const typeForm = /^[A-Z][A-Z0-9-]{0,30}$/i;
@@ -103,7 +105,7 @@ export function rrsigOf(record: ZoneRecord): Rrsig {
     covered: typeName(covered),
     algorithm: algorithmOf(algorithm, line),
     keyTag: numberOf(tag, 65_535, line),
-    signer: absolute(signer, origin),
+    signer: nameOf(signer, origin, line),
     inception: timeOf(inception, line),
     expiration: timeOf(expiration, line),
     signature: bytesOf(data.slice(8), line).toString("base64url"),
@@ -129,7 +131,7 @@ function rrsigInWire(data: Buffer, line: number): Omit<Rrsig, "line" | "owner"> 
 /** The key of a DNSKEY record; undefined for one of another algorithm. */
 export function zoneKeyOf(record: ZoneRecord): ZoneKey | undefined {
   const { line, owner } = record;
-  const data = rawData(record) ?? keyInWire(record);
+  const data = keyRdataOf(record);
   if (data.length < 5) throw malformed(line, "the DNSKEY record is incomplete");
   const algorithm = data.readUInt8(3);
   if (!isOurs(algorithm)) return undefined;
@@ -140,6 +142,38 @@ export function zoneKeyOf(record: ZoneRecord): ZoneKey | undefined {
   }
   const publicKey = curve === undefined ? modulusOf(key, line) : key.toString("base64url");
   return { owner, flags: data.readUInt16BE(0), algorithm, keyTag: keyTagOfData(data), publicKey };
+}
+
+/** The RDATA of a DNSKEY, CDNSKEY or CDS record. @throws HsmError `ERR_INVALID_ARGUMENT` */
+export function keyRdataOf(record: ZoneRecord): Buffer {
+  return rawData(record) ?? (record.type === "CDS" ? dsInWire(record) : keyInWire(record));
+}
+
+/**
+ * An RRSIG's RDATA without the signature, as it is signed. `type`: the number of the covered type.
+ * @throws HsmError `ERR_INVALID_ARGUMENT`
+ */
+export function rrsigHeadOf(record: ZoneRecord, type: number): Buffer {
+  const { line, algorithm, expiration, inception, keyTag, signer } = rrsigOf(record);
+  const raw = rawData(record);
+  if (raw !== undefined) return Buffer.concat([raw.subarray(0, 18), wireOf(signer)]);
+  const [, , labels = "", ttl = ""] = record.data;
+  const numbers = [Number(ttl), secondsOf(expiration), secondsOf(inception)];
+  const head = Buffer.alloc(18);
+  head.writeUInt16BE(type);
+  head.writeUInt8(algorithm, 2);
+  head.writeUInt8(numberOf(labels, 255, line), 3);
+  for (const [i, number] of numbers.entries()) head.writeUInt32BE(number >>> 0, 4 + 4 * i);
+  head.writeUInt16BE(keyTag, 16);
+  return Buffer.concat([head, wireOf(signer)]);
+}
+
+/** RFC 4034 §5.1. */
+function dsInWire({ line, data }: ZoneRecord): Buffer {
+  const [tag = "", algorithm = "", digestType = ""] = data;
+  const head = Buffer.of(0, 0, algorithmOf(algorithm, line), numberOf(digestType, 255, line));
+  head.writeUInt16BE(numberOf(tag, 65_535, line));
+  return Buffer.concat([head, Buffer.from(data.slice(3).join(""), "hex")]);
 }
 
 /** RFC 3110. */
@@ -170,7 +204,7 @@ function rawData({ line, data }: ZoneRecord): Buffer | undefined {
   const bytes = Buffer.from(text, "hex");
   const isWhole = /^\d{1,5}$/.test(length) && bytes.length === Number(length);
   if (isWhole && text.length === 2 * bytes.length) return bytes;
-  throw malformed(line, `expected ${length} bytes in hexadecimal`);
+  throw malformed(line, `expected ${length.slice(0, 10)} bytes in hexadecimal`);
 }
 
 /** One entry: its tokens, over as many lines as its parentheses hold open. */
@@ -180,7 +214,7 @@ class Entry {
   hasOwner = false;
   #depth = 0;
   #bytes = 0;
-  /** A quoted string whose line feed is escaped. */
+  /** The earlier lines of a quoted string whose line feeds are escaped. They are not scanned again. */
   #begun = "";
 
   constructor(line: number) {
@@ -196,13 +230,18 @@ class Entry {
   }
 
   add(added: string, line: number): void {
+    // BIND takes a lone CR as a line end, except in a comment, and Knot rejects it. Either reading could hide a record.
+    if (added.trimEnd().includes("\r")) {
+      const text = String.raw`a carriage return (CR) is not followed by a line feed; convert the file with tr '\r' '\n'`;
+      throw malformed(line, text);
+    }
     this.#bytes += added.length;
     if (this.#bytes > maxEntryBytes) throw malformed(this.line, "the entry is larger than 1 MiB");
-    if (this.isEmpty) this.hasOwner = /^[^\s;]/.test(added);
-    const text = this.#begun + added;
-    this.#begun = "";
+    if (this.isEmpty) this.hasOwner = /^[^ \t\r;]/.test(added);
+    const text = this.#begun === "" ? added : `"${added}`;
+    // As in BIND and Knot, other spaces of Unicode are part of a token.
     const token =
-      /\s+|;.*|[()]|"((?:[^"\\]|\\.)*)"|((?:[^\s;()"\\]|\\.)+)|("(?:[^"\\]|\\.)*\\)$/suy;
+      /[ \t\r]+|;.*|[()]|"((?:[^"\\]|\\.)*)"|((?:[^ \t\r;()"\\]|\\.)+)|"((?:[^"\\]|\\.)*\\)$/suy;
     while (token.lastIndex < text.length) {
       const at = token.lastIndex;
       const found = token.exec(text);
@@ -210,8 +249,9 @@ class Entry {
       const [whole, quoted, plain, begun] = found;
       if (whole === "(") this.#depth++;
       else if (whole === ")") this.#depth--;
-      else if (quoted !== undefined || plain !== undefined) this.tokens.push(quoted ?? plain ?? "");
-      if (begun !== undefined) this.#begun = `${begun}\n`;
+      else if (plain !== undefined) this.tokens.push(plain);
+      else if (quoted !== undefined) this.tokens.push(this.#begun + quoted);
+      this.#begun = begun === undefined ? "" : `${this.#begun}${begun}\n`;
       if (this.#depth < 0) throw malformed(line, "parentheses do not match");
     }
   }
@@ -226,15 +266,18 @@ function recordOf(
   if (first === undefined) return undefined;
   if (hasOwner && first.startsWith("$")) {
     const directive = first.toUpperCase();
-    if (directive === "$ORIGIN") state.origin = absolute(tokens[1] ?? "@", state.origin);
+    if (directive === "$ORIGIN") state.origin = nameOf(tokens[1] ?? "@", state.origin, line);
     // What is included or generated would be missing without a word.
     else if (directive !== "$TTL" && directive !== "$DATE")
-      throw malformed(line, `the directive ${first} is not supported`);
+      throw malformed(
+        line,
+        `the directive ${first.slice(0, 40)} is not supported; expand the file with named-compilezone`,
+      );
     return undefined;
   }
   let at = 0;
   if (hasOwner) {
-    state.owner = absolute(first, state.origin);
+    state.owner = nameOf(first, state.origin, line);
     at = 1;
   } else if (state.owner === "") throw malformed(line, "the first record has no owner name");
   while (ttlForm.test(tokens[at] ?? "") || classForm.test(tokens[at] ?? "")) at++;
@@ -242,6 +285,13 @@ function recordOf(
   if (!typeForm.test(type)) throw malformed(line, "the record has no type");
   const { owner, origin } = state;
   return { line, owner, type: typeName(type), data: tokens.slice(at + 1), origin };
+}
+
+/** Without a limit, each relative $ORIGIN would make all later names longer. */
+function nameOf(text: string, origin: string, line: number): string {
+  const name = absolute(text, origin);
+  if (name.length <= maxNameCharacters) return name;
+  throw malformed(line, "a name is longer than 255 bytes");
 }
 
 function numberOf(text: string, most: number, line: number): number {
@@ -274,6 +324,10 @@ function timeOf(text: string, line: number): string {
   const seconds = Number(text);
   if (/^\d{1,10}$/.test(text) && seconds < 2 ** 32) return dateOf(seconds);
   throw malformed(line, "expected a time such as 20260301120000");
+}
+
+function secondsOf(time: string): number {
+  return Date.parse(time.replace(/(....)(..)(..)(..)(..)(..)/, "$1-$2-$3T$4:$5:$6Z")) / 1000;
 }
 
 function dateOf(seconds: number): string {

@@ -97,7 +97,7 @@ describe("a zone against the log", () => {
       keyTag: 777,
       line: 3,
     });
-    expect(findings[0]?.text).to.match(/not a key of this cluster/);
+    expect(findings[0]?.text).to.match(/the zone has no such DNSKEY of z\. with RSASHA256/);
     const [record] = (await audited(history, dnskey(history) + rrsig("a.z.", one))).keys;
     const ours = rrsig("b.z.", other).replace(" 777 ", ` ${record?.keyTags[0]} `);
     const named = await audited(history, `${dnskey(history)}${ours}`);

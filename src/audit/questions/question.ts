@@ -2,13 +2,12 @@
  * @module What a person asks about: a request id, a signature in base64, or an RRSIG record as a zone file
  * or `dig` shows it.
  */
-import { createReadStream } from "node:fs";
 import { fromDer } from "../../ecdsa-der.js";
-import { HsmError, reasonOf } from "../../errors.js";
+import { HsmError } from "../../errors.js";
 import { toBase64url } from "../../identity/encoding.js";
-import { linesOf } from "../../streams/lines.js";
 import { absolute, algorithmName, typeName } from "../../dns/names.js";
 import { isOurs, rrsigOf, zoneRecords, type Rrsig } from "../../dns/master-file.js";
+import { readZone } from "./zone-file.js";
 
 /** Which signings are meant. */
 export type Question =
@@ -51,7 +50,9 @@ export async function parseQuestions(text: string): Promise<Question[]> {
   }
   const questions: Question[] = [];
   if (/\s(?:RRSIG|TYPE46)\s/i.test(records)) {
-    for await (const record of zoneRecords(records.split("\n"))) {
+    // Text that is copied from a web page may have no-break spaces.
+    const lines = records.split(/\r\n?|\n/).map((line) => line.replaceAll(/\s/g, " "));
+    for await (const record of zoneRecords(lines)) {
       if (record.type === "RRSIG") questions.push(ofRecord(rrsigOf(record)));
     }
   }
@@ -97,34 +98,6 @@ export async function questionsOfZone(
   const by = keyTag === undefined ? "" : ` by key ${keyTag}`;
   const text = `${file} has no RRSIG for ${owner} ${type.toUpperCase()}${by}`;
   throw new HsmError("ERR_INVALID_ARGUMENT", text);
-}
-
-/** The records of a zone file. @throws HsmError `ERR_INVALID_ARGUMENT` */
-export async function* readZone(file: string): ReturnType<typeof zoneRecords> {
-  const input = createReadStream(file);
-  try {
-    yield* zoneRecords(textLines(linesOf(input)));
-  } catch (cause) {
-    const why = reasonOf(cause);
-    throw new HsmError("ERR_INVALID_ARGUMENT", `cannot read ${file}: ${why}`, { cause });
-  } finally {
-    input.destroy();
-  }
-}
-
-/** @throws HsmError `ERR_INVALID_ARGUMENT` for a file that is no text */
-async function* textLines(lines: AsyncIterable<string>): AsyncGenerator<string> {
-  let isFirst = true;
-  for await (const line of lines) {
-    if (line.includes("\u0000")) {
-      const text =
-        "it is not a UTF-8 text file; to convert BIND's raw format, run named-compilezone -f raw -F text";
-      throw new HsmError("ERR_INVALID_ARGUMENT", text);
-    }
-    // Editors of Windows begin a file with a mark.
-    yield isFirst ? line.replace(/^\uFEFF/, "") : line;
-    isFirst = false;
-  }
 }
 
 function ofRecord(rrsig: Rrsig): Question {

@@ -8,16 +8,26 @@ import type { Cluster } from "../../identity/cluster.js";
 import { oneLine } from "../../one-line.js";
 import type { AuditItem } from "../checks/audit-items.js";
 import { algorithmName } from "../../dns/names.js";
-import { isOurs, rrsigOf, zoneKeyOf, type Rrsig, type ZoneKey } from "../../dns/master-file.js";
-import { readZone } from "./question.js";
+import {
+  isOurs,
+  rrsigOf,
+  rsaAlgorithms,
+  zoneKeyOf,
+  type Rrsig,
+  type ZoneKey,
+  type ZoneRecord,
+} from "../../dns/master-file.js";
+import { keyRrsetTypes } from "../../dns/verify-rrsig.js";
 import type { HistorySource } from "../history/sources.js";
 import { replayHistory, type VerifyOptions } from "../checks/verify.js";
 import { Who } from "./who.js";
+import { readZone } from "./zone-file.js";
+import { ForeignKeys, selectorOf } from "./zone-foreign.js";
 
 /** An RRSIG that the log does not have, or has as one that does not verify. */
 export interface ZoneFinding extends Omit<Rrsig, "signature"> {
   readonly code: "ZONE_SIGNATURE_NOT_RECORDED" | "ZONE_SIGNATURE_WRONG";
-  /** Id of the cluster's key that the zone publishes with this tag, if it is one. */
+  /** Id of the cluster's key that the RRSIG names, if no other key in the zone has the same name, algorithm and tag. */
   readonly key?: string;
   /** One sentence for a person. */
   readonly text: string;
@@ -40,6 +50,8 @@ export interface ZoneReport {
   readonly version: 1;
   readonly rrsigs: number;
   readonly matched: number;
+  /** RRSIGs that verify under one of the `foreignKeyFiles`. */
+  readonly foreign: number;
   /** RRSIGs of algorithms that no cluster signs with. */
   readonly otherAlgorithms: number;
   /** How many of them each algorithm has, by its name. */
@@ -48,6 +60,11 @@ export interface ZoneReport {
   readonly keys: readonly ZoneKeyReport[];
   /** What is wrong with the history itself; `verifyHistory` tells it. */
   readonly historyFindings: number;
+}
+
+export interface ZoneOptions extends Pick<VerifyOptions, "threads" | "onProgress" | "signal"> {
+  /** Files with the DNSKEY records of keys outside the cluster that also sign the zone. */
+  readonly foreignKeyFiles?: readonly string[];
 }
 
 type Wanted = Omit<Rrsig, "signature"> & { state: "missing" | "found" | "wrong" };
@@ -65,9 +82,9 @@ export async function auditZone(
   file: string,
   source: HistorySource,
   cluster: Cluster,
-  options: Pick<VerifyOptions, "threads" | "onProgress" | "signal"> = {},
+  { foreignKeyFiles = [], ...options }: ZoneOptions = {},
 ): Promise<ZoneReport> {
-  const zone = await read(file);
+  const zone = await read(file, await ForeignKeys.read(foreignKeyFiles));
   if (zone.rrsigs === 0) {
     const text = `${file} has no RRSIG: specify the signed zone file, not the unsigned one`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
@@ -84,28 +101,49 @@ interface Zone {
   readonly others: Readonly<Record<string, number>>;
   /** Digest of a signature → the records that have it. */
   readonly wanted: ReadonlyMap<string, Wanted[]>;
-  readonly keys: readonly ZoneKey[];
+  /** The published keys by `selectorOf`, and then by public key. */
+  readonly keys: ReadonlyMap<string, ReadonlyMap<string, ZoneKey>>;
+  readonly foreignKeys: ForeignKeys;
+  /** The number of RRSIGs that foreign keys have made. They are not in `wanted`. */
+  readonly foreign: number;
 }
 
-async function read(file: string): Promise<Zone> {
+async function read(file: string, foreignKeys: ForeignKeys): Promise<Zone> {
   const wanted = new Map<string, Wanted[]>();
-  const keys: ZoneKey[] = [];
+  const want = ({ signature, ...rrsig }: Rrsig): void => {
+    const name = nameOf(signature);
+    const same = wanted.get(name);
+    if (same === undefined) wanted.set(name, [{ ...rrsig, state: "missing" }]);
+    else same.push({ ...rrsig, state: "missing" });
+  };
+  const keys = new Map<string, Map<string, ZoneKey>>();
+  // Verified at the end, because an RRset may follow its signature.
+  const claimed: [ZoneRecord, Rrsig][] = [];
   let rrsigs = 0;
   const others: Record<string, number> = {};
   for await (const record of readZone(file)) {
-    if (record.type === "DNSKEY") keys.push(...[zoneKeyOf(record) ?? []].flat());
+    foreignKeys.see(record);
+    const key = record.type === "DNSKEY" ? zoneKeyOf(record) : undefined;
+    if (key !== undefined) {
+      const selector = selectorOf(key.owner, key.algorithm, key.keyTag);
+      keys.set(
+        selector,
+        (keys.get(selector) ?? new Map<string, ZoneKey>()).set(key.publicKey, key),
+      );
+    }
     if (record.type !== "RRSIG") continue;
     rrsigs++;
-    const { signature, ...rrsig } = rrsigOf(record);
+    const rrsig = rrsigOf(record);
     if (!isOurs(rrsig.algorithm)) {
       const algorithm = algorithmName(rrsig.algorithm);
       others[algorithm] = (others[algorithm] ?? 0) + 1;
-      continue;
-    }
-    const name = nameOf(signature);
-    wanted.set(name, [...(wanted.get(name) ?? []), { ...rrsig, state: "missing" }]);
+    } else if (foreignKeys.isNamedBy(rrsig)) claimed.push([record, rrsig]);
+    else want(rrsig);
   }
-  return { rrsigs, others, wanted, keys };
+  const unverified = claimed.filter(([record, rrsig]) => !foreignKeys.haveSigned(record, rrsig));
+  for (const [, rrsig] of unverified) want(rrsig);
+  const foreign = claimed.length - unverified.length;
+  return { rrsigs, others, wanted, keys, foreignKeys, foreign };
 }
 
 /** What the log says of the zone's signatures. */
@@ -156,12 +194,20 @@ class Log {
   }
 
   report(): ZoneReport {
-    const { rrsigs, others, wanted } = this.#zone;
+    const { rrsigs, others, wanted, foreign, foreignKeys } = this.#zone;
+    for (const { file, keyTag, publicKey } of foreignKeys.all) {
+      const own = this.#who.keyOf(publicKey);
+      if (own === undefined) continue;
+      // Otherwise the signatures of a stolen key would pass.
+      const text = `key ${keyTag} in ${file} is the cluster's key ${own.key}, not a foreign key: remove it from the file`;
+      throw new HsmError("ERR_INVALID_ARGUMENT", text);
+    }
     const records = [...wanted.values()].flat();
     return {
       version: 1,
       rrsigs,
       matched: records.filter(({ state }) => state === "found").length,
+      foreign,
       otherAlgorithms: Object.values(others).reduce((sum, count) => sum + count, 0),
       others,
       findings: records.flatMap((record) => this.#findingOf(record)),
@@ -173,12 +219,7 @@ class Log {
   #findingOf({ state, ...rrsig }: Wanted): ZoneFinding[] {
     if (state === "found") return [];
     const { owner, covered, keyTag, line, inception } = rrsig;
-    const published = this.#zone.keys.find((one) => one.keyTag === keyTag);
-    const key = this.#who.keyOf(published?.publicKey ?? "")?.key;
-    const whose =
-      key === undefined
-        ? "which is not a key of this cluster"
-        : `which is the cluster's key ${key}`;
+    const { key, whose } = this.#claimOf(rrsig);
     const what = `line ${line}: the signature of ${owner} ${covered} with inception ${inception} names key ${keyTag}, ${whose}`;
     const isWrong = state === "wrong";
     return [
@@ -191,9 +232,31 @@ class Log {
     ];
   }
 
+  /** Which key the RRSIG claims to be of. Its signature is not verified here, and key tags collide. */
+  #claimOf(rrsig: Omit<Rrsig, "signature">): { key?: string; whose: string } {
+    const { signer, algorithm, keyTag, covered } = rrsig;
+    const published = this.#zone.keys.get(selectorOf(signer, algorithm, keyTag));
+    if (published !== undefined && published.size > 1) {
+      return { whose: `a tag that ${published.size} keys in the zone share` };
+    }
+    const [only] = published?.keys() ?? [];
+    const key = only === undefined ? undefined : this.#who.keyOf(only)?.key;
+    if (key !== undefined) return { key, whose: `which is the tag of the cluster's key ${key}` };
+    if (this.#zone.foreignKeys.isNamedBy(rrsig)) {
+      const isChecked = rsaAlgorithms.has(algorithm) || keyRrsetTypes.has(covered);
+      const outcome = isChecked ? "does not verify" : "cannot be verified for this record type";
+      return { whose: `the tag of a foreign key, but ${outcome}` };
+    }
+    if (only !== undefined) return { whose: "which is not a key of this cluster" };
+    return {
+      whose: `but the zone has no such DNSKEY of ${signer} with ${algorithmName(algorithm)}`,
+    };
+  }
+
   /** The zone's keys: those that it publishes, and those whose signatures it has. */
   #keys(): ZoneKeyReport[] {
-    const published = this.#zone.keys.flatMap(({ publicKey, keyTag }) => {
+    const all = [...this.#zone.keys.values()].flatMap((same) => [...same.values()]);
+    const published = all.flatMap(({ publicKey, keyTag }) => {
       const proposal = this.#who.keyOf(publicKey);
       return proposal === undefined ? [] : [{ key: proposal.key, keyTag }];
     });
@@ -231,6 +294,7 @@ export function formatZoneReport(report: ZoneReport): string {
   const named = Object.entries(report.others).map(([name, count]) => `${name}: ${count}`);
   const others =
     otherAlgorithms === 0 ? "" : `, ${otherAlgorithms} use other algorithms (${named.join(", ")})`;
+  const foreign = report.foreign === 0 ? "" : `, ${report.foreign} are by foreign keys`;
   const lines = [
     ...findings.map(({ code, text }) => `FINDING ${code} ${text}`),
     ...keys.map(({ key, label, keyTags, inZone, elsewhere, failed }) => {
@@ -239,7 +303,7 @@ export function formatZoneReport(report: ZoneReport): string {
       const when = first === undefined ? "" : `, ${first} to ${last}`;
       return `key ${key} ${JSON.stringify(label)} (${tags}): ${inZone} in the zone; recorded but not in the zone: ${count}${when}; requests without signatures: ${failed}`;
     }),
-    `${rrsigs} RRSIGs: ${matched} are recorded, ${findings.length} findings${others}`,
+    `${rrsigs} RRSIGs: ${matched} are recorded, ${findings.length} findings${foreign}${others}`,
     ...(historyFindings === 0
       ? []
       : [`the audit log itself has ${historyFindings} findings: run thsm audit verify`]),

@@ -1,0 +1,43 @@
+/** @module Reads the records of a zone file as a stream, so the file may have any size. */
+import { createReadStream } from "node:fs";
+import { zoneRecords, type ZoneRecord } from "../../dns/master-file.js";
+import { TransferWatch } from "../../dns/zone-transfer.js";
+import { HsmError, reasonOf } from "../../errors.js";
+import { linesOf } from "../../streams/lines.js";
+
+/** @throws HsmError `ERR_INVALID_ARGUMENT` */
+export async function* readZone(file: string): AsyncGenerator<ZoneRecord> {
+  const input = createReadStream(file);
+  const transfer = new TransferWatch();
+  try {
+    for await (const record of zoneRecords(textLines(linesOf(input), transfer))) {
+      transfer.seeRecord(record.type);
+      yield record;
+    }
+    transfer.end();
+  } catch (cause) {
+    const why = reasonOf(cause);
+    throw new HsmError("ERR_INVALID_ARGUMENT", `cannot read ${file}: ${why}`, { cause });
+  } finally {
+    input.destroy();
+  }
+}
+
+/** @throws HsmError `ERR_INVALID_ARGUMENT` for a file that is not UTF-8 text */
+async function* textLines(
+  lines: AsyncIterable<string>,
+  transfer: TransferWatch,
+): AsyncGenerator<string> {
+  let isFirst = true;
+  for await (const written of lines) {
+    if (written.includes("\u0000")) {
+      const text =
+        "it is not a UTF-8 text file; to convert BIND's raw format, run named-compilezone -f raw -F text; to convert UTF-16, run iconv -f UTF-16 -t UTF-8";
+      throw new HsmError("ERR_INVALID_ARGUMENT", text);
+    }
+    const line = isFirst ? written.replace(/^\uFEFF/, "") : written;
+    isFirst = false;
+    transfer.seeLine(line);
+    yield line;
+  }
+}

@@ -1,0 +1,65 @@
+/** @module Determines whether a given DNSKEY made an RRSIG's signature. A key tag cannot show that: tags collide. */
+import { constants, createPublicKey, publicDecrypt, verify, type KeyObject } from "node:crypto";
+import { rsaAlgorithms } from "./master-file.js";
+import { wireOf } from "./names.js";
+
+/** The record types that a KSK signs. */
+export const keyRrsetTypes: ReadonlyMap<string, number> = new Map([
+  ["DNSKEY", 48],
+  ["CDS", 59],
+  ["CDNSKEY", 60],
+]);
+
+const classIn = 1;
+
+/** The public key in a DNSKEY's RDATA, which `zoneKeyOf` has accepted. Undefined if it is not a valid key. */
+export function publicKeyIn(rdata: Buffer): KeyObject | undefined {
+  const key = rdata.subarray(4);
+  const part = (start: number, end?: number): string => key.toString("base64url", start, end);
+  const algorithm = rdata.readUInt8(3);
+  // RFC 3110: the exponent's length has one byte, or a zero byte and two more.
+  const [start, length] = key[0] === 0 ? [3, key.readUInt16BE(1)] : [1, key[0] ?? 0];
+  const jwk = rsaAlgorithms.has(algorithm)
+    ? { kty: "RSA", e: part(start, start + length), n: part(start + length) }
+    : algorithm === 13
+      ? { kty: "EC", crv: "P-256", x: part(0, 32), y: part(32) }
+      : { kty: "OKP", crv: "Ed25519", x: part(0) };
+  try {
+    return createPublicKey({ key: jwk, format: "jwk" });
+  } catch {
+    return undefined;
+  }
+}
+
+/** An RSA signature reveals its key without the signed data: only that key turns it into a PKCS #1 v1.5 block. */
+export function isRsaSignatureBy(key: KeyObject, signature: Buffer): boolean {
+  try {
+    return publicDecrypt({ key, padding: constants.RSA_PKCS1_PADDING }, signature).length > 0;
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * Verifies a P-256 or Ed25519 signature over an RRset whose RDATA has no names (RFC 4034, section 3.1.8.1).
+ * `head`: the RRSIG's RDATA without the signature.
+ */
+export function isRrsetSignatureBy(
+  key: KeyObject,
+  signature: Buffer,
+  { head, owner, rdatas }: { head: Buffer; owner: string; rdatas: readonly Buffer[] },
+): boolean {
+  // Type, class and original TTL.
+  const fields = [head.subarray(0, 2), uint16(classIn), head.subarray(4, 8)];
+  const prefix = Buffer.concat([wireOf(owner), ...fields]);
+  const records = rdatas
+    .toSorted((one, other) => one.compare(other))
+    .flatMap((rdata) => [prefix, uint16(rdata.length), rdata]);
+  const hash = key.asymmetricKeyType === "ec" ? "sha256" : null;
+  const data = Buffer.concat([head, ...records]);
+  return verify(hash, data, { key, dsaEncoding: "ieee-p1363" }, signature);
+}
+
+function uint16(value: number): Buffer {
+  return Buffer.of(value >> 8, value & 0xff);
+}
