@@ -2,10 +2,12 @@
 import { InvalidArgumentError, type Command } from "commander";
 import { algorithmName } from "../dns/names.js";
 import type { DnskeyInfo, ImportedKey } from "../client/index.js";
+import { oneLine } from "../one-line.js";
 import { backupIn, withBackupFlags, type BackupFlags } from "./backup-flags.js";
-import { print, readSecretText, say, type GlobalOptions } from "./context.js";
+import { print, readPassphrases, say, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
-import { showDealing, plain, wishOf, withWishFlags, type WishFlags } from "./key.js";
+import { plain } from "./key-show.js";
+import { showDealing, wishOf, withWishFlags, type WishFlags } from "./key.js";
 
 interface ImportFlags extends WishFlags, BackupFlags {
   readonly passphraseSource?: string;
@@ -20,7 +22,7 @@ export function addKeyImport(key: Command, program: Command): void {
     )
     .argument(
       "<file>",
-      "a BIND K*.private file, or an RSA, P-256 or Ed25519 private key in PEM or DER; - reads standard input",
+      "an RSA, P-256 or Ed25519 private key of up to 1 MiB: BIND K*.private, PEM, DER, PKCS #12, OpenSSH or JWK; - reads standard input",
     )
     .option(
       "--passphrase-source <file>",
@@ -34,13 +36,16 @@ export function addKeyImport(key: Command, program: Command): void {
 A short-lived process reads the file and deals the shares. It does not write the
 private key to disk. The nodes verify their shares and make a test signature
 before the key is activated. If there is a .key file next to the .private file,
-the command reads the DNSKEY record from it.
+the command reads the DNSKEY record from it. If the files state the DNSSEC
+algorithm of an RSA key, the default of --hash is that algorithm's hash.
 
 Warning: anyone who has a copy of the private key can still sign without the
 nodes. Destroy all copies as soon as the zone is signed through the token. The
 command lists the files that it saw, but cannot know about your backups.
 
-All nodes, and all clients of the token, need release 0.2.0 or later.
+All nodes, and all clients of the token, need release 0.2.0 or later. If the size
+of an RSA modulus is not a multiple of 8 bits, they and all auditors need a
+release after 0.2.0.
 
 Examples:
   thsm key import --label ksk Kexample.com.+008+12345.private
@@ -53,6 +58,7 @@ ${exitCodes}`,
       const options = program.opts<GlobalOptions>();
       const { allowShort = false, expectTag, passphraseSource } = flags;
       const backup = await backupIn(flags);
+      let isEncrypted = false;
       const made = await showDealing(options, (client, run) =>
         client.importKey({
           ...wishOf(client, flags),
@@ -60,19 +66,25 @@ ${exitCodes}`,
           file,
           allowShort,
           ...(expectTag === undefined ? {} : { keyTag: expectTag }),
-          passphrase: () => readPassphrase(passphraseSource),
+          passphrase: () => {
+            isEncrypted = true;
+            return readPassphrase(passphraseSource);
+          },
           ...run,
         }),
       );
       const { key: imported, dnskeys, copies } = made;
       print(options, { ...plain(imported), dnskeys, copies }, imported.keyId);
-      for (const line of remarksOn(made)) say(line);
+      if (passphraseSource !== undefined && !isEncrypted) {
+        say("note: the key file has no passphrase, so --passphrase-source was not used");
+      }
+      for (const line of remarksOn(made)) say(oneLine(line));
     });
 }
 
-function readPassphrase(source: string | undefined): Promise<string> {
+function readPassphrase(source: string | undefined): Promise<string[]> {
   const otherwise = "the key is encrypted: specify --passphrase-source, or run this on a terminal";
-  return readSecretText(source, "passphrase for the key", otherwise);
+  return readPassphrases(source, "passphrase for the key", otherwise);
 }
 
 export function remarksOn({ dnskeys, copies }: Pick<ImportedKey, "dnskeys" | "copies">): string[] {

@@ -74,10 +74,10 @@ shares. No one else learns a key, and no custodian learns another's part. If the
 command exits early, all custodians must answer a new request.
 
 A key that the cluster still has keeps its id. With --as-new, any other key
-becomes a new key with the same public key, label and CKA_ID. Compare its DS
-record with the parent zone's before you read out the fingerprint. A destroyed
-key is restored only if you specify its backup file itself, not a directory. See
-docs/backup.md.
+becomes a new key with the same public key, label and CKA_ID. Before you read
+out the fingerprint, check that the parent zone has one of the DS records shown.
+A destroyed key is restored only if you specify its backup file itself, not a
+directory. See docs/backup.md.
 
 Examples:
   thsm key restore --rehearse --exchange /media/stick /var/lib/thsm/backup

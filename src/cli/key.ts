@@ -1,11 +1,9 @@
-/** @module `thsm key …`: make, list, show and destroy keys. */
+/** @module `thsm key …`: generates and lists keys, and adds the other key commands. */
 import { InvalidArgumentError, type Command } from "commander";
 import {
   defaultPolicyOf,
   encodings,
   hashes,
-  dnskeyOf,
-  publicKeyObject,
   type Encoding,
   type GenerateKeyOptions,
   type Hash,
@@ -15,11 +13,8 @@ import {
   type KeygenProgress,
   type RateLimit,
 } from "../client/index.js";
-import { dsOf } from "../dns/dnskey.js";
-import { custodianText } from "../identity/custodian.js";
-import { fromHex, toHex } from "../identity/encoding.js";
+import { fromHex } from "../identity/encoding.js";
 import {
-  chooseKey,
   chooseToken,
   login,
   print,
@@ -37,6 +32,7 @@ import { addKeyRefresh } from "./key-refresh.js";
 import { backupIn, withBackupFlags, type BackupFlags } from "./backup-flags.js";
 import { addKeyBackup } from "./key-backup.js";
 import { addKeyRestore } from "./key-restore.js";
+import { addKeyShow, plain } from "./key-show.js";
 import { collect, parseZone } from "./parse.js";
 import { addKeyRedeal } from "./redeal.js";
 
@@ -63,12 +59,6 @@ export interface WishFlags {
   readonly rate?: RateLimit;
   readonly zone?: string;
   readonly undestroyable?: boolean;
-}
-
-interface ShowFlags {
-  readonly token?: string;
-  readonly pem?: boolean;
-  readonly ds?: string;
 }
 
 /** Returns `thsm key`, for further commands. */
@@ -165,48 +155,7 @@ ${exitCodes}`,
       });
     });
 
-  key
-    .command("show")
-    .description("show a key's attributes, public key or DS record")
-    .argument("<key>", "the key's label, id or id prefix")
-    .option("--token <name>", "search only this token")
-    .option("--pem", "print only the public key, as a PEM SubjectPublicKeyInfo")
-    .option(
-      "--ds <zone>",
-      "print only the DS record (SHA-256) for the key as a KSK of this zone",
-      parseZone,
-    )
-    .addHelpText(
-      "after",
-      `
-The DS record is for a DNSKEY with flags 257. For an RSA key, it assumes
-algorithm 10 (RSASHA512) if the key allows only SHA-512, and algorithm 8
-(RSASHA256) otherwise. Check that the zone uses the same algorithm before you
-publish the record.
-
-Examples:
-  thsm key show ksk --ds example.com
-  thsm key show ksk --pem > ksk.pem
-
-${exitCodes}`,
-    )
-    .action(async (wanted: string, { token, pem, ds: zone }: ShowFlags) => {
-      const options = program.opts<GlobalOptions>();
-      await withClient(options, async (client) => {
-        const found = await chooseKey(client, token, wanted);
-        if (pem === true) {
-          print(options, { keyId: found.keyId, pem: pemOf(found) }, pemOf(found).trimEnd());
-        } else if (zone !== undefined) {
-          const ds = dsOf(zone, dnskeyOf(publicKeyObject(found), found.policy.hashes));
-          print(options, { keyId: found.keyId, ds }, ds);
-        } else {
-          const fields = Object.entries(plain(found));
-          const lines = fields.map(([name, value]) => `${name.padEnd(16)}${shown(value)}`);
-          print(options, plain(found), lines.join("\n"));
-        }
-      });
-    });
-
+  addKeyShow(key, program);
   addKeyDestroy(key, program);
   return key;
 }
@@ -362,62 +311,6 @@ function describeProgress({ step, done, total }: KeygenProgress): string {
     active: "active",
   };
   return texts[step];
-}
-
-export function plain(key: KeyInfo): Record<string, unknown> {
-  return {
-    keyId: key.keyId,
-    token: key.token,
-    label: key.label,
-    id: toHex(key.id),
-    algorithm: key.algorithm,
-    ...(key.algorithm === "rsa" ? { modulusBits: key.modulusBits } : {}),
-    threshold: key.threshold,
-    mayBeStolen: key.mayBeStolen,
-    parties: key.parties,
-    epoch: key.epoch,
-    dealtAt: key.dealtAt,
-    ...(key.older.length === 0
-      ? {}
-      : { olderShares: key.older.map(({ epoch, nodes }) => `${epoch}:${nodes.join(",")}`) }),
-    state: key.state,
-    createdAt: key.createdAt,
-    encodings: key.policy.encodings,
-    hashes: key.policy.hashes,
-    maxInputs: key.policy.maxInputs,
-    proofs: key.policy.proofs,
-    ...(key.policy.clients === undefined ? {} : { clients: key.policy.clients }),
-    ...(key.policy.rate === undefined
-      ? {}
-      : { rate: `${key.policy.rate.signatures}/${key.policy.rate.perSeconds}` }),
-    ...(key.policy.zone === undefined ? {} : { zone: key.policy.zone }),
-    ...(key.ignoringZone?.length ? { ignoringZone: key.ignoringZone } : {}),
-    ...(key.publicNames?.label === undefined ? {} : { publicLabel: key.publicNames.label }),
-    ...(key.publicNames?.id === undefined ? {} : { publicId: toHex(key.publicNames.id) }),
-    ...(key.letGo === undefined ? {} : { letGo: key.letGo }),
-    ...(key.ends === undefined ? {} : { ends: key.ends }),
-    ...(key.owner === undefined ? {} : { isSessionKey: true }),
-    ...(key.isUndestroyable === true ? { isUndestroyable: true } : {}),
-    ...(key.isImported === true ? { isImported: true } : {}),
-    ...(key.backup === undefined
-      ? {}
-      : {
-          backup: key.backup.hash,
-          custodians: key.backup.custodians.map(custodianText),
-          custodianThreshold: key.backup.opening,
-        }),
-    ...(key.point === undefined
-      ? { modulus: toHex(key.modulus), publicExponent: toHex(key.publicExponent) }
-      : { point: toHex(key.point) }),
-  };
-}
-
-function shown(value: unknown): string {
-  return Array.isArray(value) ? value.join(" ") : String(value);
-}
-
-function pemOf(key: KeyInfo): string {
-  return publicKeyObject(key).export({ type: "spki", format: "pem" }).toString();
 }
 
 function parseBits(text: string): number {

@@ -1,7 +1,7 @@
 /** @module What custodians are asked for, as text: the operator sees the same as each of them. */
 import { createHash } from "node:crypto";
 import { oneLine, quoted } from "../client/index.js";
-import { custodiansOf, dnskeyIn, type Backup } from "../custodians/backup.js";
+import { custodiansOf, dnskeysIn, type Backup } from "../custodians/backup.js";
 import type { RestoreRequest } from "../custodians/restore-request.js";
 import { dsOf, keyTagOf } from "../dns/dnskey.js";
 import { algorithmName } from "../dns/names.js";
@@ -42,14 +42,24 @@ export function describeRequest({ restores }: RestoreRequest, zone?: string): st
 }
 
 function describeBackup(backup: Backup, hash: string, zone = backup.zone): string[] {
-  const dnskey = dnskeyIn(backup);
-  const tags = [257, 256].map((flags) => keyTagOf({ ...dnskey, flags }));
+  const dnskeys = dnskeysIn(backup);
   const who = guardText({ custodians: custodiansOf(backup), opening: backup.opening });
+  const [first] = dnskeys;
+  const publicKey = first?.key ?? Buffer.from(backup.publicKey, "base64url");
+  const choice = `  the backup does not state the DNSSEC algorithm: one of these ${dnskeys.length} must match`;
   return [
-    `  DNSKEY   tag ${tags[0]} as a KSK, ${tags[1]} as a ZSK, with ${algorithmName(dnskey.algorithm)}`,
-    zone === undefined
-      ? `  SHA-256  of the public key: ${createHash("sha256").update(dnskey.key).digest("hex")}`
-      : `  DS       ${dsOf(zone, dnskey)}`,
+    ...(dnskeys.length > 1 ? [choice] : []),
+    ...dnskeys.flatMap((dnskey) => {
+      const [ksk, zsk] = [257, 256].map((flags) => keyTagOf({ ...dnskey, flags }));
+      const tags = `  DNSKEY   tag ${ksk} as a KSK, ${zsk} as a ZSK, with ${algorithmName(dnskey.algorithm)}`;
+      return zone === undefined ? [tags] : [tags, `  DS       ${dsOf(zone, dnskey)}`];
+    }),
+    ...(first === undefined
+      ? ["  DNSKEY   none: the key's policy allows no DNSSEC signatures"]
+      : []),
+    ...(zone === undefined || first === undefined
+      ? [`  SHA-256  of the public key: ${createHash("sha256").update(publicKey).digest("hex")}`]
+      : []),
     `  backup   ${hash.slice(0, 16)}, can be opened by ${who}`,
   ];
 }

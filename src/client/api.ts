@@ -111,7 +111,7 @@ export interface KeyInfo {
   readonly algorithm: KeyAlgorithm;
   /** 0 for an elliptic-curve key. */
   readonly modulusBits: number;
-  /** Big-endian, exactly modulusBits/8 bytes. */
+  /** Big-endian, without leading zero bytes. */
   readonly modulus: Uint8Array;
   /** Big-endian, without leading zeros. Empty for an elliptic-curve key. */
   readonly publicExponent: Uint8Array;
@@ -276,12 +276,12 @@ export interface ImportKeyOptions extends Pick<
   | keyof CallOptions
 > {
   /**
-   * The private key file: BIND's K*.private, PEM or DER. "-" means standard input. Only a separate
+   * The private key file: BIND's K*.private, PEM, DER, PKCS #12, OpenSSH or JWK. "-" means standard input. Only a separate
    * dealer process reads the file.
    */
   readonly file: string;
-  /** Called for the passphrase if the file is encrypted. */
-  readonly passphrase?: () => Promise<string>;
+  /** Called for the passphrase if the file is encrypted. Several passphrases are tried in order. */
+  readonly passphrase?: () => Promise<string | readonly string[]>;
   /** Also accept an RSA modulus of 1024 to 2047 bits. */
   readonly allowShort?: boolean;
   /** Refuse the key unless its DNSKEY has this key tag. */

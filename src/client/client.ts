@@ -208,8 +208,8 @@ export class Client implements HsmClient {
     };
     return await this.#make(options, async (bus, deadlineMs) => {
       await bus.keys.catchUp();
-      const make: ImportContext["make"] = async (dealer, algorithm) => {
-        const wish = { ...options, algorithm, isImported: true, onProgress };
+      const make: ImportContext["make"] = async (dealer, algorithm, policy) => {
+        const wish = { ...options, algorithm, policy, isImported: true, onProgress };
         // Which wishes there are depends on the kind of key, which only the file tells.
         this.#requireWish(wish);
         return await this.#maker.findOrMake(bus, wish, deadlineMs, dealer);

@@ -249,7 +249,7 @@ export class KeyRecords {
       label: record.label,
       id: fromHex(record.id, "id"),
       algorithm: keyAlgorithms.find((one) => one === proposal.algorithm) ?? "rsa",
-      modulusBits: modulus.length * 8,
+      modulusBits: modulus.length === 0 ? 0 : 8 * modulus.length + 24 - Math.clz32(modulus[0] ?? 0),
       modulus,
       publicExponent,
       ...(point === undefined ? {} : { point }),

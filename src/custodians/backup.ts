@@ -16,7 +16,7 @@ import { HsmError } from "../errors.js";
 import { maxCustodians, sealingKeyOf, type Custodian } from "../identity/custodian.js";
 import { fromBase64url, toBase64url, toHex } from "../identity/encoding.js";
 import { guardFault, guardOf, type Guard } from "../keys/backups.js";
-import { dnskeyOf } from "../keys/public-key.js";
+import { possibleDnskeys } from "../keys/public-key.js";
 import { joinSecret, partLength, shareSecret } from "../scheme/index.js";
 import { IsCustodianKeys, IsCustodianNames, IsOpening } from "../streams/backups.js";
 import {
@@ -182,10 +182,10 @@ export function custodiansOf(backup: BackupHead): readonly Custodian[] {
   return guardOf(backup)?.custodians ?? [];
 }
 
-/** Its DNSKEY as a KSK. */
-export function dnskeyIn({ publicKey, hashes }: BackupHead): Dnskey {
-  const der = Buffer.from(fromBase64url(publicKey, "publicKey"));
-  return dnskeyOf(createPublicKey({ key: der, format: "der", type: "spki" }), hashes);
+/** Every DNSKEY that the key can have as a KSK. */
+export function dnskeysIn(backup: BackupHead): Dnskey[] {
+  const der = Buffer.from(fromBase64url(backup.publicKey, "publicKey"));
+  return possibleDnskeys(createPublicKey({ key: der, format: "der", type: "spki" }), backup);
 }
 
 /**

@@ -10,6 +10,14 @@ export interface Dnskey {
   readonly key: Uint8Array;
 }
 
+/** The hash that each RSA algorithm signs, with the most common algorithm first. */
+export const rsaHashes: ReadonlyMap<number, "sha1" | "sha256" | "sha512"> = new Map([
+  [8, "sha256"],
+  [10, "sha512"],
+  [7, "sha1"],
+  [5, "sha1"],
+]);
+
 export function keyTagOf(dnskey: Dnskey): number {
   return keyTagOfData(dataOf(dnskey));
 }

@@ -81,7 +81,7 @@ export function figuresOf(parts: NodeParts): NodeFigures {
   return {
     node,
     software: softwareVersion,
-    skills: guard.isWriteOnce ? [] : ["seats"],
+    skills: guard.isWriteOnce ? ["any-modulus-size"] : ["seats", "any-modulus-size"],
     isConnected: isConnected(connection),
     halted: guard.breach?.message,
     queued: pool.waiting,

@@ -26,7 +26,7 @@ export function requireDealable(key: RsaPrivateKey, { parties, leastBits }: Deal
   const modulus = p * q;
   const bits = bitLength(modulus);
   if (!isModulusSize(bits)) {
-    const range = `${minModulusBits} to ${maxModulusBits} bits, in steps of 8`;
+    const range = `${minModulusBits} to ${maxModulusBits} bits`;
     throw unfit(`its modulus has ${bits} bits; supported sizes are ${range}`);
   }
   if (bits < leastBits) {

@@ -22,18 +22,18 @@ import {
  * of two safe primes has; e = 65537; n/2 < k <= n <= 32; v and n keys v_i in (1, N), 0 or ±1 modulo neither
  * factor, all in canonical bytes. Not checked, because nobody can who has not dealt: that N has two safe factors and
  * that v and v_i are squares. For that the dealer is trusted.
- * With a `sharing` N and e are somebody else's: N is odd, of 1024 to 4096 bits and whole bytes, and e is any exponent
+ * With a `sharing` N and e are somebody else's: N is odd, of 1024 to 4096 bits, and e is any exponent
  * that n parties can sign with.
  * @throws HsmError `ERR_INVALID_MESSAGE` for whatever is not such a record.
  */
 export function parseGroupKey(bytes: GroupKeyBytes, sharing?: Sharing): GroupKey {
   const { threshold, parties } = bytes;
   const modulusLength = bytes.modulus.length;
-  const modulusBits = 8 * modulusLength;
+  check(modulusLength <= maxModulusBits / 8 && (bytes.modulus[0] ?? 0) !== 0, "modulus");
+  const modulus = bytesToNumber(bytes.modulus);
+  const modulusBits = bitLength(modulus);
   const isOurs = sharing === undefined;
   check(isOurs ? modulusSizes.includes(modulusBits) : isModulusSize(modulusBits), "modulus");
-  const modulus = bytesToNumber(bytes.modulus);
-  check(modulus >> BigInt(modulusBits - 1) === 1n, "modulus");
   // A safe prime above 7 is 11 modulo 12.
   check(isOurs ? modulus % 12n === 1n : modulus % 2n === 1n, "modulus");
   check(isValidThreshold(threshold, parties), "threshold or number of parties");
@@ -72,9 +72,9 @@ export function parseGroupKey(bytes: GroupKeyBytes, sharing?: Sharing): GroupKey
   });
 }
 
-/** Of a key that was made elsewhere: whole bytes, as all that travels. */
+/** Whether an imported key may have this size. */
 export function isModulusSize(bits: number): boolean {
-  return bits % 8 === 0 && bits >= minModulusBits && bits <= maxModulusBits;
+  return bits >= minModulusBits && bits <= maxModulusBits;
 }
 
 /** OpenSSL takes longer ones for short moduli only. */

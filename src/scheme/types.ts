@@ -48,7 +48,7 @@ export type RandomSource = (length: number) => Uint8Array;
 
 /** An RSA public key with numbers instead of bytes. Public. */
 export interface RsaPublicKey {
-  /** N, exactly `8 * modulusLength` bits. */
+  /** N, whose first byte is not zero. */
   readonly modulus: bigint;
   /** Bytes of N, and of everything modulo N that travels. */
   readonly modulusLength: number;

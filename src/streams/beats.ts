@@ -38,8 +38,11 @@ export class Heartbeat {
   @IsTime() readonly time!: string;
 }
 
-/** "seats": it reads requests at seats, and THSM_REQ has several messages on one subject. */
-export type Skill = "seats";
+/**
+ * "seats": it reads requests at seats, and THSM_REQ has several messages on one subject.
+ * "any-modulus-size": it accepts an imported RSA modulus whose size is not a multiple of 8 bits.
+ */
+export type Skill = "seats" | "any-modulus-size";
 
 /**
  * What this life of a node can do that others have to know before they rely on it. A message of its own, for members of

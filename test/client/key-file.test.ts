@@ -131,7 +131,7 @@ describe("client/import/key-file", () => {
     [
       "OpenSSH's format",
       pem.replaceAll("PRIVATE KEY", "OPENSSH PRIVATE KEY"),
-      "ssh-keygen -p -m PEM",
+      "its content is not in OpenSSH format",
     ],
     ["a missing number", bind.replace(/Prime2.*\n/, ""), "the field Prime2 is missing"],
     [

@@ -305,7 +305,12 @@ describe("scheme/integers", function () {
       ["a prime that is none", { p: good.p + 2n }, "one of its factors is not prime"],
       ["a prime twice", { q: good.p }, "too close"],
       ["close primes", { q: primeAbove(good.p, 1n) }, "too close"],
-      ["an odd size", { q: good.q >> 3n }, "has 2045 bits"],
+      ["an odd size", { q: good.q >> 3n }, "has 2045 bits, fewer than 2048"],
+      [
+        "too few bits",
+        { p: good.p >> 513n, q: good.q >> 512n },
+        "supported sizes are 1024 to 4096",
+      ],
       ["an exponent for two parties", { publicExponent: 3n }, "at most 2 nodes can sign"],
       ["an even exponent", { publicExponent: 65536n }, "its public exponent is invalid"],
       ["exponent 1", { publicExponent: 1n }, "its public exponent is invalid"],

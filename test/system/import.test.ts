@@ -4,10 +4,11 @@
  */
 import { expect } from "chai";
 import { spawn } from "node:child_process";
-import { generateKeyPairSync, randomUUID } from "node:crypto";
+import { constants, generateKeyPairSync, randomUUID, verify } from "node:crypto";
 import { copyFileSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { reservePort } from "../support/ports.js";
+import { dsRecord } from "../../src/cli/key-show.js";
 import { findProgram } from "../../src/cli/programs.js";
 import type { ImportKeyOptions } from "../../src/client/index.js";
 import type { HsmError } from "../../src/errors.js";
@@ -103,6 +104,57 @@ describe("importing keys", function () {
     const said = await take(file, "--passphrase-source", secret);
     expect(said.code, said.text).to.equal(0);
     expect(said.text).to.match(/tag \d+ as a ZSK \(RSASHA256\), or tag \d+ as a KSK/);
+  });
+
+  it("prints the DS record of the zone's algorithm, and never guesses one", async () => {
+    const sha512 = await makeKey("sha512", "-a", "RSASHA512", "-b", "1031", "-f", "KSK");
+    const pem = cluster.path("unknown.pem");
+    const { privateKey } = generateKeyPairSync("rsa", { modulusLength: 1025 });
+    writeFileSync(pem, privateKey.export({ type: "pkcs8", format: "pem" }));
+    const client = await cluster.client();
+    try {
+      const options = { token: "dns", label: "ds", allowShort: true };
+      const { key: stated } = await client.importKey({ ...options, file: `${sha512}.private` });
+      const { stdout } = await succeed("dnssec-dsfromkey", ["-2", `${sha512}.key`]);
+      expect(`${dsRecord(stated, zone)}\n`).to.equal(stdout.toString().replace(" IN ", " "));
+      expect(() => dsRecord(stated, zone, 8)).to.throw("cannot sign with RSASHA256");
+
+      const { key: open } = await client.importKey({ ...options, file: pem });
+      expect([stated.modulusBits, open.modulusBits]).to.deep.equal([1031, 1025]);
+      expect(() => dsRecord(open, zone)).to.throw(/specify --algorithm 8 .* or --algorithm 10 /);
+      expect(dsRecord(open, zone, 10)).to.match(/ DS \d+ 10 2 /);
+
+      // With 1025 bits, a PSS block is one byte shorter than the modulus.
+      const signature = cluster.path("odd.sig");
+      const said = await cluster.thsm("sign", "--key", open.keyId, "--pss", "-o", signature, pem);
+      expect(said.code, said.text).to.equal(0);
+      const key = { key: privateKey, padding: constants.RSA_PKCS1_PSS_PADDING };
+      expect(verify("sha256", readFileSync(pem), key, readFileSync(signature))).to.equal(true);
+    } finally {
+      await client.close();
+    }
+  });
+
+  it("keeps a label's control characters off the terminal", async () => {
+    const label = "ksk\u001B[31m\u009B\u202E\nstate           destroyed";
+    const pem = cluster.path("label.pem");
+    const { privateKey } = generateKeyPairSync("ed25519");
+    writeFileSync(pem, privateKey.export({ type: "pkcs8", format: "pem" }));
+    const json = await cluster.thsm("--json", "key", "import", "--label", label, pem);
+    expect(JSON.parse(json.stdout.toString())).to.include({ label });
+    const others = [
+      ["key", "show", label],
+      ["key", "refresh", label],
+      ["key", "import", "--label", "again", pem],
+    ];
+    for (const { text } of [
+      json,
+      ...(await Promise.all(others.map((words) => cluster.thsm(...words)))),
+    ]) {
+      expect(text)
+        .to.contain("ksk\\u")
+        .and.not.match(/[^\n -~]|^state +destroyed/m);
+    }
   });
 
   it("refuses what would not go on, each with its reason, before any node hears of it", async () => {

@@ -1,19 +1,19 @@
 /** @module Which DNSKEY an imported key has, by what lies beside its file and by the file's name: it must stay the same. */
-import { readFile } from "node:fs/promises";
 import { basename } from "node:path";
 import { algorithmName } from "../../dns/names.js";
 import { keyTagOf } from "../../dns/dnskey.js";
 import { rsaAlgorithms, zoneKeyOf, zoneRecords, type ZoneKey } from "../../dns/master-file.js";
-import { HsmError } from "../../errors.js";
+import { HsmError, reasonOf } from "../../errors.js";
 import { isMissing } from "../../identity/secret-file.js";
+import { decodeText, readSmallFile } from "../../small-file.js";
 import type { DnskeyInfo } from "../api.js";
-import { textOf } from "./key-file.js";
 import type { ForeignKey } from "./read-key.js";
 
 /** A ZSK's, a KSK's, and those of revoked ones. */
 const usualFlags = [256, 257] as const;
 const allFlags = [...usualFlags, 384, 385] as const;
 const usualAlgorithms = { rsa: 8, p256: 13, ed25519: 15 } as const;
+const maxPublicFileBytes = 1 << 20;
 /** As dnssec-keygen names files. */
 const bindName = /^K(.+)\+(\d{3})\+(\d{5})\.private$/;
 
@@ -46,19 +46,21 @@ async function publishedIn(
   key: ForeignKey,
 ): Promise<DnskeyInfo | undefined> {
   if (publicFile === file) return undefined;
-  const bytes = await readFile(publicFile).catch((error: unknown) => {
+  const bytes = await readSmallFile(publicFile, maxPublicFileBytes).catch((error: unknown) => {
     if (isMissing(error)) return undefined;
-    throw refusal(`cannot read ${publicFile}, which is needed to identify the key's DNSKEY record`);
+    throw refusal(
+      `cannot read ${publicFile}, which is needed to identify the key's DNSKEY record: ${reasonOf(error)}`,
+    );
   });
   if (bytes === undefined) return undefined;
   const keys: ZoneKey[] = [];
-  for await (const record of zoneRecords(
-    textOf(bytes)
-      .replace(/^\uFEFF/, "")
-      .split(/\r\n|\r|\n/),
-  )) {
-    const found = record.type === "DNSKEY" ? zoneKeyOf(record) : undefined;
-    if (found !== undefined) keys.push(found);
+  try {
+    for await (const record of zoneRecords(decodeText(bytes).split("\n"))) {
+      const found = record.type === "DNSKEY" ? zoneKeyOf(record) : undefined;
+      if (found !== undefined) keys.push(found);
+    }
+  } catch (error) {
+    throw refusal(`${publicFile} is not a file of DNSKEY records: ${reasonOf(error)}`);
   }
   const own = keys.find(({ publicKey }) => publicKey === key.publicKey);
   if (own === undefined)

@@ -4,6 +4,7 @@ import {
   createHash,
   createPrivateKey,
   createPublicKey,
+  type JsonWebKey,
   type KeyObject,
 } from "node:crypto";
 import type { KeyAlgorithm } from "../../scheme/index.js";
@@ -30,7 +31,14 @@ export function ellipticKindOf(key: KeyObject): EllipticKey["kind"] | undefined 
 
 /** Undefined unless its halves go together, which OpenSSL does not look at. */
 export function ellipticKeyOf(kind: EllipticKey["kind"], key: KeyObject): EllipticKey | undefined {
-  const { d, x = "", y = "" } = key.export({ format: "jwk" });
+  let jwk: JsonWebKey;
+  try {
+    jwk = key.export({ format: "jwk" });
+  } catch {
+    // The public key of the number 0 has no coordinates.
+    return undefined;
+  }
+  const { d, x = "", y = "" } = jwk;
   const found = ellipticKeyIn(kind, d);
   const publicKey = Buffer.concat([x, y].map((text) => Buffer.from(text, "base64url")));
   return found !== undefined && publicKey.equals(found.publicKey) ? found : undefined;
@@ -39,12 +47,25 @@ export function ellipticKeyOf(kind: EllipticKey["kind"], key: KeyObject): Ellipt
 /** Of a secret in base64 or base64url; undefined for one that no key has. */
 export function ellipticKeyIn(kind: EllipticKey["kind"], text = ""): EllipticKey | undefined {
   const bytes = Buffer.from(text, "base64");
-  // Numbers are also written without leading zeros.
-  const isWhole = kind === "p256" ? bytes.length > 0 : bytes.length === secretLength;
-  if (!isWhole || bytes.length > secretLength) return undefined;
+  try {
+    return ellipticKeyFrom(kind, bytes);
+  } finally {
+    bytes.fill(0);
+  }
+}
+
+/** `ellipticKeyIn` for bytes, which the caller erases. */
+export function ellipticKeyFrom(
+  kind: EllipticKey["kind"],
+  written: Uint8Array,
+): EllipticKey | undefined {
+  // A signed integer has a leading zero byte if its top bit is set. A number may also lack its leading zeros.
+  const excess = Math.max(0, written.length - secretLength);
+  if (written.subarray(0, excess).some((byte) => byte !== 0)) return undefined;
+  const bytes = written.subarray(excess);
+  if (kind === "ed25519" && bytes.length !== secretLength) return undefined;
   const secret = new Uint8Array(secretLength);
   secret.set(bytes, secretLength - bytes.length);
-  bytes.fill(0);
   const publicKey = kind === "p256" ? pointOf(secret) : ed25519KeyOf(secret);
   return publicKey === undefined ? undefined : { kind, secret, publicKey };
 }

@@ -4,29 +4,37 @@
  */
 import { open } from "node:fs/promises";
 import { resolve } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { rsaHashes } from "../../dns/dnskey.js";
 import { algorithmName } from "../../dns/names.js";
 import { HsmError } from "../../errors.js";
 import { dnskeyNameOf } from "../../keys/group-key.js";
 import { expiryOf } from "../../keys/key-life.js";
 import { minModulusBits, type KeyAlgorithm } from "../../scheme/index.js";
-import type { DnskeyInfo, Hash, ImportedKey, ImportKeyOptions, KeyInfo } from "../api.js";
+import type { DnskeyInfo, ImportedKey, ImportKeyOptions, KeyInfo } from "../api.js";
 import type { Bus } from "../bus.js";
 import { defaultPolicyOf } from "../keygen/key-proposal.js";
 import { dnskeysOf } from "./dnskeys.js";
 import { ForeignDealer } from "./foreign-dealer.js";
 import type { ForeignKey, KeyFileWish } from "./read-key.js";
 
+type Policy = NonNullable<ImportKeyOptions["policy"]>;
+
 export interface ImportContext {
   readonly bus: Bus;
   readonly parties: number;
   /** Deals the key that the process has, and ends in an active one. */
-  readonly make: (dealer: ForeignDealer, algorithm: KeyAlgorithm) => Promise<KeyInfo>;
+  readonly make: (
+    dealer: ForeignDealer,
+    algorithm: KeyAlgorithm,
+    policy: Policy,
+  ) => Promise<KeyInfo>;
 }
 
 /** RFC 8624 has validators take shorter ones, and nobody make them. */
 const usualBits = 2048;
-/** What each of DNSSEC's algorithms signs. */
-const hashOf: Readonly<Record<number, Hash>> = { 5: "sha1", 7: "sha1", 8: "sha256", 10: "sha512" };
+/** Nodes announce their capabilities every five seconds. */
+const capabilitiesWaitMs = 15_000;
 
 /** @throws HsmError what is wrong with the file, its key or the wish; `ERR_CONFLICT` for a key that the token has */
 export async function importKey(
@@ -49,8 +57,9 @@ export async function importKey(
     );
     const dnskeys = await dnskeysOf(options.file, found, options.keyTag);
     requireNew(bus, options.token, found);
-    requireItsHash(options, found, dnskeys);
-    return { key: await make(dealer, found.kind), dnskeys, copies: found.copies };
+    const policy = policyFor(options, found, dnskeys);
+    await requireSizeSupport(bus, found, signal);
+    return { key: await make(dealer, found.kind, policy), dnskeys, copies: found.copies };
   } finally {
     dealer.end();
   }
@@ -91,14 +100,18 @@ async function readKey(
   if (passphrase === undefined) {
     throw new HsmError("ERR_INVALID_ARGUMENT", `${file} is encrypted: a passphrase is required`);
   }
-  const secret = Buffer.from(await passphrase(), "utf8");
-  try {
-    const opened = await dealer.read({ ...wish, passphrase: secret }, signal);
-    if (opened !== undefined) return opened;
-  } finally {
-    secret.fill(0);
+  for (const candidate of [await passphrase()].flat()) {
+    const secret = Buffer.from(candidate, "utf8");
+    try {
+      const opened = await dealer.read({ ...wish, passphrase: secret }, signal);
+      if (opened !== undefined) return opened;
+    } catch (error) {
+      if (!(error instanceof HsmError) || error.code !== "ERR_WRONG_PIN") throw error;
+    } finally {
+      secret.fill(0);
+    }
   }
-  throw new HsmError("ERR_WRONG_PIN", `wrong passphrase for ${file}`);
+  throw new HsmError("ERR_WRONG_PIN", `wrong passphrase for ${file}, or the file is damaged`);
 }
 
 /** @throws HsmError `ERR_CONFLICT`: two keys of one number would be one key with twice as many shares to steal */
@@ -116,18 +129,52 @@ function requireNew(bus: Bus, token: string, { publicKey }: ForeignKey): void {
   }
 }
 
-/** What a policy forbids is noticed here, and not when the zone's signatures run out. */
-function requireItsHash(
-  { policy = {} }: ImportKeyOptions,
+/**
+ * The key's policy. The token stores no DNSSEC algorithm, so an RSA key whose files state one gets only that algorithm's
+ * hash by default. Its DS record then follows from the policy.
+ * @throws HsmError `ERR_INVALID_ARGUMENT` if the policy forbids that hash: otherwise the zone's signatures would expire
+ */
+function policyFor(
+  { policy = {}, keyTag }: ImportKeyOptions,
   { algorithm, kind }: ForeignKey,
   dnskeys: readonly DnskeyInfo[],
-): void {
-  const [dnskey] = dnskeys;
-  const number = algorithm ?? (dnskey?.zone === undefined ? undefined : dnskey.algorithm);
-  const hash = number === undefined ? undefined : hashOf[number];
+): Policy {
   const { encodings, hashes } = { ...defaultPolicyOf(kind), ...policy };
-  if (number === undefined || hash === undefined || hashes.includes(hash)) return;
-  if (!encodings.includes("pkcs1v15")) return;
-  const text = `${algorithmName(number)} keys sign ${hash} digests, which the policy does not allow: add --hash ${hash}`;
-  throw new HsmError("ERR_INVALID_ARGUMENT", text);
+  const isStated = algorithm !== undefined || dnskeys[0]?.zone !== undefined;
+  if (kind !== "rsa" || !encodings.includes("pkcs1v15")) return policy;
+  // A key tag can fit several algorithms.
+  const possible = isStated || keyTag !== undefined ? dnskeys.map((one) => one.algorithm) : [];
+  const needed = possible.flatMap((one) => rsaHashes.get(one) ?? []);
+  const [hash] = needed;
+  if (hash === undefined) return policy;
+  if (!needed.some((one) => hashes.includes(one))) {
+    const text = `${algorithmName(possible[0] ?? 0)} keys sign ${hash} digests, which the policy does not allow: add --hash ${hash}`;
+    throw new HsmError("ERR_INVALID_ARGUMENT", text);
+  }
+  return isStated && policy.hashes === undefined ? { ...policy, hashes: [hash] } : policy;
+}
+
+/**
+ * Earlier releases reject a modulus that does not fill its first byte, and their auditors report even an abandoned
+ * proposal of one. So nothing is proposed while such a node is running.
+ * @throws HsmError `ERR_UNSUPPORTED_MECHANISM`, `ERR_ABORTED`
+ */
+async function requireSizeSupport(
+  { health }: Bus,
+  { modulusBits = 0 }: ForeignKey,
+  signal: AbortSignal,
+): Promise<void> {
+  if (modulusBits % 8 === 0) return;
+  const deadlineMs = performance.now() + capabilitiesWaitMs;
+  while (!health.haveAll("any-modulus-size")) {
+    if (signal.aborted) throw new HsmError("ERR_ABORTED", "the import was cancelled");
+    if (performance.now() > deadlineMs) {
+      throw new HsmError(
+        "ERR_UNSUPPORTED_MECHANISM",
+        `the modulus has ${modulusBits} bits, and not every node has confirmed that it supports this size. Release 0.2.0 and` +
+          " earlier support only multiples of 8: check thsm status, and upgrade all nodes, clients and auditors",
+      );
+    }
+    await sleep(100);
+  }
 }

@@ -29,6 +29,8 @@ export interface ForeignKey {
   readonly kind: KeyAlgorithm;
   /** As a DNSKEY record has it. */
   readonly dnskey: Uint8Array;
+  /** Only for RSA. */
+  readonly modulusBits?: number;
   /** As `ZoneKey` names it. */
   readonly publicKey: string;
   /** DNSSEC's number, where the file has one. */
@@ -49,7 +51,10 @@ export async function readAll(descriptor: number): Promise<Uint8Array> {
       chunks.push(chunk);
       length += chunk.length;
       if (length > mostBytes)
-        throw new HsmError("ERR_INVALID_ARGUMENT", "the file is too large to be a key file");
+        throw new HsmError(
+          "ERR_INVALID_ARGUMENT",
+          "the file is too large to be a key file: the limit is 1 MiB",
+        );
     }
     return Buffer.concat(chunks);
   } finally {
@@ -79,6 +84,7 @@ export async function readKey(bytes: Uint8Array, wish: KeyFileWish): Promise<Rea
     kind,
     dnskey: dnskeyOf(found),
     publicKey,
+    ...(found.kind === "rsa" ? { modulusBits: (found.p * found.q).toString(2).length } : {}),
     ...(algorithm === undefined ? {} : { algorithm }),
     copies: path === undefined ? [] : await copiesOf(path, isSame, passphrase),
   };
