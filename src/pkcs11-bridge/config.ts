@@ -103,7 +103,7 @@ export class DaemonConfig {
   readonly refreshDays?: number;
 
   @Setting(
-    "allow keys that applications generate to sign SHA-1 digests; intended only for HSM test tools",
+    "allow keys that applications generate to sign SHA-1 digests; needed for zones of DNSSEC algorithms 5 and 7, and for HSM test tools",
   )
   @IsBoolean()
   readonly allowSha1: boolean = false;

@@ -2,6 +2,7 @@
 import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
+import { readFileSync } from "node:fs";
 import { reservePort } from "../../support/ports.js";
 import { isSlow } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
@@ -125,8 +126,7 @@ describe("name servers of Debian", function () {
 
   describe("A zone that moves", () => {
     const knot = version(/version ([\d.]+)/, "knotd", "--version");
-    const keygen = "dnssec-keygen -q -K /etc/bind/keys -a RSASHA256 -b 2048";
-    const records = "$TTL 1h\n@ SOA ns1 hostmaster 2 1h 15m 1w 1h\n@ NS ns1\nns1 A 192.0.2.1";
+    const records = "$TTL 1\n@ SOA ns1 hostmaster 2 1h 15m 1w 1\n@ NS ns1\nns1 A 192.0.2.1";
     let server: Running;
 
     before(async () => {
@@ -140,26 +140,91 @@ describe("name servers of Debian", function () {
     });
     after(() => server?.stop());
 
-    row("Knot DNS", knot, "a zone from BIND's key files", async () => {
-      const script = `${keygen} -f KSK example.org; ${keygen} example.org
-printf '${records}\n' >/var/lib/knot/example.org.zone`;
+    /** Follows the guide, and then has Knot replace the ZSK, or the zone's only key. */
+    async function moveAndRoll(algorithm: number, zone: string, hasOneKey = false): Promise<void> {
+      // 1031 bits do not fill the first byte of the modulus.
+      const bits = algorithm === 8 ? 2048 : 1031;
+      const keygen = `dnssec-keygen -q -K /etc/bind/keys -a ${algorithm} -b ${bits}`;
+      const script = `${keygen} -f KSK ${zone}; ${hasOneKey ? "" : `${keygen} ${zone}`}
+printf '${records}\n' >/var/lib/knot/${zone}.zone`;
       const { text } = await machine.succeed("sh", ["-euc", script]);
       const [ksk = "", zsk = ""] = [...text.matchAll(/\+(\d{5})$/gm)].map(([, tag]) => tag);
+      const policy = [
+        "propagation-delay: 1s",
+        ...(algorithm < 13 ? ["zsk-size: 1024"] : []),
+        ...(algorithm === 7 ? ["nsec3: on"] : []),
+        ...(hasOneKey ? ["single-type-signing: on"] : []),
+      ];
+      const oneKey = {
+        "zsk=no": "zsk=yes",
+        "keymgr example.org import-pkcs11 023456": ":",
+      };
       const move = guide("move", {
+        ...(hasOneKey ? oneKey : {}),
         "12345": ksk,
         "23456": zsk,
+        "example.org": zone,
+        "008": String(algorithm).padStart(3, "0"),
         // The client's files are this user's here.
         "runuser -u thsm -w THSM_PIN -- ": "",
+        "--expect-tag": `${bits < 2048 ? "--allow-short " : ""}${algorithm <= 7 ? "--allow-sha1 " : ""}--expect-tag`,
+        "propagation-delay: 1h": policy.join("\n    "),
       });
       expect(await move.follow("Import the keys")).to.contain(`tag ${Number(ksk)} as a KSK`);
+      const logged = (): string =>
+        server.said
+          .split("\n")
+          .filter((line) => line.includes(`[${zone}.]`))
+          .join("\n");
+      const requireSameDs = async (): Promise<void> => {
+        const said = await move.follow("Check that the DS record is unchanged");
+        expect(said).to.contain("the DS stays as it is");
+      };
+      const knotc = (...command: string[]): Promise<unknown> =>
+        machine.succeed("knotc", ["-b", ...command]);
       await move.follow("Let Knot sign");
-      const signed = /\[example\.org\.\] DNSSEC, successfully signed/;
-      await until("Knot has signed the zone", () => signed.test(server.said));
-      expect(await move.follow("Check that the DS record is unchanged")).to.contain(
-        "the DS stays as it is",
-      );
+      await until("Knot has loaded the zone", () => logged().includes("loaded, serial"));
+      await requireSameDs();
+
+      // The policy does not tell algorithms 5 and 7 apart.
+      const choice = algorithm <= 7 ? ["--algorithm", String(algorithm)] : [];
+      const shown = await cluster.thsm("key", "show", `${zone}-${ksk}`, "--ds", zone, ...choice);
+      const parent = readFileSync(move.path("before"), "utf8").replace(" IN ", " ");
+      expect(shown.text).to.equal(parent);
+
+      await move.follow("Let Knot roll the keys");
+      await knotc("zone-sign", zone);
+      expect(logged()).not.to.match(/rollover/);
+      if (hasOneKey) {
+        await knotc("zone-key-rollover", zone, "ksk");
+        await until("Knot waits for the parent", () => /waiting for conf/.test(logged()), 120_000);
+      } else if (isSlow || algorithm === 13) {
+        await knotc("zone-key-rollover", zone, "zsk");
+        const keys = async (): Promise<string> =>
+          (await machine.succeed("keymgr", [zone, "list"])).text;
+        await until(
+          "the imported ZSK is gone",
+          async () => !(await keys()).includes(`0${zsk} `),
+          120_000,
+        );
+        await knotc("zone-sign", zone);
+        await requireSameDs();
+      }
+      expect(logged()).not.to.match(/algorithm rollover|scheme rollover| error: /);
+      const held = await cluster.thsmJson<{ label: string; ends?: string }[]>("key", "list");
+      expect(held.find(({ label }) => label === `${zone}-${ksk}`)).to.not.have.property("ends");
       await move.follow("Destroy the copies");
-    });
+    }
+
+    row("Knot DNS", knot, "a zone from BIND's key files", () => moveAndRoll(8, "example.org"));
+    for (const algorithm of isSlow ? [5, 7, 10, 13, 15] : [13]) {
+      it(`keeps the KSK of algorithm ${algorithm} through the first rollover`, () =>
+        moveAndRoll(algorithm, `a${algorithm}.example`));
+    }
+    if (isSlow) {
+      it("keeps a zone's only key until the parent has its successor", () =>
+        moveAndRoll(13, "csk.example", true));
+    }
   });
 
   // bin/setup --with-bind unpacks it.
