@@ -22,9 +22,9 @@ import type { StatusFinding } from "./status-findings.js";
 import type { StreamStatus } from "./status.js";
 
 const answerMs = 3000;
-/** A stream without a responder is asked again for so long, because it may be electing its leader. */
-const absentMs = 2000;
-const againMs = 250;
+/** A client asks several times, because a stream may be electing its leader, or a frozen server may get the question. */
+const attemptsMs = [300, 600, 900, 1500];
+const againMs = 400;
 const nanosInMs = 1_000_000;
 
 export interface StreamView {
@@ -62,7 +62,7 @@ export async function lookAtStreams(
   return { views, denied: [] };
 }
 
-type Outcome = "answered" | "denied" | "no responder" | "silence";
+type Outcome = "answered" | "denied" | "unanswered";
 
 async function tryStreams(member: OpenMember, isEveryServerUp: boolean): Promise<StreamsSeen> {
   const { connection, name } = member;
@@ -90,9 +90,8 @@ async function tryStreams(member: OpenMember, isEveryServerUp: boolean): Promise
     // Any replica answers a read, but only the leader answers a publication.
     const isPublished = stream === streamNames.requests && published !== undefined;
     const outcome = isPublished && published !== "denied" ? published : read[i];
-    const isAbsent = outcome === "no responder" && read[i] === "no responder";
-    const isLed = outcome === "answered" || outcome === "denied";
-    return { stream, isLed, isMissing: isAbsent && canTell };
+    const isLed = outcome !== "unanswered";
+    return { stream, isLed, isMissing: canTell && !isLed && read[i] === "unanswered" };
   });
   return { views, denied };
 }
@@ -102,19 +101,17 @@ async function ask(
   subject: string,
   headers?: MsgHdrs,
 ): Promise<Outcome> {
-  const deadline = performance.now() + absentMs;
-  for (;;) {
+  for (const timeout of attemptsMs) {
     try {
-      await connection.request(subject, "", { timeout: answerMs, ...(headers && { headers }) });
+      await connection.request(subject, "", { timeout, ...(headers && { headers }) });
       return "answered";
     } catch (error) {
-      if (!(error instanceof RequestError)) return "silence";
+      if (!(error instanceof RequestError)) continue;
       if (error.cause instanceof PermissionViolationError) return "denied";
-      if (!error.isNoResponders()) return "silence";
-      if (performance.now() >= deadline) return "no responder";
+      await delay(againMs);
     }
-    await delay(againMs);
   }
+  return "unanswered";
 }
 
 /**

@@ -1,6 +1,7 @@
 /** @module What `thsm status` says beside the figures: what somebody should look at, and what is good to know. */
 import { addressOf, type Greeting } from "../streams/greetings.js";
 import { knownHoles } from "../streams/server-versions.js";
+import { streamNames } from "../streams/subjects.js";
 import { compareClocks } from "./clocks.js";
 import { isBehind, type Standing } from "./standing.js";
 import type { StatusFinding, WarningCode } from "./status-findings.js";
@@ -139,14 +140,7 @@ function findingsOfServers({
         (server) => `NATS server ${server} is behind: it has not yet replicated all messages`,
       ),
     ),
-    ...coded(
-      "stream-missing",
-      missing.length === 0
-        ? []
-        : [
-            `missing streams: ${missing.join(", ")}. For a new cluster, run thsm provision. If the cluster has signed before, it has lost its streams: run thsm cluster recover (docs/recovery.md)`,
-          ],
-    ),
+    ...coded("stream-missing", missing.length === 0 ? [] : [missingText(missing)]),
     ...coded(
       "stream-leaderless",
       leaderless.map(
@@ -155,6 +149,13 @@ function findingsOfServers({
       ),
     ),
   ];
+}
+
+function missingText(missing: readonly string[]): string {
+  const cure = missing.includes(streamNames.keys)
+    ? "For a new cluster, run thsm provision. If the cluster has signed before, it has lost its streams: run thsm cluster recover (docs/recovery.md)"
+    : "Signing stops soon, if it has not already. Confirm this with an operator's thsm status, then run thsm provision with the sizes that you chose at installation (docs/recovery.md)";
+  return `missing streams: ${missing.join(", ")}. ${cure}`;
 }
 
 /** An old server is a note, no warning: who has to live with one still wants to be alarmed by the rest. */

@@ -1,13 +1,16 @@
 /** @module What NATS has refused this node's login, and what each refusal stops. */
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { PermissionViolationError, type NatsConnection } from "nats";
 import { isConnected } from "../streams/connection.js";
 import type { Fault } from "../streams/faults.js";
 import { probeHeaders } from "../streams/probe.js";
 
-/** The node repeats a refused publication within 5 s, so one that has not recurred for this long is permitted again. */
+/** The node repeats a refused publication within 10 s, so one that has not recurred for this long is permitted again. */
 const rememberMs = 12_000;
 /** The server.conf of an earlier release lacks these permissions, and the node signs without them. */
 const optional = /^(thsm\.v1\.(call$|prep\.)|\$JS\.API\.DIRECT\.GET\.THSM_(REQ|DEAL))/;
+
+const probe = ".probe";
 
 export class Denials {
   readonly #connection: NatsConnection;
@@ -24,17 +27,29 @@ export class Denials {
 
   get faults(): Fault[] {
     const now = performance.now();
-    return [...this.#denied.values()].filter((one) => one.untilMs > now).map(({ fault }) => fault);
+    const current = [...this.#denied.values()].filter((one) => one.untilMs > now);
+    return [...new Map(current.map(({ fault }) => [fault.text, fault])).values()];
   }
 
-  /** Tries the subjects that only a signature would use. Nobody stores or reads these messages. */
-  probe(hasRounds: boolean): void {
+  /** Tries the subjects that only a signature would use. Nobody stores or reads these messages. Never rejects. */
+  async probe(hasRounds: boolean): Promise<void> {
     const connection = this.#connection;
     if (!isConnected(connection)) return;
+    const before = [...this.#denied].filter(([name]) => name.endsWith(probe));
     const headers = probeHeaders(connection);
-    if (headers !== undefined)
-      connection.publish(`thsm.v1.share.${this.#node}.probe`, "", { headers });
-    if (hasRounds) connection.publish(`thsm.v1.round.${this.#node}.probe`);
+    try {
+      if (headers !== undefined)
+        connection.publish(`thsm.v1.share.${this.#node}${probe}`, "", { headers });
+      if (hasRounds) connection.publish(`thsm.v1.round.${this.#node}${probe}`);
+      // A refusal precedes the server's answer to the flush, and reaches `#listen` in the same turn.
+      await connection.flush();
+      await nextTurn();
+    } catch {
+      return;
+    }
+    for (const [name, denial] of before) {
+      if (this.#denied.get(name) === denial) this.#denied.delete(name);
+    }
   }
 
   async #listen(): Promise<void> {
@@ -49,7 +64,7 @@ export class Denials {
         ? ["publish to", "and reload the NATS servers"]
         : ["subscribe to", "reload the NATS servers, and restart the node"];
       const text = `NATS does not permit it to ${what} subjects that start with ${prefix}: restore its permissions in server.conf, ${cure}`;
-      this.#denied.set(`${operation} ${prefix}`, {
+      this.#denied.set(`${operation} ${prefix}${subject.endsWith(probe) ? probe : ""}`, {
         fault: { code: "permission-denied", stops: effectOf(subject), text },
         untilMs: isPublish ? performance.now() + rememberMs : Infinity,
       });

@@ -80,8 +80,7 @@ export class Health {
     const { shares, path, denials } = this.#parts;
     if (performance.now() - this.#checkedMs < leastPauseMs) return false;
     this.#checkedMs = performance.now();
-    denials.probe(this.#hasRounds);
-    await Promise.all([shares.check(sharesPerCheck), path.check()]);
+    await Promise.all([denials.probe(this.#hasRounds), shares.check(sharesPerCheck), path.check()]);
     this.#logNews();
     return true;
   }

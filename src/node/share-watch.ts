@@ -10,7 +10,7 @@ import type { KeyStore } from "./key-store.js";
 
 /** A file is read again when its metadata changes, and after this time in case the disk has changed it silently. */
 const rereadMs = 600_000;
-/** A pass stops after decrypting so many unchanged files, to spread the work over many passes. */
+/** A pass decrypts at most this many unchanged files, to spread the work over many passes. */
 const mostRereads = 16;
 const filesAtOnce = 8;
 

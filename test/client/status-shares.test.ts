@@ -1,15 +1,17 @@
 import { expect } from "chai";
-import type { MarginView } from "../../src/client/margins.js";
+import { isOutOfOrder, type MarginView } from "../../src/client/margins.js";
 import { standingOf } from "../../src/client/standing.js";
 import { deletionNotesOf } from "../../src/client/status-deletions.js";
-import { sharesOf } from "../../src/client/status-shares.js";
+import { exclusionOf, findingsOfMembers } from "../../src/client/status-members.js";
+import { sharesOf, unfinishedWork } from "../../src/client/status-shares.js";
+import { clusterFaultsOf } from "../../src/client/status-streams.js";
 import { findingsOf } from "../../src/client/status-warnings.js";
 import type { KeyRecord } from "../../src/keys/key-life.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
 import { mostListedKeys, type NodeHealthReport, type ShareGaps } from "../../src/streams/beats.js";
-import { clusterDigest } from "../../src/streams/cluster-digest.js";
+import { clusterDigest, grantOf } from "../../src/streams/cluster-digest.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
-import { cluster, say } from "../keys/members.js";
+import { cluster, clusterWith, say, withoutEve } from "../keys/members.js";
 import { examples } from "../streams/examples.js";
 
 const keyId = String(examples["proposed"]?.body["key"]);
@@ -88,6 +90,132 @@ describe("thsm status, by the nodes' reports on their shares", () => {
       .to.include("n2 deliberately keeps a share")
       .and.include(`thsm node erase ${keyId}`);
     expect(keeping).to.include("docs/recovery.md");
+  });
+});
+
+describe("the margin of a key", () => {
+  const lacks = (cause: string): Partial<NodeHealthReport> => ({
+    missing: [keyId],
+    causes: [cause],
+  });
+  const foreign = { cluster: "0".repeat(32) };
+  function judge(
+    view: MarginView,
+    records = recordsAfter(),
+  ): [number | undefined, string[], string] {
+    const { margins, findings } = sharesOf(records, view);
+    const codes = [...new Set(findings.map(({ code }) => code))];
+    return [margins[0]?.spare, codes, findings.map(({ text }) => text).join("\n")];
+  }
+
+  for (const cause of ["missing", "damaged", "in-memory"]) {
+    it(`points to the restore if too many shares are ${cause}`, () => {
+      expect(judge(viewOf(["n1"], lacks(cause))).slice(0, 2)).to.deep.equal([
+        0,
+        ["share-unusable"],
+      ]);
+      const [spare, codes, text] = judge(viewOf(["n1", "n2"], lacks(cause)));
+      expect([spare, codes]).to.deep.equal([-1, ["key-needs-restore", "share-unusable"]]);
+      expect(text).to.include(
+        `only 1 of the 2 necessary shares is left (n1: ${cause}, n2: ${cause})`,
+      );
+    });
+  }
+
+  for (const cause of ["stopped", "rate-limited", "inactive", "of-a-later-release"]) {
+    it(`does not call a share lost that is ${cause}`, () => {
+      const [spare, codes] = judge(viewOf(["n1", "n2"], lacks(cause)));
+      expect([spare, codes]).to.deep.equal([-1, ["key-without-quorum", "share-unusable"]]);
+    });
+  }
+
+  it("names keys that a retired node holds", () => {
+    const retiring = (...nodes: string[]): MarginView => ({
+      ...viewOf([]),
+      cluster: clusterWith(nodes),
+    });
+    expect(judge(retiring("n1")).slice(0, 2)).to.deep.equal([0, ["key-not-moved"]]);
+    expect(judge(retiring("n1", "n2")).slice(0, 2)).to.deep.equal([-1, ["key-needs-restore"]]);
+  });
+
+  it("does not count a node whose cluster.toml lacks the client", () => {
+    const view = viewOf(["n1", "n2"], { ...foreign, grants: [grantOf(cluster, "zones", "bob")] });
+    const spares = ["alice", "bob", undefined].map((client) => judge({ ...view, client })[0]);
+    expect(spares).to.deep.equal([-1, 1, 1]);
+    expect(judge(viewOf(["n1"], { ...foreign, unrecorded: [keyId] }))[0]).to.equal(0);
+  });
+
+  it("does not count a node that cannot exchange round messages, except for RSA", () => {
+    const view = viewOf(["n1"], { faults: ["permission-denied rounds it may not"] });
+    const elliptic = recordsAfter().map((one) =>
+      Object.assign({}, one, { proposal: Object.assign({}, one.proposal, { algorithm: "p256" }) }),
+    );
+    expect([judge(view)[0], judge(view, elliptic)[0]]).to.deep.equal([1, 0]);
+  });
+
+  it("does not count a node that would find every request expired, or too far ahead", () => {
+    const offsets = [0, 20_000, 26_000, -90_000, -96_000];
+    const refusing = offsets.map((clockMs) => isOutOfOrder(undefined, clockMs, 25_000));
+    expect(refusing).to.deep.equal([false, false, true, false, true]);
+    const view = viewOf(["n1"], { lifetimeMs: 1000 });
+    expect(isOutOfOrder(view.reports.get("n1"), 0, 25_000)).to.equal(true);
+    const [finding] = findingsOfMembers([{ node: "n1", alive: true, clockMs: 0 }], view, 25_000);
+    expect(finding).to.include({ code: "request-lifetime", node: "n1" });
+  });
+});
+
+describe("the warnings of thsm status on members and unfinished work", () => {
+  it("blame the host whose cluster.toml is the odd one", () => {
+    const blamed = (...nodes: string[]): (string | undefined)[] =>
+      findingsOfMembers([], viewOf(nodes, { cluster: clusterDigest(withoutEve) }), 1).map(
+        ({ node }) => node,
+      );
+    expect(blamed("n2")).to.deep.equal(["n2"]);
+    expect(blamed("n1", "n2", "n3")).to.deep.equal([undefined]);
+  });
+
+  it("name a client that is retired or has lost its token", () => {
+    const text = (client: string, of = cluster): string | undefined =>
+      exclusionOf(recordsAfter(), { ...viewOf([]), cluster: of, client })?.text;
+    expect([text("alice"), text("eve")]).to.deep.equal([undefined, undefined]);
+    expect(text("eve", withoutEve)).to.include("is retired");
+    const moved = clusterWith([], [{ name: "other", clients: ["alice"] }]);
+    expect(text("alice", moved)).to.include("no longer belongs to token zones");
+    expect(text("bob", moved)).to.include("belongs to no token");
+    const { findings } = sharesOf(recordsAfter(), { ...viewOf([]), cluster: moved });
+    expect(findings.map(({ code }) => code)).to.deep.equal(["key-without-client"]);
+  });
+
+  it("do not take one node's word for the state of a stream", () => {
+    const full = { faults: ["stream-full signing THSM_REQ is full"] };
+    const count = (agreeing: string[], others: string[]): number =>
+      clusterFaultsOf(
+        [],
+        [...viewOf(agreeing, full).reports.values(), ...viewOf(others).reports.values()],
+      ).length;
+    expect([count(["n1"], ["n2", "n3"]), count(["n1", "n2"], ["n3"])]).to.deep.equal([0, 1]);
+  });
+
+  it("name a redeal that waits, and a refresh that has expired", () => {
+    const expires = "2026-01-01T00:10:00.000Z";
+    const open = { end: undefined, wish: { proposal: proposed.hash, client: "alice", expires } };
+    const redeal = { ...open, approved: new Set(), released: new Set(), needed: 2 };
+    const records = recordsAfter().map((one) =>
+      Object.assign({}, one, { redeals: [redeal], refreshes: [open] }),
+    );
+    const codes = (ms: number): string[] =>
+      unfinishedWork(records, Date.parse(expires) + ms).map(({ code }) => code);
+    expect([codes(-1), codes(1)]).to.deep.equal([["redeal-unfinished"], ["refresh-unfinished"]]);
+  });
+
+  it("compare what cluster.toml means, not its order", () => {
+    const tokens = cluster.tokens.map(({ name, clients }) => ({
+      name,
+      clients: clients.toReversed(),
+    }));
+    expect(clusterDigest(clusterWith([], tokens.toReversed()))).to.equal(clusterDigest(cluster));
+    expect(clusterDigest(clusterWith([], tokens.slice(1)))).to.not.equal(clusterDigest(cluster));
+    expect(clusterDigest(clusterWith(["n4"]))).to.not.equal(clusterDigest(cluster));
   });
 });
 

@@ -38,6 +38,14 @@ export const withoutEve: Cluster = new Cluster(
   "/",
 );
 
+/** The same with retired nodes, or with other tokens. */
+export function clusterWith(retired: readonly string[], token: object[] = file.token): Cluster {
+  const node = names
+    .slice(0, 4)
+    .map((name) => Object.assign(entry(name), { retired: retired.includes(name) }));
+  return new Cluster({ ...file, node, token }, "/");
+}
+
 let seq = 0;
 export function say(who: string, body: object): StoredMessage {
   const { subject } = examples["proposed"] ?? { subject: "" };

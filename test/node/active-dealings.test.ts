@@ -1,12 +1,14 @@
 /** @module A node keeps its share of a key that was active, whatever it is told later of the key's past. */
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempSync, renameSync, rmdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
+import { ActiveDealings } from "../../src/node/active-dealings.js";
 import { KeyStore } from "../../src/node/key-store.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import { streamNames } from "../../src/streams/subjects.js";
 import { examples } from "../streams/examples.js";
+import { failure } from "../support/errors.js";
 import { timeFromNow } from "../support/ids.js";
 import { numbersOf, testKey } from "../support/keys.js";
 import { startCustody } from "./custody-rig.js";
@@ -69,6 +71,21 @@ describe("a share of a key that was active", () => {
       expect(await keeps(messages, hourMs)).to.equal(false);
     });
   }
+
+  it("is recorded as active although earlier writes have failed", async () => {
+    const path = join(dataDir, "active");
+    const active = await ActiveDealings.open(dataDir);
+    await active.add("old");
+    renameSync(path, `${path}.aside`);
+    mkdirSync(path);
+    await active.remove("old");
+    await failure(active.add(proposal), "ERR_JOURNAL");
+    expect(active.has(proposal)).to.equal(false);
+    rmdirSync(path);
+    renameSync(`${path}.aside`, path);
+    await active.add(proposal);
+    expect((await ActiveDealings.open(dataDir)).has(proposal)).to.equal(true);
+  });
 
   it("is erased when the key is destroyed", async () => {
     expect(await keeps(truth, 0)).to.equal(true);

@@ -166,4 +166,14 @@ describe("the key directory", () => {
     expect(state()).to.equal("proposed");
     expect(changes).to.have.length(count);
   });
+
+  it("tells once of new events that name a node missing from its cluster.toml", () => {
+    const told: string[] = [];
+    const onUnknownMember = (reason: string): void => void told.push(reason);
+    directory = new KeyDirectory({ cluster, node: "n1", ignored, onChange() {}, onUnknownMember });
+    propose({ parties: ["n7", "n1", "n2"] });
+    directory.isWhole();
+    for (const node of ["n8", "n9"]) propose({ parties: [node, "n1", "n2"] });
+    expect(told).to.deep.equal([`proposed of key ${key} names the unknown node n8`]);
+  });
 });

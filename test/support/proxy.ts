@@ -102,6 +102,8 @@ export class NatsProxy {
     this.#server = createServer((near) => {
       const far = connect(target);
       const lie: Lie = (packet, from) => {
+        // Members test their permissions with empty messages, which must not pass for answers or round messages.
+        if (packet.subject.endsWith(".probe")) return [packet];
         this.tap?.(packet, from);
         return (this.lie ?? truth)(packet, from);
       };

@@ -228,6 +228,17 @@ describe("thsm init and thsm provision", function () {
     expect(await failure(changeCluster([], back))).to.include("client c1 is retired");
   });
 
+  it("warns if a change of members leaves too few nodes, and points to the restore", async () => {
+    await init({ parties: 5 });
+    const change = { dir: at(), token: [] };
+    expect(await changeCluster([], { ...change, retire: ["n1"] })).to.not.have.property("warning");
+    const last = await changeCluster([], { ...change, retire: ["n2"] });
+    expect(last.warning).to.include("signing stops while any of them restarts");
+    const lost = await changeCluster([], { ...change, retire: ["n3"], threshold: 2 });
+    expect(lost.warning).to.include("2 of the existing nodes remain, and a key needs 3");
+    expect(lost.steps.join("\n")).to.include("thsm key restore");
+  });
+
   it("leaves a directory that is not empty as it was", async () => {
     await mkdir(at());
     await writeFile(at("mine"), "");

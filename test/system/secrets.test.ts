@@ -389,7 +389,7 @@ describe("secrets", function () {
   it("are not sent to nats-server", () => {
     const { bytes } = broker;
     expect(bytes.includes("HPUB thsm.v1.deal.n1.")).to.equal(true);
-    expect(bytes.includes("HPUB thsm.v1.share.n1.")).to.equal(true);
+    expect(bytes.includes("HPUB thsm.v1.share.n1.c1.")).to.equal(true);
     expect(bytes.includes("HPUB thsm.v1.prep.n1.n2.piece")).to.equal(true);
     expect(needles.find(bytes)).to.deep.equal([]);
   });

@@ -2,13 +2,19 @@
 import { spawn, type ChildProcess } from "node:child_process";
 import { createHash } from "node:crypto";
 import { once } from "node:events";
-import { appendFile, readFile } from "node:fs/promises";
+import { appendFile, readdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { jetstreamManager, type JetStreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
+import { writeMetrics } from "../../src/cli/metrics-file.js";
 import { clusterStatus, type ClusterStatus, type KeyInfo } from "../../src/client/index.js";
+import { silentLogger } from "../../src/log.js";
+import { connectBus } from "../../src/streams/connection.js";
+import { nodeConsumers } from "../../src/streams/settings.js";
+import { run } from "../support/run.js";
 import { softwareVersion } from "../../src/package.js";
 import { reservePort } from "../support/ports.js";
-import { TestCluster, thsmProgram } from "../e2e/cluster.js";
+import { nodeProgram, TestCluster, thsmProgram } from "../e2e/cluster.js";
 import { until } from "../support/until.js";
 
 describe("thsm status", function () {
@@ -94,6 +100,166 @@ describe("thsm status", function () {
     await until("n1 has the new shares", async () => (await metrics()).includes('{epoch="1"}'));
     const text = await metrics();
     expect(text.match(/^thsm_node_keys\{.*/gm)).to.deep.equal(['thsm_node_keys{epoch="1"} 1']);
+  });
+
+  it("makes its metrics file readable for others under any umask", async () => {
+    const file = cluster.path("private.prom");
+    const umask = process.umask(0o077);
+    await writeMetrics(file, []).finally(() => process.umask(umask));
+    expect((await stat(file)).mode & 0o777).to.equal(0o644);
+  });
+
+  const [client, operator] = ["THSM_CONFIG", "THSM_OPERATOR_CONFIG"];
+
+  /** Waits until the verdict and the codes of the warnings are as expected, for a client and for an operator. */
+  async function comesTo(expected: string, members = [client, operator]): Promise<void> {
+    for (const member of members) {
+      let seen = "";
+      await until("the status", async () => {
+        const { standing, findings } = await clusterStatus(cluster.env[member] ?? "", {
+          isQuick: true,
+        });
+        seen = [standing.signing, ...new Set(findings.map(({ code }) => code))].join(" ");
+        return seen === expected;
+      }).catch(() => expect(seen, member).to.equal(expected));
+    }
+  }
+
+  async function withServerConf(
+    edit: (conf: string) => string,
+    body: () => Promise<void>,
+  ): Promise<void> {
+    const path = join(cluster.dir, "nats/server.conf");
+    const conf = await readFile(path, "utf8");
+    const { pid } = JSON.parse(await readFile(join(cluster.dir, "run/nats.json"), "utf8")) as {
+      pid: number;
+    };
+    const load = (text: string): Promise<unknown> =>
+      writeFile(path, text).then(() => process.kill(pid, "SIGHUP"));
+    expect(edit(conf)).to.not.equal(conf);
+    await load(edit(conf));
+    await body().finally(() => load(conf));
+    await comesTo("works");
+  }
+
+  /** Lets the provisioner change streams and consumers for a while. */
+  const asAdministrator = (body: (manager: JetStreamManager) => Promise<void>): Promise<void> =>
+    withServerConf(
+      (conf) => conf.replace('"$JS.API.STREAM.CREATE.THSM_REQ"', '"$JS.API.>"'),
+      async () => {
+        const connection = await connectBus({
+          servers: [cluster.env["NATS_URL"] ?? ""],
+          name: "provisioner",
+          loginFile: join(cluster.dir, "provisioner/login.nk"),
+          log: silentLogger,
+        });
+        const manager = await jetstreamManager(connection, { checkAPI: false });
+        await until("the reload", () =>
+          manager.streams
+            .names()
+            .next()
+            .then(
+              () => true,
+              () => false,
+            ),
+        );
+        await body(manager).finally(() => connection.close());
+      },
+    );
+
+  it("counts only shares that are intact on disk, and so does thsm-node --check", async () => {
+    const files = await Promise.all(
+      ["n1", "n2"].map(async (node) => {
+        const directory = join(cluster.dir, "nodes", node, "data/keys");
+        await until("older shares are erased", async () => (await readdir(directory)).length === 1);
+        const path = join(directory, (await readdir(directory))[0] ?? "");
+        return { path, bytes: await readFile(path) };
+      }),
+    );
+    try {
+      for (const { path } of files) await rm(path);
+      await comesTo("fails key-needs-restore share-unusable");
+      expect(await cluster.log("n1")).to.include('"event":"share-damaged"');
+      expect(await metrics()).to.match(
+        /^thsm_node_unusable_shares\{cause="(damaged|in-memory)"\} 1$/m,
+      );
+      const own = await cluster.client();
+      await own.keys("dns");
+      await until(
+        "the client's margin",
+        async () => (await own.figures()).signing?.margins[0]?.usable.join() === "n3",
+      ).finally(() => own.close());
+      const config = join(cluster.dir, "nodes/n1/node.toml");
+      const check = await run(process.execPath, [nodeProgram, "--config", config, "--check"]);
+      expect(check.code, check.text).to.equal(2);
+      expect(check.text).to.include(key.keyId.slice(0, 8)).and.include("ERR_INVALID_KEY_SHARE");
+    } finally {
+      for (const { path, bytes } of files) await writeFile(path, bytes, { mode: 0o600 });
+    }
+    await comesTo("works");
+  });
+
+  it("finds missing permissions before a signature needs them, and stores nothing", async () => {
+    const counts = async (): Promise<unknown> =>
+      (await clusterStatus(cluster.env[operator] ?? "", { isQuick: true })).streams
+        ?.filter(({ stream }) => /REQ|SHARE/.test(stream))
+        .map(({ messages }) => messages);
+    const before = await counts();
+    await withServerConf(
+      (conf) => conf.replaceAll(/"thsm\.v1\.share\.n[12]\.>"/g, '"none"'),
+      () => comesTo("fails permission-denied key-without-quorum"),
+    );
+    for (const subject of ['"thsm.v1.req.c1.>"', '"thsm.v1.share.*.c1.>"']) {
+      await withServerConf(
+        (conf) => conf.replace(subject, '"none"'),
+        () => comesTo("fails permission-denied", [client]),
+      );
+    }
+    expect(await counts()).to.deep.equal(before);
+  });
+
+  it("shows a client and an operator the same faults of streams and consumers", async () => {
+    await asAdministrator(async ({ streams, consumers }) => {
+      const { max_msg_size } = (await streams.info("THSM_REQ")).config;
+      await streams.update("THSM_REQ", { max_msg_size: 500 });
+      await comesTo("fails stream-misconfigured").finally(() =>
+        streams.update("THSM_REQ", { max_msg_size }),
+      );
+      const [, [stream, settings] = []] = nodeConsumers("n3");
+      await consumers.delete(stream ?? "", "node-n3");
+      await comesTo("works consumer-missing").finally(() =>
+        consumers.add(stream ?? "", settings ?? {}),
+      );
+    });
+  });
+
+  it("names a node with another cluster.toml, and so does a failed key generation", async () => {
+    const path = join(cluster.dir, "nodes/n3/cluster.toml");
+    const text = await readFile(path, "utf8");
+    const restartWith = async (content: string): Promise<void> => {
+      await cluster.kill("n3");
+      await writeFile(path, content);
+      await cluster.startNode("n3");
+    };
+    await restartWith(text.replace('name = "n2"', 'name = "n9"'));
+    try {
+      const own = cluster.env[client] ?? "";
+      const settings = await readFile(own, "utf8");
+      await writeFile(own, `enrollmentMs = 3000\n${settings}`);
+      const made = await cluster
+        .thsm("key", "generate", "--label", "zsk", "--algorithm", "ed25519")
+        .finally(() => writeFile(own, settings));
+      expect(made.text).to.include("n3 uses a different cluster.toml");
+      await until("n3 logs it", async () =>
+        (await cluster.log("n3")).includes("key-event-of-unknown-member"),
+      );
+      const { findings } = await clusterStatus(own, { isQuick: true });
+      const differing = findings.filter(({ code }) => code === "cluster-file-differs");
+      expect(differing.map(({ node }) => node)).to.deep.equal(["n3"]);
+    } finally {
+      await restartWith(text);
+    }
+    await comesTo("works");
   });
 
   it("ends with 3 when a node is not heard, and says which", async () => {

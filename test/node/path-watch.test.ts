@@ -1,0 +1,111 @@
+/** @module What a node concludes from the state of its streams, its consumers and its own progress. */
+import type { ConsumerInfo, StreamInfo } from "@nats-io/jetstream";
+import { expect } from "chai";
+import type { NatsConnection } from "nats";
+import { PathWatch, type PathAnswers } from "../../src/node/path-watch.js";
+import { formatFault, parseFault } from "../../src/streams/faults.js";
+import { developmentLimits, streamSettings } from "../../src/streams/settings.js";
+
+function stream(name: string, config: object = {}, more: object = {}): StreamInfo {
+  const declared = streamSettings(developmentLimits, 1).find((one) => one.name === name);
+  return {
+    config: { ...declared, sealed: false, max_msgs: -1, max_age: 0, ...config },
+    state: { messages: 7, last_seq: 7, bytes: 7000 },
+    ...more,
+  } as StreamInfo;
+}
+
+function consumer(changes: object = {}): ConsumerInfo {
+  const config = { filter_subject: "thsm.v1.req.>", max_ack_pending: 1024 };
+  const counts = { num_pending: 0, num_ack_pending: 0, delivered: { stream_seq: 7 } };
+  return { config, ...counts, ...changes } as ConsumerInfo;
+}
+
+describe("a node's check of the path of a request", () => {
+  const idle = { isWaiting: false, done: 0 };
+  const requests = (config: object, more?: object): Partial<PathAnswers> => ({
+    requests: stream("THSM_REQ", config, more),
+  });
+
+  function begin(mayRead = true) {
+    const node = { newest: 7, mayRead, threads: idle, journal: idle };
+    let now = 0;
+    const watch = new PathWatch({
+      node: "n1",
+      connection: {} as NatsConnection,
+      requests: node,
+      threads: () => node.threads,
+      journal: () => node.journal,
+      monotonic: () => now,
+    });
+    /** The faults after another ten seconds. */
+    const look = (changes: Partial<PathAnswers> = {}): string => {
+      now += 10_000;
+      const streams = { requests: stream("THSM_REQ"), keys: stream("THSM_KEY") };
+      watch.judge({ ...streams, reader: consumer(), deals: consumer(), ...changes });
+      return watch.faults.map(formatFault).join("\n");
+    };
+    return { node, look };
+  }
+
+  const silent = { name: "s2", current: false, offline: false, active: 6e9 };
+  const cases: [string, Partial<PathAnswers>, RegExp][] = [
+    ["nothing if all is well", {}, /^$/],
+    ["nothing if NATS does not answer", { requests: undefined, reader: undefined }, /^$/],
+    ["a deleted stream", { requests: "absent", reader: "absent" }, /^stream-missing signing .*$/],
+    ["a stream without room for a request", requests({ max_bytes: 7600 }), /^stream-full signing/],
+    ["a limit on the number of messages", requests({ max_msgs: 7 }), /^stream-full signing/],
+    ["a sealed stream", requests({ sealed: true }), /^stream-misconfigured signing .*is sealed/],
+    ["other subjects", requests({ subjects: ["x"] }), /^stream-misconfigured signing/],
+    ["a tiny message size", requests({ max_msg_size: 100 }), /^stream-misconfigured signing/],
+    [
+      "a stream that discards history",
+      requests({ discard: "old" }),
+      /^stream-misconfigured nothing/,
+    ],
+    ["a silent replica", requests({}, { cluster: { replicas: [silent] } }), /^server-away .* s2 /],
+    ["a missing consumer", { reader: "absent" }, /^consumer-missing nothing .*THSM_REQ/],
+    ["a missing consumer for key shares", { deals: "absent" }, /^consumer-missing .*THSM_DEAL/],
+    ["a paused consumer", { reader: consumer({ paused: true }) }, /^node-stalled signing .*paused/],
+    ["another filter", { reader: consumer({ config: { filter_subject: "x" } }) }, /^node-stalled/],
+  ];
+  for (const [what, answers, expected] of cases) {
+    it(`finds ${what}`, () => expect(begin().look(answers)).to.match(expected));
+  }
+
+  it("needs the consumer if the node may not read the stream directly", () => {
+    expect(begin(false).look({ reader: "absent" })).to.match(/^consumer-missing signing/);
+  });
+
+  it("finds requests that do not arrive, but not a node that is merely behind", () => {
+    const { node, look } = begin();
+    node.newest = 3;
+    expect(look()).to.equal("");
+    node.newest = 4;
+    expect(look()).to.equal("");
+    expect(look()).to.match(/^node-stalled signing requests in THSM_REQ do not reach it/);
+    node.newest = 7;
+    expect(look()).to.equal("");
+  });
+
+  it("finds a consumer that waits for acknowledgements", () => {
+    const { look } = begin();
+    const reader = consumer({ num_ack_pending: 1024 });
+    expect(look({ reader })).to.equal("");
+    expect(look({ reader })).to.match(/^node-stalled signing .*\$JS\.ACK/);
+  });
+
+  for (const stage of ["threads", "journal"] as const) {
+    it(`finds work that is stuck in the ${stage}`, () => {
+      const { node, look } = begin();
+      node[stage] = { isWaiting: true, done: 1 };
+      expect(look()).to.equal("");
+      expect(look()).to.match(new RegExp(`^node-stalled signing .*${stage}`));
+    });
+  }
+
+  it("is understood by a reader that does not know the code", () => {
+    const fault = { code: "node-fault", stops: "signing", text: "a b" };
+    expect(parseFault("of-a-later-release signing a b")).to.deep.equal(fault);
+  });
+});
