@@ -1,12 +1,11 @@
 /** @module `thsm key show`: a key's attributes, public key or DS record. */
 import { InvalidArgumentError, Option, type Command } from "commander";
-import { publicKeyObject, type KeyInfo } from "../client/index.js";
-import { dsOf, keyTagOf } from "../dns/dnskey.js";
+import { dnskeyOf, publicKeyObject, type KeyInfo } from "../client/index.js";
+import { dsOf, keyTagOf, possibleDnskeys } from "../dns/dnskey.js";
 import { algorithmName, algorithmNumber } from "../dns/names.js";
 import { HsmError } from "../errors.js";
 import { custodianText } from "../identity/custodian.js";
 import { toHex } from "../identity/encoding.js";
-import { possibleDnskeys } from "../keys/public-key.js";
 import { oneLine } from "../one-line.js";
 import { chooseKey, print, withClient, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
@@ -73,7 +72,7 @@ ${exitCodes}`,
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` unless the key's policy and `algorithm` leave exactly one DNSKEY */
 export function dsRecord(key: KeyInfo, zone: string, algorithm?: number): string {
-  const possible = possibleDnskeys(publicKeyObject(key), key.policy);
+  const possible = possibleDnskeys(dnskeyOf(publicKeyObject(key), key.policy.hashes), key.policy);
   const [dnskey, another] = possible.filter(
     (one) => (algorithm ?? one.algorithm) === one.algorithm,
   );

@@ -11,12 +11,12 @@ import {
   randomBytes,
   timingSafeEqual,
 } from "node:crypto";
-import type { Dnskey } from "../dns/dnskey.js";
+import { possibleDnskeys, type Dnskey } from "../dns/dnskey.js";
 import { HsmError } from "../errors.js";
 import { maxCustodians, sealingKeyOf, type Custodian } from "../identity/custodian.js";
 import { fromBase64url, toBase64url, toHex } from "../identity/encoding.js";
 import { guardFault, guardOf, type Guard } from "../keys/backups.js";
-import { possibleDnskeys } from "../keys/public-key.js";
+import { dnskeyOf } from "../keys/public-key.js";
 import { joinSecret, partLength, shareSecret } from "../scheme/index.js";
 import { IsCustodianKeys, IsCustodianNames, IsOpening } from "../streams/backups.js";
 import {
@@ -185,7 +185,8 @@ export function custodiansOf(backup: BackupHead): readonly Custodian[] {
 /** Every DNSKEY that the key can have as a KSK. */
 export function dnskeysIn(backup: BackupHead): Dnskey[] {
   const der = Buffer.from(fromBase64url(backup.publicKey, "publicKey"));
-  return possibleDnskeys(createPublicKey({ key: der, format: "der", type: "spki" }), backup);
+  const key = createPublicKey({ key: der, format: "der", type: "spki" });
+  return possibleDnskeys(dnskeyOf(key, backup.hashes), backup);
 }
 
 /**

@@ -18,6 +18,23 @@ export const rsaHashes: ReadonlyMap<number, "sha1" | "sha256" | "sha512"> = new 
   [5, "sha1"],
 ]);
 
+/**
+ * `dnskey` with each algorithm that its key may have. The token does not store the DNSSEC algorithm, so an RSA key may have
+ * any that its policy can sign with.
+ */
+export function possibleDnskeys(
+  dnskey: Dnskey,
+  policy: { readonly encodings: readonly string[]; readonly hashes: readonly string[] },
+): Dnskey[] {
+  if (!rsaHashes.has(dnskey.algorithm)) return [dnskey];
+  const { encodings, hashes } = policy;
+  const canSign = (hash: string): boolean =>
+    encodings.includes("raw") || (encodings.includes("pkcs1v15") && hashes.includes(hash));
+  return [...rsaHashes].flatMap(([algorithm, hash]) =>
+    canSign(hash) ? [{ ...dnskey, algorithm }] : [],
+  );
+}
+
 export function keyTagOf(dnskey: Dnskey): number {
   return keyTagOfData(dataOf(dnskey));
 }

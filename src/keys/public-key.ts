@@ -1,6 +1,6 @@
 /** @module A public key in the forms that others know: OpenSSL's DER, node:crypto's object, and a zone's DNSKEY. */
 import { createPublicKey, type JsonWebKey, type KeyObject } from "node:crypto";
-import { rsaHashes, rsaKeyData, type Dnskey } from "../dns/dnskey.js";
+import { rsaKeyData, type Dnskey } from "../dns/dnskey.js";
 import { fromBase64url, toBase64url } from "../identity/encoding.js";
 
 /** Big-endian. */
@@ -35,24 +35,6 @@ export function dnskeyOf(key: KeyObject, hashes: readonly string[]): Dnskey {
   const algorithm = hashes.join() === "sha512" ? 10 : 8;
   const data = rsaKeyData(fromBase64url(e, "exponent"), fromBase64url(n, "modulus"));
   return { flags: 257, algorithm, key: data };
-}
-
-/**
- * Every DNSKEY that the key can have as a KSK. The token does not store the DNSSEC algorithm, so an RSA key has one for
- * each algorithm that its policy can sign with.
- */
-export function possibleDnskeys(
-  key: KeyObject,
-  policy: { readonly encodings: readonly string[]; readonly hashes: readonly string[] },
-): Dnskey[] {
-  const { encodings, hashes } = policy;
-  const dnskey = dnskeyOf(key, hashes);
-  if (key.asymmetricKeyType !== "rsa") return [dnskey];
-  const canSign = (hash: string): boolean =>
-    encodings.includes("raw") || (encodings.includes("pkcs1v15") && hashes.includes(hash));
-  return [...rsaHashes].flatMap(([algorithm, hash]) =>
-    canSign(hash) ? [{ ...dnskey, algorithm }] : [],
-  );
 }
 
 function jwkOf(key: PublicNumbers): JsonWebKey {

@@ -153,7 +153,8 @@ describe("zone files in an audit", function () {
     const { payload } = last;
     last.payload = Buffer.from(Buffer.from(payload).toString().replace("2026", "2027"));
     const altered = await AuditCommand.over(history).finally(() => (last.payload = payload));
-    const { code, text } = await altered.thsm(...words).finally(() => altered.close());
+    const { code, text } = await altered.thsm(...words);
+    await altered.close();
     expect(text)
       .to.contain("0 findings, 3 are by foreign keys")
       .and.contain("the audit log itself has");

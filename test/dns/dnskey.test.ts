@@ -1,6 +1,6 @@
 /** @module DS records as the RFCs that made the algorithms have them. */
 import { expect } from "chai";
-import { dsOf } from "../../src/dns/dnskey.js";
+import { possibleDnskeys, dsOf } from "../../src/dns/dnskey.js";
 import { wireOf } from "../../src/dns/names.js";
 
 /** RFC 8080 and RFC 6605, section 6.1: zone, algorithm, DNSKEY, tag, DS. */
@@ -36,5 +36,20 @@ describe("a DNSKEY's DS record", () => {
     expect(wireOf("a\\.b.\\200c.")).to.deep.equal(
       Buffer.from("\u0003a.b\u0002\u00c8c\0", "latin1"),
     );
+  });
+});
+
+describe("the DNSKEYs that a key may have", () => {
+  it("has each RSA algorithm that the policy can sign with", () => {
+    const algorithmsOf = (algorithm: number, encoding: string, ...hashes: string[]): number[] =>
+      possibleDnskeys(
+        { flags: 257, algorithm, key: Uint8Array.of(1) },
+        { encodings: [encoding], hashes },
+      ).map((one) => one.algorithm);
+    expect(algorithmsOf(8, "pkcs1v15", "sha256", "sha384")).to.deep.equal([8]);
+    expect(algorithmsOf(8, "pkcs1v15", "sha1")).to.deep.equal([7, 5]);
+    expect(algorithmsOf(8, "raw", "sha256")).to.deep.equal([8, 10, 7, 5]);
+    expect(algorithmsOf(8, "pss", "sha256")).to.deep.equal([]);
+    expect(algorithmsOf(13, "ecdsa", "sha256")).to.deep.equal([13]);
   });
 });

@@ -2,7 +2,7 @@
  * @module Finds the private key in a PKCS #12 file (RFC 7292), and checks the file's MAC. Certificates are not decrypted,
  * so their cipher does not matter: older programs use RC2 for them. Runs only in the dealer process.
  */
-import { createHash, createHmac } from "node:crypto";
+import { createHmac, hash as digestOf } from "node:crypto";
 import { childAt, hexOf, octetsOf, parseElement, tags, type Element } from "./der.js";
 import {
   damaged,
@@ -84,9 +84,9 @@ function requireMac(mac: Element | undefined, safe: Buffer, passphrase: Uint8Arr
   const matches = (password: Buffer): boolean => {
     // RFC 7292, appendix B.2, with ID 3. The MAC key is as long as one digest, so there is one round.
     const blocks = toBlocks(password);
-    let key = Buffer.concat([Buffer.alloc(blockBytes, 3), toBlocks(salt), blocks]);
+    let key: Buffer = Buffer.concat([Buffer.alloc(blockBytes, 3), toBlocks(salt), blocks]);
     for (let i = 0; i < iterations; i++) {
-      const next = createHash(hash).update(key).digest();
+      const next = digestOf(hash, key, "buffer");
       key.fill(0);
       key = next;
     }
