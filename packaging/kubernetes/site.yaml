@@ -1,7 +1,7 @@
 # One site of a cluster on Kubernetes: a NATS server and two nodes. See docs/deployment.md, “Kubernetes”.
 # For another site, run: sed 's/site-a/site-b/g; s/nats-a/nats-b/g' site.yaml
 #
-# Replace THSM_DIGEST and NATS_DIGEST. With a tag instead of a digest, whoever controls the registry could run their own
+# Replace THSM_DIGEST and NATS_DIGEST. With a tag instead of a digest, a compromised registry could run its own
 # code on the nodes of all sites.
 #
 # Each pod generates its own keys on its own volume. Only the public keys leave the pod.
