@@ -1,13 +1,13 @@
 /** @module `thsm key show`: a key's attributes, public key or DS record. */
 import { InvalidArgumentError, Option, type Command } from "commander";
 import { dnskeyOf, publicKeyObject, type KeyInfo } from "../client/index.js";
-import { dsOf, keyTagOf, possibleDnskeys } from "../dns/dnskey.js";
+import { dsOf, keyTagOf, possibleDnskeys, type Dnskey } from "../dns/dnskey.js";
 import { algorithmName, algorithmNumber } from "../dns/names.js";
 import { HsmError } from "../errors.js";
 import { custodianText } from "../identity/custodian.js";
 import { toHex } from "../identity/encoding.js";
 import { oneLine } from "../one-line.js";
-import { chooseKey, print, withClient, type GlobalOptions } from "./context.js";
+import { chooseKey, print, say, withClient, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { parseZone } from "./parse.js";
 
@@ -44,6 +44,7 @@ export function addKeyShow(key: Command, program: Command): void {
       `
 The DS record is for a DNSKEY with flags 257. The token does not store the
 DNSSEC algorithm. If an RSA key's policy allows several, specify --algorithm.
+Without it, a script gets RSASHA256 for a generated key, with a warning.
 
 Examples:
   thsm key show ksk --ds example.com --algorithm RSASHA256
@@ -63,16 +64,34 @@ ${exitCodes}`,
           const text = publicKeyObject(found).export({ type: "spki", format: "pem" }).toString();
           print(options, { keyId: found.keyId, pem: text }, text.trimEnd());
         } else if (zone !== undefined) {
-          const ds = dsRecord(found, zone, algorithm);
+          const ds = dsRecord(found, zone, algorithm ?? scriptDefault(found));
           print(options, { keyId: found.keyId, ds }, ds);
         } else print(options, plain(found), attributeLines(found).join("\n"));
       });
     });
 }
 
+const rsaSha256 = 8;
+
+/**
+ * Scripts written for release 0.2.0 expect RSASHA256 for a generated key, so they get it with a warning. A person at a
+ * terminal must choose. So must anyone with an imported key, whose zone may use an older algorithm.
+ */
+function scriptDefault(key: KeyInfo): number | undefined {
+  if (process.stdout.isTTY || key.isImported === true) return undefined;
+  const possible = dnskeysOf(key).map(({ algorithm }) => algorithm);
+  if (possible.length < 2 || !possible.includes(rsaSha256)) return undefined;
+  say("warning: this DS record is valid only if the zone uses RSASHA256: specify --algorithm");
+  return rsaSha256;
+}
+
+function dnskeysOf(key: KeyInfo): readonly Dnskey[] {
+  return possibleDnskeys(dnskeyOf(publicKeyObject(key), key.policy.hashes), key.policy);
+}
+
 /** @throws HsmError `ERR_INVALID_ARGUMENT` unless the key's policy and `algorithm` leave exactly one DNSKEY */
 export function dsRecord(key: KeyInfo, zone: string, algorithm?: number): string {
-  const possible = possibleDnskeys(dnskeyOf(publicKeyObject(key), key.policy.hashes), key.policy);
+  const possible = dnskeysOf(key);
   const [dnskey, another] = possible.filter(
     (one) => (algorithm ?? one.algorithm) === one.algorithm,
   );

@@ -73,6 +73,10 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
     expect(demo).to.deep.equal(listed[0]);
     expect(demo).to.include({ label: "demo", modulusBits: 2048, state: "active" });
     expect(demo.parties).to.deep.equal(["n1", "n2", "n3", "n4", "n5"]);
+    // As in release 0.2.0, a script gets the DS record for RSASHA256.
+    const ds = await cluster.thsm("key", "show", "demo", "--ds", "example.com");
+    expect(ds.stdout.toString()).to.match(/^example\.com\. DS \d+ 8 2 \w+\n$/);
+    expect(ds.text).to.include("valid only if the zone uses RSASHA256");
     const byId = await cluster.thsm("key", "show", demo.keyId.slice(0, 8));
     expect(byId.text)
       .to.match(/^threshold +3$/m)
