@@ -6,7 +6,7 @@ import {
   type NodeStatus,
   type StreamStatus,
 } from "../client/index.js";
-import { groupKeys, keysText } from "../client/status-findings.js";
+import { groupKeys, keysText } from "../key-groups.js";
 import { alignColumns } from "./columns.js";
 
 export function formatStatus(status: ClusterStatus, isTerminal: boolean): string {

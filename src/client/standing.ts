@@ -116,6 +116,8 @@ export interface Facts {
 const silenceMs = 5000;
 /** A node reads some thousand requests a second, and clients have far fewer under way: with more, calls time out. */
 const mostLag = 20_000;
+/** A client returns a signature only after it has stored the request and the result. */
+const vital: readonly string[] = [streamNames.requests, streamNames.audit];
 
 export function standingOf(facts: Facts): Standing {
   const nodes = nodesOf(facts);
@@ -140,8 +142,8 @@ function signingOf(facts: Facts, servers: ServerReserve): Standing["signing"] {
   const refusing = new Set([...missing, ...full, ...misconfigured]);
   const isBlocked =
     facts.isExcluded === true ||
-    [streamNames.requests, streamNames.shares].some((one) => leaderless.includes(one)) ||
-    refusing.has(streamNames.requests) ||
+    leaderless.includes(streamNames.shares) ||
+    vital.some((one) => refusing.has(one) || leaderless.includes(one)) ||
     (refusing.has(streamNames.shares) && facts.areBacklogsKnown !== true);
   // One that is behind still votes. A leader that has just lost the others does not know yet.
   const { total, away, stopped } = servers;

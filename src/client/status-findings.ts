@@ -1,5 +1,7 @@
 /** @module The warnings of `thsm status` with their codes, for programs. */
+import { groupKeys, keysText, type NamedKey } from "../key-groups.js";
 
+/** The codes that a warning of `thsm status` can have. */
 export const warningCodes = [
   "no-signing",
   "server-away",
@@ -51,37 +53,6 @@ export interface StatusFinding {
   readonly node?: string;
   /** The ids of the affected keys. */
   readonly keys?: readonly string[];
-}
-
-const mostNamed = 5;
-
-export interface NamedKey {
-  readonly keyId: string;
-  readonly label?: string | undefined;
-}
-
-/** "keys ksk (0123abcd), zsk (4567cdef) and 3 more" */
-export function keysText(keys: readonly NamedKey[]): string {
-  const names = keys.slice(0, mostNamed).map(({ keyId, label }) => {
-    const id = keyId.slice(0, 8);
-    return label === undefined ? id : `${label} (${id})`;
-  });
-  const more = keys.length > mostNamed ? ` and ${keys.length - mostNamed} more` : "";
-  return `${keys.length === 1 ? "key" : "keys"} ${names.join(", ")}${more}`;
-}
-
-/** Groups keys by a text, so that a fault that affects a thousand keys takes one line. Omits keys without a text. */
-export function groupKeys<T>(
-  keys: readonly T[],
-  textOf: (key: T) => string | undefined,
-): [text: string, keys: T[]][] {
-  const groups = new Map<string, T[]>();
-  for (const key of keys) {
-    const text = textOf(key);
-    if (text === undefined) continue;
-    if (groups.get(text)?.push(key) === undefined) groups.set(text, [key]);
-  }
-  return [...groups];
 }
 
 /** `textOf` returns what follows the names of the keys, or undefined for a key that is not affected. */

@@ -1,5 +1,6 @@
 /** @module What `thsm status` reports on keys and shares: lost quorums, unusable shares and unfinished work. Pure. */
 import type { Cluster } from "../identity/cluster.js";
+import { keysText, type NamedKey } from "../key-groups.js";
 import type { KeyRecord } from "../keys/key-life.js";
 import { isExpired } from "../keys/redeal-life.js";
 import { openRefreshes } from "../keys/refresh-life.js";
@@ -13,7 +14,7 @@ import {
   type MarginView,
 } from "./margins.js";
 import type { KeyNeeds } from "./standing.js";
-import { findingsByKeys, keysText, type NamedKey, type StatusFinding } from "./status-findings.js";
+import { findingsByKeys, type StatusFinding } from "./status-findings.js";
 
 export interface Shares {
   readonly margins: readonly KeyMargin[];

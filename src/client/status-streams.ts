@@ -79,19 +79,26 @@ async function tryStreams(member: OpenMember, isEveryServerUp: boolean): Promise
     THSM_AUDIT: `thsm.v1.audit.client.${name}.probe`,
   };
   const headers = probeHeaders(connection);
-  const [published, ...read] = await Promise.all([
-    headers === undefined ? undefined : ask(member, subjects.THSM_REQ, headers),
-    ...keptStreams.map((one) => ask(member, `$JS.API.DIRECT.GET.${one}.${subjects[one]}`)),
-  ]);
+  const written: readonly KeptStream[] = [streamNames.requests, streamNames.audit];
+  const tried = await Promise.all(
+    keptStreams.map(async (stream) => {
+      const subject = subjects[stream];
+      const [read, published] = await Promise.all([
+        ask(member, `$JS.API.DIRECT.GET.${stream}.${subject}`),
+        headers !== undefined && written.includes(stream)
+          ? ask(member, subject, headers)
+          : undefined,
+      ]);
+      if (published === "denied") denied.push(`publish to ${subject.replace(/probe$/, ">")}`);
+      // Any replica answers a read, but only the leader answers a publication.
+      const outcome = published === undefined || published === "denied" ? read : published;
+      return { stream, read, isLed: outcome !== "unanswered" };
+    }),
+  );
   if (!answers.isClosed()) answers.unsubscribe();
-  if (published === "denied") denied.push(`publish to thsm.v1.req.${name}.>`);
-  const canTell = isEveryServerUp && read.includes("answered");
-  const views = keptStreams.map((stream, i): StreamView => {
-    // Any replica answers a read, but only the leader answers a publication.
-    const isPublished = stream === streamNames.requests && published !== undefined;
-    const outcome = isPublished && published !== "denied" ? published : read[i];
-    const isLed = outcome !== "unanswered";
-    return { stream, isLed, isMissing: canTell && !isLed && read[i] === "unanswered" };
+  const canTell = isEveryServerUp && tried.some(({ read }) => read === "answered");
+  const views = tried.map(({ stream, read, isLed }): StreamView => {
+    return { stream, isLed, isMissing: canTell && !isLed && read === "unanswered" };
   });
   return { views, denied };
 }

@@ -39,7 +39,7 @@ usage: thsm-node --config FILE [--check | --check-files | --accept-history]
                    dataDir = "data"                 journal and key shares; never copy it to a second machine
   --check        check the node's files, decrypt its shares, verify its journal, then exit.
                  This takes about a minute for a few million messages
-  --check-files  like --check, but skip the journal
+  --check-files  like --check, but skip the journal and the expiry of certificates
   --accept-history
                  discard the node's record of the streams, then exit. Use this if the node refuses to sign
                  with ERR_AUDIT_MISMATCH and you have confirmed that the streams are correct. Stop the node
@@ -120,7 +120,7 @@ async function check({ config, cluster, key }: Loaded, isWhole: boolean): Promis
   const { loginFile, tls, dataDir } = config;
   await requireSecretFiles([loginFile, ...(tls === undefined ? [] : [tls.keyFile])]);
   const files = cluster.tlsOf({ tlsCert: tls?.certFile, tlsKey: tls?.keyFile });
-  const [expired] = files === undefined ? [] : await endingFiles(files, 0);
+  const [expired] = files === undefined || !isWhole ? [] : await endingFiles(files, 0);
   if (expired !== undefined) throw new HsmError("ERR_INVALID_CONFIG", expired);
   if (cluster.find("node", config.name)?.retired === true) {
     const text = `${config.cluster} lists ${config.name} as retired, so it cannot log in to NATS`;

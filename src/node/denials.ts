@@ -8,7 +8,8 @@ import { probeHeaders } from "../streams/probe.js";
 /** The node repeats a refused publication within 10 s, so one that has not recurred for this long is permitted again. */
 const rememberMs = 12_000;
 /** The server.conf of an earlier release lacks these permissions, and the node signs without them. */
-const optional = /^(thsm\.v1\.(call$|prep\.)|\$JS\.API\.DIRECT\.GET\.THSM_(REQ|DEAL))/;
+const optional =
+  /^(thsm\.v1\.(call$|prep\.)|\$JS\.API\.DIRECT\.GET\.THSM_(REQ|DEAL)|\$JS\.API\.STREAM\.INFO\.THSM_(SHARE|AUDIT))/;
 
 const probe = ".probe";
 

@@ -9,7 +9,7 @@ import {
   type ConsumerInfo,
   type StreamInfo,
 } from "@nats-io/jetstream";
-import type { NatsConnection } from "nats";
+import { PermissionViolationError, type NatsConnection } from "nats";
 import { streamFaultsOf, type Fault } from "../streams/faults.js";
 import { nodeConsumer } from "../streams/settings.js";
 import { allRequests, streamNames, type StreamName } from "../streams/subjects.js";
@@ -19,6 +19,8 @@ const answerMs = 3000;
 const stalledMs = 8000;
 /** A leader hears from each replica every second. */
 const silentNanos = 5e9;
+/** NATS logs each refused question, so the node rarely repeats one. */
+const askAgainMs = 3_600_000;
 const recreate = "(docs/troubleshooting.md, “Recreate a node's consumer”)";
 
 /** Whether work is waiting, and a number that changes whenever some is finished. */
@@ -49,6 +51,8 @@ export class PathWatch {
   serversAway: number | undefined;
   readonly #options: PathWatchOptions;
   readonly #waiting = new Map<string, { readonly done: number; readonly sinceMs: number }>();
+  /** Until when the node does not ask about a stream. An older server.conf permits only THSM_REQ and THSM_KEY. */
+  readonly #deniedUntilMs = new Map<StreamName, number>();
   #checking: Promise<void> | undefined;
 
   constructor(options: PathWatchOptions) {
@@ -63,28 +67,39 @@ export class PathWatch {
   async #check(): Promise<void> {
     const { connection, node } = this.#options;
     const manager = jetstreamManager(connection, { checkAPI: false, timeout: answerMs });
-    const stream = (name: StreamName): Promise<Answer<StreamInfo>> =>
-      answerOf(manager.then(({ streams }) => streams.info(name)));
+    const stream = async (name: StreamName): Promise<Answer<StreamInfo>> => {
+      if (performance.now() < (this.#deniedUntilMs.get(name) ?? 0)) return undefined;
+      const question = manager.then(({ streams }) => streams.info(name));
+      question.catch((error: unknown) => {
+        if (error instanceof Error && error.cause instanceof PermissionViolationError)
+          this.#deniedUntilMs.set(name, performance.now() + askAgainMs);
+      });
+      return await answerOf(question);
+    };
     const consumer = (name: StreamName): Promise<Answer<ConsumerInfo>> =>
       answerOf(manager.then(({ consumers }) => consumers.info(name, nodeConsumer(node))));
-    const [requests, keys, reader, deals] = await Promise.all([
+    const [requests, keys, shares, audit, reader, deals] = await Promise.all([
       stream(streamNames.requests),
       stream(streamNames.keys),
+      stream(streamNames.shares),
+      stream(streamNames.audit),
       consumer(streamNames.requests),
       consumer(streamNames.deals),
     ]);
-    this.judge({ requests, keys, reader, deals });
+    this.judge({ requests, keys, shares, audit, reader, deals });
   }
 
   /** Derives the faults from what NATS has answered. */
   judge(answers: PathAnswers): void {
-    const { requests, keys, reader } = answers;
+    const { requests, keys, shares, audit, reader } = answers;
     const away = typeof requests === "object" ? silentReplicas(requests) : undefined;
     this.serversAway = away?.length;
     this.lag = typeof reader === "object" ? reader.num_pending + reader.num_ack_pending : undefined;
     this.faults = [
       ...faultsOfStream(streamNames.requests, requests),
       ...faultsOfStream(streamNames.keys, keys),
+      ...faultsOfStream(streamNames.shares, shares),
+      ...faultsOfStream(streamNames.audit, audit),
       ...(away ?? []).map((server): Fault => {
         const text = `NATS server ${server} does not replicate the streams: check that it is running, that its disk has room, and that it reaches the other servers`;
         return { code: "server-away", stops: "nothing", text };
@@ -98,16 +113,12 @@ export class PathWatch {
 
   #missingConsumers({ requests, reader, deals }: PathAnswers): Fault[] {
     if (requests === "absent") return [];
-    const missing = (stream: StreamName, stops: Fault["stops"]): Fault => {
-      const text = `its consumer on ${stream} does not exist: run thsm provision`;
-      return { code: "consumer-missing", stops, text };
-    };
     const { mayRead } = this.#options.requests;
     return [
       ...(reader === "absent"
-        ? [missing(streamNames.requests, mayRead ? "nothing" : "signing")]
+        ? [missingConsumer(streamNames.requests, mayRead ? "nothing" : "signing")]
         : []),
-      ...(deals === "absent" ? [missing(streamNames.deals, "nothing")] : []),
+      ...(deals === "absent" ? [missingConsumer(streamNames.deals, "nothing")] : []),
     ];
   }
 
@@ -159,6 +170,8 @@ export class PathWatch {
 export interface PathAnswers {
   readonly requests: Answer<StreamInfo>;
   readonly keys: Answer<StreamInfo>;
+  readonly shares?: Answer<StreamInfo>;
+  readonly audit?: Answer<StreamInfo>;
   /** The node's consumers on THSM_REQ and THSM_DEAL. */
   readonly reader: Answer<ConsumerInfo>;
   readonly deals: Answer<ConsumerInfo>;
@@ -182,4 +195,9 @@ function silentReplicas({ cluster }: StreamInfo): string[] {
   return (cluster?.replicas ?? [])
     .filter(({ offline, current, active }) => offline || (!current && active > silentNanos))
     .map(({ name }) => name);
+}
+
+function missingConsumer(stream: StreamName, stops: Fault["stops"]): Fault {
+  const text = `its consumer on ${stream} does not exist: run thsm provision`;
+  return { code: "consumer-missing", stops, text };
 }

@@ -62,7 +62,7 @@ export function streamFaultsOf({ config, state }: Pick<StreamInfo, "config" | "s
   const refusing = labelsOf({
     "it is sealed": config.sealed,
     "no_ack is set": config.no_ack === true,
-    [`its subjects lack ${subject}`]: config.subjects?.includes(subject) !== true,
+    [`its subjects lack ${subject}`]: !(config.subjects ?? []).includes(subject),
     [`max_msg_size is ${config.max_msg_size}`]:
       config.max_msg_size > 0 && config.max_msg_size < usualBytes,
   });

@@ -43,6 +43,24 @@ const head = [
 ];
 
 describe("the layout of thsm status", () => {
+  it("gives one line to all keys with the same margin, the smallest first", () => {
+    const margins = [["n1", "n2"], ["n1"], ["n1", "n2"]].map((usable, i) => ({
+      keyId: String(i).repeat(32),
+      label: `k${i}`,
+      token: "dns",
+      threshold: 2,
+      usable,
+      lacking: [],
+      spare: usable.length - 2,
+      needsRestore: false,
+      hasBackup: false,
+    }));
+    expect(formatStatus({ ...status, margins }, false).match(/^margin .*/gm)).to.deep.equal([
+      "margin of key k1 (11111111): 1 missing (2 needed, usable: n1)",
+      "margin of keys k0 (00000000), k2 (22222222): none may fail (2 needed, usable: n1 n2)",
+    ]);
+  });
+
   it("aligns nodes and streams on a terminal, and omits columns without values", () => {
     expect(formatStatus(status, true).split("\n")).to.deep.equal([
       ...head,

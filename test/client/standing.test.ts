@@ -135,6 +135,24 @@ describe("the standing of a cluster", () => {
       `NO SIGNING; ${threeNodes}; ${threeServers}, full: THSM_REQ`,
     ],
     [
+      "a full THSM_AUDIT, in which results are recorded",
+      { streams: [copies({ stream: "THSM_AUDIT", isFull: true })] },
+      `NO SIGNING; ${threeNodes}; ${threeServers}, full: THSM_AUDIT`,
+    ],
+    [
+      "THSM_SHARE is missing, and a node would not report its backlog",
+      { streams: [copies({ ...unled, stream: "THSM_SHARE", isMissing: true })] },
+      `NO SIGNING; ${threeNodes}; ${threeServers}, without the streams: THSM_SHARE`,
+    ],
+    [
+      "THSM_SHARE is missing, and the nodes still answer",
+      {
+        streams: [copies({ ...unled, stream: "THSM_SHARE", isMissing: true })],
+        areBacklogsKnown: true,
+      },
+      `SIGNING WORKS; ${threeNodes}; ${threeServers}, without the streams: THSM_SHARE`,
+    ],
+    [
       "all servers dead",
       {
         greetings: greetings.map((_, index) => greet(index, "refused")),

@@ -17,6 +17,15 @@ import { reservePort } from "../support/ports.js";
 import { nodeProgram, TestCluster, thsmProgram } from "../e2e/cluster.js";
 import { until } from "../support/until.js";
 
+/** Undoes a change whether or not `work` succeeds. */
+async function andThen<T>(work: Promise<T>, undo: () => Promise<unknown>): Promise<T> {
+  try {
+    return await work;
+  } finally {
+    await undo();
+  }
+}
+
 describe("thsm status", function () {
   this.timeout(120_000);
   let cluster: TestCluster;
@@ -30,7 +39,16 @@ describe("thsm status", function () {
       parties: 3,
       threshold: 2,
       daemon: false,
-      prepare: ({ dir }) => appendFile(join(dir, "nodes/n1/node.toml"), `\nmetrics = "${port}"\n`),
+      async prepare({ dir }) {
+        await appendFile(join(dir, "nodes/n1/node.toml"), `\nmetrics = "${port}"\n`);
+        // Nodes may ask about THSM_AUDIT, but not about THSM_SHARE: either kind of server.conf must work.
+        const path = join(dir, "nats/server.conf");
+        const conf = (await readFile(path, "utf8"))
+          .replaceAll('"$JS.API.STREAM.INFO.THSM_SHARE"', '"none"')
+          .replaceAll('"$JS.API.STREAM.INFO.THSM_KEY"', '$&\n"$JS.API.STREAM.INFO.THSM_AUDIT"')
+          .replace('"$JS.API.STREAM.CREATE.THSM_SHARE"', '$&\n"$JS.API.STREAM.INFO.THSM_SHARE"');
+        await writeFile(path, conf);
+      },
     });
     key = await cluster.makeKey("k", 1024);
   });
@@ -119,7 +137,9 @@ describe("thsm status", function () {
         const { standing, findings } = await clusterStatus(cluster.env[member] ?? "", {
           isQuick: true,
         });
-        seen = [standing.signing, ...new Set(findings.map(({ code }) => code))].join(" ");
+        // Whether a node happens to publish to a broken stream is a matter of timing.
+        const codes = findings.map(({ code }) => code).filter((code) => code !== "cannot-publish");
+        seen = [standing.signing, ...new Set(codes)].join(" ");
         return seen === expected;
       }).catch(() => expect(seen, member).to.equal(expected));
     }
@@ -138,8 +158,8 @@ describe("thsm status", function () {
       writeFile(path, text).then(() => process.kill(pid, "SIGHUP"));
     expect(edit(conf)).to.not.equal(conf);
     await load(edit(conf));
-    await body().finally(() => load(conf));
-    await comesTo("works");
+    await andThen(body(), () => load(conf));
+    await repair();
   }
 
   /** Lets the provisioner change streams and consumers for a while. */
@@ -163,7 +183,7 @@ describe("thsm status", function () {
               () => false,
             ),
         );
-        await body(manager).finally(() => connection.close());
+        await andThen(body(manager), () => connection.close());
       },
     );
 
@@ -185,10 +205,11 @@ describe("thsm status", function () {
       );
       const own = await cluster.client();
       await own.keys("dns");
-      await until(
+      const seen = until(
         "the client's margin",
         async () => (await own.figures()).signing?.margins[0]?.usable.join() === "n3",
-      ).finally(() => own.close());
+      );
+      await andThen(seen, () => own.close());
       const config = join(cluster.dir, "nodes/n1/node.toml");
       const check = await run(process.execPath, [nodeProgram, "--config", config, "--check"]);
       expect(check.code, check.text).to.equal(2);
@@ -209,7 +230,11 @@ describe("thsm status", function () {
       (conf) => conf.replaceAll(/"thsm\.v1\.share\.n[12]\.>"/g, '"none"'),
       () => comesTo("fails permission-denied key-without-quorum"),
     );
-    for (const subject of ['"thsm.v1.req.c1.>"', '"thsm.v1.share.*.c1.>"']) {
+    for (const subject of [
+      '"thsm.v1.req.c1.>"',
+      '"thsm.v1.audit.client.c1.>"',
+      '"thsm.v1.share.*.c1.>"',
+    ]) {
       await withServerConf(
         (conf) => conf.replace(subject, '"none"'),
         () => comesTo("fails permission-denied", [client]),
@@ -222,12 +247,18 @@ describe("thsm status", function () {
     await asAdministrator(async ({ streams, consumers }) => {
       const { max_msg_size } = (await streams.info("THSM_REQ")).config;
       await streams.update("THSM_REQ", { max_msg_size: 500 });
-      await comesTo("fails stream-misconfigured").finally(() =>
+      await andThen(comesTo("fails stream-misconfigured"), () =>
         streams.update("THSM_REQ", { max_msg_size }),
       );
+      const { config, state } = await streams.info("THSM_AUDIT");
+      await streams.update("THSM_AUDIT", { max_bytes: state.bytes + 1000 });
+      const full = comesTo("fails stream-full", [client]).then(() =>
+        comesTo("fails stream-filling stream-full", [operator]),
+      );
+      await andThen(full, () => streams.update("THSM_AUDIT", { max_bytes: config.max_bytes }));
       const [, [stream, settings] = []] = nodeConsumers("n3");
       await consumers.delete(stream ?? "", "node-n3");
-      await comesTo("works consumer-missing").finally(() =>
+      await andThen(comesTo("works consumer-missing"), () =>
         consumers.add(stream ?? "", settings ?? {}),
       );
     });
@@ -246,9 +277,10 @@ describe("thsm status", function () {
       const own = cluster.env[client] ?? "";
       const settings = await readFile(own, "utf8");
       await writeFile(own, `enrollmentMs = 3000\n${settings}`);
-      const made = await cluster
-        .thsm("key", "generate", "--label", "zsk", "--algorithm", "ed25519")
-        .finally(() => writeFile(own, settings));
+      const made = await andThen(
+        cluster.thsm("key", "generate", "--label", "zsk", "--algorithm", "ed25519"),
+        () => writeFile(own, settings),
+      );
       expect(made.text).to.include("n3 uses a different cluster.toml");
       await until("n3 logs it", async () =>
         (await cluster.log("n3")).includes("key-event-of-unknown-member"),

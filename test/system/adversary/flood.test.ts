@@ -165,6 +165,8 @@ describe(`floods (THSM_SEED=${seed})`, function () {
     connection.subscribe(">", {
       callback: (_, { subject, reply = "", headers, data }) => {
         const signature = headers?.get("Thsm-Sig") ?? "";
+        // The members' tests of their permissions are empty, and no model for a forgery.
+        if (subject.endsWith(".probe")) return;
         heard.push({ subject, reply, signature, payload: Buffer.from(data) });
       },
     });

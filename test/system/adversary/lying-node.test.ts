@@ -181,7 +181,7 @@ describe("a lying node", function () {
       expect(seen.keys.active).to.equal(isSlow ? 2 : 1);
       expect(seen.streams !== undefined).to.equal(hasStreams);
       expect(seen.nodes[0]?.latencyMs).to.be.a("number");
-      expect(seen.nodes[0]?.lag !== undefined).to.equal(hasStreams);
+      expect(seen.nodes[0]?.lag).to.be.a("number");
     }
   });
 

@@ -1,0 +1,32 @@
+/** @module Names many keys in few words, for messages. */
+
+const mostNamed = 5;
+
+export interface NamedKey {
+  readonly keyId: string;
+  readonly label?: string | undefined;
+}
+
+/** "keys ksk (0123abcd), zsk (4567cdef) and 3 more" */
+export function keysText(keys: readonly NamedKey[]): string {
+  const names = keys.slice(0, mostNamed).map(({ keyId, label }) => {
+    const id = keyId.slice(0, 8);
+    return label === undefined ? id : `${label} (${id})`;
+  });
+  const more = keys.length > mostNamed ? ` and ${keys.length - mostNamed} more` : "";
+  return `${keys.length === 1 ? "key" : "keys"} ${names.join(", ")}${more}`;
+}
+
+/** Groups keys by a text, so that a fault that affects a thousand keys takes one line. Omits keys without a text. */
+export function groupKeys<T>(
+  keys: readonly T[],
+  textOf: (key: T) => string | undefined,
+): [text: string, keys: T[]][] {
+  const groups = new Map<string, T[]>();
+  for (const key of keys) {
+    const text = textOf(key);
+    if (text === undefined) continue;
+    if (groups.get(text)?.push(key) === undefined) groups.set(text, [key]);
+  }
+  return [...groups];
+}
