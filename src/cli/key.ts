@@ -14,6 +14,7 @@ import {
   type RateLimit,
 } from "../client/index.js";
 import { fromHex } from "../identity/encoding.js";
+import { isModulusSize } from "../scheme/index.js";
 import {
   chooseToken,
   login,
@@ -82,7 +83,7 @@ export function addKeyCommands(program: Command): Command {
       parseAlgorithm,
       "rsa",
     )
-    .option("--bits <n>", "RSA modulus size: 1024, 2048, 3072 or 4096 (default: 2048)", parseBits)
+    .option("--bits <n>", "RSA modulus size: 1024 to 4096 (default: 2048)", parseBits)
     .addHelpText(
       "after",
       `
@@ -314,8 +315,8 @@ function describeProgress({ step, done, total }: KeygenProgress): string {
 }
 
 function parseBits(text: string): number {
-  if (!["1024", "2048", "3072", "4096"].includes(text)) {
-    throw new InvalidArgumentError("expected 1024, 2048, 3072 or 4096");
+  if (!/^\d{4}$/.test(text) || !isModulusSize(Number(text))) {
+    throw new InvalidArgumentError("expected 1024 to 4096");
   }
   return Number(text);
 }

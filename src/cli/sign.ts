@@ -2,13 +2,14 @@
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { writeFile } from "node:fs/promises";
-import { buffer } from "node:stream/consumers";
+import type { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { Option, type Command } from "commander";
 import { hashes, type Hash, type KeyInfo, type SignInput } from "../client/index.js";
 import { toDer } from "../ecdsa-der.js";
 import { HsmError, reasonOf } from "../errors.js";
 import { toHex } from "../identity/encoding.js";
+import { maxInputBytes } from "../streams/fields.js";
 import { chooseKey, login, print, withClient, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 
@@ -28,7 +29,7 @@ export function addSignCommand(program: Command): void {
     .requiredOption("--key <key>", "the key's label, id or id prefix (required)")
     .option("--token <name>", "search only this token")
     .addOption(
-      new Option("--hash <name>", "the hash algorithm; ignored for Ed25519")
+      new Option("--hash <name>", "the hash algorithm for RSA and P-256 keys")
         .choices([...hashes])
         .default("sha256"),
     )
@@ -51,11 +52,16 @@ Example:
 
 ${exitCodes}`,
     )
-    .action(async (file: string, flags: SignFlags) => {
+    .action(async (file: string, flags: SignFlags, command: Command) => {
       const options = program.opts<GlobalOptions>();
       await withClient(options, async (client) => {
         await login(options, client);
         const key = await chooseKey(client, flags.token, flags.key);
+        if (key.algorithm === "ed25519" && command.getOptionValueSource("hash") === "cli") {
+          process.stderr.write(
+            "warning: --hash has no effect, because Ed25519 signs the file itself\n",
+          );
+        }
         const input = await inputOf(key, file, flags);
         const session = await client.openSession(key.token, `thsm sign ${process.pid}`);
         let signature;
@@ -90,12 +96,29 @@ async function inputOf(
   }
   const input = file === "-" ? process.stdin : createReadStream(file);
   if (algorithm === "ed25519") {
-    return { encoding: "eddsa", data: await read(file, () => buffer(input)) };
+    const data = await read(file, () => firstBytes(input, maxInputBytes + 1));
+    if (data.length <= maxInputBytes) return { encoding: "eddsa", data };
+    throw new HsmError(
+      "ERR_INVALID_ARGUMENT",
+      `${file} is too long: an Ed25519 key signs at most ${maxInputBytes} bytes. Sign a digest of the file, or use a P-256 or RSA key`,
+    );
   }
   const digest = createHash(hash);
   await read(file, () => pipeline(input, digest));
   const encoding = algorithm === "p256" ? "ecdsa" : pss === true ? "pss" : "pkcs1v15";
   return { encoding, hash, data: digest.digest() };
+}
+
+/** Stops reading when it has `count` bytes, because the input may be endless. */
+async function firstBytes(input: Readable, count: number): Promise<Buffer> {
+  const chunks: Buffer[] = [];
+  let length = 0;
+  for await (const chunk of input as AsyncIterable<Buffer>) {
+    chunks.push(chunk);
+    length += chunk.length;
+    if (length >= count) break;
+  }
+  return Buffer.concat(chunks);
 }
 
 async function read<T>(file: string, reading: () => Promise<T>): Promise<T> {

@@ -33,7 +33,7 @@ export interface SignInput {
    * the whole block, as long as the modulus. For "eddsa", the message itself, at most 64 KiB.
    */
   readonly data: Uint8Array;
-  /** For "pss": the salt length in bytes, 0 to 64. Default: the length of the digest. */
+  /** For "pss": the salt length in bytes, at most what fits the key. Default: the length of the digest. */
   readonly saltLength?: number;
 }
 
@@ -209,7 +209,7 @@ export interface GenerateKeyOptions extends CallOptions {
   readonly id?: Uint8Array;
   /** Default: "rsa". */
   readonly algorithm?: KeyAlgorithm;
-  /** For "rsa" only: 1024, 2048, 3072 or 4096. Default: 2048. */
+  /** For "rsa" only: 1024 to 4096. Default: 2048. */
   readonly modulusBits?: number;
   /** Omitted fields are taken from `defaultPolicyOf(algorithm)`. */
   readonly policy?: Partial<KeyPolicy>;
@@ -280,6 +280,11 @@ export interface ImportKeyOptions extends Pick<
    * dealer process reads the file.
    */
   readonly file: string;
+  /**
+   * The content of the key file, if it is already in memory. `file` is then only its name in error
+   * messages. Erase the bytes when the call has ended.
+   */
+  readonly content?: Uint8Array;
   /** Called for the passphrase if the file is encrypted. Several passphrases are tried in order. */
   readonly passphrase?: () => Promise<string | readonly string[]>;
   /** Also accept an RSA modulus of 1024 to 2047 bits. */
@@ -730,6 +735,12 @@ export interface HsmClient {
    *   active again, but a node has not confirmed that it keeps its share
    */
   keepKey(keyId: string, options?: CallOptions): Promise<void>;
+  /**
+   * Turns a session key into a permanent key with these names.
+   * @throws HsmError `ERR_REFUSED_BY_POLICY` if client.toml requires backups, because a session key
+   *   has none
+   */
+  makeKeyPermanent(keyId: string, names: Names, options?: CallOptions): Promise<void>;
   /** Extends the lease of a session key. */
   extendKey(keyId: string, bond: KeyBond, options?: CallOptions): Promise<void>;
 

@@ -43,7 +43,7 @@ import { EndingKeys } from "./ending-keys.js";
 import { Following } from "./following.js";
 import type { IdentityLock } from "./identity-lock.js";
 import { importKey, type ImportContext } from "./import/import-key.js";
-import { boundBy, decideAll, relabelling } from "./key-care.js";
+import { boundBy, decideAll, madePermanent, relabelling } from "./key-care.js";
 import { KeyMaker } from "./keygen/find-or-make.js";
 import type { Decision } from "./keygen/key-decisions.js";
 import { requireBackup } from "./keygen/key-backup.js";
@@ -361,6 +361,24 @@ export class Client implements HsmClient {
       await reviveKey(bus, this.name, record, options);
     }
     await awaitRevival(bus, keyId, options);
+  }
+
+  async makeKeyPermanent(keyId: string, names: Names, options: CallOptions = {}): Promise<void> {
+    if (this.#config.custodians !== undefined) {
+      throw new HsmError(
+        "ERR_REFUSED_BY_POLICY",
+        "client.toml requires a backup of every permanent key, and a session key has none: generate the key with CKA_TOKEN = TRUE",
+      );
+    }
+    await this.#careFor(keyId, (key) => madePermanent(key, names), options);
+    // Another client may have destroyed the key just before.
+    const { state, owner } = this.#record(await this.#ready(options), keyId);
+    if (state !== "active" || owner !== undefined) {
+      throw new HsmError(
+        "ERR_KEY_NOT_ACTIVE",
+        `session key ${keyId} ended before it became permanent`,
+      );
+    }
   }
 
   extendKey(keyId: string, bond: KeyBond, options: CallOptions = {}): Promise<void> {

@@ -10,13 +10,14 @@ import { blind, hashLengths, rsaKeyOf, type ThresholdKey } from "../scheme/index
 import type { KeyRecord } from "../keys/key-life.js";
 import { testOf, zoneFault } from "../keys/policy.js";
 import { connectedForMs, isConnected } from "../streams/connection.js";
-import { maxInputBytes } from "../streams/fields.js";
+import { maxInputBytes, maxSaltBytes } from "../streams/fields.js";
 import type { CallOptions, DecryptInput, SignInput, SigningSession } from "./api.js";
 import { Call, type CallContext } from "./signing/call.js";
 import { CallItem, type Task } from "./signing/call-item.js";
 import { Lanes, type LanesContext } from "./signing/lanes.js";
 import { Outage } from "./signing/outage.js";
 import { requirePadding, unpad } from "./padding.js";
+import { requireSkill } from "./skills.js";
 import { SessionRecord } from "./signing/session-record.js";
 import type { Outcome } from "./signing/work.js";
 
@@ -24,7 +25,8 @@ const closeMs = 2000;
 /** A beat of every node that lives comes within this time after a lost connection is back. */
 const heardMs = 3000;
 const againMs = 250;
-const longestSalt = 64;
+/** Nodes of release 0.2.0 and earlier ignore a request with a longer salt, or with an empty input. */
+const longestShortSalt = 64;
 
 type TaskFor = (key: ThresholdKey) => Task;
 
@@ -88,8 +90,15 @@ export class Session implements SigningSession {
     if (!this.#isOutage(record)) this.#outage.over();
     const startMs = this.#outage.begin();
     const task = taskFor(key);
-    requireAllowed(task.input.data, record);
-    this.#lanes.add(record, key, task.input, new CallItem(call, key, task, this.#outage, startMs));
+    requireAllowed(task.input, record);
+    const item = new CallItem(call, key, task, this.#outage, startMs);
+    const unusual = unusualLength(task);
+    if (unusual !== undefined) {
+      const limits = { deadlineMs: call.deadlineMs };
+      await requireSkill(this.#context.bus.health, "any-length", unusual, limits);
+      this.#requireOpen();
+    }
+    this.#lanes.add(record, key, task.input, item);
   }
 
   /** One for all who are late alike: under overload they are thousands a second, and its stack would only show a timer. */
@@ -157,8 +166,8 @@ export class Session implements SigningSession {
 }
 
 /** Nodes refuse a request as a whole: an input that is none would take others' wishes with it. */
-function requireAllowed(data: Uint8Array, { proposal }: KeyRecord): void {
-  if (data.length === 0) {
+function requireAllowed({ encoding, data }: Task["input"], { proposal }: KeyRecord): void {
+  if (data.length === 0 && encoding !== "eddsa") {
     throw new HsmError("ERR_INVALID_ARGUMENT", "expected at least one byte to sign");
   }
   if (data.length > maxInputBytes) {
@@ -169,11 +178,17 @@ function requireAllowed(data: Uint8Array, { proposal }: KeyRecord): void {
   if (fault !== undefined) throw new HsmError("ERR_REFUSED_BY_POLICY", fault);
 }
 
+function unusualLength({ input, salt }: Task): string | undefined {
+  if (input.data.length === 0) return "signing the empty message";
+  const isLong = salt !== undefined && salt.length > longestShortSalt;
+  return isLong ? `a PSS salt of more than ${longestShortSalt} bytes` : undefined;
+}
+
 function saltFor({ encoding, hash, saltLength }: SignInput): Uint8Array | undefined {
   if (encoding !== "pss") return undefined;
   const length = saltLength ?? hashLengths[hash ?? "sha256"];
-  if (!Number.isInteger(length) || length < 0 || length > longestSalt) {
-    throw new HsmError("ERR_INVALID_ARGUMENT", `expected 0…${longestSalt} bytes of salt`);
+  if (!Number.isInteger(length) || length < 0 || length > maxSaltBytes) {
+    throw new HsmError("ERR_INVALID_ARGUMENT", `expected 0…${maxSaltBytes} bytes of salt`);
   }
   return randomBytes(length);
 }

@@ -6,15 +6,16 @@
  */
 import type { Cluster } from "../identity/cluster.js";
 import type { Proposal } from "../streams/key-event.js";
-import type {
-  KeyBound,
-  KeyEvent,
-  KeyKept,
-  KeyLetGo,
-  KeyProposed,
-  KeyRelabelled,
-  PublicRelabelled,
-  PublicRemoved,
+import {
+  neverEnds,
+  type KeyBound,
+  type KeyEvent,
+  type KeyKept,
+  type KeyLetGo,
+  type KeyProposed,
+  type KeyRelabelled,
+  type PublicRelabelled,
+  type PublicRemoved,
 } from "../streams/keys.js";
 import type { KeyBackedUp } from "../streams/backups.js";
 import { settingsKey, type KeyUndestroyable } from "../streams/erasures.js";
@@ -318,6 +319,9 @@ function careFor(before: KeyRecord, event: Care, hash: string): KeyRecord | KeyR
       // Nobody makes a session key of one that others may rely on.
       if (state === "active" && owner !== event.owner)
         return conflict("the key does not belong to that PKCS#11 session");
+      if (event.ends === neverEnds) {
+        return { ...before, owner: undefined, ends: undefined, lastDecision: hash };
+      }
       return { ...before, owner: event.owner, ends: event.ends, lastDecision: hash };
     case "let-go": {
       if (owner !== undefined) return conflict("the key is a session key");

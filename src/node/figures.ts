@@ -81,7 +81,7 @@ export function figuresOf(parts: NodeParts): NodeFigures {
   return {
     node,
     software: softwareVersion,
-    skills: guard.isWriteOnce ? ["any-modulus-size"] : ["seats", "any-modulus-size"],
+    skills: [...(guard.isWriteOnce ? [] : (["seats"] as const)), "any-modulus-size", "any-length"],
     isConnected: isConnected(connection),
     halted: guard.breach?.message,
     queued: pool.waiting,

@@ -6,13 +6,14 @@
 import { randomBytes } from "node:crypto";
 import { isValidThreshold } from "../threshold.js";
 import { bitLength, numberToBytes, randomBelow } from "./bytes.js";
+import { isModulusSize } from "./group-key.js";
 import { inverse, isCoprime } from "./inverse.js";
 import { KeyShare } from "./key-share.js";
 import { Exponentiator } from "./modexp.js";
 import { evaluate, randomPolynomial } from "./polynomial.js";
 import { hasTopBits, isSafePrime } from "./primes.js";
 import { secretLength } from "./sharing.js";
-import { type GroupKey, modulusSizes, publicExponent, type RandomSource } from "./types.js";
+import { type GroupKey, publicExponent, type RandomSource } from "./types.js";
 
 /** A fresh key. The shares are secret, one for each party, and to be erased when they are sealed. */
 export interface DealtKey {
@@ -22,7 +23,7 @@ export interface DealtKey {
 }
 
 export interface DealOptions {
-  /** Safe primes of equal length with their two top bits set (`generateSafePrime`). Secret. */
+  /** Safe primes whose lengths differ by at most one bit, with their two top bits set (`generateSafePrime`). Secret. */
   readonly p: bigint;
   readonly q: bigint;
   /** n, 1 … 32 */
@@ -91,11 +92,14 @@ export function withRecord(
 }
 
 function checkPrimes(p: bigint, q: bigint): void {
-  const bits = modulusSizes.find((size) => hasTopBits(p, size / 2) && hasTopBits(q, size / 2));
-  if (bits === undefined) throw new RangeError("primes are not of a supported size");
+  const bits = bitLength(p * q);
+  const half = Math.floor(bits / 2);
+  const [larger, smaller] = p > q ? [p, q] : [q, p];
+  if (!isModulusSize(bits) || !hasTopBits(larger, bits - half) || !hasTopBits(smaller, half)) {
+    throw new RangeError("primes are not of a supported size");
+  }
   // FIPS 186-5, A.1.3 (also refuses p = q): Fermat's method factors moduli of close primes.
-  const distance = p > q ? p - q : q - p;
-  if (distance >> BigInt(bits / 2 - 100) === 0n) throw new RangeError("primes are too close");
+  if ((larger - smaller) >> BigInt(half - 100) === 0n) throw new RangeError("primes are too close");
   if (!isSafePrime(p) || !isSafePrime(q)) throw new RangeError("primes are not safe");
 }
 

@@ -12,13 +12,12 @@ import {
   type GroupKeyBytes,
   maxModulusBits,
   minModulusBits,
-  modulusSizes,
   publicExponent as ourExponent,
   type Sharing,
 } from "./types.js";
 
 /**
- * The checked and frozen group key in a public record: N of an exact size and of a form that a product
+ * The checked and frozen group key in a public record: N of 1024 to 4096 bits and of a form that a product
  * of two safe primes has; e = 65537; n/2 < k <= n <= 32; v and n keys v_i in (1, N), 0 or ±1 modulo neither
  * factor, all in canonical bytes. Not checked, because nobody can who has not dealt: that N has two safe factors and
  * that v and v_i are squares. For that the dealer is trusted.
@@ -33,7 +32,7 @@ export function parseGroupKey(bytes: GroupKeyBytes, sharing?: Sharing): GroupKey
   const modulus = bytesToNumber(bytes.modulus);
   const modulusBits = bitLength(modulus);
   const isOurs = sharing === undefined;
-  check(isOurs ? modulusSizes.includes(modulusBits) : isModulusSize(modulusBits), "modulus");
+  check(isModulusSize(modulusBits), "modulus");
   // A safe prime above 7 is 11 modulo 12.
   check(isOurs ? modulus % 12n === 1n : modulus % 2n === 1n, "modulus");
   check(isValidThreshold(threshold, parties), "threshold or number of parties");
@@ -72,9 +71,9 @@ export function parseGroupKey(bytes: GroupKeyBytes, sharing?: Sharing): GroupKey
   });
 }
 
-/** Whether an imported key may have this size. */
+/** Whether an RSA key may have this size. */
 export function isModulusSize(bits: number): boolean {
-  return bits >= minModulusBits && bits <= maxModulusBits;
+  return Number.isInteger(bits) && bits >= minModulusBits && bits <= maxModulusBits;
 }
 
 /** OpenSSL takes longer ones for short moduli only. */

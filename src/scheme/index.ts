@@ -11,7 +11,7 @@ export { verifyDigest } from "./ecdsa.js";
 export { decodeOaep, decodeType2, encodeOaep, encodeType2, type OaepOptions } from "./eme.js";
 export { encodeMessage, pssSaltOf, type EncodingInput } from "./emsa.js";
 export { requireDealable, type DealableOptions } from "./foreign-key.js";
-export { groupKeyBytes, parseGroupKey } from "./group-key.js";
+export { groupKeyBytes, isModulusSize, parseGroupKey } from "./group-key.js";
 export { isValidThreshold, maxParties } from "../threshold.js";
 export { dealOverIntegers } from "./integer-dealer.js";
 export { type KeyShare, parseKeyShare, serializeKeyShare, verifyKeyShare } from "./key-share.js";

@@ -51,12 +51,12 @@ export const shoup: RsaScheme = {
   test: { encoding: "pkcs1v15", hash: "sha256" },
   open: (record) => openShoupKey(record),
   async prepare(size, onPart) {
-    const find = async (): Promise<bigint> => {
-      const prime = await generateSafePrime(size / 2);
+    const find = async (bits: number): Promise<bigint> => {
+      const prime = await generateSafePrime(bits);
       onPart();
       return prime;
     };
-    const [p, q] = await Promise.all([find(), find()]);
+    const [p, q] = await Promise.all([find(Math.ceil(size / 2)), find(Math.floor(size / 2))]);
     return (parties, threshold) => sealable(dealKey({ p, q, parties, threshold }));
   },
   recover(key, secrets) {
@@ -64,7 +64,7 @@ export const shoup: RsaScheme = {
     const shares = secrets.map((secret) => parseKeyShare(secret, group));
     try {
       const { p, q } = recoverPrimes(group, shares);
-      const length = group.modulusLength / 2;
+      const length = Math.ceil(group.modulusLength / 2);
       return concatBytes([numberToBytes(p, length), numberToBytes(q, length)]);
     } finally {
       for (const share of shares) share.erase();

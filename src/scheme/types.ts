@@ -3,7 +3,7 @@
  * protocol. `bigint` inside, `Uint8Array` (big-endian, exactly as long as the modulus) outside.
  */
 
-/** Bits of N that we deal and accept. 1024 only because zone signing keys of that size exist. */
+/** The usual bits of N, and the only ones that releases up to 0.2.0 generate. Zone signing keys of 1024 bits exist. */
 export const modulusSizes: readonly number[] = [1024, 2048, 3072, 4096];
 export const minModulusBits = 1024;
 export const maxModulusBits = 4096;

@@ -40,9 +40,10 @@ export class Heartbeat {
 
 /**
  * "seats": it reads requests at seats, and THSM_REQ has several messages on one subject.
- * "any-modulus-size": it accepts an imported RSA modulus whose size is not a multiple of 8 bits.
+ * "any-modulus-size": it accepts an RSA modulus of any size from 1024 to 4096 bits.
+ * "any-length": it accepts an empty Ed25519 message, and PSS salts of more than 64 bytes.
  */
-export type Skill = "seats" | "any-modulus-size";
+export type Skill = "seats" | "any-modulus-size" | "any-length";
 
 /**
  * What this life of a node can do that others have to know before they rely on it. A message of its own, for members of

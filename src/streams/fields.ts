@@ -25,6 +25,8 @@ export const formatVersion = 1;
 export const maxInputs = 64;
 /** Of one input, and of all inputs of a request: in hex, and with its other fields, it stays below THSM_REQ's limit. */
 export const maxInputBytes: number = 64 * 1024;
+/** Of a PSS salt: what a key of 4096 bits leaves beside a SHA-1 digest. */
+export const maxSaltBytes = 490;
 /** 4096 bits in base64url. */
 const maxNumberLength = 683;
 

@@ -81,6 +81,12 @@ export class PublicRemoved extends ClientEvent {
   @Equals("public-removed") readonly type = "public-removed";
 }
 
+/**
+ * The `ends` of a `bound` event that turns a session key into a token key. Earlier releases would skip a new event type,
+ * and destroy the key when its lease expires.
+ */
+export const neverEnds = "9999-12-31T23:59:59.999Z";
+
 /** It is a program's session key: its client destroys it with the session, and any client of the token at `ends`. */
 export class KeyBound extends ClientEvent {
   @Equals("bound") readonly type = "bound";

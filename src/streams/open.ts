@@ -40,6 +40,9 @@ export function readRequest(
     const text = `expected at most ${longest} bytes per input and ${maxInputBytes} bytes in total`;
     throw new HsmError(code, text);
   }
+  if (body.encoding !== "eddsa" && lengths.includes(0)) {
+    throw new HsmError(code, "only an eddsa input may be empty");
+  }
   const salts = body.encoding === "pss" ? body.inputs.length : 0;
   if (isFirstScheme(body) && (body.salts?.length ?? 0) !== salts) {
     throw new HsmError(code, "expected one salt per input for pss, and none otherwise");

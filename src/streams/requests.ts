@@ -14,6 +14,7 @@ import {
   IsVersion,
   maxInputBytes,
   maxInputs,
+  maxSaltBytes,
   MayBeAbsent,
 } from "./fields.js";
 
@@ -43,10 +44,10 @@ export class SignRequest {
   @IsMechanism() readonly encoding!: string;
   @MayBeAbsent() @IsMechanism() readonly hash?: string;
   /** Digests, messages, payloads, blocks or blinded ciphertexts: lower-case hex. */
-  @IsList(/^(?:[0-9a-f]{2})+$/, 1, maxInputs, 2 * maxInputBytes) readonly inputs!: string[];
-  /** Exactly for "pss": one salt (0…64 bytes, lower-case hex) an input. */
+  @IsList(/^(?:[0-9a-f]{2})*$/, 1, maxInputs, 2 * maxInputBytes) readonly inputs!: string[];
+  /** Exactly for "pss": one salt (lower-case hex) an input. */
   @MayBeAbsent()
-  @IsList(/^([0-9a-f]{2})*$/, 1, maxInputs, 128)
+  @IsList(/^([0-9a-f]{2})*$/, 1, maxInputs, 2 * maxSaltBytes)
   readonly salts?: string[];
   /** No node answers after this. */
   @IsTime() readonly expires!: string;

@@ -244,6 +244,16 @@ export class FakeClient implements HsmClient {
     this.#change(keyId, { letGo: [] });
   }
 
+  async makeKeyPermanent(keyId: string, names: Names): Promise<void> {
+    await this.relabelKey(keyId, names);
+    const index = this.#keys.findIndex(({ info }) => info.keyId === keyId);
+    const stored = this.#keys[index];
+    if (stored === undefined) throw new HsmError("ERR_UNKNOWN_KEY", "no such key");
+    const { owner: _owner, ends: _ends, ...info } = stored.info;
+    this.#keys[index] = { ...stored, info };
+    this.#changed();
+  }
+
   async extendKey(keyId: string, { owner, ends }: KeyBond): Promise<void> {
     this.#change(keyId, { owner, ends: ends.toISOString() });
   }

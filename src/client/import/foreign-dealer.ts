@@ -4,8 +4,8 @@ import { DealingProcess } from "../keygen/dealing-process.js";
 import type { ForeignKey, KeyFileWish } from "./read-key.js";
 
 export class ForeignDealer extends DealingProcess {
-  /** `file`: a descriptor that the child inherits, and the caller closes. */
-  constructor(file: number) {
+  /** `file`: a descriptor that the child inherits, and the caller closes; or the file's content. */
+  constructor(file: number | Uint8Array) {
     super([file]);
   }
 

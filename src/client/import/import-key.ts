@@ -4,7 +4,6 @@
  */
 import { open } from "node:fs/promises";
 import { resolve } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { rsaHashes } from "../../dns/dnskey.js";
 import { algorithmName } from "../../dns/names.js";
 import { HsmError } from "../../errors.js";
@@ -14,6 +13,7 @@ import { minModulusBits, type KeyAlgorithm } from "../../scheme/index.js";
 import type { DnskeyInfo, ImportedKey, ImportKeyOptions, KeyInfo } from "../api.js";
 import type { Bus } from "../bus.js";
 import { defaultPolicyOf } from "../keygen/key-proposal.js";
+import { requireSkill } from "../skills.js";
 import { dnskeysOf } from "./dnskeys.js";
 import { ForeignDealer } from "./foreign-dealer.js";
 import type { ForeignKey, KeyFileWish } from "./read-key.js";
@@ -33,8 +33,6 @@ export interface ImportContext {
 
 /** RFC 8624 has validators take shorter ones, and nobody make them. */
 const usualBits = 2048;
-/** Nodes announce their capabilities every five seconds. */
-const capabilitiesWaitMs = 15_000;
 
 /** @throws HsmError what is wrong with the file, its key or the wish; `ERR_CONFLICT` for a key that the token has */
 export async function importKey(
@@ -42,8 +40,8 @@ export async function importKey(
   options: ImportKeyOptions,
   signal: AbortSignal,
 ): Promise<ImportedKey> {
-  const source = await openSource(options.file);
-  const dealer = new ForeignDealer(source.descriptor);
+  const source = await openSource(options);
+  const dealer = new ForeignDealer(source.input);
   try {
     // The child has a descriptor of its own.
     await source.close();
@@ -58,7 +56,13 @@ export async function importKey(
     const dnskeys = await dnskeysOf(options.file, found, options.keyTag);
     requireNew(bus, options.token, found);
     const policy = policyFor(options, found, dnskeys);
-    await requireSizeSupport(bus, found, signal);
+    const { modulusBits = 0 } = found;
+    // Auditors of earlier releases report even an abandoned proposal of such a key.
+    if (modulusBits % 8 !== 0) {
+      await requireSkill(bus.health, "any-modulus-size", `a modulus of ${modulusBits} bits`, {
+        signal,
+      });
+    }
     return { key: await make(dealer, found.kind, policy), dnskeys, copies: found.copies };
   } finally {
     dealer.end();
@@ -66,15 +70,17 @@ export async function importKey(
 }
 
 interface Source {
-  readonly descriptor: number;
+  /** A descriptor, or the bytes themselves. */
+  readonly input: number | Uint8Array;
   /** Absent for what is no file. */
   readonly path?: string;
   readonly close: () => Promise<void>;
 }
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` */
-async function openSource(path: string): Promise<Source> {
-  if (path === "-") return { descriptor: 0, close: () => Promise.resolve() };
+async function openSource({ file: path, content }: ImportKeyOptions): Promise<Source> {
+  if (content !== undefined || path === "-")
+    return { input: content ?? 0, close: () => Promise.resolve() };
   const file = await open(path).catch((error: unknown) => {
     const why = error instanceof Error ? error.message : String(error);
     throw new HsmError("ERR_INVALID_ARGUMENT", `cannot read the key: ${why}`);
@@ -82,7 +88,7 @@ async function openSource(path: string): Promise<Source> {
   const stats = await file.stat();
   if (!stats.isDirectory()) {
     const place = stats.isFile() ? { path: resolve(path) } : {};
-    return { descriptor: file.fd, ...place, close: () => file.close() };
+    return { input: file.fd, ...place, close: () => file.close() };
   }
   await file.close();
   throw new HsmError("ERR_INVALID_ARGUMENT", `${path} is a directory: specify a key file`);
@@ -152,29 +158,4 @@ function policyFor(
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   return isStated && policy.hashes === undefined ? { ...policy, hashes: [hash] } : policy;
-}
-
-/**
- * Earlier releases reject a modulus that does not fill its first byte, and their auditors report even an abandoned
- * proposal of one. So nothing is proposed while such a node is running.
- * @throws HsmError `ERR_UNSUPPORTED_MECHANISM`, `ERR_ABORTED`
- */
-async function requireSizeSupport(
-  { health }: Bus,
-  { modulusBits = 0 }: ForeignKey,
-  signal: AbortSignal,
-): Promise<void> {
-  if (modulusBits % 8 === 0) return;
-  const deadlineMs = performance.now() + capabilitiesWaitMs;
-  while (!health.haveAll("any-modulus-size")) {
-    if (signal.aborted) throw new HsmError("ERR_ABORTED", "the import was cancelled");
-    if (performance.now() > deadlineMs) {
-      throw new HsmError(
-        "ERR_UNSUPPORTED_MECHANISM",
-        `the modulus has ${modulusBits} bits, and not every node has confirmed that it supports this size. Release 0.2.0 and` +
-          " earlier support only multiples of 8: check thsm status, and upgrade all nodes, clients and auditors",
-      );
-    }
-    await sleep(100);
-  }
 }

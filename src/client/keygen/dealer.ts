@@ -9,7 +9,7 @@ export class Dealer extends DealingProcess {
   #onReady: (() => void) | undefined;
   #onPrime: ((found: number) => void) | undefined;
 
-  /** Begins at once with what takes long. `size`: of an RSA key, 1024, 2048, 3072 or 4096 bits; others have one size. */
+  /** Begins at once with what takes long. `size`: of an RSA key, 1024 to 4096 bits; others have one size. */
   constructor(size: number, { algorithm, scheme }: SchemeName = rsa) {
     super();
     this.onMessage((message) => {

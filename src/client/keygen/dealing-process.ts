@@ -1,6 +1,7 @@
 /** @module A dealing child as its parent sees it: starts it, asks it, ends it. */
 import { fork, type ChildProcess } from "node:child_process";
 import { join } from "node:path";
+import { Writable } from "node:stream";
 import type { BackupSubject } from "../../custodians/backup.js";
 import { HsmError } from "../../errors.js";
 import type { Guard } from "../../keys/backups.js";
@@ -15,8 +16,9 @@ const childFile = join(packageFolder, "dist/programs/dealer-child.js");
 export class DealingProcess {
   readonly #child: ChildProcess;
 
-  /** `descriptors`: of open files, which the child has as 4, 5 … */
-  constructor(descriptors: readonly number[] = []) {
+  /** `files`: open descriptors, or bytes to send through a pipe. The child reads them as 4, 5 … */
+  constructor(files: readonly (number | Uint8Array)[] = []) {
+    const descriptors = files.map((file) => (typeof file === "number" ? file : "pipe"));
     this.#child = fork(childFile, [], {
       serialization: "advanced",
       // The child needs nothing else of our environment, and has nothing to say but over the pipe.
@@ -24,6 +26,12 @@ export class DealingProcess {
       execArgv: [],
       stdio: ["ignore", "ignore", "ignore", "ipc", ...descriptors],
     });
+    for (const [index, file] of files.entries()) {
+      const pipe = this.#child.stdio[4 + index];
+      // Unlike a message, a pipe leaves no copy in this process. A child that fails to read is reported by #answer.
+      if (typeof file !== "number" && pipe instanceof Writable)
+        pipe.on("error", () => undefined).end(file);
+    }
     this.#child.setMaxListeners(0);
     // A child that cannot be started or spoken to: whoever waits for it is told by #answer.
     this.#child.on("error", () => this.#child.kill("SIGKILL"));

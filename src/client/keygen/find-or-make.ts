@@ -5,11 +5,13 @@
 import { randomBytes } from "node:crypto";
 import type { Cluster } from "../../identity/cluster.js";
 import type { KeyRecord } from "../../keys/key-life.js";
+import { modulusSizes } from "../../scheme/index.js";
 import { majorityOf } from "../../threshold.js";
 import type { CallOptions, GenerateKeyOptions, KeyInfo } from "../api.js";
 import type { Bus } from "../bus.js";
 import type { ClientConfig } from "../config.js";
 import type { Session } from "../session.js";
+import { requireSkill } from "../skills.js";
 import { Dealer } from "./dealer.js";
 import { decide } from "./key-decisions.js";
 import {
@@ -106,6 +108,12 @@ export class KeyMaker {
 
   async #generate(bus: Bus, keyId: string, wish: TimedWish): Promise<KeyInfo> {
     const { algorithm = "rsa", modulusBits = 2048 } = wish.options;
+    if (algorithm === "rsa" && !modulusSizes.includes(modulusBits)) {
+      const signal = this.signalOf(wish.options, wish.deadlineMs);
+      await requireSkill(bus.health, "any-modulus-size", `a modulus of ${modulusBits} bits`, {
+        signal,
+      });
+    }
     // Only primes are worth preparing.
     const dealer =
       algorithm === "rsa"

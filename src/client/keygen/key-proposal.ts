@@ -7,8 +7,10 @@ import { proposedNumbers } from "../../keys/group-key.js";
 import { policyFault } from "../../keys/policy.js";
 import {
   encodingsOf,
+  isModulusSize,
   isValidThreshold,
-  modulusSizes,
+  maxModulusBits,
+  minModulusBits,
   schemeOfNew,
   type PublicRecord,
   type Scheme,
@@ -102,12 +104,11 @@ export function checkWish(
   const { threshold, minimum } = terms;
   const { algorithm = "rsa", modulusBits, policy = {} } = options;
   const { scheme, maxParties } = schemeFor(options);
-  const sizes = algorithm === "rsa" ? modulusSizes : [];
-  if (modulusBits !== undefined && !sizes.includes(modulusBits)) {
+  if (modulusBits !== undefined && (algorithm !== "rsa" || !isModulusSize(modulusBits))) {
     const text =
-      sizes.length === 0
-        ? `${algorithm} keys have a fixed size: do not specify one`
-        : `expected one of ${sizes.join(", ")} bits`;
+      algorithm === "rsa"
+        ? `expected ${minModulusBits} to ${maxModulusBits} bits, got ${modulusBits}`
+        : `${algorithm} keys have a fixed size: do not specify one`;
     throw new HsmError("ERR_UNSUPPORTED_MECHANISM", text);
   }
   const parties = cluster.parties.map(({ name }) => name);

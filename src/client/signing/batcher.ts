@@ -181,8 +181,8 @@ export class Batcher {
   #fitting(from: number, wanted: number): number {
     const next = this.#waiting.slice(from, from + wanted);
     let bytes = 0;
-    const tooMuch = next.findIndex(({ data }) => {
-      bytes += data.length;
+    const tooMuch = next.findIndex(({ data, salt }) => {
+      bytes += data.length + (salt?.length ?? 0);
       return bytes > this.#options.batchBytes;
     });
     return tooMuch < 0 ? wanted : Math.max(1, tooMuch);
