@@ -53,6 +53,7 @@ async function serve(path: string): Promise<void> {
     maxCallsPerApplication: config.maxCallsPerApplication,
     maxCallsPerUser: config.maxCallsPerUser,
     allowSha1: config.allowSha1,
+    allowImport: config.allowImport,
     ...(keepDestroyedDays === undefined ? {} : { keepDestroyedDays }),
     ...(refreshDays === undefined ? {} : { refreshDays }),
     ...(inherited === undefined ? {} : { inherited }),

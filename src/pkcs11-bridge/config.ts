@@ -108,6 +108,12 @@ export class DaemonConfig {
   @IsBoolean()
   readonly allowSha1: boolean = false;
 
+  @Setting(
+    "allow logged-in applications to import private keys with C_CreateObject, as keymgr import-pem does",
+  )
+  @IsBoolean()
+  readonly allowImport: boolean = false;
+
   @MetricsAddress()
   readonly metrics?: string;
 }

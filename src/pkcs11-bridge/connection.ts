@@ -1,13 +1,14 @@
 /** @module One socket of one application: the hello, then one call at a time. */
 import type { Socket } from "node:net";
 import type { HsmClient, KeyAlgorithm } from "../client/index.js";
-import { describeError, HsmError } from "../errors.js";
+import { describeError, HsmError, reasonOf } from "../errors.js";
 import type { Logger } from "../log.js";
 import type { Application, Applications } from "./application.js";
 import type { Call, CallContext } from "./calls/call.js";
 import { ckr } from "./ckr.js";
 import { ckrOf, isTransient } from "./errors-to-ckr.js";
 import type { Calls } from "./calls/call.js";
+import { Writer } from "./rpc/codec.js";
 import { frame, FrameReader } from "./rpc/framing.js";
 import {
   encodeReply,
@@ -32,6 +33,14 @@ const maxTimeoutMs = 24 * 3600 * 1000;
 /** Nothing that an operator could see to: the module logs in again, and a wrong signature was asked about. */
 const answers: ReadonlySet<number> = new Set([ckr.USER_NOT_LOGGED_IN, ckr.SIGNATURE_INVALID]);
 
+/** The reasons for these describe the cluster and this host, and not the request. Only the daemon logs them. */
+const internal: ReadonlySet<number> = new Set([
+  ckr.DEVICE_ERROR,
+  ckr.GENERAL_ERROR,
+  ckr.TOKEN_WRITE_PROTECTED,
+]);
+const maxReason = 500;
+
 /** Calls whose answers hold a ticket or a plaintext. */
 const secretAnswers: ReadonlySet<OpName> = new Set<OpName>(["login", "set-pin", "decrypt"]);
 
@@ -43,6 +52,7 @@ export interface Services {
   client(): HsmClient | undefined;
   /** Which keys the client makes. */
   readonly algorithms: readonly KeyAlgorithm[];
+  readonly allowImport: boolean;
   /** Fires when the daemon will wait no longer for calls under way. */
   readonly stop: AbortSignal;
   readonly log: Logger;
@@ -149,7 +159,8 @@ export class Connection {
       this.#refuse("busy");
     } else {
       this.#application = applications.attach(hello, this.#user);
-      this.#socket.write(frame(encodeWelcome("welcome", this.#services.algorithms)));
+      const { algorithms, allowImport } = this.#services;
+      this.#socket.write(frame(encodeWelcome("welcome", algorithms, allowImport)));
     }
   }
 
@@ -224,7 +235,11 @@ export class Connection {
     else if (answers.has(code))
       application.log.debug({ event: "call-failed", ...facts }, "call failed");
     else application.log.warn({ event: "call-failed", ...facts }, "call failed");
-    this.#reply(request, isTransient(error) ? "retry" : "final", code);
+    const isTold = this.#hello?.readsReasons === true && !internal.has(code);
+    const body = isTold
+      ? new Writer().text(reasonOf(error).slice(0, maxReason)).finish()
+      : undefined;
+    this.#reply(request, isTransient(error) ? "retry" : "final", code, body);
   }
 
   #reply(request: Request, kind: ReplyKind, code: number, body?: Uint8Array): void {

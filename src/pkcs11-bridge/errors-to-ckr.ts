@@ -43,6 +43,12 @@ const table = {
 
 type Answers = Readonly<Partial<Record<HsmErrorCode, number>>>;
 const badAttribute: Answers = { ERR_INVALID_ARGUMENT: ckr.ATTRIBUTE_VALUE_INVALID };
+const badTemplate: Answers = {
+  ...badAttribute,
+  // The cluster cannot provide what an attribute requests, such as CKA_DESTROYABLE = FALSE.
+  ERR_REFUSED_BY_POLICY: ckr.ATTRIBUTE_VALUE_INVALID,
+};
+const badSignature: Answers = { ERR_INVALID_ARGUMENT: ckr.SIGNATURE_INVALID };
 const badData: Answers = { ERR_INVALID_ARGUMENT: ckr.DATA_INVALID };
 const badNewPin: Answers = {
   ERR_INVALID_ARGUMENT: ckr.PIN_INVALID,
@@ -56,8 +62,15 @@ const tableOf: Readonly<Partial<Record<OpName, Answers>>> = {
   encrypt: badData,
   // A key too short for the mechanism: whatever came, nobody made it with that key.
   decrypt: { ERR_INVALID_ARGUMENT: ckr.ENCRYPTED_DATA_INVALID },
-  verify: { ERR_INVALID_ARGUMENT: ckr.SIGNATURE_INVALID },
-  generate: badAttribute,
+  verify: badSignature,
+  "verify-on-curve": badSignature,
+  generate: badTemplate,
+  "generate-pair": badTemplate,
+  "generate-on-curve": badTemplate,
+  "generate-restricted": badTemplate,
+  // The mechanism is not the application's to choose: it is the key that the nodes cannot use.
+  import: { ...badTemplate, ERR_UNSUPPORTED_MECHANISM: ckr.ATTRIBUTE_VALUE_INVALID },
+  keep: { ...badAttribute, ERR_REFUSED_BY_POLICY: ckr.ACTION_PROHIBITED },
   relabel: badAttribute,
   store: badAttribute,
   "set-pin": badNewPin,

@@ -6,6 +6,7 @@ import {
   type Padding,
   type SignInput,
 } from "../client/index.js";
+import { maxSaltBytes } from "../streams/fields.js";
 import { ckm, ckr } from "./ckr.js";
 import { CkrError } from "./ckr-error.js";
 import type { Reader } from "./rpc/codec.js";
@@ -38,13 +39,32 @@ const pss: ReadonlySet<number> = new Set([
 
 const ecdsa: ReadonlySet<number> = new Set([ckm.ECDSA_SHA256, ckm.ECDSA_SHA384, ckm.ECDSA_SHA512]);
 
-const wireCurves: readonly (KeyAlgorithm | undefined)[] = [undefined, "p256", "ed25519"];
+const wireAlgorithms: readonly KeyAlgorithm[] = ["rsa", "p256", "ed25519"];
+/** In place of a salt length: the length follows in two bytes. */
+const longSalt = 255;
 
 /** @throws CkrError CURVE_NOT_SUPPORTED; HsmError `ERR_INVALID_MESSAGE` */
+export function readAlgorithm(reader: Reader): KeyAlgorithm {
+  const algorithm = wireAlgorithms[reader.u8()];
+  if (algorithm === undefined) throw unsupportedCurve();
+  return algorithm;
+}
+
+/** @throws as `readAlgorithm` */
 export function readCurve(reader: Reader): KeyAlgorithm {
-  const curve = wireCurves[reader.u8()];
-  if (curve !== undefined) return curve;
-  throw new CkrError(ckr.CURVE_NOT_SUPPORTED, "unsupported curve");
+  const algorithm = readAlgorithm(reader);
+  if (algorithm === "rsa") throw unsupportedCurve();
+  return algorithm;
+}
+
+function unsupportedCurve(): CkrError {
+  const text = "unsupported curve: this token supports P-256 and Ed25519";
+  return new CkrError(ckr.CURVE_NOT_SUPPORTED, text);
+}
+
+function unsupportedHash(): CkrError {
+  const text = "the mechanism needs a hash: SHA-1, SHA-224, SHA-256, SHA-384 or SHA-512";
+  return new CkrError(ckr.MECHANISM_PARAM_INVALID, text);
 }
 
 /** Mechanism, hash, salt and data, as SIGN and VERIFY carry them. */
@@ -57,9 +77,12 @@ export interface MechanismInput {
 
 /** @throws CkrError MECHANISM_PARAM_INVALID; HsmError `ERR_INVALID_MESSAGE` */
 export function readMechanism(reader: Reader): MechanismInput {
-  const [mechanism, hash, saltLength] = [reader.u32(), reader.u8(), reader.u8()];
-  if (hash >= wireHashes.length || saltLength > 64) {
-    throw new CkrError(ckr.MECHANISM_PARAM_INVALID, "hash or salt length out of range");
+  const [mechanism, hash, shortSalt] = [reader.u32(), reader.u8(), reader.u8()];
+  if (hash >= wireHashes.length) throw unsupportedHash();
+  const saltLength = shortSalt === longSalt ? reader.u16() : shortSalt;
+  if (saltLength > maxSaltBytes) {
+    const text = `the PSS salt has ${saltLength} bytes, but no key allows more than ${maxSaltBytes}`;
+    throw new CkrError(ckr.MECHANISM_PARAM_INVALID, text);
   }
   return { mechanism, hash: wireHashes[hash], saltLength, data: reader.bytes() };
 }
@@ -77,7 +100,7 @@ export interface EncryptionInput {
 export function readEncryption(reader: Reader): EncryptionInput {
   const [mechanism, hash, maskHash] = [reader.u32(), reader.u8(), reader.u8()];
   if (hash >= wireHashes.length || maskHash >= wireHashes.length) {
-    throw new CkrError(ckr.MECHANISM_PARAM_INVALID, "hash out of range");
+    throw unsupportedHash();
   }
   const [label, data] = [reader.bytes(), reader.bytes()];
   return { mechanism, hash: wireHashes[hash], maskHash: wireHashes[maskHash], label, data };
@@ -91,7 +114,7 @@ export function toPadding({ mechanism, hash, maskHash, label }: EncryptionInput)
     throw new CkrError(ckr.MECHANISM_INVALID, strange(mechanism));
   }
   if (hash === undefined || maskHash === undefined) {
-    throw new CkrError(ckr.MECHANISM_PARAM_INVALID, "hash missing");
+    throw unsupportedHash();
   }
   return { padding: "oaep", hash, maskHash, label };
 }
@@ -109,7 +132,10 @@ export function toSignInput(keyId: string, modulusBytes: number, input: Mechanis
     return { keyId, encoding: "pkcs1v15", hash: info.hash, data: info.digest };
   }
   if (mechanism === ckm.RSA_X_509) {
-    if (data.length > modulusBytes) throw new CkrError(ckr.DATA_LEN_RANGE, "block too long");
+    if (data.length > modulusBytes) {
+      const text = `the block has ${data.length} bytes, but the key's modulus has ${modulusBytes}`;
+      throw new CkrError(ckr.DATA_LEN_RANGE, text);
+    }
     const block = new Uint8Array(modulusBytes);
     block.set(data, modulusBytes - data.length);
     return { keyId, encoding: "raw", data: block };
@@ -119,11 +145,16 @@ export function toSignInput(keyId: string, modulusBytes: number, input: Mechanis
   if (!pkcs1.has(mechanism) && !pss.has(mechanism) && !ecdsa.has(mechanism)) {
     throw new CkrError(ckr.MECHANISM_INVALID, strange(mechanism));
   }
-  if (hash === undefined) throw new CkrError(ckr.MECHANISM_PARAM_INVALID, "hash missing");
+  if (hash === undefined) throw unsupportedHash();
   if (ecdsa.has(mechanism)) return { keyId, encoding: "ecdsa", hash, data };
   return pkcs1.has(mechanism)
     ? { keyId, encoding: "pkcs1v15", hash, data }
     : { keyId, encoding: "pss", hash, saltLength, data };
+}
+
+export function mechanismName(mechanism: number): string {
+  const [name] = Object.entries(ckm).find(([, number]) => number === mechanism) ?? [];
+  return name === undefined ? `mechanism 0x${mechanism.toString(16)}` : `CKM_${name}`;
 }
 
 function strange(mechanism: number): string {

@@ -1,8 +1,10 @@
 /** @module Keys as PKCS#11 objects: handles and attributes. */
 import { createHash } from "node:crypto";
-import type { Hash, KeyAlgorithm, KeyInfo, Names, TokenObject } from "../client/index.js";
+import type { KeyAlgorithm, KeyInfo, Names, TokenObject } from "../client/index.js";
 import { cka, ckk, ckm, cko } from "./ckr.js";
+import { mechanismsOf } from "./key-policy.js";
 import { Writer } from "./rpc/codec.js";
+import { storedPublicKey, type PublicNumbers } from "./stored-public-key.js";
 
 /** A key's two handles. They are the same in every process and after every restart. */
 export interface KeyHandles {
@@ -13,49 +15,13 @@ export interface KeyHandles {
 // How a value is written; the module turns numbers into the application's CK_ULONG.
 const kinds = { bytes: 0, bool: 1, number: 2, sensitive: 3, numbers: 4 } as const;
 
-const { RSA_PKCS, RSA_X_509, RSA_PKCS_OAEP } = ckm;
-
-const hashMechanisms: Readonly<Record<Hash, { pkcs1: number; pss: number }>> = {
-  sha1: { pkcs1: ckm.SHA1_RSA_PKCS, pss: ckm.SHA1_RSA_PKCS_PSS },
-  sha224: { pkcs1: ckm.SHA224_RSA_PKCS, pss: ckm.SHA224_RSA_PKCS_PSS },
-  sha256: { pkcs1: ckm.SHA256_RSA_PKCS, pss: ckm.SHA256_RSA_PKCS_PSS },
-  sha384: { pkcs1: ckm.SHA384_RSA_PKCS, pss: ckm.SHA384_RSA_PKCS_PSS },
-  sha512: { pkcs1: ckm.SHA512_RSA_PKCS, pss: ckm.SHA512_RSA_PKCS_PSS },
-};
-
-const ecdsaMechanisms: Readonly<Partial<Record<Hash, number>>> = {
-  sha256: ckm.ECDSA_SHA256,
-  sha384: ckm.ECDSA_SHA384,
-  sha512: ckm.ECDSA_SHA512,
-};
+const unavailable = 2n ** 64n - 1n;
 
 /** Elliptic keys: their type, what makes them, and the DER of their curve's OID. */
 const onCurve: Readonly<Partial<Record<KeyAlgorithm, readonly [number, number, Uint8Array]>>> = {
   p256: [ckk.EC, ckm.EC_KEY_PAIR_GEN, Buffer.from("06082a8648ce3d030107", "hex")],
   ed25519: [ckk.EC_EDWARDS, ckm.EC_EDWARDS_KEY_PAIR_GEN, Buffer.from("06032b6570", "hex")],
 };
-
-/** What the nodes will do with the key, in PKCS#11's words. */
-function mechanismsOf({ policy }: KeyInfo): number[] {
-  const { encodings, hashes } = policy;
-  const allowed = new Set<number>();
-  for (const encoding of encodings) {
-    if (encoding === "eddsa") allowed.add(ckm.EDDSA);
-    if (encoding === "ecdsa") allowed.add(ckm.ECDSA);
-    if (encoding === "decrypt")
-      [RSA_PKCS, RSA_PKCS_OAEP, RSA_X_509].forEach((one) => allowed.add(one));
-    if (encoding === "raw") allowed.add(RSA_X_509);
-    if (encoding === "pkcs1v15" || encoding === "pkcs1v15-opaque") allowed.add(RSA_PKCS);
-    if (encoding === "pss") allowed.add(ckm.RSA_PKCS_PSS);
-    for (const hash of hashes) {
-      const ecdsa = ecdsaMechanisms[hash];
-      if (encoding === "ecdsa" && ecdsa !== undefined) allowed.add(ecdsa);
-      if (encoding === "pkcs1v15") allowed.add(hashMechanisms[hash].pkcs1);
-      if (encoding === "pss") allowed.add(hashMechanisms[hash].pss);
-    }
-  }
-  return [...allowed].toSorted((one, other) => one - other);
-}
 
 function signs({ policy }: KeyInfo): boolean {
   return policy.encodings.some((encoding) => encoding !== "decrypt" && encoding !== "checkpoint");
@@ -85,7 +51,7 @@ class AttributeWriter {
     return this.#add(type, kinds.bytes, value);
   }
 
-  number(type: number, value: number): this {
+  number(type: number, value: number | bigint): this {
     return this.#add(type, kinds.number, new Writer().u64(BigInt(value)).finish());
   }
 
@@ -115,8 +81,10 @@ export function handleOf({ objectId }: TokenObject): bigint {
   return handlesOf(objectId).publicKey;
 }
 
-/** A certificate or data, as one object of a KEYS reply. */
+/** A certificate, data or a stored public key, as one object of a KEYS reply. */
 export function storedObject(object: TokenObject): Buffer {
+  const publicKey = storedPublicKey(object);
+  if (publicKey !== undefined) return storedPublicObject(object, publicKey);
   const empty = new Uint8Array(0);
   const { kind, label, value, id, fields, description = {} } = object;
   const { url = "", startDate = "", endDate = "" } = description;
@@ -153,26 +121,48 @@ export function storedObject(object: TokenObject): Buffer {
   return writer.finish(handleOf(object));
 }
 
+function storedPublicObject(object: TokenObject, key: PublicNumbers): Buffer {
+  const empty = new Uint8Array(0);
+  const writer = numbersOf(key, cko.PUBLIC_KEY);
+  if (key.algorithm === "rsa") writer.number(cka.MODULUS_BITS, key.modulusBits);
+  return writer
+    .bytes(cka.LABEL, Buffer.from(object.label, "utf8"))
+    .bytes(cka.ID, object.id)
+    .bytes(cka.SUBJECT, object.fields.subject ?? empty)
+    .bytes(cka.START_DATE, empty)
+    .bytes(cka.END_DATE, empty)
+    .number(cka.KEY_GEN_MECHANISM, unavailable)
+    .bools(true, cka.TOKEN, cka.MODIFIABLE, cka.COPYABLE, cka.DESTROYABLE, cka.VERIFY)
+    .bools(key.algorithm === "rsa", cka.ENCRYPT)
+    .bools(false, cka.PRIVATE, cka.LOCAL, cka.DERIVE, cka.TRUSTED, cka.WRAP, cka.VERIFY_RECOVER)
+    .finish(handleOf(object));
+}
+
+function numbersOf(key: PublicNumbers, objectClass: number): AttributeWriter {
+  const writer = new AttributeWriter().number(cka.CLASS, objectClass);
+  const [type = ckk.RSA, , params] = onCurve[key.algorithm] ?? [];
+  if (params === undefined) {
+    writer.bytes(cka.MODULUS, key.modulus).bytes(cka.PUBLIC_EXPONENT, key.publicExponent);
+  } else {
+    // The private half has the point, too: some programs look for it there.
+    const point = octetString(key.point ?? new Uint8Array(0));
+    writer.bytes(cka.EC_PARAMS, params).bytes(cka.EC_POINT, point);
+  }
+  return writer.number(cka.KEY_TYPE, type);
+}
+
 function common(
   key: KeyInfo,
   objectClass: number,
   { label, id }: Required<Names> = key,
 ): AttributeWriter {
   const empty = new Uint8Array(0);
-  const writer = new AttributeWriter().number(cka.CLASS, objectClass);
-  const [type, maker, params] = onCurve[key.algorithm] ?? [ckk.RSA, ckm.RSA_PKCS_KEY_PAIR_GEN];
-  if (params === undefined) {
-    writer.bytes(cka.MODULUS, key.modulus).bytes(cka.PUBLIC_EXPONENT, key.publicExponent);
-  } else {
-    // The private half has the point, too: some programs look for it there.
-    writer.bytes(cka.EC_PARAMS, params).bytes(cka.EC_POINT, octetString(key.point ?? empty));
-  }
-  return writer
-    .number(cka.KEY_TYPE, type)
+  const [, maker = ckm.RSA_PKCS_KEY_PAIR_GEN] = onCurve[key.algorithm] ?? [];
+  return numbersOf(key, objectClass)
     .bytes(cka.LABEL, Buffer.from(label, "utf8"))
     .bytes(cka.ID, id)
-    .number(cka.KEY_GEN_MECHANISM, maker)
-    .numbers(cka.ALLOWED_MECHANISMS, mechanismsOf(key))
+    .number(cka.KEY_GEN_MECHANISM, key.isImported === true ? unavailable : maker)
+    .numbers(cka.ALLOWED_MECHANISMS, mechanismsOf(key.policy))
     .bytes(cka.SUBJECT, empty)
     .bytes(cka.START_DATE, empty)
     .bytes(cka.END_DATE, empty)

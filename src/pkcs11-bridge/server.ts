@@ -32,6 +32,8 @@ export interface ServerOptions extends ApplicationLimits {
   readonly peers: "modes" | readonly string[];
   /** Whether keys that applications generate may sign SHA-1 digests. */
   readonly allowSha1?: boolean;
+  /** Whether applications may import private keys. */
+  readonly allowImport?: boolean;
   /** The socket as systemd made it: a file descriptor that listens. */
   readonly inherited?: number;
   /** For how long the other clients of a token keep what a program has destroyed; see `keepMsOf`. */
@@ -72,6 +74,7 @@ export class Pkcs11Server {
       calls: allCalls(this.#applications, new ObjectDirectory(), options),
       client: options.client,
       algorithms: options.algorithms ?? keyAlgorithms.filter(canGenerate),
+      allowImport: options.allowImport === true,
       stop: this.#stop.signal,
       log: options.log,
       countMalformed: () => ++this.#malformed,

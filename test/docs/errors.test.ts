@@ -18,8 +18,14 @@ const errorCodes = Object.keys(errorAdvice).toSorted() as HsmErrorCode[];
 /** The PKCS#11 functions behind each operation of the daemon that has return values of its own. */
 const functionsOf: Readonly<Partial<Record<OpName, string>>> = {
   sign: "`C_Sign`",
-  verify: "`C_Verify` with an RSA key",
-  generate: "`C_GenerateKeyPair` for an RSA token key whose halves have the same label and id",
+  verify: "`C_Verify`",
+  "verify-on-curve": "`C_Verify`",
+  generate: "`C_GenerateKeyPair`",
+  "generate-pair": "`C_GenerateKeyPair`",
+  "generate-on-curve": "`C_GenerateKeyPair`",
+  "generate-restricted": "`C_GenerateKeyPair`",
+  import: "`C_CreateObject` for a private key",
+  keep: "`C_CopyObject`",
   decrypt: "`C_Decrypt`",
   encrypt: "`C_Encrypt`",
   relabel: "`C_SetAttributeValue`",
@@ -85,9 +91,11 @@ describe(page, () => {
           returnValue(code, op),
         ]),
     );
+    // One function can use several ops.
+    const distinct = [...new Map(exceptions.map((row) => [row.join(), row])).values()];
     await expectTables(page, {
       "return values": tableOf(["return value", "error codes"], defaults),
-      "return values by function": tableOf(["error code", "function", "return value"], exceptions),
+      "return values by function": tableOf(["error code", "function", "return value"], distinct),
     });
   });
 

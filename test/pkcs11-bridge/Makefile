@@ -10,3 +10,12 @@ $(BUILD)/asan/%: CFLAGS += -fsanitize=address,undefined
 $(foreach name,module-test guest conformance,$(BUILD)/$(name) $(BUILD)/asan/$(name)): $(HEADERS)
 	@mkdir -p $(@D)
 	$(CC) $(CFLAGS) $(filter %.c,$^) -o $@ -ldl -pthread
+
+# The module's own object files in simulated surroundings. Only session.c is compiled again, with a limit that is quick to reach.
+MODULE := ../../src/pkcs11-bridge/module
+REPLACED := $(addprefix $(MODULE)/,config.c socket.c log.c session.c)
+OBJECTS := $(patsubst $(MODULE)/%.c,$(BUILD)/obj/%.o,$(filter-out $(REPLACED),$(wildcard $(MODULE)/*.c)))
+
+$(BUILD)/refusal-paths: refusal-paths.c fuzz/in-process.c $(MODULE)/session.c $(OBJECTS) fuzz/in-process.h $(HEADERS)
+	$(CC) $(CFLAGS) -I$(MODULE) -DSESSION_INDEX_BITS=8 $(filter %.c %.o,$^) -o $@ -pthread \
+	  -Wl,--wrap=clock_gettime,--wrap=poll,--wrap=pthread_cond_timedwait,--wrap=calloc,--wrap=getrandom

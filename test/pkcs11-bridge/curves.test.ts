@@ -1,5 +1,12 @@
 /** @module Keys on P-256 and Ed25519 in programs that know nothing of us; behind the daemon is a fake HSM. */
-import { createHash, createPublicKey, randomBytes, verify } from "node:crypto";
+import {
+  createHash,
+  createPublicKey,
+  generateKeyPairSync,
+  randomBytes,
+  sign as signLocally,
+  verify,
+} from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
 import { expect } from "chai";
 import { Bench, buildModule, modulePath, type Outcome } from "./harness.js";
@@ -54,6 +61,7 @@ describe("elliptic keys with the module", function () {
     for (const name of ["ECDSA-KEY-PAIR-GEN", "ECDSA-SHA256", "EC-EDWARDS-KEY-PAIR-GEN", "EDDSA"]) {
       expect(listed).to.contain(name);
     }
+    expect(listed).to.match(/ EDDSA, keySize=\{255,255\}.* EC F_P/);
     const other = new Bench();
     try {
       await other.startDaemon({ algorithms: ["rsa", "ed25519"] });
@@ -95,8 +103,8 @@ describe("elliptic keys with the module", function () {
     expect(await verdict("02", "EDDSA")).to.contain("Signature is valid");
     // In parts, up to what a request has room for.
     for (const [length, fits] of [
-      [24 * 1024, true],
-      [24 * 1024 + 1, false],
+      [65_535, true],
+      [65_536, false],
     ] as const) {
       const long = randomBytes(length);
       writeFileSync(bench.path("long"), long);
@@ -104,7 +112,7 @@ describe("elliptic keys with the module", function () {
       else {
         const files = ["--input-file", bench.path("long"), "--output-file", "/dev/null"];
         const { stderr } = await bench.pkcs11Tool("--sign", "--id", "02", "-m", "EDDSA", ...files);
-        expect(stderr).to.contain("CKR_DATA_LEN_RANGE");
+        expect(stderr).to.contain("CKR_DATA_LEN_RANGE").and.contain("at least 65536 bytes");
       }
     }
   });
@@ -128,6 +136,34 @@ describe("elliptic keys with the module", function () {
       await succeed(bench.p11tool("--delete", url));
     });
   }
+
+  it("are stored as public keys on the token, verify there, and are deleted", async () => {
+    const { publicKey: key, privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
+    writeFileSync(bench.path("foreign"), key.export({ type: "spki", format: "der" }));
+    const named = ["--type", "pubkey", "--id", "04", "--label", "foreign"];
+    await succeed(bench.pkcs11Tool("--write-object", bench.path("foreign"), ...named));
+    expect((await publicKey("04")).equals(key)).to.equal(true);
+    const options = { key: privateKey, dsaEncoding: "ieee-p1363" } as const;
+    writeFileSync(bench.path("signature"), signLocally("sha256", document, options));
+    expect(await verdict("04", "ECDSA-SHA256")).to.contain("Signature is valid");
+    await succeed(bench.pkcs11Tool("--delete-object", ...named));
+    expect(await succeed(bench.pkcs11Tool("--list-objects"))).not.to.contain("foreign");
+  });
+
+  it("keep to the mechanisms of their template, or the log says why they cannot", async () => {
+    const making = [
+      "--keypairgen",
+      "--key-type",
+      "EC:secp256r1",
+      "--private",
+      "--allowed-mechanisms",
+    ];
+    expect(await succeed(bench.pkcs11Tool(...making, "ECDSA"))).to.contain(
+      "Allowed mechanisms: ECDSA",
+    );
+    const { stderr } = await bench.pkcs11Tool(...making, "ECDSA-SHA256");
+    expect(stderr).to.contain("refused the request: CKA_ALLOWED_MECHANISMS lists CKM_ECDSA_SHA256");
+  });
 
   it("are refused on other curves, and by mechanisms of other keys", async () => {
     const { stderr } = await bench.pkcs11Tool("--keypairgen", "--key-type", "EC:secp384r1");

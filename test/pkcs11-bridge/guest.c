@@ -45,13 +45,12 @@ static CK_RV sign(CK_SESSION_HANDLE session)
   return result == CKR_OK ? p11->C_Sign(session, data, sizeof data, signature, &size) : result;
 }
 
-/* Whatever is logged always: a private key cannot be imported. */
-static void cause_line(CK_SESSION_HANDLE session)
+/* The slot differs each time, because the module logs the same line only once a minute. */
+static void cause_line(void)
 {
-  CK_OBJECT_CLASS class = CKO_PRIVATE_KEY;
-  CK_ATTRIBUTE template = {CKA_CLASS, &class, sizeof class};
-  CK_OBJECT_HANDLE made;
-  EXPECT(p11->C_CreateObject(session, &template, 1, &made), CKR_ATTRIBUTE_VALUE_INVALID);
+  static CK_SLOT_ID slot = 100;
+  CK_SLOT_INFO info;
+  EXPECT(p11->C_GetSlotInfo(slot++, &info), CKR_SLOT_ID_INVALID);
 }
 
 static long now_ms(void)
@@ -117,27 +116,25 @@ static void expect_line(int fd)
   char text[700] = "";
   HOLDS(recv(fd, text, sizeof text - 1, 0) > 0);
   HOLDS(strncmp(text, "<28>guest[", 10) == 0);
-  HOLDS(strstr(text, "]: thsm-pkcs11: a private key cannot be imported") != NULL);
+  HOLDS(strstr(text, "]: thsm-pkcs11: C_GetSlotInfo returns CKR_SLOT_ID_INVALID: there is no slot") != NULL);
 }
 
 static void test_stopped_logger(void)
 {
-  CK_SESSION_HANDLE session = open_session();
   int logger = listen_as_logger(SOCK_DGRAM);
-  cause_line(session);
+  cause_line();
   expect_line(logger);
   struct sockaddr_un address = {.sun_family = AF_UNIX, .sun_path = "/dev/log"};
   int other = socket(AF_UNIX, SOCK_DGRAM | SOCK_NONBLOCK, 0);
   while (sendto(other, "x", 1, 0, (struct sockaddr *)&address, sizeof address) == 1) {}
   /* The logger never reads, so a module that waits for it never returns. */
-  cause_line(session);
+  cause_line();
 }
 
 static void test_stream_logger(void)
 {
-  CK_SESSION_HANDLE session = open_session();
   int logger = listen_as_logger(SOCK_STREAM);
-  cause_line(session);
+  cause_line();
   int connection = accept(logger, NULL, NULL);
   expect_line(connection);
 }
@@ -145,14 +142,13 @@ static void test_stream_logger(void)
 /* Daemons close all descriptors. What they open then is theirs, and whoever is at the other end reads nothing of ours. */
 static void test_closed_descriptors(void)
 {
-  CK_SESSION_HANDLE session = open_session();
   int logger = listen_as_logger(SOCK_DGRAM);
-  cause_line(session);
+  cause_line();
   expect_line(logger);
   for (int fd = 3; fd < 64; fd++) close(fd);
   int files[FILES];
   for (int i = 0; i < FILES; i += 2) HOLDS(socketpair(AF_UNIX, SOCK_STREAM, 0, files + i) == 0);
-  cause_line(session);
+  cause_line();
   for (int i = 0; i < FILES; i++) {
     char byte;
     HOLDS(recv(files[i], &byte, 1, MSG_DONTWAIT) == -1);
@@ -165,17 +161,16 @@ static void test_closed_descriptors(void)
 static void test_standard_error(void)
 {
   int report = dup(STDERR_FILENO), ends[2];
-  CK_SESSION_HANDLE session = open_session();
 
   HOLDS(pipe(ends) == 0);
   close(ends[0]);
   dup2(ends[1], STDERR_FILENO);
-  cause_line(session);
+  cause_line();
 
   HOLDS(socketpair(AF_UNIX, SOCK_STREAM, 0, ends) == 0);
   close(ends[0]);
   dup2(ends[1], STDERR_FILENO);
-  cause_line(session);
+  cause_line();
 
   /* Full, and nobody reads; O_NONBLOCK only while it is filled. */
   HOLDS(pipe(ends) == 0);
@@ -183,7 +178,7 @@ static void test_standard_error(void)
   while (write(ends[1], "x", 1) == 1) {}
   fcntl(ends[1], F_SETFL, 0);
   dup2(ends[1], STDERR_FILENO);
-  cause_line(session);
+  cause_line();
   HOLDS((fcntl(STDERR_FILENO, F_GETFL) & O_NONBLOCK) == 0);
 
   char name[] = "/tmp/thsm-guest-XXXXXX";
@@ -194,7 +189,7 @@ static void test_standard_error(void)
   none.rlim_cur = 0;
   HOLDS(setrlimit(RLIMIT_FSIZE, &none) == 0);
   dup2(file, STDERR_FILENO);
-  cause_line(session);
+  cause_line();
 
   sigset_t pending;
   dup2(report, STDERR_FILENO);

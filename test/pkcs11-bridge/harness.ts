@@ -33,6 +33,14 @@ export async function buildPrograms(...names: string[]): Promise<void> {
   await make(tests, targets);
 }
 
+/** Returns the path of the program. */
+export async function buildRefusalPaths(): Promise<string> {
+  const program = join(build, "refusal-paths");
+  await buildModule();
+  await make(tests, [program]);
+  return program;
+}
+
 /** Mocha's processes share one build. The lock keeps one from running a program that another still writes. */
 async function make(folder: string, targets: readonly string[]): Promise<void> {
   const command = ["make", "-s", "-j2", "-C", folder, `BUILD=${build}`, ...targets];

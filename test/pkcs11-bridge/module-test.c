@@ -258,7 +258,7 @@ static void check_signing(CK_SESSION_HANDLE session, CK_OBJECT_HANDLE private_ke
   EXPECT(p11->C_SignInit(session, &sha256, public_key), CKR_KEY_FUNCTION_NOT_PERMITTED);
   EXPECT(p11->C_SignInit(session, &sha256, 4711), CKR_KEY_HANDLE_INVALID);
   EXPECT(p11->C_SignInit(session, &pss, private_key), CKR_MECHANISM_PARAM_INVALID);
-  parameters = (CK_RSA_PKCS_PSS_PARAMS){CKM_SHA256, CKG_MGF1_SHA256, 65};
+  parameters = (CK_RSA_PKCS_PSS_PARAMS){CKM_SHA256, CKG_MGF1_SHA256, 95};
   EXPECT(p11->C_SignInit(session, &pss, private_key), CKR_MECHANISM_PARAM_INVALID);
   EXPECT(p11->C_SignInit(session, &sha256, private_key), CKR_OK);
   EXPECT(p11->C_SignInit(session, &sha256, private_key), CKR_OPERATION_ACTIVE);
@@ -380,7 +380,7 @@ static void test_walk(void)
   EXPECT(p11->C_GetSessionInfo(session, &info), CKR_OK);
   HOLDS(info.state == CKS_RW_USER_FUNCTIONS);
   EXPECT(generate(read_only, 1024, &public_key, &private_key), CKR_SESSION_READ_ONLY);
-  EXPECT(generate(session, 1536, &public_key, &private_key), CKR_KEY_SIZE_RANGE);
+  EXPECT(generate(session, 1000, &public_key, &private_key), CKR_KEY_SIZE_RANGE);
   EXPECT(generate(session, 1024, &public_key, &private_key), CKR_OK);
   HOLDS(private_key == (public_key | 1));
   check_attributes(session, private_key, public_key);
@@ -733,6 +733,68 @@ static void test_search_while_signing(void)
   EXPECT(p11->C_Finalize(NULL), CKR_OK);
 }
 
+static CK_BYTE *tried_pin;
+static pthread_barrier_t start;
+static atomic_int logins, wrong_pins;
+
+static void *log_in_at_once(void *unused)
+{
+  CK_SESSION_HANDLE session = open_session(0);
+  pthread_barrier_wait(&start);
+  CK_RV result = p11->C_Login(session, CKU_USER, tried_pin, 4);
+  if (result == CKR_OK) logins++;
+  else if (result == CKR_PIN_INCORRECT) wrong_pins++;
+  else EXPECT(result, CKR_USER_ALREADY_LOGGED_IN);
+  return unused;
+}
+
+/* ARGUMENT: a PIN, with which 24 threads log in together. Prints the counts of logins and of wrong PINs. */
+static void test_logins_at_once(const char *argument)
+{
+  enum { THREADS = 24 };
+  pthread_t threads[THREADS];
+  tried_pin = (CK_BYTE *)argument;
+  pthread_barrier_init(&start, NULL, THREADS);
+  EXPECT(p11->C_Initialize(NULL), CKR_OK);
+  for (int i = 0; i < THREADS; i++) pthread_create(&threads[i], NULL, log_in_at_once, NULL);
+  for (int i = 0; i < THREADS; i++) pthread_join(threads[i], NULL);
+  printf("%d %d", logins, wrong_pins);
+  EXPECT(p11->C_Finalize(NULL), CKR_OK);
+}
+
+/* As Java's key store does it: generate a session key, copy it to the token, and later destroy the original. */
+static void test_session_key_to_token(void)
+{
+  CK_BYTE curve[] = "\x13\x0c" "edwards25519", signature[64];
+  CK_MECHANISM pair = {CKM_EC_EDWARDS_KEY_PAIR_GEN, NULL, 0}, eddsa = {CKM_EDDSA, NULL, 0};
+  CK_ATTRIBUTE public_template[] = {{CKA_EC_PARAMS, curve, sizeof curve - 1}, {CKA_PRIVATE, &yes, 1}};
+  CK_ATTRIBUTE kept[] = {{CKA_TOKEN, &yes, 1}, {CKA_ID, "alias", 5}, {CKA_CLASS, &private_class, sizeof private_class},
+                         public_template[0]};
+  CK_OBJECT_HANDLE public_key = 0, private_key = 0, copy = 0, found = 0;
+  CK_ULONG count = 0, size = sizeof signature;
+  EXPECT(p11->C_Initialize(NULL), CKR_OK);
+  CK_SESSION_HANDLE session = open_session(CKF_RW_SESSION);
+  EXPECT(login(session), CKR_OK);
+  EXPECT(p11->C_GenerateKeyPair(session, &pair, public_template, 2, NULL, 0, &public_key, &private_key), CKR_OK);
+  EXPECT(p11->C_CopyObject(session, private_key, kept, 2, &copy), CKR_OK);
+  EXPECT(p11->C_DestroyObject(session, private_key), CKR_OK);
+  EXPECT(p11->C_Logout(session), CKR_OK);
+  EXPECT(p11->C_Finalize(NULL), CKR_OK);
+
+  /* To the daemon this is another application. It searches by the curve's name, as in the template. */
+  EXPECT(p11->C_Initialize(NULL), CKR_OK);
+  session = open_session(CKF_RW_SESSION);
+  EXPECT(login(session), CKR_OK);
+  EXPECT(p11->C_FindObjectsInit(session, kept, 4), CKR_OK);
+  EXPECT(p11->C_FindObjects(session, &found, 1, &count), CKR_OK);
+  HOLDS(count == 1 && found == copy);
+  EXPECT(p11->C_SignInit(session, &eddsa, found), CKR_OK);
+  EXPECT(p11->C_Sign(session, curve, 0, signature, &size), CKR_OK);
+  EXPECT(p11->C_VerifyInit(session, &eddsa, public_key), CKR_OK);
+  EXPECT(p11->C_Verify(session, curve, 0, signature, size), CKR_OK);
+  EXPECT(p11->C_Finalize(NULL), CKR_OK);
+}
+
 /* Against a server of garbage: any error will do, within the timeout and without a crash. */
 static void test_hostile(void)
 {
@@ -942,6 +1004,8 @@ int main(int count, char **arguments)
   else if (strcmp(scenario, "two-lists") == 0) test_two_lists();
   else if (strcmp(scenario, "closed-descriptors") == 0) test_closed_descriptors();
   else if (strcmp(scenario, "search-while-signing") == 0) test_search_while_signing();
+  else if (strcmp(scenario, "logins-at-once") == 0) test_logins_at_once(argument);
+  else if (strcmp(scenario, "session-key-to-token") == 0) test_session_key_to_token();
   else if (strcmp(scenario, "hostile") == 0) test_hostile();
   else if (strcmp(scenario, "stale-ticket") == 0) test_stale_ticket();
   else if (strcmp(scenario, "login-meanwhile") == 0) test_login_meanwhile();

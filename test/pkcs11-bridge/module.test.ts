@@ -4,6 +4,8 @@ import { once } from "node:events";
 import { chmodSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, type Socket } from "node:net";
 import { Bench, buildModule, finished, modulePath } from "./harness.js";
+import { ckr } from "../../src/pkcs11-bridge/ckr.js";
+import { ScriptedDaemon } from "./scripted-daemon.js";
 import { isSlow } from "../support/slow.js";
 
 const welcome = Buffer.concat([
@@ -105,6 +107,24 @@ describe("the PKCS#11 module", function () {
     expect(inBackground.stdout).to.contain("No slots.").and.not.to.contain("thsm-pkcs11");
   });
 
+  it("has one PIN checked for threads that log in at once, but each wrong PIN", async () => {
+    const daemon = await ScriptedDaemon.listen(bench.socket);
+    try {
+      expect(await expectScenario("plain", "logins-at-once", "1234")).to.equal("1 0");
+      expect(daemon.count("login")).to.equal(1);
+      daemon.script = { login: () => ckr.PIN_INCORRECT };
+      expect(await expectScenario("plain", "logins-at-once", "4321")).to.equal("0 24");
+      expect(daemon.count("login")).to.equal(1 + 24);
+    } finally {
+      daemon.close();
+    }
+  });
+
+  it("turns a session key into a token key, which outlives its original", async () => {
+    await bench.startDaemon();
+    await expectScenario("asan", "session-key-to-token");
+  });
+
   it("wakes calls that wait when the application finalizes", async () => {
     bench.environment["THSM_PKCS11_TIMEOUT"] = "3600";
     await bench.startDaemon({ signDelayMs: 3_600_000, traceFile: bench.traceFile });
@@ -147,7 +167,8 @@ describe("the PKCS#11 module", function () {
       ["socket = /a\ntoken = a\nsokket = /b\n", 'line 3: unknown setting "sokket"'],
       ["socket: /a\ntoken: a\n", 'line 1: "socket: /a" is not a setting'],
       ['socket = "/a\ntoken = a\n', "line 1: the quotes around the value of socket do not match"],
-      ["s\0o\0c\0k\0e\0t\0", "save it as UTF-8"],
+      ["s\0o\0c\0k\0e\0t\0", "is UTF-16 or binary: save it as UTF-8"],
+      ["socket = /a\ntoken = a\nan extra line\n", 'line 3: "an extra line" is not a setting'],
       ["#".repeat(100_000), "is it the right file?"],
     ];
     for (const [text, cause] of wrong) {
@@ -170,6 +191,7 @@ describe("the PKCS#11 module", function () {
       `Socket="${socket}"   # where the daemon listens\nTOKEN = 'dns'\t# the zones'\n`,
       `  socket\u00a0= \u00a0${socket}  \t\n\n#token = a\n\ttoken\t=\tdns\u00a0`,
       `socket = ${socket}\rtoken = dns\rKeygen-Timeout = "60"`,
+      `${"# A comment of the usual length.\n".repeat(500)}socket = ${socket}\ntoken = dns\n\n\n`,
     ]) {
       writeFileSync(bench.path("pkcs11.conf"), text);
       // Without a login: there is no daemon.

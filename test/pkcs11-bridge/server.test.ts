@@ -190,9 +190,10 @@ describe("the daemon", () => {
       for (const [hash, salt] of [
         [6, 0],
         [255, 0],
-        [3, 65],
+        [3, 491],
       ] as const) {
-        const mechanism = new Writer().u32(ckm.SHA256_RSA_PKCS).u8(hash).u8(salt);
+        const mechanism = new Writer().u32(ckm.SHA256_RSA_PKCS).u8(hash).u8(Math.min(salt, 255));
+        if (salt >= 255) mechanism.u16(salt);
         const body = new Writer().text("dns").u64(1n).fixed(mechanism.finish());
         const { code } = await module.call("sign", body.bytes(Buffer.alloc(32)));
         expect(code).to.equal(ckr.MECHANISM_PARAM_INVALID);

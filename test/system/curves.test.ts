@@ -1,12 +1,14 @@
 /** @module P-256 and Ed25519 keys: OpenSSL verifies what `thsm` signs, and signing goes on while shares change. */
 import { expect } from "chai";
-import { randomBytes } from "node:crypto";
+import { constants, createPublicKey, generateKeyPairSync, randomBytes, verify } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
+import { findProgram } from "../../src/cli/programs.js";
 import type { HsmClient, KeyInfo } from "../../src/client/index.js";
 import { TestCluster } from "../e2e/cluster.js";
 import { Knot, zone } from "../e2e/knot.js";
 import { approveAll } from "./new-nodes.js";
+import { buildApplication } from "./sign-loop.js";
 import { signText } from "./sign-text.js";
 import { until } from "../support/until.js";
 import { auditAndClose } from "./final-audit.js";
@@ -29,7 +31,7 @@ describe("elliptic keys on a cluster", function () {
   after("leaves a clean history", () => auditAndClose(cluster));
 
   describe("thsm", () => {
-    for (const [called, algorithm, verify] of [
+    for (const [called, algorithm, verifying] of [
       ["15", "ed25519", ["pkeyutl", "-verify", "-rawin", "-pubin", "-inkey", "PEM", "-sigfile"]],
       ["ECDSAP256SHA256", "p256", ["dgst", "-sha256", "-verify", "PEM", "-signature"]],
     ] as const) {
@@ -45,10 +47,10 @@ describe("elliptic keys on a cluster", function () {
         });
         writeFileSync(pem, (await cluster.thsm("key", "show", algorithm, "--pem")).stdout);
         // As long as what an Ed25519 key signs may be.
-        writeFileSync(data, randomBytes(24 * 1024));
+        writeFileSync(data, randomBytes(64 * 1024));
         const signed = await cluster.thsm("sign", "--key", algorithm, "-o", signature, data);
         expect(signed.code, signed.text).to.equal(0);
-        const command = verify.map((one) => (one === "PEM" ? pem : one));
+        const command = verifying.map((one) => (one === "PEM" ? pem : one));
         const input = algorithm === "ed25519" ? ["-in", data] : [data];
         const checked = await cluster.run("openssl", ...command, signature, ...input);
         expect(checked.code, checked.text).to.equal(0);
@@ -78,6 +80,136 @@ describe("elliptic keys on a cluster", function () {
       const refused = await cluster.thsm("sign", "--key", "kept", cluster.path("data"));
       const why = `the key signs only RRsets of ${zone}., and this is not an RRset`;
       expect([refused.code, refused.text.includes(why)], refused.text).to.deep.equal([2, true]);
+    });
+  });
+
+  describe("the token", () => {
+    const tool = async (
+      ...parameters: string[]
+    ): Promise<{ code: number | null; text: string }> => {
+      const login = ["--module", cluster.module, "--login", "--pin", cluster.pin];
+      return await cluster.run(
+        "env",
+        "THSM_PKCS11_DEBUG=1",
+        "pkcs11-tool",
+        ...login,
+        ...parameters,
+      );
+    };
+    const succeed = async (...parameters: string[]): Promise<string> => {
+      const { code, text } = await tool(...parameters);
+      expect(code, text).to.equal(0);
+      return text;
+    };
+    const allowImport = fixture(async () => {
+      const { privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
+      writeFileSync(cluster.path("early"), privateKey.export({ type: "pkcs8", format: "der" }));
+      const refused = await tool("--write-object", cluster.path("early"), "--type", "privkey");
+      expect(refused.text).to.contain("allowImport = true").and.contain("thsm key import");
+      const file = cluster.path("c", "client", "pkcs11d.toml");
+      writeFileSync(file, `${readFileSync(file, "utf8")}\nallowImport = true\n`);
+      await cluster.kill("pkcs11d");
+      await cluster.startDaemon();
+    });
+
+    it("imports an RSA key from pkcs11-tool if the daemon allows it", async () => {
+      await allowImport();
+      const { privateKey, publicKey } = generateKeyPairSync("rsa", { modulusLength: 1024 });
+      const [file, signature] = [cluster.path("rsa.der"), cluster.path("rsa.sig")];
+      writeFileSync(file, privateKey.export({ type: "pkcs8", format: "der" }));
+      const importing = ["--write-object", file, "--type", "privkey", "--id", "a1"];
+      expect(await succeed(...importing)).to.match(/Access: +sensitive\n/);
+      expect((await tool(...importing)).text).to.contain("already has this key");
+      await succeed("--sign", "--id", "a1", "-m", "SHA256-RSA-PKCS", "-i", file, "-o", signature);
+      expect(verify("sha256", readFileSync(file), publicKey, readFileSync(signature))).to.equal(
+        true,
+      );
+    });
+
+    it("imports keys from Knot's keymgr, and has each public key once", async () => {
+      await allowImport();
+      await Knot.create(cluster, smallZone(1));
+      const before = (await succeed("--list-objects", "--type", "pubkey")).split("Object").length;
+      for (const [algorithm, { privateKey }] of [
+        ["13", generateKeyPairSync("ec", { namedCurve: "P-256" })],
+        ["15", generateKeyPairSync("ed25519")],
+      ] as const) {
+        const file = cluster.path("knot.pem");
+        writeFileSync(file, privateKey.export({ type: "pkcs8", format: "pem" }));
+        const keymgr = [
+          findProgram("keymgr") ?? "keymgr",
+          "-c",
+          cluster.path("k", "knot.conf"),
+          zone,
+        ];
+        const imported = await cluster.run(
+          "env",
+          ...keymgr,
+          "import-pem",
+          file,
+          `algorithm=${algorithm}`,
+        );
+        expect(imported.code, imported.text).to.equal(0);
+      }
+      const listed = await succeed("--list-objects", "--type", "pubkey");
+      expect(listed.split("Object")).to.have.length(before + 2);
+    });
+
+    it("refuses an undestroyable key without a deletion delay, and says what to set", async () => {
+      const application = await buildApplication(cluster, "undestroyable");
+      const { code, text } = await cluster.run(
+        "env",
+        "THSM_PKCS11_DEBUG=1",
+        application,
+        cluster.module,
+        cluster.pin,
+        "fixed",
+      );
+      expect(code, text).not.to.equal(0);
+      expect(text).to.match(/CKR_ATTRIBUTE_VALUE_INVALID: .* set destroyDelayDays/);
+    });
+
+    it("generates an RSA key of an unusual size, and signs with the longest PSS salt", async () => {
+      await succeed("--keypairgen", "--key-type", "rsa:1025", "--id", "a2", "--label", "odd");
+      const key = createPublicKey((await cluster.thsm("key", "show", "odd", "--pem")).stdout);
+      expect(key.asymmetricKeyDetails?.modulusLength).to.equal(1025);
+      const [data, signature] = [cluster.path("data"), cluster.path("pss.sig")];
+      writeFileSync(data, "a text");
+      const pss = ["-m", "SHA256-RSA-PKCS-PSS", "--salt-len", "94", "-i", data, "-o", signature];
+      await succeed("--sign", "--id", "a2", ...pss);
+      const options = { key, padding: constants.RSA_PKCS1_PSS_PADDING, saltLength: 94 };
+      expect(verify("sha256", readFileSync(data), options, readFileSync(signature))).to.equal(true);
+    });
+
+    it("signs the empty and the longest message among others, with a former session key", async () => {
+      const client = await cluster.client();
+      try {
+        const bond = { owner: `${"a".repeat(32)}.1`, ends: new Date(Date.now() + 3_600_000) };
+        const { keyId } = await client.generateKey({
+          token: "dns",
+          label: "session",
+          algorithm: "ed25519",
+          bond,
+        });
+        await client.makeKeyPermanent(keyId, { label: "permanent" });
+        const key = (await client.keys("dns")).find((one) => one.keyId === keyId);
+        expect(key).to.include({ label: "permanent" }).and.not.to.have.any.keys("owner", "ends");
+        const publicKey = createPublicKey(
+          (await cluster.thsm("key", "show", keyId, "--pem")).stdout,
+        );
+        const session = await client.openSession("dns", "lengths");
+        const messages = [7, 0, 65_536, 9].map((length) => randomBytes(length));
+        await Promise.all(
+          messages.map(async (data) => {
+            const signature = await session.sign({ keyId, encoding: "eddsa", data });
+            expect(verify(null, data, publicKey, signature)).to.equal(true);
+          }),
+        );
+        const endless = await cluster.thsm("sign", "--key", keyId, "/dev/zero");
+        expect(endless.text).to.contain("signs at most 65536 bytes");
+      } finally {
+        await client.close();
+      }
     });
   });
 

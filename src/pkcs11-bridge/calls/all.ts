@@ -1,16 +1,14 @@
 /** @module What the daemon does for each call. The bodies of replies are in docs/pkcs11-protocol.md. */
-import { hashes } from "../../client/index.js";
 import type { Applications } from "../application.js";
 import type { Calls } from "./call.js";
 import { cryptoCalls } from "./crypto.js";
-import { keyCalls } from "./keys.js";
+import { keyCalls, type KeyCallsOptions } from "./keys.js";
 import { loginCalls } from "./login.js";
 import { objectCalls } from "./objects.js";
 import type { ObjectDirectory } from "../object-directory.js";
 import type { OpName } from "../rpc/ops.js";
 
-export interface CallsOptions {
-  readonly allowSha1?: boolean;
+export interface CallsOptions extends KeyCallsOptions {
   readonly keepDestroyedDays?: number;
 }
 
@@ -18,12 +16,12 @@ export interface CallsOptions {
 export function allCalls(
   applications: Applications,
   directory: ObjectDirectory,
-  { allowSha1, keepDestroyedDays }: CallsOptions,
+  options: CallsOptions,
 ): Calls<OpName> {
   return {
     ...loginCalls(applications),
     ...cryptoCalls(directory),
-    ...objectCalls(directory, keepDestroyedDays),
-    ...keyCalls(directory, allowSha1 === true ? { hashes } : {}),
+    ...objectCalls(directory, options.keepDestroyedDays),
+    ...keyCalls(directory, options),
   };
 }

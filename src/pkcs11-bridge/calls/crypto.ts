@@ -20,7 +20,10 @@ export function cryptoCalls(
     assertLoggedIn(context, token);
     const found = await directory.find(context, token, handle);
     if (found?.half === "private") return found.key;
-    throw new CkrError(ckr.KEY_HANDLE_INVALID, "no such private key");
+    throw new CkrError(
+      ckr.KEY_HANDLE_INVALID,
+      "the private key does not exist, or was destroyed: search for it again",
+    );
   }
 
   return {

@@ -1,12 +1,14 @@
 /** @module The list of objects, and the making of keys. */
-import type { GenerateKeyOptions, KeyAlgorithm, KeyInfo, KeyPolicy } from "../../client/index.js";
+import type { GenerateKeyOptions, KeyInfo } from "../../client/index.js";
 import { describeError } from "../../errors.js";
 import { ckr } from "../ckr.js";
 import { CkrError } from "../ckr-error.js";
+import { policyFor } from "../key-policy.js";
 import type { ObjectDirectory } from "../object-directory.js";
 import { handlesOf } from "../objects.js";
+import { importRefusal, keyFileOf } from "../private-key.js";
 import { Writer } from "../rpc/codec.js";
-import { parsers, type Requests } from "../rpc/ops.js";
+import { parsers, type OpName, type Requests } from "../rpc/ops.js";
 import { bondOf, endSessionKeys } from "../session-keys.js";
 import {
   assertLoggedIn,
@@ -21,72 +23,101 @@ import {
 const maxIdBytes = 255;
 const maxLabelCharacters = 64;
 
-/** `signing`: where the keys that applications generate to sign differ from the client's default policy. */
+export interface KeyCallsOptions {
+  readonly allowSha1?: boolean;
+  readonly allowImport?: boolean;
+}
+
+type KeyOp = "keys" | "end-session" | "import" | Extract<OpName, `generate${string}`>;
+type Make = (options: GenerateKeyOptions) => Promise<KeyInfo>;
+
+/** What the older ops do not say. */
+const unsaid = {
+  algorithm: "rsa",
+  publicLabel: noBody,
+  publicId: noBody,
+  session: 0n,
+  mechanisms: [],
+} as const;
+
 export function keyCalls(
   directory: ObjectDirectory,
-  signing: Partial<KeyPolicy>,
-): Calls<"keys" | "generate" | "generate-pair" | "generate-on-curve" | "end-session"> {
+  { allowSha1 = false, allowImport = false }: KeyCallsOptions,
+): Calls<KeyOp> {
   /** Key generations under way by operation id: a resent request joins the first one. */
   const generations = new Map<string, Promise<KeyInfo>>();
 
-  async function generate(
-    request: Requests["generate"],
+  function start(
+    request: Requests["generate-restricted"],
     context: CallContext,
-    more: Pick<GenerateKeyOptions, "algorithm" | "publicNames" | "bond"> = {},
+    make: Make,
   ): Promise<KeyInfo> {
-    const { application, client, options } = context;
-    const operation = `${request.token}/${Buffer.from(request.operationId).toString("hex")}`;
-    let generation = generations.get(operation);
-    if (generation === undefined) {
-      const { token, id, modulusBits, operationId, decrypts } = request;
-      if (id.length < 1 || id.length > maxIdBytes) {
-        throw new CkrError(ckr.ATTRIBUTE_VALUE_INVALID, "CKA_ID must be 1 to 255 bytes");
-      }
-      const label = labelText(request.label, id);
-      const { algorithm = "rsa" } = more;
-      const size = algorithm === "rsa" ? { modulusBits } : {};
-      application.log.info(
-        { event: "key-generation-started", token, algorithm, ...size, decrypts },
-        "key generation started",
-      );
-      const policy = policyOf(algorithm, decrypts);
-      const wish = { token, label, id, ...size, operationId, policy, ...more };
-      // Clusters without a deletion delay have always ignored the attribute.
-      const isUndestroyable = request.isUndestroyable && "if-possible";
-      generation = client.generateKey({ ...options, ...wish, isUndestroyable });
-      generations.set(operation, generation);
-      void report(generation, { token, ...size }, context).finally(() =>
-        generations.delete(operation),
-      );
+    const { application, options } = context;
+    const { token, id, algorithm, modulusBits, operationId, decrypts, isUndestroyable } = request;
+    const { publicLabel, publicId, session } = request;
+    if (id.length < 1 || id.length > maxIdBytes) {
+      throw new CkrError(ckr.ATTRIBUTE_VALUE_INVALID, "CKA_ID must be 1 to 255 bytes");
     }
-    return await generation;
-  }
-
-  function policyOf(algorithm: KeyAlgorithm, decrypts: boolean): Partial<KeyPolicy> {
-    // Ed25519 takes no digests.
-    if (algorithm === "ed25519") return {};
-    return algorithm === "rsa" && decrypts ? { encodings: ["decrypt"] } : signing;
-  }
-
-  async function generatePair(
-    request: Requests["generate-pair"],
-    context: CallContext,
-    algorithm: KeyAlgorithm,
-  ): Promise<Uint8Array> {
-    const { token, publicLabel, publicId, session } = request;
-    const { application, client } = context;
-    assertLoggedIn(context, token);
     const publicNames = {
       ...(publicLabel.length === 0 ? {} : { label: labelText(publicLabel, publicId) }),
       ...(publicId.length === 0 ? {} : { id: publicId }),
     };
-    const bond = session === 0n ? {} : { bond: bondOf(application, session) };
-    const key = await generate(request, context, { algorithm, publicNames, ...bond });
+    const size = algorithm === "rsa" && !("components" in request) ? { modulusBits } : {};
+    const wish = {
+      token,
+      label: labelText(request.label, id),
+      id,
+      algorithm,
+      ...size,
+      operationId,
+      policy: policyFor(request, allowSha1),
+      isUndestroyable,
+      ...(Object.keys(publicNames).length === 0 ? {} : { publicNames }),
+      ...(session === 0n ? {} : { bond: bondOf(application, session) }),
+    };
+    application.log.info(
+      { event: "key-generation-started", token, algorithm, ...size, decrypts },
+      "key generation started",
+    );
+    const generation = make({ ...options, ...wish });
+    void report(generation, { token, ...size }, context);
+    return generation;
+  }
+
+  async function create(
+    request: Requests["generate-restricted"],
+    context: CallContext,
+    make: Make = (options) => context.client.generateKey(options),
+  ): Promise<Uint8Array> {
+    const { token, operationId, session } = request;
+    const { application, client } = context;
+    assertLoggedIn(context, token);
+    const operation = `${token}/${Buffer.from(operationId).toString("hex")}`;
+    let generation = generations.get(operation);
+    if (generation === undefined) {
+      generation = start(request, context, make).finally(() => generations.delete(operation));
+      generations.set(operation, generation);
+    }
+    const key = await generation;
     // Nobody is there for it any more.
     if (session !== 0n && !application.logins.has(token)) {
       await endSessionKeys(client, application, token, session);
     }
     return handles(key);
+  }
+
+  async function importKey(request: Requests["import"], context: CallContext): Promise<Uint8Array> {
+    if (!allowImport) throw new CkrError(ckr.ATTRIBUTE_VALUE_INVALID, importRefusal);
+    return await create(request, context, async (options) => {
+      const content = keyFileOf(request.algorithm, request.components);
+      try {
+        // Applications can also generate keys of 1024 bits.
+        const source = { file: "the application's private key", content, allowShort: true };
+        return (await context.client.importKey({ ...options, ...source })).key;
+      } finally {
+        content.fill(0);
+      }
+    });
   }
 
   return {
@@ -95,18 +126,21 @@ export function keyCalls(
       return await directory.page(context, token, known, first);
     }),
 
-    generate: prepared(parsers.generate, async (request, context) => {
-      assertLoggedIn(context, request.token);
-      return handles(await generate(request, context));
-    }),
+    generate: prepared(parsers.generate, (request, context) =>
+      create({ ...unsaid, ...request }, context),
+    ),
 
     "generate-pair": prepared(parsers["generate-pair"], (request, context) =>
-      generatePair(request, context, "rsa"),
+      create({ ...unsaid, ...request }, context),
     ),
 
     "generate-on-curve": prepared(parsers["generate-on-curve"], (request, context) =>
-      generatePair(request, context, request.algorithm),
+      create({ ...unsaid, ...request }, context),
     ),
+
+    "generate-restricted": prepared(parsers["generate-restricted"], create),
+
+    import: prepared(parsers.import, importKey),
 
     "end-session": prepared(parsers["end-session"], async ({ token, session }, context) => {
       assertLoggedIn(context, token);
@@ -127,9 +161,9 @@ async function report(
   { application, client }: CallContext,
 ): Promise<void> {
   try {
-    const { keyId } = await generation;
+    const { keyId, isImported } = await generation;
     application.log.info(
-      { event: "key-generated", token, key: keyId, modulusBits },
+      { event: "key-generated", token, key: keyId, modulusBits, isImported },
       "key generated",
     );
     // The next wish finds its primes ready.

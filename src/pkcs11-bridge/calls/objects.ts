@@ -6,13 +6,21 @@ import type {
   KeyInfo,
   Names,
   ObjectFields,
+  StoreObjectOptions,
 } from "../../client/index.js";
 import { cka, cko, ckr } from "../ckr.js";
 import { CkrError } from "../ckr-error.js";
 import type { ObjectDirectory, ListedObject } from "../object-directory.js";
-import { handleOf, publicNames } from "../objects.js";
+import { handleOf, handlesOf, publicNames } from "../objects.js";
+import { importRefusal } from "../private-key.js";
 import { Reader, Writer } from "../rpc/codec.js";
-import { parsers } from "../rpc/ops.js";
+import { parsers, type Requests } from "../rpc/ops.js";
+import {
+  isSamePublicKey,
+  publicKeyInfoOf,
+  publicKeyMarker,
+  storedPublicKey,
+} from "../stored-public-key.js";
 import {
   assertLoggedIn,
   assertToken,
@@ -37,21 +45,23 @@ const fieldOf: ReadonlyMap<number, keyof ObjectFields> = new Map<number, keyof O
 export function objectCalls(
   directory: ObjectDirectory,
   keepDays: number | undefined,
-): Calls<"relabel" | "store" | "destroy" | "note"> {
+): Calls<"relabel" | "keep" | "store" | "destroy" | "note"> {
   async function find(token: string, handle: bigint, context: CallContext): Promise<ListedObject> {
     assertLoggedIn(context, token);
     const found = await directory.find(context, token, handle);
-    if (found === undefined) throw new CkrError(ckr.OBJECT_HANDLE_INVALID, "no such object");
+    if (found === undefined)
+      throw new CkrError(
+        ckr.OBJECT_HANDLE_INVALID,
+        "the object does not exist, or was destroyed: search for it again",
+      );
     return found;
   }
 
   return {
-    relabel: prepared(parsers.relabel, async ({ token, handle, label, id }, context) => {
+    relabel: prepared(parsers.relabel, async (request, context) => {
+      const { token, handle } = request;
       const found = await find(token, handle, context);
-      const names = {
-        ...(label === undefined ? {} : { label: labelText(label) }),
-        ...(id === undefined ? {} : { id }),
-      };
+      const names = namesIn(request);
       if (isCalled(namesOf(found), names)) return noBody;
       await rename(context.client, found, names, context.options);
       context.application.log.info(
@@ -61,10 +71,29 @@ export function objectCalls(
       return noBody;
     }),
 
+    keep: prepared(parsers.keep, async (request, context) => {
+      const { token, handle } = request;
+      const { client, options, application } = context;
+      const found = await find(token, handle, context);
+      if (found.half !== "private") {
+        throw new CkrError(
+          ckr.ACTION_PROHIBITED,
+          "only a private session key can become a token key",
+        );
+      }
+      const { keyId } = found.key;
+      await client.makeKeyPermanent(keyId, namesIn(request), options);
+      application.log.info(
+        { event: "session-key-made-permanent", token, key: keyId },
+        "session key turned into a token key",
+      );
+      return noBody;
+    }),
+
     store: prepared(parsers.store, async (request, context) => {
       const { token, operationId, objectClass, attributes } = request;
       assertLoggedIn(context, token);
-      if (objectClass !== cko.CERTIFICATE && objectClass !== cko.DATA) {
+      if (objectClass > cko.PUBLIC_KEY) {
         throw new CkrError(
           ckr.ATTRIBUTE_VALUE_INVALID,
           `objects of class ${objectClass} cannot be stored on this token`,
@@ -76,17 +105,23 @@ export function objectCalls(
         if (name !== undefined) fields[name] = value;
       }
       const nothing = new Uint8Array(0);
-      const object = await context.client.storeObject({
+      const isPublicKey = objectClass === cko.PUBLIC_KEY;
+      const isCertificate = objectClass === cko.CERTIFICATE;
+      const wanted: StoreObjectOptions = {
         ...context.options,
         token,
         operationId,
-        kind: objectClass === cko.DATA ? "data" : "certificate",
+        kind: isCertificate ? "certificate" : "data",
         label: labelText(attributes.get(cka.LABEL) ?? nothing),
         id: attributes.get(cka.ID) ?? nothing,
-        value: attributes.get(cka.VALUE) ?? nothing,
-        fields,
-        ...(objectClass === cko.DATA ? {} : { description: descriptionOf(attributes) }),
-      });
+        value: isPublicKey ? publicKeyInfoOf(attributes) : (attributes.get(cka.VALUE) ?? nothing),
+        fields: isPublicKey ? { ...fields, application: publicKeyMarker } : fields,
+        ...(isCertificate ? { description: descriptionOf(attributes) } : {}),
+      };
+      const present = isPublicKey ? await keyWithPublicKey(wanted, context) : undefined;
+      if (present !== undefined)
+        return new Writer().u64(handlesOf(present.keyId).publicKey).finish();
+      const object = await context.client.storeObject(wanted);
       const { objectId, kind, label } = object;
       context.application.log.info(
         { event: "object-stored", token, object: objectId, kind, label },
@@ -149,6 +184,34 @@ export function objectCalls(
   };
 }
 
+/**
+ * Applications store the public key after they import the private one. The token then has it already, and a second
+ * object would outlive the key.
+ */
+async function keyWithPublicKey(
+  { token, label, id, kind, value, fields = {} }: StoreObjectOptions,
+  { client, options }: CallContext,
+): Promise<KeyInfo | undefined> {
+  const numbers = storedPublicKey({ kind, value, fields });
+  if (numbers === undefined) return undefined;
+  const names = { ...(label === "" ? {} : { label }), ...(id.length === 0 ? {} : { id }) };
+  return (await client.keys(token, options)).find(
+    (key) =>
+      key.owner === undefined &&
+      key.isPublicRemoved !== true &&
+      key.letGo?.includes(client.name) !== true &&
+      isSamePublicKey(key, numbers) &&
+      isCalled(publicNames(key), names),
+  );
+}
+
+function namesIn({ label, id }: Requests["relabel"]): Names {
+  return {
+    ...(label === undefined ? {} : { label: labelText(label) }),
+    ...(id === undefined ? {} : { id }),
+  };
+}
+
 function descriptionOf(attributes: ReadonlyMap<number, Uint8Array>): CertificateDescription {
   const text = (type: number): string => Buffer.from(attributes.get(type) ?? []).toString("utf8");
   const number = (type: number): number | undefined => {
@@ -174,7 +237,7 @@ function descriptionOf(attributes: ReadonlyMap<number, Uint8Array>): Certificate
 /** Why a module has refused something by itself, in words for the operator. */
 const notes: readonly string[] = [
   "",
-  "the application tried to import a private key, which is not possible through PKCS#11: generate a key, or use thsm key import",
+  importRefusal,
   "the application requested an ECDSA key, which the daemon or the module does not support: install the same release of both and restart the application, or choose an RSA algorithm, such as rsasha256 in Knot's policy",
   "the application requested an Ed25519 or Ed448 key, which the daemon or the module does not support: install the same release of both and restart the application, or choose an RSA algorithm, such as rsasha256 in Knot's policy",
   "the application requested an unsupported key type: this token generates RSA, P-256 and Ed25519 keys",

@@ -32,7 +32,7 @@ static CK_RV take_answer(struct reader *body, uint8_t *out, CK_ULONG *out_size)
   bool fits = answer.size <= *out_size;
   *out_size = answer.size;
   if (fits && answer.size > 0) memcpy(out, answer.data, answer.size);
-  return fits ? CKR_OK : CKR_BUFFER_TOO_SMALL;
+  return fits ? CKR_OK : ANSWER(CKR_BUFFER_TOO_SMALL);
 }
 
 static CK_RV request(const struct work *work, const uint8_t *data, size_t size, uint8_t *out, CK_ULONG *out_size)
@@ -50,9 +50,7 @@ static CK_RV request(const struct work *work, const uint8_t *data, size_t size, 
   write_encryption(&body, &operation->mechanism, data, size);
   struct call call = {.op = decrypts ? OP_DECRYPT : OP_ENCRYPT, .body = &body, .deadline = work->target.deadline};
   struct reply reply = {0};
-  CK_RV result = body.failed ? CKR_DATA_LEN_RANGE
-                 : decrypts  ? call_as_user(&work->target, &call, &reply)
-                             : rpc_call(work->target.generation, &call, &reply);
+  CK_RV result = decrypts ? call_as_user(&work->target, &call, &reply) : rpc_call(work->target.generation, &call, &reply);
   if (result == CKR_OK) result = take_answer(&reply.body, out, out_size);
   reply_free(&reply); /* wiped: it may hold a plaintext */
   explicit_bzero(buffer, sizeof buffer);
@@ -61,8 +59,14 @@ static CK_RV request(const struct work *work, const uint8_t *data, size_t size, 
 
 static CK_RV check_input(const struct operation *operation, CK_FLAGS purpose, size_t size)
 {
-  if (purpose == CKF_DECRYPT) return size == operation->signature_size ? CKR_OK : CKR_ENCRYPTED_DATA_LEN_RANGE;
-  return size <= message_max(operation) ? CKR_OK : CKR_DATA_LEN_RANGE;
+  if (purpose == CKF_DECRYPT) {
+    if (size == operation->signature_size) return CKR_OK;
+    return REFUSE(CKR_ENCRYPTED_DATA_LEN_RANGE, "the ciphertext has %zu bytes, but ciphertexts for this key have %zu", size,
+                  operation->signature_size);
+  }
+  if (size <= message_max(operation)) return CKR_OK;
+  return REFUSE(CKR_DATA_LEN_RANGE, "the plaintext has %zu bytes, but this key and padding encrypt at most %zu", size,
+                message_max(operation));
 }
 
 /*
@@ -77,12 +81,12 @@ static CK_RV convert(CK_SESSION_HANDLE handle, CK_FLAGS purpose, const uint8_t *
   CK_RV result = operation_enter(handle, purpose, true, &session, &operation);
   if (result != CKR_OK) return result;
   bool bad = out_size == NULL || (data == NULL && size > 0);
-  result = bad ? CKR_ARGUMENTS_BAD : check_input(operation, purpose, size);
+  result = bad ? null_argument("the data or the output length") : check_input(operation, purpose, size);
   if (result != CKR_OK) return operation_fail(operation, result);
   CK_ULONG most = purpose == CKF_DECRYPT ? message_max(operation) : operation->signature_size;
   if (out == NULL || (purpose == CKF_ENCRYPT && *out_size < most)) {
     *out_size = most;
-    return module_leave_with(out == NULL ? CKR_OK : CKR_BUFFER_TOO_SMALL);
+    return module_leave_with(out == NULL ? CKR_OK : ANSWER(CKR_BUFFER_TOO_SMALL));
   }
 
   struct work work;
@@ -118,7 +122,9 @@ static CK_RV end_in_pieces(CK_SESSION_HANDLE handle, CK_FLAGS purpose)
   struct session *session;
   struct operation *operation;
   CK_RV result = operation_enter(handle, purpose, false, &session, &operation);
-  return result == CKR_OK ? operation_fail(operation, CKR_FUNCTION_NOT_SUPPORTED) : result;
+  if (result != CKR_OK) return result;
+  return operation_fail(operation, REFUSE(CKR_FUNCTION_NOT_SUPPORTED,
+                                          "RSA takes its data in one part: use C_Encrypt or C_Decrypt"));
 }
 
 #pragma GCC diagnostic ignored "-Wunused-parameter"

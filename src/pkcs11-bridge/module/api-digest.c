@@ -14,11 +14,13 @@ static CK_RV finish(CK_SESSION_HANDLE handle, bool whole, const uint8_t *data, s
   struct operation *operation;
   CK_RV result = operation_enter(handle, CKF_DIGEST, whole, &session, &operation);
   if (result != CKR_OK) return result;
-  if (digest_size == NULL || (data == NULL && size > 0)) return operation_fail(operation, CKR_ARGUMENTS_BAD);
+  if (digest_size == NULL || (data == NULL && size > 0)) {
+    return operation_fail(operation, null_argument("the data or the digest length"));
+  }
   size_t need = hash_size(operation->mechanism.hash);
   bool fits = digest != NULL && *digest_size >= need;
   *digest_size = need;
-  if (!fits) return module_leave_with(digest == NULL ? CKR_OK : CKR_BUFFER_TOO_SMALL);
+  if (!fits) return module_leave_with(digest == NULL ? CKR_OK : ANSWER(CKR_BUFFER_TOO_SMALL));
 
   struct work work;
   operation_take(session, CKF_DIGEST, &work);
@@ -45,7 +47,8 @@ CK_RV C_DigestKey(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key)
   struct session *session;
   struct operation *operation;
   CK_RV result = operation_enter(handle, CKF_DIGEST, false, &session, &operation);
-  return result == CKR_OK ? operation_fail(operation, CKR_KEY_INDIGESTIBLE) : result;
+  if (result != CKR_OK) return result;
+  return operation_fail(operation, REFUSE(CKR_KEY_INDIGESTIBLE, "this token has no secret keys to digest"));
 }
 
 CK_RV C_DigestFinal(CK_SESSION_HANDLE handle, CK_BYTE_PTR digest, CK_ULONG_PTR digest_size)

@@ -22,13 +22,24 @@ static void end(struct find *find)
   *find = (struct find){0};
 }
 
+static CK_RV search_active(void)
+{
+  return REFUSE(CKR_OPERATION_ACTIVE, "the session already has a search: end it with C_FindObjectsFinal");
+}
+
+static CK_RV no_search(void)
+{
+  return REFUSE(CKR_OPERATION_NOT_INITIALIZED, "the session has no search: start one with C_FindObjectsInit");
+}
+
 CK_RV C_FindObjectsInit(CK_SESSION_HANDLE handle, CK_ATTRIBUTE_PTR template, CK_ULONG count)
 {
   struct session *session;
   CK_RV result = module_enter_session(handle, &session);
   if (result != CKR_OK) return result;
-  if (!template_is_readable(template, count)) return module_leave_with(CKR_ARGUMENTS_BAD);
-  if (session->find.active) return module_leave_with(CKR_OPERATION_ACTIVE);
+  result = template_check(template, count);
+  if (result != CKR_OK) return module_leave_with(result);
+  if (session->find.active) return module_leave_with(search_active());
   struct target target = module_target(session->slot);
   module_leave();
 
@@ -37,10 +48,10 @@ CK_RV C_FindObjectsInit(CK_SESSION_HANDLE handle, CK_ATTRIBUTE_PTR template, CK_
 
   result = module_enter_session(handle, &session);
   if (result != CKR_OK) return result;
-  if (session->find.active) return module_leave_with(CKR_OPERATION_ACTIVE);
+  if (session->find.active) return module_leave_with(search_active());
   const struct token *token = &module.tokens[target.slot];
   CK_OBJECT_HANDLE *handles = calloc(token->keys.count + token->local.count + 1, sizeof *handles);
-  if (handles == NULL) return module_leave_with(CKR_HOST_MEMORY);
+  if (handles == NULL) return module_leave_with(out_of_memory());
   session->find = (struct find){.active = true, .handles = handles, .count = 0, .next = 0};
   collect(&session->find, token, &token->keys, template, count);
   collect(&session->find, token, &token->local, template, count);
@@ -53,11 +64,8 @@ CK_RV C_FindObjects(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE_PTR objects, CK_U
   CK_RV result = module_enter_session(handle, &session);
   if (result != CKR_OK) return result;
   struct find *find = &session->find;
-  if (count == NULL || (objects == NULL && max > 0)) {
-    end(find);
-    return module_leave_with(CKR_ARGUMENTS_BAD);
-  }
-  if (!find->active) return module_leave_with(CKR_OPERATION_NOT_INITIALIZED);
+  if (count == NULL || (objects == NULL && max > 0)) return module_leave_with(null_argument("the handles or their count"));
+  if (!find->active) return module_leave_with(no_search());
   for (*count = 0; *count < max && find->next < find->count; *count += 1) {
     objects[*count] = find->handles[find->next++];
   }
@@ -69,7 +77,7 @@ CK_RV C_FindObjectsFinal(CK_SESSION_HANDLE handle)
   struct session *session;
   CK_RV result = module_enter_session(handle, &session);
   if (result != CKR_OK) return result;
-  if (!session->find.active) return module_leave_with(CKR_OPERATION_NOT_INITIALIZED);
+  if (!session->find.active) return module_leave_with(no_search());
   end(&session->find);
   return module_leave_with(CKR_OK);
 }

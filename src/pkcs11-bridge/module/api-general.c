@@ -30,9 +30,13 @@ static CK_RV check_arguments(const CK_C_INITIALIZE_ARGS *arguments)
   if (arguments == NULL) return CKR_OK;
   int given = (arguments->CreateMutex != NULL) + (arguments->DestroyMutex != NULL) +
               (arguments->LockMutex != NULL) + (arguments->UnlockMutex != NULL);
-  if (arguments->pReserved != NULL || (given != 0 && given != 4)) return CKR_ARGUMENTS_BAD;
+  if (arguments->pReserved != NULL || (given != 0 && given != 4)) {
+    return REFUSE(CKR_ARGUMENTS_BAD, "pReserved must be NULL, and the mutex functions must be all set or all NULL");
+  }
   /* We lock with the system's mutexes; an application whose threads have only its own is told. */
-  if (given == 4 && (arguments->flags & CKF_OS_LOCKING_OK) == 0) return CKR_CANT_LOCK;
+  if (given == 4 && (arguments->flags & CKF_OS_LOCKING_OK) == 0) {
+    return REFUSE(CKR_CANT_LOCK, "the module cannot use the application's mutex functions: set CKF_OS_LOCKING_OK");
+  }
   return CKR_OK;
 }
 
@@ -43,14 +47,17 @@ CK_RV C_Initialize(CK_VOID_PTR arguments)
   return result == CKR_OK ? module_start() : result;
 }
 
-CK_RV C_Finalize(CK_VOID_PTR reserved) { return reserved == NULL ? module_stop() : CKR_ARGUMENTS_BAD; }
+CK_RV C_Finalize(CK_VOID_PTR reserved)
+{
+  return reserved == NULL ? module_stop() : REFUSE(CKR_ARGUMENTS_BAD, "the argument must be NULL");
+}
 
 CK_RV C_GetInfo(CK_INFO_PTR info)
 {
   CK_RV result = module_enter();
   if (result != CKR_OK) return result;
   module_leave();
-  if (info == NULL) return CKR_ARGUMENTS_BAD;
+  if (info == NULL) return null_argument("the info");
   memset(info, 0, sizeof *info);
   info->cryptokiVersion = (CK_VERSION){2, 40};
   pad(info->manufacturerID, sizeof info->manufacturerID, manufacturer);
@@ -65,20 +72,20 @@ CK_RV C_GetSlotList(CK_BBOOL present, CK_SLOT_ID_PTR slots, CK_ULONG_PTR count)
   (void)present;
   CK_RV result = module_enter();
   if (result != CKR_OK) return result;
-  if (count == NULL) return module_leave_with(CKR_ARGUMENTS_BAD);
+  if (count == NULL) return module_leave_with(null_argument("the count"));
   module_retry_config();
   CK_ULONG have = module.config.token_count;
   bool fits = slots == NULL || *count >= have;
   for (CK_ULONG i = 0; slots != NULL && fits && i < have; i++) slots[i] = i;
   *count = have;
-  return module_leave_with(fits ? CKR_OK : CKR_BUFFER_TOO_SMALL);
+  return module_leave_with(fits ? CKR_OK : ANSWER(CKR_BUFFER_TOO_SMALL));
 }
 
 CK_RV C_GetSlotInfo(CK_SLOT_ID slot, CK_SLOT_INFO_PTR info)
 {
   CK_RV result = module_enter_slot(slot);
   if (result != CKR_OK) return result;
-  if (info == NULL) return module_leave_with(CKR_ARGUMENTS_BAD);
+  if (info == NULL) return module_leave_with(null_argument("the info"));
   char text[64];
   (void)snprintf(text, sizeof text, "Threshold HSM %s", module.config.tokens[slot]);
   memset(info, 0, sizeof *info);
@@ -126,7 +133,7 @@ CK_RV C_GetTokenInfo(CK_SLOT_ID slot, CK_TOKEN_INFO_PTR info)
 {
   CK_RV result = module_enter_slot(slot);
   if (result != CKR_OK) return result;
-  if (info == NULL) return module_leave_with(CKR_ARGUMENTS_BAD);
+  if (info == NULL) return module_leave_with(null_argument("the info"));
   memset(info, 0, sizeof *info);
   pad(info->label, sizeof info->label, module.config.tokens[slot]);
   pad(info->manufacturerID, sizeof info->manufacturerID, manufacturer);
@@ -168,13 +175,13 @@ CK_RV C_GetMechanismList(CK_SLOT_ID slot, CK_MECHANISM_TYPE_PTR types, CK_ULONG_
   if (result != CKR_OK) return result;
   struct target target = module_target(slot);
   module_leave();
-  if (count == NULL) return CKR_ARGUMENTS_BAD;
+  if (count == NULL) return null_argument("the count");
   meet_daemon(&target);
   struct mechanism_list all = mechanism_list(ANY_PURPOSE);
   bool fits = types == NULL || *count >= all.count;
   if (types != NULL && fits) memcpy(types, all.types, all.count * sizeof *types);
   *count = all.count;
-  return fits ? CKR_OK : CKR_BUFFER_TOO_SMALL;
+  return fits ? CKR_OK : ANSWER(CKR_BUFFER_TOO_SMALL);
 }
 
 CK_RV C_GetMechanismInfo(CK_SLOT_ID slot, CK_MECHANISM_TYPE type, CK_MECHANISM_INFO_PTR info)
@@ -183,7 +190,7 @@ CK_RV C_GetMechanismInfo(CK_SLOT_ID slot, CK_MECHANISM_TYPE type, CK_MECHANISM_I
   if (result != CKR_OK) return result;
   struct target target = module_target(slot);
   module_leave();
-  if (info == NULL) return CKR_ARGUMENTS_BAD;
+  if (info == NULL) return null_argument("the info");
   meet_daemon(&target);
-  return mechanism_info(type, info) ? CKR_OK : CKR_MECHANISM_INVALID;
+  return mechanism_info(type, info) ? CKR_OK : ANSWER(CKR_MECHANISM_INVALID);
 }

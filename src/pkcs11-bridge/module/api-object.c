@@ -2,16 +2,16 @@
 #include "enter.h"
 #include "keys.h"
 #include "login.h"
+#include "names.h"
+#include "relabel.h"
 #include "template.h"
-
-enum { NAME_MAX_BYTES = 1020 }; /* 255 characters of UTF-8 */
 
 CK_RV C_GetAttributeValue(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key, CK_ATTRIBUTE_PTR template, CK_ULONG count)
 {
   struct entered entered;
   CK_RV result = enter_object(handle, key, &entered);
   if (result != CKR_OK) return result;
-  return module_leave_with(template == NULL ? CKR_ARGUMENTS_BAD : object_get(entered.object, template, count));
+  return module_leave_with(template == NULL ? null_argument("the template") : object_get(entered.object, template, count));
 }
 
 CK_RV C_GetObjectSize(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key, CK_ULONG_PTR size)
@@ -19,7 +19,7 @@ CK_RV C_GetObjectSize(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key, CK_ULONG_P
   struct entered entered;
   CK_RV result = enter_object(handle, key, &entered);
   if (result != CKR_OK) return result;
-  if (size == NULL) return module_leave_with(CKR_ARGUMENTS_BAD);
+  if (size == NULL) return module_leave_with(null_argument("the size"));
   *size = object_size(entered.object);
   return module_leave_with(CKR_OK);
 }
@@ -34,41 +34,22 @@ static CK_RV set_local(struct token *token, const struct object *object, const C
     good = object_set(&changed, template[i].type, KIND_BYTES, template[i].pValue, template[i].ulValueLen);
     if (!good) object_clear(&changed);
   }
-  if (!good) return CKR_HOST_MEMORY;
+  if (!good) return out_of_memory();
   token_replace_local(token, handle, &changed);
   return CKR_OK;
-}
-
-static void write_name(struct writer *body, const CK_ATTRIBUTE *name)
-{
-  write_u8(body, name != NULL);
-  if (name != NULL) write_bytes(body, name->pValue, name->ulValueLen);
-}
-
-/* On the token a name is part of the signed record: the daemon publishes the change. */
-static CK_RV set_on_token(const struct target *target, CK_OBJECT_HANDLE key, const CK_ATTRIBUTE *template,
-                          CK_ULONG count)
-{
-  uint8_t buffer[CONFIG_LABEL_MAX + 2 * NAME_MAX_BYTES + 32];
-  struct writer body = writer_over(buffer, sizeof buffer);
-  write_text(&body, target->label);
-  write_u64(&body, key);
-  write_name(&body, template_find(template, count, CKA_LABEL));
-  write_name(&body, template_find(template, count, CKA_ID));
-  struct call call = {.op = OP_RELABEL, .body = &body, .deadline = target->deadline};
-  struct reply reply;
-  CK_RV result = call_as_user(target, &call, &reply);
-  reply_free(&reply);
-  return result == CKR_OK ? keys_refresh(target, NEED_CHANGED) : result;
 }
 
 /* Of everything else a key's record is final, and a certificate is what it is. */
 static CK_RV check_names(const struct object *object, const CK_ATTRIBUTE *template, CK_ULONG count)
 {
   for (CK_ULONG i = 0; i < count; i++) {
-    if (!object_find(object, template[i].type, NULL)) return CKR_ATTRIBUTE_TYPE_INVALID;
-    if (template[i].type != CKA_LABEL && template[i].type != CKA_ID) return CKR_ATTRIBUTE_READ_ONLY;
-    if (template[i].ulValueLen > NAME_MAX_BYTES) return CKR_ATTRIBUTE_VALUE_INVALID;
+    if (!object_find(object, template[i].type, NULL)) return attribute_unknown(&template[i], "this object");
+    if (template[i].type != CKA_LABEL && template[i].type != CKA_ID) {
+      return REFUSE(CKR_ATTRIBUTE_READ_ONLY, "%s cannot be changed: only CKA_LABEL and CKA_ID can",
+                    attribute_name(template[i].type).text);
+    }
+    CK_RV result = attribute_within(&template[i], RELABEL_NAME_MAX);
+    if (result != CKR_OK) return result;
   }
   return CKR_OK;
 }
@@ -79,14 +60,18 @@ CK_RV C_SetAttributeValue(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key, CK_ATT
   CK_RV result = enter_object(handle, key, &entered);
   if (result != CKR_OK) return result;
   const struct object *object = entered.object;
-  if (template == NULL || !template_is_readable(template, count)) return module_leave_with(CKR_ARGUMENTS_BAD);
+  result = template == NULL ? null_argument("the template") : template_check(template, count);
+  if (result != CKR_OK) return module_leave_with(result);
   bool on_token = object->owner == 0;
-  if (object_is(object, CKA_TOKEN) && !entered.session->writable) return module_leave_with(CKR_SESSION_READ_ONLY);
-  result = object_is(object, CKA_MODIFIABLE) ? check_names(object, template, count) : CKR_ACTION_PROHIBITED;
+  if (object_is(object, CKA_TOKEN) && !entered.session->writable) return module_leave_with(needs_writable_session());
+  if (!object_is(object, CKA_MODIFIABLE)) {
+    return module_leave_with(REFUSE(CKR_ACTION_PROHIBITED, "the object has CKA_MODIFIABLE = FALSE: create a new one"));
+  }
+  result = check_names(object, template, count);
   if (result != CKR_OK) return module_leave_with(result);
   if (!on_token) return module_leave_with(set_local(&module.tokens[entered.target.slot], object, template, count));
   module_leave();
-  return set_on_token(&entered.target, key, template, count);
+  return relabel(&entered.target, OP_RELABEL, key, template, count);
 }
 
 static CK_RV destroy_key(const struct target *target, CK_OBJECT_HANDLE key)
@@ -113,7 +98,13 @@ CK_RV C_DestroyObject(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key)
   CK_RV result = module_enter_session(handle, &session);
   if (result != CKR_OK) return result;
   if (token_take_destroyed(&module.tokens[session->slot], key)) return module_leave_with(CKR_OK);
+  bool is_original = token_take_original(&module.tokens[session->slot], key);
   module_leave();
+  if (is_original) {
+    notice("C_DestroyObject removed the original of a key that was copied to the token. The token key has the same "
+           "handle, and remains until a second call destroys it");
+    return CKR_OK;
+  }
 
   struct entered entered;
   result = enter_object(handle, key, &entered);
@@ -123,8 +114,11 @@ CK_RV C_DestroyObject(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key)
     token_remove_local(&module.tokens[slot], key);
     return module_leave_with(CKR_OK);
   }
-  if (object_is(entered.object, CKA_TOKEN) && !entered.session->writable) return module_leave_with(CKR_SESSION_READ_ONLY);
-  if (!object_is(entered.object, CKA_DESTROYABLE)) return module_leave_with(CKR_ACTION_PROHIBITED);
+  if (object_is(entered.object, CKA_TOKEN) && !entered.session->writable) return module_leave_with(needs_writable_session());
+  if (!object_is(entered.object, CKA_DESTROYABLE)) {
+    return module_leave_with(REFUSE(CKR_ACTION_PROHIBITED,
+                                    "the key has CKA_DESTROYABLE = FALSE: only the node administrators can erase it"));
+  }
   CK_OBJECT_HANDLE other = key & ~HANDLE_PRIVATE;
   bool takes_other = key != other && token_find(&module.tokens[slot], other) != NULL;
   module_leave();

@@ -21,18 +21,27 @@ static CK_RV take_ticket(const struct target *target, struct reader *body)
   return CKR_OK;
 }
 
+static CK_RV bad_new_pin(void) { return REFUSE(CKR_PIN_LEN_RANGE, "the new PIN must have %d to %d bytes",
+                                               PIN_MIN, PIN_MAX); }
+
 CK_RV C_SetPIN(CK_SESSION_HANDLE handle, CK_UTF8CHAR_PTR old_pin, CK_ULONG old_size, CK_UTF8CHAR_PTR new_pin,
                CK_ULONG new_size)
 {
   struct session *session;
   CK_RV result = module_enter_session(handle, &session);
   if (result != CKR_OK) return result;
-  if (old_pin == NULL || new_pin == NULL) return module_leave_with(CKR_ARGUMENTS_BAD);
-  if (!session->writable) return module_leave_with(CKR_SESSION_READ_ONLY);
+  if (old_pin == NULL || new_pin == NULL) return module_leave_with(null_argument("a PIN"));
+  if (!session->writable) return module_leave_with(needs_writable_session());
   /* A recovery code is made with the identity: nobody chooses one. */
-  if (module.tokens[session->slot].code_size > 0) return module_leave_with(CKR_TOKEN_WRITE_PROTECTED);
-  if (new_size < PIN_MIN || new_size > PIN_MAX) return module_leave_with(CKR_PIN_LEN_RANGE);
-  if (old_size < PIN_MIN || old_size > PIN_MAX) return module_leave_with(CKR_PIN_INCORRECT);
+  if (module.tokens[session->slot].code_size > 0) {
+    return module_leave_with(REFUSE(CKR_TOKEN_WRITE_PROTECTED, "the security officer's PIN is the recovery code, which "
+                                    "cannot be chosen: to set the user's PIN, use C_InitPIN"));
+  }
+  if (new_size < PIN_MIN || new_size > PIN_MAX) return module_leave_with(bad_new_pin());
+  if (old_size < PIN_MIN || old_size > PIN_MAX) {
+    return module_leave_with(REFUSE(CKR_PIN_INCORRECT, "the old PIN cannot be correct, because a PIN has %d to %d bytes",
+                                    PIN_MIN, PIN_MAX));
+  }
   struct target target = module_target(session->slot);
   uint8_t buffer[CONFIG_LABEL_MAX + 2 * PIN_MAX + 8];
   struct writer body = writer_over(buffer, sizeof buffer);
@@ -59,9 +68,12 @@ CK_RV C_InitPIN(CK_SESSION_HANDLE handle, CK_UTF8CHAR_PTR pin, CK_ULONG pin_size
   CK_RV result = module_enter_session(handle, &session);
   if (result != CKR_OK) return result;
   CK_SLOT_ID slot = session->slot;
-  if (module.tokens[slot].code_size == 0) return module_leave_with(CKR_USER_NOT_LOGGED_IN);
-  if (pin == NULL) return module_leave_with(CKR_ARGUMENTS_BAD);
-  if (pin_size < PIN_MIN || pin_size > PIN_MAX) return module_leave_with(CKR_PIN_LEN_RANGE);
+  if (module.tokens[slot].code_size == 0) {
+    return module_leave_with(REFUSE(CKR_USER_NOT_LOGGED_IN,
+                                    "only the security officer can set the PIN: log in as CKU_SO with the recovery code"));
+  }
+  if (pin == NULL) return module_leave_with(null_argument("the PIN"));
+  if (pin_size < PIN_MIN || pin_size > PIN_MAX) return module_leave_with(bad_new_pin());
   struct target target = module_target(slot);
   uint8_t buffer[CONFIG_LABEL_MAX + CODE_MAX + PIN_MAX + 8];
   struct writer body = writer_over(buffer, sizeof buffer);

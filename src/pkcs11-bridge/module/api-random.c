@@ -16,17 +16,18 @@ CK_RV C_SeedRandom(CK_SESSION_HANDLE handle, CK_BYTE_PTR seed, CK_ULONG size)
   (void)seed;
   (void)size;
   CK_RV result = check_session(handle);
-  return result == CKR_OK ? CKR_RANDOM_SEED_NOT_SUPPORTED : result;
+  if (result != CKR_OK) return result;
+  return REFUSE(CKR_RANDOM_SEED_NOT_SUPPORTED, "random numbers come from the kernel, which needs no seed");
 }
 
 CK_RV C_GenerateRandom(CK_SESSION_HANDLE handle, CK_BYTE_PTR data, CK_ULONG size)
 {
   CK_RV result = check_session(handle);
   if (result != CKR_OK) return result;
-  if (data == NULL && size > 0) return CKR_ARGUMENTS_BAD;
+  if (data == NULL && size > 0) return null_argument("the buffer");
   for (CK_ULONG done = 0; done < size;) {
     ssize_t got = getrandom(data + done, size - done, 0);
-    if (got < 0 && errno != EINTR) return CKR_FUNCTION_FAILED;
+    if (got < 0 && errno != EINTR) return no_randomness();
     if (got > 0) done += (CK_ULONG)got;
   }
   return CKR_OK;
@@ -35,7 +36,7 @@ CK_RV C_GenerateRandom(CK_SESSION_HANDLE handle, CK_BYTE_PTR data, CK_ULONG size
 CK_RV C_GetFunctionStatus(CK_SESSION_HANDLE handle)
 {
   CK_RV result = check_session(handle);
-  return result == CKR_OK ? CKR_FUNCTION_NOT_PARALLEL : result;
+  return result == CKR_OK ? ANSWER(CKR_FUNCTION_NOT_PARALLEL) : result;
 }
 
 CK_RV C_CancelFunction(CK_SESSION_HANDLE handle) { return C_GetFunctionStatus(handle); }

@@ -2,13 +2,22 @@
  * Functions that this token answers with a refusal: no mechanism here wraps, derives or makes a secret key,
  * no private key ever leaves its nodes, and tokens are made by their operator.
  */
-#include "refusal.h"
+#include "unsupported.h"
 
-static CK_RV session_or(CK_SESSION_HANDLE handle, CK_RV refusal)
+static CK_RV not_started(CK_SESSION_HANDLE handle)
 {
   struct session *session;
   CK_RV result = module_enter_session(handle, &session);
-  return result == CKR_OK ? module_leave_with(refusal) : result;
+  if (result != CKR_OK) return result;
+  return module_leave_with(REFUSE(CKR_OPERATION_NOT_INITIALIZED, "no mechanism supports recovery: use C_Sign and C_Verify"));
+}
+
+static CK_RV not_supported(CK_SESSION_HANDLE handle)
+{
+  struct session *session;
+  CK_RV result = module_enter_session(handle, &session);
+  if (result != CKR_OK) return result;
+  return module_leave_with(REFUSE(CKR_FUNCTION_NOT_SUPPORTED, "operations cannot be saved or combined: run each by itself"));
 }
 
 /* No mechanism is for that. */
@@ -19,9 +28,8 @@ static CK_RV refuse(CK_SESSION_HANDLE handle, const CK_MECHANISM *mechanism, CK_
   if (result != CKR_OK) return result;
   struct target target = module_target(session->slot);
   module_leave();
-  if (mechanism == NULL) return CKR_ARGUMENTS_BAD;
-  refusal_of_mechanism(&target, mechanism->mechanism, purpose, NULL);
-  return CKR_MECHANISM_INVALID;
+  if (mechanism == NULL) return null_argument("the mechanism");
+  return unsupported_mechanism(&target, mechanism->mechanism, purpose, NULL);
 }
 
 /* Tokens stand in cluster.toml; initialising one would be its operator's doing. */
@@ -29,8 +37,10 @@ CK_RV C_InitToken(CK_SLOT_ID slot, CK_UTF8CHAR_PTR pin, CK_ULONG pin_size, CK_UT
 {
   CK_RV result = module_enter_slot(slot);
   if (result != CKR_OK) return result;
-  if (label == NULL || (pin == NULL && pin_size > 0)) return module_leave_with(CKR_ARGUMENTS_BAD);
-  return module_leave_with(session_next(slot, NULL) != NULL ? CKR_SESSION_EXISTS : CKR_TOKEN_WRITE_PROTECTED);
+  if (label == NULL || (pin == NULL && pin_size > 0)) return module_leave_with(null_argument("the label or the PIN"));
+  bool has_session = session_next(slot, NULL) != NULL;
+  return module_leave_with(REFUSE(has_session ? CKR_SESSION_EXISTS : CKR_TOKEN_WRITE_PROTECTED,
+                                  "tokens are defined in cluster.toml, and need no initialization"));
 }
 
 /* A private key is never extractable; the other objects here are no secret keys. */
@@ -41,12 +51,14 @@ CK_RV C_WrapKey(CK_SESSION_HANDLE handle, CK_MECHANISM_PTR mechanism, CK_OBJECT_
   struct session *session;
   CK_RV result = module_enter_session(handle, &session);
   if (result != CKR_OK) return result;
-  if (mechanism == NULL || size == NULL) return module_leave_with(CKR_ARGUMENTS_BAD);
+  if (mechanism == NULL || size == NULL) return module_leave_with(null_argument("the mechanism or the length"));
   const struct token *token = &module.tokens[session->slot];
   const struct object *with = token_find(token, wrapping), *what = token_find(token, key);
-  if (what == NULL || !token_shows(token, what)) return module_leave_with(CKR_KEY_HANDLE_INVALID);
-  if (with == NULL || !token_shows(token, with)) return module_leave_with(CKR_WRAPPING_KEY_HANDLE_INVALID);
-  return module_leave_with(object_is(what, CKA_SENSITIVE) ? CKR_KEY_UNEXTRACTABLE : CKR_KEY_NOT_WRAPPABLE);
+  return module_leave_with(REFUSE(what == NULL || !token_shows(token, what)   ? CKR_KEY_HANDLE_INVALID
+                                  : with == NULL || !token_shows(token, with) ? CKR_WRAPPING_KEY_HANDLE_INVALID
+                                  : object_is(what, CKA_SENSITIVE)            ? CKR_KEY_UNEXTRACTABLE
+                                                                              : CKR_KEY_NOT_WRAPPABLE,
+                                  "this token wraps no keys: to back up a private key, use thsm key backup"));
 }
 
 /* Tokens neither come nor go. Waiting for it without an end would be right, and of no use. */
@@ -54,8 +66,10 @@ CK_RV C_WaitForSlotEvent(CK_FLAGS flags, CK_SLOT_ID_PTR slot, CK_VOID_PTR reserv
 {
   CK_RV result = module_enter();
   if (result != CKR_OK) return result;
-  if (slot == NULL || reserved != NULL) return module_leave_with(CKR_ARGUMENTS_BAD);
-  return module_leave_with((flags & CKF_DONT_BLOCK) != 0 ? CKR_NO_EVENT : CKR_FUNCTION_NOT_SUPPORTED);
+  if (slot == NULL || reserved != NULL) return module_leave_with(null_argument("the slot, or something else for pReserved"));
+  if ((flags & CKF_DONT_BLOCK) != 0) return module_leave_with(ANSWER(CKR_NO_EVENT));
+  return module_leave_with(REFUSE(CKR_FUNCTION_NOT_SUPPORTED, "tokens are never inserted or removed, so the call would "
+                                  "wait forever: set CKF_DONT_BLOCK"));
 }
 
 #pragma GCC diagnostic ignored "-Wunused-parameter"
@@ -63,12 +77,12 @@ CK_RV C_UnwrapKey(CK_SESSION_HANDLE h, CK_MECHANISM *b, CK_OBJECT_HANDLE c, CK_B
 CK_RV C_DeriveKey(CK_SESSION_HANDLE h, CK_MECHANISM *b, CK_OBJECT_HANDLE c, CK_ATTRIBUTE *d, CK_ULONG e, CK_OBJECT_HANDLE *f) { return refuse(h, b, CKF_DERIVE); }
 CK_RV C_GenerateKey(CK_SESSION_HANDLE h, CK_MECHANISM *b, CK_ATTRIBUTE *c, CK_ULONG d, CK_OBJECT_HANDLE *e) { return refuse(h, b, CKF_GENERATE); }
 CK_RV C_SignRecoverInit(CK_SESSION_HANDLE h, CK_MECHANISM *b, CK_OBJECT_HANDLE c) { return refuse(h, b, CKF_SIGN_RECOVER); }
-CK_RV C_SignRecover(CK_SESSION_HANDLE h, CK_BYTE *b, CK_ULONG c, CK_BYTE *d, CK_ULONG *e) { return session_or(h, CKR_OPERATION_NOT_INITIALIZED); }
+CK_RV C_SignRecover(CK_SESSION_HANDLE h, CK_BYTE *b, CK_ULONG c, CK_BYTE *d, CK_ULONG *e) { return not_started(h); }
 CK_RV C_VerifyRecoverInit(CK_SESSION_HANDLE h, CK_MECHANISM *b, CK_OBJECT_HANDLE c) { return refuse(h, b, CKF_VERIFY_RECOVER); }
-CK_RV C_VerifyRecover(CK_SESSION_HANDLE h, CK_BYTE *b, CK_ULONG c, CK_BYTE *d, CK_ULONG *e) { return session_or(h, CKR_OPERATION_NOT_INITIALIZED); }
-CK_RV C_GetOperationState(CK_SESSION_HANDLE h, CK_BYTE *b, CK_ULONG *c) { return session_or(h, CKR_FUNCTION_NOT_SUPPORTED); }
-CK_RV C_SetOperationState(CK_SESSION_HANDLE h, CK_BYTE *b, CK_ULONG c, CK_OBJECT_HANDLE d, CK_OBJECT_HANDLE e) { return session_or(h, CKR_FUNCTION_NOT_SUPPORTED); }
-CK_RV C_DigestEncryptUpdate(CK_SESSION_HANDLE h, CK_BYTE *b, CK_ULONG c, CK_BYTE *d, CK_ULONG *e) { return session_or(h, CKR_FUNCTION_NOT_SUPPORTED); }
-CK_RV C_DecryptDigestUpdate(CK_SESSION_HANDLE h, CK_BYTE *b, CK_ULONG c, CK_BYTE *d, CK_ULONG *e) { return session_or(h, CKR_FUNCTION_NOT_SUPPORTED); }
-CK_RV C_SignEncryptUpdate(CK_SESSION_HANDLE h, CK_BYTE *b, CK_ULONG c, CK_BYTE *d, CK_ULONG *e) { return session_or(h, CKR_FUNCTION_NOT_SUPPORTED); }
-CK_RV C_DecryptVerifyUpdate(CK_SESSION_HANDLE h, CK_BYTE *b, CK_ULONG c, CK_BYTE *d, CK_ULONG *e) { return session_or(h, CKR_FUNCTION_NOT_SUPPORTED); }
+CK_RV C_VerifyRecover(CK_SESSION_HANDLE h, CK_BYTE *b, CK_ULONG c, CK_BYTE *d, CK_ULONG *e) { return not_started(h); }
+CK_RV C_GetOperationState(CK_SESSION_HANDLE h, CK_BYTE *b, CK_ULONG *c) { return not_supported(h); }
+CK_RV C_SetOperationState(CK_SESSION_HANDLE h, CK_BYTE *b, CK_ULONG c, CK_OBJECT_HANDLE d, CK_OBJECT_HANDLE e) { return not_supported(h); }
+CK_RV C_DigestEncryptUpdate(CK_SESSION_HANDLE h, CK_BYTE *b, CK_ULONG c, CK_BYTE *d, CK_ULONG *e) { return not_supported(h); }
+CK_RV C_DecryptDigestUpdate(CK_SESSION_HANDLE h, CK_BYTE *b, CK_ULONG c, CK_BYTE *d, CK_ULONG *e) { return not_supported(h); }
+CK_RV C_SignEncryptUpdate(CK_SESSION_HANDLE h, CK_BYTE *b, CK_ULONG c, CK_BYTE *d, CK_ULONG *e) { return not_supported(h); }
+CK_RV C_DecryptVerifyUpdate(CK_SESSION_HANDLE h, CK_BYTE *b, CK_ULONG c, CK_BYTE *d, CK_ULONG *e) { return not_supported(h); }

@@ -12,10 +12,15 @@ CK_RV C_OpenSession(CK_SLOT_ID slot, CK_FLAGS flags, CK_VOID_PTR application, CK
   (void)notify;
   CK_RV result = module_enter_slot(slot);
   if (result != CKR_OK) return result;
-  if (handle == NULL) return module_leave_with(CKR_ARGUMENTS_BAD);
-  if ((flags & CKF_SERIAL_SESSION) == 0) return module_leave_with(CKR_SESSION_PARALLEL_NOT_SUPPORTED);
+  if (handle == NULL) return module_leave_with(null_argument("the new handle"));
+  if ((flags & CKF_SERIAL_SESSION) == 0) {
+    return module_leave_with(REFUSE(CKR_SESSION_PARALLEL_NOT_SUPPORTED, "the flags must include CKF_SERIAL_SESSION"));
+  }
   bool is_officer = module.tokens[slot].code_size > 0;
-  if (is_officer && (flags & CKF_RW_SESSION) == 0) return module_leave_with(CKR_SESSION_READ_WRITE_SO_EXISTS);
+  if (is_officer && (flags & CKF_RW_SESSION) == 0) {
+    return module_leave_with(REFUSE(CKR_SESSION_READ_WRITE_SO_EXISTS,
+                                    "the security officer is logged in, so the flags must include CKF_RW_SESSION"));
+  }
   struct session *session = session_open(slot, (flags & CKF_RW_SESSION) != 0, &result);
   if (session != NULL) *handle = session->handle;
   return module_leave_with(result);
@@ -85,7 +90,7 @@ CK_RV C_GetSessionInfo(CK_SESSION_HANDLE handle, CK_SESSION_INFO_PTR info)
   struct session *session;
   CK_RV result = module_enter_session(handle, &session);
   if (result != CKR_OK) return result;
-  if (info == NULL) return module_leave_with(CKR_ARGUMENTS_BAD);
+  if (info == NULL) return module_leave_with(null_argument("the info"));
   bool user = module.tokens[session->slot].logged_in;
   *info = (CK_SESSION_INFO){.slotID = session->slot, .flags = CKF_SERIAL_SESSION};
   if (session->writable) info->flags |= CKF_RW_SESSION;

@@ -17,7 +17,7 @@ static CK_RV request_signature(struct work *work, uint8_t *signature)
   if (result != CKR_OK) return result;
   size_t room = 2 + CONFIG_LABEL_MAX + 8 + operation_room(operation);
   uint8_t *buffer = malloc(room);
-  if (buffer == NULL) return CKR_HOST_MEMORY;
+  if (buffer == NULL) return out_of_memory();
   struct writer body = writer_over(buffer, room);
   write_text(&body, work->target.label);
   write_u64(&body, operation->key);
@@ -43,10 +43,12 @@ static CK_RV finish(CK_SESSION_HANDLE handle, bool whole, const uint8_t *data, s
   struct operation *operation;
   CK_RV result = operation_enter(handle, CKF_SIGN, whole, &session, &operation);
   if (result != CKR_OK) return result;
-  if (signature_size == NULL || (data == NULL && size > 0)) return operation_fail(operation, CKR_ARGUMENTS_BAD);
+  if (signature_size == NULL || (data == NULL && size > 0)) {
+    return operation_fail(operation, null_argument("the data or the signature length"));
+  }
   bool fits = signature != NULL && *signature_size >= operation->signature_size;
   *signature_size = operation->signature_size;
-  if (!fits) return module_leave_with(signature == NULL ? CKR_OK : CKR_BUFFER_TOO_SMALL);
+  if (!fits) return module_leave_with(signature == NULL ? CKR_OK : ANSWER(CKR_BUFFER_TOO_SMALL));
 
   struct work work;
   operation_take(session, CKF_SIGN, &work);

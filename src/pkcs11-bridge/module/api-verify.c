@@ -17,7 +17,7 @@ static CK_RV request_verdict(struct work *work, const uint8_t *signature)
   if (result != CKR_OK) return result;
   size_t room = operation->public_key_size + operation_room(operation) + 2 + operation->signature_size;
   uint8_t *buffer = malloc(room);
-  if (buffer == NULL) return CKR_HOST_MEMORY;
+  if (buffer == NULL) return out_of_memory();
   struct writer body = writer_over(buffer, room);
   write_fixed(&body, operation->public_key, operation->public_key_size);
   operation_write(operation, &body);
@@ -39,8 +39,14 @@ static CK_RV finish(CK_SESSION_HANDLE handle, bool whole, const uint8_t *data, s
   struct operation *operation;
   CK_RV result = operation_enter(handle, CKF_VERIFY, whole, &session, &operation);
   if (result != CKR_OK) return result;
-  if (signature == NULL || (data == NULL && size > 0)) return operation_fail(operation, CKR_ARGUMENTS_BAD);
-  if (signature_size != operation->signature_size) return operation_fail(operation, CKR_SIGNATURE_LEN_RANGE);
+  if (signature == NULL || (data == NULL && size > 0)) {
+    return operation_fail(operation, null_argument("the data or the signature"));
+  }
+  if (signature_size != operation->signature_size) {
+    return operation_fail(operation, REFUSE(CKR_SIGNATURE_LEN_RANGE, "the signature has %zu bytes, but signatures of "
+                                            "this key have %zu, without DER encoding",
+                                            signature_size, operation->signature_size));
+  }
 
   struct work work;
   operation_take(session, CKF_VERIFY, &work);

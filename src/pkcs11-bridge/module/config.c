@@ -62,7 +62,8 @@ static bool parse_seconds(const char *name, const char *text, unsigned max_s, un
 {
   unsigned long seconds = 0;
   size_t digits = strspn(text, "0123456789");
-  if (digits > 0 && digits < 8) seconds = strtoul(text, NULL, 10);
+  /* Not strtoul(): glibc 2.38 renames it, so a build from a newer system would not load on an older one. */
+  for (size_t i = 0; i < digits && digits < 8; i++) seconds = 10 * seconds + (unsigned long)(text[i] - '0');
   if (text[digits] != '\0' || seconds < 1 || seconds > max_s) {
     return wrong(why, "%s must be a number of seconds from 1 to %u, not \"%.40s\"", name, max_s, text);
   }
@@ -191,7 +192,7 @@ static bool read_file(struct config *config, char *why)
   bool good = false;
   if (size < 0) (void)wrong(why, "cannot read %s: %s", path, strerror(errno));
   else if (size > FILE_MAX) (void)wrong(why, "%s is longer than %d bytes: is it the right file?", path, FILE_MAX);
-  else if (memchr(text, '\0', (size_t)size) != NULL) (void)wrong(why, "%s is not plain text: save it as UTF-8", path);
+  else if (memchr(text, '\0', (size_t)size) != NULL) (void)wrong(why, "%s is UTF-16 or binary: save it as UTF-8", path);
   else {
     text[size] = '\0';
     good = parse(config, text, why);

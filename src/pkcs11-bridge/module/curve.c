@@ -2,6 +2,8 @@
 
 #include <string.h>
 
+#include "refusal.h"
+
 enum { DER_OCTET_STRING = 0x04, DER_PRINTABLE_STRING = 0x13, X962_UNCOMPRESSED = 0x04 };
 
 /* PKCS#11 v3.0 section 2.3.10 lets a curve be named by its OID or, with Edwards curves, by a text. */
@@ -52,4 +54,10 @@ struct bytes curve_point(enum curve curve, const uint8_t *value, size_t size)
 CK_KEY_TYPE curve_key_type(enum curve curve)
 {
   return curve == CURVE_NONE ? CKK_RSA : curve == CURVE_P256 ? CKK_EC : CKK_EC_EDWARDS;
+}
+
+CK_RV curve_refused(void)
+{
+  return REFUSE(CKR_CURVE_NOT_SUPPORTED, "CKA_EC_PARAMS names an unsupported curve: this token supports ECDSA with P-256 "
+                "and EdDSA with Ed25519 (DNSSEC algorithms 13 and 15)");
 }

@@ -16,5 +16,7 @@ enum curve curve_named(const uint8_t *params, size_t size);
 /* The point in a CKA_EC_POINT: in an OCTET STRING as the standard has it, or bare. Without data when it is none. */
 struct bytes curve_point(enum curve curve, const uint8_t *value, size_t size);
 CK_KEY_TYPE curve_key_type(enum curve curve);
+/* The refusal of a CKA_EC_PARAMS that is not the curve of its key type. */
+CK_RV curve_refused(void);
 
 #endif

@@ -3,7 +3,7 @@
 #include <stdbool.h>
 #include <string.h>
 
-#include "pkcs11.h"
+#include "refusal.h"
 
 #define EXPORT __attribute__((visibility("default")))
 
@@ -96,7 +96,9 @@ CK_RV C_GetInterface(CK_UTF8CHAR *name, CK_VERSION *version, interface **found, 
     int state; \
     pthread_testcancel(); \
     (void)pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state); \
-    CK_RV result = name arguments; \
+    struct refusal refusal; \
+    refusal_begin(&refusal); \
+    CK_RV result = refusal_end(&refusal, #name, name arguments); \
     (void)pthread_setcancelstate(state, NULL); \
     return result; \
   }
@@ -112,19 +114,26 @@ static CK_FUNCTION_LIST functions = {
 static CK_UTF8CHAR name_of_interface[] = "PKCS 11";
 static interface only = {name_of_interface, &functions, 0};
 
+static CK_RV refuse_null(const char *function)
+{
+  struct refusal refusal;
+  refusal_begin(&refusal);
+  return refusal_end(&refusal, function, null_argument("the result"));
+}
+
 EXPORT CK_RV C_GetFunctionList(CK_FUNCTION_LIST_PTR_PTR list)
 {
-  if (list == NULL) return CKR_ARGUMENTS_BAD;
+  if (list == NULL) return refuse_null(__func__);
   *list = &functions;
   return CKR_OK;
 }
 
 EXPORT CK_RV C_GetInterfaceList(interface *list, CK_ULONG *count)
 {
-  if (count == NULL) return CKR_ARGUMENTS_BAD;
+  if (count == NULL) return refuse_null(__func__);
   bool fits = list == NULL || *count >= 1;
   *count = 1;
-  if (!fits) return CKR_BUFFER_TOO_SMALL;
+  if (!fits) return ANSWER(CKR_BUFFER_TOO_SMALL);
   if (list != NULL) *list = only;
   return CKR_OK;
 }
@@ -132,11 +141,11 @@ EXPORT CK_RV C_GetInterfaceList(interface *list, CK_ULONG *count)
 /* No flag (such as being safe over fork by handles) is claimed, so asking for one finds nothing. */
 EXPORT CK_RV C_GetInterface(CK_UTF8CHAR *name, CK_VERSION *version, interface **found, CK_FLAGS flags)
 {
-  if (found == NULL) return CKR_ARGUMENTS_BAD;
+  if (found == NULL) return refuse_null(__func__);
   bool same_name = name == NULL || strcmp((const char *)name, (const char *)name_of_interface) == 0;
   bool same_version = version == NULL || (version->major == functions.version.major &&
                                           version->minor == functions.version.minor);
-  if (!same_name || !same_version || flags != 0) return CKR_FUNCTION_FAILED;
+  if (!same_name || !same_version || flags != 0) return ANSWER(CKR_FUNCTION_FAILED);
   *found = &only;
   return CKR_OK;
 }

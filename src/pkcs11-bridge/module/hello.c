@@ -12,7 +12,7 @@
 
 static const char magic[8] = {'t', 'h', 's', 'm', '-', 'p', '1', '1'};
 
-enum { VERSION = 2, FEATURES = 0, PROGRAM_MAX = 64, WELCOME_SIZE = 15 };
+enum { VERSION = 2, FEATURES = 1 /* reads the reason in an error reply */, PROGRAM_MAX = 64, WELCOME_SIZE = 15 };
 static atomic_uint features = UINT32_MAX; /* of the newest welcome */
 static atomic_bool was_said;
 

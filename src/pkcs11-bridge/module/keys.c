@@ -41,10 +41,10 @@ static CK_RV take_page(struct refresh *refresh, struct reader *body)
   for (uint16_t i = 0; i < count; i++) {
     struct object object;
     CK_RV result = object_parse(&object, body);
-    if (result != CKR_OK) return result == CKR_DEVICE_ERROR ? rpc_malformed() : result;
+    if (result != CKR_OK) return result;
     if (!list_append(&refresh->list, &object)) {
       object_clear(&object);
-      return CKR_HOST_MEMORY;
+      return out_of_memory();
     }
     if (refresh->list.memory > LIST_MAX) return rpc_malformed();
   }
@@ -154,6 +154,11 @@ static CK_RV ask(struct refresh *refresh)
   return entered == CKR_OK ? result : entered;
 }
 
+static CK_RV list_overdue(void)
+{
+  return REFUSE(CKR_DEVICE_ERROR, "the daemon did not send the list of objects in time: see the log of thsm-pkcs11d");
+}
+
 CK_RV keys_refresh(const struct target *target, enum need need)
 {
   CK_RV result = module_enter_again(target->generation);
@@ -169,8 +174,8 @@ CK_RV keys_refresh(const struct target *target, enum need need)
   if (is_to_ask(&refresh, wanted)) {
     result = ask(&refresh);
   } else {
-    if (module.generation != target->generation) result = CKR_CRYPTOKI_NOT_INITIALIZED;
-    else if (!is_settled(&refresh, wanted)) result = CKR_DEVICE_ERROR;
+    if (module.generation != target->generation) result = finalized_meanwhile();
+    else if (!is_settled(&refresh, wanted)) result = list_overdue();
     module_leave();
   }
   return refresh.old_will_do && is_unanswered(result) ? CKR_OK : result;

@@ -70,7 +70,7 @@ static void tell_standard_error(const char *text, size_t size)
  */
 static void tell_syslog(const char *text)
 {
-  char message[640];
+  char message[900];
   int size = snprintf(message, sizeof message, "<%d>%.64s[%d]: %s", LOG_DAEMON | LOG_WARNING,
                       program_invocation_short_name, (int)getpid(), text);
   int fd = socket_create(SOCK_DGRAM);
@@ -88,7 +88,7 @@ static void tell_syslog(const char *text)
 
 void log_line(const char *format, ...)
 {
-  char line[512] = "thsm-pkcs11: ";
+  char line[800] = "thsm-pkcs11: ";
   size_t head = strlen(line);
   va_list arguments;
   va_start(arguments, format);

@@ -3,7 +3,6 @@
 #include <string.h>
 
 #include "clock.h"
-#include "log.h"
 #include "pool.h"
 #include "secret.h"
 
@@ -16,12 +15,11 @@ static CK_RV end_stale_login(const struct target *target, const uint8_t *ticket)
 {
   CK_RV result = module_enter_again(target->generation);
   if (result != CKR_OK) return result;
-  if (!module.tokens[target->slot].logged_in) return module_leave_with(CKR_USER_NOT_LOGGED_IN);
+  if (!module.tokens[target->slot].logged_in) return module_leave_with(needs_login());
   if (memcmp(secret_ticket(target->slot), ticket, TICKET_SIZE) != 0) return module_leave_with(CKR_OK);
   module_forget_login(target->slot);
   module_leave();
-  log_line("the login is no longer valid (the PIN was changed): log in again");
-  return CKR_USER_NOT_LOGGED_IN;
+  return REFUSE(CKR_USER_NOT_LOGGED_IN, "the login is no longer valid (the PIN was changed): log in again");
 }
 
 /* A C_Logout in another thread may have been overtaken by our RESUME: it must win. */
@@ -33,7 +31,7 @@ static CK_RV check_still_logged_in(const struct target *target)
   module_leave();
   if (logged_in) return CKR_OK;
   tell_logout(target);
-  return CKR_USER_NOT_LOGGED_IN;
+  return needs_login();
 }
 
 static CK_RV resume(const struct target *target, int64_t deadline)
@@ -49,7 +47,7 @@ static CK_RV resume(const struct target *target, int64_t deadline)
 
   struct call call = {.op = OP_RESUME, .body = &body, .deadline = deadline};
   struct reply reply = {0};
-  result = logged_in ? rpc_call(target->generation, &call, &reply) : CKR_USER_NOT_LOGGED_IN;
+  result = logged_in ? rpc_call(target->generation, &call, &reply) : needs_login();
   reply_free(&reply);
   if (result == CKR_OK) result = check_still_logged_in(target);
   else if (result == CKR_PIN_INCORRECT) result = end_stale_login(target, buffer + body.size - TICKET_SIZE);
@@ -66,7 +64,9 @@ CK_RV call_as_user(const struct target *target, struct call *call, struct reply 
     if (result != CKR_USER_NOT_LOGGED_IN) return result;
     reply_free(reply);
     int64_t then = clock_now() + delay;
-    if (then >= call->deadline) return CKR_DEVICE_ERROR;
+    if (then >= call->deadline) {
+      return REFUSE(CKR_DEVICE_ERROR, "the daemon lost the login repeatedly until the timeout: see the log of thsm-pkcs11d");
+    }
     clock_sleep(then);
     result = resume(target, call->deadline);
     if (result != CKR_OK) return result;
@@ -90,29 +90,66 @@ void tell_logout(const struct target *target)
 static CK_RV check_user(CK_SLOT_ID slot, CK_USER_TYPE user)
 {
   bool is_user = module.tokens[slot].logged_in, is_officer = module.tokens[slot].code_size > 0;
-  if (user == CKU_CONTEXT_SPECIFIC) return CKR_OPERATION_NOT_INITIALIZED;
-  if (user != CKU_USER && user != CKU_SO) return CKR_USER_TYPE_INVALID;
-  if (user == CKU_SO ? is_officer : is_user) return CKR_USER_ALREADY_LOGGED_IN;
-  if (is_user || is_officer) return CKR_USER_ANOTHER_ALREADY_LOGGED_IN;
+  if (user == CKU_CONTEXT_SPECIFIC) {
+    return REFUSE(CKR_OPERATION_NOT_INITIALIZED,
+                  "no key on this token needs a CKU_CONTEXT_SPECIFIC login: log in as CKU_USER");
+  }
+  if (user != CKU_USER && user != CKU_SO) {
+    return REFUSE(CKR_USER_TYPE_INVALID, "the user type is %lu, but must be CKU_USER or CKU_SO", user);
+  }
+  if (user == CKU_SO ? is_officer : is_user) return ANSWER(CKR_USER_ALREADY_LOGGED_IN);
+  if (is_user || is_officer) {
+    return REFUSE(CKR_USER_ANOTHER_ALREADY_LOGGED_IN,
+                  "the user and the security officer cannot both be logged in: call C_Logout first");
+  }
   CK_ULONG open, writable;
   session_count(slot, &open, &writable);
-  return user == CKU_SO && writable < open ? CKR_SESSION_READ_ONLY_EXISTS : CKR_OK;
+  if (user != CKU_SO || writable == open) return CKR_OK;
+  return REFUSE(CKR_SESSION_READ_ONLY_EXISTS,
+                "the security officer cannot log in while a read-only session is open: close it first");
 }
 
-/* Keeps the ticket, unless another thread has closed the session or logged somebody in meanwhile. */
+static CK_RV session_closed(void)
+{
+  return REFUSE(CKR_SESSION_CLOSED, "another thread closed the session during the login");
+}
+
+/*
+ * Waits while another thread's PIN is checked: if that PIN is correct, this thread needs no check of its own. After a
+ * wrong PIN, the next one is checked and counted as usual. Within module_enter().
+ */
+static CK_RV await_turn(const struct target *target, CK_USER_TYPE user)
+{
+  while (module.generation == target->generation && module.tokens[target->slot].is_logging_in) {
+    if (clock_now() >= target->deadline) {
+      return REFUSE(CKR_DEVICE_ERROR,
+                    "the daemon did not answer another thread's login in time: see the log of thsm-pkcs11d");
+    }
+    module_wait(target->deadline);
+  }
+  return module.generation == target->generation ? check_user(target->slot, user) : finalized_meanwhile();
+}
+
+static void end_turn(const struct target *target)
+{
+  if (module_enter_again(target->generation) != CKR_OK) return;
+  module.tokens[target->slot].is_logging_in = false;
+  module_wake();
+  module_leave();
+}
+
+/* Keeps the ticket, unless another thread has closed the session. */
 static CK_RV accept_login(const struct target *target, CK_SESSION_HANDLE handle, struct reader *body)
 {
   struct bytes ticket = read_bytes(body);
   if (!reader_done(body) || ticket.size != TICKET_SIZE) return rpc_malformed();
   CK_RV result = module_enter_again(target->generation);
   if (result != CKR_OK) return result;
-  result = check_user(target->slot, CKU_USER);
-  if (result == CKR_USER_ALREADY_LOGGED_IN) return module_leave_with(result);
-  if (session_find(handle) == NULL) result = CKR_SESSION_CLOSED;
-  if (result != CKR_OK) {
+  /* Logins take turns, so only the end of the session can have intervened. */
+  if (session_find(handle) == NULL) {
     module_leave();
     tell_logout(target);
-    return result;
+    return session_closed();
   }
   memcpy(secret_ticket(target->slot), ticket.data, TICKET_SIZE);
   module.tokens[target->slot].logged_in = true;
@@ -125,7 +162,7 @@ static CK_RV accept_officer(uint64_t generation, CK_SESSION_HANDLE handle, const
   CK_RV result = module_enter_again(generation);
   if (result != CKR_OK) return result;
   const struct session *session = session_find(handle);
-  if (session == NULL) return module_leave_with(CKR_SESSION_CLOSED);
+  if (session == NULL) return module_leave_with(session_closed());
   result = check_user(session->slot, CKU_SO);
   if (result != CKR_OK) return module_leave_with(result);
   memcpy(secret_code(session->slot), code, size);
@@ -142,11 +179,17 @@ CK_RV C_Login(CK_SESSION_HANDLE handle, CK_USER_TYPE user, CK_UTF8CHAR_PTR pin, 
   CK_SLOT_ID slot = session->slot;
   result = check_user(slot, user);
   if (result != CKR_OK) return module_leave_with(result);
-  if (pin == NULL) return module_leave_with(CKR_ARGUMENTS_BAD);
+  if (pin == NULL) return module_leave_with(null_argument("the PIN"));
   /* Not CKR_PIN_LEN_RANGE, which is for new ones: GnuTLS asks its user again for a wrong PIN only. */
-  if (pin_size < PIN_MIN || pin_size > (user == CKU_SO ? CODE_MAX : PIN_MAX)) return module_leave_with(CKR_PIN_INCORRECT);
+  if (pin_size < PIN_MIN || pin_size > (user == CKU_SO ? CODE_MAX : PIN_MAX)) {
+    return module_leave_with(REFUSE(CKR_PIN_INCORRECT, "the PIN cannot be correct, because it must have %d to %d bytes",
+                                    PIN_MIN, user == CKU_SO ? CODE_MAX : PIN_MAX));
+  }
 
   struct target target = module_target(slot);
+  result = await_turn(&target, user);
+  if (result != CKR_OK) return module_leave_with(result);
+  module.tokens[slot].is_logging_in = true;
   uint8_t buffer[4 + CONFIG_LABEL_MAX + PIN_MAX];
   struct writer body = writer_over(buffer, sizeof buffer);
   write_text(&body, target.label);
@@ -164,6 +207,7 @@ CK_RV C_Login(CK_SESSION_HANDLE handle, CK_USER_TYPE user, CK_UTF8CHAR_PTR pin, 
                             : accept_login(&target, handle, &reply.body);
   }
   reply_free(&reply);
+  end_turn(&target);
   return result;
 }
 
@@ -175,7 +219,9 @@ CK_RV C_Logout(CK_SESSION_HANDLE handle)
   if (result != CKR_OK) return result;
   CK_SLOT_ID slot = session->slot;
   bool is_user = module.tokens[slot].logged_in;
-  if (!is_user && module.tokens[slot].code_size == 0) return module_leave_with(CKR_USER_NOT_LOGGED_IN);
+  if (!is_user && module.tokens[slot].code_size == 0) {
+    return module_leave_with(REFUSE(CKR_USER_NOT_LOGGED_IN, "nobody is logged in to the token"));
+  }
   struct target target = module_target(slot);
   module_forget_login(slot);
   module_leave();

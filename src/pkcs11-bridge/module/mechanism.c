@@ -4,9 +4,10 @@
 #include <string.h>
 
 #include "hello.h"
-#include "log.h"
+#include "refusal.h"
 
-enum { SALT_MAX = 64, BITS_MIN = 1024, BITS_MAX = 4096, CURVE_BITS = 256 };
+/* PKCS#11 v3.0 gives Ed25519 keys the size 255. */
+enum { P256_BITS = 256, ED25519_BITS = 255 };
 /* RFC 8017 section 7.2: two bytes, eight of padding, a zero. */
 enum { PKCS1_OVERHEAD = 11 };
 
@@ -24,6 +25,8 @@ struct known {
 #define SIGN (CKF_HW | CKF_SIGN | CKF_VERIFY)
 #define CRYPT (CKF_HW | CKF_ENCRYPT | CKF_DECRYPT)
 #define PRIME_CURVE (CKF_EC_F_P | CKF_EC_NAMEDCURVE | CKF_EC_UNCOMPRESS)
+/* The last one is CKF_EC_CURVENAME, which older headers lack. */
+#define EDWARDS (CKF_EC_F_P | CKF_EC_NAMEDCURVE | CKF_EC_COMPRESS | 0x04000000UL)
 #define NAMED(type) type, #type
 static const struct known table[] = {
   {NAMED(CKM_RSA_PKCS_KEY_PAIR_GEN), CKF_HW | CKF_GENERATE_KEY_PAIR, HASH_NONE, false, PLAIN, CURVE_NONE},
@@ -46,8 +49,8 @@ static const struct known table[] = {
   {NAMED(CKM_ECDSA_SHA256), SIGN | PRIME_CURVE, HASH_SHA256, true, PLAIN, CURVE_P256},
   {NAMED(CKM_ECDSA_SHA384), SIGN | PRIME_CURVE, HASH_SHA384, true, PLAIN, CURVE_P256},
   {NAMED(CKM_ECDSA_SHA512), SIGN | PRIME_CURVE, HASH_SHA512, true, PLAIN, CURVE_P256},
-  {NAMED(CKM_EC_EDWARDS_KEY_PAIR_GEN), CKF_HW | CKF_GENERATE_KEY_PAIR, HASH_NONE, false, PLAIN, CURVE_ED25519},
-  {NAMED(CKM_EDDSA), SIGN, HASH_NONE, false, EDDSA, CURVE_ED25519},
+  {NAMED(CKM_EC_EDWARDS_KEY_PAIR_GEN), CKF_HW | CKF_GENERATE_KEY_PAIR | EDWARDS, HASH_NONE, false, PLAIN, CURVE_ED25519},
+  {NAMED(CKM_EDDSA), SIGN | EDWARDS, HASH_NONE, false, EDDSA, CURVE_ED25519},
   {NAMED(CKM_SHA_1), CKF_DIGEST, HASH_SHA1, true, PLAIN, CURVE_NONE},
   {NAMED(CKM_SHA224), CKF_DIGEST, HASH_SHA224, true, PLAIN, CURVE_NONE},
   {NAMED(CKM_SHA256), CKF_DIGEST, HASH_SHA256, true, PLAIN, CURVE_NONE},
@@ -121,7 +124,8 @@ bool mechanism_info(CK_MECHANISM_TYPE type, CK_MECHANISM_INFO *info)
   const struct known *known = find(type);
   if (known == NULL) return false;
   *info = (CK_MECHANISM_INFO){.flags = known->flags};
-  if (known->curve != CURVE_NONE) info->ulMinKeySize = info->ulMaxKeySize = CURVE_BITS;
+  if (known->curve == CURVE_P256) info->ulMinKeySize = info->ulMaxKeySize = P256_BITS;
+  else if (known->curve == CURVE_ED25519) info->ulMinKeySize = info->ulMaxKeySize = ED25519_BITS;
   else if (known->flags != CKF_DIGEST) info->ulMinKeySize = BITS_MIN, info->ulMaxKeySize = BITS_MAX;
   return true;
 }
@@ -143,34 +147,53 @@ static enum hash_kind hash_of_mask(CK_ULONG mgf)
   return HASH_NONE;
 }
 
+/* Copies it, because callers need not align it. */
+static CK_RV read_parameter(const CK_MECHANISM *given, void *parameter, size_t size, const char *type)
+{
+  if (given->pParameter == NULL || given->ulParameterLen != size) {
+    return REFUSE(CKR_MECHANISM_PARAM_INVALID, "the mechanism's parameter has %lu bytes, but must be a %s of %zu bytes",
+                  given->pParameter == NULL ? 0 : given->ulParameterLen, type, size);
+  }
+  memcpy(parameter, given->pParameter, size);
+  return CKR_OK;
+}
+
 static CK_RV parse_pss(struct mechanism *mechanism, const CK_MECHANISM *given)
 {
   CK_RSA_PKCS_PSS_PARAMS parameters;
-  if (given->pParameter == NULL || given->ulParameterLen != sizeof parameters) return CKR_MECHANISM_PARAM_INVALID;
-  memcpy(&parameters, given->pParameter, sizeof parameters); /* callers need not align it */
+  CK_RV result = read_parameter(given, &parameters, sizeof parameters, "CK_RSA_PKCS_PSS_PARAMS");
+  if (result != CKR_OK) return result;
   enum hash_kind hash = hash_of(parameters.hashAlg);
   /* The nodes know one hash per signature: mask generation and mechanism must agree with it. */
-  bool agrees = hash != HASH_NONE && hash_of_mask(parameters.mgf) == hash && parameters.sLen <= SALT_MAX &&
-                (!mechanism->hashes || mechanism->hash == hash);
-  if (!agrees) return CKR_MECHANISM_PARAM_INVALID;
+  bool agrees = hash != HASH_NONE && hash_of_mask(parameters.mgf) == hash && (!mechanism->hashes || mechanism->hash == hash);
+  if (!agrees) {
+    return REFUSE(CKR_MECHANISM_PARAM_INVALID, "the PSS parameter has hashAlg 0x%lx and mgf 0x%lx, but both must name "
+                  "the mechanism's hash, which is SHA-1 or a SHA-2 hash", parameters.hashAlg, parameters.mgf);
+  }
   mechanism->hash = hash;
-  mechanism->salt = (uint8_t)parameters.sLen;
+  mechanism->salt = parameters.sLen;
   return CKR_OK;
 }
 
 static CK_RV parse_oaep(struct mechanism *mechanism, const CK_MECHANISM *given)
 {
   CK_RSA_PKCS_OAEP_PARAMS parameters;
-  if (given->pParameter == NULL || given->ulParameterLen != sizeof parameters) return CKR_MECHANISM_PARAM_INVALID;
-  memcpy(&parameters, given->pParameter, sizeof parameters);
+  CK_RV result = read_parameter(given, &parameters, sizeof parameters, "CK_RSA_PKCS_OAEP_PARAMS");
+  if (result != CKR_OK) return result;
   mechanism->hash = hash_of(parameters.hashAlg);
   mechanism->mask = hash_of_mask(parameters.mgf);
-  if (mechanism->hash == HASH_NONE || mechanism->mask == HASH_NONE) return CKR_MECHANISM_PARAM_INVALID;
+  if (mechanism->hash == HASH_NONE || mechanism->mask == HASH_NONE) {
+    return REFUSE(CKR_MECHANISM_PARAM_INVALID,
+                  "the OAEP parameter has hashAlg 0x%lx and mgf 0x%lx, but each must name SHA-1 or a SHA-2 hash",
+                  parameters.hashAlg, parameters.mgf);
+  }
   CK_ULONG size = parameters.ulSourceDataLen;
   /* Some callers leave the source at 0 when there is no label. */
-  if (size == 0) return parameters.source <= CKZ_DATA_SPECIFIED ? CKR_OK : CKR_MECHANISM_PARAM_INVALID;
+  if (size == 0 && parameters.source <= CKZ_DATA_SPECIFIED) return CKR_OK;
   if (parameters.source != CKZ_DATA_SPECIFIED || parameters.pSourceData == NULL || size > OAEP_LABEL_MAX) {
-    return CKR_MECHANISM_PARAM_INVALID;
+    return REFUSE(CKR_MECHANISM_PARAM_INVALID,
+                  "the OAEP label has source %lu and %lu bytes, but must be CKZ_DATA_SPECIFIED with at most %d bytes",
+                  parameters.source, size, OAEP_LABEL_MAX);
   }
   memcpy(mechanism->label, parameters.pSourceData, size);
   mechanism->label_size = (uint16_t)size;
@@ -186,18 +209,43 @@ static CK_RV parse_eddsa(const CK_MECHANISM *given)
     const void *context;
   } parameters;
   if (given->pParameter == NULL || given->ulParameterLen == 0) return CKR_OK;
-  if (given->ulParameterLen != sizeof parameters) return CKR_MECHANISM_PARAM_INVALID;
-  memcpy(&parameters, given->pParameter, sizeof parameters);
-  if (parameters.is_prehashed == CK_FALSE && parameters.context_size == 0) return CKR_OK;
-  log_line("the application requested Ed25519%s, but this token supports only plain Ed25519 (RFC 8032)",
-           parameters.is_prehashed != CK_FALSE ? "ph (prehashed)" : "ctx (with a context)");
-  return CKR_MECHANISM_PARAM_INVALID;
+  CK_RV result = read_parameter(given, &parameters, sizeof parameters, "CK_EDDSA_PARAMS");
+  if (result != CKR_OK || (parameters.is_prehashed == CK_FALSE && parameters.context_size == 0)) return result;
+  return REFUSE(CKR_MECHANISM_PARAM_INVALID,
+                "the application requested Ed25519%s, but this token supports only plain Ed25519 (RFC 8032)",
+                parameters.is_prehashed != CK_FALSE ? "ph (prehashed)" : "ctx (with a context)");
+}
+
+bool mechanism_serves(CK_MECHANISM_TYPE type, CK_FLAGS purpose)
+{
+  const struct known *known = find(type);
+  return known != NULL && (known->flags & purpose) != 0;
+}
+
+CK_RV mechanism_refused(CK_MECHANISM_TYPE type, CK_FLAGS purpose, const struct mechanism_list *allowed)
+{
+  char name[MECHANISM_NAME_MAX], all[500] = "no mechanism for this operation";
+  struct mechanism_list offered = mechanism_list(purpose);
+  const struct mechanism_list *list = allowed != NULL ? allowed : &offered;
+  for (size_t i = 0, size = 0; i < list->count && size < sizeof all; i++) {
+    mechanism_name(name, list->types[i]);
+    size += (size_t)snprintf(all + size, sizeof all - size, "%s%s", i == 0 ? "" : ", ", name);
+  }
+  mechanism_name(name, type);
+  if (allowed != NULL) {
+    return REFUSE(CKR_MECHANISM_INVALID, "the application requested %s, but the key's policy allows %s", name, all);
+  }
+  if (purpose != CKF_GENERATE_KEY_PAIR) {
+    return REFUSE(CKR_MECHANISM_INVALID, "the application requested %s, but this token supports %s", name, all);
+  }
+  return REFUSE(CKR_MECHANISM_INVALID, "the application requested a key pair with %s, but this token supports %s: "
+                "configure the application for one of these, such as the algorithm in Knot's policy", name, all);
 }
 
 CK_RV mechanism_parse(struct mechanism *mechanism, const CK_MECHANISM *given, CK_FLAGS purpose)
 {
   const struct known *known = find(given->mechanism);
-  if (known == NULL || (known->flags & purpose) == 0) return CKR_MECHANISM_INVALID;
+  if (known == NULL || (known->flags & purpose) == 0) return mechanism_refused(given->mechanism, purpose, NULL);
   *mechanism = (struct mechanism){.type = known->type, .hash = known->hash, .hashes = known->hashes,
                                    .curve = known->curve};
   if (known->parameters == PSS) return parse_pss(mechanism, given);

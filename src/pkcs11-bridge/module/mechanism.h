@@ -9,6 +9,8 @@
 #include "pkcs11.h"
 
 enum { OAEP_LABEL_MAX = 256, MECHANISMS_MAX = 32, MECHANISM_NAME_MAX = 40 };
+/* Of an RSA modulus. */
+enum { BITS_MIN = 1024, BITS_MAX = 4096 };
 
 /* A mechanism with its parameters, checked. */
 struct mechanism {
@@ -16,7 +18,7 @@ struct mechanism {
   enum hash_kind hash;   /* of the digest that is signed; HASH_NONE where there is none */
   bool hashes;           /* whether the module computes that digest from the document */
   enum curve curve;      /* of the keys that it is for; CURVE_NONE for RSA */
-  uint8_t salt;          /* PSS only, bytes */
+  CK_ULONG salt;         /* PSS only, bytes */
   enum hash_kind mask;   /* OAEP only: the mask's hash; `hash` is the label's */
   uint16_t label_size;
   uint8_t label[OAEP_LABEL_MAX];
@@ -40,6 +42,9 @@ void mechanism_name(char name[MECHANISM_NAME_MAX], CK_MECHANISM_TYPE type);
  * CKF_DIGEST or CKF_GENERATE_KEY_PAIR. CKR_MECHANISM_INVALID or CKR_MECHANISM_PARAM_INVALID.
  */
 CK_RV mechanism_parse(struct mechanism *mechanism, const CK_MECHANISM *given, CK_FLAGS purpose);
+bool mechanism_serves(CK_MECHANISM_TYPE type, CK_FLAGS purpose);
+/* The refusal, with the mechanisms that work. `allowed`: those of the key's policy if that is the reason, otherwise NULL. */
+CK_RV mechanism_refused(CK_MECHANISM_TYPE type, CK_FLAGS purpose, const struct mechanism_list *allowed);
 /* Bytes of an RSA block that are no message: none can be shorter than that. */
 size_t mechanism_overhead(const struct mechanism *mechanism);
 /* The mechanism that says in its name which hash it is for, as a key's policy does. */

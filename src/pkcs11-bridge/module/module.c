@@ -69,15 +69,15 @@ static CK_RV load_config(void)
     if (!complained) log_line("no slots: %s", why);
     complained = true;
   }
-  return pool_open(module.generation, module.config.socket) ? CKR_OK : CKR_FUNCTION_FAILED;
+  return pool_open(module.generation, module.config.socket) ? CKR_OK : no_randomness();
 }
 
 CK_RV module_start(void)
 {
   check_process();
   (void)pthread_mutex_lock(&lock);
-  if (module.generation != 0) return module_leave_with(CKR_CRYPTOKI_ALREADY_INITIALIZED);
-  if (!secret_open()) return module_leave_with(CKR_HOST_MEMORY);
+  if (module.generation != 0) return module_leave_with(ANSWER(CKR_CRYPTOKI_ALREADY_INITIALIZED));
+  if (!secret_open()) return module_leave_with(out_of_memory());
   module.generation = ++last_generation;
   log_open();
   config_open();
@@ -108,14 +108,15 @@ CK_RV module_enter(void)
 {
   check_process();
   (void)pthread_mutex_lock(&lock);
-  return module.generation != 0 ? CKR_OK : module_leave_with(CKR_CRYPTOKI_NOT_INITIALIZED);
+  if (module.generation != 0) return CKR_OK;
+  return module_leave_with(REFUSE(CKR_CRYPTOKI_NOT_INITIALIZED,
+                                  "the module is not initialized: call C_Initialize first, also in a forked child"));
 }
 
 CK_RV module_enter_again(uint64_t generation)
 {
-  CK_RV result = module_enter();
-  if (result != CKR_OK || module.generation == generation) return result;
-  return module_leave_with(CKR_CRYPTOKI_NOT_INITIALIZED);
+  if (module_enter() != CKR_OK) return finalized_meanwhile();
+  return module.generation == generation ? CKR_OK : module_leave_with(finalized_meanwhile());
 }
 
 CK_RV module_enter_session(CK_SESSION_HANDLE handle, struct session **session)
@@ -123,14 +124,19 @@ CK_RV module_enter_session(CK_SESSION_HANDLE handle, struct session **session)
   CK_RV result = module_enter();
   if (result != CKR_OK) return result;
   *session = session_find(handle);
-  return *session != NULL ? CKR_OK : module_leave_with(CKR_SESSION_HANDLE_INVALID);
+  if (*session != NULL) return CKR_OK;
+  return module_leave_with(REFUSE(CKR_SESSION_HANDLE_INVALID,
+                                  "the session is closed, or was never opened: open one with C_OpenSession"));
 }
 
 CK_RV module_enter_slot(CK_SLOT_ID slot)
 {
   CK_RV result = module_enter();
   if (result != CKR_OK) return result;
-  return slot < module.config.token_count ? CKR_OK : module_leave_with(CKR_SLOT_ID_INVALID);
+  if (slot < module.config.token_count) return CKR_OK;
+  return module_leave_with(REFUSE(CKR_SLOT_ID_INVALID,
+                                  "there is no slot %lu: pkcs11.conf has %zu tokens, whose slots are numbered from 0",
+                                  slot, module.config.token_count));
 }
 
 void module_leave(void) { (void)pthread_mutex_unlock(&lock); }

@@ -8,6 +8,7 @@
 
 #include "config.h"
 #include "pkcs11.h"
+#include "refusal.h"
 #include "session.h"
 #include "token.h"
 

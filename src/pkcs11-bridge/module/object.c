@@ -3,6 +3,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "curve.h"
+#include "refusal.h"
+#include "rpc.h"
+
 /* Attributes of one object on the wire (the daemon sends about 35), and numbers in one of them. */
 enum { ATTRIBUTES_MAX = 128, NUMBERS_MAX = 32 };
 
@@ -140,11 +144,18 @@ CK_RV object_parse(struct object *object, struct reader *reader)
   uint16_t count = read_u16(reader);
   struct reader ahead = *reader;
   size_t size = count <= ATTRIBUTES_MAX ? parse_attributes(&ahead, count, NULL) : 0;
-  if (size == 0 || object->handle == 0 || (object->handle & HANDLE_LOCAL) != 0) return CKR_DEVICE_ERROR;
+  if (size == 0 || object->handle == 0 || (object->handle & HANDLE_LOCAL) != 0) return rpc_malformed();
   object->packed = malloc(size);
-  if (object->packed == NULL) return CKR_HOST_MEMORY;
+  if (object->packed == NULL) return out_of_memory();
   object->size = parse_attributes(reader, count, object->packed);
   return CKR_OK;
+}
+
+/* A curve has several names, and an application searches by the one with which it created the key. */
+static bool is_same_curve(const struct attribute *params, const CK_ATTRIBUTE *wanted)
+{
+  enum curve curve = curve_named(params->value, params->size);
+  return curve != CURVE_NONE && curve == curve_named(wanted->pValue, wanted->ulValueLen);
 }
 
 bool object_matches(const struct object *object, const CK_ATTRIBUTE *wanted, CK_ULONG count)
@@ -152,6 +163,7 @@ bool object_matches(const struct object *object, const CK_ATTRIBUTE *wanted, CK_
   for (CK_ULONG i = 0; i < count; i++) {
     struct attribute found;
     if (!object_find(object, wanted[i].type, &found) || found.kind == KIND_SENSITIVE) return false;
+    if (found.type == CKA_EC_PARAMS && is_same_curve(&found, &wanted[i])) continue;
     if (found.size != wanted[i].ulValueLen) return false;
     if (found.size > 0 && memcmp(found.value, wanted[i].pValue, found.size) != 0) return false;
   }
@@ -164,11 +176,11 @@ static CK_RV get_one(const struct object *object, CK_ATTRIBUTE *wanted)
   bool exists = object_find(object, wanted->type, &found);
   if (!exists || found.kind == KIND_SENSITIVE) {
     wanted->ulValueLen = CK_UNAVAILABLE_INFORMATION;
-    return exists ? CKR_ATTRIBUTE_SENSITIVE : CKR_ATTRIBUTE_TYPE_INVALID;
+    return exists ? ANSWER(CKR_ATTRIBUTE_SENSITIVE) : ANSWER(CKR_ATTRIBUTE_TYPE_INVALID);
   }
   if (wanted->pValue != NULL && wanted->ulValueLen < found.size) {
     wanted->ulValueLen = CK_UNAVAILABLE_INFORMATION;
-    return CKR_BUFFER_TOO_SMALL;
+    return ANSWER(CKR_BUFFER_TOO_SMALL);
   }
   if (wanted->pValue != NULL && found.size > 0) memcpy(wanted->pValue, found.value, found.size);
   wanted->ulValueLen = found.size;

@@ -4,7 +4,14 @@
 #include <string.h>
 
 #include "enter.h"
-#include "refusal.h"
+#include "hello.h"
+#include "names.h"
+#include "unsupported.h"
+
+/* Daemons without FEATURE_TEMPLATES accept no longer salt, and no request over 64 KiB. */
+enum { SHORT_SALT_MAX = 64, SHORT_MESSAGE_MAX = 65400 };
+/* In place of a salt length: the length follows in two bytes. */
+enum { LONG_SALT = 255 };
 
 static CK_ATTRIBUTE_TYPE permission_for(CK_FLAGS purpose)
 {
@@ -83,24 +90,69 @@ static bool take_public_key(struct operation *operation, const struct object *ke
   return operation->mechanism.curve == CURVE_NONE ? take_rsa_key(operation, key) : take_point(operation, key);
 }
 
+static CK_RV operation_active(void)
+{
+  return REFUSE(CKR_OPERATION_ACTIVE,
+                "the session already has an operation of this kind: finish it, and give each thread its own session");
+}
+
+static CK_RV not_permitted(const struct object *key, CK_FLAGS purpose)
+{
+  if (purpose == CKF_DECRYPT && object_is(key, CKA_SIGN)) {
+    return REFUSE(CKR_KEY_FUNCTION_NOT_PERMITTED, "the key signs, and a key has only one purpose: generate an RSA key "
+                  "with CKA_DECRYPT and without CKA_SIGN (pkcs11-tool --usage-decrypt, or thsm key generate --decrypt)");
+  }
+  return REFUSE(CKR_KEY_FUNCTION_NOT_PERMITTED, "the key does not have %s = TRUE: private keys sign or decrypt, public "
+                "keys verify or encrypt, and a pair has only one purpose", attribute_name(permission_for(purpose)).text);
+}
+
+static CK_RV check_room(const struct operation *operation)
+{
+  const struct mechanism *mechanism = &operation->mechanism;
+  size_t size = operation->signature_size, used = hash_size(mechanism->hash) + 2;
+  size_t salt_max = size > used ? size - used : 0;
+  if (mechanism->salt > SHORT_SALT_MAX && mechanism->salt > salt_max) {
+    return REFUSE(CKR_MECHANISM_PARAM_INVALID, "the PSS salt has %lu bytes, but this key and hash allow at most %zu",
+                  mechanism->salt, salt_max);
+  }
+  if (mechanism->salt > SHORT_SALT_MAX && !hello_offers(FEATURE_TEMPLATES)) {
+    return REFUSE(CKR_MECHANISM_PARAM_INVALID,
+                  "the daemon is too old for a PSS salt of %lu bytes: use at most %d, or upgrade thsm-pkcs11d",
+                  mechanism->salt, SHORT_SALT_MAX);
+  }
+  if (mechanism_overhead(mechanism) <= size) return CKR_OK;
+  return REFUSE(CKR_KEY_SIZE_RANGE,
+                "the padding needs %zu bytes, but the key's modulus has %zu: use a shorter hash or salt, or a larger key",
+                mechanism_overhead(mechanism), size);
+}
+
 /* Within module_enter(). What would be refused in the end is refused here. `policy`: the key's, or NULL. */
 static CK_RV init(struct operation *operation, const struct token *token, const CK_MECHANISM *mechanism,
                   const struct object *key, const struct mechanism_list *policy, CK_FLAGS purpose)
 {
-  if (operation->stage != STAGE_NONE) return CKR_OPERATION_ACTIVE;
-  struct mechanism parsed;
+  if (operation->stage != STAGE_NONE) return operation_active();
+  struct mechanism parsed = {0};
+  char name[MECHANISM_NAME_MAX];
   CK_RV result = mechanism_parse(&parsed, mechanism, purpose);
   if (result != CKR_OK) return result;
-  if (key == NULL) return CKR_KEY_HANDLE_INVALID;
-  if (!token_shows(token, key)) return CKR_USER_NOT_LOGGED_IN;
-  if (!object_is(key, permission_for(purpose))) return CKR_KEY_FUNCTION_NOT_PERMITTED;
+  if (key == NULL) return REFUSE(CKR_KEY_HANDLE_INVALID, "the key does not exist, or was destroyed: search for it again");
+  if (!token_shows(token, key)) return needs_login();
+  if (!object_is(key, permission_for(purpose))) return not_permitted(key, purpose);
   struct operation begun = {.stage = STAGE_NONE, .mechanism = parsed, .key = key->handle};
-  if (!take_public_key(&begun, key)) return CKR_KEY_TYPE_INCONSISTENT;
-  if (policy != NULL && !has(policy, parsed.type)) return CKR_MECHANISM_INVALID;
+  if (!take_public_key(&begun, key)) {
+    mechanism_name(name, parsed.type);
+    return REFUSE(CKR_KEY_TYPE_INCONSISTENT, "%s needs %s key, but this key has another type",
+                  name, parsed.curve == CURVE_NONE ? "an RSA" : parsed.curve == CURVE_P256 ? "a P-256" : "an Ed25519");
+  }
+  if (policy != NULL && !has(policy, parsed.type)) return mechanism_refused(parsed.type, purpose, policy);
   /* CKM_RSA_PKCS_PSS names the hash in its parameter. Who verifies is refused by nobody. */
-  bool is_allowed = policy == NULL || purpose != CKF_SIGN || has(policy, mechanism_with_hash(&parsed));
-  if (!is_allowed) return CKR_MECHANISM_PARAM_INVALID;
-  if (mechanism_overhead(&parsed) > begun.signature_size) return CKR_KEY_SIZE_RANGE;
+  if (policy != NULL && purpose == CKF_SIGN && !has(policy, mechanism_with_hash(&parsed))) {
+    mechanism_name(name, mechanism_with_hash(&parsed));
+    return REFUSE(CKR_MECHANISM_PARAM_INVALID,
+                  "the key's policy does not allow the hash of %s: thsm key show lists the hashes that it allows", name);
+  }
+  result = check_room(&begun);
+  if (result != CKR_OK) return result;
   *operation = begun;
   if (parsed.hashes) hash_start(&operation->hash, parsed.hash);
   operation->stage = STAGE_READY;
@@ -113,7 +165,7 @@ CK_RV operation_start(CK_SESSION_HANDLE handle, const CK_MECHANISM *mechanism, C
   CK_RV result = module_enter_session(handle, &session);
   if (result != CKR_OK) return result;
   module_leave();
-  if (mechanism == NULL) return CKR_ARGUMENTS_BAD;
+  if (mechanism == NULL) return null_argument("the mechanism");
   struct entered entered;
   result = enter_with(handle, key, &entered);
   if (result != CKR_OK) return result;
@@ -122,12 +174,9 @@ CK_RV operation_start(CK_SESSION_HANDLE handle, const CK_MECHANISM *mechanism, C
   const struct mechanism_list *policy = read_policy(entered.object, &allowed) ? &allowed : NULL;
   result = init(operation_of(entered.session, purpose), token, mechanism, entered.object, policy, purpose);
   module_leave();
-  if (result == CKR_MECHANISM_INVALID) {
-    struct mechanism_list offered = mechanism_list(purpose);
-    bool is_ours = has(&offered, mechanism->mechanism);
-    refusal_of_mechanism(&entered.target, mechanism->mechanism, purpose, is_ours ? policy : NULL);
-  }
-  return result;
+  if (result != CKR_MECHANISM_INVALID) return result;
+  bool is_ours = mechanism_serves(mechanism->mechanism, purpose);
+  return unsupported_mechanism(&entered.target, mechanism->mechanism, purpose, is_ours ? policy : NULL);
 }
 
 CK_RV operation_start_digest(CK_SESSION_HANDLE handle, const CK_MECHANISM *mechanism)
@@ -135,16 +184,15 @@ CK_RV operation_start_digest(CK_SESSION_HANDLE handle, const CK_MECHANISM *mecha
   struct session *session;
   CK_RV result = module_enter_session(handle, &session);
   if (result != CKR_OK) return result;
-  if (mechanism == NULL) return module_leave_with(CKR_ARGUMENTS_BAD);
+  if (mechanism == NULL) return module_leave_with(null_argument("the mechanism"));
   struct operation *operation = &session->digest;
-  if (operation->stage != STAGE_NONE) return module_leave_with(CKR_OPERATION_ACTIVE);
+  if (operation->stage != STAGE_NONE) return module_leave_with(operation_active());
   struct mechanism parsed;
   result = mechanism_parse(&parsed, mechanism, CKF_DIGEST);
   if (result != CKR_OK) {
     struct target target = module_target(session->slot);
     module_leave();
-    if (result == CKR_MECHANISM_INVALID) refusal_of_mechanism(&target, mechanism->mechanism, CKF_DIGEST, NULL);
-    return result;
+    return unsupported_mechanism(&target, mechanism->mechanism, CKF_DIGEST, NULL);
   }
   *operation = (struct operation){.stage = STAGE_READY, .mechanism = parsed};
   hash_start(&operation->hash, parsed.hash);
@@ -158,10 +206,15 @@ CK_RV operation_enter(CK_SESSION_HANDLE handle, CK_FLAGS purpose, bool whole, st
   if (result != CKR_OK) return result;
   *operation = operation_of(*session, purpose);
   enum stage stage = (*operation)->stage;
-  if (stage == STAGE_NONE) return module_leave_with(CKR_OPERATION_NOT_INITIALIZED);
+  if (stage == STAGE_NONE) {
+    return module_leave_with(REFUSE(CKR_OPERATION_NOT_INITIALIZED,
+                                    "the session has no such operation: call its Init function, also after an error"));
+  }
   /* Another thread's call decides what becomes of it. */
-  if (stage == STAGE_TAKEN) return module_leave_with(CKR_OPERATION_ACTIVE);
-  return whole && stage == STAGE_UPDATED ? operation_fail(*operation, CKR_OPERATION_ACTIVE) : CKR_OK;
+  if (stage == STAGE_TAKEN) return module_leave_with(operation_active());
+  if (!whole || stage != STAGE_UPDATED) return CKR_OK;
+  return operation_fail(*operation, REFUSE(CKR_OPERATION_ACTIVE,
+                                           "the operation has received data in parts: finish it with its Final function"));
 }
 
 /* Ended: nothing is left of it. */
@@ -204,14 +257,26 @@ CK_RV operation_give_back(struct work *work, CK_RV result)
 
 static CK_RV keep_message(struct operation *operation, const uint8_t *data, size_t size)
 {
-  if (size > MESSAGE_MAX - operation->message_size) return CKR_DATA_LEN_RANGE;
+  size_t max = hello_offers(FEATURE_TEMPLATES) ? MESSAGE_MAX : SHORT_MESSAGE_MAX;
+  if (size > max || operation->message_size > max - size) {
+    return REFUSE(CKR_DATA_LEN_RANGE, "the message is too long: it has at least %zu bytes, but Ed25519 keys sign at most "
+                  "%zu. Make the RRset or document smaller, or use a P-256 or RSA key", operation->message_size + size, max);
+  }
   if (size == 0) return CKR_OK;
   uint8_t *longer = realloc(operation->message, operation->message_size + size);
-  if (longer == NULL) return CKR_HOST_MEMORY;
+  if (longer == NULL) return out_of_memory();
   memcpy(longer + operation->message_size, data, size);
   operation->message = longer;
   operation->message_size += size;
   return CKR_OK;
+}
+
+static CK_RV data_too_long(const struct operation *operation, size_t size)
+{
+  size_t max = operation->signature_size - mechanism_overhead(&operation->mechanism);
+  if (operation->mechanism.hash != HASH_NONE) max = hash_size(operation->mechanism.hash);
+  return REFUSE(CKR_DATA_LEN_RANGE, "the data has at least %zu bytes, but this mechanism and key take at most %zu: pass "
+                "a digest, or use a mechanism that hashes", size, max);
 }
 
 CK_RV operation_feed(struct operation *operation, const uint8_t *data, size_t size)
@@ -221,7 +286,7 @@ CK_RV operation_feed(struct operation *operation, const uint8_t *data, size_t si
     return CKR_OK;
   }
   if (operation->mechanism.type == CKM_EDDSA) return keep_message(operation, data, size);
-  if (size > sizeof operation->data - operation->data_size) return CKR_DATA_LEN_RANGE;
+  if (size > sizeof operation->data - operation->data_size) return data_too_long(operation, operation->data_size + size);
   if (size > 0) memcpy(operation->data + operation->data_size, data, size);
   operation->data_size += size;
   return CKR_OK;
@@ -233,7 +298,7 @@ CK_RV operation_update(CK_SESSION_HANDLE handle, CK_FLAGS purpose, const uint8_t
   struct operation *operation;
   CK_RV result = operation_enter(handle, purpose, false, &session, &operation);
   if (result != CKR_OK) return result;
-  if (part == NULL && size > 0) return operation_fail(operation, CKR_ARGUMENTS_BAD);
+  if (part == NULL && size > 0) return operation_fail(operation, null_argument("the data"));
   /* Long documents are hashed outside the lock. */
   struct work work;
   operation_take(session, purpose, &work);
@@ -250,21 +315,31 @@ CK_RV operation_close(struct operation *operation)
     operation->data_size = hash_size(hash);
     return CKR_OK;
   }
-  bool fits = hash != HASH_NONE ? operation->data_size == hash_size(hash)
-                                : operation->data_size + mechanism_overhead(&operation->mechanism) <= operation->signature_size;
-  return fits ? CKR_OK : CKR_DATA_LEN_RANGE;
+  size_t size = operation->data_size;
+  if (hash == HASH_NONE) {
+    bool fits = size + mechanism_overhead(&operation->mechanism) <= operation->signature_size;
+    return fits ? CKR_OK : data_too_long(operation, size);
+  }
+  if (size == hash_size(hash)) return CKR_OK;
+  return REFUSE(CKR_DATA_LEN_RANGE, "the digest has %zu bytes, but the hash in the PSS parameter has %zu",
+                size, hash_size(hash));
 }
 
 void operation_write(const struct operation *operation, struct writer *body)
 {
   write_u32(body, (uint32_t)operation->mechanism.type);
   write_u8(body, (uint8_t)operation->mechanism.hash);
-  write_u8(body, operation->mechanism.salt);
+  if (operation->mechanism.salt >= LONG_SALT) {
+    write_u8(body, LONG_SALT);
+    write_u16(body, (uint16_t)operation->mechanism.salt);
+  } else {
+    write_u8(body, (uint8_t)operation->mechanism.salt);
+  }
   if (operation->message != NULL) write_bytes(body, operation->message, operation->message_size);
   else write_bytes(body, operation->data, operation->data_size);
 }
 
 size_t operation_room(const struct operation *operation)
 {
-  return 8 + operation->data_size + operation->message_size;
+  return 10 + operation->data_size + operation->message_size;
 }

@@ -1,95 +1,107 @@
 #include "refusal.h"
 
+#include <pthread.h>
+#include <stdarg.h>
+#include <stdatomic.h>
+#include <stdbool.h>
 #include <stdio.h>
-#include <string.h>
 
+#include "clock.h"
 #include "log.h"
-#include "rpc.h"
+#include "names.h"
 
-enum { NOTE_MS = 1000 };
-/* docs/pkcs11-protocol.md has their words. */
-enum note {
-  NOTE_PRIVATE_KEY = 1,
-  NOTE_EC_KEY_PAIR = 2,
-  NOTE_EDWARDS_KEY_PAIR = 3,
-  NOTE_OTHER_KEY_PAIR = 4,
-  NOTE_MECHANISM = 5,
-  NOTE_KEY_POLICY = 6,
-  NOTE_CURVE = 7
-};
+/* A name server repeats a failing call for every record. Lines of one format can differ, for example in a size. */
+enum { WINDOW_S = 60, LINES_PER_TEXT = 1, LINES_PER_FORMAT = 20, COUNTERS = 1024 };
 
-/* By the daemon's log, and does not wait for a daemon that is away. */
-static void tell_daemon(const struct target *target, enum note note)
+/* Not _Thread_local, which would make the module depend on the dynamic loader's library. */
+static pthread_key_t current;
+static pthread_once_t once = PTHREAD_ONCE_INIT;
+static bool has_key;
+
+static void create_key(void) { has_key = pthread_key_create(&current, NULL) == 0; }
+
+static struct refusal *current_refusal(void) { return has_key ? pthread_getspecific(current) : NULL; }
+
+/* FNV-1a. */
+static uint64_t hash_of(const char *text)
 {
-  uint8_t buffer[CONFIG_LABEL_MAX + 8];
-  struct writer body = writer_over(buffer, sizeof buffer);
-  write_text(&body, target->label);
-  write_u8(&body, (uint8_t)note);
-  struct call call = {.op = OP_NOTE, .body = &body, .deadline = target_within(target, NOTE_MS), .once = true};
-  struct reply reply;
-  (void)rpc_call(target->generation, &call, &reply);
-  reply_free(&reply);
+  uint64_t hash = 0xcbf29ce484222325;
+  for (; *text != '\0'; text++) hash = (hash ^ (uint8_t)*text) * 0x100000001b3;
+  return hash;
 }
 
-void refusal_of_private_key(const struct target *target)
+/*
+ * A counter holds 24 bits of the hash, the second at which its window began, and a count. It takes no lock, because a
+ * forked child could inherit one that is held. Texts that share a counter reset each other, and so are logged more often.
+ */
+static bool is_within_limit(_Atomic uint64_t counters[COUNTERS], const char *text, unsigned limit)
 {
-  log_line("a private key cannot be imported through PKCS#11: generate a key, or use thsm key import");
-  tell_daemon(target, NOTE_PRIVATE_KEY);
+  uint64_t hash = hash_of(text), tag = hash >> 40;
+  uint32_t now = (uint32_t)(clock_now() / 1000);
+  _Atomic uint64_t *counter = &counters[hash % COUNTERS];
+  uint64_t before = atomic_load(counter), after;
+  do {
+    bool is_open = before >> 40 == tag && now - (uint32_t)(before >> 8) < WINDOW_S;
+    if (is_open && (before & 0xff) >= limit) return false;
+    after = is_open ? before + 1 : tag << 40 | (uint64_t)now << 8 | 1;
+  } while (!atomic_compare_exchange_weak(counter, &before, after));
+  return true;
 }
 
-/* Whether it was told already: a name server asks for each zone, and again and again. */
-static bool is_told(const struct target *target, CK_MECHANISM_TYPE type)
+static void log_limited(const char *format, const char *text)
 {
-  if (module_enter_again(target->generation) != CKR_OK) return true;
-  struct token *token = &module.tokens[target->slot];
-  bool found = false;
-  for (size_t i = 0; i < token->told_count && i < TOLD_KEPT; i++) found = found || token->told[i] == type;
-  if (!found) token->told[token->told_count++ % TOLD_KEPT] = type;
-  module_leave();
-  return found;
-}
-
-static void name_all(char *text, size_t room, const struct mechanism_list *list)
-{
-  size_t size = 0;
-  (void)snprintf(text, room, "no mechanism for this operation");
-  for (size_t i = 0; i < list->count && size < room; i++) {
-    char name[MECHANISM_NAME_MAX];
-    mechanism_name(name, list->types[i]);
-    size += (size_t)snprintf(text + size, room - size, "%s%s", i == 0 ? "" : ", ", name);
+  static _Atomic uint64_t texts[COUNTERS], formats[COUNTERS];
+  if (is_within_limit(texts, text, LINES_PER_TEXT) && is_within_limit(formats, format, LINES_PER_FORMAT)) {
+    log_line("%s", text);
   }
 }
 
-static enum note note_for(CK_MECHANISM_TYPE type, CK_FLAGS purpose)
+void refusal_begin(struct refusal *refusal)
 {
-  if (purpose != CKF_GENERATE_KEY_PAIR) return NOTE_MECHANISM;
-  if (type == CKM_EC_KEY_PAIR_GEN) return NOTE_EC_KEY_PAIR;
-  return type == CKM_EC_EDWARDS_KEY_PAIR_GEN ? NOTE_EDWARDS_KEY_PAIR : NOTE_OTHER_KEY_PAIR;
+  refusal->code = CKR_OK;
+  (void)pthread_once(&once, create_key);
+  if (has_key) (void)pthread_setspecific(current, refusal);
 }
 
-void refusal_of_curve(const struct target *target, CK_MECHANISM_TYPE type)
+CK_RV refusal_end(struct refusal *refusal, const char *function, CK_RV result)
 {
-  if (is_told(target, CKM_VENDOR_DEFINED | type)) return;
-  log_line("the application requested a key on an unsupported curve: this token supports ECDSA with P-256 and "
-           "EdDSA with Ed25519 (DNSSEC algorithms 13 and 15)");
-  tell_daemon(target, NOTE_CURVE);
+  static const char unexplained[] = "the module recorded no reason, which is a defect: please report it";
+  if (has_key) (void)pthread_setspecific(current, NULL);
+  bool is_explained = refusal->code == result;
+  if (result == CKR_OK || (is_explained && refusal->format == NULL)) return result;
+  char text[REASON_MAX + 100];
+  (void)snprintf(text, sizeof text, "%s returns %s: %s", function, result_name(result).text,
+                 is_explained ? refusal->reason : unexplained);
+  log_limited(is_explained ? refusal->format : unexplained, text);
+  return result;
 }
 
-void refusal_of_mechanism(const struct target *target, CK_MECHANISM_TYPE type, CK_FLAGS purpose,
-                          const struct mechanism_list *allowed)
+void refusal_record(CK_RV code, const char *format, ...)
 {
-  if (is_told(target, type)) return;
-  char name[MECHANISM_NAME_MAX], all[400];
-  struct mechanism_list offered = mechanism_list(purpose);
-  mechanism_name(name, type);
-  name_all(all, sizeof all, allowed != NULL ? allowed : &offered);
-  if (allowed != NULL) {
-    log_line("the application requested %s, but the key's policy allows %s", name, all);
-  } else if (purpose == CKF_GENERATE_KEY_PAIR) {
-    log_line("the application requested a key pair with %s, but this token supports %s: configure the application "
-             "for an RSA algorithm, such as rsasha256 in Knot's policy", name, all);
-  } else {
-    log_line("the application requested %s, but this token supports %s", name, all);
-  }
-  tell_daemon(target, allowed != NULL ? NOTE_KEY_POLICY : note_for(type, purpose));
+  struct refusal *refusal = current_refusal();
+  if (refusal == NULL) return;
+  refusal->code = code;
+  refusal->format = format;
+  va_list arguments;
+  va_start(arguments, format);
+  (void)vsnprintf(refusal->reason, sizeof refusal->reason, format, arguments);
+  va_end(arguments);
+}
+
+void refusal_record_answer(CK_RV code)
+{
+  struct refusal *refusal = current_refusal();
+  if (refusal == NULL) return;
+  refusal->code = code;
+  refusal->format = NULL;
+}
+
+void notice(const char *format, ...)
+{
+  char text[REASON_MAX];
+  va_list arguments;
+  va_start(arguments, format);
+  (void)vsnprintf(text, sizeof text, format, arguments);
+  va_end(arguments);
+  log_limited(format, text);
 }

@@ -9,6 +9,7 @@
 #include "log.h"
 #include "outage.h"
 #include "pool.h"
+#include "refusal.h"
 #include "socket.h"
 
 enum { FRAME_MAX = 1024 * 1024, REPLY_HEADER = 9 };
@@ -17,8 +18,7 @@ enum { DENIED_MS = 5000 };
 /* For a first sign of life in an outage that is known. */
 enum { BRIEF_MS = 3000 };
 enum { DELAY_FIRST_MS = 20, DELAY_MAX_MS = 500 };
-/* Hundreds of threads may find the daemon full: one line in so long will do. */
-enum { FULL_SAID_MS = 60 * 1000 };
+enum { DAEMON_REASON_MAX = 500 };
 enum kind { KIND_FINAL = 0, KIND_WORKING = 1, KIND_RETRY = 2 };
 enum outcome { ANSWERED, ASKED_TO_RETRY, BROKEN, SILENT, WITHOUT_MEMORY };
 
@@ -34,9 +34,10 @@ void reply_free(struct reply *reply)
 
 CK_RV rpc_malformed(void)
 {
-  log_line("the daemon's reply does not follow the protocol");
-  return CKR_DEVICE_ERROR;
+  return REFUSE(CKR_DEVICE_ERROR, "the daemon's reply does not follow the protocol: check socket in pkcs11.conf");
 }
+
+static void note_malformed(void) { notice("the daemon's reply does not follow the protocol; closing the connection"); }
 
 static enum io send_request(int fd, uint32_t id, const struct call *call)
 {
@@ -64,7 +65,7 @@ static enum io receive_frame(int fd, struct reply *reply, int64_t silence_ms, in
   struct reader reader = reader_over(length, sizeof length);
   reply->size = read_u32(&reader);
   if (reply->size < REPLY_HEADER || reply->size > FRAME_MAX) {
-    (void)rpc_malformed();
+    note_malformed();
     return IO_BROKEN;
   }
   reply->frame = malloc(reply->size);
@@ -90,7 +91,7 @@ static enum outcome exchange(int fd, const struct call *call, int64_t silence_ms
     uint8_t kind = read_u8(&reply->body);
     *code = read_u32(&reply->body);
     if (answered != id || kind > KIND_RETRY) {
-      (void)rpc_malformed();
+      note_malformed();
       return BROKEN;
     }
     if (kind != KIND_WORKING) return kind == KIND_FINAL ? ANSWERED : ASKED_TO_RETRY;
@@ -129,36 +130,45 @@ static bool stays_denied(enum acquired acquired, int64_t *since)
 
 static CK_RV full(void)
 {
-  static _Atomic int64_t said_at;
-  int64_t now = clock_now(), before = atomic_load(&said_at);
-  if (before != 0 && now - before < FULL_SAID_MS) return CKR_DEVICE_MEMORY;
-  atomic_store(&said_at, now);
-  log_line("the daemon accepts no more connections: see maxConnectionsPerApplication, maxConnectionsPerUser and "
-           "maxConnections in pkcs11d.toml");
-  return CKR_DEVICE_MEMORY;
+  return REFUSE(CKR_DEVICE_MEMORY, "the daemon accepts no more connections: see maxConnectionsPerApplication, "
+                "maxConnectionsPerUser and maxConnections in pkcs11d.toml");
 }
 
-/* The first call that gives up says why, those that need not wait for it do not. */
+static CK_RV no_answer(const struct call *call, int64_t start)
+{
+  return REFUSE(CKR_DEVICE_ERROR, "no answer within %d s: operation %d failed; further calls of this type fail "
+                "immediately until the daemon answers", seconds_from(start, call), (int)call->op);
+}
+
 static CK_RV give_up(const struct call *call, int64_t start, bool is_denied)
 {
   bool is_known = outage_is_known(call->op);
-  if (!is_known && is_denied) {
-    log_line("this process may not connect to the daemon's socket: add its user to the socket's group, "
-             "and see socketMode in pkcs11d.toml");
-  } else if (!is_known) {
-    log_line("no answer within %d s: operation %d failed; further calls of this type fail immediately until the "
-             "daemon answers",
-             seconds_from(start, call), (int)call->op);
-  }
   outage_given_up(call->op);
-  return CKR_DEVICE_ERROR;
+  if (is_denied) {
+    return REFUSE(CKR_DEVICE_ERROR, "this process may not connect to the daemon's socket: add its user to the socket's "
+                  "group, and see socketMode in pkcs11d.toml");
+  }
+  if (!is_known) return no_answer(call, start);
+  return REFUSE(CKR_DEVICE_ERROR, "the daemon or its cluster is still unavailable: run thsm doctor");
 }
 
 /* Whether the request was done, nobody knows. */
 static CK_RV unrepeatable(void)
 {
-  log_line("the connection to the daemon broke during a call with a PIN, which is not resent: see the daemon's log");
-  return CKR_DEVICE_ERROR;
+  return REFUSE(CKR_DEVICE_ERROR,
+                "the connection to the daemon broke during a call with a PIN, which is not resent: see the daemon's log");
+}
+
+static CK_RV refused_by_daemon(CK_RV code, struct reader *body)
+{
+  if (code == CKR_SIGNATURE_INVALID) return ANSWER(CKR_SIGNATURE_INVALID);
+  struct bytes given = read_bytes(body);
+  if (given.size == 0) return REFUSE(code, "the daemon could not complete the request: see the log of thsm-pkcs11d");
+  char reason[DAEMON_REASON_MAX + 1] = "";
+  for (size_t i = 0; i < given.size && i < DAEMON_REASON_MAX; i++) {
+    reason[i] = given.data[i] >= ' ' && given.data[i] <= '~' ? (char)given.data[i] : '?';
+  }
+  return REFUSE(code, "the daemon refused the request: %s", reason);
 }
 
 CK_RV rpc_call(uint64_t generation, struct call *call, struct reply *reply)
@@ -168,27 +178,33 @@ CK_RV rpc_call(uint64_t generation, struct call *call, struct reply *reply)
   int64_t denied_since = 0;
   *reply = (struct reply){0};
   call->resent = false;
-  if (start >= call->deadline) return CKR_DEVICE_ERROR;
+  if (start >= call->deadline) {
+    return REFUSE(CKR_DEVICE_ERROR,
+                  "the call's earlier steps used up its time: see the log of thsm-pkcs11d, and timeout in pkcs11.conf");
+  }
 
   for (unsigned copies = 0;;) {
     struct connection connection;
-    CK_RV code = CKR_DEVICE_ERROR;
+    CK_RV code = CKR_OK;
     bool is_known = outage_is_known(call->op);
     int64_t silence_ms = is_known ? BRIEF_MS : SILENCE_MS;
     enum acquired acquired = pool_acquire(generation, !call->once, silence_ms, call->deadline, &connection);
-    if (acquired == ACQUIRE_CLOSED) return CKR_CRYPTOKI_NOT_INITIALIZED;
-    if (acquired == ACQUIRE_INCOMPATIBLE) return CKR_DEVICE_ERROR;
-    if (acquired == ACQUIRE_BUSY) return call->once ? CKR_DEVICE_MEMORY : full();
+    if (acquired == ACQUIRE_CLOSED) return finalized_meanwhile();
+    if (acquired == ACQUIRE_INCOMPATIBLE) {
+      return REFUSE(CKR_DEVICE_ERROR, "the daemon does not accept this user or this module: check peers in pkcs11d.toml, "
+                    "and that both are of the same release");
+    }
+    if (acquired == ACQUIRE_BUSY) return full();
     if (stays_denied(acquired, &denied_since)) return give_up(call, start, true);
     bool is_stale = false;
     if (acquired == ACQUIRED) {
       enum outcome outcome = exchange(connection.fd, call, silence_ms, reply, &code);
       if (outcome == ANSWERED || outcome == ASKED_TO_RETRY) pool_release(&connection);
       else pool_discard(&connection);
-      if (outcome == WITHOUT_MEMORY) return CKR_HOST_MEMORY;
+      if (outcome == WITHOUT_MEMORY) return out_of_memory();
       if (outcome == ANSWERED) {
         note_answer(call, code);
-        return code;
+        return code == CKR_OK ? code : refused_by_daemon(code, &reply->body);
       }
       reply_free(reply);
       if (outcome != ASKED_TO_RETRY && ++copies == call->copies) return unrepeatable();
@@ -197,8 +213,8 @@ CK_RV rpc_call(uint64_t generation, struct call *call, struct reply *reply)
       call->resent = true;
     }
     int64_t now = clock_now();
-    /* Who asks once can do without an answer, and asks often: the log is not for that. */
-    if (call->once) return CKR_DEVICE_ERROR;
+    /* Who asks once can do without an answer, and asks often: it starts no outage. */
+    if (call->once) return no_answer(call, start);
     if (is_stale && !is_known && now < call->deadline) continue;
     note_outage(call, start, acquired == ACQUIRED ? 0 : connection.error);
     if (!outage_is_known(call->op)) clock_sleep(now + delay < call->deadline ? now + delay : call->deadline);

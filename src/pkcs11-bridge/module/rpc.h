@@ -27,6 +27,9 @@ enum op {
   OP_END_SESSION = 19,
   OP_GENERATE_ON_CURVE = 20, /* these with FEATURE_P256 or FEATURE_ED25519 */
   OP_VERIFY_ON_CURVE = 21,
+  OP_GENERATE_RESTRICTED = 22, /* these two with FEATURE_TEMPLATES */
+  OP_KEEP = 23,
+  OP_IMPORT = 24, /* with FEATURE_IMPORT */
   OP_COUNT
 };
 
@@ -56,7 +59,7 @@ struct reply {
 CK_RV rpc_call(uint64_t generation, struct call *call, struct reply *reply);
 /* Wipes and frees: a reply may hold a ticket. */
 void reply_free(struct reply *reply);
-/* For replies that do not parse: says so, and returns CKR_DEVICE_ERROR. */
+/* For replies that do not parse: the refusal, CKR_DEVICE_ERROR. */
 CK_RV rpc_malformed(void);
 
 #endif

@@ -2,7 +2,12 @@
 
 #include <stdlib.h>
 
-enum { SESSIONS_MAX = 1 << 16, INDEX_BITS = 16 };
+#include "refusal.h"
+
+#ifndef SESSION_INDEX_BITS
+#define SESSION_INDEX_BITS 16
+#endif
+enum { SESSIONS_MAX = 1 << SESSION_INDEX_BITS };
 
 /* A handle is serial << 16 | index: found at once, and stale ones are told apart. */
 static struct session **table;
@@ -25,14 +30,16 @@ struct session *session_open(CK_SLOT_ID slot, bool writable, CK_RV *result)
   size_t index = 0;
   while (index < capacity && table[index] != NULL) index++;
   if (index == SESSIONS_MAX) {
-    *result = CKR_SESSION_COUNT;
+    *result = REFUSE(CKR_SESSION_COUNT, "the application has %d open sessions, which is the limit: close unused ones",
+                     SESSIONS_MAX);
     return NULL;
   }
-  *result = CKR_HOST_MEMORY;
-  if (index == capacity && !grow()) return NULL;
-  struct session *session = calloc(1, sizeof *session);
-  if (session == NULL) return NULL;
-  session->handle = ++serial << INDEX_BITS | index;
+  struct session *session = index < capacity || grow() ? calloc(1, sizeof *session) : NULL;
+  if (session == NULL) {
+    *result = out_of_memory();
+    return NULL;
+  }
+  session->handle = ++serial << SESSION_INDEX_BITS | index;
   session->slot = slot;
   session->writable = writable;
   table[index] = session;

@@ -10,8 +10,8 @@
 #include "pkcs11.h"
 
 enum { MODULUS_MAX = 512, EXPONENT_MAX = 8, PUBLIC_KEY_MAX = 2 + MODULUS_MAX + 2 + EXPONENT_MAX };
-/* Of a document that goes to the nodes as it is: what their requests have room for. */
-enum { MESSAGE_MAX = 24 * 1024 };
+/* Bytes of an Ed25519 message. The nodes sign 64 KiB, and a length in the daemon's protocol has 16 bits. */
+enum { MESSAGE_MAX = 65535 };
 
 /* TAKEN: a thread is working on the operation outside the lock. */
 enum stage { STAGE_NONE, STAGE_READY, STAGE_UPDATED, STAGE_TAKEN };

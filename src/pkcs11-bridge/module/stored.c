@@ -6,6 +6,7 @@
 
 #include "keys.h"
 #include "login.h"
+#include "names.h"
 #include "template.h"
 
 enum { VALUE_MAX = 16 * 1024, FIELD_MAX = 2048, STORE_MAX = VALUE_MAX + 10 * FIELD_MAX, OPERATION_SIZE = 16 };
@@ -56,21 +57,15 @@ static bool belongs(const struct known *known, CK_OBJECT_CLASS class)
 
 static CK_RV check_value(const struct known *known, const CK_ATTRIBUTE *attribute)
 {
-  bool flag;
-  CK_ULONG number, size = attribute->ulValueLen;
-  bool is_date = known->type == CKA_START_DATE || known->type == CKA_END_DATE;
-  bool good = false;
-  switch (known->kind) {
-  case KIND_BOOL:
-    good = attribute_bool(attribute, &flag) && (!flag || known->max == CK_TRUE);
-    break;
-  case KIND_NUMBER:
-    good = attribute_number(attribute, &number) && number <= known->max;
-    break;
-  default:
-    good = size <= known->max && (!is_date || size == 0 || size == sizeof(CK_DATE));
-  }
-  return good ? CKR_OK : CKR_ATTRIBUTE_VALUE_INVALID;
+  if (known->type == CKA_START_DATE || known->type == CKA_END_DATE) return attribute_date(attribute);
+  if (known->kind == KIND_BYTES) return attribute_within(attribute, known->max);
+  bool flag = false;
+  CK_ULONG number = 0;
+  CK_RV result = known->kind == KIND_BOOL ? attribute_bool(attribute, &flag) : attribute_number(attribute, &number);
+  if (flag) number = CK_TRUE;
+  if (result != CKR_OK || number <= known->max) return result;
+  return REFUSE(CKR_ATTRIBUTE_VALUE_INVALID, "%s is %lu, but the highest value that this token supports is %lu",
+                attribute_name(known->type).text, number, known->max);
 }
 
 static CK_RV check_attribute(CK_OBJECT_CLASS class, const CK_ATTRIBUTE *attribute)
@@ -79,14 +74,7 @@ static CK_RV check_attribute(CK_OBJECT_CLASS class, const CK_ATTRIBUTE *attribut
   for (size_t i = 0; i < KNOWN; i++) {
     if (table[i].type == attribute->type && belongs(&table[i], class)) return check_value(&table[i], attribute);
   }
-  return CKR_ATTRIBUTE_TYPE_INVALID;
-}
-
-static bool says(const CK_ATTRIBUTE *template, CK_ULONG count, CK_ATTRIBUTE_TYPE type)
-{
-  bool value = false;
-  const CK_ATTRIBUTE *found = template_find(template, count, type);
-  return found != NULL && attribute_bool(found, &value) && value;
+  return attribute_unknown(attribute, class == CKO_CERTIFICATE ? "a certificate" : "a data object");
 }
 
 static bool is_empty(const CK_ATTRIBUTE *template, CK_ULONG count, CK_ATTRIBUTE_TYPE type)
@@ -101,48 +89,46 @@ static CK_RV check_template(CK_OBJECT_CLASS class, const CK_ATTRIBUTE *template,
     CK_RV result = check_attribute(class, &template[i]);
     if (result != CKR_OK) return result;
   }
-  bool on_token = says(template, count, CKA_TOKEN);
-  /* Whatever is stored stands open in the event stream. */
-  if (on_token && says(template, count, CKA_PRIVATE)) return CKR_ATTRIBUTE_VALUE_INVALID;
+  bool on_token = template_says(template, count, CKA_TOKEN);
+  if (on_token && template_says(template, count, CKA_PRIVATE)) {
+    return REFUSE(CKR_ATTRIBUTE_VALUE_INVALID, "certificates and data on the token are readable in the audit log, so they "
+                  "cannot have CKA_PRIVATE = TRUE: remove the attribute, and store no secret");
+  }
   if (!is_empty(template, count, CKA_VALUE)) return CKR_OK;
-  if (on_token) return template_find(template, count, CKA_VALUE) == NULL ? CKR_TEMPLATE_INCOMPLETE : CKR_ATTRIBUTE_VALUE_INVALID;
+  const CK_ATTRIBUTE *value = template_find(template, count, CKA_VALUE);
+  if (on_token) return value == NULL ? attribute_missing(CKA_VALUE) : attribute_malformed(value, "at least one byte long");
   /* A certificate may be somewhere else instead, and data may be nothing. */
-  return class == CKO_CERTIFICATE && is_empty(template, count, CKA_URL) ? CKR_TEMPLATE_INCOMPLETE : CKR_OK;
+  return class == CKO_CERTIFICATE && is_empty(template, count, CKA_URL) ? attribute_missing(CKA_VALUE) : CKR_OK;
 }
 
-static void write_value(struct writer *body, const struct known *known, const CK_ATTRIBUTE *attribute)
+static CK_RV write_attribute(struct writer *body, const struct attribute *attribute)
 {
-  CK_ULONG number = 0;
-  write_u32(body, (uint32_t)known->type);
-  if (known->kind != KIND_NUMBER) {
-    write_bytes(body, attribute->pValue, attribute->ulValueLen);
-    return;
+  CK_ATTRIBUTE sized = {attribute->type, NULL, attribute->size};
+  CK_ULONG number;
+  write_u32(body, (uint32_t)attribute->type);
+  if (attribute->kind != KIND_NUMBER) {
+    write_bytes(body, attribute->value, attribute->size);
+    return attribute_within(&sized, attribute->type == CKA_VALUE ? VALUE_MAX : FIELD_MAX);
   }
-  (void)attribute_number(attribute, &number);
+  memcpy(&number, attribute->value, sizeof number);
   write_u16(body, 8);
   write_u64(body, number);
+  return CKR_OK;
 }
 
-/* Random bytes name the wish, so that a resent copy stores nothing twice. */
-static bool write_stored(struct writer *body, const char *label, CK_OBJECT_CLASS class, const CK_ATTRIBUTE *template,
-                         CK_ULONG count)
+/* Random bytes identify the request, so that a resent copy stores nothing twice. */
+static CK_RV write_stored(struct writer *body, const char *label, CK_OBJECT_CLASS class, const struct attribute *attributes,
+                          size_t count)
 {
   uint8_t operation[OPERATION_SIZE];
-  const CK_ATTRIBUTE *sent[KNOWN];
-  uint16_t present = 0;
-  if (getrandom(operation, sizeof operation, 0) != (ssize_t)sizeof operation) return false;
-  for (size_t i = 0; i < KNOWN; i++) {
-    sent[i] = table[i].is_sent ? template_find(template, count, table[i].type) : NULL;
-    if (sent[i] != NULL) present++;
-  }
+  if (getrandom(operation, sizeof operation, 0) != (ssize_t)sizeof operation) return no_randomness();
   write_text(body, label);
   write_fixed(body, operation, sizeof operation);
   write_u32(body, (uint32_t)class);
-  write_u16(body, present);
-  for (size_t i = 0; i < KNOWN; i++) {
-    if (sent[i] != NULL) write_value(body, &table[i], sent[i]);
-  }
-  return !body->failed;
+  write_u16(body, (uint16_t)count);
+  CK_RV result = CKR_OK;
+  for (size_t i = 0; result == CKR_OK && i < count; i++) result = write_attribute(body, &attributes[i]);
+  return result;
 }
 
 static CK_RV store(const struct target *target, const struct writer *body, CK_OBJECT_HANDLE *created)
@@ -160,22 +146,34 @@ static CK_RV store(const struct target *target, const struct writer *body, CK_OB
   return result;
 }
 
+CK_RV stored_send(const struct session *session, CK_OBJECT_CLASS class, const struct attribute *attributes, size_t count,
+                  CK_OBJECT_HANDLE *created)
+{
+  CK_SLOT_ID slot = session->slot;
+  if (!session->writable) return module_leave_with(needs_writable_session());
+  if (!module.tokens[slot].logged_in) return module_leave_with(needs_login());
+  uint8_t *buffer = malloc(STORE_MAX);
+  if (buffer == NULL) return module_leave_with(out_of_memory());
+  struct writer body = writer_over(buffer, STORE_MAX);
+  CK_RV result = write_stored(&body, module.config.tokens[slot], class, attributes, count);
+  struct target target = module_target(slot);
+  module_leave();
+  if (result == CKR_OK) result = store(&target, &body, created);
+  free(buffer);
+  return result;
+}
+
 /* Leaves. */
 static CK_RV create_on_token(const struct session *session, CK_OBJECT_CLASS class, const CK_ATTRIBUTE *template,
                              CK_ULONG count, CK_OBJECT_HANDLE *created)
 {
-  CK_SLOT_ID slot = session->slot;
-  if (!session->writable) return module_leave_with(CKR_SESSION_READ_ONLY);
-  if (!module.tokens[slot].logged_in) return module_leave_with(CKR_USER_NOT_LOGGED_IN);
-  uint8_t *buffer = malloc(STORE_MAX);
-  if (buffer == NULL) return module_leave_with(CKR_HOST_MEMORY);
-  struct writer body = writer_over(buffer, STORE_MAX);
-  bool written = write_stored(&body, module.config.tokens[slot], class, template, count);
-  struct target target = module_target(slot);
-  module_leave();
-  CK_RV result = written ? store(&target, &body, created) : CKR_FUNCTION_FAILED;
-  free(buffer);
-  return result;
+  struct attribute sent[KNOWN];
+  size_t present = 0;
+  for (size_t i = 0; i < KNOWN; i++) {
+    const CK_ATTRIBUTE *given = table[i].is_sent ? template_find(template, count, table[i].type) : NULL;
+    if (given != NULL) sent[present++] = (struct attribute){given->type, table[i].kind, given->ulValueLen, given->pValue};
+  }
+  return stored_send(session, class, sent, present, created);
 }
 
 static bool set_one(struct object *object, const struct known *known, const CK_ATTRIBUTE *given)
@@ -217,11 +215,11 @@ CK_RV stored_create(struct session *session, CK_OBJECT_CLASS class, const CK_ATT
 {
   CK_RV result = check_template(class, template, count);
   if (result != CKR_OK) return module_leave_with(result);
-  if (says(template, count, CKA_TOKEN)) return create_on_token(session, class, template, count, created);
+  if (template_says(template, count, CKA_TOKEN)) return create_on_token(session, class, template, count, created);
   struct token *token = &module.tokens[session->slot];
-  if (says(template, count, CKA_PRIVATE) && !token->logged_in) return module_leave_with(CKR_USER_NOT_LOGGED_IN);
+  if (template_says(template, count, CKA_PRIVATE) && !token->logged_in) return module_leave_with(needs_login());
   struct object object = {0};
   if (build(&object, class, template, count)) return module_leave_with(token_adopt(token, session->handle, &object, created));
   object_clear(&object);
-  return module_leave_with(CKR_HOST_MEMORY);
+  return module_leave_with(out_of_memory());
 }

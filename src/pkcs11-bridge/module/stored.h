@@ -7,5 +7,8 @@
 /* What C_CreateObject does for CKO_CERTIFICATE and CKO_DATA. Within module_enter_session(); leaves. */
 CK_RV stored_create(struct session *session, CK_OBJECT_CLASS class, const CK_ATTRIBUTE *template, CK_ULONG count,
                     CK_OBJECT_HANDLE *created);
+/* Stores an object with these attributes on the token. Within module_enter_session(); leaves. */
+CK_RV stored_send(const struct session *session, CK_OBJECT_CLASS class, const struct attribute *attributes, size_t count,
+                  CK_OBJECT_HANDLE *created);
 
 #endif

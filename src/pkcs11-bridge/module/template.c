@@ -2,13 +2,18 @@
 
 #include <string.h>
 
-bool template_is_readable(const CK_ATTRIBUTE *template, CK_ULONG count)
+#include "names.h"
+#include "refusal.h"
+
+CK_RV template_check(const CK_ATTRIBUTE *template, CK_ULONG count)
 {
-  if (template == NULL) return count == 0;
+  if (template == NULL) return count == 0 ? CKR_OK : null_argument("a template");
   for (CK_ULONG i = 0; i < count; i++) {
-    if (template[i].pValue == NULL && template[i].ulValueLen != 0) return false;
+    if (template[i].pValue == NULL && template[i].ulValueLen != 0) {
+      return null_argument(attribute_name(template[i].type).text);
+    }
   }
-  return true;
+  return CKR_OK;
 }
 
 const CK_ATTRIBUTE *template_find(const CK_ATTRIBUTE *template, CK_ULONG count, CK_ATTRIBUTE_TYPE type)
@@ -19,16 +24,64 @@ const CK_ATTRIBUTE *template_find(const CK_ATTRIBUTE *template, CK_ULONG count, 
   return NULL;
 }
 
-bool attribute_bool(const CK_ATTRIBUTE *attribute, bool *value)
+bool template_says(const CK_ATTRIBUTE *template, CK_ULONG count, CK_ATTRIBUTE_TYPE type)
 {
-  if (attribute->ulValueLen != sizeof(CK_BBOOL)) return false;
-  *value = *(const CK_BBOOL *)attribute->pValue != CK_FALSE;
-  return true;
+  const CK_ATTRIBUTE *found = template_find(template, count, type);
+  return found != NULL && found->ulValueLen == sizeof(CK_BBOOL) && *(const CK_BBOOL *)found->pValue != CK_FALSE;
 }
 
-bool attribute_number(const CK_ATTRIBUTE *attribute, CK_ULONG *value)
+CK_RV template_curve(const CK_ATTRIBUTE *template, CK_ULONG count, enum curve *curve)
 {
-  if (attribute->ulValueLen != sizeof *value) return false;
+  const CK_ATTRIBUTE *given = template_find(template, count, CKA_KEY_TYPE);
+  CK_KEY_TYPE type = CKK_RSA;
+  CK_RV result = given == NULL ? attribute_missing(CKA_KEY_TYPE) : attribute_number(given, &type);
+  *curve = type == CKK_EC ? CURVE_P256 : type == CKK_EC_EDWARDS ? CURVE_ED25519 : CURVE_NONE;
+  if (result != CKR_OK || type == curve_key_type(*curve)) return result;
+  return REFUSE(CKR_ATTRIBUTE_VALUE_INVALID, "CKA_KEY_TYPE is 0x%lx, but this token supports CKK_RSA, CKK_EC and "
+                "CKK_EC_EDWARDS", type);
+}
+
+CK_RV attribute_bool(const CK_ATTRIBUTE *attribute, bool *value)
+{
+  bool is_good = attribute->ulValueLen == sizeof(CK_BBOOL);
+  *value = is_good && *(const CK_BBOOL *)attribute->pValue != CK_FALSE;
+  return is_good ? CKR_OK : attribute_malformed(attribute, "a CK_BBOOL of 1 byte");
+}
+
+CK_RV attribute_number(const CK_ATTRIBUTE *attribute, CK_ULONG *value)
+{
+  *value = 0;
+  if (attribute->ulValueLen != sizeof *value) return attribute_malformed(attribute, "a CK_ULONG of 8 bytes");
   memcpy(value, attribute->pValue, sizeof *value); /* callers need not align it */
-  return true;
+  return CKR_OK;
+}
+
+CK_RV attribute_date(const CK_ATTRIBUTE *attribute)
+{
+  bool is_good = attribute->ulValueLen == 0 || attribute->ulValueLen == sizeof(CK_DATE);
+  return is_good ? CKR_OK : attribute_malformed(attribute, "a CK_DATE of 8 bytes");
+}
+
+CK_RV attribute_within(const CK_ATTRIBUTE *attribute, CK_ULONG max)
+{
+  if (attribute->ulValueLen <= max) return CKR_OK;
+  return REFUSE(CKR_ATTRIBUTE_VALUE_INVALID, "%s has %lu bytes, but this token accepts at most %lu",
+                attribute_name(attribute->type).text, attribute->ulValueLen, max);
+}
+
+CK_RV attribute_malformed(const CK_ATTRIBUTE *attribute, const char *expected)
+{
+  return REFUSE(CKR_ATTRIBUTE_VALUE_INVALID, "%s has a value of %lu bytes that is not %s",
+                attribute_name(attribute->type).text, attribute->ulValueLen, expected);
+}
+
+CK_RV attribute_unknown(const CK_ATTRIBUTE *attribute, const char *object)
+{
+  return REFUSE(CKR_ATTRIBUTE_TYPE_INVALID, "the template has %s, which this token does not support for %s: remove the "
+                "attribute", attribute_name(attribute->type).text, object);
+}
+
+CK_RV attribute_missing(CK_ATTRIBUTE_TYPE type)
+{
+  return REFUSE(CKR_TEMPLATE_INCOMPLETE, "the template lacks %s, which this object needs", attribute_name(type).text);
 }

@@ -1,17 +1,30 @@
-/* Typed reading of the attribute templates that applications pass in. */
+/* Typed reading of the attribute templates that applications pass in, and the refusals that name an attribute. */
 #ifndef THSM_TEMPLATE_H
 #define THSM_TEMPLATE_H
 
 #include <stdbool.h>
 
+#include "curve.h"
 #include "pkcs11.h"
 
-/* Whether every attribute with a length has a value behind it. */
-bool template_is_readable(const CK_ATTRIBUTE *template, CK_ULONG count);
+/* Refuses a template in which an attribute has a length, but no value. */
+CK_RV template_check(const CK_ATTRIBUTE *template, CK_ULONG count);
 /* The first attribute of a type; NULL when there is none. */
 const CK_ATTRIBUTE *template_find(const CK_ATTRIBUTE *template, CK_ULONG count, CK_ATTRIBUTE_TYPE type);
-/* False when the value's length does not fit. */
-bool attribute_bool(const CK_ATTRIBUTE *attribute, bool *value);
-bool attribute_number(const CK_ATTRIBUTE *attribute, CK_ULONG *value);
+/* Whether the template has a boolean attribute that is TRUE. */
+bool template_says(const CK_ATTRIBUTE *template, CK_ULONG count, CK_ATTRIBUTE_TYPE type);
+/* The curve that CKA_KEY_TYPE implies; CURVE_NONE for RSA. */
+CK_RV template_curve(const CK_ATTRIBUTE *template, CK_ULONG count, enum curve *curve);
+
+/* Each refuses a value of the wrong length. */
+CK_RV attribute_bool(const CK_ATTRIBUTE *attribute, bool *value);
+CK_RV attribute_number(const CK_ATTRIBUTE *attribute, CK_ULONG *value);
+CK_RV attribute_date(const CK_ATTRIBUTE *attribute);
+CK_RV attribute_within(const CK_ATTRIBUTE *attribute, CK_ULONG max);
+
+/* Refusals. `expected` and `object` are noun phrases, such as "a CK_DATE" and "a certificate". */
+CK_RV attribute_malformed(const CK_ATTRIBUTE *attribute, const char *expected);
+CK_RV attribute_unknown(const CK_ATTRIBUTE *attribute, const char *object);
+CK_RV attribute_missing(CK_ATTRIBUTE_TYPE type);
 
 #endif

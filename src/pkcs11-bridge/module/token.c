@@ -3,6 +3,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "refusal.h"
+
 bool list_append(struct object_list *list, struct object *object)
 {
   /* Capacity is the next power of two, so it need not be stored. */
@@ -73,7 +75,7 @@ CK_RV token_adopt(struct token *token, CK_SESSION_HANDLE owner, struct object *o
   CK_OBJECT_HANDLE adopted = object->handle;
   if (!list_append(&token->local, object)) {
     object_clear(object);
-    return CKR_HOST_MEMORY;
+    return out_of_memory();
   }
   *handle = adopted;
   return CKR_OK;
@@ -125,8 +127,28 @@ bool token_take_destroyed(struct token *token, CK_OBJECT_HANDLE handle)
   return false;
 }
 
+bool token_note_original(struct token *token, CK_OBJECT_HANDLE handle)
+{
+  CK_OBJECT_HANDLE *longer = realloc(token->originals, (token->original_count + 1) * sizeof *longer);
+  if (longer == NULL) return false;
+  token->originals = longer;
+  token->originals[token->original_count++] = handle;
+  return true;
+}
+
+bool token_take_original(struct token *token, CK_OBJECT_HANDLE handle)
+{
+  for (size_t i = 0; i < token->original_count; i++) {
+    if (token->originals[i] != handle) continue;
+    token->originals[i] = token->originals[--token->original_count];
+    return true;
+  }
+  return false;
+}
+
 void token_clear(struct token *token)
 {
+  free(token->originals);
   list_clear(&token->keys);
   list_clear(&token->local);
   *token = (struct token){0};

@@ -19,6 +19,7 @@ struct object_list {
 
 struct token {
   bool logged_in;
+  bool is_logging_in; /* a thread is waiting for the daemon to check a PIN */
   size_t code_size; /* of the recovery code: not 0 while the security officer is logged in */
   bool loaded; /* `keys` holds what the daemon said at `revision` */
   /* Requests for the list are numbered. An answer to an earlier one than `listed` comes too late. */
@@ -34,7 +35,11 @@ struct token {
   /* Public halves that vanished with their private key: destroying them again is no error. */
   CK_OBJECT_HANDLE destroyed[DESTROYED_KEPT];
   size_t destroyed_next;
-  /* Mechanisms that were refused, and the operator knows it. */
+  /* Handles that stand for both an original and its copy on the token. Applications destroy the original after
+     C_CopyObject, and that must not destroy the copy. */
+  CK_OBJECT_HANDLE *originals;
+  size_t original_count;
+  /* Refused mechanisms that were reported to the daemon. */
   CK_MECHANISM_TYPE told[TOLD_KEPT];
   size_t told_count;
   /* What the daemon said of wrong PINs, and until when (clock_now()) that is believed. */
@@ -65,6 +70,10 @@ void token_drop_private(struct token *token);
 void token_note_destroyed(struct token *token, CK_OBJECT_HANDLE handle);
 /* Whether the handle was noted; at most once for each note. */
 bool token_take_destroyed(struct token *token, CK_OBJECT_HANDLE handle);
+/* False without memory. */
+bool token_note_original(struct token *token, CK_OBJECT_HANDLE handle);
+/* Whether the handle was noted; at most once for each note. */
+bool token_take_original(struct token *token, CK_OBJECT_HANDLE handle);
 void token_clear(struct token *token);
 
 #endif

@@ -4,8 +4,8 @@
  */
 import { HsmError } from "../../errors.js";
 
-/** Requests are short; a daemon that reads more than this from a stranger wastes its memory. */
-export const maxRequestBytes: number = 64 * 1024;
+/** Room for the longest Ed25519 message. A daemon that reads more from a stranger wastes its memory. */
+export const maxRequestBytes: number = 65 * 1024;
 
 /** The frame around a payload. */
 export function frame(payload: Uint8Array): Buffer {

@@ -7,6 +7,10 @@ export const protocolVersion = 2;
 /** What a daemon can beyond the first one of its protocol version: GENERATE-PAIR and END-SESSION, and keys on curves. */
 const pairs = 1;
 const undestroyableKeys = 8;
+const templates = 16;
+const imports = 32;
+/** A feature of the module. */
+const errorReasons = 1;
 const curves: Readonly<Partial<Record<KeyAlgorithm, number>>> = { p256: 2, ed25519: 4 };
 const magic: Buffer = Buffer.from("thsm-p11", "ascii");
 const maxProgramBytes = 64;
@@ -18,6 +22,8 @@ export interface Hello {
   readonly application: string;
   readonly pid: number;
   readonly program: string;
+  /** The module logs the reason in an error reply. */
+  readonly readsReasons?: boolean;
 }
 
 export const welcomes = { welcome: 0, version: 1, busy: 2, refused: 3 } as const;
@@ -48,7 +54,7 @@ export function parseHello(payload: Uint8Array): Hello {
   }
   const version = reader.u16();
   if (version !== protocolVersion) return { version, application: "", pid: 0, program: "" };
-  reader.u32(); // features: none is defined yet, unknown ones are ignored
+  const readsReasons = (reader.u32() & errorReasons) !== 0;
   const application = reader.fixed(16).toString("hex");
   const pid = reader.u32();
   const program = reader.bytes();
@@ -57,14 +63,19 @@ export function parseHello(payload: Uint8Array): Hello {
     throw new HsmError("ERR_INVALID_MESSAGE", "program name too long");
   }
   // The name is whatever the caller's file system says: kept printable for logs and audit trail.
-  return { version, application, pid, program: program.toString("latin1").replace(/[^!-~]/g, "?") };
+  const name = program.toString("latin1").replace(/[^!-~]/g, "?");
+  return { version, application, pid, program: name, ...(readsReasons ? { readsReasons } : {}) };
 }
 
 /** The daemon's answer to a hello. `algorithms`: which keys it makes. */
-export function encodeWelcome(welcome: Welcome, algorithms: readonly KeyAlgorithm[] = []): Buffer {
+export function encodeWelcome(
+  welcome: Welcome,
+  algorithms: readonly KeyAlgorithm[] = [],
+  allowImport = false,
+): Buffer {
   const features = algorithms.reduce(
     (bits, one) => bits | (curves[one] ?? 0),
-    pairs | undestroyableKeys,
+    pairs | undestroyableKeys | templates | (allowImport ? imports : 0),
   );
   const writer = new Writer().fixed(magic).u16(protocolVersion).u32(features);
   return writer.u8(welcomes[welcome]).finish();

@@ -2,6 +2,7 @@
 import { HsmError } from "../../errors.js";
 import type { KeyAlgorithm } from "../../client/index.js";
 import {
+  readAlgorithm,
   readCurve,
   readEncryption,
   readMechanism,
@@ -33,6 +34,9 @@ export const opNames = [
   "end-session",
   "generate-on-curve",
   "verify-on-curve",
+  "generate-restricted",
+  "keep",
+  "import",
 ] as const;
 export type OpName = (typeof opNames)[number];
 
@@ -83,6 +87,16 @@ export interface Requests {
   };
   /** As `generate-pair`, for an elliptic key. */
   readonly "generate-on-curve": Requests["generate-pair"] & { readonly algorithm: KeyAlgorithm };
+  /** As `generate-on-curve`, for any algorithm, with the template's CKA_ALLOWED_MECHANISMS. */
+  readonly "generate-restricted": Requests["generate-on-curve"] & {
+    readonly mechanisms: readonly number[];
+  };
+  readonly import: Requests["generate-restricted"] & {
+    /** By CKA number. They are views of the payload, and are erased with it. */
+    readonly components: ReadonlyMap<number, Uint8Array>;
+  };
+  /** Turns a session key into a token key, with these names. */
+  readonly keep: Requests["relabel"];
   readonly "verify-on-curve": {
     readonly algorithm: KeyAlgorithm;
     readonly point: Uint8Array;
@@ -169,17 +183,15 @@ export const parsers: Parsers = {
     handle: reader.u64(),
     input: readEncryption(reader),
   }),
-  relabel: (reader) => ({
-    token: reader.text(),
-    handle: reader.u64(),
-    label: reader.bool() ? reader.bytes() : undefined,
-    id: reader.bool() ? reader.bytes() : undefined,
-  }),
+  "generate-restricted": readRestricted,
+  import: (reader) => ({ ...readRestricted(reader), components: readAttributes(reader, "secret") }),
+  keep: readNames,
+  relabel: readNames,
   store: (reader) => ({
     token: reader.text(),
     operationId: Buffer.from(reader.fixed(16)),
     objectClass: reader.u32(),
-    attributes: readAttributes(reader),
+    attributes: readAttributes(reader, "bytes"),
   }),
   "set-pin": (reader) => ({
     token: reader.text(),
@@ -227,8 +239,24 @@ function readPair(reader: Reader): Requests["generate-pair"] {
   };
 }
 
-function readAttributes(reader: Reader): Map<number, Uint8Array> {
+function readRestricted(reader: Reader): Requests["generate-restricted"] {
+  const pair = readPair(reader);
+  const algorithm = readAlgorithm(reader);
+  const mechanisms = Array.from({ length: reader.u16() }, () => Number(reader.u64()));
+  return { ...pair, algorithm, mechanisms };
+}
+
+function readNames(reader: Reader): Requests["relabel"] {
+  return {
+    token: reader.text(),
+    handle: reader.u64(),
+    label: reader.bool() ? reader.bytes() : undefined,
+    id: reader.bool() ? reader.bytes() : undefined,
+  };
+}
+
+function readAttributes(reader: Reader, kind: "bytes" | "secret"): Map<number, Uint8Array> {
   const attributes = new Map<number, Uint8Array>();
-  for (let left = reader.u16(); left > 0; left--) attributes.set(reader.u32(), reader.bytes());
+  for (let left = reader.u16(); left > 0; left--) attributes.set(reader.u32(), reader[kind]());
   return attributes;
 }

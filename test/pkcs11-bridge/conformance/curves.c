@@ -7,7 +7,7 @@
 
 #include "suite.h"
 
-enum { SIGNATURE_SIZE = 64, MESSAGE_MAX = 24 * 1024 };
+enum { SIGNATURE_SIZE = 64, MESSAGE_MAX = 65535 };
 
 static CK_BBOOL yes = CK_TRUE, no = CK_FALSE;
 static CK_BYTE p256[] = {0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07}, ed25519[] = {0x06, 0x03, 0x2b, 0x65, 0x70};

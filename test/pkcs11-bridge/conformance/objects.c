@@ -91,6 +91,13 @@ static void check_allowed(CK_SESSION_HANDLE session, const struct keys *keys)
   EXPECT(p11->C_SignInit(session, &sha256, keys->signer), CKR_OK);
 }
 
+static bool is_set(CK_SESSION_HANDLE session, CK_OBJECT_HANDLE object, CK_ATTRIBUTE_TYPE type)
+{
+  CK_BBOOL value = CK_FALSE;
+  EXPECT(p11->C_GetAttributeValue(session, object, &(CK_ATTRIBUTE){type, &value, 1}, 1), CKR_OK);
+  return value == CK_TRUE;
+}
+
 /* Section 5.7, C_CopyObject: a template may say where a copy goes and who sees it. */
 static void check_copies(CK_SESSION_HANDLE session, CK_OBJECT_HANDLE key)
 {
@@ -100,10 +107,13 @@ static void check_copies(CK_SESSION_HANDLE session, CK_OBJECT_HANDLE key)
   EXPECT(p11->C_CopyObject(session, key, wanted, 3, &copy), CKR_OK);
   EXPECT(look_at(session, copy), CKR_OK);
   wanted[0].pValue = &yes;
-  EXPECT(p11->C_CopyObject(session, key, wanted, 3, &copy), CKR_ATTRIBUTE_VALUE_INVALID);
+  EXPECT(p11->C_CopyObject(session, key, wanted, 3, &copy), CKR_OK);
+  HOLDS(copy != key && is_set(session, copy, CKA_TOKEN));
+  EXPECT(p11->C_DestroyObject(session, copy), CKR_OK);
   EXPECT(p11->C_CopyObject(session, key, wanted + 1, 2, &copy), CKR_OK);
   wanted[1].pValue = &yes;
-  EXPECT(p11->C_CopyObject(session, key, wanted + 1, 2, &copy), CKR_ATTRIBUTE_VALUE_INVALID);
+  EXPECT(p11->C_CopyObject(session, key, wanted + 1, 2, &copy), CKR_OK);
+  HOLDS(is_set(session, copy, CKA_PRIVATE) && !is_set(session, copy, CKA_TOKEN));
   wanted[1].type = CKA_VERIFY;
   EXPECT(p11->C_CopyObject(session, key, wanted + 1, 2, &copy), CKR_ATTRIBUTE_READ_ONLY);
 }

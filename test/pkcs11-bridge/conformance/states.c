@@ -146,8 +146,11 @@ static void check_failures(CK_SESSION_HANDLE h, const struct keys *k)
   FAILS(begin_encrypt, CKR_OK, p11->C_EncryptUpdate(h, data, 3, out, &size), CKR_FUNCTION_NOT_SUPPORTED);
   FAILS(begin_decrypt, CKR_OK, p11->C_Decrypt(h, data, 3, out, &size), CKR_ENCRYPTED_DATA_LEN_RANGE);
   FAILS(begin_decrypt, CKR_OK, p11->C_DecryptFinal(h, out, &size), CKR_FUNCTION_NOT_SUPPORTED);
-  FAILS(begin_find, CKR_OK, p11->C_FindObjects(h, NULL, 1, &size), CKR_ARGUMENTS_BAD);
 #undef FAILS
+  /* Only C_FindObjectsFinal ends a search. */
+  EXPECT(begin_find(h, k), CKR_OK);
+  EXPECT(p11->C_FindObjects(h, NULL, 1, &size), CKR_ARGUMENTS_BAD);
+  EXPECT(end_find(h, k), CKR_OK);
 }
 
 /* Mechanisms that have no parameter do not look at one: some programs leave there what was on their stack. */

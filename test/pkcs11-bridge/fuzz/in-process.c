@@ -1,7 +1,9 @@
 #include "in-process.h"
 
 #include <poll.h>
+#include <stdarg.h>
 #include <stdbool.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <time.h>
@@ -19,8 +21,10 @@
 int __wrap_clock_gettime(clockid_t clock, struct timespec *now);
 int __wrap_poll(struct pollfd *entries, nfds_t count, int timeout_ms);
 
+struct surroundings surroundings;
+
 static struct reader script;
-static uint8_t sent[1 << 15], received[1 << 17];
+static uint8_t sent[65 * 1024 + 4], received[1 << 17];
 static size_t sent_size, received_size, received_at;
 static int64_t clock_ms = 1000;
 
@@ -53,11 +57,21 @@ bool config_load(struct config *config, char why[CONFIG_WHY_MAX])
   (void)why;
   *config = (struct config){.socket = "/fuzz", .timeout_ms = 2000, .keygen_timeout_ms = 3000, .token_count = 2,
                             .tokens = {"dns", "other"}};
+  if (surroundings.timeout_ms != 0) config->timeout_ms = surroundings.timeout_ms;
   return true;
 }
 
 void log_open(void) {}
-void log_line(const char *format, ...) { (void)format; }
+
+void log_line(const char *format, ...)
+{
+  char line[800];
+  va_list arguments;
+  va_start(arguments, format);
+  (void)vsnprintf(line, sizeof line, format, arguments);
+  va_end(arguments);
+  if (surroundings.log != NULL) surroundings.log(line);
+}
 
 /* A real descriptor, for the pool looks at it; nothing ever comes over it. */
 int socket_create(int type) { return socket(AF_UNIX, type | SOCK_CLOEXEC | SOCK_NONBLOCK, 0); }
@@ -66,7 +80,7 @@ enum io socket_connect(int fd, const char *path)
 {
   (void)fd;
   (void)path;
-  return IO_OK;
+  return surroundings.connecting;
 }
 
 static void write_attribute(struct writer *to, CK_ATTRIBUTE_TYPE type, uint8_t kind, const void *value, size_t size)
@@ -84,7 +98,13 @@ static void write_object(struct writer *to, uint64_t handle)
   static const CK_ATTRIBUTE_TYPE private_uses[] = {CKA_SIGN, CKA_DECRYPT, CKA_DESTROYABLE, CKA_MODIFIABLE, CKA_SENSITIVE};
   static const CK_ATTRIBUTE_TYPE public_uses[] = {CKA_VERIFY, CKA_ENCRYPT, CKA_COPYABLE, CKA_MODIFIABLE, CKA_TOKEN};
   write_u64(to, handle);
-  write_u16(to, 12);
+  bool is_restricted = private && surroundings.signs_only_pss;
+  write_u16(to, is_restricted ? 14 : 12);
+  if (is_restricted) {
+    /* The module finds the first attribute of a type. */
+    write_attribute(to, CKA_DECRYPT, 1, "", 1);
+    write_attribute(to, CKA_ALLOWED_MECHANISMS, 4, (uint8_t[8]){[7] = CKM_RSA_PKCS_PSS}, 8);
+  }
   write_attribute(to, CKA_CLASS, 2, class, sizeof class);
   write_attribute(to, CKA_PRIVATE, 1, &as_private, 1);
   write_attribute(to, CKA_MODULUS, 0, modulus, sizeof modulus);
@@ -145,6 +165,7 @@ static void write_good_body(struct writer *to, uint8_t op)
 
 static enum io answer_request(uint32_t id, uint8_t op)
 {
+  if (surroundings.on_request != NULL) surroundings.on_request(op);
   struct writer to = writer_over(received, sizeof received);
   uint8_t how = script.left > 0 ? (uint8_t)(read_u8(&script) % ANSWERS) : ANSWER_GOOD;
   struct bytes bytes = how == ANSWER_GOOD ? (struct bytes){0} : read_bytes(&script);
@@ -155,9 +176,10 @@ static enum io answer_request(uint32_t id, uint8_t op)
     write_u32(&to, id);
     if (how != ANSWER_AFTER_ID) {
       write_u8(&to, 0);
-      write_u32(&to, how == ANSWER_CODE && bytes.size > 0 ? bytes.data[0] | 0x100 : 0);
+      write_u32(&to, how == ANSWER_CODE && bytes.size > 0 ? bytes.data[0] | 0x100 : surroundings.codes[op]);
     }
-    if (how == ANSWER_GOOD) write_good_body(&to, op);
+    if (surroundings.codes[op] != CKR_OK) write_text(&to, surroundings.reason == NULL ? "" : surroundings.reason);
+    else if (how == ANSWER_GOOD) write_good_body(&to, op);
     else if (bytes.size > 0) write_fixed(&to, bytes.data, bytes.size);
     struct writer length = writer_over(received, 4);
     write_u32(&length, (uint32_t)(to.size - 4));
@@ -173,8 +195,8 @@ static void answer_hello(void)
   write_u32(&to, 15);
   write_fixed(&to, "thsm-p11", 8);
   write_u16(&to, 2);
-  write_u32(&to, FEATURE_PAIRS | FEATURE_P256 | FEATURE_ED25519);
-  write_u8(&to, 0);
+  write_u32(&to, FEATURE_PAIRS | FEATURE_P256 | FEATURE_ED25519 | surroundings.more_features);
+  write_u8(&to, surroundings.status);
   received_size = to.size;
   received_at = 0;
 }

@@ -1,0 +1,12 @@
+/* Public keys that applications create, for a session or on the token (PKCS#11 v2.40 section 4.8). */
+#ifndef THSM_PUBLIC_KEY_H
+#define THSM_PUBLIC_KEY_H
+
+#include "module.h"
+
+/* Builds the object of a template. The caller clears it after a failure. */
+CK_RV public_key_build(struct object *object, const CK_ATTRIBUTE *template, CK_ULONG count);
+/* Stores the key on the token, and clears `object`. Within module_enter_session(); leaves. */
+CK_RV public_key_store(const struct session *session, struct object *object, CK_OBJECT_HANDLE *created);
+
+#endif

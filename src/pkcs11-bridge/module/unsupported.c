@@ -1,0 +1,67 @@
+#include "unsupported.h"
+
+#include "rpc.h"
+
+enum { NOTE_MS = 1000 };
+/* docs/pkcs11-protocol.md has their words. */
+enum note {
+  NOTE_PRIVATE_KEY = 1,
+  NOTE_EC_KEY_PAIR = 2,
+  NOTE_EDWARDS_KEY_PAIR = 3,
+  NOTE_OTHER_KEY_PAIR = 4,
+  NOTE_MECHANISM = 5,
+  NOTE_KEY_POLICY = 6,
+  NOTE_CURVE = 7
+};
+
+/* By the daemon's log, and does not wait for a daemon that is away. */
+static void tell_daemon(const struct target *target, enum note note)
+{
+  uint8_t buffer[CONFIG_LABEL_MAX + 8];
+  struct writer body = writer_over(buffer, sizeof buffer);
+  write_text(&body, target->label);
+  write_u8(&body, (uint8_t)note);
+  struct call call = {.op = OP_NOTE, .body = &body, .deadline = target_within(target, NOTE_MS), .once = true};
+  struct reply reply;
+  (void)rpc_call(target->generation, &call, &reply);
+  reply_free(&reply);
+}
+
+CK_RV unsupported_import(const struct target *target)
+{
+  tell_daemon(target, NOTE_PRIVATE_KEY);
+  return REFUSE(CKR_ATTRIBUTE_VALUE_INVALID, "a private key cannot be imported through PKCS#11 unless pkcs11d.toml has "
+                "allowImport = true: set that and restart the daemon, or use thsm key import");
+}
+
+/* Whether it was told already: a name server asks for each zone, and again and again. */
+static bool is_told(const struct target *target, CK_MECHANISM_TYPE type)
+{
+  if (module_enter_again(target->generation) != CKR_OK) return true;
+  struct token *token = &module.tokens[target->slot];
+  bool found = false;
+  for (size_t i = 0; i < token->told_count && i < TOLD_KEPT; i++) found = found || token->told[i] == type;
+  if (!found) token->told[token->told_count++ % TOLD_KEPT] = type;
+  module_leave();
+  return found;
+}
+
+static enum note note_for(CK_MECHANISM_TYPE type, CK_FLAGS purpose)
+{
+  if (purpose != CKF_GENERATE_KEY_PAIR) return NOTE_MECHANISM;
+  if (type == CKM_EC_KEY_PAIR_GEN) return NOTE_EC_KEY_PAIR;
+  return type == CKM_EC_EDWARDS_KEY_PAIR_GEN ? NOTE_EDWARDS_KEY_PAIR : NOTE_OTHER_KEY_PAIR;
+}
+
+CK_RV unsupported_curve(const struct target *target, CK_MECHANISM_TYPE type)
+{
+  if (!is_told(target, CKM_VENDOR_DEFINED | type)) tell_daemon(target, NOTE_CURVE);
+  return curve_refused();
+}
+
+CK_RV unsupported_mechanism(const struct target *target, CK_MECHANISM_TYPE type, CK_FLAGS purpose,
+                            const struct mechanism_list *allowed)
+{
+  if (!is_told(target, type)) tell_daemon(target, allowed != NULL ? NOTE_KEY_POLICY : note_for(type, purpose));
+  return mechanism_refused(type, purpose, allowed);
+}

@@ -1,0 +1,16 @@
+/*
+ * Refusals of mechanisms, curves and imports. They are also reported to the daemon, once each, because its log is
+ * where operators look first. Not within module_enter().
+ */
+#ifndef THSM_UNSUPPORTED_H
+#define THSM_UNSUPPORTED_H
+
+#include "module.h"
+
+/* `allowed`: the mechanisms of the key's policy if that is the reason, otherwise NULL. */
+CK_RV unsupported_mechanism(const struct target *target, CK_MECHANISM_TYPE type, CK_FLAGS purpose,
+                            const struct mechanism_list *allowed);
+CK_RV unsupported_curve(const struct target *target, CK_MECHANISM_TYPE type);
+CK_RV unsupported_import(const struct target *target);
+
+#endif
