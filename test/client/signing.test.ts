@@ -136,9 +136,15 @@ describe("signing through five nodes, three of which are enough", () => {
   it("signs with PSS, and refuses a salt that is none", async () => {
     const what = { ...input(), encoding: "pss" } as const;
     expect(await session.sign({ ...what, saltLength: 20 })).to.have.lengthOf(128);
-    for (const saltLength of [-1, 65, 1.5, Number.NaN, 1e9]) {
+    for (const saltLength of [-1, 95, 491, 1.5, Number.NaN, 1e9]) {
       await failure(session.sign({ ...what, saltLength }), "ERR_INVALID_ARGUMENT");
     }
+  });
+
+  it("sends no long salt to nodes that have not announced support for it", async () => {
+    const what = { ...input(), encoding: "pss", saltLength: 65 } as const;
+    // The timeout is so short that the client does not wait for an announcement.
+    await failure(session.sign(what, { timeoutMs: 200 }), "ERR_UNSUPPORTED_MECHANISM");
   });
 
   it("asks somebody else when a node is silent, and the silent one last from then on", async () => {

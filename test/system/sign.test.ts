@@ -244,7 +244,7 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
       for (const wrong of [
         ["sign"],
         ["sign", document],
-        ["key", "generate", "--label", "x", "--bits", "2047"],
+        ["key", "generate", "--label", "x", "--bits", "1023"],
         ["nonsense"],
       ]) {
         const outcome = await cluster.thsm(...wrong);
