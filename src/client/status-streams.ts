@@ -131,8 +131,6 @@ export function clusterFaultsOf(
 ): Fault[] {
   const infos = views.flatMap(({ info }) => info ?? []);
   const relayed = reports.map(({ faults }) => faults.map(parseFault).filter(isClusterFault));
-  const nameOf = ({ code, stops, text }: Fault): string =>
-    [code, stops, code === "server-away" ? text : streamOf({ text })].join(" ");
   const agreed = [...new Map(relayed.flat().map((one) => [nameOf(one), one]))].filter(
     ([name]) =>
       2 * relayed.filter((own) => own.some((one) => nameOf(one) === name)).length > reports.length,
@@ -144,6 +142,11 @@ export function clusterFaultsOf(
     infos.length === 0 ||
     (published.includes(streamOf(fault)) && !seen.some((one) => nameOf(one) === nameOf(fault)));
   return [...seen, ...agreed.map(([, fault]) => fault).filter(isNews)];
+}
+
+/** The same for one fault, whoever reports it. */
+function nameOf({ code, stops, text }: Fault): string {
+  return [code, stops, code === "server-away" ? text : streamOf({ text })].join(" ");
 }
 
 function streamOf({ text }: Pick<Fault, "text">): string {
