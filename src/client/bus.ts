@@ -44,13 +44,14 @@ export interface Bus {
 /** How long a closing client looks whether the last shares are on record. */
 const settleMs = 2000;
 
-/** Connects, however long that takes, unless the signal fires. */
+/** Connects, however long that takes, unless the signal fires. `onFailure` is told why each attempt failed. */
 export async function openBus(
   config: ReadyClientConfig,
   cluster: Cluster,
   identity: IdentityLock,
   log: Logger,
   signal: AbortSignal,
+  onFailure?: (reason: string) => void,
 ): Promise<Bus> {
   const connection = await connectBus({
     servers: cluster.servers,
@@ -59,6 +60,7 @@ export async function openBus(
     tls: cluster.tlsOf(config),
     log,
     signal,
+    onFailure,
   });
   const reader = new StreamReader(connection);
   const publisher = new Publisher(connection, reader, config.name);

@@ -148,6 +148,8 @@ function recorder(said: Set<string>): Logger {
 }
 
 function withReasons(error: unknown, said: ReadonlySet<string>): unknown {
-  if (!(error instanceof HsmError) || said.size === 0) return error;
-  return new HsmError(error.code, `${error.message}: ${[...said].join("; ")}`, { cause: error });
+  if (!(error instanceof HsmError)) return error;
+  const unsaid = [...said].filter((reason) => !error.message.includes(reason));
+  if (unsaid.length === 0) return error;
+  return new HsmError(error.code, `${error.message}: ${unsaid.join("; ")}`, { cause: error });
 }

@@ -44,7 +44,7 @@ export function readAck(reply: Msg): Ack | undefined {
   if (isFound(reply)) return undefined;
   const status = reply.headers?.code ?? 0;
   // Nobody listens: the stream is being created, or elects its leader.
-  if (status === unavailable) return { refusal: "passing", reason: "no leader" };
+  if (status === unavailable) return { refusal: "passing", reason: "no leader, or no such stream" };
   let body;
   try {
     body = reply.json<{

@@ -6,7 +6,9 @@ import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { connect as connectSocket } from "node:net";
-import { connect as connectTls } from "node:tls";
+import { connect as connectTls, type TLSSocket } from "node:tls";
+import { HsmError } from "../errors.js";
+import { readSmallFile } from "../small-file.js";
 
 /** A member's own files, as nats.js reads them at each connection. */
 export interface TlsFiles {
@@ -18,6 +20,7 @@ export interface TlsFiles {
 const dayMs = 86_400_000;
 const warnMs = 30 * dayMs;
 const defaultPort = 4222;
+const maxPemBytes = 4 << 20;
 
 /** A sentence for each of the member's certificates that has ended, or does within 30 days (or `withinMs`). */
 export async function endingFiles(files: TlsFiles, withinMs: number = warnMs): Promise<string[]> {
@@ -70,13 +73,53 @@ function ending(
 
 /** Of several in a file, as while a CA is replaced, the one that lasts longest counts. */
 async function endOf(file: string): Promise<number> {
-  const text = await readFile(file, "utf8");
-  const all = text.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
-  return Math.max(...all.map((pem) => Date.parse(new X509Certificate(pem).validTo)));
+  return Math.max(...(await readCertificates(file)).map(({ validTo }) => Date.parse(validTo)));
+}
+
+/** @throws HsmError `ERR_INVALID_CONFIG` for a file without a valid PEM certificate, and what `readSmallFile` throws */
+export async function readCertificates(file: string): Promise<X509Certificate[]> {
+  const text = (await readSmallFile(file, maxPemBytes)).toString("utf8");
+  const all = text.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [""];
+  try {
+    return all.map((pem) => new X509Certificate(pem));
+  } catch (cause) {
+    const message = `${file} does not contain a complete PEM certificate`;
+    throw new HsmError("ERR_INVALID_CONFIG", message, { cause });
+  }
+}
+
+async function shownEnd(server: string, files: TlsFiles, answerMs: number): Promise<number> {
+  return await withHandshake(server, files, answerMs, (encrypted) =>
+    Promise.resolve(Date.parse(encrypted.getPeerCertificate().valid_to)),
+  );
+}
+
+/**
+ * The alert with which a server rejects the member's certificate, if one does. With TLS 1.3 the alert follows the
+ * handshake, and nats.js then reports only that its login has timed out.
+ */
+export async function rejectionOf(
+  servers: readonly string[],
+  files: TlsFiles,
+  answerMs: number,
+): Promise<Error | undefined> {
+  const outcomes = servers.map((server) =>
+    withHandshake(server, files, answerMs, (encrypted, signal) =>
+      once(encrypted.resume(), "close", { signal }),
+    ).catch((error: unknown) => error),
+  );
+  return (await Promise.all(outcomes)).find(
+    (one): one is Error => one instanceof Error && / alert /.test(one.message),
+  );
 }
 
 /** A NATS server greets in the clear, then speaks TLS. Nothing is sent to it, so it need not be trusted. */
-async function shownEnd(server: string, files: TlsFiles, answerMs: number): Promise<number> {
+async function withHandshake<T>(
+  server: string,
+  files: TlsFiles,
+  answerMs: number,
+  use: (encrypted: TLSSocket, signal: AbortSignal) => Promise<T>,
+): Promise<T> {
   const { hostname, port } = new URL(server);
   const signal = AbortSignal.timeout(answerMs);
   const socket = connectSocket({
@@ -94,7 +137,7 @@ async function shownEnd(server: string, files: TlsFiles, answerMs: number): Prom
     const encrypted = connectTls({ socket, ca, cert, key, rejectUnauthorized: false });
     encrypted.on("error", () => undefined);
     await once(encrypted, "secureConnect", { signal });
-    return Date.parse(encrypted.getPeerCertificate().valid_to);
+    return await use(encrypted, signal);
   } finally {
     socket.destroy();
   }

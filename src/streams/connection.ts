@@ -15,7 +15,8 @@ import {
 import { describeError, HsmError } from "../errors.js";
 import { readSecretFile } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
-import { endingFiles, type TlsFiles } from "./certificates.js";
+import { endingFiles, rejectionOf, type TlsFiles } from "./certificates.js";
+import { describeFailure, explainFailure } from "./connect-failure.js";
 import { guardInbound } from "./inbound.js";
 import { dialMs, Link, linkOf } from "./link.js";
 import { readLogin } from "./login.js";
@@ -33,10 +34,13 @@ export interface BusOptions {
   readonly timeoutMs?: number;
   /** Ends the wait for a server that does not come. */
   readonly signal?: AbortSignal;
+  /** Told why the first connection takes longer, after each failed attempt. */
+  readonly onFailure?: ((reason: string) => void) | undefined;
 }
 
 const firstTryMs = 5000;
 const retryMs = 250;
+const rejectionMs = 1000;
 const dayMs = 86_400_000;
 
 // The library does not tell it of a connection.
@@ -86,6 +90,20 @@ export function isConnected(connection: NatsConnection): boolean {
   return !connection.isClosed() && linkOf(connection)?.isConnected !== false;
 }
 
+/**
+ * Why a request may have stayed unanswered, as far as the connection shows: the last attempt to reconnect failed, the
+ * server keeps this login from its replies, or the server runs without JetStream.
+ */
+export function obstacleOf(connection: NatsConnection): string | undefined {
+  const link = linkOf(connection);
+  if (!isConnected(connection)) return link?.failure;
+  if (link?.isDeaf === true) {
+    return "NATS does not permit this login to subscribe to its replies: install the current server.conf, and reload the servers";
+  }
+  if (connection.info === undefined || connection.info.jetstream === true) return undefined;
+  return `JetStream is disabled on the NATS server ${connection.getServer()}: check its disk and the jetstream section of its server.conf, and restart it`;
+}
+
 /** Infinity while there is no server. */
 export function connectedForMs(connection: NatsConnection): number {
   return isConnected(connection) ? (linkOf(connection)?.ageMs ?? Infinity) : Infinity;
@@ -112,13 +130,13 @@ export function onPublishDenied(
 /** The library's own wait for a first connection cannot be ended, and says nothing meanwhile. */
 async function firstConnection(
   settings: ConnectionOptions,
-  { servers, tls, timeoutMs, signal, log }: BusOptions,
+  { servers, tls, timeoutMs, signal, log, onFailure }: BusOptions,
 ): Promise<NatsConnection> {
   const isStopped = (): boolean => signal?.aborted ?? false;
   const deadlineMs = Date.now() + (timeoutMs ?? Infinity);
   // One of several may be frozen, or cut off: it must not keep the others waiting.
   const firstMs = servers.length > 1 ? dialMs : firstTryMs;
-  let lastReason = "";
+  const logged = new Set<string>();
   for (let tries = 1; ; tries++) {
     if (isStopped()) throw new HsmError("ERR_ABORTED", "stopped while connecting");
     try {
@@ -126,27 +144,26 @@ async function firstConnection(
       const connection = await connect({ ...settings, timeout });
       if (!isStopped()) return guardInbound(connection, log);
       await connection.close();
-    } catch (cause) {
-      const reason = describeError(cause);
+    } catch (error) {
+      const isUnexplained = tls !== undefined && error instanceof TimeoutError;
+      const cause = (isUnexplained && (await rejectionOf(servers, tls, rejectionMs))) || error;
+      // A server just closes the connection of somebody whose certificate has ended.
+      const ended = tls === undefined ? [] : await endingFiles(tls, 0).catch(() => []);
+      const failure = explainFailure(cause);
+      const reason = `${failure.cause}; ${ended.join("; ") || failure.advice}`;
+      const text = `cannot connect to NATS at ${servers.join(", ")}: ${reason}`;
       const isToTryAgain = timeoutMs === undefined || isSlowness(cause);
       if (!isToTryAgain || Date.now() >= deadlineMs) {
-        // A server just closes the connection of somebody whose certificate has ended.
-        const ended = tls === undefined ? [] : await endingFiles(tls, 0).catch(() => []);
-        const advice = reason.includes("certificate has expired")
-          ? "a server's certificate has expired: issue new certificates with thsm cluster renew"
-          : ended.join("; ") || "is nats-server running?";
-        throw new HsmError(
-          "ERR_BROKER_UNREACHABLE",
-          `cannot connect to NATS at ${servers.join(", ")} (${reason}); ${advice}`,
-          { cause },
-        );
+        throw new HsmError("ERR_BROKER_UNREACHABLE", text, { cause });
       }
-      if (reason !== lastReason)
+      onFailure?.(ended.length > 0 ? text : describeFailure(servers, cause));
+      // The library reports the last of several servers, in random order.
+      if (!logged.has(reason))
         log.warn(
           { event: "cannot-connect-to-nats", servers, error: reason },
           "cannot connect to NATS",
         );
-      lastReason = reason;
+      logged.add(reason);
       await delay(retryMs, undefined, signal === undefined ? {} : { signal }).catch(
         () => undefined,
       );
@@ -174,8 +191,11 @@ function watch(connection: NatsConnection, { servers, log }: BusOptions): void {
         log.info({ event: "nats-is-back", server: status.server }, "NATS is back");
         link?.back();
       }
-      if (status.type === "error")
-        log.warn({ event: "nats-error", error: status.error.message }, "NATS error");
+      if (status.type !== "error") continue;
+      const { error } = status;
+      log.warn({ event: "nats-error", error: error.message }, "NATS error");
+      const isDenied = error instanceof PermissionViolationError && error.operation !== "publish";
+      if (link !== undefined && isDenied && error.subject.startsWith("_INBOX_")) link.isDeaf = true;
     }
   })();
 }

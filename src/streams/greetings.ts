@@ -3,7 +3,7 @@
  * version. So each server can be looked at, also while they make no cluster.
  */
 import { connect, type Socket } from "node:net";
-import { reasonOf } from "../errors.js";
+import { explainFailure, type FailureKind } from "./connect-failure.js";
 
 export interface Greeting {
   /** As in cluster.toml. */
@@ -11,8 +11,11 @@ export interface Greeting {
   /** Absent when it does not greet. */
   readonly name?: string;
   readonly version?: string;
+  /** Only present if the server runs without JetStream. */
+  readonly hasJetStream?: false;
   /** Why it is taken to be away. */
   readonly absence?: string;
+  readonly failure?: FailureKind;
 }
 
 const defaultPort = 4222;
@@ -37,7 +40,8 @@ async function greetingOf(server: string, answerMs: number): Promise<Greeting> {
   try {
     return { server, ...parseGreeting(await firstLine(socket, answerMs)) };
   } catch (error) {
-    return { server, absence: reasonOf(error) };
+    const { kind, cause } = explainFailure(error);
+    return { server, absence: cause, failure: kind };
   } finally {
     socket.destroy();
   }
@@ -65,13 +69,18 @@ function firstLine(socket: Socket, answerMs: number): Promise<string> {
   });
 }
 
-function parseGreeting(line: string): Pick<Greeting, "name" | "version"> {
+function parseGreeting(line: string): Pick<Greeting, "name" | "version" | "hasJetStream"> {
   const [, json] = /^INFO (\{.*\})/.exec(line) ?? [];
   if (json === undefined) throw new Error("not a NATS server");
   const info: unknown = JSON.parse(json);
   const name = textOf(info, "server_name");
   const version = textOf(info, "version");
-  return { ...(name === undefined ? {} : { name }), ...(version === undefined ? {} : { version }) };
+  const isStoring = info instanceof Object && Reflect.get(info, "jetstream") === true;
+  return {
+    ...(name === undefined ? {} : { name }),
+    ...(version === undefined ? {} : { version }),
+    ...(isStoring ? {} : { hasJetStream: false }),
+  };
 }
 
 function textOf(info: unknown, field: string): string | undefined {

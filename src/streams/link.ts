@@ -6,6 +6,7 @@
 import { Socket } from "node:net";
 import type { NatsConnection, NatsConnectionImpl } from "nats";
 import type { Logger } from "../log.js";
+import { describeFailure, explainFailure } from "./connect-failure.js";
 import { greetings } from "./greetings.js";
 
 /** Silence is counted in half seconds that this process was there to listen. */
@@ -69,6 +70,11 @@ export function linkOf(connection: NatsConnection): Link | undefined {
 }
 
 export class Link {
+  /** Why the last attempt to reconnect failed. */
+  failure: string | undefined;
+  /** The server has refused a subscription to this login's inbox. */
+  isDeaf = false;
+  readonly #logged = new Set<string>();
   readonly #connection: Watched;
   readonly #log: Logger;
   readonly #timer: NodeJS.Timeout;
@@ -96,6 +102,7 @@ export class Link {
       Object.assign(known.getServers().at(-1) ?? {}, { tlsName: "" });
     }
     this.#putOthersFirst();
+    this.#watchDials();
     this.#timer = setInterval(() => this.#tick(), tickMs).unref();
     void connection.closed().finally(() => clearInterval(this.#timer));
     links.set(connection, this);
@@ -135,17 +142,43 @@ export class Link {
    */
   lost(): void {
     const { transport, connectError } = this.#connection.protocol;
-    if (transport.isClosed)
-      connectError?.(new Error("the server closed the connection during login"));
+    if (!transport.isClosed) return;
+    // With TLS 1.3, a server rejects a certificate only after the handshake.
+    connectError?.(
+      transport.closeError ?? new Error("the server closed the connection during login"),
+    );
   }
 
   /** To be told that a try was successful. */
   back(): void {
+    this.failure = undefined;
+    this.isDeaf = false;
+    this.#logged.clear();
     this.#dials = 0;
     this.#sinceMs = performance.now();
     this.#connection.protocol.options.timeout = dialMs;
     this.#putOthersFirst();
     for (const back of this.#onBack) back();
+  }
+
+  /** The library retries without reporting why it fails, which may be a certificate that expired long ago. */
+  #watchDials(): void {
+    const { protocol } = this.#connection;
+    const dial = protocol.dial.bind(protocol);
+    protocol.dial = (server) =>
+      dial(server).catch((error: unknown) => {
+        const servers = [server.listen];
+        const { kind, cause, advice } = explainFailure(error);
+        this.failure = describeFailure(servers, error);
+        if (!this.#logged.has(`${server.listen} ${kind}`) && !this.#connection.isClosed()) {
+          this.#log.warn(
+            { event: "cannot-connect-to-nats", servers, error: `${cause}; ${advice}` },
+            "cannot connect to NATS",
+          );
+        }
+        this.#logged.add(`${server.listen} ${kind}`);
+        throw error;
+      });
   }
 
   #tick(): void {

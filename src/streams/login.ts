@@ -3,14 +3,15 @@
  * tenth of a second and does not run in constant time. This one uses the library's codec and OpenSSL's arithmetic.
  */
 import { Codec } from "@nats-io/nkeys/lib/codec.js";
-import type { Authenticator } from "nats";
 import { HsmError } from "../errors.js";
 import { IdentityKey } from "../identity/identity-key.js";
 import { readSecretFile } from "../identity/secret-file.js";
 import { decodeText } from "../small-file.js";
 
 /** @throws HsmError `ERR_INVALID_CONFIG` for a file that holds no NKey seed, and what `readSecretFile` throws */
-export async function readLogin(path: string): Promise<Authenticator> {
+export async function readLogin(
+  path: string,
+): Promise<(nonce?: string) => { nkey: string; sig: string }> {
   const bytes = await readSecretFile(path);
   try {
     const { prefix, buf: seed } = Codec.decodeSeed(Buffer.from(decodeText(bytes).trim()));

@@ -12,7 +12,14 @@ import {
 import { errors, type NatsConnection } from "nats";
 import { formatBytes } from "../bytes.js";
 import { HsmError, reasonOf } from "../errors.js";
-import { developmentLimits, nodeConsumers, streamSettings, type StreamLimits } from "./settings.js";
+import {
+  developmentLimits,
+  nodeConsumers,
+  sizedStreams,
+  sizeFlagsLike,
+  streamSettings,
+  type StreamLimits,
+} from "./settings.js";
 import { streamNames } from "./subjects.js";
 
 /** What a later version may have changed in a stream that exists: nothing that erases what is kept. */
@@ -68,6 +75,7 @@ export async function provision(
     const settings = await settingsOf(manager, name);
     if (settings !== undefined) existing.set(name, settings);
   }
+  requireSizes(existing, limits);
   const limitOf = (kind: keyof StreamLimits): number =>
     limits[kind] ?? existing.get(streamNames[kind])?.max_bytes ?? developmentLimits[kind];
   const wanted = {
@@ -115,6 +123,24 @@ export async function provision(
   } catch (error) {
     throw explained(error, wanted, copies);
   }
+}
+
+/** A lost stream of a large cluster must not come back with the default capacity, which would soon stop signing. */
+function requireSizes(
+  existing: ReadonlyMap<string, StreamConfig>,
+  limits: Partial<StreamLimits>,
+): void {
+  const sizeOf = (kind: keyof StreamLimits): number | undefined =>
+    existing.get(streamNames[kind])?.max_bytes;
+  const unsized = sizedStreams.filter((kind) => (sizeOf(kind) ?? limits[kind]) === undefined);
+  const sizes = Object.fromEntries(sizedStreams.map((kind) => [kind, sizeOf(kind)]));
+  const flags = sizeFlagsLike(sizes, unsized);
+  if (flags === "") return;
+  const names = unsized.map((kind) => streamNames[kind]).join(", ");
+  throw new HsmError(
+    "ERR_INVALID_ARGUMENT",
+    `cannot create ${names} with the default capacity, because the other streams are larger: specify the previous capacity, or ${flags}, which is in proportion to the others`,
+  );
 }
 
 /** Whether servers start, or have yet to find each other and choose a leader. */
@@ -311,6 +337,12 @@ async function attempt<T>(what: string, action: () => Promise<T>): Promise<T> {
   try {
     return await action();
   } catch (cause) {
-    throw new HsmError("ERR_BROKER", `cannot ${what}: ${reasonOf(cause)}`, { cause });
+    const advice =
+      cause instanceof errors.TimeoutError
+        ? "; JetStream has no leader until most NATS servers run and reach each other"
+        : /permission/i.test(reasonOf(cause))
+          ? "; install the current server.conf on every NATS server, and reload it"
+          : "";
+    throw new HsmError("ERR_BROKER", `cannot ${what}: ${reasonOf(cause)}${advice}`, { cause });
   }
 }

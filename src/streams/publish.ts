@@ -7,7 +7,7 @@ import { randomUUID } from "node:crypto";
 import type { Msg, NatsConnection } from "nats";
 import { HsmError, type HsmErrorCode } from "../errors.js";
 import { readAck, type NotTaken } from "./acks.js";
-import { isConnected, onPublishDenied } from "./connection.js";
+import { isConnected, obstacleOf, onPublishDenied } from "./connection.js";
 import { messageHeaders, type SignedMessage } from "./envelope.js";
 import { linkOf, type Doubt } from "./link.js";
 import type { StreamReader } from "./read.js";
@@ -306,7 +306,8 @@ export class Publisher {
         : `${stream} is full${said}: export and rotate it, or raise its limit`;
       this.#fail(id, "ERR_STREAM_FULL", text);
     } else {
-      const text = `no acknowledgement from ${stream} in time${said}`;
+      const obstacle = obstacleOf(this.#connection);
+      const text = `no acknowledgement from ${stream} in time${said}${obstacle === undefined ? "" : `: ${obstacle}`}`;
       this.#fail(id, "ERR_BROKER_UNREACHABLE", text);
     }
   }

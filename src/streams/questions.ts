@@ -2,7 +2,8 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { createInbox, type Msg, type NatsConnection } from "nats";
 import { HsmError } from "../errors.js";
-import { inboxPrefixOf, onPublishDenied } from "./connection.js";
+import { oneLine } from "../one-line.js";
+import { inboxPrefixOf, obstacleOf, onPublishDenied } from "./connection.js";
 import { linkOf, type Doubt } from "./link.js";
 import { isPassing } from "./replies.js";
 
@@ -99,10 +100,7 @@ export class Questions {
         return reply;
       }
       if (performance.now() >= deadline || this.#connection.isClosed()) {
-        const reason =
-          reply === "silence"
-            ? "NATS does not respond to read requests"
-            : "the stream does not exist or is electing a leader; on a new cluster, run `thsm provision` first";
+        const reason = obstacleOf(this.#connection) ?? refusalIn(reply);
         throw new HsmError("ERR_BROKER_UNREACHABLE", `${reason} (${subject})`);
       }
       if (reply !== "silence") await delay(Math.min(mostElectionMs, electionMs * attempt));
@@ -162,4 +160,17 @@ export class Questions {
     });
     this.#isListening = true;
   }
+}
+
+/** A direct get has no responder both for a missing stream and for one without replicas. The JetStream API names its reason. */
+function refusalIn(reply: Msg | "silence"): string {
+  if (reply === "silence") return "NATS does not respond to read requests";
+  const [, reason] = /"description":"([^"]{1,200})"/.exec(reply.string()) ?? [];
+  if (reason === undefined) {
+    return "the stream does not exist or is electing a leader; on a new cluster, run `thsm provision` first";
+  }
+  const advice = reason.includes("not enabled")
+    ? "check the server's disk and its server.conf"
+    : "JetStream has no leader until most NATS servers run and reach each other";
+  return `NATS reports "${oneLine(reason)}": ${advice}`;
 }

@@ -22,5 +22,8 @@ export function knownHoles(version: string): string | undefined {
   const isLater = major > newest[0] || (major === newest[0] && minor > newest[1]);
   const first = fixed.find((one) => one[0] === major && one[1] === minor);
   if (isLater || (first !== undefined && patch >= first[2])) return undefined;
-  return `nats-server ${version} has known vulnerabilities: upgrade to ${recommendedServer}`;
+  // The NATS project's upgrade notes for 2.15 ask to come from 2.14.7 or later.
+  const isFarBehind = major === 2 && (minor < 14 || (minor === 14 && patch < 7));
+  const way = isFarBehind ? "; upgrade all servers to 2.14.10 before any goes to 2.15" : "";
+  return `nats-server ${version} has known vulnerabilities: upgrade to ${recommendedServer}${way}`;
 }

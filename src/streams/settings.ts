@@ -11,6 +11,7 @@ import {
   type ConsumerConfig,
   type StreamConfig,
 } from "@nats-io/jetstream";
+import { formatBytes } from "../bytes.js";
 import { maxKeyMessageBytes } from "./keys.js";
 import {
   allAudit,
@@ -44,6 +45,34 @@ export const developmentLimits: StreamLimits = {
   keys: 64 * mebibyte,
   deals: 8 * mebibyte,
 };
+
+/** Each stream's percentage of the storage, from the bytes that a signature takes in it. The rest is headroom. */
+const percentages = { requests: 13, shares: 62, audit: 18, keys: 1 } as const;
+export type SizedStream = keyof typeof percentages;
+export const sizedStreams: readonly SizedStream[] = ["requests", "shares", "audit", "keys"];
+
+/** Flags of `thsm provision` that divide this much storage among the streams. */
+export function sizeFlags(storage: number, kinds: readonly SizedStream[] = sizedStreams): string {
+  const flags = kinds.map((kind) => {
+    const mebibytes = Math.max(1, Math.floor((storage * percentages[kind]) / 100 / mebibyte));
+    return `--${kind} ${formatBytes(mebibytes * mebibyte).replace(" ", "")}`;
+  });
+  return flags.join(" ");
+}
+
+/** Flags that size the missing streams in proportion to the others. Empty if no other exceeds its default. */
+export function sizeFlagsLike(
+  existing: Partial<StreamLimits>,
+  missing: readonly SizedStream[],
+): string {
+  const storages = sizedStreams.flatMap((kind) => {
+    const limit = existing[kind] ?? 0;
+    return limit > developmentLimits[kind] ? [(100 * limit) / percentages[kind]] : [];
+  });
+  // THSM_KEY is last in the list, and says least about the others.
+  const [first] = storages;
+  return first === undefined ? "" : sizeFlags(first, missing);
+}
 
 /**
  * Every stream keeps what it has: when it is full, publishing fails and says so. None is write-once, one message a
