@@ -2,6 +2,7 @@
 import { resolve } from "node:path";
 import type { Command } from "commander";
 import { HsmError } from "../errors.js";
+import { sizeFlags } from "../streams/settings.js";
 import { parseBytes } from "./bytes.js";
 import { addChangeCommands } from "./cluster-change.js";
 import { addRecoverCommand } from "./cluster-recover.js";
@@ -122,14 +123,17 @@ ${exitCodes}`,
 }
 
 /** A cluster without TLS has no CA and no certificates. */
-export function stepsAfterCreation(dir: string, { server }: Pick<ClusterFlags, "server">): string {
+export function stepsAfterCreation(
+  dir: string,
+  { server, storage }: Pick<ClusterFlags, "server" | "storage">,
+): string {
   const purpose =
     (server?.every((url) => url.startsWith("tls://")) ?? true)
       ? `You need it, including ${caFolder}/ and provisioner/, to change members and renew certificates.`
       : "You need it, including provisioner/, to change members.";
   return `Compare these fingerprints with those that each host showed.
 Copy each subdirectory of ${dir} to its host, start nats-server, and run once:
-  thsm provision --dir ${dir}
+  thsm provision --dir ${dir}${storage === undefined ? "" : ` ${sizeFlags(storage)}`}
 Then move ${dir} to offline storage.
 ${purpose}`;
 }

@@ -3,6 +3,7 @@ import { chmod, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { Option, type Command } from "commander";
 import { HsmError } from "../errors.js";
+import { identityFingerprint } from "../identity/console.js";
 import { requirePin, type Protection } from "../identity/identity-file.js";
 import { newRecoveryCode } from "../identity/recovery-code.js";
 import { writeSecretFile } from "../identity/secret-file.js";
@@ -17,6 +18,7 @@ import {
   readPart,
   renderPart,
   type PartRole,
+  type PublicPart,
 } from "../deployment/public-part.js";
 
 interface CreateFlags {
@@ -68,7 +70,8 @@ with the PIN, and also with a recovery code in case the PIN is forgotten.
 
 Only NAME.public.toml leaves this host. Send it to the person who runs
 'thsm cluster create', and confirm the fingerprint over a separate channel, such
-as a phone call.
+as a phone call. For a node, also note the identity: 'thsm node approve' shows
+that value to the other nodes' administrators.
 
 Examples:
   thsm identity create --role node --name n1 --out /etc/thsm
@@ -86,7 +89,11 @@ ${exitCodes}`,
           ? ""
           : `
 recovery code (shown only once; do not store it on this host): ${made.recoveryCode}`;
-      const text = `public part: ${made.publicPart}\nfingerprint: ${made.fingerprint}${code}`;
+      const approvals =
+        made.identity === undefined
+          ? ""
+          : `\nidentity, as approvals and restore requests show it: ${made.identity}`;
+      const text = `public part: ${made.publicPart}\nfingerprint: ${made.fingerprint}${approvals}${code}`;
       print(options(), made, text);
     });
   identity
@@ -105,7 +112,12 @@ ${exitCodes}`,
       const shown = await Promise.all(
         files.map(async (file) => {
           const part = await readPart(file);
-          return { role: part.role, name: part.name, fingerprint: fingerprintOf(part) };
+          return {
+            role: part.role,
+            name: part.name,
+            fingerprint: fingerprintOf(part),
+            ...identityOf(part),
+          };
         }),
       );
       const lines = shown.map(({ role, name, fingerprint }) => `${fingerprint}  ${role} ${name}`);
@@ -115,7 +127,10 @@ ${exitCodes}`,
 
 export interface CreatedIdentity {
   readonly publicPart: string;
+  /** Of the whole public file. */
   readonly fingerprint: string;
+  /** Of a node: the fingerprint of its identity key alone, which approvals and restore requests show. */
+  readonly identity?: string;
   /** Of a client, unless it was written to a file. */
   readonly recoveryCode?: string;
 }
@@ -139,9 +154,12 @@ export async function createIdentity(flags: CreateFlags): Promise<CreatedIdentit
   const dir = resolve(flags.out);
   const publicPart = join(dir, `${name}.public.toml`);
   let fingerprint = "";
+  let identity: Pick<CreatedIdentity, "identity"> = {};
   await fillDirectory(dir, async () => {
     const part = await createMember({ dir, role, name, hosts, protection, tls: true });
-    await writeFile(publicPart, renderPart(part));
+    const hasContext = role === "operator" || role === "auditor";
+    await writeFile(publicPart, renderPart(part, hasContext ? dir : undefined));
+    identity = identityOf(part);
     fingerprint = fingerprintOf(part);
     // Applications of other users find pkcs11.conf there; each secret is a file that only its owner reads.
     if (role === "client") await chmod(dir, 0o755);
@@ -153,8 +171,15 @@ export async function createIdentity(flags: CreateFlags): Promise<CreatedIdentit
   return {
     publicPart,
     fingerprint,
+    ...identity,
     ...(isShown ? { recoveryCode: protection.recoveryCode } : {}),
   };
+}
+
+function identityOf({ role, identity }: PublicPart): Pick<CreatedIdentity, "identity"> {
+  return role === "node" && identity !== undefined
+    ? { identity: identityFingerprint(identity) }
+    : {};
 }
 
 async function newProtection({ pinSource }: CreateFlags): Promise<Required<Protection>> {

@@ -6,6 +6,7 @@ import { InvalidArgumentError, type Command } from "commander";
 import { HsmError } from "../errors.js";
 import { isLoopback } from "../identity/names.js";
 import { writeSecretFile } from "../identity/secret-file.js";
+import { sizeFlags } from "../streams/settings.js";
 import { parseBytes } from "./bytes.js";
 import { caFolder } from "../deployment/cluster-certificates.js";
 import { moduleConfig } from "../deployment/cluster-files.js";
@@ -128,7 +129,10 @@ Examples:
 
 ${exitCodes}`,
     )
-    .action(async (flags: InitFlags) => {
+    .action(async (flags: InitFlags, command: Command) => {
+      if (flags.compose !== true && command.getOptionValueSource("zone") === "cli") {
+        throw invalid("--zone needs --compose: without it, no configuration for Knot is written");
+      }
       const made = await initCluster(flags);
       const { dir } = made;
       const text = flags.compose === true ? afterCompose(dir, flags) : afterHosts(flags);
@@ -256,7 +260,7 @@ To verify the audit log:
 ${caAdvice(dir, tls)}`;
 }
 
-function afterHosts({ dir, tls, host: hosts }: InitFlags): string {
+function afterHosts({ dir, tls, storage, host: hosts }: InitFlags): string {
   const natsRows =
     hosts.length === 1
       ? [["nats", "/etc/nats", hosts[0] ?? ""]]
@@ -279,7 +283,7 @@ function afterHosts({ dir, tls, host: hosts }: InitFlags): string {
   return `Copy each directory to its machine, and then delete it here:
 ${table.join("\n")}
 Then start nats-server -c /etc/nats/server.conf, and run once:
-  thsm provision
+  thsm provision${storage === undefined ? "" : ` ${sizeFlags(storage)}`}
 Start thsm-node --config /etc/thsm/node.toml on every node, and
 thsm-pkcs11d --config /etc/thsm/pkcs11d.toml on the name server. See docs/install.md.
 ${caAdvice(dir, tls)}`;

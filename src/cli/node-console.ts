@@ -2,12 +2,15 @@
  * @module `thsm node approve` and `thsm node reject`: what only the operator of a node can say, on that node's own machine.
  * Neither speaks to NATS: the word is a file in the node's data directory, and the node says it.
  */
+import { dirname, join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
 import { oneLine, quoted } from "../client/index.js";
+import { fingerprintOf, readPart } from "../deployment/public-part.js";
 import { HsmError } from "../errors.js";
 import {
   approvalFingerprint,
+  identityFingerprint,
   OperatorConsole,
   type ConsoleState,
   type ShownRedeal,
@@ -78,10 +81,10 @@ ${exitCodes}`,
         print(
           options,
           state,
-          [headOf(state), ...changesOf(state.redeals).map(describe)].join("\n\n"),
+          [await headOf(state, options), ...changesOf(state.redeals).map(describe)].join("\n\n"),
         );
       } else {
-        say(headOf(state));
+        say(await headOf(state, options));
         for (const run of runsOf(state.redeals)) await ask(options, console, state, run);
       }
     });
@@ -107,9 +110,19 @@ ${exitCodes}`,
     });
 }
 
-function headOf({ node, fingerprint, redeals }: ConsoleState): string {
+/** The administrator may have noted only the fingerprint of the node's public file, so that is shown beside the identity. */
+async function headOf(
+  { node, fingerprint, redeals }: ConsoleState,
+  { config = defaultNodeConfig }: GlobalOptions,
+): Promise<string> {
+  const file = `${node}.public.toml`;
+  const part = await readPart(join(dirname(config), file)).catch(() => undefined);
+  const isOwn = part?.identity !== undefined && identityFingerprint(part.identity) === fingerprint;
+  const noted = isOwn ? ` (${file} has the fingerprint ${fingerprintOf(part)})` : "";
   const count = redeals.length === 0 ? "no redeal requests are pending" : "";
-  return [`node ${node}, identity ${fingerprint}`, ...(count === "" ? [] : [count])].join("\n");
+  return [`node ${node}, identity ${fingerprint}${noted}`, ...(count === "" ? [] : [count])].join(
+    "\n",
+  );
 }
 
 /** The requests that may come from one command. Only the fingerprint shows that they do. */

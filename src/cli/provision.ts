@@ -7,6 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { InvalidArgumentError, type Command } from "commander";
 import type { NatsConnection } from "nats";
 import { formatBytes } from "../bytes.js";
+import { HsmError } from "../errors.js";
 import { readCluster, type Cluster } from "../identity/cluster.js";
 import { LoginSettings } from "../identity/login-settings.js";
 import { readConfig } from "../identity/settings-file.js";
@@ -140,6 +141,9 @@ ${exitCodes}`,
     .action(async (flags: Flags) => {
       const options = program.opts<GlobalOptions>();
       const { dir, grow, wait, replicas, ...limits } = flags;
+      if (options.config !== undefined && dir !== undefined) {
+        throw new HsmError("ERR_INVALID_ARGUMENT", "specify either --dir or --config, not both");
+      }
       const configFile = options.config ?? provisionerConfigOf(dir);
       const made = await provisionCluster({
         configFile,

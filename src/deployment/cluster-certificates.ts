@@ -3,14 +3,14 @@ import { mkdir, readdir, readFile, writeFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { join } from "node:path";
 import { readSecretFile, writeSecretFile } from "../identity/secret-file.js";
-import { folder, ofRole, type ClusterPlan } from "./cluster-plan.js";
+import { folder, isRetired, ofRole, type ClusterPlan } from "./cluster-plan.js";
 import type { PublicPart } from "./public-part.js";
 import type { Authority } from "./tls.js";
 
 /** Below a cluster's directory; of no member. */
 export const caFolder = "ca";
 
-/** Certificates for the keys that the parts' owners have; new ones each time. */
+/** Certificates for the keys that the parts' owners have; new ones each time. Retired members get none. */
 export async function writeCertificates(
   plan: ClusterPlan,
   parts: readonly PublicPart[],
@@ -20,7 +20,7 @@ export async function writeCertificates(
   const routeCa = hasRoutes
     ? await authority(plan.dir, "route-ca", "Threshold HSM routes")
     : undefined;
-  for (const part of parts) {
+  for (const part of parts.filter(({ name }) => !isRetired(plan, name))) {
     const at = await folder(plan, part);
     const { name, role, tlsRequest = "", routeRequest = "" } = part;
     if (role !== "server") {

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { stringify } from "smol-toml";
 import { HsmError } from "../errors.js";
 import { memberName } from "../identity/names.js";
-import { fileProblem, readToml } from "../identity/settings-file.js";
+import { fileProblem, parseToml, readText } from "../identity/settings-file.js";
 import { validated } from "../validate.js";
 import {
   Equals,
@@ -48,7 +48,7 @@ export interface ClusterPlan {
   /** Where a NATS server finds its folder and keeps its streams, on its machine. */
   readonly natsDir: string;
   readonly natsStoreDir: string;
-  /** Where a member finds its folder, on its machine. Default: /etc/thsm. */
+  /** Where a member finds its folder, on its machine. Default: as its public file says, or /etc/thsm. */
   readonly memberDir?: FolderOf;
   /** Bytes on disk that the streams may take on each server; absent: the renderer's default. */
   readonly natsBytes?: number;
@@ -124,7 +124,7 @@ export async function readPlan(dir: string): Promise<{ plan: ClusterPlan; parts:
       version: _,
       members,
       ...facts
-    } = validated(PlanFile, await readToml(file), "ERR_INVALID_ARGUMENT");
+    } = validated(PlanFile, parseToml(await readText(file)), "ERR_INVALID_ARGUMENT");
     const folders = new Map<string, string>();
     const parts = Object.entries(members).map(([place, plain]) => {
       const part = checkedPart(plain);

@@ -88,7 +88,7 @@ export interface NatsConfigInput {
  * The largest message. A share message with 64 shares and proofs at 4096 bits has about 200 KiB,
  * a sealed dealing 64 KiB, a request 32 KiB (bound by their streams); the rest is headroom.
  */
-const maxPayload = 512 * 1024;
+export const maxPayload: number = 512 * 1024;
 const defaultMaxBytes = 2 * 1024 ** 3;
 
 /**

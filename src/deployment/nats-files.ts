@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { isLoopback } from "../identity/names.js";
 import { folder, isRetired, ofRole, type ClusterPlan } from "./cluster-plan.js";
 import type { NatsConfigInput, ServerTlsFiles } from "./nats-config.js";
-import type { PartRole, PublicPart } from "./public-part.js";
+import { directoryOf, type PartRole, type PublicPart } from "./public-part.js";
 
 const routePort = 6222;
 
@@ -30,7 +30,7 @@ export async function writeNatsContexts(
 ): Promise<void> {
   for (const part of [...ofRole(parts, "auditor"), ...ofRole(parts, "operator")]) {
     const { role, name, archiver } = part;
-    const at = plan.memberDir?.(part) ?? "/etc/thsm";
+    const at = plan.memberDir?.(part) ?? directoryOf(part) ?? "/etc/thsm";
     const write = async (file: string, user: string, nkey: string): Promise<void> => {
       const context = {
         description: `${user} of Threshold HSM cluster ${plan.name}`,

@@ -7,7 +7,7 @@ import { stringify } from "smol-toml";
 import { HsmError } from "../errors.js";
 import { roles, type Role } from "../identity/cluster.js";
 import { memberName, userNKey } from "../identity/names.js";
-import { fileProblem, readToml } from "../identity/settings-file.js";
+import { fileProblem, parseToml, readText } from "../identity/settings-file.js";
 import { validated } from "../validate.js";
 import {
   ArrayMinSize,
@@ -58,6 +58,17 @@ export class PublicPart {
   @IsOptional() @IsString() readonly routeRequest?: string;
 }
 
+/**
+ * Where an operator's or auditor's keys are, for its nats context. The file has this as a comment, because earlier
+ * releases refuse unknown settings and would compute another fingerprint.
+ */
+const directoryComment = "# directory on its host: ";
+const directories = new WeakMap<PublicPart, string>();
+
+export function directoryOf(part: PublicPart): string | undefined {
+  return directories.get(part);
+}
+
 /** @throws HsmError `ERR_INVALID_ARGUMENT` naming what is missing for the role */
 export function checkedPart(plain: object): PublicPart {
   const part = validated(PublicPart, plain, "ERR_INVALID_ARGUMENT");
@@ -72,9 +83,11 @@ export function checkedPart(plain: object): PublicPart {
   return part;
 }
 
-export function renderPart(part: PublicPart): string {
+export function renderPart(part: PublicPart, directory?: string): string {
   const { role, name } = part;
-  return `# ${role} ${name} of a Threshold HSM cluster: public, for thsm cluster create\n${stringify(part)}`;
+  const isNamed = directory !== undefined && !/\p{Cc}/u.test(directory);
+  const place = isNamed ? `${directoryComment}${directory}\n` : "";
+  return `# ${role} ${name} of a Threshold HSM cluster: public, for thsm cluster create\n${place}${stringify(part)}`;
 }
 
 /** For two people to compare over the telephone: SHA-256 of the part's text, in groups. */
@@ -86,7 +99,11 @@ export function fingerprintOf(part: PublicPart): string {
 /** @throws HsmError `ERR_INVALID_ARGUMENT` naming the file */
 export async function readPart(path: string): Promise<PublicPart> {
   try {
-    return checkedPart(await readToml(path));
+    const text = await readText(path);
+    const part = checkedPart(parseToml(text));
+    const place = text.split("\n").find((line) => line.startsWith(`${directoryComment}/`));
+    if (place !== undefined) directories.set(part, place.slice(directoryComment.length).trim());
+    return part;
   } catch (cause) {
     throw new HsmError("ERR_INVALID_ARGUMENT", fileProblem(path, cause), { cause });
   }
