@@ -63,6 +63,18 @@ export async function lockDirectory(directory: string, name: string = "lock"): P
   }
 }
 
+/** Whether a living process holds the lock, in whatever container. Changes nothing. @throws what `node:fs` throws */
+export async function isLocked(directory: string, name: string = "lock"): Promise<boolean> {
+  const [newest] = await generations(directory, name);
+  try {
+    if (newest !== undefined) await requireFree(directory, `${name}.${newest}`);
+    return false;
+  } catch (error) {
+    if (error instanceof HsmError && error.code === "ERR_CONFLICT") return true;
+    throw error;
+  }
+}
+
 /** Makes `draft` the newest generation of a lock that nobody holds, and returns its path. */
 async function succeed(directory: string, name: string, draft: string): Promise<string> {
   for (;;) {
@@ -123,11 +135,11 @@ async function requireFree(directory: string, name: string): Promise<void> {
   }
   try {
     // Shared: who only looks is in no other's way.
-    const isLocked = !(await lockFile(directory, file, "shared"));
+    const isHeld = !(await lockFile(directory, file, "shared"));
     const holder = (await file.readFile("utf8")).trim();
     const [pid = ""] = holder.split(" ");
     const isHere = holder !== "" && holder === (await describeProcess(Number(pid)));
-    if (!isLocked && !isHere) return;
+    if (!isHeld && !isHere) return;
     const where = isHere ? "" : " in another container or on another machine";
     throw new HsmError(
       "ERR_CONFLICT",

@@ -37,9 +37,9 @@ export async function readSettings(path: string): Promise<string> {
   }
 }
 
-/** A TOML file that needs no protection, such as NAME.public.toml. @throws as `readSmallFile` and `parseToml` */
-export async function readToml(path: string): Promise<Record<string, unknown>> {
-  return parseToml(decodeText(await readSmallFile(path, maxSettingsBytes)));
+/** The text of a file that needs no protection, such as NAME.public.toml. @throws as `readSmallFile` */
+export async function readText(path: string): Promise<string> {
+  return decodeText(await readSmallFile(path, maxSettingsBytes));
 }
 
 /**

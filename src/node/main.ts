@@ -6,7 +6,9 @@
  */
 import { concealProcess } from "../conceal.js";
 import { resetSemiSpaceFlag } from "../heap.js";
+import { keepLastFailure } from "../last-failure.js";
 
 resetSemiSpaceFlag();
 concealProcess();
+await keepLastFailure("thsm-node");
 await import("./command.js");

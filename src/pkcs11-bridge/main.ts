@@ -2,7 +2,9 @@
 /** @module The entry point of `thsm-pkcs11d`. The daemon has about 16 MB of live data while it signs. */
 import { concealProcess } from "../conceal.js";
 import { resetSemiSpaceFlag } from "../heap.js";
+import { keepLastFailure } from "../last-failure.js";
 
 resetSemiSpaceFlag();
 concealProcess();
+await keepLastFailure("thsm-pkcs11d", "/etc/thsm/pkcs11d.toml");
 await import("./command.js");

@@ -7,7 +7,16 @@ import { once } from "node:events";
 import { chmod, chown, cp, mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
-import { provisionCluster, provisionerConfigOf } from "../../src/cli/provision.js";
+import { createUser } from "@nats-io/nkeys";
+import { examine, type Wishes } from "../../src/cli/doctor/examine.js";
+import { installedModule } from "../../src/cli/doctor/programs.js";
+import { readCluster } from "../../src/identity/cluster.js";
+import type { StreamLimits } from "../../src/streams/settings.js";
+import {
+  connectProvisioner,
+  provisionCluster,
+  provisionerConfigOf,
+} from "../../src/cli/provision.js";
 import { findProgram } from "../../src/cli/programs.js";
 import type { Processes } from "../../src/cli/dev/processes.js";
 import type { DoctorFinding } from "../../src/cli/doctor/round.js";
@@ -28,6 +37,7 @@ import { until } from "../support/until.js";
 const isRoot = process.geteuid?.() === 0;
 const newest = natsServers.at(-1) ?? "nats-server";
 const mebibyte = 2 ** 20;
+const daemonProgram = join(nodeProgram, "..", "thsm-pkcs11d.js");
 
 /** A 2-of-2 cluster with TLS, and one folder for each member. */
 interface Site {
@@ -70,7 +80,7 @@ describe("thsm doctor", function () {
   }
 
   /** Starts NATS and provisions the streams. A test that damages a cluster for good starts its own. */
-  async function startSite(name: string): Promise<Site> {
+  async function startSite(name: string, sizes: Partial<StreamLimits> = {}): Promise<Site> {
     const at = (...parts: string[]): string => root.path(name, ...parts);
     const processes = root.scratch(name);
     await mkdir(at("run"), { recursive: true });
@@ -88,6 +98,7 @@ describe("thsm doctor", function () {
       natsDir: at("nats"),
       natsStoreDir: at("nats", "store"),
       dataDir: "data",
+      memberDir: ({ role }) => at(role),
       socket: at("run", "pkcs11d.sock"),
       pinSource: "pin",
       tls: true,
@@ -97,7 +108,7 @@ describe("thsm doctor", function () {
     await processes.start({ name: "nats", command: newest, args, env: root.env });
     await until("NATS greets", () => greets(port));
     const large = 8 * mebibyte;
-    const limits = { requests: mebibyte, shares: large, audit: large, keys: large };
+    const limits = { requests: mebibyte, shares: large, audit: large, keys: large, ...sizes };
     await provisionCluster({ configFile: provisionerConfigOf(at()), limits, waitMs: 60_000 });
     return { at, processes };
   }
@@ -118,6 +129,15 @@ describe("thsm doctor", function () {
     });
   }
 
+  async function startDaemon({ at, processes }: Site): Promise<void> {
+    const args = [daemonProgram, "--config", at("client", "pkcs11d.toml")];
+    const limited = ["--core=0", process.execPath, ...args];
+    await processes.start({ name: "pkcs11d", command: "prlimit", args: limited, env: root.env });
+    await until("the daemon is connected", async () =>
+      (await readFile(processes.logFile("pkcs11d"), "utf8")).includes('"connected"'),
+    );
+  }
+
   async function startWithNodes(name: string): Promise<Site> {
     const site = await startSite(name);
     await Promise.all(["n1", "n2"].map((node) => startNode(site, node, site.at(node))));
@@ -134,6 +154,7 @@ describe("thsm doctor", function () {
       });
     await whileFrozen(site, "n1", () => copy("n1"));
     await Promise.all(["operator", "client", "nats"].map(copy));
+    await startDaemon(site);
     return site;
   });
 
@@ -212,7 +233,15 @@ describe("thsm doctor", function () {
         const data = join(folder, "data");
         const fill = ["sh", "-c", 'head -c 9000000 /dev/zero >"$0/fill" 2>&-; exec "$@"', data];
         const looking = doctor([folder], { through: [...onSmallDisk(data, 8), ...fill] });
-        await expectFinding("DISK_FULL", /^du /, looking);
+        // The small disk hides the lock of the running node.
+        const { code, findings, text } = await looking;
+        const found = findings.filter((one) => one.code !== "SERVER_OLD");
+        expect(
+          found.map((one) => one.code),
+          text,
+        ).to.deep.equal(["DISK_FULL", "NODE_AWAY"]);
+        expect(found[0]?.command).to.match(/^du /);
+        expect(code).to.equal(3);
       },
     ];
     if (isRoot) {
@@ -319,7 +348,9 @@ describe("thsm doctor", function () {
   });
 
   it("names a stream that is nearly full", async () => {
-    const { at } = await startSite("full");
+    const site = await startSite("full");
+    const { at } = site;
+    await startNode(site, "n2", at("n2"));
     const client = await connectBus({
       servers: [
         /"(tls:[^"]+)"/.exec(await readFile(at("client", "cluster.toml"), "utf8"))?.[1] ?? "",
@@ -356,8 +387,212 @@ describe("thsm doctor", function () {
     expect(found?.text).to.include("thsm.v1.audit.operator.op");
   });
 
+  /** In this process, which saves the start of a program. Each finding is "CODE text → command". */
+  async function findingsOf(paths: readonly string[], wishes: Wishes = {}): Promise<string[]> {
+    const { findings } = await examine(paths, wishes);
+    return findings
+      .filter(({ code }) => code !== "SERVER_OLD")
+      .map(({ code, text, command }) => `${code} ${text} → ${command}`);
+  }
+
+  function expectAll(found: readonly string[], ...expected: RegExp[]): void {
+    expect(found, found.join("\n")).to.have.length(expected.length);
+    for (const [i, pattern] of expected.entries()) expect(found[i]).to.match(pattern);
+  }
+
+  async function replaceIn(file: string, old: string | RegExp, text: string): Promise<void> {
+    await writeFile(file, (await readFile(file, "utf8")).replace(old, text));
+  }
+
+  it("names swapped, damaged and stale files of a member", async () => {
+    const { at } = await healthy();
+    const take = (name: string) => (dir: string) => cp(at("n2", name), join(dir, name));
+    const empty = (name: string) => (dir: string) => writeFile(join(dir, name), "");
+    const faults: [plant: (dir: string) => Promise<void>, finding: RegExp][] = [
+      [take("login.nk"), /^KEY_WRONG \S+login\.nk .* belongs to node n2/],
+      [take("identity.json"), /^KEY_WRONG \S+identity\.json .* belongs to node n2/],
+      [take("cert.pem"), /^CERTIFICATE_WRONG .*CN=n2.* → cp -a cluster\/n1\/cert\.pem /],
+      [take("node.toml"), /^SETTING_WRONG .* its keys are those of node n1/],
+      [empty("key.pem"), /^CERTIFICATE_WRONG \S+key\.pem does not contain/],
+      [empty("node.toml"), /^SETTING_WRONG \S+node\.toml: .* is missing/],
+      [(dir) => rm(join(dir, "node.toml")), /^FILE_MISSING .* not its node\.toml/],
+      [(dir) => rm(join(dir, "ca.pem")), /^FILE_MISSING .* → cp -a cluster\/n1\/ca\.pem /],
+      [
+        (dir) => replaceIn(join(dir, "cluster.toml"), 'name = "n1"', 'name = "n7"'),
+        /^SETTING_WRONG .* its keys are those of node n7/,
+      ],
+    ];
+    for (const [plant, finding] of faults) {
+      const folder = await copyOf("n1");
+      await plant(folder);
+      expectAll(await findingsOf([folder]), finding);
+    }
+  });
+
+  it("names what would stop the next login, key or backup, all at once", async () => {
+    const folder = await copyOf("client");
+    const file = join(folder, "client.toml");
+    const more = 'custodians = ["a.toml", "b.toml"]\nbackupDirectory = "pin/backups"\n';
+    await replaceIn(file, "threshold = 2\n", `threshold = 3\n${more}`);
+    await writeFile(join(folder, "identity.json.attempts"), '{"version":1,"wrong":10}', {
+      mode: 0o600,
+    });
+    expectAll(
+      await findingsOf([file]),
+      /^FILE_MISSING .* cannot write to \S+backups \(backupDirectory/,
+      /^FILE_MISSING \S+a\.toml does not exist/,
+      /^FILE_MISSING \S+b\.toml does not exist/,
+      /^SETTING_WRONG .* threshold = 3, but the cluster has only 2 nodes/,
+      /^PIN_LOCKED .* → thsm --config \S+ pin unlock$/,
+    );
+  });
+
+  it("logs in as Knot does, and keeps its PIN file readable", async function () {
+    if (!isRoot) this.skip();
+    const { at } = await healthy();
+    const folder = await copyOf("client");
+    const [pin, conf] = [join(folder, "knot.pin"), join(folder, "knot.conf")];
+    const module = installedModule();
+    const configure = (user: string, token: string): Promise<void> =>
+      writeFile(
+        conf,
+        `server:\n  user: ${user}\nkeystore:\n  - id: hsm\n    backend: pkcs11\n` +
+          `    config: "pkcs11:token=${token};pin-source=${pin} ${module}"\n` +
+          "policy:\n  - id: p\n    keystore: hsm\n",
+      );
+    const paths = [conf, join(folder, "pkcs11.conf")];
+    await cp(at("client", "pin"), pin);
+    await chmod(folder, 0o755);
+    await chown(pin, 0, 65_534);
+    await chmod(pin, 0o640);
+    await configure("root", "dns");
+    const round = await examine(paths, { pinFile: pin });
+    expect(round.findings).to.deep.equal([]);
+    expect(round.looked).to.include("a login of Knot as root to the token dns");
+    await configure("root", "dnz");
+    expectAll(await findingsOf(paths), /^TOKEN_WRONG Knot asks for the token dnz/);
+    await configure("nobody", "dns");
+    await writeFile(pin, `${await readFile(pin, "utf8")}\n`);
+    const isOurs = (one: string): boolean => !module.startsWith(one.split(" ").at(-1) ?? "");
+    expectAll(
+      (await findingsOf([...paths, join(folder, "client.toml")])).filter(isOurs),
+      /^PIN_WRONG .* right PIN, but also an extra line.* → install -m 640 -o root -g \S+ /,
+      /^FILE_MODE nobody cannot enter /,
+    );
+  });
+
+  it("names services that are down, with their last error", async () => {
+    const site = await startSite("down");
+    const { at, processes } = site;
+    await startNode(site, "n1", at("n1"));
+    await until("n1 has published", async () => {
+      const { stdout } = await run(process.execPath, [
+        nodeProgram,
+        "--config",
+        at("n1", "node.toml"),
+        "--check",
+      ]);
+      return /, [1-9]\d* journal/.test(stdout.toString());
+    });
+    await processes.stop("n1");
+    await rm(at("n1", "data"), { recursive: true });
+    const wiped = /^NODE_DATA node n1 cannot start: .* ends at message 0.* → thsm cluster change /;
+    expectAll(await findingsOf([at("n1")]), wiped);
+    await run(process.execPath, [nodeProgram, "--config", at("n1", "node.toml")]);
+    const saved = await readFile(at("n1", "data", "thsm-node.last-error"), "utf8");
+    expect(saved).to.match(/^\S+Z thsm-node: .*\(ERR_JOURNAL\)\n$/);
+
+    // Only a start finds that the service manager passed no socket.
+    const start = 'LISTEN_PID=$$ LISTEN_FDS=2 exec "$@"';
+    const daemon = [process.execPath, daemonProgram, "--config", at("client", "pkcs11d.toml")];
+    await run("sh", ["-c", start, "sh", ...daemon]);
+    expectAll(
+      await findingsOf([at("client", "pkcs11d.toml")]),
+      /^DAEMON thsm-pkcs11d is not running.* its last error was: .* expected one socket/,
+      /^NODE_AWAY node n1 /,
+      /^NODE_AWAY node n2 /,
+    );
+  });
+
+  it("names a revoked login, and a permission that was left in", async () => {
+    const site = await healthy();
+    const conf = site.at("nats", "server.conf");
+    const text = await readFile(conf, "utf8");
+    const other = createUser().getPublicKey();
+    await reloadNats(
+      site,
+      text
+        .replace(/(# auditor\n *\{ nkey: ")\w+/, `$1${other}`)
+        .replace('"$JS.API.STREAM.CREATE.THSM_REQ"', '$&\n"$JS.API.STREAM.UPDATE.THSM_REQ"'),
+    );
+    const found = await findingsOf([conf, site.at("auditor"), site.at("provisioner")]);
+    await reloadNats(site, text);
+    expectAll(
+      found,
+      /^PERMISSION_LEFT \S+server\.conf still permits \S+UPDATE\.THSM_REQ,/,
+      /^SERVER_REFUSES auditor .* rejects the login.* → nats-server --signal reload /,
+      /^PERMISSION_LEFT the NATS server .* still permits \S+UPDATE\.THSM_REQ,/,
+    );
+  });
+
+  it("says which side of TLS fails", async () => {
+    const { at } = await healthy();
+    const { servers } = await readCluster(at("operator", "cluster.toml"));
+    const folder = await copyOf("operator");
+    const tls = {
+      caFile: at("operator", "ca.pem"),
+      certFile: at("operator", "cert.pem"),
+      keyFile: at("operator", "key.pem"),
+    };
+    const login = { servers, name: "op", loginFile: at("operator", "login.nk"), log: silentLogger };
+    const failureWith = (files: Partial<typeof tls>): Promise<string> =>
+      connectBus({ ...login, tls: { ...tls, ...files }, timeoutMs: 3_600_000 }).then(
+        () => expect.fail("connected"),
+        (error: Error) => error.message,
+      );
+    const [another, key] = [Authority.create("another"), createTlsKey("op")];
+    const [caFile, certFile, keyFile] = [
+      join(folder, "ca.pem"),
+      join(folder, "cert.pem"),
+      join(folder, "key.pem"),
+    ];
+    await writeFile(caFile, another.pem.cert);
+    await writeFile(keyFile, key.key);
+    await writeFile(
+      certFile,
+      another.certify(key.request, { name: "op", hosts: [], usage: "member" }),
+    );
+    expect(await failureWith({ caFile })).to.include("did not issue the server's certificate");
+    expect(await failureWith({ certFile })).to.include("TLS files are unusable");
+    expect(await failureWith({ certFile, keyFile })).to.include(
+      "rejects this member's certificate",
+    );
+  });
+
+  it("gives a lost stream the capacity that fits the others", async () => {
+    const site = await startSite("lost", { requests: 260 * mebibyte, shares: mebibyte });
+    const { at } = site;
+    const conf = at("nats", "server.conf");
+    const permitted = '$&\n"$JS.API.STREAM.DELETE.THSM_SHARE"';
+    await reloadNats(
+      site,
+      (await readFile(conf, "utf8")).replace('"$JS.API.STREAM.CREATE.THSM_REQ"', permitted),
+    );
+    const configFile = provisionerConfigOf(at());
+    const connection = await connectProvisioner(configFile);
+    await connection.request("$JS.API.STREAM.DELETE.THSM_SHARE", "", { timeout: 60_000 });
+    await connection.close();
+    expectAll(await findingsOf([configFile]), /^STREAM_MISSING .*THSM_SHARE.* --shares 1240MiB$/);
+    const refusal = await provisionCluster({ configFile }).catch((error: Error) => error.message);
+    expect(refusal).to.include("--shares 1240MiB");
+    await provisionCluster({ configFile, limits: { shares: 1240 * mebibyte } });
+    expectAll(await findingsOf([configFile]));
+  });
+
   it("names a server that was stopped", async () => {
-    const { at, processes } = await startSite("stopped");
+    const site = await startSite("stopped");
+    const { at, processes } = site;
+    await startNode(site, "n1", at("n1"));
     await processes.stop("nats");
     const cure = /^systemctl restart nats-server$/;
     await expectFinding("SERVER_AWAY", cure, doctor([at("n1")]));

@@ -1,53 +1,107 @@
-/** @module What `thsm status` says of the others, with what to type: nodes, their clocks, the streams. */
+/** @module Every warning of `thsm status` as a finding, with what to type. */
 import { clusterStatus, type ClusterStatus, type NodeStatus } from "../../client/index.js";
-import { restart } from "./servers.js";
+import type { StatusFinding, WarningCode } from "../../client/status-findings.js";
+import { streamNames } from "../../streams/subjects.js";
+import { reportEndings } from "./certificates.js";
+import type { DoctorCode } from "./codes.js";
 import type { Round } from "./round.js";
+import { reload, restart } from "./servers.js";
+import {
+  mostClockMs,
+  reportAltered,
+  reportFull,
+  reportMissing,
+  reportNoConsumer,
+  reportNoLeader,
+} from "./streams.js";
 
-const mostClockMs = 1000;
-const restartNode = "systemctl restart thsm-node@node";
+const sync = "timedatectl set-ntp true";
+const onItsHost = "thsm doctor    # on that node's host";
+const onServers = "thsm doctor    # on each NATS server";
+
+/** NODE and KEY in a command stand for the warning's node and its first key. */
+const cures: Partial<Record<WarningCode, readonly [DoctorCode, command: string]>> = {
+  "server-away": ["SERVER_AWAY", onServers],
+  "server-stopped": ["DISK_FULL", `${restart}    # on that server, after freeing space`],
+  "server-behind": ["STATUS", onServers],
+  "permission-denied": ["PERMISSION_MISSING", `${reload}    # after restoring server.conf`],
+  "node-away": [
+    "NODE_AWAY",
+    "thsm doctor    # on its host, for the cause; if it was only stopped: systemctl start thsm-node@node",
+  ],
+  "node-twice": ["NODE_TWICE", "systemctl disable --now thsm-node@node    # on the copy's host"],
+  "node-halted": ["NODE_REFUSES", "thsm audit verify    # docs/incidents.md"],
+  "node-disk-full": ["DISK_FULL", onItsHost],
+  "request-lifetime": [
+    "SETTING_WRONG",
+    "$EDITOR /etc/thsm/node.toml    # on NODE; then restart it",
+  ],
+  "cluster-file-differs": [
+    "SETTING_WRONG",
+    "cp -a cluster/NAME/cluster.toml /etc/thsm/    # on the outdated host; then restart its service",
+  ],
+  "client-without-token": [
+    "TOKEN_WRONG",
+    "thsm cluster change --dir ./cluster --token NAME=CLIENTS",
+  ],
+  "key-without-client": ["TOKEN_WRONG", "thsm cluster change --dir ./cluster --token NAME=CLIENTS"],
+  "share-unusable": ["KEY_SHARES", onItsHost],
+  "share-unrecorded": [
+    "KEY_SHARES",
+    "thsm audit verify    # erase nothing before you know the cause",
+  ],
+  "older-shares": ["KEY_SHARES", "thsm key show KEY"],
+  "key-needs-restore": ["KEY_SHARES", "thsm key restore --help    # docs/backup.md"],
+  "key-without-quorum": ["KEY_SHARES", "thsm doctor    # on each of those nodes"],
+  "key-not-moved": ["KEY_SHARES", "thsm key redeal --all"],
+  "redeal-unfinished": [
+    "STATUS",
+    "thsm node approve --config /etc/thsm/node.toml    # on the nodes",
+  ],
+  "refresh-unfinished": ["STATUS", "thsm key refresh KEY"],
+};
 
 export async function lookAtCluster(round: Round, configFile: string): Promise<void> {
-  round.look(`the status of the nodes, using ${configFile}`);
-  let status: ClusterStatus | undefined;
-  const isSeen = await round.ask("SERVER_REFUSES", "thsm status --watch", async () => {
-    status = await clusterStatus(configFile);
-  });
-  if (!isSeen || status === undefined) return;
-  const { nodes, blames, standing } = status;
-  lookAtClocks(round, nodes);
-  for (const node of nodes) lookAtNode(round, node);
-  for (const { node, verdict, text } of blames) {
+  round.look(`the status of the nodes and keys, using ${configFile}`);
+  const status = await clusterStatus(configFile);
+  lookAtClocks(round, status.nodes);
+  for (const { node, verdict, text } of status.blames) {
     const command = `thsm node clear ${node} --reason "memory replaced"`;
     const way =
       "repair or replace the node before you clear it (docs/incidents.md, “A misbehaving node”)";
     round.find("NODE_REFUSES", `node ${node} is a ${verdict}: ${text}; ${way}`, command);
   }
-  const { missing, stopped } = standing.servers;
-  if (missing.length > 0) {
-    const text = `missing streams: ${missing.join(", ")}; if they existed before, provision them and then rebuild THSM_KEY with thsm cluster recover (docs/recovery.md)`;
-    round.find("STREAM_MISSING", text, "thsm provision --dir ./cluster");
-  }
-  for (const server of stopped) {
-    const text = `the NATS server ${server} has stopped storing messages because its disk is or was full; free space, then restart it`;
-    round.find("DISK_FULL", text, `ssh ${server} ${restart}`);
-  }
+  for (const finding of status.findings) relay(round, finding, status);
 }
 
-function lookAtNode(round: Round, { node, alive, halted, isTwice, lacks }: NodeStatus): void {
-  if (!alive) {
-    round.find("NODE_AWAY", `no heartbeat from node ${node}; run this on its host`, restartNode);
-  }
-  if (halted !== undefined) {
-    const text = `node ${node} refuses to sign: ${halted} (docs/incidents.md, “The audit log was altered”)`;
-    round.find("NODE_REFUSES", text, "thsm audit verify");
-  }
-  if (lacks === "room") {
-    const text = `the disk of node ${node} is full, and the node does not sign until space is freed; run this on its host`;
-    round.find("DISK_FULL", text, "df -h /var/lib/thsm");
-  }
-  if (isTwice === true) {
-    const text = `two processes are running as node ${node}, which must never happen; run this on the host of the copy`;
-    round.find("NODE_TWICE", text, "systemctl disable --now thsm-node@node");
+function relay(round: Round, finding: StatusFinding, status: ClusterStatus): void {
+  const { code, text, node, keys: [key = "KEY"] = [] } = finding;
+  const stream = Object.values(streamNames).find((name) => text.startsWith(name)) ?? text;
+  const has = (one: DoctorCode): boolean => round.findings.some((found) => found.code === one);
+  // These have been reported, with more detail.
+  if (code === "clock-off" || code === "node-blamed") return;
+  if (code === "server-away" && has("SERVER_AWAY")) return;
+  if (code === "client-without-token" && has("TOKEN_WRONG")) return;
+  if (code === "permission-denied" && node === undefined && has("PERMISSION_MISSING")) return;
+  if (code === "no-signing" && round.findings.some((one) => one.code !== "SERVER_OLD")) return;
+  if (code === "stream-missing") reportMissing(round, status.standing.servers.missing);
+  else if (code === "stream-leaderless") reportNoLeader(round, text);
+  else if (code === "stream-misconfigured") reportAltered(round, stream, text);
+  else if (code === "stream-full" || code === "stream-filling") reportFull(round, stream, text);
+  else if (code === "consumer-missing") reportNoConsumer(round, node ?? text, text);
+  else if (code === "certificate-ends") reportEndings(round, [text]);
+  else {
+    const [found, command] = cures[code] ?? ["STATUS", node ? onItsHost : "thsm status"];
+    const isOurFileOld = status.findings.some(
+      (one) => one.code === "cluster-file-differs" && !one.node,
+    );
+    const doubt =
+      code === "node-away" && isOurFileOld
+        ? "; it may have been retired, if this host's cluster.toml is outdated"
+        : "";
+    const subject = code === "node-away" || code === "node-halted" ? node : undefined;
+    const filled = command.replace(/\bNODE\b/, node ?? "NODE").replace(/\bKEY\b/, key);
+    round.find(found, text + doubt, filled, subject);
   }
 }
 
@@ -55,12 +109,18 @@ function lookAtNode(round: Round, { node, alive, halted, isTwice, lacks }: NodeS
 function lookAtClocks(round: Round, nodes: readonly NodeStatus[]): void {
   const heard = nodes.filter(({ clockMs }) => clockMs !== undefined);
   const off = heard.filter(({ clockMs = 0 }) => Math.abs(clockMs) > mostClockMs);
-  const sync = "timedatectl set-ntp true";
+  const isServerOff = round.has("CLOCK_OFF", "server");
+  if (heard.length > 0) round.withdraw("CLOCK_OFF", "server");
   if (off.length > 0 && 2 * off.length > heard.length) {
     const seconds = Math.round(Math.abs(off[0]?.clockMs ?? 0) / 1000);
     const text = `this machine's clock differs from those of ${off.length} nodes by ${seconds} s`;
     round.find("CLOCK_OFF", text, sync);
     return;
+  }
+  if (isServerOff && heard.length > 0) {
+    const text =
+      "the clock of a NATS server differs from those of this machine and the nodes; run this on the NATS servers";
+    round.find("CLOCK_OFF", text, sync);
   }
   for (const { node, clockMs = 0 } of off) {
     const text = `the clock of node ${node} is off by ${Math.round(clockMs / 1000)} s; run this on its host`;

@@ -13,8 +13,9 @@ export const doctorCodes = {
     advice: "Change its owner with `chown`.",
   },
   FILE_MODE: {
-    meaning: "Other users can read a secret or write a configuration file.",
-    advice: "Restrict its mode with `chmod`.",
+    meaning:
+      "A program's user lacks access to a file, or other users can read a secret or write a configuration file.",
+    advice: "Correct its mode with `chmod`.",
   },
   PROGRAM_UNREADABLE: {
     meaning: "A service's user cannot read the program that it must run.",
@@ -24,10 +25,31 @@ export const doctorCodes = {
     meaning: "A program rejects its configuration file.",
     advice: "Correct the setting: see docs/configuration.md.",
   },
+  KEY_WRONG: {
+    meaning:
+      "A member's identity or login key is damaged, retired, or not the one in `cluster.toml`.",
+    advice: "Restore the file, or replace the member: see docs/members.md.",
+  },
+  RESTART_NEEDED: {
+    meaning: "A service still uses files or groups that have changed since it started.",
+    advice: "Restart or reload it. Restart nodes one at a time.",
+  },
   DISK_FULL: {
     meaning:
       "A disk of a node, client or NATS server is full or nearly full. A full disk stops that member from signing or storing.",
     advice: "See docs/troubleshooting.md, “A full disk”.",
+  },
+  DISK_READ_ONLY: {
+    meaning: "A directory that a service must write is read-only.",
+    advice: "Remount the disk, or add `ReadWritePaths` to the systemd unit.",
+  },
+  DISK_SMALL: {
+    meaning: "A NATS server may store more than its disk can hold.",
+    advice: "See docs/storage.md, “Stream capacity”.",
+  },
+  LOCK_HELD: {
+    meaning: "A foreign or frozen process holds the lock of a node's data or of the PIN attempts.",
+    advice: "Stop or resume that process. Do not delete the lock file.",
   },
   SWAP: {
     meaning: "Memory that holds secrets may be swapped to disk.",
@@ -50,6 +72,11 @@ export const doctorCodes = {
     meaning: "A member's certificate was not issued by the CA that the member trusts.",
     advice: "Install the cluster's `ca.pem`.",
   },
+  CERTIFICATE_WRONG: {
+    meaning:
+      "A certificate or its key is damaged, they do not belong together, or the host name differs.",
+    advice: "Copy the certificate from the admin workstation again.",
+  },
   SERVER_AWAY: {
     meaning: "A NATS server is down or unreachable.",
     advice: "See docs/troubleshooting.md, “NATS is unreachable”.",
@@ -67,9 +94,26 @@ export const doctorCodes = {
     meaning: "NATS does not allow a member to publish or subscribe to a subject that it needs.",
     advice: "Regenerate `server.conf` with `thsm cluster change`, and reload the servers.",
   },
+  PERMISSION_LEFT: {
+    meaning: "A temporary permission to change streams is still in `server.conf`.",
+    advice: "Remove it, and reload the servers.",
+  },
+  JETSTREAM_OFF: {
+    meaning: "NATS answers, but JetStream is disabled or has no leader.",
+    advice: "Run `thsm doctor` on each NATS server.",
+  },
   STREAM_MISSING: {
-    meaning: "A stream was never created, was lost, or does not answer.",
-    advice: "Run `thsm provision`. If the stream existed before, see docs/recovery.md.",
+    meaning: "A stream was never created, or was lost.",
+    advice:
+      "Run `thsm provision` with the capacity that the stream needs. If the stream existed before, see docs/recovery.md.",
+  },
+  STREAM_ALTERED: {
+    meaning: "A stream's settings differ from those that `thsm provision` gave it.",
+    advice: "Restore them with `nats stream edit`.",
+  },
+  CONSUMER_WRONG: {
+    meaning: "A node's consumer is missing, paused or altered.",
+    advice: "See docs/troubleshooting.md, “Recreate a node's consumer”.",
   },
   STREAM_FILLS: {
     meaning:
@@ -77,8 +121,16 @@ export const doctorCodes = {
     advice: "Rotate the audit log or raise the limit: see docs/storage.md, “Stream capacity”.",
   },
   NODE_AWAY: {
-    meaning: "A node sends no heartbeats.",
+    meaning: "A node is not running, or sends no heartbeats.",
     advice: "See docs/troubleshooting.md, “A node is down”.",
+  },
+  NODE_DATA: {
+    meaning: "A node's data directory is empty, damaged or restored from a copy.",
+    advice: "See docs/troubleshooting.md, “A node that does not start”.",
+  },
+  KEY_SHARES: {
+    meaning: "Nodes lack usable shares of a key.",
+    advice: "Redeal the key. If fewer than k shares remain, restore it: see docs/backup.md.",
   },
   NODE_TWICE: {
     meaning:
@@ -95,10 +147,18 @@ export const doctorCodes = {
     meaning: "`pkcs11.conf` names a different socket than the one that the daemon listens on.",
     advice: "Correct `socket` in `pkcs11.conf`.",
   },
+  SOCKET_CLOSED: {
+    meaning: "An application's user may not connect to the daemon's socket.",
+    advice: "Add the user to the socket's group, and restart the application.",
+  },
+  TOKEN_WRONG: {
+    meaning: "The application, `pkcs11.conf` and `cluster.toml` do not name the same token.",
+    advice: "Correct the token's name.",
+  },
   DAEMON: {
     meaning:
-      "`thsm-pkcs11d --check` found another problem, such as a missing socket or an unreachable cluster.",
-    advice: "Run `thsm-pkcs11d --check` for details.",
+      "The daemon is not running or does not answer, or `thsm-pkcs11d --check` found another problem.",
+    advice: "Correct the error that the finding shows, and restart the daemon.",
   },
   MODULE: {
     meaning: "Applications cannot load the PKCS#11 module, or p11-kit does not list it.",
@@ -108,9 +168,21 @@ export const doctorCodes = {
     meaning: "The PIN in the PIN file does not unlock the client's identity.",
     advice: "Write the current PIN to the file: see docs/pins.md.",
   },
+  PIN_LOCKED: {
+    meaning: "The PIN is locked after too many wrong attempts.",
+    advice: "Run `thsm pin unlock`: see docs/pins.md.",
+  },
   SIGNING: {
     meaning: "The test signature for `--sign` failed.",
     advice: "Look up the error code in the finding, and run `thsm status`.",
+  },
+  STATUS: {
+    meaning: "`thsm status` has a warning that no other code covers.",
+    advice: "Follow the warning: see docs/monitoring.md.",
+  },
+  UNCHECKED: {
+    meaning: "The doctor could not make a check.",
+    advice: "Run it as root, on the machine that has the files.",
   },
 } as const;
 

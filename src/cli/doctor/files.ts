@@ -1,88 +1,130 @@
-/** @module Files of one configuration: there, readable by their program, and by nobody else. */
-import { access, constants, stat, statfs } from "node:fs/promises";
-import { basename } from "node:path";
-import { formatBytes } from "../../bytes.js";
+/** @module Whether a program's user can read its files, and nobody else can read its secrets. */
+import { constants } from "node:fs";
+import { lstat, open, readlink, stat } from "node:fs/promises";
+import { basename, dirname } from "node:path";
+import { reasonOf } from "../../errors.js";
 import { requireSecretFiles } from "../../identity/secret-file.js";
 import { readSettings } from "../../identity/settings-file.js";
-import { asOwner, type Owner } from "./owner.js";
-import type { Round } from "./round.js";
+import { asOwner, canBecome, groupName, type Owner } from "./owner.js";
+import { edit, word, type Round } from "./round.js";
 
-/** Of a large disk this is full enough; of a small one, a twentieth. */
-const leastFree = 2 ** 30;
-const leastPart = 0.05;
+/** A `secret` belongs to its program's user. A `shared` secret, such as a PIN file, may be read through its group. */
+type FileKind = "secret" | "shared" | "public";
 
-/** False when something is wrong: then the program's own checks would only say it once more. */
-export async function lookAtSecrets(
+export function codeOf(error: unknown): string {
+  return error instanceof Error && "code" in error ? String(error.code) : "";
+}
+
+/** Opens the file, because access(2) would answer for root. Reports why that fails, and then returns false. */
+export async function canRead(
   round: Round,
   owner: Owner,
-  paths: readonly string[],
+  path: string,
+  kind: FileKind,
+  restore: string = `cp -a BACKUP/${word(basename(path))} ${word(path)}`,
 ): Promise<boolean> {
-  let isGood = true;
-  for (const path of paths) {
-    round.look(`owner and mode of ${path}`);
-    isGood = (await lookAtSecret(round, owner, path)) && isGood;
+  round.look(`whether ${owner.name} can read ${path}`);
+  try {
+    await asOwner(owner, async () => {
+      await (await open(path, constants.O_RDONLY | constants.O_NONBLOCK)).close();
+    });
+    return true;
+  } catch (error) {
+    if (codeOf(error) === "EACCES") await explainDenial(round, owner, path, kind);
+    else if (codeOf(error) !== "ENOENT") {
+      const text = `${owner.name} cannot read ${path}: ${reasonOf(error)}`;
+      round.find("FILE_MISSING", text, `namei -l ${word(path)}`);
+    } else {
+      const target = await readlink(path).catch(() => undefined);
+      const what = target === undefined ? "" : ` is a link to ${target}, which`;
+      round.find("FILE_MISSING", `${path}${what} does not exist`, restore);
+    }
+    return false;
   }
-  return isGood;
 }
 
-async function lookAtSecret(round: Round, owner: Owner, path: string): Promise<boolean> {
+async function explainDenial(
+  round: Round,
+  owner: Owner,
+  path: string,
+  kind: FileKind,
+): Promise<void> {
+  if (await findClosedDirectory(round, owner, path)) return;
+  const { uid, gid, mode } = await stat(path);
+  const [file, shown] = [word(path), (mode & 0o777).toString(8)];
+  const text = `${owner.name} cannot read ${path}, which has uid ${uid}, gid ${gid} and mode ${shown}`;
+  const group = word(groupName(owner.gid));
+  if (uid === owner.uid) round.find("FILE_MODE", text, `chmod u+r ${file}`);
+  else if (kind === "public") round.find("FILE_MODE", text, `chmod a+r ${file}`);
+  else if (kind === "secret") round.find("FILE_OWNER", text, `chown ${owner.name} ${file}`);
+  else round.find("FILE_MODE", text, `chgrp ${group} ${file} && chmod 640 ${file}`);
+}
+
+/** Reports the first directory above `path` that the user may not enter. Returns whether that explains a denial. */
+export async function findClosedDirectory(
+  round: Round,
+  owner: Owner,
+  path: string,
+): Promise<boolean> {
+  if (!canBecome(owner)) {
+    const text = `only root and ${owner.name} can check ${path}`;
+    round.find("UNCHECKED", text, "sudo thsm doctor", owner.name);
+    return true;
+  }
+  const above: string[] = [];
+  for (let at = path; at !== dirname(at); at = dirname(at)) above.unshift(dirname(at));
+  for (const directory of above) {
+    const error: unknown = await asOwner(owner, () => lstat(`${directory}/.`)).catch((e) => e);
+    if (codeOf(error) !== "EACCES") continue;
+    const { uid, gid, mode } = await stat(directory);
+    // Permission to enter takes nothing from anybody, and each secret inside has its own mode.
+    const who = uid === owner.uid ? "u+rwx" : owner.groups.includes(gid) ? "g+x" : "o+x";
+    const text = `${owner.name} cannot enter ${directory}, which has uid ${uid} and mode ${(mode & 0o777).toString(8)}`;
+    round.find("FILE_MODE", text, `chmod ${who} ${word(directory)}`);
+    return true;
+  }
+  return false;
+}
+
+export async function lookAtSecret(round: Round, owner: Owner, path: string): Promise<void> {
   const found = await stat(path).catch(() => undefined);
-  if (found === undefined) {
-    const command = `cp -a BACKUP/${basename(path)} ${path}`;
-    round.find("FILE_MISSING", `${path} does not exist`, command);
-    return false;
-  }
-  if (found.uid !== owner.uid) {
+  if (found !== undefined && found.uid !== owner.uid) {
     const text = `${path} belongs to uid ${found.uid}, but the program that uses it runs as ${owner.name}`;
-    round.find("FILE_OWNER", text, `chown ${owner.name} ${path}`);
-    return false;
+    round.find("FILE_OWNER", text, `chown ${owner.name} ${word(path)}`);
+  } else if (await canRead(round, owner, path, "secret")) {
+    const command = `ls -ld ${word(path)}`;
+    await asOwner(owner, () =>
+      round.ask("FILE_MISSING", command, () => requireSecretFiles([path])),
+    );
   }
-  return await asOwner(owner, () =>
-    round.ask("FILE_MODE", `chmod 600 ${path}`, () => requireSecretFiles([path])),
-  );
 }
 
+/** Configuration files and certificates: anybody may read them, but only their owner may write them. */
 export async function lookAtSettings(
   round: Round,
   owner: Owner,
-  paths: readonly string[],
-): Promise<boolean> {
-  let isGood = true;
-  for (const path of paths) {
-    round.look(`write permissions of ${path}`);
-    const isRead = await asOwner(owner, () =>
-      round.ask("FILE_MODE", `chmod 644 ${path}`, () => readSettings(path)),
-    );
-    isGood &&= isRead;
-  }
-  return isGood;
+  path: string,
+  restore?: string,
+): Promise<void> {
+  if (!(await canRead(round, owner, path, "public", restore))) return;
+  await asOwner(owner, () => round.ask("SETTING_WRONG", edit(path), () => readSettings(path)));
 }
 
-/** Folders that a program writes to. */
-export async function lookAtRoom(
+/** A secret that its program may read through a group: a PIN file, or a NATS server's key. */
+export async function lookAtSharedSecret(
   round: Round,
   owner: Owner,
-  folders: readonly string[],
-): Promise<void> {
-  for (const folder of new Set(folders)) {
-    // A node makes its own at the first start.
-    const disk = await statfs(folder).catch(() => undefined);
-    if (disk === undefined) continue;
-    round.look(`free space in ${folder}`);
-    const free = disk.bavail * disk.bsize;
-    if (free < Math.min(leastFree, leastPart * disk.blocks * disk.bsize)) {
-      const mebibyte = 2 ** 20;
-      const left = formatBytes(Math.floor(free / mebibyte) * mebibyte);
-      const text = `${folder} has only ${left} of free space`;
-      round.find("DISK_FULL", text, `du -xh ${folder}/.. | sort -h | tail`);
-    }
-    const isWritable = await asOwner(owner, () => access(folder, constants.W_OK)).then(
-      () => true,
-      () => false,
-    );
-    if (!isWritable) {
-      const text = `${owner.name} cannot write to ${folder}`;
-      round.find("FILE_OWNER", text, `chown -R ${owner.name} ${folder}`);
-    }
-  }
+  path: string,
+  restore?: string,
+): Promise<boolean> {
+  if (!(await canRead(round, owner, path, "shared", restore))) return false;
+  const { uid, gid, mode } = await stat(path);
+  if ((mode & 0o007) === 0) return true;
+  const file = word(path);
+  const isKept = uid === owner.uid || (owner.groups.includes(gid) && (mode & 0o040) !== 0);
+  const command = isKept
+    ? `chmod o-rwx ${file}`
+    : `chgrp ${word(groupName(owner.gid))} ${file} && chmod 640 ${file}`;
+  round.find("FILE_MODE", `every user of this machine has access to the secret ${path}`, command);
+  return true;
 }

@@ -1,42 +1,266 @@
-/** @module The machine of a NATS server: its configuration, certificates, disk, and whether it answers here. */
-import { readFile } from "node:fs/promises";
+/** @module The machine of a NATS server: its configuration, certificates and disk, its process, and its routes. */
+import { statfs } from "node:fs/promises";
+import { get } from "node:http";
+import { isIP } from "node:net";
 import { dirname, resolve } from "node:path";
-import { endingFiles } from "../../streams/certificates.js";
+import { json } from "node:stream/consumers";
+import { maxPayload } from "../../deployment/nats-config.js";
+import { readText } from "../../identity/settings-file.js";
+import { readCertificates } from "../../streams/certificates.js";
 import { greetings } from "../../streams/greetings.js";
-import { lookAtRoom, lookAtSecrets } from "./files.js";
-import { asOwner, ownerOf } from "./owner.js";
+import { lookAtCertificates } from "./certificates.js";
+import { lookAtDirectory, lookInside, roughly } from "./directories.js";
+import { canRead, lookAtSharedSecret } from "./files.js";
+import { asOwner, currentUser, ownerOf, packagedUser, type Owner } from "./owner.js";
+import { reportLeftovers } from "./permissions.js";
 import { askNatsServer } from "./programs.js";
-import type { Round } from "./round.js";
-import { lookAtGreeting } from "./servers.js";
+import { edit, word, type Round } from "./round.js";
+import { answerMs, lookAtVersion, reload } from "./servers.js";
+import { readLog } from "./service-log.js";
+import {
+  changedSince,
+  findFrozen,
+  findService,
+  lastFailureOf,
+  lookAtRunningService,
+  reportDown,
+  sandboxOf,
+  startCommand,
+  type Service,
+} from "./service.js";
 
-const greetMs = 3000;
+/** The settings of a server.conf that `thsm` generated, with or without later edits. */
+class ServerConfig {
+  readonly path: string;
+  readonly text: string;
 
-export async function lookAtNatsServer(round: Round, configFile: string): Promise<void> {
-  const text = await readFile(configFile, "utf8");
-  const all = (name: string): string[] =>
-    [...text.matchAll(new RegExp(`^\\s*${name}: "?([^"\\n]+)"?$`, "gm"))].map(([, value = ""]) =>
-      resolve(dirname(configFile), value),
-    );
-  const keys = all("key_file");
-  const stores = all("store_dir");
-  const owner = await ownerOf([...keys, ...stores, configFile], undefined);
-  if (owner === undefined) return;
-  const isReadable = await lookAtSecrets(round, owner, keys);
-  await lookAtRoom(round, owner, stores);
-  if (!isReadable) return;
-  await asOwner(owner, () => askNatsServer(round, configFile));
-  const [caFile] = all("ca_file");
-  for (const [index, certFile] of all("cert_file").entries()) {
-    round.look(`expiry of ${certFile}`);
-    const files = { certFile, caFile: all("ca_file")[index] ?? caFile ?? certFile, keyFile: "" };
-    const ending = await endingFiles(files).catch(() => []);
-    for (const sentence of ending) {
-      const command = "thsm cluster renew --dir ./cluster";
-      round.find("CERTIFICATE_ENDS", sentence.split(": ")[0] ?? sentence, command);
-    }
+  constructor(path: string, text: string) {
+    this.path = path;
+    this.text = text.replaceAll(/^[ \t]*(#|\/\/).*$/gm, "");
   }
-  const [, port] = /^listen: "[^"]*:(\d+)"$/m.exec(text) ?? [];
-  if (port === undefined) return;
-  const [greeting] = await greetings([`nats://127.0.0.1:${port}`], greetMs);
-  if (greeting !== undefined) lookAtGreeting(round, greeting);
+
+  /** In the order of the file: the clients' endpoint comes before the routes'. */
+  values(name: string): string[] {
+    const setting = new RegExp(`^[ \\t]*${name}[ \\t]*[:=][ \\t]*"?([^"\\n#]*[^"\\s#])`, "gm");
+    return [...this.text.matchAll(setting)].map(([, value = ""]) => value);
+  }
+
+  paths(name: string): string[] {
+    return this.values(name).map((value) => resolve(dirname(this.path), value));
+  }
+
+  /** Undefined if the setting is absent. K, M, G and T are powers of 1000, and KB, MB, GB and TB of 1024. */
+  bytes(name: string): number | undefined {
+    const [, digits, unit = "", binary] =
+      /^(\d+)([KMGT])?(i?B)?$/i.exec(this.values(name)[0] ?? "") ?? [];
+    const power = unit === "" ? 0 : "KMGT".indexOf(unit.toUpperCase()) + 1;
+    return digits === undefined ? undefined : Number(digits) * (binary ? 1024 : 1000) ** power;
+  }
+
+  /** The admin workstation's folder for this server. */
+  get folder(): string {
+    return `cluster/${word(this.values("server_name")[0] ?? "NAME")}`;
+  }
+}
+
+export async function lookAtNatsServer(round: Round, path: string): Promise<void> {
+  if (!(await canRead(round, currentUser(), path, "public"))) return;
+  const config = new ServerConfig(path, await readText(path));
+  const service = await findService("nats-server", path);
+  const owner =
+    service.running[0]?.user ??
+    packagedUser("nats", path, "/etc/nats") ??
+    (await ownerOf([...config.paths("key_file"), ...config.paths("store_dir"), path])) ??
+    currentUser();
+  const isValid = await round.passes(path, () => lookAtFiles(round, config, owner, service));
+  const changes = config.text.match(
+    /\$JS\.API\.(STREAM\.(UPDATE|DELETE|PURGE|MSG\.DELETE)|CONSUMER\.DELETE)\.[^"\s]+/g,
+  );
+  if (changes !== null) reportLeftovers(round, path, [...new Set(changes)]);
+  const [, host = "", port] = /^(?:(.*):)?(\d+)$/.exec(config.values("listen")[0] ?? "") ?? [];
+  if (port === undefined) {
+    round.note(
+      `did not try to connect to the NATS server: ${path} has no listen setting with a port`,
+    );
+    return;
+  }
+  if (findFrozen(round, service)) return;
+  const address = `${["", "0.0.0.0", "[::]"].includes(host) ? "127.0.0.1" : host}:${port}`;
+  round.look(`the NATS server ${address}`);
+  const [greeting] = await greetings([`nats://${address}`], answerMs);
+  const [first] = service.running;
+  if (greeting !== undefined && greeting.absence === undefined) {
+    lookAtVersion(round, greeting);
+    await lookAtRunning(round, config, service, owner, {
+      isValid,
+      hasJetStream: greeting.hasJetStream,
+    });
+  } else if (first === undefined && greeting?.failure !== "refused") {
+    const text = `nats-server is not running, and cannot start while another program uses ${address} (${greeting?.absence})`;
+    round.find(
+      "SERVER_AWAY",
+      text,
+      `ss -ltnp sport = :${port}    # stop that program; then: ${startCommand(service, owner)}`,
+    );
+  } else {
+    const state =
+      first === undefined
+        ? "nats-server is not running"
+        : `nats-server (process ${first.pid}) does not answer on ${address}: ${greeting?.absence}`;
+    reportDown(round, service, owner, state, await lastFailureOf(service, owner), !isValid);
+  }
+}
+
+async function lookAtFiles(
+  round: Round,
+  config: ServerConfig,
+  owner: Owner,
+  service: Service,
+): Promise<void> {
+  const { path, folder } = config;
+  const restore = `cp -a ${folder}/server.conf ${word(path)}`;
+  const [keys, authorities] = [config.paths("key_file"), config.paths("ca_file")];
+  const isReadable = await round.passes(`the TLS files of ${path}`, async () => {
+    await canRead(round, owner, path, "public");
+    for (const [index, certFile] of config.paths("cert_file").entries()) {
+      const files = {
+        certFile,
+        keyFile: keys[index] ?? "",
+        caFile: authorities[index] ?? certFile,
+      };
+      const canOpen = [await lookAtSharedSecret(round, owner, files.keyFile)];
+      for (const file of [certFile, files.caFile]) {
+        const copy = `cp -a ${folder}/tls/${word(file.split("/").at(-1) ?? "")} ${word(file)}`;
+        canOpen.push(await canRead(round, owner, file, "public", copy));
+      }
+      if (!canOpen.every(Boolean) || !(await lookAtCertificates(round, files, `${folder}/tls`)))
+        continue;
+      await lookAtHostName(round, config, certFile);
+    }
+  });
+  const isAccepted =
+    isReadable &&
+    (await round.passes(path, () => asOwner(owner, () => askNatsServer(round, path, restore))));
+  const [store] = config.paths("store_dir");
+  if (store === undefined) {
+    const text = `${path} has no jetstream section with a store_dir, so this server stores nothing`;
+    if (isAccepted)
+      round.find("JETSTREAM_OFF", text, `${restore} && ${startCommand(service, owner)}`, path);
+    return;
+  }
+  if ((config.bytes("max_payload") ?? maxPayload) < maxPayload) {
+    const text = `${path} has max_payload: ${config.bytes("max_payload")}, so the server rejects long messages: set it to ${maxPayload}`;
+    round.find("SETTING_WRONG", text, `${edit(path)} && ${reload}`);
+  }
+  const directory = {
+    path: store,
+    setting: "store_dir",
+    isCreated: true,
+    service: sandboxOf(service),
+  };
+  await lookAtDirectory(round, owner, directory);
+  const used = await lookInside(round, owner, store);
+  const disk = await statfs(store).catch(() => undefined);
+  const limit = config.bytes("max_file");
+  if (disk === undefined || limit === undefined) return;
+  const room = used + disk.bavail * disk.bsize;
+  if (limit <= room) return;
+  const text = `${path} lets JetStream store ${roughly(limit)} (max_file, twice --storage), but the disk of ${store} has room for only ${roughly(room)}. A full disk disables JetStream: enlarge the disk, or keep the streams' capacities and max_file below its size (docs/storage.md, “Stream capacity”)`;
+  round.find("DISK_SMALL", text, `df -h ${word(store)}`);
+}
+
+/** Members and the other servers know a server by the name that it advertises. */
+async function lookAtHostName(round: Round, config: ServerConfig, certFile: string): Promise<void> {
+  const [, host] = /^\[?(.*?)\]?:\d+$/.exec(config.values("advertise")[0] ?? "") ?? [];
+  const [own] = await readCertificates(certFile);
+  if (host === undefined || own === undefined) return;
+  if ((isIP(host) === 0 ? own.checkHost(host) : own.checkIP(host)) !== undefined) return;
+  const text = `${certFile} is for ${own.subjectAltName ?? "no host"}, but this server advertises ${host}: the certificate or server.conf is not this server's`;
+  round.find(
+    "CERTIFICATE_WRONG",
+    text,
+    `cp -a cluster/NAME/. ${word(dirname(config.path))}/ && ${reload}`,
+  );
+}
+
+async function lookAtRunning(
+  round: Round,
+  config: ServerConfig,
+  service: Service,
+  owner: Owner,
+  {
+    isValid,
+    hasJetStream,
+  }: { readonly isValid: boolean; readonly hasJetStream: boolean | undefined },
+): Promise<void> {
+  const { path } = config;
+  await lookAtRunningService(round, service);
+  const lines = await readLog(service.unit, service.running[0]?.pid);
+  const start = lines.findLastIndex((line) => line.includes("Starting nats-server"));
+  const errors = lines.slice(start + 1).filter((line) => line.includes("[ERR]"));
+  const logged = (pattern: RegExp): string => {
+    const line = errors.findLast((one) => pattern.test(one));
+    return line === undefined ? "" : `; it logged: ${line.slice(line.indexOf("[ERR]") + 6)}`;
+  };
+  const restart = startCommand(service, owner);
+  if (hasJetStream === false) {
+    const text = `nats-server is running, but JetStream is disabled until it is restarted with enough disk space and its jetstream section${logged(/JetStream/)}`;
+    round.find("JETSTREAM_OFF", text, restart, path);
+  }
+  const [, port] = /(\d+)$/.exec(config.values("http")[0] ?? "") ?? [];
+  round.look(`the health, routes and connections of the NATS server`);
+  const varz = port === undefined ? undefined : await monitor(port, "varz");
+  if (port === undefined || varz === undefined) {
+    if (port !== undefined || config.text.includes("nats-route:")) {
+      round.note(
+        `did not check the health and routes of the NATS server: its monitoring port (http in ${path}) does not answer`,
+      );
+    }
+    return;
+  }
+  const files = [
+    path,
+    ...["cert_file", "key_file", "ca_file"].flatMap((name) => config.paths(name)),
+  ];
+  const changed = await changedSince(files, Date.parse(String(varz["config_load_time"])) + 1000);
+  if (changed.length > 0 && isValid) {
+    const text = `${changed.join(", ")} changed after nats-server last loaded its configuration; if a reload is not enough, restart the server${logged(/reload/)}`;
+    round.find("RESTART_NEEDED", text, reload);
+  }
+  const [connections, limit] = [Number(varz["connections"]), Number(varz["max_connections"])];
+  if (connections >= 0.9 * limit) {
+    const text = `nats-server has ${connections} connections, and max_connections is ${limit}: raise it, or stop the program that holds them`;
+    round.find("SERVER_REFUSES", text, `${edit(path)} && ${reload}`);
+  }
+  const routes = [...config.text.matchAll(/nats-route:\/\/([^"\s]+)/g)].map(
+    ([, one]) => `nats://${one}`,
+  );
+  if (Number(varz["remotes"]) < routes.length) {
+    const away = (await greetings(routes, answerMs)).filter(({ absence }) => absence !== undefined);
+    const why =
+      away
+        .map(({ server, absence }) => `${server.slice("nats://".length)}: ${absence}`)
+        .join("; ") ||
+      `their route ports answer, so compare tls/route.crt, tls/route-ca.crt and the cluster name on all servers${logged(/route|TLS/i)}`;
+    const text = `nats-server is connected to only ${Number(varz["remotes"])} of the ${routes.length} other servers (${why}). Start them, and allow their route port in the firewall`;
+    round.find("SERVER_AWAY", text, "thsm doctor    # on each of the other servers");
+    return;
+  }
+  const health = await monitor(port, "healthz");
+  if (health !== undefined && health["status"] !== "ok" && hasJetStream !== false) {
+    const text = `nats-server reports that it is not healthy: ${String(health["error"])}${logged(/./)}. A server that is catching up recovers by itself`;
+    round.find("JETSTREAM_OFF", text, restart, path);
+  }
+}
+
+/** A page of the server's monitoring endpoint, which the generated configuration binds to the loopback address. */
+async function monitor(port: string, page: string): Promise<Record<string, unknown> | undefined> {
+  const signal = AbortSignal.timeout(answerMs);
+  const body = await new Promise((done, fail) => {
+    get(`http://127.0.0.1:${port}/${page}`, { signal }, (reply) => done(json(reply))).on(
+      "error",
+      fail,
+    );
+  }).catch(() => undefined);
+  return body instanceof Object ? { ...body } : undefined;
 }

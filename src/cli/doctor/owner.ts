@@ -1,55 +1,83 @@
-/** @module Whose files they are: a secret is for one user, and is looked at as that user. */
+/** @module The Unix user that a program runs as. Root makes each check as that user, with that user's groups. */
 import { readFileSync } from "node:fs";
 import { stat } from "node:fs/promises";
 
 export interface Owner {
   readonly uid: number;
   readonly gid: number;
+  readonly groups: readonly number[];
   /** The name, else the number. */
   readonly name: string;
 }
 
-/** The users of our packages: their files lie in /etc/thsm. */
-const packaged = { node: "thsm-node", client: "thsm" } as const;
+/** The user that a package created, if the files lie where that package expects them. */
+export function packagedUser(name: string, configFile: string, folder: string): Owner | undefined {
+  return configFile.startsWith(`${folder}/`) ? userNamed(name) : undefined;
+}
 
-/** The user that should have these files: who has most of them, the first ones if that is undecided. */
-export async function ownerOf(
-  paths: readonly string[],
-  role: keyof typeof packaged | undefined,
-): Promise<Owner | undefined> {
-  const users = readUsers();
-  const service =
-    role === undefined ? undefined : users.find(({ name }) => name === packaged[role]);
-  if (service !== undefined && paths.some((path) => path.startsWith("/etc/thsm/"))) return service;
+/** The user that has most of these files, or the first ones if that is undecided. */
+export async function ownerOf(paths: readonly string[]): Promise<Owner | undefined> {
   const stats = await Promise.all(paths.map((path) => stat(path).catch(() => undefined)));
   const all = stats.flatMap((one) => one ?? []);
   const count = (uid: number): number => all.filter((one) => one.uid === uid).length;
   const [first] = all.toSorted((a, b) => count(b.uid) - count(a.uid));
-  if (first === undefined) return undefined;
-  const { uid, gid } = first;
-  return users.find((one) => one.uid === uid) ?? { uid, gid, name: String(uid) };
+  return first && userWith(first.uid, first.gid);
 }
 
-/** Root looks with the eyes of the owner: then the checks of programs say what these would say. */
+export function userWith(uid: number, gid: number): Owner {
+  return readUsers().find((one) => one.uid === uid) ?? { uid, gid, groups: [gid], name: `${uid}` };
+}
+
+export function userNamed(name: string): Owner | undefined {
+  return readUsers().find((one) => one.name === name);
+}
+
+/** The user whose primary group this is. */
+export function userOfGroup(gid: number): Owner | undefined {
+  return readUsers().find((one) => one.gid === gid);
+}
+
+export function groupName(gid: number): string {
+  return table("/etc/group").find(([, , id]) => Number(id) === gid)?.[0] ?? String(gid);
+}
+
+export function currentUser(): Owner {
+  return userWith(process.geteuid?.() ?? 0, process.getegid?.() ?? 0);
+}
+
+/** Whether `asOwner` has this user's rights. */
+export function canBecome({ uid }: Owner): boolean {
+  return process.getuid?.() === 0 || process.geteuid?.() === uid;
+}
+
+/** Changes the whole process's credentials, so calls must not overlap. Only root can do so; others stay themselves. */
 export async function asOwner<T>(owner: Owner, action: () => Promise<T>): Promise<T> {
-  const { seteuid, setegid } = process;
+  const { seteuid, setegid, getgroups, setgroups } = process;
   const isOther = process.geteuid?.() === 0 && owner.uid !== 0;
-  if (!isOther || seteuid === undefined || setegid === undefined) return await action();
-  setegid(owner.gid);
-  seteuid(owner.uid);
+  if (!isOther || !seteuid || !setegid || !getgroups || !setgroups) return await action();
+  const [groups, gid] = [getgroups(), process.getegid?.() ?? 0];
   try {
+    setgroups([...owner.groups]);
+    setegid(owner.gid);
+    seteuid(owner.uid);
     return await action();
   } finally {
     seteuid(0);
-    setegid(0);
+    setegid(gid);
+    setgroups(groups);
   }
 }
 
 function readUsers(): Owner[] {
-  return readFileSync("/etc/passwd", "utf8")
-    .split("\n")
-    .flatMap((line) => {
-      const [name = "", , uid, gid] = line.split(":");
-      return uid === undefined ? [] : [{ name, uid: Number(uid), gid: Number(gid) }];
-    });
+  const groups = table("/etc/group");
+  return table("/etc/passwd").map(([name = "", , uid, gid]) => {
+    const own = groups.filter(([, , , members = ""]) => members.split(",").includes(name));
+    const all = [Number(gid), ...own.map(([, , id]) => Number(id))];
+    return { name, uid: Number(uid), gid: Number(gid), groups: all };
+  });
+}
+
+function table(path: string): string[][] {
+  const rows = readFileSync(path, "utf8").split("\n");
+  return rows.map((line) => line.split(":")).filter(({ length }) => length >= 4);
 }

@@ -1,38 +1,79 @@
-/** @module The PIN that a program has: its file may be another user's than the client's. */
+/** @module A PIN as an application sends it, tried against the client's identity file so that a wrong one is not counted. */
+import { statSync } from "node:fs";
+import { HsmError } from "../../errors.js";
 import { readIdentityFile } from "../../identity/identity-file.js";
-import { readSecretFile } from "../../identity/secret-file.js";
-import { asOwner, ownerOf } from "./owner.js";
-import type { Round } from "./round.js";
+import { parseSecret } from "../../identity/secret-text.js";
+import { readSmallFile } from "../../small-file.js";
+import { lookAtSharedSecret } from "./files.js";
+import type { Member } from "./member.js";
+import { asOwner, groupName, userWith, type Owner } from "./owner.js";
+import { word, type Round } from "./round.js";
 
-/** What to type for a file without the right one. */
-function rewrite(pinFile: string): string {
-  return `install -m 600 /dev/stdin ${pinFile}    # then type the PIN, Enter, Ctrl-D`;
+export interface Pin {
+  readonly text: string;
+  /** What a file has besides the PIN, and the text without that. */
+  readonly extras?: { readonly names: readonly string[]; readonly without: string };
+  /** Where the PIN is, and the command that corrects it. */
+  readonly source: string;
+  readonly command: string;
 }
 
-/** Undefined when it cannot be read, which is found then. */
-export async function readPin(round: Round, pinFile: string): Promise<string | undefined> {
-  const owner = await ownerOf([pinFile], undefined);
-  if (owner === undefined) {
-    round.find("FILE_MISSING", `${pinFile} does not exist`, rewrite(pinFile));
-    return undefined;
-  }
-  let pin: string | undefined;
-  await round.ask("FILE_MODE", rewrite(pinFile), async () => {
-    pin = await asOwner(owner, async () => (await readSecretFile(pinFile)).toString("utf8").trim());
-  });
-  return pin;
+/** The limit of p11-kit, which reads the file for GnuTLS. */
+const maxPinFileBytes = 4096;
+
+/** Keeps the file's owner, group and mode, on which its application depends. */
+function rewrite(file: string, user: Owner): string {
+  const found = statSync(file, { throwIfNoEntry: false });
+  const { uid, gid, mode } = found ?? { ...user, mode: 0o600 };
+  const isMine = uid === process.geteuid?.() && (mode & 0o070) === 0;
+  const owners = isMine ? "" : ` -o ${userWith(uid, gid).name} -g ${word(groupName(gid))}`;
+  return `install -m ${(mode & 0o777).toString(8)}${owners} /dev/stdin ${word(file)}    # then type the PIN, Enter, Ctrl-D`;
 }
 
-/** Tried at the file itself: a wrong one is not counted against anybody's login. */
-export async function lookAtPin(
+/** `thsm` ignores blanks and further lines. GnuTLS sends them, and the token ignores only one line break. */
+export async function readPin(
   round: Round,
-  identityFile: string,
-  pinFile: string,
-  pin: string,
-): Promise<void> {
-  round.look(`whether the PIN in ${pinFile} unlocks ${identityFile}`);
-  await round.ask("PIN_WRONG", rewrite(pinFile), async () => {
-    const { ticket } = await (await readIdentityFile(identityFile)).open(pin);
-    ticket.fill(0);
-  });
+  user: Owner,
+  file: string,
+  reader: "thsm" | "gnutls",
+): Promise<Pin | undefined> {
+  const command = rewrite(file, user);
+  if (!(await lookAtSharedSecret(round, user, file, command))) return undefined;
+  const read = (): Promise<Buffer> => readSmallFile(file, maxPinFileBytes);
+  const bytes = await asOwner(user, () => round.ask("PIN_WRONG", command, read));
+  if (bytes === undefined) return undefined;
+  const { line, extras } = parseSecret(bytes);
+  const sent = bytes.toString("utf8").replace(/\r?\n$/, "");
+  bytes.fill(0);
+  if (reader === "thsm" || extras.length === 0) return { text: line, source: file, command };
+  return { text: sent, extras: { names: extras, without: line }, source: file, command };
+}
+
+/** Returns undefined if the client's identity file is not available. */
+export async function isRightPin(
+  round: Round,
+  client: Member | undefined,
+  { text, extras, source, command }: Pin,
+): Promise<boolean | undefined> {
+  const identityFile = client?.file.identityFile;
+  if (client?.login === undefined || identityFile === undefined) return undefined;
+  round.look(`whether the PIN in ${source} unlocks ${identityFile}`);
+  const identity = await asOwner(client.owner, () => readIdentityFile(identityFile));
+  if (!identity.pinProtected) return true;
+  const opens = async (pin: string): Promise<boolean> => {
+    try {
+      (await identity.open(pin)).ticket.fill(0);
+      return true;
+    } catch (error) {
+      if (error instanceof HsmError && error.code === "ERR_WRONG_PIN") return false;
+      throw error;
+    }
+  };
+  if (await opens(text)) return true;
+  const why =
+    extras !== undefined && (await opens(extras.without))
+      ? `${source} has the right PIN, but also ${extras.names.join(" and ")}, which Knot and other GnuTLS applications send as part of the PIN`
+      : `${text === "" ? `${source} has no PIN` : `wrong PIN for ${identity.name} in ${source}`}; if the PIN is forgotten, see docs/pins.md`;
+  round.find("PIN_WRONG", why, command, source);
+  return false;
 }

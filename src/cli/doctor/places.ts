@@ -1,76 +1,117 @@
 /** @module Which of our configuration files a machine has, and what they are for. */
-import { readdir, readFile, stat } from "node:fs/promises";
-import { dirname, join, resolve } from "node:path";
-import { parse } from "smol-toml";
-import { LoginSettings } from "../../identity/login-settings.js";
-import { IsPath } from "../../identity/settings-file.js";
-import { IsOptional, IsString } from "../../validators.js";
-
-/** What is looked at in the file of whoever logs in to NATS; each program checks the rest of its own. */
-export class MemberFile extends LoginSettings {
-  @IsOptional() @IsString() readonly name?: string;
-  @IsOptional() @IsPath() readonly identityFile?: string;
-  /** Of a node. */
-  @IsOptional() @IsPath() readonly dataDir?: string;
-  /** Of a client. */
-  @IsOptional() @IsPath() readonly pinSource?: string;
-  @IsOptional() @IsPath() readonly pinAttemptsFile?: string;
-  @IsOptional() @IsPath() readonly outboxDirectory?: string;
-  @IsOptional() @IsString({ each: true }) readonly custodians?: string[];
-  @IsOptional() @IsPath() readonly backupDirectory?: string;
-}
+import { existsSync } from "node:fs";
+import { readdir, stat } from "node:fs/promises";
+import { basename, dirname, join, resolve } from "node:path";
+import { HsmError, reasonOf } from "../../errors.js";
+import { parseToml, readText } from "../../identity/settings-file.js";
+import { codeOf } from "./files.js";
+import { word, type Round } from "./round.js";
 
 /** "member": who logs in to NATS; "daemon": pkcs11d.toml; "server": of nats-server; "module": pkcs11.conf. */
 export interface Place {
-  readonly kind: "member" | "daemon" | "server" | "module";
+  readonly kind: "member" | "daemon" | "server" | "module" | "plan" | "knot" | "opendnssec";
   readonly path: string;
 }
 
-const standard = ["/etc/thsm", "/etc/nats"];
+const applications = ["/etc/knot/knot.conf", "/etc/opendnssec/conf.xml"];
 const variables = ["THSM_CONFIG", "THSM_OPERATOR_CONFIG", "THSM_AUDITOR_CONFIG"];
+/** A file with one of these names is checked even if it is empty, damaged or unreadable. */
+const usualNames: Readonly<Record<string, Place["kind"]>> = {
+  "node.toml": "member",
+  "client.toml": "member",
+  "operator.toml": "member",
+  "auditor.toml": "member",
+  "provisioner.toml": "member",
+  "pkcs11d.toml": "daemon",
+  "pkcs11.conf": "module",
+  "server.conf": "server",
+  "plan.toml": "plan",
+};
 
-/** pkcs11d.toml. */
-export class DaemonFile {
-  @IsString() readonly socket!: string;
-  @IsPath() readonly client!: string;
+/**
+ * In the files and folders that are named, else where an installation has them.
+ * @throws HsmError `ERR_INVALID_ARGUMENT` for a named path without any configuration
+ */
+export async function findPlaces(round: Round, named: readonly string[]): Promise<Place[]> {
+  const roots = named.length > 0 ? named : await standardRoots();
+  const places = new Map<string, Place>();
+  for (const root of roots) {
+    const before = round.findings.length;
+    const files = await filesIn(round, resolve(root), 2);
+    const found = (await Promise.all(files.map(placeOf))).flatMap((one) => one ?? []);
+    for (const place of found) places.set(place.path, place);
+    if (named.length > 0 && found.length === 0 && round.findings.length === before) {
+      const text = `found no readable Threshold HSM configuration in ${root}: specify a configuration file, or its directory`;
+      throw new HsmError("ERR_INVALID_ARGUMENT", text);
+    }
+  }
+  return [...places.values()];
 }
 
-/** In the files and folders that are named, else where an installation has them. */
-export async function findPlaces(named: readonly string[]): Promise<Place[]> {
-  const known = variables.flatMap((name) => process.env[name] ?? []);
-  const roots = named.length > 0 ? named : [...standard, ...known.map((file) => dirname(file))];
-  const files = await Promise.all(roots.map((root) => filesIn(resolve(root), 2)));
-  const places = await Promise.all([...new Set(files.flat())].map(placeOf));
-  return places.flatMap((one) => one ?? []);
+async function standardRoots(): Promise<string[]> {
+  // A second role on one machine has a directory such as /etc/thsm-auditor.
+  const own = (await readdir("/etc")).filter((name) => /^thsm(-[\w-]+)?$/.test(name));
+  const known = variables.flatMap((name) => process.env[name] ?? []).map((file) => dirname(file));
+  return [...own.map((name) => join("/etc", name)), "/etc/nats", ...known, ...applications];
 }
 
 /** A folder of a cluster on one machine has a folder for each member. */
-async function filesIn(path: string, depth: number): Promise<string[]> {
-  const found = await stat(path).catch(() => undefined);
-  if (found?.isDirectory() !== true) return found === undefined ? [] : [path];
-  const entries = await readdir(path, { withFileTypes: true }).catch(() => []);
-  const inside = entries.map(async (entry) => {
+async function filesIn(round: Round, path: string, depth: number): Promise<string[]> {
+  let entries;
+  try {
+    if (!(await stat(path)).isDirectory()) return [path];
+    entries = await readdir(path, { withFileTypes: true });
+  } catch (error) {
+    if (codeOf(error) === "ENOENT") return [];
+    const text = `could not look for configuration files in ${path}: ${reasonOf(error)}`;
+    // An operator's machine may have other programs' closed directories.
+    if (applications.includes(path) || depth < 2) round.note(text);
+    else round.find("UNCHECKED", text, "sudo thsm doctor");
+    return [];
+  }
+  // On the admin workstation, the members' folders only hold copies for other machines, without the keys.
+  const plan = join(path, "plan.toml");
+  if (
+    existsSync(plan) &&
+    !entries.some(({ name }) => existsSync(join(path, name, "identity.json")))
+  ) {
+    return [plan, ...(await filesIn(round, join(path, "provisioner"), 0))];
+  }
+  const files: string[] = [];
+  for (const entry of entries) {
     const file = join(path, entry.name);
-    if (entry.isDirectory()) return depth > 0 ? await filesIn(file, depth - 1) : [];
-    return /\.(toml|conf)$/.test(entry.name) ? [file] : [];
-  });
-  return (await Promise.all(inside)).flat();
+    if (entry.isDirectory())
+      files.push(...(depth > 0 ? await filesIn(round, file, depth - 1) : []));
+    else if (/\.(toml|conf)$/.test(entry.name) && file !== plan) files.push(file);
+  }
+  const hasKeys = entries.some(({ name }) => name === "login.nk");
+  if (hasKeys && !(await Promise.all(files.map(placeOf))).some((one) => one?.kind === "member")) {
+    const text = `${path} has a member's keys, but not its node.toml, client.toml, operator.toml or auditor.toml: copy the member's directory from the admin workstation`;
+    round.find("FILE_MISSING", text, `cp -a cluster/NAME/. ${word(path)}/`);
+  }
+  return files;
 }
 
-/** By what stands in it: a node's may have any name. */
+/** By its contents, because a node's file may have any name; else by its name. */
 async function placeOf(path: string): Promise<Place | undefined> {
-  const text = await readFile(path, "utf8").catch(() => "");
+  const isFile = (await stat(path).catch(() => undefined))?.isFile() === true;
+  const text = isFile ? await readText(path).catch(() => "") : "";
+  const kind = kindOf(path, text) ?? usualNames[basename(path)];
+  return kind && { kind, path };
+}
+
+function kindOf(path: string, text: string): Place["kind"] | undefined {
+  if (path.endsWith(".xml")) return text.includes("libthsm-pkcs11") ? "opendnssec" : undefined;
   if (path.endsWith(".conf")) {
-    if (/^jetstream \{/m.test(text)) return { kind: "server", path };
-    return /^\s*socket\s*=/im.test(text) ? { kind: "module", path } : undefined;
+    if (/^jetstream \{/m.test(text)) return "server";
+    if (/^(keystore|include):/m.test(text) && /^(server|zone|keystore):/m.test(text)) return "knot";
+    return /^[ \t]*socket[ \t]*=/im.test(text) ? "module" : undefined;
   }
-  let fields: object;
   try {
-    fields = parse(text);
+    const fields = parseToml(text);
+    if ("loginFile" in fields) return "member";
+    return "socket" in fields && "client" in fields ? "daemon" : undefined;
   } catch {
-    // Its own program says what is wrong in it.
-    return /(^|\/)node\.toml$/.test(path) ? { kind: "member", path } : undefined;
+    return /^loginFile\b/m.test(text) ? "member" : undefined;
   }
-  if ("loginFile" in fields) return { kind: "member", path };
-  return "socket" in fields && "client" in fields ? { kind: "daemon", path } : undefined;
 }

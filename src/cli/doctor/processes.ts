@@ -1,55 +1,121 @@
-/** @module Processes of ours that run: whether their memory, which has secrets, may get to a disk. */
-import { readdir, readFile, realpath, readlink } from "node:fs/promises";
-import { resolve } from "node:path";
+/** @module The processes that run with a configuration file, from /proc. */
+import { readdir, readFile, realpath, readlink, stat as statFile } from "node:fs/promises";
+import { basename, join, resolve } from "node:path";
+import { userWith, type Owner } from "./owner.js";
 import type { Round } from "./round.js";
 
-const programs = { node: "thsm-node", daemon: "thsm-pkcs11d" } as const;
+export interface Running {
+  readonly pid: number;
+  /** With the groups that it had when it started. */
+  readonly user: Owner;
+  readonly startedMs: number;
+  readonly isFrozen: boolean;
+}
 
-/** The processes that serve this configuration file, usually one. */
-export async function lookAtProcesses(
-  round: Round,
-  kind: keyof typeof programs,
+/** USER_HZ, which is 100 on every Linux architecture that Node.js supports. */
+const tickMs = 10;
+const checkFlags = /^(--check|--check-files|--accept-history|--signal|-t)$/;
+
+/** Oldest first. `defaultConfig` is the file that the program reads if its command line names none. */
+export async function processesOf(
+  program: string,
   configFile: string,
-): Promise<void> {
-  const program = programs[kind];
-  for (const pid of await processesOf(program, configFile)) {
-    round.look(`core dumps and swap of ${program} (process ${pid})`);
-    const limits = await read(`/proc/${pid}/limits`);
-    const [, core = "0"] = /^Max core file size\s+(\S+)/m.exec(limits) ?? [];
-    if (core !== "0") {
-      const text = `${program} (process ${pid}) may write its memory to disk if it crashes; to disable core dumps permanently, set LimitCORE=0 in its systemd unit`;
-      round.find("CORE_DUMPS", text, `prlimit --pid ${pid} --core=0:0`);
-    }
-    if (await maySwap(pid)) {
-      const text = `the memory of ${program} (process ${pid}) may be swapped to disk; set MemorySwapMax=0 in its systemd unit, or disable swap`;
-      round.find("SWAP", text, "swapoff -a");
-    }
+  defaultConfig?: string,
+): Promise<Running[]> {
+  const real = (path: string): Promise<string> => realpath(path).catch(() => path);
+  const wanted = await real(configFile);
+  const found: Running[] = [];
+  for (const pid of (await readdir("/proc")).filter((name) => /^\d+$/.test(name)).map(Number)) {
+    const words = (await readProc(pid, "cmdline")).split("\0");
+    // Wrappers such as runuser have the program on their command line too.
+    const [first = "", ...rest] = words;
+    const script = basename(first).startsWith("node") ? rest.find((one) => one[0] !== "-") : first;
+    const name = basename(script ?? "").replace(/\.js$/, "");
+    const isProgram = name === program || (program === "nats-server" && name.startsWith(program));
+    if (!isProgram || words.some((one) => checkFlags.test(one))) continue;
+    const parts = rest.flatMap((one) => one.split(/(?<=^--?\w+)=/));
+    const flag = parts.findIndex((one) => /^(-c|--?config)$/.test(one));
+    const file = flag < 0 ? defaultConfig : parts[flag + 1];
+    if (file === undefined) continue;
+    const directory = await readlink(`/proc/${pid}/cwd`).catch(() => "/");
+    const one = (await real(resolve(directory, file))) === wanted && (await describe(pid));
+    if (one) found.push(one);
+  }
+  return found.toSorted((a, b) => a.startedMs - b.startedMs);
+}
+
+async function describe(pid: number): Promise<Running | undefined> {
+  const [status, stat] = [await readProc(pid, "status"), await readProc(pid, "stat")];
+  const numbers = (name: string): number[] =>
+    (new RegExp(`^${name}:(.*)$`, "m").exec(status)?.[1]?.match(/\d+/g) ?? []).map(Number);
+  const [[, uid], [, gid]] = [numbers("Uid"), numbers("Gid")];
+  if (uid === undefined || gid === undefined) return undefined;
+  const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
+  const [, bootSeconds] = /^btime (\d+)/m.exec(await read("/proc/stat")) ?? [];
+  return {
+    pid,
+    user: { ...userWith(uid, gid), gid, groups: [gid, ...numbers("Groups")] },
+    startedMs: 1000 * Number(bootSeconds) + tickMs * Number(fields[19]),
+    isFrozen: fields[0] === "T",
+  };
+}
+
+/** Reports a foreign or frozen process that holds one of our locks in the directory, and returns whether there is one. */
+export async function findLockHolder(round: Round, directory: string): Promise<boolean> {
+  const names = (await readdir(directory).catch(() => [])).filter((name) =>
+    /lock\.\d+$/.test(name),
+  );
+  const locks = [
+    ...(await read("/proc/locks")).matchAll(/^\d+: FLOCK +\S+ +WRITE +(\d+) \S+:(\d+) /gm),
+  ];
+  for (const name of names) {
+    const found = await statFile(join(directory, name)).catch(() => undefined);
+    const pid = Number(locks.find(([, , inode]) => Number(inode) === found?.ino)?.[1] ?? 0);
+    const words = (await readProc(pid, "cmdline")).split("\0");
+    const isOurs = words.some((one) => /^thsm(-node|-pkcs11d)?(\.js)?$|^node$/.test(basename(one)));
+    const isFrozen = (await describe(pid))?.isFrozen === true;
+    // /proc/locks names a file by its inode number, which another file system may have too.
+    if (words[0] === "" || (isOurs && !isFrozen) || !(await hasOpen(pid, join(directory, name))))
+      continue;
+    const text = `process ${pid} (${words[0]}) ${isFrozen ? "is frozen, and " : ""}holds the lock ${join(directory, name)}, so no other process can work there; do not delete the file`;
+    round.find("LOCK_HELD", text, isFrozen ? `kill -CONT ${pid}` : `kill ${pid}`);
+    return true;
+  }
+  return false;
+}
+
+async function hasOpen(pid: number, path: string): Promise<boolean> {
+  const { dev, ino } = await statFile(path);
+  const descriptors = await readdir(`/proc/${pid}/fd`).catch(() => []);
+  const files = descriptors.map((fd) => statFile(`/proc/${pid}/fd/${fd}`).catch(() => undefined));
+  return (await Promise.all(files)).some((one) => one?.dev === dev && one.ino === ino);
+}
+
+/** Whether the memory of a process, which holds secrets, may get to a disk. */
+export async function lookAtMemory(round: Round, program: string, pid: number): Promise<void> {
+  round.look(`core dumps and swap of ${program} (process ${pid})`);
+  const [, core = "0"] = /^Max core file size\s+(\S+)/m.exec(await readProc(pid, "limits")) ?? [];
+  if (core !== "0") {
+    const text = `${program} (process ${pid}) may write its memory to disk if it crashes; to disable core dumps permanently, set LimitCORE=0 in its systemd unit`;
+    round.find("CORE_DUMPS", text, `prlimit --pid ${pid} --core=0:0`);
+  }
+  if (await maySwap(pid)) {
+    const text = `the memory of ${program} (process ${pid}) may be swapped to disk; set MemorySwapMax=0 in its systemd unit, or disable swap`;
+    round.find("SWAP", text, "swapoff -a");
   }
 }
 
-async function processesOf(program: string, configFile: string): Promise<string[]> {
-  const wanted = await realpath(configFile).catch(() => configFile);
-  const pids = (await readdir("/proc")).filter((name) => /^\d+$/.test(name));
-  const found = await Promise.all(
-    pids.map(async (pid) => {
-      const parts = (await read(`/proc/${pid}/cmdline`)).split("\0");
-      const isOurs = parts.some((part) => part.endsWith(program) || part.endsWith(`${program}.js`));
-      const file = parts[parts.indexOf("--config") + 1];
-      if (!isOurs || file === undefined || !parts.includes("--config")) return [];
-      const directory = await readlink(`/proc/${pid}/cwd`).catch(() => "/");
-      const own = resolve(directory, file);
-      return (await realpath(own).catch(() => own)) === wanted ? [pid] : [];
-    }),
-  );
-  return found.flat();
-}
-
-async function maySwap(pid: string): Promise<boolean> {
+async function maySwap(pid: number): Promise<boolean> {
   // The first line is a heading.
   const areas = (await read("/proc/swaps")).trim().split("\n").slice(1);
   if (areas.length === 0) return false;
-  const [, group = ""] = /^0::(.*)$/m.exec(await read(`/proc/${pid}/cgroup`)) ?? [];
+  const [, group = ""] = /^0::(.*)$/m.exec(await readProc(pid, "cgroup")) ?? [];
   return (await read(`/sys/fs/cgroup${group}/memory.swap.max`)).trim() !== "0";
+}
+
+/** Empty if the process has ended. */
+export function readProc(pid: number | "self", file: string): Promise<string> {
+  return read(`/proc/${pid}/${file}`);
 }
 
 async function read(path: string): Promise<string> {

@@ -6,12 +6,13 @@ import { spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
+import { errorAdvice } from "../../error-advice.js";
 import { describeError } from "../../errors.js";
 import { packageFolder } from "../../package.js";
 import { validated } from "../../validate.js";
 import { findProgram } from "../programs.js";
 import { IsBoolean, IsString } from "../../validators.js";
-import type { Round } from "./round.js";
+import { edit, word, type Round } from "./round.js";
 
 const childMs = 30_000;
 const programs = join(packageFolder, "dist/programs");
@@ -19,25 +20,47 @@ const installed = join(packageFolder, "dist/module/libthsm-pkcs11.so");
 const p11KitEntry = "/usr/share/p11-kit/modules/threshold-hsm.module";
 const reinstall = "apt-get install --reinstall threshold-hsm-module";
 
-interface Said {
+export interface Said {
   readonly code: number | null;
   readonly out: string;
   readonly error: string;
 }
 
-export async function askNode(round: Round, configFile: string): Promise<void> {
-  round.look(`thsm-node --check-files on ${configFile}`);
-  if (!(await canRead(round, "thsm-node.js"))) return;
-  const { code, error } = await say(process.execPath, [
-    join(programs, "thsm-node.js"),
-    "--check-files",
-    "--config",
-    configFile,
-  ]);
-  if (code === 0) return;
+/** With `isWhole` the journal is verified too, and the result is its number of messages. */
+export async function askNode(
+  round: Round,
+  configFile: string,
+  name: string,
+  isWhole: boolean,
+): Promise<number | undefined> {
+  const flag = isWhole ? "--check" : "--check-files";
+  round.look(`thsm-node ${flag} on ${configFile}`);
+  if (!(await canRead(round, "thsm-node.js"))) return undefined;
+  const args = [join(programs, "thsm-node.js"), flag, "--config", configFile];
+  const { code, out, error } = await run(process.execPath, args);
+  const [, count] = /(\d+) journal messages/.exec(out) ?? [];
+  if (code === 0) return count === undefined ? undefined : Number(count);
   const [last = ""] = error.trim().split("\n").slice(-1);
-  const text = last.replace(/^thsm-node: /, "").replace(/ \(ERR_\w+\)$/, "");
-  round.complain("SETTING_WRONG", new Error(text), `$EDITOR ${configFile}`);
+  const text = last.replace(/^thsm-node: /, "");
+  if (code === null) {
+    round.note(`thsm-node ${flag} did not finish within ${childMs / 1000} s: run it by hand`);
+  } else if (text.endsWith("(ERR_JOURNAL)")) {
+    const advice = `Do not keep restarting node ${name} (docs/troubleshooting.md, “A node that does not start”)`;
+    round.find("NODE_DATA", `${text}. ${advice}`, replaceCommand(name), configFile);
+  } else if (text.endsWith("(ERR_INVALID_KEY_SHARE)")) {
+    round.find(
+      "KEY_SHARES",
+      `node ${name}: ${text}`,
+      "thsm key redeal KEY    # on a name server, unless thsm status asks for a restore",
+    );
+  } else {
+    round.complain("SETTING_WRONG", text, edit(configFile));
+  }
+  return undefined;
+}
+
+export function replaceCommand(node: string): string {
+  return `thsm cluster change --dir ./cluster --retire ${word(node)} NEW.public.toml    # only if the original data is lost`;
 }
 
 /** What `thsm-pkcs11d --check --json` prints, a list of. */
@@ -47,11 +70,11 @@ class DaemonFinding {
   @IsString() readonly text!: string;
 }
 
-export async function askDaemon(round: Round, configFile: string, socket: string): Promise<void> {
+export async function askDaemon(round: Round, configFile: string): Promise<void> {
   round.look(`thsm-pkcs11d --check on ${configFile}`);
   if (!(await canRead(round, "thsm-pkcs11d.js"))) return;
   const args = [join(programs, "thsm-pkcs11d.js"), "--check", "--json", "--config", configFile];
-  const { out, error } = await say(process.execPath, args);
+  const { out, error } = await run(process.execPath, args);
   let findings: DaemonFinding[];
   try {
     const plain: unknown = JSON.parse(out);
@@ -61,22 +84,19 @@ export async function askDaemon(round: Round, configFile: string, socket: string
     round.find("DAEMON", `thsm-pkcs11d --check failed: ${error.trim()}`, "thsm-pkcs11d --check");
     return;
   }
-  for (const { what, text } of findings.filter(({ isGood }) => !isGood)) {
-    const why = new Error(text.replace(/ \(ERR_\w+\)$/, ""));
-    if (what === "module") {
-      const command = `sed -i 's|^socket.*|socket = ${socket}|' ${text.split(" ")[0]}`;
-      round.complain("SOCKET_WRONG", why, command);
-    } else if (what === "configuration") {
-      round.complain("SETTING_WRONG", why, `$EDITOR ${configFile}`);
+  // The module's configuration has its own check, as each application's user.
+  for (const { what, text } of findings.filter((one) => !one.isGood && one.what !== "module")) {
+    if (what === "cluster") {
+      round.complain("DAEMON", text, "thsm status");
+    } else if (text.includes("enable thsm-pkcs11d.socket")) {
+      round.complain("DAEMON", text, "systemctl enable --now thsm-pkcs11d.socket");
     } else {
-      const command =
-        what === "socket" ? "systemctl enable --now thsm-pkcs11d.socket" : "thsm status";
-      round.complain("DAEMON", why, command);
+      round.complain("SETTING_WRONG", text, edit(configFile));
     }
   }
 }
 
-/** As anybody signs a file. The PIN is in the environment, or where client.toml says. */
+/** As anybody signs a file. Without `pin`, the PIN is in the environment. */
 export async function trySigning(
   round: Round,
   configFile: string,
@@ -86,38 +106,58 @@ export async function trySigning(
   round.look(`a test signature with key ${key}`);
   if (!(await canRead(round, "thsm.js"))) return;
   const args = ["--config", configFile, "sign", "--key", key, "-o", "/dev/null", configFile];
-  const env = { ...(pin === undefined ? {} : { THSM_PIN: pin }), ...process.env };
-  const { code, error } = await say(process.execPath, [join(programs, "thsm.js"), ...args], env);
-  if (code !== 0) round.find("SIGNING", error.trim().replace(/^thsm: /, ""), "thsm status");
+  const env = { ...process.env, ...(pin === undefined ? {} : { THSM_PIN: pin }) };
+  const { code, error } = await run(process.execPath, [join(programs, "thsm.js"), ...args], env);
+  if (code === 0) return;
+  const said = error.trim().replace(/^thsm: /, "") || `no signature within ${childMs / 1000} s`;
+  const advice = Object.entries(errorAdvice).find(([one]) => said.endsWith(`(${one})`));
+  const text = advice === undefined ? said : `${said}. ${advice[1].advice.replaceAll("`", "")}`;
+  const isPolicy = /ERR_REFUSED_BY_POLICY|ERR_RATE_LIMITED/.test(said);
+  round.find("SIGNING", text, isPolicy ? `thsm key show ${word(key)}` : "thsm status");
 }
 
 /** nats-server's own look at its configuration. */
-export async function askNatsServer(round: Round, configFile: string): Promise<void> {
+export async function askNatsServer(
+  round: Round,
+  configFile: string,
+  restore: string,
+): Promise<void> {
   const program = findProgram("nats-server");
-  if (program === undefined) return;
+  if (program === undefined) {
+    round.note(`did not check the syntax of ${configFile}: nats-server is not on the PATH`);
+    return;
+  }
   round.look(`nats-server -t on ${configFile}`);
-  const { code, out, error } = await say(program, ["-t", "-c", configFile]);
+  const { code, out, error } = await run(program, ["-t", "-c", configFile]);
   if (code === 0) return;
   const text = `nats-server rejects ${configFile}: ${(error || out).trim()}`;
-  round.find("SETTING_WRONG", text, "thsm cluster change --dir ./cluster");
+  round.find("SETTING_WRONG", text, restore);
 }
 
 /** Programs load it by dlopen(), and so does Node.js, before it sees that this is no module of its own. */
-export async function loadModule(round: Round, file: string = installed): Promise<void> {
+export async function loadModule(round: Round, file: string = installedModule()): Promise<boolean> {
   round.look(`whether applications can load ${file}`);
   const script =
     "try { process.dlopen({ exports: {} }, process.argv[1]) } catch (error) { console.log(error.message) }";
-  const { code, out } = await say(process.execPath, ["-e", script, file]);
+  const { code, out } = await run(process.execPath, ["-e", script, file]);
   const isLoaded = code === 0 && (out === "" || out.includes("did not self-register"));
-  if (!isLoaded) {
-    const why = out.trim() || `a process that loads it exits with code ${code}`;
-    round.find("MODULE", `applications cannot load ${file}: ${why}`, reinstall);
-    return;
-  }
+  const why = out.trim() || `a process that loads it exits with code ${code}`;
+  if (!isLoaded) round.find("MODULE", `applications cannot load ${file}: ${why}`, reinstall);
+  return isLoaded;
+}
+
+/** Where the module's package puts it, if that is installed; else the copy that came with this program. */
+export function installedModule(): string {
+  const machine = process.arch === "arm64" ? "aarch64" : "x86_64";
+  const packaged = `/usr/lib/${machine}-linux-gnu/pkcs11/libthsm-pkcs11.so`;
+  return existsSync(packaged) ? packaged : installed;
+}
+
+export async function lookAtP11Kit(round: Round): Promise<void> {
   const p11Kit = findProgram("p11-kit");
   if (p11Kit === undefined || !existsSync(p11KitEntry)) return;
   round.look("p11-kit list-modules");
-  const modules = await say(p11Kit, ["list-modules"]);
+  const modules = await run(p11Kit, ["list-modules"]);
   if (!modules.out.includes("libthsm-pkcs11.so")) {
     round.find(
       "MODULE",
@@ -140,14 +180,19 @@ async function canRead(round: Round, program: string): Promise<boolean> {
   }
 }
 
-function say(
+export function run(
   program: string,
   args: readonly string[],
   env: NodeJS.ProcessEnv = process.env,
 ): Promise<Said> {
   return new Promise((resolve) => {
     const stdio = ["ignore", "pipe", "pipe"] as const;
-    const child = spawn(program, args, { stdio: [...stdio], timeout: childMs, env });
+    const child = spawn(program, args, {
+      stdio: [...stdio],
+      timeout: childMs,
+      killSignal: "SIGKILL",
+      env,
+    });
     let [out, error] = ["", ""];
     child.stdout.on("data", (text: Buffer) => (out += text.toString("utf8")));
     child.stderr.on("data", (text: Buffer) => (error += text.toString("utf8")));

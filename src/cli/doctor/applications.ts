@@ -1,0 +1,147 @@
+/** @module How the DNS software on this machine is configured to log in: its user, module, token and PIN. */
+import { stat } from "node:fs/promises";
+import { unescape } from "node:querystring";
+import { readText } from "../../identity/settings-file.js";
+import { currentUser, ownerOf, packagedUser, userNamed, userOfGroup, type Owner } from "./owner.js";
+import type { Pin } from "./pin.js";
+import { processesOf, type Running } from "./processes.js";
+import { edit, type Round } from "./round.js";
+
+export interface Application {
+  readonly name: string;
+  /** Where its token and module are configured. */
+  readonly configFile?: string;
+  readonly user: Owner;
+  readonly running?: Running | undefined;
+  readonly restart?: string;
+  readonly module?: string;
+  /** Undefined: the first one in pkcs11.conf. */
+  readonly token?: string | undefined;
+  /** The path of a PIN file, or the PIN itself. */
+  readonly pin: string | Pin | undefined;
+}
+
+const knotConfig = "/etc/knot/knot.conf";
+const supported = ["rsasha256", "rsasha512", "ecdsap256sha256", "ed25519"];
+
+/** The application that reads this PIN file is taken to be its group's user, if the group may read it. */
+export async function readerOf(pinFile: string): Promise<Application> {
+  const found = await stat(pinFile).catch(() => undefined);
+  const byGroup = found && (found.mode & 0o040) !== 0 ? userOfGroup(found.gid) : undefined;
+  const isOther = byGroup !== undefined && byGroup.uid !== 0;
+  const user = isOther ? byGroup : ((await ownerOf([pinFile])) ?? currentUser());
+  return { name: `the application that reads ${pinFile}`, user, pin: pinFile };
+}
+
+/** One application for each keystore that uses our module. */
+export async function knotOf(
+  round: Round,
+  configFile: string,
+  allowsSha1: boolean | undefined,
+): Promise<Application[]> {
+  round.look(`the keystores and policies in ${configFile}`);
+  const text = await readText(configFile);
+  const items = parseKnot(text);
+  const section = (name: string): Map<string, string>[] =>
+    items.filter((one) => one.get("") === name);
+  const stores = section("keystore").filter((one) => one.get("backend") === "pkcs11");
+  const ours = stores.filter((one) => stores.length === 1 || one.get("config")?.includes("thsm"));
+  if (ours.length === 0) {
+    round.note(
+      `did not try Knot's login: ${configFile} itself has no keystore with backend pkcs11`,
+    );
+    return [];
+  }
+  const [running] = await processesOf("knotd", configFile, knotConfig);
+  const [named = ""] = section("server")[0]?.get("user")?.split(":") ?? [];
+  const user =
+    running?.user ??
+    userNamed(named) ??
+    packagedUser("knot", configFile, "/etc/knot") ??
+    (await ownerOf([configFile])) ??
+    currentUser();
+  const find = (problem: string): void =>
+    round.find("SETTING_WRONG", `${configFile}: ${problem}`, `${edit(configFile)} && knotc reload`);
+  return ours.flatMap((store) => {
+    const id = store.get("id") ?? "";
+    const policies = section("policy").filter((one) =>
+      one
+        .get("keystore")
+        ?.split(/[\s,[\]]+/)
+        .includes(id),
+    );
+    if (policies.length === 0 && !/^include:/m.test(text)) {
+      find(`no policy has keystore: ${id}, so Knot keeps its private keys on disk`);
+    }
+    for (const policy of policies) {
+      const algorithm = policy.get("algorithm")?.toLowerCase();
+      if (algorithm === undefined || supported.includes(algorithm)) continue;
+      const start = `policy ${policy.get("id")} has algorithm: ${algorithm}`;
+      if (!algorithm.startsWith("rsasha1")) {
+        find(`${start}, but the token supports only ${supported.join(", ")}`);
+      } else if (allowsSha1 === false) {
+        const problem = `${configFile}: ${start}, so the next key that Knot generates cannot sign: set allowSha1 = true in pkcs11d.toml`;
+        round.find(
+          "SETTING_WRONG",
+          problem,
+          "$EDITOR /etc/thsm/pkcs11d.toml && systemctl restart thsm-pkcs11d",
+        );
+      }
+    }
+    const [, uri, module] = /^pkcs11:(\S*) (\S.*)$/.exec(store.get("config") ?? "") ?? [];
+    if (uri === undefined || module === undefined) {
+      find(`the config of keystore ${id} must be "pkcs11:token=NAME;pin-source=FILE MODULE"`);
+      return [];
+    }
+    const attribute = (name: string): string | undefined => {
+      const found = uri.split(/[;?&]/).find((one) => one.startsWith(`${name}=`));
+      return found && unescape(found.slice(name.length + 1));
+    };
+    const value = attribute("pin-value");
+    const pin = value === undefined ? attribute("pin-source") : inline(value, configFile);
+    if (pin === undefined)
+      find(`the config of keystore ${id} has neither pin-source nor pin-value`);
+    const restart = "systemctl restart knot";
+    const token = attribute("token");
+    return [{ name: "Knot", configFile, user, running, restart, module, token, pin }];
+  });
+}
+
+/** The items of Knot's simplified YAML. The key "" has an item's section. */
+function parseKnot(text: string): Map<string, string>[] {
+  const items: Map<string, string>[] = [];
+  let section = "";
+  for (const line of text.split("\n")) {
+    const [, indent, dash, key, rest = ""] = /^([ \t]*)(- +)?([\w-]+):(.*)$/.exec(line) ?? [];
+    if (key === undefined) continue;
+    const isSection = indent === "" && dash === undefined;
+    if (isSection) section = key;
+    if (isSection || dash !== undefined) items.push(new Map([["", section]]));
+    const value = /^\s*"([^"]*)"/.exec(rest)?.[1] ?? rest.split("#")[0]?.trim() ?? "";
+    if (!isSection) items.at(-1)?.set(key, value);
+  }
+  return items;
+}
+
+/** One application for each repository of OpenDNSSEC that uses our module. */
+export async function openDnssecOf(configFile: string): Promise<Application[]> {
+  const text = (await readText(configFile)).replaceAll(/<!--[^]*?(-->|$)/g, "");
+  const element = (within: string, name: string): string | undefined =>
+    new RegExp(`<${name}>([^<]*)</${name}>`)
+      .exec(within)?.[1]
+      ?.replaceAll("&lt;", "<")
+      .replaceAll("&gt;", ">")
+      .replaceAll("&amp;", "&");
+  const user = userNamed(element(text, "User") ?? "") ?? currentUser();
+  return text.split("<Repository ").flatMap((repository) => {
+    const [module, pin] = [element(repository, "Module"), element(repository, "PIN")];
+    if (module?.includes("thsm") !== true) return [];
+    const token = element(repository, "TokenLabel");
+    const given = pin === undefined ? undefined : inline(pin, configFile);
+    return [{ name: "OpenDNSSEC", configFile, user, module, token, pin: given }];
+  });
+}
+
+function inline(text: string, configFile: string): Pin {
+  return { text, source: configFile, command: `${edit(configFile)}    # enter the current PIN` };
+}

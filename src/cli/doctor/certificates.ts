@@ -1,0 +1,82 @@
+/** @module Whether a certificate, its key and its CA belong together, and are valid now. */
+import { createPrivateKey, type KeyObject } from "node:crypto";
+import { basename } from "node:path";
+import { readSmallFile } from "../../small-file.js";
+import { endingFiles, readCertificates, type TlsFiles } from "../../streams/certificates.js";
+import { word, type Round } from "./round.js";
+
+export const renewal = "thsm cluster renew --dir ./cluster";
+const maxKeyBytes = 1 << 20;
+
+/** `folder` is where the admin workstation has the certificates. Returns whether a connection can succeed. */
+export async function lookAtCertificates(
+  round: Round,
+  files: TlsFiles,
+  folder: string,
+): Promise<boolean> {
+  const { certFile, keyFile, caFile } = files;
+  round.look(`${certFile}, its key and its CA`);
+  const copy = (file: string): string => `cp -a ${folder}/${word(basename(file))} ${word(file)}`;
+  const [own] =
+    (await round.ask("CERTIFICATE_WRONG", copy(certFile), () => readCertificates(certFile))) ?? [];
+  const authorities = await round.ask("CERTIFICATE_CA", copy(caFile), () =>
+    readCertificates(caFile),
+  );
+  const key = await readKey(round, keyFile);
+  if (own === undefined || authorities === undefined || key === undefined) return false;
+  const subject = own.subject.replaceAll("\n", ", ");
+  if (!own.checkPrivateKey(key)) {
+    const text = `${certFile}, which was issued to ${subject}, is not for the key in ${keyFile}; if the certificate is the right one, restore the key from a backup`;
+    round.find("CERTIFICATE_WRONG", text, copy(certFile));
+    return false;
+  }
+  // While a CA is replaced, its file has several.
+  if (!authorities.some(({ publicKey }) => own.verify(publicKey))) {
+    const text = `${certFile} was not issued by the CA in ${caFile}, so TLS connections would fail; if the CA is the right one, copy the certificate from ${folder} instead`;
+    round.find("CERTIFICATE_CA", text, copy(caFile));
+    return false;
+  }
+  if (Date.parse(own.validFrom) > Date.now()) {
+    const text = `${certFile} is not valid before ${own.validFrom}, and this machine's clock shows ${new Date().toISOString()}; if the clock is right, run ${renewal}`;
+    round.find("CLOCK_OFF", text, "timedatectl set-ntp true");
+    return false;
+  }
+  reportEndings(round, await endingFiles(files));
+  return (await endingFiles(files, 0)).length === 0;
+}
+
+export function reportEndings(round: Round, sentences: readonly string[]): void {
+  for (const sentence of sentences) {
+    const [what = sentence] = sentence.split(": ");
+    if (what.startsWith("CA ")) {
+      const command = "less /usr/share/doc/threshold-hsm/members.md    # “Certificates”";
+      round.find("CERTIFICATE_ENDS", sentence, command, what);
+    } else {
+      const clock = what.includes(" expired ") ? ` (this machine's date is ${today()})` : "";
+      const command = `${renewal}    # on the admin workstation; then copy the files that it names`;
+      round.find("CERTIFICATE_ENDS", what + clock, command, what);
+    }
+  }
+}
+
+function today(): string {
+  return new Date().toISOString().slice(0, 10);
+}
+
+async function readKey(round: Round, keyFile: string): Promise<KeyObject | undefined> {
+  let bytes: Buffer | undefined;
+  try {
+    bytes = await readSmallFile(keyFile, maxKeyBytes);
+    return createPrivateKey(bytes);
+  } catch {
+    const text = `${keyFile} does not contain a complete, unencrypted PEM private key`;
+    round.find(
+      "CERTIFICATE_WRONG",
+      text,
+      `cp -a BACKUP/${word(basename(keyFile))} ${word(keyFile)}`,
+    );
+    return undefined;
+  } finally {
+    bytes?.fill(0);
+  }
+}

@@ -1,0 +1,119 @@
+/** @module A client's own files: everything that a login, a new key and its backup need. */
+import { stat } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { IdentityLock, readClientConfig } from "../../client/index.js";
+import { readCustodian } from "../../custodians/key-file.js";
+import { guardFault } from "../../keys/backups.js";
+import { lookAtDirectory } from "./directories.js";
+import { lookAtSecret, lookAtSettings } from "./files.js";
+import type { Member } from "./member.js";
+import { asOwner } from "./owner.js";
+import { findLockHolder } from "./processes.js";
+import { edit, word, type Round } from "./round.js";
+import { sandboxOf, type Service } from "./service.js";
+
+/** Returns the file that pinSource names, if thsm can use it. */
+export async function lookAtClient(
+  round: Round,
+  member: Member,
+  daemon: Service | undefined,
+): Promise<string | undefined> {
+  const { path, owner, login } = member;
+  const config = await round.ask("SETTING_WRONG", edit(path), () => readClientConfig(path));
+  if (config === undefined) return undefined;
+  const { identityFile, pinAttemptsFile = `${identityFile}.attempts`, backupDirectory } = config;
+  const service = daemon && sandboxOf(daemon);
+  const canCount = await round.passes(pinAttemptsFile, async () => {
+    const directory = { path: dirname(pinAttemptsFile), setting: "for pinAttemptsFile", service };
+    if (!(await round.passes(path, () => lookAtDirectory(round, owner, directory)))) return;
+    await findLockHolder(round, directory.path);
+    const isPresent = await stat(pinAttemptsFile).then(Boolean, () => false);
+    if (isPresent) await lookAtSecret(round, owner, pinAttemptsFile);
+  });
+  if (config.outboxDirectory !== dirname(pinAttemptsFile)) {
+    const directory = { path: config.outboxDirectory, setting: "outboxDirectory", service };
+    await lookAtDirectory(round, owner, directory);
+  }
+  if (backupDirectory !== undefined) {
+    const setting = "backupDirectory, without which no key can be generated";
+    await lookAtDirectory(round, owner, {
+      path: backupDirectory,
+      setting,
+      isCreated: true,
+      service,
+    });
+    await lookAtCustodians(round, member, config.custodians ?? [], config.custodianThreshold);
+  }
+  if (login === undefined) return undefined;
+  const nodes = login.cluster.parties.length;
+  for (const setting of ["threshold", "minimumAccepted"] as const) {
+    if ((config[setting] ?? 0) <= nodes) continue;
+    const text = `${path} has ${setting} = ${config[setting]}, but the cluster has only ${nodes} nodes, so no key can be generated`;
+    round.find("SETTING_WRONG", text, edit(path));
+  }
+  if (login.cluster.tokensOf(login.name).length === 0) {
+    const text = `no token in ${login.clusterFile} lists the client ${login.name}, so it cannot use any key; if the admin workstation has a newer cluster.toml, copy that instead`;
+    const [token] = login.cluster.tokens;
+    const clients = [...(token?.clients ?? []), login.name].join(",");
+    round.find(
+      "TOKEN_WRONG",
+      text,
+      `thsm cluster change --dir ./cluster --token ${token?.name}=${clients}`,
+    );
+  }
+  const user = owner.uid === process.geteuid?.() ? "" : `runuser -u ${owner.name} -- `;
+  const unlock = `${user}thsm --config ${word(path)} pin unlock`;
+  const count = async () => await (await IdentityLock.of(config)).pinState();
+  const state = canCount
+    ? await asOwner(owner, () => round.ask("PIN_LOCKED", unlock, count))
+    : undefined;
+  if (state?.left === 0) {
+    const text = `the PIN is locked after ${state.wrong} wrong attempts; first find the application that tried them: its name is beside ERR_WRONG_PIN in the daemon's log`;
+    round.find("PIN_LOCKED", text, unlock, "pin");
+  } else if (state !== undefined && state.wrong > 0) {
+    round.note(
+      `${state.wrong} wrong PINs were tried since the last login, and ${state.left} more lock the PIN: look for ERR_WRONG_PIN in the daemon's log`,
+    );
+  }
+  return config.pinSource && (await lookAtPinSource(round, member, config.pinSource));
+}
+
+async function lookAtCustodians(
+  round: Round,
+  { path, owner }: Member,
+  files: readonly string[],
+  threshold: number | undefined,
+): Promise<void> {
+  const custodians = [];
+  for (const file of files) {
+    const copy = `cp NAME.custodian.toml ${word(file)}    # from that custodian`;
+    if (!(await round.passes(file, () => lookAtSettings(round, owner, file, copy)))) continue;
+    const custodian = await round.ask("SETTING_WRONG", copy, () => readCustodian(file));
+    if (custodian !== undefined) custodians.push(custodian);
+  }
+  const fault = guardFault({ custodians, opening: threshold ?? 0 });
+  if (fault === undefined || custodians.length < files.length) return;
+  round.find("SETTING_WRONG", `${path}: ${fault}, so no key can be generated`, edit(path));
+}
+
+/** pinSource must be private. A file that looks like another application's gets a copy, not a chmod or a chown. */
+async function lookAtPinSource(
+  round: Round,
+  { path, owner }: Member,
+  file: string,
+): Promise<string | undefined> {
+  const found = await stat(file).catch(() => undefined);
+  if (
+    found === undefined ||
+    (found.uid === owner.uid && found.gid === owner.gid) ||
+    dirname(file) === dirname(path)
+  ) {
+    return (await round.passes(file, () => lookAtSecret(round, owner, file))) ? file : undefined;
+  }
+  if (found.uid === owner.uid && (found.mode & 0o077) === 0) return file;
+  const copy = join(dirname(path), "pin");
+  const text = `pinSource in ${path} must belong to ${owner.name} and have mode 600, but ${file} is shared with another user, who may need it`;
+  const command = `install -m 600 -o ${owner.name} ${word(file)} ${word(copy)} && ${edit(path)}    # set pinSource = "pin"`;
+  round.find("FILE_MODE", text, command);
+  return undefined;
+}

@@ -1,0 +1,129 @@
+/** @module The PKCS#11 daemon: its configuration, whether it answers on its socket, and why it does not. */
+import { lstat } from "node:fs/promises";
+import { dirname, resolve } from "node:path";
+import { reasonOf } from "../../errors.js";
+import { ckr } from "../../pkcs11-bridge/ckr.js";
+import { readDaemonConfig, type DaemonConfig } from "../../pkcs11-bridge/config.js";
+import { DaemonProbe } from "../../pkcs11-bridge/probe.js";
+import { canRead, codeOf, findClosedDirectory, lookAtSettings } from "./files.js";
+import type { Member } from "./member.js";
+import { asOwner, currentUser, ownerOf, packagedUser, type Owner } from "./owner.js";
+import { askDaemon } from "./programs.js";
+import { edit, word, type Round } from "./round.js";
+import { eventsOf, noteProblems, readLog } from "./service-log.js";
+import {
+  findFrozen,
+  findService,
+  lastFailureOf,
+  lookAtRunningService,
+  lookForChanges,
+  reportDown,
+  startCommand,
+  type Service,
+} from "./service.js";
+
+export interface Daemon {
+  readonly service: Service;
+  /** Both are undefined if the configuration is invalid. */
+  readonly config: DaemonConfig | undefined;
+  readonly clientFile: string | undefined;
+  /** Undefined until its socket has been tried. */
+  isAnswering?: boolean;
+}
+
+export async function readDaemon(round: Round, path: string): Promise<Daemon> {
+  const isReadable = await canRead(round, currentUser(), path, "public");
+  const read = (): Promise<DaemonConfig> => readDaemonConfig(path);
+  const config = isReadable ? await round.ask("SETTING_WRONG", edit(path), read) : undefined;
+  const clientFile = config && resolve(dirname(path), config.client);
+  return { service: await findService("thsm-pkcs11d", path), config, clientFile };
+}
+
+/** `isClientGood`: the client's files have no findings, and it has logged in to NATS. */
+export async function lookAtDaemon(
+  round: Round,
+  daemon: Daemon,
+  client: Member | undefined,
+  isClientGood: boolean,
+): Promise<void> {
+  const { config } = daemon;
+  const path = daemon.service.configFile;
+  daemon.isAnswering = false;
+  if (config === undefined) return;
+  const owner =
+    client?.owner ??
+    packagedUser("thsm", path, "/etc/thsm") ??
+    (await ownerOf([path])) ??
+    currentUser();
+  const isValid = await round.passes(path, async () => {
+    await lookAtSettings(round, owner, path);
+    if (isClientGood) await asOwner(owner, () => askDaemon(round, path));
+  });
+  const isExplained = !isValid || client?.login === undefined;
+  round.look(`whether the daemon answers on ${config.socket}`);
+  if (findFrozen(round, daemon.service)) return;
+  const probe: unknown = await asOwner(owner, () => DaemonProbe.connect(config.socket)).catch(
+    (error: unknown) => error,
+  );
+  // With socket activation, the connection has just started the daemon.
+  const service = await findService("thsm-pkcs11d", path);
+  if (!(probe instanceof DaemonProbe)) {
+    await explainSilence(round, service, owner, config.socket, probe, isExplained);
+    return;
+  }
+  daemon.isAnswering = true;
+  try {
+    const [token] = client?.login?.cluster.tokensOf(client.login.name) ?? [];
+    const code = isClientGood && token !== undefined ? await probe.listKeys(token.name) : ckr.OK;
+    if (code !== ckr.OK) {
+      const text = `the running daemon cannot list the keys of the token ${token?.name} (return value 0x${code.toString(16)}), although a new process can: it may still be using earlier files`;
+      round.find("DAEMON", text, startCommand(service, owner));
+    }
+  } finally {
+    probe.close();
+  }
+  const [first] = service.running;
+  if (first === undefined) return;
+  await lookAtRunningService(round, service);
+  const lines = await readLog(service.unit, first.pid);
+  noteProblems(round, service.program, eventsOf(lines, first.startedMs));
+  if (client === undefined) return;
+  const { cluster, loginFile } = client.file;
+  await lookForChanges(
+    round,
+    service,
+    owner,
+    [path, client.path, cluster, loginFile],
+    isValid && isClientGood,
+  );
+}
+
+async function explainSilence(
+  round: Round,
+  service: Service,
+  owner: Owner,
+  socket: string,
+  error: unknown,
+  isExplained: boolean,
+): Promise<void> {
+  const code = codeOf(error);
+  const found = await lstat(socket).catch(() => undefined);
+  const start = startCommand(service, owner);
+  if (code === "EACCES" && (await findClosedDirectory(round, owner, socket))) return;
+  if (found !== undefined && !found.isSocket() && !found.isSymbolicLink()) {
+    const text = `${socket} is not a socket, so the daemon cannot listen there`;
+    round.find("DAEMON", text, `mv ${word(socket)} ${word(`${socket}.old`)} && ${start}`);
+    return;
+  }
+  const [first] = service.running;
+  const failure = await lastFailureOf(service, owner);
+  const states: Record<string, string> = {
+    ENOENT: `${socket} does not exist`,
+    ECONNREFUSED: `nothing listens on ${socket}`,
+    EACCES: `${socket} has the wrong owner or mode`,
+  };
+  const state = states[code] ?? `${socket}: ${reasonOf(error)}`;
+  const what = first === undefined ? "is not running" : `(process ${first.pid}) is unreachable`;
+  const text = `thsm-pkcs11d ${what}, so no application can sign: ${state}`;
+  reportDown(round, service, owner, text, failure, isExplained);
+}

@@ -1,0 +1,153 @@
+/** @module Whether a program can write its directories. The check creates a small file there, and removes it. */
+import { randomBytes } from "node:crypto";
+import { existsSync, type Stats } from "node:fs";
+import { lstat, open, readdir, realpath, stat, statfs, unlink } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { formatBytes } from "../../bytes.js";
+import { reasonOf } from "../../errors.js";
+import { codeOf, findClosedDirectory } from "./files.js";
+import { asOwner, canBecome, groupName, type Owner } from "./owner.js";
+import { readProc } from "./processes.js";
+import { word, type Round } from "./round.js";
+
+/** Of a large disk this is full enough; of a small one, a twentieth. */
+const leastFree = 2 ** 30;
+const leastPart = 0.05;
+const mebibyte = 2 ** 20;
+const maxEntries = 200_000;
+
+export interface Directory {
+  readonly path: string;
+  /** The setting that names it. */
+  readonly setting: string;
+  /** The program creates it when it is missing. */
+  readonly isCreated?: boolean;
+  /** The running service, whose sandbox may make the directory read-only. */
+  readonly service?: { readonly pid: number; readonly unit: string | undefined } | undefined;
+}
+
+export async function lookAtDirectory(
+  round: Round,
+  owner: Owner,
+  { path, setting, isCreated = false, service }: Directory,
+): Promise<void> {
+  round.look(`whether ${owner.name} can write to ${path}, and its free space`);
+  let place = path;
+  if (isCreated) while (!existsSync(place)) place = dirname(place);
+  const what = `${owner.name} cannot write to ${path} (${setting})`;
+  const create = `install -d -o ${owner.name} -g ${word(groupName(owner.gid))} -m 700 ${word(path)}`;
+  const error: unknown = await asOwner(owner, () => tryWriting(place)).catch((cause) => cause);
+  const code = codeOf(error);
+  if (code === "ENOENT" || (code === "EACCES" && place !== path && canBecome(owner))) {
+    round.find("FILE_MISSING", `${what}, because the directory does not exist`, create, path);
+  } else if (code === "EACCES") {
+    if (await findClosedDirectory(round, owner, path)) return;
+    const { uid, mode } = await stat(path);
+    const text = `${what}, which has uid ${uid} and mode ${(mode & 0o777).toString(8)}`;
+    if (uid === owner.uid) round.find("FILE_MODE", text, `chmod u+rwx ${word(path)}`, path);
+    else round.find("FILE_OWNER", text, `chown ${owner.name} ${word(path)}`, path);
+  } else if (code === "EROFS") {
+    const { point } = await mountOf("self", place);
+    const text = `${what}, because ${point} is mounted read-only; first look for disk errors with dmesg`;
+    round.find("DISK_READ_ONLY", text, `mount -o remount,rw ${word(point)}`, point);
+  } else if (code === "EPERM") {
+    const text = `${what}, because the directory is immutable or append-only`;
+    round.find("DISK_READ_ONLY", text, `chattr -ia ${word(place)}`, path);
+  } else if (code === "ENOSPC" || code === "EDQUOT" || error === undefined) {
+    await lookAtSpace(round, place, code);
+  } else {
+    round.find("FILE_MISSING", `${what}: ${reasonOf(error)}`, `namei -l ${word(path)}`, path);
+  }
+  if (error !== undefined || service === undefined) return;
+  if (!(await mountOf(service.pid, place)).isReadOnly) return;
+  const { pid, unit = "UNIT" } = service;
+  round.find(
+    "DISK_READ_ONLY",
+    `${path} (${setting}) is read-only in the sandbox of process ${pid}`,
+    `systemctl edit ${unit} && systemctl restart ${unit}    # under [Service], add ReadWritePaths=${word(path)}`,
+  );
+}
+
+async function tryWriting(directory: string): Promise<void> {
+  const path = join(directory, `.thsm-doctor-${randomBytes(6).toString("hex")}`);
+  const file = await open(path, "wx", 0o600);
+  try {
+    await unlink(path);
+    await file.writeFile("x");
+  } finally {
+    await file.close();
+  }
+}
+
+async function lookAtSpace(round: Round, path: string, code: string): Promise<void> {
+  const { bavail, bsize, blocks, files, ffree } = await statfs(path);
+  const { point } = await mountOf("self", path);
+  const keep = `free some space or enlarge the disk, but delete nothing in ${path}`;
+  const free = bavail * bsize;
+  if (files > 0 && ffree < Math.min(1000, leastPart * files)) {
+    const text = `the file system of ${path} has only ${ffree} free inodes: remove other files, but none in ${path}`;
+    round.find("DISK_FULL", text, `du -x --inodes ${word(point)} | sort -n | tail`, point);
+  } else if (code !== "" || free < Math.min(leastFree, leastPart * blocks * bsize)) {
+    const state =
+      code === "EDQUOT" ? "is over its quota" : `has only ${roughly(free)} of free space`;
+    const command = `du -axh ${word(point)} | sort -h | tail`;
+    round.find("DISK_FULL", `${path} ${state}: ${keep}`, command, point);
+  }
+}
+
+export function roughly(bytes: number): string {
+  const unit = bytes >= 10 * leastFree ? leastFree : mebibyte;
+  return bytes < unit ? "0 MiB" : formatBytes(Math.floor(bytes / unit) * unit);
+}
+
+/** The mount that holds `path`, as that process sees it. */
+async function mountOf(
+  pid: number | "self",
+  path: string,
+): Promise<{ point: string; isReadOnly: boolean }> {
+  const real = `${await realpath(path).catch(() => path)}/`;
+  let found = { point: "/", isReadOnly: false };
+  for (const line of (await readProc(pid, "mountinfo")).split("\n")) {
+    const [, , , , escaped, options = ""] = line.split(" ");
+    const point = escaped?.replaceAll("\\040", " ");
+    if (point === undefined || !real.startsWith(point === "/" ? point : `${point}/`)) continue;
+    const isReadOnly = options.split(",").includes("ro");
+    if (point.length >= found.point.length) found = { point, isReadOnly };
+  }
+  return found;
+}
+
+/**
+ * Checks everything below a service's own directory, where a command run as root may have left files. Returns the
+ * number of bytes there.
+ */
+export async function lookInside(round: Round, owner: Owner, root: string): Promise<number> {
+  round.look(`owners and modes of the files in ${root}`);
+  const pending = [root];
+  let bytes = 0;
+  for (const directory of pending) {
+    // The service creates and removes files meanwhile.
+    for (const name of await readdir(directory).catch(() => [])) {
+      const path = join(directory, name);
+      const found = await lstat(path).catch(() => undefined);
+      // Anybody can read a lock file, and its successor replaces it.
+      if (found === undefined || /^(lost\+found|\.?lock\b.*)$/.test(name)) continue;
+      bytes += found.size;
+      if (found.isDirectory() && pending.length < maxEntries) pending.push(path);
+      lookAtEntry(round, owner, root, path, found);
+    }
+  }
+  return bytes;
+}
+
+function lookAtEntry(round: Round, owner: Owner, root: string, path: string, found: Stats): void {
+  const needed = found.isDirectory() ? 0o700 : 0o600;
+  if (owner.uid === 0 || !(found.isDirectory() || found.isFile())) return;
+  if (found.uid !== owner.uid) {
+    const text = `${path} belongs to uid ${found.uid}, but the service runs as ${owner.name}`;
+    round.find("FILE_OWNER", text, `chown -R ${owner.name} ${word(root)}`, `inside ${root}`);
+  } else if ((found.mode & needed) !== needed) {
+    const text = `${path} has mode ${(found.mode & 0o777).toString(8)}, so ${owner.name} cannot read and write it`;
+    round.find("FILE_MODE", text, `chmod -R u+rwX ${word(root)}`, `inside ${root}`);
+  }
+}

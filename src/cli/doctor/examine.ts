@@ -1,0 +1,207 @@
+/** @module The order of the doctor's checks. They run one after the other, because each runs as another user. */
+import { existsSync } from "node:fs";
+import { basename, dirname, resolve } from "node:path";
+import { HsmError } from "../../errors.js";
+import { knotOf, openDnssecOf, readerOf, type Application } from "./applications.js";
+import { lookAtClient } from "./client.js";
+import { lookAtCluster } from "./cluster-view.js";
+import { lookAtDaemon, readDaemon, type Daemon } from "./daemon.js";
+import { lookAtApplication, type Surroundings } from "./login.js";
+import { lookAtLogin, readMember, type Member } from "./member.js";
+import { moduleConfigPath, readModuleConfig } from "./module-config.js";
+import { lookAtNatsServer } from "./nats-server.js";
+import { lookAtNode } from "./node.js";
+import { asOwner, currentUser } from "./owner.js";
+import { isRightPin, readPin } from "./pin.js";
+import { findPlaces, type Place } from "./places.js";
+import { loadModule, lookAtP11Kit, trySigning } from "./programs.js";
+import { edit, Round } from "./round.js";
+import { findService } from "./service.js";
+import { lookAtPlan } from "./workstation.js";
+
+export interface Wishes {
+  readonly pinFile?: string;
+  readonly sign?: string;
+  readonly module?: string;
+}
+
+interface Examined {
+  readonly member: Member;
+  readonly isClient: boolean;
+  readonly isConnected: boolean;
+  /** Of a client: its own files have no findings. */
+  readonly isGood: boolean;
+  /** Of a client: the PIN from pinSource, or false if that is wrong. */
+  readonly pin?: string | false | undefined;
+}
+
+/** @throws HsmError `ERR_INVALID_ARGUMENT` if there is nothing to check, or nothing that a flag could apply to */
+export async function examine(named: readonly string[], wishes: Wishes): Promise<Round> {
+  const round = new Round();
+  const places = await findPlaces(round, named);
+  const pathsOf = (kind: Place["kind"]): string[] =>
+    places.flatMap((place) => (place.kind === kind ? [place.path] : []));
+  const hasOurs = places.some(({ kind }) => kind !== "knot" || named.length > 0);
+  if (!hasOurs && round.findings.length === 0) {
+    const text =
+      "found no readable Threshold HSM configuration in /etc/thsm and /etc/nats: run this command as root, specify a file, or see docs/install.md";
+    throw new HsmError("ERR_INVALID_ARGUMENT", text);
+  }
+  for (const path of pathsOf("server"))
+    await round.passes(path, () => lookAtNatsServer(round, path));
+  for (const path of pathsOf("plan")) await round.passes(path, () => lookAtPlan(round, path));
+  const daemons: Daemon[] = [];
+  for (const path of pathsOf("daemon")) daemons.push(await readDaemon(round, path));
+  const examined: Examined[] = [];
+  const clientFiles = daemons.flatMap(({ clientFile }) => clientFile ?? []);
+  for (const path of new Set([...pathsOf("member"), ...clientFiles])) {
+    const daemon = daemons.find(({ clientFile }) => clientFile === path);
+    await round.passes(path, async () => {
+      const one = await lookAtMember(round, path, daemon);
+      if (one !== undefined) examined.push(one);
+    });
+  }
+  const clientOf = (daemon: Daemon | undefined): Examined | undefined =>
+    examined.find(({ member, isClient }) =>
+      daemon ? member.path === daemon.clientFile : isClient,
+    );
+  for (const daemon of daemons) {
+    const client = clientOf(daemon);
+    const isGood = client !== undefined && client.isGood && client.isConnected;
+    await round.passes("the daemon", () => lookAtDaemon(round, daemon, client?.member, isGood));
+  }
+
+  const [daemon] = daemons;
+  const client = clientOf(daemon);
+  const moduleConfig = await lookAtModule(round, pathsOf("module"), daemons, clientOf, wishes);
+  const surroundings = {
+    client: client?.member,
+    isClientGood: client?.isGood ?? true,
+    daemon,
+    moduleConfig,
+  };
+  const applications: Application[] = [];
+  // Knot may also run on a node, without any business with the token.
+  if (named.length > 0 || client !== undefined || moduleConfig !== undefined) {
+    await round.passes("the DNS software's configuration", async () => {
+      const allowsSha1 = daemon?.config?.allowSha1;
+      for (const path of pathsOf("knot"))
+        applications.push(...(await knotOf(round, path, allowsSha1)));
+      for (const path of pathsOf("opendnssec")) applications.push(...(await openDnssecOf(path)));
+    });
+  }
+  const pin = await lookAtApplications(round, applications, surroundings, wishes);
+  if (wishes.sign !== undefined) await sign(round, client, pin ?? client?.pin, wishes.sign);
+
+  // All would see the same nodes. An auditor cannot ask them to report.
+  const order = ["operator", "auditor", "client"];
+  const rank = ({ member }: Examined): number => order.indexOf(member.login?.role ?? "");
+  const watchers = examined.filter((one) => one.isConnected && rank(one) >= 0);
+  const watcher = watchers.toSorted((a, b) => rank(a) - rank(b))[0]?.member;
+  if (watcher !== undefined) {
+    await round.passes("the status of the cluster", () =>
+      asOwner(watcher.owner, () => lookAtCluster(round, watcher.path)),
+    );
+  }
+  return round;
+}
+
+async function lookAtMember(
+  round: Round,
+  path: string,
+  daemon: Daemon | undefined,
+): Promise<Examined | undefined> {
+  const service = daemon?.service ?? (await findService("thsm-node", path));
+  const member = await readMember(round, path, service.running[0]?.user);
+  if (member === undefined) return undefined;
+  const { file, login, owner } = member;
+  if (file.dataDir !== undefined) {
+    await lookAtNode(round, member, file.dataDir, service);
+    return undefined;
+  }
+  const isClient =
+    login === undefined
+      ? daemon !== undefined || basename(path) === "client.toml"
+      : login.role === "client";
+  let pinSource: string | undefined;
+  const isGood = await round.passes(path, async () => {
+    if (isClient) pinSource = await lookAtClient(round, member, daemon?.service);
+    if (login?.role === "node")
+      round.find("SETTING_WRONG", `${path}: dataDir is missing`, edit(path));
+  });
+  const own = pinSource === undefined ? undefined : await readPin(round, owner, pinSource, "thsm");
+  const pin = own && (await isRightPin(round, member, own)) === true && own.text;
+  return { member, isClient, isGood, pin, isConnected: await lookAtLogin(round, member) };
+}
+
+/** Returns the pkcs11.conf that applications use. */
+async function lookAtModule(
+  round: Round,
+  found: readonly string[],
+  daemons: readonly Daemon[],
+  clientOf: (daemon: Daemon | undefined) => Examined | undefined,
+  { module }: Wishes,
+): Promise<string | undefined> {
+  const usual = moduleConfigPath();
+  const isExpected = daemons.some(({ service }) => dirname(service.configFile) === dirname(usual));
+  const isUsual = daemons.length > 0 && (isExpected || existsSync(usual));
+  const paths = found.length === 0 && isUsual ? [usual] : found;
+  for (const path of paths) {
+    const beside = daemons.find(({ service }) => dirname(service.configFile) === dirname(path));
+    const daemon = beside ?? (daemons.length === 1 ? daemons[0] : undefined);
+    const client = clientOf(daemon)?.member;
+    await round.passes(path, () =>
+      readModuleConfig(round, currentUser(), path, client, daemon?.config?.socket),
+    );
+  }
+  if (paths.length > 0 || module !== undefined) {
+    await round.passes("the module", async () => {
+      if (await loadModule(round, module)) await lookAtP11Kit(round);
+    });
+  }
+  return paths.includes(usual) ? usual : paths[0];
+}
+
+/** Returns the PIN from --pin-file, else any right PIN of an application. Returns false if that of --pin-file is unusable. */
+async function lookAtApplications(
+  round: Round,
+  found: readonly Application[],
+  surroundings: Surroundings,
+  { pinFile }: Wishes,
+): Promise<string | false | undefined> {
+  const file = pinFile === undefined ? undefined : resolve(pinFile);
+  const isKnown = file === undefined || found.some(({ pin }) => pin === file);
+  if (!isKnown && surroundings.client === undefined && surroundings.moduleConfig === undefined) {
+    round.find(
+      "UNCHECKED",
+      `could not check ${file}: found no usable client.toml or pkcs11.conf`,
+      "thsm doctor --pin-file FILE /etc/thsm    # on the name server",
+    );
+    return false;
+  }
+  let result: string | false | undefined = file === undefined ? undefined : false;
+  for (const application of isKnown ? found : [...found, await readerOf(file)]) {
+    await round.passes(`the login of ${application.name}`, async () => {
+      const pin = await lookAtApplication(round, application, surroundings);
+      if (file === undefined || application.pin === file) result = pin?.text ?? result;
+    });
+  }
+  return result;
+}
+
+async function sign(
+  round: Round,
+  client: Examined | undefined,
+  pin: string | false | undefined,
+  key: string,
+): Promise<void> {
+  if (client === undefined) {
+    const text = "made no test signature: found no usable client.toml";
+    round.find("UNCHECKED", text, "thsm doctor --sign KEY    # on the name server");
+  } else if (!client.isConnected || pin === false) {
+    round.note("made no test signature: correct the findings first");
+  } else {
+    const { owner, path } = client.member;
+    await asOwner(owner, () => trySigning(round, path, pin, key));
+  }
+}

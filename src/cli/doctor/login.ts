@@ -1,0 +1,150 @@
+/** @module An application's login, step by step as its own user: module, pkcs11.conf, socket, token and PIN. */
+import { existsSync } from "node:fs";
+import { stat } from "node:fs/promises";
+import { ckr } from "../../pkcs11-bridge/ckr.js";
+import { DaemonProbe } from "../../pkcs11-bridge/probe.js";
+import type { Application } from "./applications.js";
+import { canRead, codeOf, findClosedDirectory } from "./files.js";
+import type { Member } from "./member.js";
+import { moduleConfigPath, readModuleConfig } from "./module-config.js";
+import { asOwner, canBecome, groupName, userWith, type Owner } from "./owner.js";
+import { isRightPin, readPin, type Pin } from "./pin.js";
+import { readProc } from "./processes.js";
+import { installedModule, loadModule } from "./programs.js";
+import { edit, word, type Round } from "./round.js";
+import type { Daemon } from "./daemon.js";
+
+/** What else this run has found on the machine. */
+export interface Surroundings {
+  readonly client: Member | undefined;
+  /** False if the client is on this machine, and its files have findings. */
+  readonly isClientGood: boolean;
+  readonly daemon: Daemon | undefined;
+  readonly moduleConfig: string | undefined;
+}
+
+/** Returns the application's PIN, if it is the right one. */
+export async function lookAtApplication(
+  round: Round,
+  application: Application,
+  { client, isClientGood, daemon, moduleConfig }: Surroundings,
+): Promise<Pin | undefined> {
+  const { name, user, module, configFile, running } = application;
+  if (!canBecome(user)) {
+    round.note(`did not try the login of ${name} as ${user.name}: run thsm doctor as root`);
+    return undefined;
+  }
+  const correct = configFile === undefined ? undefined : edit(configFile);
+  if (module !== undefined) {
+    const hint = `${correct}    # the module is ${installedModule()}`;
+    const isReadable =
+      !module.includes("/") || (await canRead(round, user, module, "public", hint));
+    if (isReadable) await loadModule(round, module);
+  }
+  const given = application.pin;
+  const pin = typeof given === "string" ? await readPin(round, user, given, "gnutls") : given;
+  const isRight = pin && (await isRightPin(round, client, pin));
+  const right = isRight === true ? pin : undefined;
+
+  const environment = running && (await readProc(running.pid, "environ"));
+  const [, own] = /(?:^|\0)THSM_PKCS11_CONF=([^\0]+)/.exec(environment ?? "") ?? [];
+  const path = own ?? moduleConfig ?? moduleConfigPath();
+  // A PIN file may also be named only for thsm itself, on a machine without the module.
+  if (configFile === undefined && !existsSync(path)) return right;
+  const config = await readModuleConfig(round, user, path, client);
+  if (config === undefined || round.has("SOCKET_WRONG", path)) return right;
+  const token = application.token ?? config.tokens[0] ?? "";
+  if (!config.tokens.includes(token)) {
+    const isOurs = client?.login?.cluster.mayUse(client.login.name, token) === true;
+    const text = `${name} asks for the token ${token}, but ${path} lists only ${config.tokens.join(", ")}`;
+    const add = `echo ${word(`token = ${token}`)} >>${word(path)}`;
+    if (!isOurs || !round.has("TOKEN_WRONG", path)) {
+      round.find("TOKEN_WRONG", text, isOurs ? add : (correct ?? add));
+    }
+    return right;
+  }
+  // The findings on the daemon say why.
+  if (daemon?.isAnswering === false || round.has("TOKEN_WRONG", path)) return right;
+  round.look(`a login of ${name} as ${user.name} to the token ${token}`);
+  const probe = await connectAs(round, application, config.socket);
+  if (probe === undefined) return right;
+  try {
+    const left = await probe.attemptsLeft(token);
+    // Without the identity file the PIN is untested, and must not use up the last attempts.
+    const isSafe = isRight === true || (isRight === undefined && left > 2);
+    if (pin === undefined || !isSafe || round.has("PIN_LOCKED", "pin")) return right;
+    const code = await probe.logIn(token, pin.text);
+    // The findings on the client's files explain a refusal better.
+    if (code !== ckr.OK && (isClientGood || code === ckr.PIN_INCORRECT))
+      reportRefusal(round, name, code, pin, isRight === true);
+  } finally {
+    probe.close();
+  }
+  return right;
+}
+
+async function connectAs(
+  round: Round,
+  { name, user, running, restart = "" }: Application,
+  socket: string,
+): Promise<DaemonProbe | undefined> {
+  const attempt = (as: Owner): Promise<unknown> =>
+    asOwner(as, () => DaemonProbe.connect(socket)).catch((error: unknown) => error);
+  const outcome = await attempt(user);
+  if (outcome instanceof DaemonProbe) return outcome;
+  const code = codeOf(outcome);
+  if (code !== "EACCES" && code !== "ERR_REFUSED_BY_POLICY") {
+    const text = `${name} cannot reach the daemon at ${socket}: ${String(outcome)}`;
+    round.find("DAEMON", text, "systemctl restart thsm-pkcs11d.socket thsm-pkcs11d");
+    return undefined;
+  }
+  const listed = userWith(user.uid, user.gid);
+  const afterRestart = running && (await attempt(listed));
+  if (afterRestart instanceof DaemonProbe) {
+    afterRestart.close();
+    const text = `${name} (process ${running?.pid}) started before ${user.name} joined the group of ${socket}, so it cannot connect`;
+    round.find("RESTART_NEEDED", text, restart);
+    return undefined;
+  }
+  if (await findClosedDirectory(round, user, socket)) return undefined;
+  const { uid, gid, mode } = await stat(socket);
+  const start = `${name} runs as ${user.name}, who may not connect to ${socket}`;
+  const group = groupName(gid);
+  if ((mode & 0o060) !== 0o060 || gid === 0) {
+    const own = word(groupName(userWith(uid, gid).gid));
+    const text = `${start} (group ${group}, mode ${(mode & 0o777).toString(8)}). For later starts, set SocketGroup and SocketMode=0660 in thsm-pkcs11d.socket, or without systemd socketMode = "0660" in pkcs11d.toml. ${user.name} must be in the socket's group`;
+    const regroup = gid === 0 && uid !== 0 ? `chgrp ${own} ${word(socket)} && ` : "";
+    round.find("SOCKET_CLOSED", text, `${regroup}chmod 660 ${word(socket)}`);
+  } else if (listed.groups.includes(gid)) {
+    const text = `${start}, because the daemon started when the socket had another group or mode`;
+    round.find("SOCKET_CLOSED", text, "systemctl restart thsm-pkcs11d");
+  } else {
+    const command = `adduser ${user.name} ${word(group)}${restart && ` && ${restart}`}`;
+    round.find(
+      "SOCKET_CLOSED",
+      `${start}, because that user is not in the group ${group}`,
+      command,
+    );
+  }
+  return undefined;
+}
+
+function reportRefusal(
+  round: Round,
+  name: string,
+  code: number,
+  { source, command }: Pin,
+  isRight: boolean,
+): void {
+  const result = Object.entries(ckr).find(([, value]) => value === code)?.[0] ?? code;
+  const text = `the daemon refuses the login of ${name} with CKR_${result}`;
+  if (code === ckr.PIN_LOCKED) {
+    round.find("PIN_LOCKED", text, "runuser -u thsm -- thsm pin unlock", "pin");
+  } else if (code === ckr.PIN_INCORRECT && !isRight) {
+    round.find("PIN_WRONG", `${text}: the PIN in ${source} is wrong`, command, source);
+  } else {
+    const why =
+      "the daemon may still be using an earlier identity or configuration; its log has the reason";
+    round.find("DAEMON", `${text}; ${why}`, "systemctl restart thsm-pkcs11d");
+  }
+}

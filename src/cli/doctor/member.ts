@@ -1,0 +1,176 @@
+/** @module What every member has: a configuration, keys that match cluster.toml, and a login to NATS. */
+import { existsSync } from "node:fs";
+import { basename, dirname, join } from "node:path";
+import type { NatsConnection } from "nats";
+import { provisioner } from "../../deployment/nats-permissions.js";
+import { readCluster, type Cluster } from "../../identity/cluster.js";
+import { readIdentityFile } from "../../identity/identity-file.js";
+import { LoginSettings } from "../../identity/login-settings.js";
+import { IsPath, readConfig, readText } from "../../identity/settings-file.js";
+import { readLogin } from "../../streams/login.js";
+import { IsOptional, IsString } from "../../validators.js";
+import { lookAtCertificates } from "./certificates.js";
+import { canRead, lookAtSecret, lookAtSettings } from "./files.js";
+import { asOwner, currentUser, ownerOf, packagedUser, type Owner } from "./owner.js";
+import { edit, word, type Round } from "./round.js";
+import { lookAtServers, type Login } from "./servers.js";
+import { lookAtStreams } from "./streams.js";
+
+/** What is looked at in the file of whoever logs in to NATS; each program checks the rest of its own. */
+export class MemberFile extends LoginSettings {
+  @IsOptional() @IsString() readonly name?: string;
+  @IsOptional() @IsPath() readonly identityFile?: string;
+  /** Of a node. */
+  @IsOptional() @IsPath() readonly dataDir?: string;
+  /** Of a client. */
+  @IsOptional() @IsPath() readonly pinAttemptsFile?: string;
+}
+
+export interface Member {
+  readonly path: string;
+  readonly file: MemberFile;
+  readonly owner: Owner;
+  /** Undefined if a finding on its files keeps the member from connecting. */
+  readonly login: Login | undefined;
+}
+
+/** `user` is the one that its service is running as. Returns undefined if the configuration cannot be read. */
+export async function readMember(
+  round: Round,
+  path: string,
+  user: Owner | undefined,
+): Promise<Member | undefined> {
+  const regenerate = `cp -a cluster/NAME/${word(basename(path))} ${word(path)}`;
+  if (!(await canRead(round, currentUser(), path, "public", regenerate))) return undefined;
+  const file = await round.ask("SETTING_WRONG", edit(path), () =>
+    readConfig(MemberFile, path, true),
+  );
+  if (file === undefined) return undefined;
+  // An auditor signs its bookmarks with this key, although auditor.toml does not name it.
+  const implied = join(dirname(path), "identity.json");
+  if (basename(path) === "auditor.toml" && existsSync(implied)) {
+    Object.assign(file, { identityFile: file.identityFile ?? implied });
+  }
+  const { identityFile, loginFile, tlsKey, dataDir, pinAttemptsFile } = file;
+  const secrets = [identityFile, loginFile, tlsKey].flatMap((one) => one ?? []);
+  const service = dataDir === undefined ? pinAttemptsFile && "thsm" : "thsm-node";
+  const owner =
+    user ??
+    (service ? packagedUser(service, path, "/etc/thsm") : undefined) ??
+    (await ownerOf([...secrets, ...(dataDir === undefined ? [] : [dataDir])]));
+  if (owner === undefined) {
+    const text = `none of these files exists: ${secrets.join(", ")}`;
+    round.find("FILE_MISSING", text, `ls -l ${word(dirname(path))}`);
+    return undefined;
+  }
+  const member = { path, file, owner, login: undefined };
+  const isReadable = await round.passes(path, async () => {
+    for (const secret of secrets) await lookAtSecret(round, owner, secret);
+    for (const one of [path, file.cluster, file.tlsCert ?? []].flat()) {
+      await lookAtSettings(round, owner, one, copyCommand(file, one));
+    }
+  });
+  return { ...member, login: isReadable ? await readLoginOf(round, member) : undefined };
+}
+
+/** Fetches a file that is not secret from the admin workstation. */
+function copyCommand({ name = provisioner }: MemberFile, path: string): string {
+  return `cp -a cluster/${word(name)}/${word(basename(path))} ${word(path)}`;
+}
+
+async function readLoginOf(round: Round, member: Member): Promise<Login | undefined> {
+  const { path, file, owner } = member;
+  const { name = provisioner, loginFile, cluster: clusterFile } = file;
+  const copy = copyCommand(file, clusterFile);
+  const cluster = await round.ask("SETTING_WRONG", copy, () => readCluster(clusterFile));
+  if (cluster === undefined) return undefined;
+  const role = cluster.members.find((one) => one.name === name)?.role ?? "provisioner";
+  let login: Login | undefined;
+  const isOwn = await round.passes(`the keys of ${name}`, () =>
+    asOwner(owner, () => lookAtKeys(round, member, cluster)),
+  );
+  await round.ask("SETTING_WRONG", edit(path), async () => {
+    const tls = cluster.tlsOf(file);
+    if (tls !== undefined) {
+      if (!(await canRead(round, owner, tls.caFile, "public", copyCommand(file, tls.caFile))))
+        return;
+      const folder = `cluster/${word(name)}`;
+      if (!(await asOwner(owner, () => lookAtCertificates(round, tls, folder)))) return;
+    }
+    login = { name, role, cluster, clusterFile, loginFile, tls };
+  });
+  if (role === "operator" || role === "auditor") await lookAtContexts(round, dirname(loginFile));
+  return isOwn ? login : undefined;
+}
+
+async function lookAtKeys(round: Round, { path, file }: Member, cluster: Cluster): Promise<void> {
+  const { name, loginFile, identityFile, cluster: clusterFile } = file;
+  round.look(`whether the keys of ${name ?? provisioner} match ${clusterFile}`);
+  const restore = (key: string): string => `cp -a BACKUP/${word(basename(key))} ${word(key)}`;
+  const nkey = (await round.ask("KEY_WRONG", restore(loginFile), () => readLogin(loginFile)))?.()
+    .nkey;
+  const identity =
+    identityFile === undefined
+      ? undefined
+      : await round.ask("KEY_WRONG", restore(identityFile), () => readIdentityFile(identityFile));
+  const listed = cluster.members.find((one) => one.name === name);
+  const byLogin = cluster.members.find(({ login }) => login === nkey);
+  const byIdentity = identity && cluster.byKeyId(identity.publicKey.keyId);
+  // Only the provisioner has no name, and cluster.toml does not list it.
+  if (name === undefined && byLogin === undefined) return;
+  const areAnothers = byLogin !== listed && (listed === undefined || byIdentity === byLogin);
+  if (byLogin !== undefined && areAnothers) {
+    const text = `${path} has ${name === undefined ? "no name" : `name = "${name}"`}, but its keys are those of ${byLogin.role} ${byLogin.name}: correct the name, or restore this member's own keys`;
+    round.find("SETTING_WRONG", text, edit(path));
+  } else if (listed === undefined || (nkey !== undefined && !byLogin && identity && !byIdentity)) {
+    const lack = listed === undefined ? `has no member ${name}` : `lists other keys for ${name}`;
+    const text = `${clusterFile} ${lack}: the file is outdated or from another cluster, or the keys were generated anew and never added with thsm cluster change`;
+    round.find("SETTING_WRONG", text, copyCommand(file, clusterFile));
+  } else if (listed.retired) {
+    const text = `${clusterFile} lists ${name} as retired, so it cannot log in; disable its service, or add this machine under a new name (docs/members.md)`;
+    const unit = listed.role === "node" ? "thsm-node@node" : "thsm-pkcs11d.socket thsm-pkcs11d";
+    round.find("KEY_WRONG", text, `systemctl disable --now ${unit}`);
+  } else {
+    const keys = [
+      ["login key", nkey && loginFile, byLogin],
+      ["identity", identity && identityFile, byIdentity],
+    ] as const;
+    for (const [kind, key, holder] of keys) {
+      if (!key || holder === listed) continue;
+      const whose = holder === undefined ? "no member" : `${holder.role} ${holder.name}`;
+      const text = `${key} is not the ${kind} that ${clusterFile} lists for ${name}; it belongs to ${whose}. Restore the original file. If it is lost, replace the member (docs/members.md)`;
+      round.find("KEY_WRONG", text, restore(key));
+    }
+  }
+}
+
+/** A context of the nats command has absolute paths, which are wrong after the directory has moved. */
+async function lookAtContexts(round: Round, directory: string): Promise<void> {
+  for (const name of ["nats-context.json", "nats-archive-context.json"]) {
+    const file = join(directory, name);
+    if (!existsSync(file)) continue;
+    const [, named] = /"nkey": "(\/[^"]*)\/[^"/]+"/.exec(await readText(file)) ?? [];
+    if (named === undefined || named === directory) continue;
+    const command = `sed -i ${word(`s|"${named}/|"${directory}/|`)} ${word(file)}`;
+    round.note(
+      `${file} makes the nats command use the keys in ${named}; to correct it, run: ${command}`,
+    );
+  }
+}
+
+/** Returns whether a server accepted the login. `more` makes the checks of the member's role. */
+export async function lookAtLogin(
+  round: Round,
+  { owner, login }: Member,
+  more?: (connection: NatsConnection) => Promise<void>,
+): Promise<boolean> {
+  if (login === undefined) return false;
+  return await asOwner(owner, () =>
+    lookAtServers(round, login, async (connection) => {
+      const isGood = await round.passes("the streams", () =>
+        lookAtStreams(round, login, connection),
+      );
+      if (isGood) await more?.(connection);
+    }),
+  );
+}

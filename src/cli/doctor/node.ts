@@ -1,0 +1,127 @@
+/** @module A node's own machine: its data directory, its process, and why it does not run. */
+import { existsSync } from "node:fs";
+import type { NatsConnection } from "nats";
+import { unlessRefused } from "../../errors.js";
+import { isLocked } from "../../identity/process-lock.js";
+import { verifyMessage } from "../../streams/envelope.js";
+import { StreamReader } from "../../streams/read.js";
+import { streamNames } from "../../streams/subjects.js";
+import { parseJson } from "../../validate.js";
+import { lookAtDirectory, lookInside } from "./directories.js";
+import { lookAtLogin, type Member } from "./member.js";
+import { asOwner } from "./owner.js";
+import { findLockHolder } from "./processes.js";
+import { askNode, replaceCommand } from "./programs.js";
+import type { Round } from "./round.js";
+import type { Login } from "./servers.js";
+import { eventsOf, noteProblems, readLog } from "./service-log.js";
+import {
+  findFrozen,
+  lastFailureOf,
+  lookAtRunningService,
+  lookForChanges,
+  reportDown,
+  sandboxOf,
+  startCommand,
+  type Service,
+} from "./service.js";
+
+export async function lookAtNode(
+  round: Round,
+  member: Member,
+  dataDir: string,
+  service: Service,
+): Promise<void> {
+  const { path, file, owner, login } = member;
+  const name = file.name ?? "";
+  const isWritable = await round.passes(dataDir, async () => {
+    const directory = { path: dataDir, setting: "dataDir", isCreated: true };
+    await lookAtDirectory(round, owner, { ...directory, service: sandboxOf(service) });
+    await lookInside(round, owner, dataDir);
+  });
+  round.look(`whether node ${name} is running`);
+  // The lock also shows a node that runs in a container.
+  const isHeld = await isLocked(dataDir).catch(() => existsSync(dataDir) && undefined);
+  const isBlocked = service.running.length === 0 && (await findLockHolder(round, dataDir));
+  const isRunning = (isHeld === true && !isBlocked) || service.running.length > 0;
+  let journaled: number | undefined;
+  let isValid = false;
+  if (login !== undefined && isWritable) {
+    isValid = await round.passes(`the files of node ${name}`, async () => {
+      journaled = await asOwner(owner, () => askNode(round, path, name, !isRunning));
+    });
+  }
+  let published = 0;
+  const isConnected = await lookAtLogin(round, member, async (connection) => {
+    if (login !== undefined && journaled !== undefined)
+      published = await newestNumber(login, connection);
+  });
+  const failure = await lastFailureOf(service, owner);
+  const isBehind = journaled !== undefined && published > journaled;
+  // A journal that has since been compared with the streams may have been put right.
+  const isJournalBad = isValid && published === 0 && failure?.endsWith("(ERR_JOURNAL)") === true;
+  if (round.has("NODE_DATA", path)) return;
+  if (isBehind || isJournalBad) {
+    const why = isBehind
+      ? `the streams have its message ${published}, but the journal in ${dataDir} ends at message ${journaled}, so the directory is empty, restored from a copy, or not mounted`
+      : `its last error was: ${failure}`;
+    const text = `node ${name} cannot start: ${why}. Do not keep restarting it. Put the original disk back, or replace the node (docs/troubleshooting.md, “A node that does not start”)`;
+    round.find("NODE_DATA", text, replaceCommand(name), path);
+  } else if (!isRunning || (failure !== undefined && service.running.length > 0)) {
+    const state = `node ${name} ${isRunning ? "exits after each start" : "is not running"}`;
+    reportDown(round, service, owner, state, failure, !isValid || isBlocked, name);
+  } else if (!findFrozen(round, service)) {
+    await lookAtProcess(round, member, dataDir, service, {
+      isHeld,
+      isUsable: isValid && isConnected,
+    });
+  }
+}
+
+async function lookAtProcess(
+  round: Round,
+  { path, file, owner }: Member,
+  dataDir: string,
+  service: Service,
+  { isHeld, isUsable }: { readonly isHeld: boolean | undefined; readonly isUsable: boolean },
+): Promise<void> {
+  const [first, ...others] = service.running;
+  if (first === undefined) return;
+  const { pid, startedMs } = first;
+  await lookAtRunningService(round, service);
+  for (const other of others) {
+    const text = `processes ${pid} and ${other.pid} both run as node ${file.name}, which must never happen`;
+    round.find("NODE_TWICE", text, `kill ${other.pid}`);
+  }
+  const events = eventsOf(await readLog(service.unit, pid), startedMs);
+  noteProblems(round, service.program, events);
+  const history = events.findLast(({ event }) => /^history-(broken|is-whole)/.test(event));
+  if (history?.event === "history-broken") {
+    const text = `node ${file.name} refuses to sign: ${history.text} (docs/incidents.md, “The audit log was altered”)`;
+    round.find("NODE_REFUSES", text, "thsm audit verify", file.name);
+  }
+  if (isHeld === false && events.some(({ event }) => event === "serving")) {
+    const text = `node ${file.name} (process ${pid}) does not hold the lock in ${dataDir}: the directory was emptied, replaced or unmounted, or dataDir was changed. Put the original back before you restart the node`;
+    round.find("NODE_DATA", text, startCommand(service, owner), path);
+  } else {
+    await lookForChanges(round, service, owner, [path, file.cluster, file.loginFile], isUsable);
+  }
+}
+
+/** The number of the node's newest message on the streams, which its journal must have too. */
+async function newestNumber({ name, cluster }: Login, connection: NatsConnection): Promise<number> {
+  const reader = new StreamReader(connection);
+  const newest = await Promise.allSettled([
+    reader.last(streamNames.shares, `thsm.v1.share.${name}.>`),
+    reader.last(streamNames.audit, `thsm.v1.audit.node.${name}`),
+    reader.last(streamNames.audit, `thsm.v1.audit.node.${name}.>`),
+  ]);
+  const numbers = newest.map((answer) => {
+    const message = answer.status === "fulfilled" ? answer.value : undefined;
+    // Anybody can put a message on these subjects, and must not get the node replaced by that.
+    if (!message || unlessRefused(() => verifyMessage(cluster, message))?.name !== name) return 0;
+    const body = parseJson(message.payload);
+    return body instanceof Object && "n" in body && typeof body.n === "number" ? body.n : 0;
+  });
+  return Math.max(...numbers);
+}

@@ -1,0 +1,120 @@
+/** @module Whether a NATS server lets a member publish and subscribe as it must. Nothing that is sent is stored. */
+import { PermissionViolationError, type NatsConnection } from "nats";
+import {
+  auditorPermissions,
+  clientPermissions,
+  nodePermissions,
+  operatorPermissions,
+  provisionerPermissions,
+  type NatsPermissions,
+} from "../../deployment/nats-permissions.js";
+import { HsmError } from "../../errors.js";
+import { within } from "../../client/within.js";
+import { addressOf } from "../../streams/greetings.js";
+import { probeHeaders } from "../../streams/probe.js";
+import { keptStreams } from "../../streams/subjects.js";
+import type { Cluster, Role } from "../../identity/cluster.js";
+import type { Round } from "./round.js";
+
+interface Asker {
+  readonly name: string;
+  readonly role: Role | "provisioner";
+  readonly cluster: Cluster;
+}
+
+const flushMs = 10_000;
+/** Subjects of streams, which refuse a probe because of its header. */
+const stored = /^thsm\.v1\.(req|share|audit|key|deal)\./;
+/**
+ * Without a reply subject, the server discards a read or a pull. Members drop an unsigned heartbeat, and nobody
+ * subscribes to the other subjects as the probe spells them.
+ */
+const harmless =
+  /^(thsm\.v1\.(beat|round|prep)\.|\$JS\.ACK\.|\$JS\.API\.(DIRECT\.GET|STREAM\.INFO|CONSUMER\.(INFO|MSG\.NEXT))\.)/;
+
+/** Returns whether the member can at least receive replies. */
+export async function lookAtPermissions(
+  round: Round,
+  asker: Asker,
+  server: string,
+  connection: NatsConnection,
+): Promise<boolean> {
+  const { name, role, cluster } = asker;
+  const { publish, subscribe } = permissionsOf(asker);
+  const denied = new Set<string>();
+  let limit: string | undefined;
+  void (async () => {
+    for await (const status of connection.status()) {
+      if (status.type !== "error") continue;
+      const { error } = status;
+      if (!(error instanceof PermissionViolationError)) limit = error.message;
+      else
+        denied.add(
+          `${error.operation === "publish" ? "publish" : "subscribe"} to ${error.subject}`,
+        );
+    }
+  })();
+  const listening = subscribe.allow.map((subject) =>
+    connection.subscribe(subject, { callback: () => undefined }),
+  );
+  for (const one of listening) one.unsubscribe();
+  const headers = probeHeaders(connection);
+  for (const subject of publish.allow) {
+    const isRead = subject.startsWith("$JS.API.") && role !== "auditor";
+    const concrete = isRead ? subject : subject.replaceAll(/[*>]/g, "thsm-doctor");
+    if (harmless.test(subject)) connection.publish(concrete, "");
+    else if (stored.test(subject) && headers) connection.publish(concrete, "", { headers });
+  }
+  const address = addressOf(server);
+  if (headers === undefined) {
+    round.note(`did not check the permissions for the streams on ${address}, which is too old`);
+  }
+  // An update without a configuration is invalid, so it changes nothing even if it is permitted.
+  const updates =
+    role === "provisioner" ? keptStreams.map((one) => `$JS.API.STREAM.UPDATE.${one}`) : [];
+  for (const subject of updates) connection.publish(subject, "");
+  // The server answers in order: after this, it has refused what it refuses.
+  const late = (): HsmError => new HsmError("ERR_DEADLINE", `${address} has stopped answering`);
+  await within(
+    connection.flush().then(() => connection.flush()),
+    { deadlineMs: Date.now() + flushMs, late },
+  );
+  const left = updates.filter((subject) => !denied.delete(`publish to ${subject}`));
+  if (left.length > 0) reportLeftovers(round, `the NATS server ${address}`, left);
+  const [token] = cluster.tokens;
+  const same = `--token ${token?.name}=${token?.clients.join(",")}`;
+  const command = `thsm cluster change --dir ./cluster ${same}`;
+  const way =
+    "regenerate server.conf on the admin workstation, copy it to that server, and reload the server";
+  if (limit !== undefined) {
+    round.find(
+      "SERVER_REFUSES",
+      `the NATS server ${address} reports to ${name}: ${limit}; ${way}`,
+      command,
+    );
+  }
+  if (denied.size === 0) return true;
+  const text = `on the NATS server ${address}, ${role} ${name} may not ${[...denied].join(", ")}: its server.conf was edited or is from another version; ${way}`;
+  round.find("PERMISSION_MISSING", text, command);
+  return !denied.has(`subscribe to _INBOX_${name}.>`);
+}
+
+export function reportLeftovers(round: Round, where: string, subjects: readonly string[]): void {
+  const text = `${where} still permits ${subjects.join(", ")}, which can erase the audit log: unless a rotation or a repair is in progress, remove these lines from server.conf`;
+  round.find(
+    "PERMISSION_LEFT",
+    text,
+    "$EDITOR /etc/nats/server.conf && nats-server --signal reload",
+  );
+}
+
+function permissionsOf({ name, role, cluster }: Asker): NatsPermissions {
+  if (role === "provisioner") return provisionerPermissions(cluster.parties.map((one) => one.name));
+  const byRole = {
+    node: nodePermissions,
+    client: clientPermissions,
+    operator: operatorPermissions,
+    auditor: auditorPermissions,
+  };
+  return byRole[role](name);
+}

@@ -1,0 +1,98 @@
+/** @module The end of a service's own log, from systemd's journal or from the file that its stderr goes to. */
+import { constants } from "node:fs";
+import { open, stat } from "node:fs/promises";
+import { errorAdvice } from "../../error-advice.js";
+import { findProgram } from "../programs.js";
+import { run } from "./programs.js";
+import type { Round } from "./round.js";
+
+const maxLines = 2000;
+const maxBytes = 1 << 19;
+const recentMs = 15 * 60_000;
+const maxNotes = 5;
+const [warnLevel, errorLevel] = [40, 50];
+/** Other checks try the connection and the streams, and report their present state. */
+const triedAnyway = /ERR_BROKER_UNREACHABLE|ERR_ABORTED/;
+
+/** Returns no lines if neither source exists. */
+export async function readLog(
+  unit: string | undefined,
+  pid: number | undefined,
+): Promise<string[]> {
+  const stderr = `/proc/${pid}/fd/2`;
+  const found = pid === undefined ? undefined : await stat(stderr).catch(() => undefined);
+  if (found?.isFile() === true) {
+    const file = await open(stderr, constants.O_RDONLY | constants.O_NONBLOCK);
+    try {
+      const length = Math.min(found.size, maxBytes);
+      const { buffer } = await file.read(Buffer.alloc(length), 0, length, found.size - length);
+      return buffer.toString("utf8").split("\n");
+    } finally {
+      await file.close();
+    }
+  }
+  const journalctl = findProgram("journalctl");
+  if (unit === undefined || journalctl === undefined) return [];
+  const args = ["-u", unit, "-n", String(maxLines), "-o", "cat", "--no-pager", "-q"];
+  return (await run(journalctl, args)).out.split("\n");
+}
+
+/** Why the last run ended: in the program's own words, else in systemd's. Undefined after an orderly stop. */
+export function fatalLineOf(lines: readonly string[]): string | undefined {
+  const start = lines.findLastIndex((line) => /^Started /.test(line));
+  const last = lines.slice(start + 1);
+  const own = /^(thsm-node|thsm-pkcs11d|nats-server): |\[FTL\]|^FATAL ERROR/;
+  const systemd =
+    /OOM killer|Failed (at step|to )|Main process exited, code=(killed|dumped|exited)/;
+  return last.findLast((line) => own.test(line)) ?? last.find((line) => systemd.test(line));
+}
+
+export interface Logged {
+  readonly level: number;
+  readonly timeMs: number;
+  readonly event: string;
+  /** The message with its error or reason. */
+  readonly text: string;
+}
+
+/** The JSON lines that were logged since this time. */
+export function eventsOf(lines: readonly string[], sinceMs: number): Logged[] {
+  return lines.flatMap((line) => {
+    let fields: unknown;
+    try {
+      fields = JSON.parse(line);
+    } catch {
+      return [];
+    }
+    const field = (name: string): string => {
+      const value: unknown = fields instanceof Object ? Reflect.get(fields, name) : undefined;
+      return typeof value === "string" || typeof value === "number" ? String(value) : "";
+    };
+    const timeMs = Date.parse(field("time"));
+    const text = ["msg", "error", "reason"].map(field).filter(Boolean).join(": ");
+    const level = Number(field("level"));
+    return timeMs >= sinceMs ? [{ level, timeMs, event: field("event"), text }] : [];
+  });
+}
+
+/** Notes the latest errors and refusals. They are no findings, because a log does not show that a cause is gone. */
+export function noteProblems(round: Round, program: string, events: readonly Logged[]): void {
+  const latest = new Map<string, Logged>();
+  for (const one of events) {
+    const { level, timeMs, event, text } = one;
+    const isRefusal = /ERR_|Permissions Violation/.test(text) || event.includes("refus");
+    const isProblem = level >= errorLevel || (level >= warnLevel && isRefusal);
+    // The endpoint is tried only once, at the start.
+    const isCurrent = timeMs > Date.now() - recentMs || event === "no-metrics";
+    if (!isProblem || !isCurrent || triedAnyway.test(text)) continue;
+    const kind = `${event} ${/ERR_\w+/.exec(text)?.[0]}`;
+    latest.delete(kind);
+    latest.set(kind, one);
+  }
+  for (const { timeMs, event, text } of [...latest.values()].slice(-maxNotes)) {
+    const advice = Object.entries(errorAdvice).find(([code]) => text.includes(`(${code})`));
+    const way = advice === undefined ? "" : `. ${advice[1].advice.replaceAll("`", "")}`;
+    const time = new Date(timeMs).toISOString();
+    round.note(`${program} logged ${event} at ${time}: ${text.slice(0, 1000)}${way}`);
+  }
+}

@@ -1,0 +1,180 @@
+/** @module A node, daemon or NATS server as a service of this machine: whether it runs, and why it last exited. */
+import { existsSync } from "node:fs";
+import { readdir, stat } from "node:fs/promises";
+import { setTimeout as delay } from "node:timers/promises";
+import { errorAdvice } from "../../error-advice.js";
+import { failureFileOf, recoveredMs } from "../../last-failure.js";
+import { readSmallFile } from "../../small-file.js";
+import { findProgram } from "../programs.js";
+import type { DoctorCode } from "./codes.js";
+import { asOwner, type Owner } from "./owner.js";
+import { run } from "./programs.js";
+import { lookAtMemory, processesOf, readProc, type Running } from "./processes.js";
+import { word, type Round } from "./round.js";
+import { fatalLineOf, readLog } from "./service-log.js";
+
+export interface Service {
+  readonly program: "thsm-node" | "thsm-pkcs11d" | "nats-server";
+  readonly configFile: string;
+  /** Undefined unless systemctl is installed and the configuration is where the unit expects it. */
+  readonly unit: string | undefined;
+  readonly running: readonly Running[];
+}
+
+const daemonConfig = "/etc/thsm/pkcs11d.toml";
+const codes: Record<Service["program"], DoctorCode> = {
+  "thsm-node": "NODE_AWAY",
+  "thsm-pkcs11d": "DAEMON",
+  "nats-server": "SERVER_AWAY",
+};
+/** /proc gives a start time to about a second. */
+const startMarginMs = 2000;
+
+export async function findService(
+  program: Service["program"],
+  configFile: string,
+): Promise<Service> {
+  const [, instance] = /^\/etc\/thsm\/([\w.-]+)\.toml$/.exec(configFile) ?? [];
+  const units = {
+    "thsm-node": instance && `thsm-node@${instance}`,
+    "thsm-pkcs11d": configFile === daemonConfig ? program : undefined,
+    "nats-server": configFile.startsWith("/etc/nats/") ? program : undefined,
+  };
+  const unit = findProgram("systemctl") === undefined ? undefined : units[program];
+  const byDefault = program === "thsm-pkcs11d" ? daemonConfig : undefined;
+  return { program, configFile, unit, running: await processesOf(program, configFile, byDefault) };
+}
+
+export function sandboxOf({
+  running: [first],
+  unit,
+}: Service): { pid: number; unit: string | undefined } | undefined {
+  return first && { pid: first.pid, unit };
+}
+
+export function startCommand(
+  { program, configFile, unit, running }: Service,
+  owner: Owner,
+): string {
+  if (unit !== undefined) {
+    return `systemctl restart ${program === "thsm-pkcs11d" ? `${unit}.socket ` : ""}${unit}`;
+  }
+  const user = owner.uid === process.geteuid?.() ? "" : `runuser -u ${owner.name} -- `;
+  const start = `${user}${program} --config ${word(configFile)}`;
+  const [first] = running;
+  return first === undefined ? start : `kill ${first.pid}    # and when it has exited: ${start}`;
+}
+
+/**
+ * The error with which the service last exited, unless it has recovered. A service that has only just been restarted is
+ * watched until it recovers or fails again.
+ */
+export async function lastFailureOf(service: Service, owner: Owner): Promise<string | undefined> {
+  const { program, configFile, unit, running } = service;
+  const file = program === "nats-server" ? undefined : await failureFileOf(program, configFile);
+  const read = async (): Promise<string | undefined> => {
+    if (file === undefined) return undefined;
+    const bytes = await asOwner(owner, () => readSmallFile(file, 1 << 16)).catch(() => undefined);
+    return bytes?.toString("utf8").trim();
+  };
+  const saved = await read();
+  const [first] = running;
+  if (first === undefined) return saved ?? fatalLineOf(await readLog(unit, undefined));
+  if (saved === undefined || first.isFrozen) return undefined;
+  for (const endMs = performance.now() + recoveredMs; performance.now() < endMs; await delay(200)) {
+    const now = await read();
+    if (now !== saved) return now;
+  }
+  return undefined;
+}
+
+/** `state` says how the service fails. If `isExplained`, a finding above may be the cause. */
+export function reportDown(
+  round: Round,
+  service: Service,
+  owner: Owner,
+  state: string,
+  failure: string | undefined,
+  isExplained: boolean,
+  subject: string = service.configFile,
+): void {
+  const [, code] = /\((ERR_\w+)\)$/.exec(failure ?? "") ?? [];
+  const advice = Object.entries(errorAdvice).find(([one]) => one === code)?.[1].advice;
+  const text = [
+    state,
+    ...(failure === undefined ? [] : [`its last error was: ${failure}`]),
+    ...(isExplained ? ["correct the findings above before you start it"] : []),
+    ...(advice === undefined || isExplained ? [] : [advice.replaceAll("`", "")]),
+  ].join("; ");
+  round.find(codes[service.program], text, startCommand(service, owner), subject);
+}
+
+/** Returns whether a process is frozen. */
+export function findFrozen(round: Round, { program, configFile, running }: Service): boolean {
+  const frozen = running.find(({ isFrozen }) => isFrozen);
+  if (frozen === undefined) return false;
+  const text = `${program} (process ${frozen.pid}) was stopped by a signal, and does nothing`;
+  round.find(codes[program], text, `kill -CONT ${frozen.pid}`, configFile);
+  return true;
+}
+
+/**
+ * `files` are those that the service reads only when it starts. A restart is suggested only if `isUsable`, which means
+ * that the doctor could log in with their present contents.
+ */
+export async function lookForChanges(
+  round: Round,
+  service: Service,
+  owner: Owner,
+  files: readonly string[],
+  isUsable: boolean,
+): Promise<void> {
+  const [first] = service.running;
+  if (first === undefined) return;
+  const changed = await changedSince(files, first.startedMs + startMarginMs);
+  if (changed.length === 0) return;
+  const text = `${changed.join(", ")} changed after ${service.program} (process ${first.pid}) started, so it still uses the earlier contents`;
+  if (isUsable) {
+    const care = service.program === "thsm-node" ? ", one node at a time" : "";
+    const way = `if the new contents are the right ones, restart it${care}`;
+    round.find("RESTART_NEEDED", `${text}; ${way}`, startCommand(service, owner));
+  } else {
+    round.note(
+      `${text}. That change may be the cause of the findings: do not restart it before they are gone`,
+    );
+  }
+}
+
+/** What a running service needs in order to keep running, and to come back after a reboot. */
+export async function lookAtRunningService(round: Round, service: Service): Promise<void> {
+  const {
+    program,
+    unit,
+    running: [first],
+  } = service;
+  if (first === undefined) return;
+  const { pid } = first;
+  if (program !== "nats-server") await lookAtMemory(round, program, pid);
+  const [, limit] = /^Max open files\s+(\d+)/m.exec(await readProc(pid, "limits")) ?? [];
+  const open = (await readdir(`/proc/${pid}/fd`).catch(() => [])).length;
+  if (open >= 0.9 * Number(limit)) {
+    const text = `${program} (process ${pid}) has ${open} files open, and its limit is ${limit}; to raise it permanently, set LimitNOFILE in its systemd unit`;
+    round.find(codes[program], text, `prlimit --pid ${pid} --nofile=16384`);
+  }
+  const systemctl = findProgram("systemctl");
+  if (unit === undefined || systemctl === undefined || !existsSync("/run/systemd/system")) return;
+  const started = program === "thsm-pkcs11d" ? `${unit}.socket` : unit;
+  const state = (await run(systemctl, ["is-enabled", started])).out.trim();
+  if (state !== "disabled" && state !== "masked") return;
+  const text = `${started} is ${state}, so ${program} will not start after a reboot`;
+  round.find(codes[program], text, `systemctl unmask ${started} && systemctl enable ${started}`);
+}
+
+export async function changedSince(files: readonly string[], timeMs: number): Promise<string[]> {
+  const stats = await Promise.all(files.map((file) => stat(file).catch(() => undefined)));
+  // A time in the future comes from another machine's clock, and no restart would cure it.
+  return files.filter((_, i) => {
+    const changedMs = stats[i]?.mtimeMs ?? 0;
+    return changedMs > timeMs && changedMs <= Date.now();
+  });
+}

@@ -1,0 +1,185 @@
+/** @module The streams and consumers, as far as a member may ask for them, and the NATS server's clock. */
+import {
+  JetStreamApiCodes,
+  JetStreamApiError,
+  jetstreamManager,
+  type JetStreamManager,
+  type StreamInfo,
+} from "@nats-io/jetstream";
+import type { NatsConnection } from "nats";
+import { reasonOf } from "../../errors.js";
+import { streamFaultsOf } from "../../streams/faults.js";
+import { lastsMs } from "../../streams/room.js";
+import { nodeConsumers, sizedStreams, sizeFlagsLike } from "../../streams/settings.js";
+import { streamNames } from "../../streams/subjects.js";
+import { roughly } from "./directories.js";
+import type { Round } from "./round.js";
+import { answerMs, restart, type Login } from "./servers.js";
+
+export const mostClockMs = 1000;
+export const provision = "thsm provision --dir ./cluster";
+export const permitChanges = "after docs/storage.md, “Allow stream changes temporarily”";
+const dayMs = 86_400_000;
+const soonMs = 14 * dayMs;
+const alarmShare = 0.8;
+
+export async function lookAtStreams(
+  round: Round,
+  login: Login,
+  connection: NatsConnection,
+): Promise<void> {
+  const { role } = login;
+  // A client may not ask. The nodes' reports tell it the same.
+  if (role === "client") return;
+  round.look(`the streams, the consumers and the clock, as ${login.name}`);
+  const manager = await jetstreamManager(connection, { checkAPI: false, timeout: answerMs });
+  const names: string[] =
+    role === "node" ? [streamNames.requests, streamNames.keys] : Object.values(streamNames);
+  const infos = new Map<string, StreamInfo>();
+  const missing: string[] = [];
+  await Promise.all(
+    names.map(async (stream) => {
+      const startMs = Date.now();
+      try {
+        const info = await manager.streams.info(stream);
+        infos.set(stream, info);
+        lookAtClock(round, Reflect.get(info, "ts"), startMs, Date.now());
+      } catch (error) {
+        if (isApiError(error, JetStreamApiCodes.StreamNotFound)) missing.push(stream);
+        else reportSilence(round, stream, error);
+      }
+    }),
+  );
+  if (missing.length > 0) reportMissing(round, missing.toSorted(), infos);
+  for (const name of names) {
+    const info = infos.get(name);
+    if (info !== undefined) lookAtStream(round, info, login.cluster.servers.length);
+  }
+  if (infos.size < names.length) return;
+  const nodes = role === "node" ? [login.name] : login.cluster.parties.map(({ name }) => name);
+  await Promise.all(nodes.map((node) => lookAtConsumers(round, manager, node)));
+  if (role !== "node") await lookAtAccount(round, manager);
+}
+
+function isApiError(error: unknown, code: number): boolean {
+  return error instanceof JetStreamApiError && error.code === code;
+}
+
+/** A stream that does not answer is not missing, and must not be created again. */
+function reportSilence(round: Round, what: string, error: unknown): void {
+  const reason = reasonOf(error);
+  // The finding on the permissions names it.
+  if (/permission/i.test(reason)) return;
+  if (/not enabled/i.test(reason)) {
+    const text = `NATS answers, but JetStream is not enabled for the account THSM (${reason}): restore the generated server.conf on the servers`;
+    round.find("JETSTREAM_OFF", text, restart, "account");
+  } else reportNoLeader(round, `${what}: ${reason}`);
+}
+
+export function reportNoLeader(round: Round, detail: string): void {
+  const text = `NATS answers, but JetStream has no leader (${detail}): most servers must run, have free disk space, and reach each other on port 6222`;
+  round.find("JETSTREAM_OFF", text, "thsm doctor    # on each NATS server", "leader");
+}
+
+/** The command gives a lost stream a capacity in proportion to the others, never the small default. */
+export function reportMissing(
+  round: Round,
+  missing: readonly string[],
+  infos: ReadonlyMap<string, StreamInfo> = new Map(),
+): void {
+  const lost = sizedStreams.filter((kind) => missing.includes(streamNames[kind]));
+  const sizes = sizedStreams.map((kind) => [kind, infos.get(streamNames[kind])?.config.max_bytes]);
+  const flags =
+    infos.size > 0
+      ? sizeFlagsLike(Object.fromEntries(sizes), lost)
+      : lost.map((kind) => `--${kind} SIZE`).join(" ");
+  const recover = missing.includes(streamNames.keys)
+    ? "If the cluster had keys, follow docs/recovery.md instead, which also rebuilds THSM_KEY with thsm cluster recover"
+    : "If they existed before, the audit log has lost their entries: see docs/recovery.md";
+  const text = `missing streams: ${missing.join(", ")}. Create them with the capacity that they had or need (docs/storage.md, “Stream capacity”). ${recover}`;
+  round.find("STREAM_MISSING", text, `${provision} ${flags}`.trim(), "streams");
+}
+
+export function reportAltered(round: Round, stream: string, text: string): void {
+  const command = `nats stream edit ${stream} --interactive    # as the provisioner, ${permitChanges}`;
+  round.find("STREAM_ALTERED", text, command, stream);
+}
+
+export function reportFull(round: Round, stream: string, text: string): void {
+  const kind = sizedStreams.find((one) => streamNames[one] === stream);
+  const grow = `${provision} --grow --${kind ?? "requests"} SIZE`;
+  // A rotation keeps all of THSM_KEY.
+  const command = kind === "keys" ? grow : `thsm audit rotate /archive/$(date +%F)    # or ${grow}`;
+  round.find("STREAM_FILLS", `${text}; do the following ${permitChanges}`, command, stream);
+}
+
+function lookAtStream(round: Round, info: StreamInfo, servers: number): void {
+  const { name, max_bytes: maxBytes, max_msgs: maxMessages, num_replicas: replicas } = info.config;
+  const { bytes, first_ts: since } = info.state;
+  const fault = streamFaultsOf(info).find(({ code }) => code === "stream-misconfigured");
+  if (fault !== undefined) reportAltered(round, name, fault.text);
+  if (maxMessages > 0) {
+    const text = `${name} has max_msgs ${maxMessages}, so it refuses or erases messages beyond that number: set max_msgs to -1`;
+    reportAltered(round, name, text);
+  }
+  if (servers >= 3 && replicas < 3) {
+    const text = `${name} has only ${replicas} of 3 replicas, so one NATS server's failure stops it: set num_replicas to 3`;
+    reportAltered(round, name, text);
+  }
+  const left = lastsMs({ bytes, maxBytes, since }, Date.now()) ?? Infinity;
+  if (maxBytes <= 0 || name === streamNames.deals) return;
+  if (bytes < alarmShare * maxBytes && left > soonMs) return;
+  const days = left === Infinity ? "" : ` and will be full in ${Math.floor(left / dayMs)} days`;
+  reportFull(round, name, `${name} is ${Math.floor((100 * bytes) / maxBytes)} % full${days}`);
+}
+
+async function lookAtConsumers(
+  round: Round,
+  manager: JetStreamManager,
+  node: string,
+): Promise<void> {
+  for (const [stream, wanted] of nodeConsumers(node)) {
+    const name = wanted.durable_name ?? "";
+    const what = `the consumer ${name} of ${stream}`;
+    try {
+      const { config, paused } = await manager.consumers.info(stream, name);
+      const fields = ["filter_subject", "ack_policy", "deliver_policy", "headers_only"] as const;
+      const wrong = fields.filter((field) => (config[field] || "") !== (wanted[field] ?? ""));
+      const states = wrong.map((field) => `has ${field} ${config[field]}`);
+      if (paused === true) states.push("is paused");
+      if (states.length === 0) continue;
+      const text = `${what} ${states.join(" and ")}, so node ${node} misses messages (docs/troubleshooting.md, “Recreate a node's consumer”)`;
+      round.find("CONSUMER_WRONG", text, `nats consumer rm ${stream} ${name} && ${provision}`);
+    } catch (error) {
+      if (!isApiError(error, JetStreamApiCodes.ConsumerNotFound)) reportSilence(round, what, error);
+      else
+        reportNoConsumer(
+          round,
+          node,
+          `${what} does not exist, so node ${node} cannot read that stream`,
+        );
+    }
+  }
+}
+
+export function reportNoConsumer(round: Round, node: string, text: string): void {
+  round.find("CONSUMER_WRONG", text, `${provision}    # on the admin workstation`, node);
+}
+
+/** An account's limit can be lowered below the streams' own, and then stops them first. */
+async function lookAtAccount(round: Round, manager: JetStreamManager): Promise<void> {
+  const { storage, limits } = await manager.getAccountInfo();
+  if (limits.max_storage <= 0 || storage < alarmShare * limits.max_storage) return;
+  const text = `the streams take ${roughly(storage)} of the ${roughly(limits.max_storage)} that max_file of the account THSM allows: raise it in each server.conf (docs/storage.md, “Enlarge the streams”)`;
+  round.find("STREAM_FILLS", text, "$EDITOR /etc/nats/server.conf && nats-server --signal reload");
+}
+
+/** nats-server says its time from 2.10 on. */
+function lookAtClock(round: Round, said: unknown, fromMs: number, toMs: number): void {
+  const theirs = typeof said === "string" ? Date.parse(said) : NaN;
+  const offMs = Math.max(fromMs - theirs, theirs - toMs);
+  if (!(offMs > mostClockMs)) return;
+  const side = theirs < fromMs ? "ahead of" : "behind";
+  const text = `this machine's clock is ${Math.round(offMs / 1000)} s ${side} the NATS server's; run this on the machine whose clock is wrong`;
+  round.find("CLOCK_OFF", text, "timedatectl set-ntp true", "server");
+}

@@ -1,0 +1,134 @@
+/** @module The parts of the doctor and of the connection's errors that need no cluster. */
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { existsSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { renewCertificates, changeCluster } from "../../src/cli/cluster-change.js";
+import { createCluster, stepsAfterCreation } from "../../src/cli/cluster.js";
+import { examine } from "../../src/cli/doctor/examine.js";
+import { Round, word } from "../../src/cli/doctor/round.js";
+import { eventsOf, fatalLineOf, noteProblems } from "../../src/cli/doctor/service-log.js";
+import { createIdentity } from "../../src/cli/identity.js";
+import { readPart } from "../../src/deployment/public-part.js";
+import { identityFingerprint } from "../../src/identity/console.js";
+import { describeFailure, explainFailure } from "../../src/streams/connect-failure.js";
+import { knownHoles } from "../../src/streams/server-versions.js";
+
+describe("diagnosis", () => {
+  it("says that NATS does not answer only when it does not", () => {
+    const errors: [code: string, message: string, kind: string, isSilent: boolean][] = [
+      ["", "connection refused", "refused", true],
+      ["", "timeout", "silent", true],
+      ["ENOTFOUND", "getaddrinfo ENOTFOUND nats1", "lookup", false],
+      ["CERT_HAS_EXPIRED", "certificate has expired", "server-certificate-dates", false],
+      [
+        "ERR_TLS_CERT_ALTNAME_INVALID",
+        "Hostname/IP does not match",
+        "server-certificate-name",
+        false,
+      ],
+      ["", "Authorization Violation", "login", false],
+      ["", "maximum connections exceeded", "connections", false],
+    ];
+    for (const [code, message, kind, isSilent] of errors) {
+      const error = Object.assign(new Error(message), { code });
+      expect(explainFailure(error).kind).to.equal(kind);
+      expect(describeFailure(["s"], error).includes("does not answer")).to.equal(isSilent);
+    }
+  });
+
+  it("takes a service's last error from the journal of its last run", () => {
+    const started = "Started thsm-node@node.service - Threshold HSM node (node.toml).";
+    const killed = "thsm-node@node.service: Main process exited, code=killed, status=9/KILL";
+    const own = "thsm-node: the journal ends early (ERR_JOURNAL)";
+    expect(fatalLineOf([started, own, killed])).to.equal(own);
+    expect(fatalLineOf([started, own, started, killed])).to.equal(killed);
+    expect(fatalLineOf([started, own, started, "Stopped thsm-node@node.service."])).to.equal(
+      undefined,
+    );
+  });
+
+  it("notes a service's recent refusals once each, with advice", () => {
+    const line = (agoMs: number, reason: string): string =>
+      JSON.stringify({
+        level: 40,
+        time: new Date(Date.now() - agoMs),
+        event: "call-failed",
+        reason,
+      });
+    const policy = "not this zone (ERR_REFUSED_BY_POLICY)";
+    const lines = [line(3_600_000, "old (ERR_EXPIRED)"), line(2, policy), "{", line(1, policy)];
+    const round = new Round();
+    noteProblems(round, "thsm-pkcs11d", eventsOf(lines, 0));
+    expect(round.notes).to.have.length(1);
+    expect(round.notes[0]).to.include(policy).and.include("thsm key show");
+  });
+
+  it("quotes paths in commands", () => {
+    expect(word("/etc/thsm/a.toml")).to.equal("/etc/thsm/a.toml");
+    expect(word("a b'; c")).to.equal(`'a b'\\''; c'`);
+  });
+
+  it("sends an old nats-server through 2.14", () => {
+    expect(knownHoles("2.10.27")).to.include("2.14.10 before");
+    expect(knownHoles("2.14.8")).not.to.include("before");
+  });
+
+  it("prints the streams' sizes for the chosen storage", () => {
+    expect(stepsAfterCreation("c", { storage: 100 * 2 ** 30 })).to.include(
+      "--requests 13GiB --shares 62GiB --audit 18GiB --keys 1GiB",
+    );
+  });
+
+  it("makes a cluster's files for where its members are, and none for retired ones", async () => {
+    const dir = await mkdtemp(join(tmpdir(), "thsm-desk-"));
+    try {
+      const pinSource = join(dir, "pin");
+      await writeFile(pinSource, "12345678\n", { mode: 0o600 });
+      const members = [
+        { role: "node", name: "n1" },
+        { role: "node", name: "n2" },
+        { role: "node", name: "n3" },
+        { role: "client", name: "alice", pinSource },
+        { role: "auditor", name: "aud" },
+        { role: "server", name: "s", host: ["127.0.0.1"] },
+      ] as const;
+      const made = await Promise.all(
+        members.map((one) => createIdentity({ ...one, out: join(dir, one.name) })),
+      );
+      const { identity = "" } = await readPart(made[0]?.publicPart ?? "");
+      expect(made[0]?.identity).to.equal(identityFingerprint(identity));
+      const out = join(dir, "cluster");
+      const token = [{ name: "dns", clients: ["alice"] }];
+      const flags = { out, name: "zones", token, port: 4222, syncAlways: true };
+      const cluster = await createCluster(
+        made.map(({ publicPart }) => publicPart),
+        flags,
+      );
+      expect(cluster.members[4]?.fingerprint).to.equal(made[4]?.fingerprint);
+      const context: unknown = JSON.parse(
+        await readFile(join(out, "aud", "nats-context.json"), "utf8"),
+      );
+      expect(context).to.include({
+        nkey: join(dir, "aud", "login.nk"),
+        inbox_prefix: "_INBOX_aud",
+      });
+
+      await changeCluster([], { dir: out, token: [], retire: ["n3"] });
+      for (const node of ["n2", "n3"]) await rm(join(out, node, "cert.pem"));
+      await renewCertificates(out);
+      expect(["n2", "n3"].map((node) => existsSync(join(out, node, "cert.pem")))).to.deep.equal([
+        true,
+        false,
+      ]);
+
+      await rm(join(out, "provisioner"), { recursive: true });
+      await rm(join(out, "ca", "ca.key"));
+      const { findings } = await examine([out], { sign: "ksk" });
+      expect(findings.map(({ code }) => code)).to.deep.equal(["FILE_MISSING", "UNCHECKED"]);
+    } finally {
+      await rm(dir, { recursive: true });
+    }
+  }).timeout(120_000);
+});
