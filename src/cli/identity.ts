@@ -83,6 +83,10 @@ Examples:
 ${exitCodes}`,
     )
     .action(async (flags: CreateFlags) => {
+      if (flags.role === "client" && flags.recoveryOut === undefined && options().quiet === true) {
+        const text = "--quiet would hide the recovery code: specify --recovery-out";
+        throw new HsmError("ERR_INVALID_ARGUMENT", text);
+      }
       const made = await createIdentity(flags);
       const code =
         made.recoveryCode === undefined

@@ -26,6 +26,26 @@ const commands: Record<string, (parent: Command) => Promise<unknown>> = {
   pin: async (parent) => (await import("./pin.js")).addPinCommands(parent),
 };
 
+/** These commands read no client.toml, or take their configuration from a flag of their own. */
+const withoutConfig = /^(audit|cluster|custodian|dev|identity|init|node clear)\b/;
+
+/** A warning and not an error, because scripts put the same --config in front of every command. */
+function warnOfUnusedConfig(program: Command, action: Command): void {
+  const names: string[] = [];
+  for (let at: Command | null = action; at !== null && at !== program; at = at.parent) {
+    names.unshift(at.name());
+  }
+  const name = names.join(" ");
+  const isSigning = name === "audit checkpoint" && action.getOptionValue("threshold") !== undefined;
+  if (program.getOptionValue("config") === undefined || isSigning || !withoutConfig.test(name))
+    return;
+  const own = action.options.find(({ long = "" }) =>
+    /^--(auditor|operator|as|cluster)$/.test(long),
+  );
+  const hint = own === undefined ? "" : `: use ${own.long}`;
+  process.stderr.write(`warning: --config has no effect on thsm ${name}${hint}\n`);
+}
+
 /** The global options and the general help, without any command. */
 export function createProgram(): Command {
   return new Command("thsm")
@@ -40,6 +60,7 @@ export function createProgram(): Command {
     .option("--json", "print results as JSON")
     .option("--quiet", "print results only if the exit code is not 0, for cron jobs and timers")
     .option("--debug", "enable debug logging, and show stack traces of errors")
+    .hook("preAction", warnOfUnusedConfig)
     .showHelpAfterError("(add --help to see the usage)")
     .addHelpText(
       "after",

@@ -3,6 +3,7 @@ import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { existsSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { renewCertificates, changeCluster } from "../../src/cli/cluster-change.js";
 import { createCluster, stepsAfterCreation } from "../../src/cli/cluster.js";
@@ -14,6 +15,7 @@ import { readPart } from "../../src/deployment/public-part.js";
 import { identityFingerprint } from "../../src/identity/console.js";
 import { describeFailure, explainFailure } from "../../src/streams/connect-failure.js";
 import { knownHoles } from "../../src/streams/server-versions.js";
+import { run } from "../support/run.js";
 
 describe("diagnosis", () => {
   it("says that NATS does not answer only when it does not", () => {
@@ -64,6 +66,21 @@ describe("diagnosis", () => {
     expect(round.notes).to.have.length(1);
     expect(round.notes[0]).to.include(policy).and.include("thsm key show");
   });
+
+  it("ignores no flag", async () => {
+    const thsm = fileURLToPath(new URL("../../programs/thsm.js", import.meta.url));
+    const client = "identity create --role client --name a --out /dev/null/a";
+    const cases = [
+      ["--config c identity show /dev/null", "--config has no effect on thsm identity show"],
+      [`--quiet ${client}`, "--quiet would hide the recovery code"],
+      ["init --dir /dev/null/a --zone example.com", "--zone needs --compose"],
+      ["--config c provision --dir d", "either --dir or --config"],
+      ["pin unlock --new-pin-source f", "needs --recovery-source"],
+    ] as const;
+    for (const [words, expected] of cases) {
+      expect((await run(process.execPath, [thsm, ...words.split(" ")])).text).to.include(expected);
+    }
+  }).timeout(120_000);
 
   it("quotes paths in commands", () => {
     expect(word("/etc/thsm/a.toml")).to.equal("/etc/thsm/a.toml");

@@ -126,12 +126,6 @@ function parseKnot(text: string): Map<string, string>[] {
 /** One application for each repository of OpenDNSSEC that uses our module. */
 export async function openDnssecOf(configFile: string): Promise<Application[]> {
   const text = (await readText(configFile)).replaceAll(/<!--[^]*?(-->|$)/g, "");
-  const element = (within: string, name: string): string | undefined =>
-    new RegExp(`<${name}>([^<]*)</${name}>`)
-      .exec(within)?.[1]
-      ?.replaceAll("&lt;", "<")
-      .replaceAll("&gt;", ">")
-      .replaceAll("&amp;", "&");
   const user = userNamed(element(text, "User") ?? "") ?? currentUser();
   return text.split("<Repository ").flatMap((repository) => {
     const [module, pin] = [element(repository, "Module"), element(repository, "PIN")];
@@ -140,6 +134,11 @@ export async function openDnssecOf(configFile: string): Promise<Application[]> {
     const given = pin === undefined ? undefined : inline(pin, configFile);
     return [{ name: "OpenDNSSEC", configFile, user, module, token, pin: given }];
   });
+}
+
+function element(xml: string, name: string): string | undefined {
+  const [, text] = new RegExp(`<${name}>([^<]*)</${name}>`).exec(xml) ?? [];
+  return text?.replaceAll("&lt;", "<").replaceAll("&gt;", ">").replaceAll("&amp;", "&");
 }
 
 function inline(text: string, configFile: string): Pin {

@@ -49,7 +49,7 @@ export function reportEndings(round: Round, sentences: readonly string[]): void 
   for (const sentence of sentences) {
     const [what = sentence] = sentence.split(": ");
     if (what.startsWith("CA ")) {
-      const command = "less /usr/share/doc/threshold-hsm/members.md    # “Certificates”";
+      const command = "less /usr/share/doc/threshold-hsm/members.md    # “Replace the CA”";
       round.find("CERTIFICATE_ENDS", sentence, command, what);
     } else {
       const clock = what.includes(" expired ") ? ` (this machine's date is ${today()})` : "";

@@ -3,7 +3,6 @@ import { stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { IdentityLock, readClientConfig } from "../../client/index.js";
 import { readCustodian } from "../../custodians/key-file.js";
-import { guardFault } from "../../keys/backups.js";
 import { lookAtDirectory } from "./directories.js";
 import { lookAtSecret, lookAtSettings } from "./files.js";
 import type { Member } from "./member.js";
@@ -91,8 +90,11 @@ async function lookAtCustodians(
     const custodian = await round.ask("SETTING_WRONG", copy, () => readCustodian(file));
     if (custodian !== undefined) custodians.push(custodian);
   }
-  const fault = guardFault({ custodians, opening: threshold ?? 0 });
-  if (fault === undefined || custodians.length < files.length) return;
+  const isRepeated = new Set(custodians.map(({ key }) => key)).size < custodians.length;
+  if (!isRepeated && (threshold ?? 0) <= files.length) return;
+  const fault = isRepeated
+    ? "two custodians have the same key"
+    : "custodianThreshold exceeds the number of custodians";
   round.find("SETTING_WRONG", `${path}: ${fault}, so no key can be generated`, edit(path));
 }
 

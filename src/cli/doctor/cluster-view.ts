@@ -1,6 +1,11 @@
 /** @module Every warning of `thsm status` as a finding, with what to type. */
-import { clusterStatus, type ClusterStatus, type NodeStatus } from "../../client/index.js";
-import type { StatusFinding, WarningCode } from "../../client/status-findings.js";
+import {
+  clusterStatus,
+  type ClusterStatus,
+  type NodeStatus,
+  type StatusFinding,
+  type WarningCode,
+} from "../../client/index.js";
 import { streamNames } from "../../streams/subjects.js";
 import { reportEndings } from "./certificates.js";
 import type { DoctorCode } from "./codes.js";

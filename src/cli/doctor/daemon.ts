@@ -2,9 +2,9 @@
 import { lstat } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
 import { reasonOf } from "../../errors.js";
-import { ckr } from "../../pkcs11-bridge/ckr.js";
-import { readDaemonConfig, type DaemonConfig } from "../../pkcs11-bridge/config.js";
-import { DaemonProbe } from "../../pkcs11-bridge/probe.js";
+import { readConfig } from "../../identity/settings-file.js";
+import { IsBoolean, IsString } from "../../validators.js";
+import { ckr, DaemonProbe } from "./daemon-probe.js";
 import { canRead, codeOf, findClosedDirectory, lookAtSettings } from "./files.js";
 import type { Member } from "./member.js";
 import { asOwner, currentUser, ownerOf, packagedUser, type Owner } from "./owner.js";
@@ -22,10 +22,17 @@ import {
   type Service,
 } from "./service.js";
 
+/** What the doctor needs of pkcs11d.toml. `thsm-pkcs11d --check` validates the rest. */
+export class DaemonFile {
+  @IsString() readonly socket!: string;
+  @IsString() readonly client!: string;
+  @IsBoolean() readonly allowSha1: boolean = false;
+}
+
 export interface Daemon {
   readonly service: Service;
   /** Both are undefined if the configuration is invalid. */
-  readonly config: DaemonConfig | undefined;
+  readonly config: DaemonFile | undefined;
   readonly clientFile: string | undefined;
   /** Undefined until its socket has been tried. */
   isAnswering?: boolean;
@@ -33,7 +40,7 @@ export interface Daemon {
 
 export async function readDaemon(round: Round, path: string): Promise<Daemon> {
   const isReadable = await canRead(round, currentUser(), path, "public");
-  const read = (): Promise<DaemonConfig> => readDaemonConfig(path);
+  const read = (): Promise<DaemonFile> => readConfig(DaemonFile, path, true);
   const config = isReadable ? await round.ask("SETTING_WRONG", edit(path), read) : undefined;
   const clientFile = config && resolve(dirname(path), config.client);
   return { service: await findService("thsm-pkcs11d", path), config, clientFile };

@@ -1,9 +1,8 @@
 /** @module An application's login, step by step as its own user: module, pkcs11.conf, socket, token and PIN. */
 import { existsSync } from "node:fs";
 import { stat } from "node:fs/promises";
-import { ckr } from "../../pkcs11-bridge/ckr.js";
-import { DaemonProbe } from "../../pkcs11-bridge/probe.js";
 import type { Application } from "./applications.js";
+import { ckr, DaemonProbe } from "./daemon-probe.js";
 import { canRead, codeOf, findClosedDirectory } from "./files.js";
 import type { Member } from "./member.js";
 import { moduleConfigPath, readModuleConfig } from "./module-config.js";
@@ -136,10 +135,14 @@ function reportRefusal(
   { source, command }: Pin,
   isRight: boolean,
 ): void {
-  const result = Object.entries(ckr).find(([, value]) => value === code)?.[0] ?? code;
-  const text = `the daemon refuses the login of ${name} with CKR_${result}`;
+  const text = `the daemon refuses the login of ${name} with return value 0x${code.toString(16)}`;
   if (code === ckr.PIN_LOCKED) {
-    round.find("PIN_LOCKED", text, "runuser -u thsm -- thsm pin unlock", "pin");
+    round.find(
+      "PIN_LOCKED",
+      `${text}: the PIN is locked`,
+      "runuser -u thsm -- thsm pin unlock",
+      "pin",
+    );
   } else if (code === ckr.PIN_INCORRECT && !isRight) {
     round.find("PIN_WRONG", `${text}: the PIN in ${source} is wrong`, command, source);
   } else {

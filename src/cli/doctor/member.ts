@@ -78,6 +78,10 @@ function copyCommand({ name = provisioner }: MemberFile, path: string): string {
   return `cp -a cluster/${word(name)}/${word(basename(path))} ${word(path)}`;
 }
 
+function restore(key: string): string {
+  return `cp -a BACKUP/${word(basename(key))} ${word(key)}`;
+}
+
 async function readLoginOf(round: Round, member: Member): Promise<Login | undefined> {
   const { path, file, owner } = member;
   const { name = provisioner, loginFile, cluster: clusterFile } = file;
@@ -106,7 +110,6 @@ async function readLoginOf(round: Round, member: Member): Promise<Login | undefi
 async function lookAtKeys(round: Round, { path, file }: Member, cluster: Cluster): Promise<void> {
   const { name, loginFile, identityFile, cluster: clusterFile } = file;
   round.look(`whether the keys of ${name ?? provisioner} match ${clusterFile}`);
-  const restore = (key: string): string => `cp -a BACKUP/${word(basename(key))} ${word(key)}`;
   const nkey = (await round.ask("KEY_WRONG", restore(loginFile), () => readLogin(loginFile)))?.()
     .nkey;
   const identity =

@@ -262,5 +262,5 @@ async function monitor(port: string, page: string): Promise<Record<string, unkno
       fail,
     );
   }).catch(() => undefined);
-  return body instanceof Object ? { ...body } : undefined;
+  return body instanceof Object ? Object.fromEntries(Object.entries(body)) : undefined;
 }

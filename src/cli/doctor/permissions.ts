@@ -8,8 +8,6 @@ import {
   provisionerPermissions,
   type NatsPermissions,
 } from "../../deployment/nats-permissions.js";
-import { HsmError } from "../../errors.js";
-import { within } from "../../client/within.js";
 import { addressOf } from "../../streams/greetings.js";
 import { probeHeaders } from "../../streams/probe.js";
 import { keptStreams } from "../../streams/subjects.js";
@@ -22,7 +20,6 @@ interface Asker {
   readonly cluster: Cluster;
 }
 
-const flushMs = 10_000;
 /** Subjects of streams, which refuse a probe because of its header. */
 const stored = /^thsm\.v1\.(req|share|audit|key|deal)\./;
 /**
@@ -73,12 +70,9 @@ export async function lookAtPermissions(
   const updates =
     role === "provisioner" ? keptStreams.map((one) => `$JS.API.STREAM.UPDATE.${one}`) : [];
   for (const subject of updates) connection.publish(subject, "");
-  // The server answers in order: after this, it has refused what it refuses.
-  const late = (): HsmError => new HsmError("ERR_DEADLINE", `${address} has stopped answering`);
-  await within(
-    connection.flush().then(() => connection.flush()),
-    { deadlineMs: Date.now() + flushMs, late },
-  );
+  // The server answers in order: after this, it has refused what it refuses. The link leaves a server that falls silent.
+  await connection.flush();
+  await connection.flush();
   const left = updates.filter((subject) => !denied.delete(`publish to ${subject}`));
   if (left.length > 0) reportLeftovers(round, `the NATS server ${address}`, left);
   const [token] = cluster.tokens;

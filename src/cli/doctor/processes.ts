@@ -22,7 +22,6 @@ export async function processesOf(
   configFile: string,
   defaultConfig?: string,
 ): Promise<Running[]> {
-  const real = (path: string): Promise<string> => realpath(path).catch(() => path);
   const wanted = await real(configFile);
   const found: Running[] = [];
   for (const pid of (await readdir("/proc")).filter((name) => /^\d+$/.test(name)).map(Number)) {
@@ -42,6 +41,10 @@ export async function processesOf(
     if (one) found.push(one);
   }
   return found.toSorted((a, b) => a.startedMs - b.startedMs);
+}
+
+function real(path: string): Promise<string> {
+  return realpath(path).catch(() => path);
 }
 
 async function describe(pid: number): Promise<Running | undefined> {

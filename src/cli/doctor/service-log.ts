@@ -39,7 +39,7 @@ export async function readLog(
 
 /** Why the last run ended: in the program's own words, else in systemd's. Undefined after an orderly stop. */
 export function fatalLineOf(lines: readonly string[]): string | undefined {
-  const start = lines.findLastIndex((line) => /^Started /.test(line));
+  const start = lines.findLastIndex((line) => line.startsWith("Started "));
   const last = lines.slice(start + 1);
   const own = /^(thsm-node|thsm-pkcs11d|nats-server): |\[FTL\]|^FATAL ERROR/;
   const systemd =

@@ -1,14 +1,18 @@
-/** @module Speaks to a running daemon as the PKCS#11 module does, for `thsm doctor` (docs/pkcs11-protocol.md). */
+/** @module Speaks to a running daemon as the PKCS#11 module does, by docs/pkcs11-protocol.md. */
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
-import { HsmError } from "../errors.js";
-import { ckr } from "./ckr.js";
-import { Reader, Writer } from "./rpc/codec.js";
-import { frame, FrameReader } from "./rpc/framing.js";
-import { protocolVersion, replyKinds, welcomes } from "./rpc/messages.js";
-import { opNumber, type OpName } from "./rpc/ops.js";
+import { HsmError } from "../../errors.js";
 
+/** The PKCS#11 return values that the doctor tells apart. */
+export const ckr = { OK: 0, PIN_INCORRECT: 0xa0, PIN_LOCKED: 0xa4 } as const;
+
+const protocolVersion = 2;
+const ops = { login: 1, keys: 4, pinState: 15 } as const;
+const welcomes = { welcome: 0, busy: 2, refused: 3 } as const;
+const stillWorking = 1;
+/** A reply's id, kind and return value. */
+const replyHeadBytes = 9;
 const magic = Buffer.from("thsm-p11", "ascii");
 /** systemd may have to start the daemon first, and a login after wrong PINs is delayed by up to 8 s. */
 const answerMs = 20_000;
@@ -35,8 +39,10 @@ export class DaemonProbe {
     try {
       await once(socket, "connect");
       const probe = new DaemonProbe(socket);
-      const hello = new Writer().fixed(magic).u16(protocolVersion).u32(0).fixed(randomBytes(16));
-      socket.write(frame(hello.u32(process.pid).text("thsm-doctor").finish()));
+      const version = integer(protocolVersion, 2);
+      const features = integer(0, 4);
+      const caller = [randomBytes(16), integer(process.pid, 4), ...string("thsm-doctor")];
+      probe.#send([magic, version, features, ...caller]);
       requireWelcome(await probe.#next(AbortSignal.timeout(answerMs)));
       return probe;
     } catch (error) {
@@ -47,22 +53,20 @@ export class DaemonProbe {
 
   /** Returns the PKCS#11 return value. */
   async listKeys(token: string): Promise<number> {
-    const body = new Writer().text(token).fixed(Buffer.alloc(16)).u32(0);
-    return (await this.#call("keys", body)).code;
+    return (await this.#call(ops.keys, [...string(token), Buffer.alloc(16), integer(0, 4)])).code;
   }
 
   /** How many more PINs may be wrong. 0 also if the daemon cannot tell. */
   async attemptsLeft(token: string): Promise<number> {
-    const { code, reader } = await this.#call("pin-state", new Writer().text(token));
-    if (code !== ckr.OK) return 0;
-    reader.u32();
-    return reader.u32();
+    const { code, body } = await this.#call(ops.pinState, string(token));
+    return code === ckr.OK ? body.readUInt32BE(4) : 0;
   }
 
   /** Returns the PKCS#11 return value. The login ends with the connection. */
   async logIn(token: string, pin: string): Promise<number> {
-    const { code, payload } = await this.#call("login", new Writer().text(token).text(pin));
-    payload.fill(0);
+    const secret = string(pin);
+    const { code, body } = await this.#call(ops.login, [...string(token), ...secret]);
+    for (const bytes of [body, ...secret]) bytes.fill(0);
     return code;
   }
 
@@ -70,21 +74,18 @@ export class DaemonProbe {
     this.#socket.destroy();
   }
 
-  async #call(
-    op: OpName,
-    body: Writer,
-  ): Promise<{ code: number; reader: Reader; payload: Buffer }> {
-    const head = new Writer()
-      .u32(++this.#calls)
-      .u8(opNumber(op))
-      .u32(callMs);
-    const request = frame(head.fixed(body.finish()).finish());
-    this.#socket.write(request, () => request.fill(0));
+  #send(parts: readonly Buffer[]): void {
+    const length = parts.reduce((sum, part) => sum + part.length, 0);
+    const frame = Buffer.concat([integer(length, 4), ...parts]);
+    this.#socket.write(frame, () => frame.fill(0));
+  }
+
+  async #call(op: number, body: readonly Buffer[]): Promise<{ code: number; body: Buffer }> {
+    this.#send([integer(++this.#calls, 4), integer(op, 1), integer(callMs, 4), ...body]);
     for (const signal = AbortSignal.timeout(answerMs); ;) {
-      const payload = await this.#next(signal);
-      const reader = new Reader(payload);
-      const [, kind, code] = [reader.u32(), reader.u8(), reader.u32()];
-      if (kind !== replyKinds.working) return { code, reader, payload };
+      const reply = await this.#next(signal);
+      if (reply.readUInt8(4) === stillWorking) continue;
+      return { code: reply.readUInt32BE(5), body: reply.subarray(replyHeadBytes) };
     }
   }
 
@@ -106,17 +107,40 @@ export class DaemonProbe {
   }
 }
 
-async function* framesOf(socket: Socket): AsyncGenerator<Buffer> {
-  const frames = new FrameReader(maxReplyBytes);
-  for await (const chunk of socket as AsyncIterable<Buffer>) yield* frames.push(chunk);
+function integer(value: number, size: number): Buffer {
+  const bytes = Buffer.alloc(size);
+  bytes.writeUIntBE(value, 0, size);
+  return bytes;
 }
 
-function requireWelcome(payload: Buffer): void {
-  const reader = new Reader(payload);
-  if (!reader.fixed(magic.length).equals(magic)) {
-    throw new HsmError("ERR_INVALID_MESSAGE", "another program listens on this socket");
+function string(text: string): Buffer[] {
+  return [integer(Buffer.byteLength(text), 2), Buffer.from(text)];
+}
+
+function stranger(): HsmError {
+  return new HsmError("ERR_INVALID_MESSAGE", "another program listens on this socket");
+}
+
+async function* framesOf(socket: Socket): AsyncGenerator<Buffer> {
+  let rest = Buffer.alloc(0);
+  for await (const chunk of socket as AsyncIterable<Buffer>) {
+    rest = Buffer.concat([rest, chunk]);
+    chunk.fill(0);
+    while (rest.length >= 4) {
+      const end = 4 + rest.readUInt32BE();
+      if (end > maxReplyBytes) throw stranger();
+      if (rest.length < end) break;
+      yield rest.subarray(4, end);
+      rest = rest.subarray(end);
+    }
   }
-  const [version, , welcome] = [reader.u16(), reader.u32(), reader.u8()];
+}
+
+/** The magic is followed by two bytes of version, four of features, and the verdict. */
+function requireWelcome(payload: Buffer): void {
+  const welcome = payload[magic.length + 6];
+  if (welcome === undefined || !payload.subarray(0, magic.length).equals(magic)) throw stranger();
+  const version = payload.readUInt16BE(magic.length);
   if (welcome === welcomes.refused) {
     throw new HsmError("ERR_REFUSED_BY_POLICY", "the daemon does not admit this user");
   }
