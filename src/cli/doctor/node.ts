@@ -12,7 +12,7 @@ import { lookAtLogin, type Member } from "./member.js";
 import { asOwner } from "./owner.js";
 import { findLockHolder } from "./processes.js";
 import { askNode, replaceCommand } from "./programs.js";
-import type { Round } from "./round.js";
+import { word, type Round } from "./round.js";
 import type { Login } from "./servers.js";
 import { eventsOf, noteProblems, readLog } from "./service-log.js";
 import {
@@ -22,7 +22,6 @@ import {
   lookForChanges,
   reportDown,
   sandboxOf,
-  startCommand,
   type Service,
 } from "./service.js";
 
@@ -101,8 +100,8 @@ async function lookAtProcess(
     round.find("NODE_REFUSES", text, "thsm audit verify", file.name);
   }
   if (isHeld === false && events.some(({ event }) => event === "serving")) {
-    const text = `node ${file.name} (process ${pid}) does not hold the lock in ${dataDir}: the directory was emptied, replaced or unmounted, or dataDir was changed. Put the original back before you restart the node`;
-    round.find("NODE_DATA", text, startCommand(service, owner), path);
+    const text = `node ${file.name} (process ${pid}) does not hold the lock in ${dataDir}: the directory was emptied, replaced or unmounted, or dataDir was changed. Do not restart the node before the original is back, because its shares may now exist only in its memory`;
+    round.find("NODE_DATA", text, `findmnt -T ${word(dataDir)} && ls -la ${word(dataDir)}`, path);
   } else {
     await lookForChanges(round, service, owner, [path, file.cluster, file.loginFile], isUsable);
   }
