@@ -14,7 +14,6 @@ import {
   type RateLimit,
 } from "../client/index.js";
 import { fromHex } from "../identity/encoding.js";
-import { isModulusSize } from "../scheme/index.js";
 import {
   chooseToken,
   login,
@@ -315,7 +314,7 @@ function describeProgress({ step, done, total }: KeygenProgress): string {
 }
 
 function parseBits(text: string): number {
-  if (!/^\d{4}$/.test(text) || !isModulusSize(Number(text))) {
+  if (!/^\d{4}$/.test(text) || Number(text) < 1024 || Number(text) > 4096) {
     throw new InvalidArgumentError("expected 1024 to 4096");
   }
   return Number(text);

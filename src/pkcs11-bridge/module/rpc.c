@@ -134,10 +134,9 @@ static CK_RV full(void)
                 "maxConnectionsPerUser and maxConnections in pkcs11d.toml");
 }
 
-static CK_RV no_answer(const struct call *call, int64_t start)
+static CK_RV unavailable(void)
 {
-  return REFUSE(CKR_DEVICE_ERROR, "no answer within %d s: operation %d failed; further calls of this type fail "
-                "immediately until the daemon answers", seconds_from(start, call), (int)call->op);
+  return REFUSE(CKR_DEVICE_ERROR, "the daemon or its cluster is unavailable: run thsm doctor");
 }
 
 static CK_RV give_up(const struct call *call, int64_t start, bool is_denied)
@@ -148,8 +147,13 @@ static CK_RV give_up(const struct call *call, int64_t start, bool is_denied)
     return REFUSE(CKR_DEVICE_ERROR, "this process may not connect to the daemon's socket: add its user to the socket's "
                   "group, and see socketMode in pkcs11d.toml");
   }
-  if (!is_known) return no_answer(call, start);
-  return REFUSE(CKR_DEVICE_ERROR, "the daemon or its cluster is still unavailable: run thsm doctor");
+  /* Not rate-limited: each outage has this line once. */
+  if (!is_known) {
+    log_line("no answer within %d s: operation %d failed; further calls of this type fail immediately until the "
+             "daemon answers",
+             seconds_from(start, call), (int)call->op);
+  }
+  return unavailable();
 }
 
 /* Whether the request was done, nobody knows. */
@@ -214,7 +218,7 @@ CK_RV rpc_call(uint64_t generation, struct call *call, struct reply *reply)
     }
     int64_t now = clock_now();
     /* Who asks once can do without an answer, and asks often: it starts no outage. */
-    if (call->once) return no_answer(call, start);
+    if (call->once) return unavailable();
     if (is_stale && !is_known && now < call->deadline) continue;
     note_outage(call, start, acquired == ACQUIRED ? 0 : connection.error);
     if (!outage_is_known(call->op)) clock_sleep(now + delay < call->deadline ? now + delay : call->deadline);
