@@ -32,7 +32,7 @@ import type {
 } from "./api.js";
 import { softwareVersion } from "../package.js";
 import { endsOf } from "../streams/certificates.js";
-import { isConnected } from "../streams/connection.js";
+import { isConnected, obstacleOf } from "../streams/connection.js";
 import type { KeyRecord } from "../keys/key-life.js";
 import type { ObjectStored } from "../streams/objects.js";
 import { openBus, type Bus } from "./bus.js";
@@ -76,8 +76,9 @@ export class Client implements HsmClient {
   /** Settles once NATS is there and the key directory is replayed. */
   readonly #opening: Promise<Bus>;
   #bus: Bus | undefined;
-  /** Why it takes so long, once NATS is there. */
-  #obstacle: () => string | undefined = () => undefined;
+  /** Why the client is not ready yet. */
+  #obstacle: () => string = () =>
+    `this client is still connecting to NATS at ${this.#cluster.servers.join(", ")}: try again`;
   #overdue: OverdueKeys | undefined;
   #ending: EndingKeys | undefined;
   #following: Following | undefined;
@@ -442,7 +443,7 @@ export class Client implements HsmClient {
     await within(bus.keys.catchUp(), {
       deadlineMs: Date.now() + (options.timeoutMs ?? connectMs),
       signal: options.signal,
-      late: silence,
+      late: () => this.#unread(bus),
     });
     return bus;
   }
@@ -484,16 +485,20 @@ export class Client implements HsmClient {
 
   async #open(): Promise<Bus> {
     const { signal } = this.#closing;
-    const bus = await openBus(this.#config, this.#cluster, this.#identity, this.#log, signal);
-    this.#obstacle = () => {
-      const { applied } = bus.keys;
-      if (applied === 0 || !isConnected(bus.connection)) return undefined;
-      return `this client is still reading the keys, at event ${applied}: try again`;
-    };
+    const onFailure = (reason: string): void => void (this.#obstacle = () => reason);
+    const bus = await openBus(
+      this.#config,
+      this.#cluster,
+      this.#identity,
+      this.#log,
+      signal,
+      onFailure,
+    );
+    this.#obstacle = () => this.#whyUnread(bus);
     for (let isFirst = true; ; isFirst = false) {
       try {
         const learning = Promise.all([bus.keys.catchUp(), bus.book.load()]);
-        await within(learning, { deadlineMs: Infinity, signal, late: silence });
+        await within(learning, { deadlineMs: Infinity, signal, late: () => this.#unread(bus) });
         break;
       } catch (error) {
         if (signal.aborted) {
@@ -529,12 +534,24 @@ export class Client implements HsmClient {
     return await within(this.#opening, {
       deadlineMs: Date.now() + Math.min(timeoutMs, Math.max(connectMs, this.#config.timeoutMs)),
       signal,
-      late: () =>
-        new HsmError(
-          "ERR_BROKER_UNREACHABLE",
-          this.#obstacle() ?? `NATS does not answer at ${this.#cluster.servers.join(", ")}`,
-        ),
+      late: () => new HsmError("ERR_BROKER_UNREACHABLE", this.#obstacle()),
     });
+  }
+
+  #unread(bus: Bus): HsmError {
+    return new HsmError("ERR_BROKER_UNREACHABLE", this.#whyUnread(bus));
+  }
+
+  /** Why the keys are not read to their end. */
+  #whyUnread({ connection, keys }: Bus): string {
+    const obstacle = obstacleOf(connection);
+    if (obstacle !== undefined) return obstacle;
+    if (!isConnected(connection))
+      return `NATS does not answer at ${this.#cluster.servers.join(", ")}`;
+    if (this.#bus === undefined && keys.applied > 0) {
+      return `this client is still reading the keys, at event ${keys.applied}: try again`;
+    }
+    return "this client is connected to NATS, but could not read THSM_KEY in time: try again, or run thsm doctor";
   }
 
   #requireWish(options: GenerateKeyOptions): void {
@@ -560,8 +577,4 @@ function withoutLineBreak(pin: string): string {
 function bytesWithoutLineBreak(pin: Uint8Array): Uint8Array {
   if (pin.at(-1) !== 0x0a) return pin;
   return pin.subarray(0, pin.at(-2) === 0x0d ? -2 : -1);
-}
-
-function silence(): HsmError {
-  return new HsmError("ERR_BROKER_UNREACHABLE", "NATS does not answer read requests");
 }

@@ -35,12 +35,15 @@ describe("a client that has many keys to read", () => {
     const configFile = await cluster.clientConfig("alice");
     const client = await connect({ configFile, log: silentLogger });
     try {
+      const messages: string[] = [];
       const told = await eventually("the first event", async () => {
         const asked = client.keys("zones", { timeoutMs: 100 });
         const { message } = await failure(asked, "ERR_BROKER_UNREACHABLE");
-        return message.includes("NATS does not answer at") ? undefined : message;
+        messages.push(message);
+        return /connecting|connected/.test(message) ? undefined : message;
       });
       expect(told).to.equal("this client is still reading the keys, at event 1: try again");
+      expect(messages.join()).not.to.contain("does not answer");
       proxy.lie = undefined;
       expect(await client.keys("zones")).to.deep.equal([]);
     } finally {

@@ -6,10 +6,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { silentLogger } from "../../src/log.js";
 import { cka, ckm, cko, ckr } from "../../src/pkcs11-bridge/ckr.js";
-import { handlesOf } from "../../src/pkcs11-bridge/objects.js";
+import { handlesOf, privateObject, storedObject } from "../../src/pkcs11-bridge/objects.js";
 import { Reader, Writer } from "../../src/pkcs11-bridge/rpc/codec.js";
 import { opNumber, type OpName } from "../../src/pkcs11-bridge/rpc/ops.js";
 import { Pkcs11Server } from "../../src/pkcs11-bridge/server.js";
+import { publicKeyMarker } from "../../src/pkcs11-bridge/stored-public-key.js";
 import { eventually } from "../support/eventually.js";
 import { FakeClient } from "./fake-client.js";
 import { RawModule } from "./raw-module.js";
@@ -49,6 +50,24 @@ describe("the daemon, asked about objects and PINs", function () {
     module.close();
     await server.close();
     rmSync(directory, { recursive: true });
+  });
+
+  const numberAttribute = (type: number, value: bigint): Buffer =>
+    new Writer().u32(type).u8(2).u16(8).u64(value).finish();
+
+  it("gives an imported key no CKA_KEY_GEN_MECHANISM", async () => {
+    const key = await client.generateKey({ token: "dns", label: "key", algorithm: "ed25519" });
+    const unavailable = numberAttribute(cka.KEY_GEN_MECHANISM, 2n ** 64n - 1n);
+    expect(privateObject(key).includes(unavailable)).to.equal(false);
+    expect(privateObject({ ...key, isImported: true }).includes(unavailable)).to.equal(true);
+  });
+
+  it("lists an object that is marked as a public key, but is none, as data", async () => {
+    const names = { token: "dns", kind: "data", label: "", id: Buffer.of() } as const;
+    const fields = { application: publicKeyMarker };
+    const object = await client.storeObject({ ...names, value: Buffer.from("no key"), fields });
+    const isData = numberAttribute(cka.CLASS, BigInt(cko.DATA));
+    expect(storedObject(object).includes(isData)).to.equal(true);
   });
 
   function storeBody(
