@@ -58,9 +58,11 @@ export async function lookAtNode(
   const failure = await lastFailureOf(service, owner);
   const isBehind = journaled !== undefined && published > journaled;
   // A journal that has since been compared with the streams may have been put right.
-  const isJournalBad = isValid && published === 0 && failure?.endsWith("(ERR_JOURNAL)") === true;
+  const isJournalBad = isWritable && published === 0 && failure?.endsWith("(ERR_JOURNAL)") === true;
   if (round.has("NODE_DATA", path)) return;
   if (isBehind || isJournalBad) {
+    // An old copy also lacks the newer shares, and a redeal would not cure that.
+    round.withdraw("KEY_SHARES", path);
     const why = isBehind
       ? `the streams have its message ${published}, but the journal in ${dataDir} ends at message ${journaled}, so the directory is empty, restored from a copy, or not mounted`
       : `its last error was: ${failure}`;

@@ -52,6 +52,7 @@ export async function askNode(
       "KEY_SHARES",
       `node ${name}: ${text}`,
       "thsm key redeal KEY    # on a name server, unless thsm status asks for a restore",
+      configFile,
     );
   } else {
     round.complain("SETTING_WRONG", text, edit(configFile));
