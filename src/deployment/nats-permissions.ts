@@ -47,8 +47,8 @@ export function nodePermissions(name: string): NatsPermissions {
         ...own.map((subject) => directGet(subject)),
         // A killed server can forget to deliver what its work queue holds.
         directGet(`deal.${name}.>`),
-        // Whether the streams it acts on are still those that it knows.
-        ...["THSM_REQ", "THSM_KEY"].map((stream) => `$JS.API.STREAM.INFO.${stream}`),
+        // Whether the streams that it acts on are still those that it knows, and whether they all take messages.
+        ...keptStreams.map((stream) => `$JS.API.STREAM.INFO.${stream}`),
       ],
     },
     subscribe: {

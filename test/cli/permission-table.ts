@@ -31,6 +31,8 @@ export const may: Record<Member, string[]> = {
     `${get}.THSM_DEAL.thsm.v1.deal.n1.k1`,
     `${api}.STREAM.INFO.THSM_REQ`,
     `${api}.STREAM.INFO.THSM_KEY`,
+    `${api}.STREAM.INFO.THSM_SHARE`,
+    `${api}.STREAM.INFO.THSM_AUDIT`,
   ],
   n2: ["thsm.v1.share.n2.alice.s1.r1"],
   alice: [
@@ -141,7 +143,6 @@ export const mayNot: Record<Member, string[]> = {
     "thsm.v1.round.n2.n1.k1",
     "thsm.v1.prep.n2.n1.k1",
     `${api}.INFO`,
-    `${api}.STREAM.INFO.THSM_SHARE`,
     `${api}.STREAM.INFO.THSM_DEAL`,
     `${api}.CONSUMER.INFO.THSM_REQ.node-n2`,
     `${api}.CONSUMER.MSG.NEXT.THSM_REQ.node-n2`,

@@ -11,7 +11,7 @@ import { reasonOf } from "../../errors.js";
 import { streamFaultsOf } from "../../streams/faults.js";
 import { lastsMs } from "../../streams/room.js";
 import { nodeConsumers, sizedStreams, sizeFlagsLike } from "../../streams/settings.js";
-import { streamNames } from "../../streams/subjects.js";
+import { keptStreams, streamNames } from "../../streams/subjects.js";
 import { roughly } from "./directories.js";
 import type { Round } from "./round.js";
 import { answerMs, restart, type Login } from "./servers.js";
@@ -33,8 +33,7 @@ export async function lookAtStreams(
   if (role === "client") return;
   round.look(`the streams, the consumers and the clock, as ${login.name}`);
   const manager = await jetstreamManager(connection, { checkAPI: false, timeout: answerMs });
-  const names: string[] =
-    role === "node" ? [streamNames.requests, streamNames.keys] : Object.values(streamNames);
+  const names: readonly string[] = role === "node" ? keptStreams : Object.values(streamNames);
   const infos = new Map<string, StreamInfo>();
   const missing: string[] = [];
   await Promise.all(
@@ -55,7 +54,7 @@ export async function lookAtStreams(
     const info = infos.get(name);
     if (info !== undefined) lookAtStream(round, info, login.cluster.servers.length);
   }
-  if (infos.size < names.length) return;
+  if (missing.length > 0 || !infos.has(streamNames.requests)) return;
   const nodes = role === "node" ? [login.name] : login.cluster.parties.map(({ name }) => name);
   await Promise.all(nodes.map((node) => lookAtConsumers(round, manager, node)));
   if (role !== "node") await lookAtAccount(round, manager);
@@ -151,7 +150,9 @@ async function lookAtConsumers(
       const text = `${what} ${states.join(" and ")}, so node ${node} misses messages (docs/troubleshooting.md, “Recreate a node's consumer”)`;
       round.find("CONSUMER_WRONG", text, `nats consumer rm ${stream} ${name} && ${provision}`);
     } catch (error) {
-      if (!isApiError(error, JetStreamApiCodes.ConsumerNotFound)) reportSilence(round, what, error);
+      if (isApiError(error, JetStreamApiCodes.StreamNotFound)) reportMissing(round, [stream]);
+      else if (!isApiError(error, JetStreamApiCodes.ConsumerNotFound))
+        reportSilence(round, what, error);
       else
         reportNoConsumer(
           round,
