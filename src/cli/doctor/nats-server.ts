@@ -1,16 +1,18 @@
 /** @module The machine of a NATS server: its configuration, certificates and disk, its process, and its routes. */
+import { once } from "node:events";
 import { statfs } from "node:fs/promises";
 import { get } from "node:http";
-import { isIP } from "node:net";
+import { connect, isIP } from "node:net";
 import { dirname, resolve } from "node:path";
 import { json } from "node:stream/consumers";
 import { maxPayload } from "../../deployment/nats-config.js";
 import { readText } from "../../identity/settings-file.js";
 import { readCertificates } from "../../streams/certificates.js";
+import { explainFailure } from "../../streams/connect-failure.js";
 import { greetings } from "../../streams/greetings.js";
 import { lookAtCertificates } from "./certificates.js";
 import { lookAtDirectory, lookInside, roughly } from "./directories.js";
-import { canRead, lookAtSharedSecret } from "./files.js";
+import { canRead, codeOf, lookAtSharedSecret } from "./files.js";
 import { asOwner, currentUser, ownerOf, packagedUser, type Owner } from "./owner.js";
 import { reportLeftovers } from "./permissions.js";
 import { askNatsServer } from "./programs.js";
@@ -236,13 +238,11 @@ async function lookAtRunning(
     ([, one]) => `nats://${one}`,
   );
   if (Number(varz["remotes"]) < routes.length) {
-    const away = (await greetings(routes, answerMs)).filter(({ absence }) => absence !== undefined);
+    const away = (await Promise.all(routes.map(closedRoute))).filter((one) => one !== undefined);
     const why =
-      away
-        .map(({ server, absence }) => `${server.slice("nats://".length)}: ${absence}`)
-        .join("; ") ||
+      away.join("; ") ||
       `their route ports answer, so compare tls/route.crt, tls/route-ca.crt and the cluster name on all servers${logged(/route|TLS/i)}`;
-    const text = `nats-server is connected to only ${Number(varz["remotes"])} of the ${routes.length} other servers (${why}). Start them, and allow their route port in the firewall`;
+    const text = `nats-server is connected to only ${Number(varz["remotes"])} of the ${routes.length} other servers (${why}). Each server must run, allow its route port in the firewall, and have route certificates from the same CA`;
     round.find("SERVER_AWAY", text, "thsm doctor    # on each of the other servers");
     return;
   }
@@ -250,6 +250,20 @@ async function lookAtRunning(
   if (health !== undefined && health["status"] !== "ok" && hasJetStream !== false) {
     const text = `nats-server reports that it is not healthy: ${String(health["error"])}${logged(/./)}. A server that is catching up recovers by itself`;
     round.find("JETSTREAM_OFF", text, restart, path);
+  }
+}
+
+/** Why a route port cannot be reached. It starts with TLS and not with a greeting, so only the connection is tried. */
+async function closedRoute(route: string): Promise<string | undefined> {
+  const { host, hostname, port } = new URL(route);
+  const socket = connect({ host: hostname.replaceAll(/[[\]]/g, ""), port: Number(port) });
+  try {
+    await once(socket, "connect", { signal: AbortSignal.timeout(answerMs) });
+    return undefined;
+  } catch (error) {
+    return `${host}: ${codeOf(error) === "ABORT_ERR" ? "no response" : explainFailure(error).cause}`;
+  } finally {
+    socket.destroy();
   }
 }
 

@@ -57,7 +57,10 @@ export async function lookAtStreams(
   if (missing.length > 0 || !infos.has(streamNames.requests)) return;
   const nodes = role === "node" ? [login.name] : login.cluster.parties.map(({ name }) => name);
   await Promise.all(nodes.map((node) => lookAtConsumers(round, manager, node)));
-  if (role !== "node") await lookAtAccount(round, manager);
+  if (role === "node") return;
+  await lookAtAccount(round, manager).catch((error: unknown) =>
+    reportSilence(round, "the account", error),
+  );
 }
 
 function isApiError(error: unknown, code: number): boolean {
