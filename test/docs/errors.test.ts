@@ -42,7 +42,7 @@ function linked(text: string): string {
   return text.replaceAll(/docs\/([\w-]+\.md)(?:, “([^”]+)”)?/g, (_, file: string, title?: string) =>
     title === undefined
       ? `[${file}](${file})`
-      : `[${title}](${file}#${title.toLowerCase().replaceAll(" ", "-")})`,
+      : `[${title}](${file}#${title.toLowerCase().replaceAll("'", "").replaceAll(" ", "-")})`,
   );
 }
 
