@@ -321,7 +321,7 @@ describe("a cluster whose keys never travel", function () {
     const { code, text } = await replacing;
     expect(code, text).to.equal(0);
     expect(text).to.match(
-      /"demo" \(\w+\) now signs with 2 of n1, n2, n4 \(epoch 1\); no older share is left/,
+      /"demo" \(\w+\) now signs with 2 of n1, n2, n4 \(epoch 1\); the remaining nodes have erased their older shares; lost nodes never erased theirs \(n3\)/,
     );
     expect((await asBob("key", "list")).text).to.not.include("without a share");
   });
