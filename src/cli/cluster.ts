@@ -184,7 +184,7 @@ export async function createCluster(
         monitorPort: 8222,
         dataDir: "/var/lib/thsm",
         destroyDelayDays: flags.destroyDelay ?? productionDelayDays,
-        pinAttemptsFile: "/var/lib/thsm/pin.attempts",
+        pinAttemptsFile: "/var/lib/thsm-pkcs11d/pin.attempts",
         socket: "/run/thsm/pkcs11d.sock",
         ...(flags.metrics === undefined ? {} : { metrics: flags.metrics }),
         tls: plain.length === 0,

@@ -48,6 +48,11 @@ export function say(text: string): void {
   process.stderr.write(`${printable(text)}\n`);
 }
 
+/** A redundant flag causes a warning and not an error, so that existing scripts keep working. */
+export function warnOfUnusedFlag(flag: string, condition: string): void {
+  say(`warning: ${flag} has no effect ${condition}`);
+}
+
 /** Something for the person who waits, if there is one. */
 export function remark(text: string): void {
   if (process.stderr.isTTY) say(text);

@@ -13,7 +13,7 @@ import { moduleConfig } from "../deployment/cluster-files.js";
 import { fillDirectory } from "../deployment/new-directory.js";
 import { createWholeCluster } from "../deployment/whole-cluster.js";
 import type { FolderOf } from "../deployment/cluster-plan.js";
-import { print, type GlobalOptions } from "./context.js";
+import { print, warnOfUnusedFlag, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { exampleZone, knotConfig } from "../deployment/knot-files.js";
 import {
@@ -131,7 +131,7 @@ ${exitCodes}`,
     )
     .action(async (flags: InitFlags, command: Command) => {
       if (flags.compose !== true && command.getOptionValueSource("zone") === "cli") {
-        throw invalid("--zone needs --compose: without it, no configuration for Knot is written");
+        warnOfUnusedFlag("--zone", "without --compose, which writes the configuration for Knot");
       }
       const made = await initCluster(flags);
       const { dir } = made;
@@ -207,7 +207,8 @@ async function writeFiles(dir: string, threshold: number, flags: InitFlags): Pro
     monitorPort,
     dataDir: "/var/lib/thsm",
     destroyDelayDays: flags.destroyDelay ?? productionDelayDays,
-    pinAttemptsFile: "/var/lib/thsm/pin.attempts",
+    // The daemon's container has its volume at /var/lib/thsm, whereas its systemd unit creates /var/lib/thsm-pkcs11d.
+    pinAttemptsFile: `/var/lib/${compose === true ? "thsm" : "thsm-pkcs11d"}/pin.attempts`,
     socket,
     ...(metrics === undefined ? {} : { metrics }),
     tls: flags.tls,

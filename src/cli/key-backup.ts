@@ -41,7 +41,7 @@ whose backup is not among the files. To check that a backup can be decrypted,
 each custodian runs 'thsm custodian check'.
 
 Example:
-  thsm key backup verify /var/lib/thsm/backup
+  thsm key backup verify /var/lib/thsm-pkcs11d/backup
 
 Exit codes: 0 no problems, 1 usage error, 2 failure, 3 a backup is missing,
 damaged or unknown, or should be deleted.`,

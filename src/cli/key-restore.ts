@@ -80,9 +80,10 @@ A destroyed key is restored only if you specify its backup file itself, not a
 directory. See docs/backup.md.
 
 Examples:
-  thsm key restore --rehearse --exchange /media/stick /var/lib/thsm/backup
+  thsm key restore --rehearse --exchange /media/stick \\
+    /var/lib/thsm-pkcs11d/backup
   thsm key restore --exchange /media/stick --lost n1 --lost n2 --lost n3 \\
-    /var/lib/thsm/backup
+    /var/lib/thsm-pkcs11d/backup
 
 Exit codes: 0 success, 1 usage error, 2 at least one key was not restored.`,
     )

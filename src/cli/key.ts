@@ -104,7 +104,7 @@ Examples:
     --rate 10000/3600
   thsm key generate --label csk --algorithm ed25519 --zone example.com
   thsm key generate --label ksk --custodians *.custodian.toml \\
-    --backup /var/lib/thsm/backup
+    --backup /var/lib/thsm-pkcs11d/backup
 
 ${exitCodes}`,
     )
@@ -118,6 +118,7 @@ ${exitCodes}`,
         return { key: await client.generateKey({ ...wish, ...run }) };
       });
       print(options, plain(made), made.keyId);
+      for (const warning of p256Warnings([made])) say(warning);
     });
 
   key
@@ -151,7 +152,6 @@ ${exitCodes}`,
         const keys = (await Promise.all(tokens.map((name) => client.keys(name)))).flat();
         const lines = process.stdout.isTTY ? keyTable(keys) : keyLines(keys);
         print(options, keys.map(plain), keys.length > 0 ? lines.join("\n") : "no active keys");
-        for (const warning of p256Warnings(keys)) say(warning);
       });
     });
 

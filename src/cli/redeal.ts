@@ -92,7 +92,7 @@ Examples:
   thsm key redeal --all
   thsm key redeal zsk --nodes n1,n2,n3 --threshold 2
   thsm key redeal ksk --custodians *.custodian.toml \\
-    --backup /var/lib/thsm/backup
+    --backup /var/lib/thsm-pkcs11d/backup
 
 ${redealExitCodes}`,
     )

@@ -119,7 +119,7 @@ export class FaultCluster {
     }
     const daemon = this.#path("cluster", "pkcs11d", "pkcs11d.toml");
     const socket = { "/run/thsm/pkcs11d.sock": this.#path("socket") };
-    await rewrite(this.clientConfig, { "/var/lib/thsm": this.dataOf(clientHost) });
+    await rewrite(this.clientConfig, { "/var/lib/thsm-pkcs11d": this.dataOf(clientHost) });
     for (const file of [daemon, this.#moduleConfig]) await rewrite(file, socket);
     this.#add(daemonName, clientHost, [...program("thsm-pkcs11d.js"), "--config", daemon], 1000);
   }

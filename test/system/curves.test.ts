@@ -39,7 +39,11 @@ describe("elliptic keys on a cluster", function () {
         const data = cluster.path("data");
         const [pem, signature] = [`${data}.pem`, `${data}.sig`];
         const made = ["--algorithm", called, "--label", algorithm];
-        const { keyId } = await cluster.thsmJson<Listed>("key", "generate", ...made);
+        const generated = await cluster.thsm("--json", "key", "generate", ...made);
+        expect(generated.code, generated.text).to.equal(0);
+        expect(generated.text.includes("P-256 key needs")).to.equal(algorithm === "p256");
+        const { keyId } = JSON.parse(generated.stdout.toString()) as Listed;
+        expect((await cluster.thsm("key", "list")).text).not.to.include("P-256 key needs");
         const keys = await cluster.thsmJson<Listed[]>("key", "list");
         expect(keys.find((key) => key.keyId === keyId)).to.deep.include({
           algorithm,

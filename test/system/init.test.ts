@@ -189,6 +189,9 @@ describe("thsm init and thsm provision", function () {
     const cluster = await readCluster(at("n1", "cluster.toml"));
     expect(cluster.servers).to.deep.equal(["tls://nats:4222"]);
     expect(await readFile(at("n1", "node.toml"), "utf8")).to.include('dataDir = "/var/lib/thsm"');
+    expect(await readFile(at("pkcs11d", "client.toml"), "utf8")).to.include(
+      '"/var/lib/thsm/pin.attempts"',
+    );
     expect(await readFile(at("nats", "server.conf"), "utf8"))
       .to.include('listen: "0.0.0.0:4222"')
       .and.include("  sync_interval: always");

@@ -84,6 +84,14 @@ describe("the daemon under systemd", function () {
       .and.include(`ReadWritePaths=-${configured}\n`);
   });
 
+  it("shares no state directory with a node, and can still write to that of release 0.2.0", () => {
+    const unit = readFileSync(join(units, "thsm-pkcs11d.service"), "utf8");
+    expect(unit.match(/^StateDirectory=.*/gm)).to.deep.equal(["StateDirectory=thsm-pkcs11d"]);
+    expect(unit).to.match(/^ReadWritePaths=-\/var\/lib\/thsm$/m);
+    const node = readFileSync(join(units, "thsm-node@.service"), "utf8");
+    expect(node.match(/^StateDirectory=.*/gm)).to.deep.equal(["StateDirectory=thsm"]);
+  });
+
   it("has its memory neither swapped nor dumped, nor have a node and the containers", () => {
     const services = readdirSync(units).filter((name) => name.endsWith(".service"));
     expect(services).to.have.lengthOf(2);
