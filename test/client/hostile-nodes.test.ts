@@ -200,6 +200,22 @@ describe("hostile nodes among five", function () {
     });
   }
 
+  it("blames failed rounds on the nodes, and on NATS only if a request had time to be acknowledged", async () => {
+    const failure = async (timeoutMs: number, acknowledged: number): Promise<unknown> => {
+      await start("Ed25519");
+      for (const node of nodeNames)
+        nodes.hostile.set(node, () => ({ wordsAfterMs: () => Infinity }));
+      nodes.acknowledgementMs = ({ attempt }) => (attempt <= acknowledged ? 300 : 60_000);
+      return await sign(timeoutMs).catch((error: unknown) => error);
+    };
+    for (let timeoutMs = 3010; timeoutMs < 4100; timeoutMs += 200) {
+      expect(await failure(timeoutMs, Infinity), `${timeoutMs} ms`).to.include({
+        code: "ERR_QUORUM_NOT_REACHED",
+      });
+    }
+    expect(await failure(4010, 1)).to.include({ code: "ERR_BROKER_UNREACHABLE" });
+  });
+
   it("do not raise the patience by refusing slowly", async () => {
     await start("RSA");
     for (let i = 0; i < 8; i++) await sign();

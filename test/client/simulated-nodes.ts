@@ -10,6 +10,7 @@ import type { Answer } from "../../src/client/signing/collector.js";
 import { NodeHealth } from "../../src/client/signing/node-health.js";
 import { SigningRun } from "../../src/client/signing/signing-run.js";
 import type { RunContext, Work } from "../../src/client/signing/work.js";
+import { within } from "../../src/client/within.js";
 import { HsmError, RoundError } from "../../src/errors.js";
 import { Cluster } from "../../src/identity/cluster.js";
 import { fromBase64url, toBase64url, toHex } from "../../src/identity/encoding.js";
@@ -77,6 +78,7 @@ export interface Signed {
 type Content = Pick<ShareMessage, "kind" | "shares" | "heard" | "code" | "missing">;
 
 const latencyMs = 5;
+const unacknowledged = (): HsmError => new HsmError("ERR_BROKER_UNREACHABLE", "no acknowledgement");
 
 export class SimulatedNodes {
   readonly hostile: Map<string, Hostility> = new Map();
@@ -84,6 +86,8 @@ export class SimulatedNodes {
   readonly health: NodeHealth;
   /** Until then no request is stored or reaches a node. */
   outageUntilMs = 0;
+  /** If set, the time that the stream takes to acknowledge a request. The wait ends at the deadline. */
+  acknowledgementMs: ((request: SignRequest) => number) | undefined;
   readonly #key: ThresholdKey;
   readonly #signers: readonly Signer[];
   readonly #rounds = new Map<string, Rounds>();
@@ -158,6 +162,13 @@ export class SimulatedNodes {
         requests.push(request);
         const hash = toHex(randomBytes(32));
         for (const party of request.parties) void this.#serve(party, request, hash, encoded);
+        if (this.acknowledgementMs !== undefined) {
+          const limits = { deadlineMs: work.deadlineMs, late: unacknowledged };
+          return {
+            message: { hash },
+            stored: within(delay(this.acknowledgementMs(request)), limits),
+          };
+        }
         const outageMs = this.outageUntilMs - Date.now();
         return { message: { hash }, stored: outageMs > 0 ? delay(outageMs) : Promise.resolve() };
       },

@@ -49,6 +49,8 @@ const searchMs = 1000;
 const roundFailed = "ERR_ROUND_FAILED";
 /** Time for a node to store and send its refusal after it has stopped waiting for a peer. */
 const refusalMs = 1000;
+/** A request that is sent less than this before the deadline may stay unacknowledged although NATS works. */
+const acknowledgementMs = 1000;
 /** How far the clocks of client and nodes may differ. */
 const clocksMs = 10_000;
 /** By default, nodes refuse a request that expires more than 120 s ahead. */
@@ -80,6 +82,7 @@ export class SigningRun {
   #unstored: Promise<unknown>[] = [];
   /** A request of this run is acknowledged. */
   #isRecorded = false;
+  readonly #unacknowledged = new Set<SentAttempt>();
   #timer: NodeJS.Timeout | undefined;
   #nextSearchMs = Date.now() + searchMs;
 
@@ -243,14 +246,25 @@ export class SigningRun {
   }
 
   async #awaitRecord(stored: Promise<unknown>, attempt: SentAttempt): Promise<void> {
+    this.#unacknowledged.add(attempt);
     try {
       await stored;
+      this.#unacknowledged.delete(attempt);
       attempt.heardMs = Date.now();
       this.#isRecorded = true;
     } catch (error) {
-      this.#failBy(error);
+      this.#failBy(this.#wasSentTooLate(error) ? quorumError(this.#shortfall) : error);
     }
     this.#context.health.stored(Date.now() - attempt.atMs);
+  }
+
+  /** A run without a quorum sends requests until its deadline. If only the last ones are unacknowledged, NATS is not the cause. */
+  #wasSentTooLate(error: unknown): boolean {
+    const isTimeout = error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE";
+    const lateMs = this.#work.deadlineMs - acknowledgementMs;
+    return (
+      isTimeout && this.#isRecorded && [...this.#unacknowledged].every(({ atMs }) => atMs > lateMs)
+    );
   }
 
   /** What is to be signed, as every request of the run says it. */
