@@ -45,7 +45,7 @@ interface RotateFlags extends SourceFlags, ArithmeticFlags {
 const hourMs = 3_600_000;
 
 export function addRotateCommand(program: Command, audit: Command): void {
-  withArithmetic(withSource(audit.command("rotate")))
+  withArithmetic(withSource(audit.command("rotate"), { liveOnly: true }))
     .description(
       "free space in the streams: export and verify the audit log, then purge old entries",
     )
@@ -104,7 +104,12 @@ Exit codes:
   2  the rotation failed
   3  the audit has findings, and nothing was purged`,
     )
-    .action(async (target: string, flags: RotateFlags) => {
+    .action(async (target: string, flags: RotateFlags, command: Command) => {
+      if (flags.offline !== undefined || flags.server !== undefined) {
+        command.error(
+          "error: thsm audit rotate purges the cluster's streams, so it cannot be used with --offline or --server",
+        );
+      }
       const options = program.opts<GlobalOptions>();
       const { dir } = whose(flags);
       const provisionerFile = flags.provisioner ?? provisionerConfigOf(dir);

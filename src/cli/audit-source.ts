@@ -2,7 +2,7 @@
 import { readFile } from "node:fs/promises";
 import { availableParallelism } from "node:os";
 import { resolve } from "node:path";
-import type { Command } from "commander";
+import { Option, type Command } from "commander";
 import {
   openHistory,
   type AuditScope,
@@ -122,15 +122,22 @@ export async function clusterOf(file: string | undefined): Promise<Cluster> {
   return parseCluster(text, path);
 }
 
-/** Flags that say where the history is. */
-export function withSource(command: Command): Command {
+/** Flags that say where the history is. A command that is `liveOnly` must refuse --offline and --server. */
+export function withSource(
+  command: Command,
+  { liveOnly = false }: { liveOnly?: boolean } = {},
+): Command {
+  const help = (text: string): string =>
+    liveOnly ? "not allowed: this command changes the cluster's streams" : text;
   return command
     .option("--auditor <file>", "auditor.toml (default: $THSM_AUDITOR_CONFIG)")
     .option("--dir <dir>", "directory of a development cluster, running or stopped")
-    .option("--offline <dir>", "read this export instead of the cluster's streams")
-    .option(
-      "--server <url>",
-      "read a scratch server filled by thsm audit replay instead of the cluster's streams",
+    .option("--offline <dir>", help("read this export instead of the cluster's streams"))
+    .addOption(
+      new Option(
+        "--server <url>",
+        help("read a scratch server filled by thsm audit replay instead of the cluster's streams"),
+      ).conflicts("offline"),
     )
     .option("--with <dir...>", "also read these exports from earlier rotations, oldest first");
 }

@@ -50,7 +50,7 @@ export function addAuditCommands(program: Command): void {
 
   withRecombination(withScope(withSource(audit.command("verify"))))
     .description("verify every message, hash chain and signature in the audit log")
-    .option("--notes", "also print notes: unusual events that are not findings")
+    .option("--notes", "also print notes, even with --quiet: unusual events that are not findings")
     .option(
       "--checkpoint <file>",
       "also check that every request covered by this checkpoint is still present",

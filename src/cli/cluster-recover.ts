@@ -12,7 +12,7 @@ import { readConfig } from "../identity/settings-file.js";
 import { oneLine } from "../one-line.js";
 import { keyLogName } from "../streams/key-log.js";
 import { Matches } from "../validators.js";
-import { print, type GlobalOptions } from "./context.js";
+import { print, warnOfUnusedFlag, type GlobalOptions } from "./context.js";
 import { collect } from "./parse.js";
 import { showProgress } from "./progress.js";
 import { timeOf } from "./time.js";
@@ -91,6 +91,9 @@ async function recoverCluster(
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   const isDevelopment = dir !== undefined && isDevelopmentCluster(dir);
+  if (dir !== undefined && as !== undefined && !isDevelopment) {
+    warnOfUnusedFlag("--dir", "with --as, except for a development cluster");
+  }
   const sources = files.length === 0 && isDevelopment ? await keyLogsIn(dir) : files;
   if (sources.length === 0) {
     const text = `no key log: copy ${keyLogName} from the data directory of each node and specify the copies, or specify an export directory`;

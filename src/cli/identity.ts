@@ -8,7 +8,7 @@ import { requirePin, type Protection } from "../identity/identity-file.js";
 import { newRecoveryCode } from "../identity/recovery-code.js";
 import { writeSecretFile } from "../identity/secret-file.js";
 import { fillDirectory } from "../deployment/new-directory.js";
-import { print, readNewPin, type GlobalOptions } from "./context.js";
+import { print, readNewPin, say, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { createMember } from "../deployment/member-files.js";
 import { parseName } from "./parse.js";
@@ -84,8 +84,9 @@ ${exitCodes}`,
     )
     .action(async (flags: CreateFlags) => {
       if (flags.role === "client" && flags.recoveryOut === undefined && options().quiet === true) {
-        const text = "--quiet would hide the recovery code: specify --recovery-out";
-        throw new HsmError("ERR_INVALID_ARGUMENT", text);
+        say(
+          "warning: --quiet hides the recovery code, which is needed to reset a forgotten PIN. To keep the code, specify --recovery-out",
+        );
       }
       const made = await createIdentity(flags);
       const code =

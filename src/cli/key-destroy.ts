@@ -58,6 +58,7 @@ Exit codes: 0 the destruction is recorded, 1 usage error, 2 failure.`,
         // A destroyed key is in no token, but still has an id.
         const isWhole = wholeId.test(wanted);
         const keyId = isWhole ? wanted : (await chooseKey(client, flags.token, wanted)).keyId;
+        if (isWhole && flags.token !== undefined) await requireToken(client, flags.token, keyId);
         const backups = await backupsOf(client);
         const hasBackup = backups.some((one) => one.keyId === keyId);
         const progress = showProgress();
@@ -75,6 +76,16 @@ Exit codes: 0 the destruction is recorded, 1 usage error, 2 failure.`,
         for (const line of warningsAfterDestruction(keyId, backups)) say(line);
       });
     });
+}
+
+/** A key whose generation is unfinished is in no token's list. It passes, because only its id can select it. */
+async function requireToken(client: HsmClient, token: string, keyId: string): Promise<void> {
+  for (const name of new Set([token, ...client.tokens])) {
+    const keys = [...(await client.keys(name)), ...(await client.destroyedKeys(name))];
+    if (name === token || !keys.some((one) => one.keyId === keyId)) continue;
+    const text = `key ${keyId} belongs to token ${name}, not to ${token}; no key was destroyed`;
+    throw new HsmError("ERR_UNKNOWN_KEY", text);
+  }
 }
 
 /** A key that was restored with `--as-new` shares its backup with the key that it replaced. */

@@ -24,6 +24,10 @@ const causes: Readonly<Record<ErasureCause, string>> = {
 
 export function addErasureCommands(node: Command, program: Command): void {
   const run = async (action: ErasureOrder["action"], key?: string, yes = false): Promise<void> => {
+    if (yes && key === undefined) {
+      const text = "--yes needs a key id, so nothing was erased. To list the ids, omit --yes";
+      throw new HsmError("ERR_INVALID_ARGUMENT", text);
+    }
     const options = program.opts<GlobalOptions>();
     const { dataDir } = await readConfig(NodePlace, options.config ?? defaultNodeConfig, true);
     const console = new ErasureConsole(dataDir);

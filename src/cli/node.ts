@@ -1,7 +1,7 @@
 /** @module `thsm node …`: what an operator says of a node, or on it. */
 import type { Command } from "commander";
 import { clearNode } from "../client/index.js";
-import { operatorConfigOf, print, type GlobalOptions } from "./context.js";
+import { operatorConfigOf, print, warnOfUnusedFlag, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { addConsoleCommands } from "./node-console.js";
 import { addErasureCommands } from "./node-erasures.js";
@@ -45,6 +45,7 @@ ${exitCodes}`,
     )
     .action(async (node: string, flags: ClearFlags) => {
       const { reason, operator, dir } = flags;
+      if (operator !== undefined && dir !== undefined) warnOfUnusedFlag("--dir", "with --operator");
       const configFile = operatorConfigOf(operator, dir);
       const cleared = await clearNode(configFile, node, reason);
       const text = `node ${node} was cleared by ${cleared.operator} (entry ${cleared.seq} of THSM_AUDIT)`;

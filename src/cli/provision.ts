@@ -7,7 +7,6 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { InvalidArgumentError, type Command } from "commander";
 import type { NatsConnection } from "nats";
 import { formatBytes } from "../bytes.js";
-import { HsmError } from "../errors.js";
 import { readCluster, type Cluster } from "../identity/cluster.js";
 import { LoginSettings } from "../identity/login-settings.js";
 import { readConfig } from "../identity/settings-file.js";
@@ -16,7 +15,7 @@ import { connectBus } from "../streams/connection.js";
 import { isPassing, provision, type Provisioned } from "../streams/provision.js";
 import { developmentLimits, type StreamLimits } from "../streams/settings.js";
 import { parseBytes } from "./bytes.js";
-import { print, say, type GlobalOptions } from "./context.js";
+import { print, say, warnOfUnusedFlag, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { provisioner } from "../deployment/nats-permissions.js";
 
@@ -142,7 +141,7 @@ ${exitCodes}`,
       const options = program.opts<GlobalOptions>();
       const { dir, grow, wait, replicas, ...limits } = flags;
       if (options.config !== undefined && dir !== undefined) {
-        throw new HsmError("ERR_INVALID_ARGUMENT", "specify either --dir or --config, not both");
+        warnOfUnusedFlag("--dir", "with --config");
       }
       const configFile = options.config ?? provisionerConfigOf(dir);
       const made = await provisionCluster({

@@ -3,7 +3,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
 import { clusterStatus, UnseenStatusError } from "../client/index.js";
 import { describeError, HsmError } from "../errors.js";
-import { configFile, print, say, type GlobalOptions } from "./context.js";
+import { configFile, print, say, warnOfUnusedFlag, type GlobalOptions } from "./context.js";
 import { statusMetrics, writeMetrics } from "./metrics-file.js";
 import { formatStatus } from "./status-text.js";
 
@@ -46,6 +46,7 @@ configuration is invalid, 3 there are warnings.`,
     .action(async (flags: StatusFlags) => {
       const options = program.opts<GlobalOptions>();
       const isChosen = options.config !== undefined;
+      if (isChosen && flags.as !== undefined) warnOfUnusedFlag("--config", "with --as");
       const standard = isChosen ? undefined : process.env["THSM_OPERATOR_CONFIG"];
       const file = flags.as ?? standard ?? configFile(options);
       // Nobody waits for a monitor.

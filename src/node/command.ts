@@ -88,6 +88,12 @@ async function main(): Promise<number> {
     return 0;
   }
   if (values.config === undefined) return usage("--config FILE is required");
+  if (values["accept-history"] && (values.check || values["check-files"])) {
+    return usage("--accept-history cannot be used with --check or --check-files");
+  }
+  if (values.check && values["check-files"]) {
+    process.stderr.write("warning: --check-files has no effect with --check\n");
+  }
   try {
     const loaded = await load(values.config);
     if (values["accept-history"]) await accept(loaded);

@@ -87,6 +87,9 @@ const program = new Command("thsm-pkcs11d")
   .option("--json", "print the results of --check as JSON")
   .addHelpText("after", help)
   .action(async (options: Options) => {
+    if (options.json && !options.check) {
+      process.stderr.write("warning: --json has no effect without --check\n");
+    }
     try {
       await (options.check ? check(options) : serve(options.config));
     } catch (error) {

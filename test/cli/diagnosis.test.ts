@@ -68,17 +68,49 @@ describe("diagnosis", () => {
   });
 
   it("ignores no flag", async () => {
-    const thsm = fileURLToPath(new URL("../../programs/thsm.js", import.meta.url));
     const client = "identity create --role client --name a --out /dev/null/a";
+    // No file exists below /dev/null, so a command that continues after its warning fails with 2.
+    const none = "/dev/null/a";
     const cases = [
-      ["--config c identity show /dev/null", "--config has no effect on thsm identity show"],
-      [`--quiet ${client}`, "--quiet would hide the recovery code"],
-      ["init --dir /dev/null/a --zone example.com", "--zone needs --compose"],
-      ["--config c provision --dir d", "either --dir or --config"],
-      ["pin unlock --new-pin-source f", "needs --recovery-source"],
+      [
+        "thsm --config c identity show /dev/null",
+        2,
+        "warning: --config has no effect on thsm identity show",
+      ],
+      [`thsm --quiet ${client}`, 2, "warning: --quiet hides the recovery code"],
+      [`thsm init --dir ${none} --zone example.com`, 2, "warning: --zone has no effect"],
+      [`thsm --config ${none} provision --dir d`, 2, "warning: --dir has no effect"],
+      [`thsm --config c status --as ${none}`, 2, "warning: --config has no effect"],
+      [`thsm node clear n1 --operator ${none} --dir d`, 2, "warning: --dir has no effect"],
+      [`thsm cluster recover --as ${none} --dir ${none}`, 2, "warning: --dir has no effect"],
+      [
+        "thsm dev up --dir /dev/null --destroy-delay 1",
+        2,
+        "warning: --destroy-delay has no effect",
+      ],
+      [`thsm-pkcs11d --config ${none} --json`, 2, "warning: --json has no effect"],
+      [
+        `thsm-node --config ${none} --check --check-files`,
+        2,
+        "warning: --check-files has no effect",
+      ],
+      [`thsm-node --config ${none} --check --accept-history`, 1, "cannot be used with --check"],
+      [`thsm --config ${none} pin unlock --new-pin-source f`, 2, "needs --recovery-source"],
+      [`thsm --config ${none} node erase --yes`, 2, "--yes needs a key id"],
+      [`thsm --config ${none} key show k --pem --ds example.com`, 1, "cannot be used with"],
+      [`thsm audit verify --auditor ${none} --offline d --server s`, 1, "cannot be used with"],
+      [
+        `thsm audit rotate ${none} --auditor ${none} --offline d`,
+        1,
+        "cannot be used with --offline",
+      ],
     ] as const;
-    for (const [words, expected] of cases) {
-      expect((await run(process.execPath, [thsm, ...words.split(" ")])).text).to.include(expected);
+    for (const [line, exitCode, expected] of cases) {
+      const [name = "", ...words] = line.split(" ");
+      const program = fileURLToPath(new URL(`../../programs/${name}.js`, import.meta.url));
+      const { code, stdout, text } = await run(process.execPath, [program, ...words]);
+      expect(text, line).to.include(expected);
+      expect([code, stdout.length], line).to.deep.equal([exitCode, 0]);
     }
   }).timeout(120_000);
 

@@ -1,7 +1,8 @@
 /** @module `thsm dev …`: a whole cluster on one machine, for trying and testing. */
 import { once } from "node:events";
+import { existsSync } from "node:fs";
 import type { Command } from "commander";
-import { print, say, type GlobalOptions } from "../context.js";
+import { print, say, warnOfUnusedFlag, type GlobalOptions } from "../context.js";
 import { exitCodes } from "../exit-codes.js";
 import { destroyDelayOption } from "../parse.js";
 import { chooseThreshold, withParties, type PartiesFlags } from "../parties.js";
@@ -16,6 +17,12 @@ import {
 } from "./cluster.js";
 
 const defaultDir = "./thsm-dev";
+const creationFlags: ReadonlySet<string> = new Set([
+  "--parties",
+  "--threshold",
+  "--token",
+  "--destroy-delay",
+]);
 
 interface UpFlags extends PartiesFlags {
   readonly dir: string;
@@ -58,9 +65,10 @@ Example:
 
 ${exitCodes}`,
     )
-    .action(async (flags: UpFlags) => {
+    .action(async (flags: UpFlags, command: Command) => {
       const { dir, parties, token, destroyDelay: destroyDelayDays } = flags;
       const threshold = chooseThreshold(flags);
+      if (existsSync(dir)) warnOfCreationFlags(command, dir);
       let environment;
       try {
         environment = await bringUp({
@@ -131,6 +139,14 @@ ${exitCodes}`,
       await waitForNode(dir, node);
       print(program.opts<GlobalOptions>(), { node }, `started ${node}`);
     });
+}
+
+function warnOfCreationFlags(command: Command, dir: string): void {
+  for (const option of command.options) {
+    const { long = "" } = option;
+    const isGiven = command.getOptionValueSource(option.attributeName()) === "cli";
+    if (isGiven && creationFlags.has(long)) warnOfUnusedFlag(long, `because ${dir} already exists`);
+  }
 }
 
 function example(command: string): string {

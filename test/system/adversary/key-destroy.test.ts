@@ -160,6 +160,8 @@ describe("keys that are over, and keys of others", function () {
     expect(await code(first.keys("other"))).to.equal("ERR_UNKNOWN_KEY");
     expect(await code(sign(second, "other", one.keyId))).to.equal("ERR_UNKNOWN_KEY");
     expect(await code(second.destroyKey(one.keyId))).to.equal("ERR_UNKNOWN_KEY");
+    const elsewhere = await cluster.thsm("key", "destroy", "--token", "other", one.keyId);
+    expect(elsewhere.text).to.include("ERR_UNKNOWN_KEY");
     // And a client that does not ask its library: refused by the node, on record.
     expect(await answerOf("n2", 2, one.keyId)).to.equal("ERR_UNKNOWN_KEY");
     await sign(first, "dns", one.keyId);
