@@ -112,9 +112,17 @@ Exit codes:
           else
             say(`no bookmark at ${flags.bookmark} yet: nothing is compared with an earlier audit`);
         }
+        let isCompared = false;
         const run = verifyHistory(history.source, history.cluster, {
           ...(bookmark?.mark === undefined ? {} : { bookmark: bookmark.mark }),
-          ...(bookmark === undefined ? {} : { onMark: bookmark.remember }),
+          ...(bookmark === undefined
+            ? {}
+            : {
+                onMark: (mark) => {
+                  isCompared = true;
+                  bookmark.remember(mark);
+                },
+              }),
           recombine: flags.recombine,
           scope,
           checkpoints,
@@ -137,6 +145,11 @@ Exit codes:
         print(options, auditReport(summary, findings), formatSummary(summary).trimEnd());
         process.exitCode = auditExitCode(summary);
         if (flags.metrics !== undefined) await writeMetrics(flags.metrics, auditMetrics(summary));
+        if (bookmark !== undefined && !isCompared) {
+          say(
+            "the bookmark was neither compared nor updated, because a rotation has purged entries that it covers: add the exports with --with",
+          );
+        }
         // What was rolled back must show again tomorrow.
         if (summary.byCode.AUDIT_ROLLED_BACK === undefined) await bookmark?.save();
       });

@@ -151,7 +151,9 @@ interface ReportIndex {
 
 function indexOf(report: NodeHealthReport, cluster: Cluster): ReportIndex {
   const causes = new Map(report.missing.map((keyId, i) => [keyId, lackOf(report.causes[i])]));
-  const isCutShort = report.missing.length === mostListedKeys;
+  // Rate-limited keys come last, so a list that ends with one has every fault.
+  const isCutShort =
+    report.missing.length === mostListedKeys && report.causes.at(-1) !== "rate-limited";
   const isForeign = report.cluster !== clusterDigest(cluster);
   const unrecorded = new Set(isForeign ? report.unrecorded : []);
   const grants = isForeign && report.grants !== undefined ? new Set(report.grants) : undefined;

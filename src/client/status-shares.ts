@@ -75,6 +75,10 @@ function quorumText({
 }: KeyMargin): string | undefined {
   if (needsRestore || spare >= 0 || lacking.some(({ cause }) => cause === "no-client"))
     return undefined;
+  const limited = lacking.filter(({ cause }) => cause === "rate-limited");
+  if (spare + limited.length >= 0) {
+    return " cannot sign for now, because the rate limit is reached. If you do not expect so many signatures, run thsm audit list";
+  }
   const otherwise = hasBackup ? `use ${restore}` : "the key is lost, because it has no backup";
   return ` cannot sign: ${usable.length} of the ${threshold} necessary nodes can (${lackingText(lacking)}). Repair those nodes. If their shares are permanently gone, ${otherwise}`;
 }
@@ -153,7 +157,7 @@ export function unfinishedWork(records: readonly KeyRecord[], now: number): Stat
     const waiting = open.find((one) => one.backup === undefined && !isExpired(one, now));
     if (waiting !== undefined) {
       const { wish, approved, needed } = waiting;
-      return `: a redeal by client ${wish.client} is not finished, and ${approved.size} of ${needed} nodes have approved it. Approve or veto it with thsm node approve`;
+      return `: a redeal by client ${wish.client} is not finished, and ${approved.size} of ${needed} nodes have approved it. Node administrators can review it with thsm node approve. If nobody ordered it, run thsm node reject, and treat that client as compromised`;
     }
     const cut = open.find((one) => one.released.size > 0 && isExpired(one, now));
     return cut && `: a redeal by client ${cut.wish.client} was interrupted. Run it again`;

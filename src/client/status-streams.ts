@@ -131,17 +131,29 @@ export function clusterFaultsOf(
 ): Fault[] {
   const infos = views.flatMap(({ info }) => info ?? []);
   const relayed = reports.map(({ faults }) => faults.map(parseFault).filter(isClusterFault));
-  const agreed = [...new Map(relayed.flat().map((one) => [nameOf(one), one]))].filter(
-    ([name]) =>
-      2 * relayed.filter((own) => own.some((one) => nameOf(one) === name)).length > reports.length,
-  );
+  const agreed = [...new Set(relayed.flat().map(nameOf))].flatMap((name) => {
+    const same = relayed.flatMap((own) => own.find((one) => nameOf(one) === name) ?? []);
+    // During an upgrade, a single node may be the only one that reports.
+    return same.length >= 2 && 2 * same.length > reports.length ? mostCommon(same) : [];
+  });
   const seen = infos.flatMap(streamFaultsOf);
   // A stream that nodes publish to can refuse them before its figures show it, for example at the account's limit.
   const published: string[] = [streamNames.shares, streamNames.audit];
   const isNews = (fault: Fault): boolean =>
     infos.length === 0 ||
     (published.includes(streamOf(fault)) && !seen.some((one) => nameOf(one) === nameOf(fault)));
-  return [...seen, ...agreed.map(([, fault]) => fault).filter(isNews)];
+  return [...seen, ...agreed.filter(isNews)];
+}
+
+/** The fault whose text most nodes sent. If all texts differ, one node could have written the advice in any of them. */
+function mostCommon(faults: readonly Fault[]): Fault[] {
+  const votes = ({ text }: Fault): number => faults.filter((one) => one.text === text).length;
+  return faults
+    .toSorted((one, other) => votes(other) - votes(one))
+    .slice(0, 1)
+    .map((one) =>
+      votes(one) > 1 ? one : { ...one, text: `${one.text} (as one of the nodes describes it)` },
+    );
 }
 
 /** The same for one fault, whoever reports it. */

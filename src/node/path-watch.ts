@@ -86,7 +86,12 @@ export class PathWatch {
       consumer(streamNames.requests),
       consumer(streamNames.deals),
     ]);
-    this.judge({ requests, keys, shares, audit, reader, deals });
+    try {
+      this.judge({ requests, keys, shares, audit, reader, deals });
+    } catch {
+      // A malformed answer proves nothing, and must not end the node.
+      this.judge({ requests: undefined, keys: undefined, reader: undefined, deals: undefined });
+    }
   }
 
   /** Derives the faults from what NATS has answered. */

@@ -40,7 +40,12 @@ export function unusableShares(parts: ShareGapParts): Map<string, ShareCause> {
 }
 
 export function shareGapsOf(parts: ShareGapParts): ShareGaps {
-  const unusable = [...unusableShares(parts)].slice(0, mostListedKeys);
+  // Any client can make many keys reach their rate limits. Those come last, so that they displace no fault.
+  const unusable = [...unusableShares(parts)]
+    .toSorted(
+      ([, one], [, other]) => Number(one === "rate-limited") - Number(other === "rate-limited"),
+    )
+    .slice(0, mostListedKeys);
   const unrecorded = parts.custody.kept.filter(({ cause }) => cause === "unrecorded");
   return {
     missing: unusable.map(([key]) => key),

@@ -109,7 +109,8 @@ describe("exports and streams as one history", () => {
     spoil(archive.THSM_REQ[1]);
     const changed = await verdictOn([archive, live], { bookmark });
     expect(changed.codes).to.include("AUDIT_ROLLED_BACK");
-    expect((await verdictOn([live, live], { bookmark })).codes).to.include("AUDIT_ROLLED_BACK");
+    const withoutExport = await verdictOn([live, live], { bookmark });
+    expect(withoutExport.codes).to.deep.equal(["AUDIT_SEQUENCE_GAP"]);
   });
 
   it("name the export that is missing between them, and accuse nobody of having deleted it", async () => {

@@ -92,6 +92,20 @@ describe("entries that an operator let go of", () => {
     expect((await audited(history, { bookmark })).codes).to.include("AUDIT_ROLLED_BACK");
   });
 
+  it("do not hide a rollback from a bookmark that was written after the rotation", async () => {
+    const history = honestHistory();
+    cut(history, 4);
+    rotated(history, ["THSM_REQ 4 5"]);
+    let bookmark: Mark | undefined;
+    await audited(history, { onMark: (mark) => (bookmark = mark) });
+    if (bookmark === undefined) expect.fail("no bookmark");
+    expect((await audited(history, { bookmark })).codes).to.deep.equal(["AUDIT_SEQUENCE_GAP"]);
+    const [one, other] = history.streams.THSM_REQ.slice(-2);
+    if (one === undefined || other === undefined) expect.fail("too few requests");
+    history.streams.THSM_REQ.splice(-1, 1, { ...one, seq: other.seq });
+    expect((await audited(history, { bookmark })).codes).to.include("AUDIT_ROLLED_BACK");
+  });
+
   it("are what checkpoints are made of: without them nobody's is wrong", async () => {
     const history = honestHistory();
     const size = history.streams.THSM_REQ.length;

@@ -52,6 +52,21 @@ describe("thsm status, by the nodes' reports on their shares", () => {
   }
   const other = "f".repeat(32);
 
+  it("does not call a key lost because it, or many others, reached a rate limit", () => {
+    const nodes = ["n1", "n2", "n3"];
+    const missing = Array.from({ length: mostListedKeys }, (_, i) =>
+      i.toString(16).padStart(32, "0"),
+    );
+    const causes = missing.map(() => "rate-limited");
+    expect(look(recordsAfter(), nodes, { missing, causes })[0]).to.equal("SIGNING WORKS");
+    const [verdict, warnings] = look(recordsAfter(), nodes, {
+      missing: [keyId],
+      causes: ["rate-limited"],
+    });
+    expect(verdict).to.equal("NO SIGNING");
+    expect(warnings).to.include("cannot sign for now").and.not.include("lost");
+  });
+
   it("counts only holders that have their share", () => {
     expect(look(recordsAfter(), [], {})).to.deep.equal(["SIGNING WORKS", ""]);
     expect(look(recordsAfter(), ["n1"], { missing: [keyId] })[0]).to.equal("SIGNING WORKS");
@@ -194,6 +209,15 @@ describe("the warnings of thsm status on members and unfinished work", () => {
         [...viewOf(agreeing, full).reports.values(), ...viewOf(others).reports.values()],
       ).length;
     expect([count(["n1"], ["n2", "n3"]), count(["n1", "n2"], ["n3"])]).to.deep.equal([0, 1]);
+    // Nodes of release 0.2.0 send no report.
+    expect(count(["n1"], [])).to.equal(0);
+    const advice = { faults: ["stream-full signing THSM_REQ is full: delete it"] };
+    const reports = [viewOf(["n1", "n2"], full), viewOf(["n3"], advice)];
+    const [fault] = clusterFaultsOf(
+      [],
+      reports.flatMap((view) => [...view.reports.values()]),
+    );
+    expect(fault?.text).to.equal("THSM_REQ is full");
   });
 
   it("name a redeal that waits, and a refresh that has expired", () => {

@@ -27,6 +27,23 @@ describe("a node's check of the path of a request", () => {
     requests: stream("THSM_REQ", config, more),
   });
 
+  it("survives a malformed answer", async () => {
+    let asked = 0;
+    const request = () => {
+      asked++;
+      return Promise.resolve({ data: Buffer.from('{"state":{}}') });
+    };
+    const watch = new PathWatch({
+      node: "n1",
+      connection: { request, options: {} } as unknown as NatsConnection,
+      requests: { newest: 7, mayRead: true },
+      threads: () => idle,
+      journal: () => idle,
+    });
+    await watch.check();
+    expect([asked, watch.faults]).to.deep.equal([6, []]);
+  });
+
   function begin(mayRead = true) {
     const node = { newest: 7, mayRead, threads: idle, journal: idle };
     let now = 0;

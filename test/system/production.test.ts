@@ -129,7 +129,10 @@ describe("a cluster whose keys never travel", function () {
       for (const entry of await readdir(host(name))) {
         if (!/^(node|client)\.toml$/.test(entry)) continue;
         const path = host(name, entry);
-        const own = (await readFile(path, "utf8")).replaceAll("/var/lib/thsm", host(name, "data"));
+        const own = (await readFile(path, "utf8")).replaceAll(
+          /\/var\/lib\/thsm(?:-pkcs11d)?/g,
+          host(name, "data"),
+        );
         await writeFile(path, own);
       }
     }

@@ -247,13 +247,13 @@ export class Audit {
 
   /** What the next audit may rely on; undefined when this one was not asked for it, or lacks an export. */
   mark(): Mark | undefined {
-    const streams = this.#positions?.mark();
-    if (streams === undefined) return undefined;
+    const read = this.#positions?.mark();
+    if (read === undefined) return undefined;
     return {
       time: new Date().toISOString(),
       recombined: this.#options.recombine ?? true,
       knowsSeats: true,
-      streams,
+      ...read,
       again: this.#again,
     };
   }

@@ -29,6 +29,7 @@ const domain = "thsm/v1 bookmark\0";
 const maxAgain = 100_000;
 /** Among the streams, where auditors of earlier versions pass over a name that they do not know. */
 const seatsField = "seats";
+const firstsField = "firsts";
 
 class BookmarkFile {
   @Equals(1) readonly version!: number;
@@ -36,13 +37,20 @@ class BookmarkFile {
   @Matches(memberName) readonly auditor!: string;
   @Matches(/^\d{4}-[\d-]+T[\d:.]+Z$/) readonly time!: string;
   @IsBoolean() readonly recombined!: boolean;
-  @IsObject() readonly streams!: Partial<Record<KeptStream, object>>;
+  @IsObject() readonly streams!: Partial<Record<KeptStream | typeof firstsField, object>>;
   @IsObject() readonly again!: Partial<Record<KeptStream, unknown>>;
 }
 
 class PositionFields {
   @IsInt() @Min(0) readonly seq!: number;
   @Matches(/^[0-9a-f]{64}$/) readonly digest!: string;
+}
+
+class FirstsFields {
+  @IsInt() @Min(1) readonly THSM_KEY!: number;
+  @IsInt() @Min(1) readonly THSM_REQ!: number;
+  @IsInt() @Min(1) readonly THSM_SHARE!: number;
+  @IsInt() @Min(1) readonly THSM_AUDIT!: number;
 }
 
 class AgainFields {
@@ -89,7 +97,16 @@ export async function readBookmark(
   const again = (stream: KeptStream): number[] =>
     validated(AgainFields, { seqs: file.again[stream] }, "ERR_INVALID_ARGUMENT").seqs;
   const knowsSeats = seatsField in file.streams;
-  return { time, recombined, knowsSeats, streams: byStream(position), again: byStream(again) };
+  const mark = {
+    time,
+    recombined,
+    knowsSeats,
+    streams: byStream(position),
+    again: byStream(again),
+  };
+  if (file.streams[firstsField] === undefined) return mark;
+  const firsts = validated(FirstsFields, file.streams[firstsField], "ERR_INVALID_ARGUMENT");
+  return { ...mark, firsts: byStream((stream) => firsts[stream]) };
 }
 
 /** Replaces the file at once: a crash leaves the old bookmark or the new one. */
@@ -100,7 +117,11 @@ export async function writeBookmark(
   key: IdentityKey,
 ): Promise<void> {
   const { time, recombined, again } = mark;
-  const streams = { ...mark.streams, ...(mark.knowsSeats ? { [seatsField]: {} } : {}) };
+  const streams = {
+    ...mark.streams,
+    ...(mark.knowsSeats ? { [seatsField]: {} } : {}),
+    [firstsField]: mark.firsts,
+  };
   if (Object.values(again).some((seqs) => seqs.length > maxAgain)) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",

@@ -22,6 +22,8 @@ export interface Mark {
   /** Whether it could read requests at seats. What it could not read it has not judged. */
   readonly knowsSeats: boolean;
   readonly streams: Readonly<Record<KeptStream, Position>>;
+  /** The entry at which each digest starts. Absent in a mark of release 0.2.0 or earlier, and then taken as 1. */
+  readonly firsts?: Readonly<Record<KeptStream, number>>;
   /** Entries whose signatures do not hold, and requests with something wrong: to be looked at again. */
   readonly again: Readonly<Record<KeptStream, readonly number[]>>;
 }
@@ -35,8 +37,8 @@ export class Positions {
   readonly #taken = byStream(() => 0);
   readonly #digests = byStream(() => start);
   readonly #again: Record<KeptStream, ReadonlySet<number>>;
-  /** Streams whose first entries are missing, so that their digests may not be comparable. */
-  readonly #headless = new Set<KeptStream>();
+  /** Each stream's first entry in this audit. */
+  readonly #firsts = byStream(() => 1);
   /** Differences that a rotation would explain. Whether there was one is known only at the end. */
   readonly #deferred: { stream: KeptStream; seq: number; what: string }[] = [];
   #isCompared = true;
@@ -72,7 +74,7 @@ export class Positions {
 
   /** `isKnown`, for every entry in the stream's order: what comes behind its place was not there. */
   takeKnown(stream: KeptStream, seq: number): boolean {
-    if (this.#taken[stream] === 0 && seq > 1) this.#headless.add(stream);
+    if (this.#taken[stream] === 0) this.#firsts[stream] = seq;
     const isInOrder = seq > this.#taken[stream];
     this.#taken[stream] = Math.max(seq, this.#taken[stream]);
     return isInOrder && this.isKnown(stream, seq);
@@ -80,7 +82,7 @@ export class Positions {
 
   /** Whether the last audit saw this entry and found its signature to hold. */
   isKnown(stream: KeptStream, seq: number): boolean {
-    if (this.#headless.has(stream)) return false;
+    if (this.#startsLater(stream)) return false;
     return seq <= (this.#before?.streams[stream].seq ?? 0) && !this.#again[stream].has(seq);
   }
 
@@ -114,13 +116,22 @@ export class Positions {
   }
 
   /** Undefined if a rotation prevented the comparison: the previous mark must stay for an audit that has the export. */
-  mark(): Mark["streams"] | undefined {
+  mark(): Pick<Mark, "streams" | "firsts"> | undefined {
     if (!this.#isCompared) return undefined;
-    return byStream((stream) => ({ seq: this.#seqs[stream], digest: this.#digests[stream] }));
+    const streams = byStream((stream) => ({
+      seq: this.#seqs[stream],
+      digest: this.#digests[stream],
+    }));
+    return { streams, firsts: { ...this.#firsts } };
+  }
+
+  /** Whether entries that the last audit's digest includes are missing at the start, so that the digests must differ. */
+  #startsLater(stream: KeptStream): boolean {
+    return this.#firsts[stream] > (this.#before?.firsts?.[stream] ?? 1);
   }
 
   #defer(stream: KeptStream, seq: number, what: string): void {
-    if (this.#headless.has(stream)) this.#deferred.push({ stream, seq, what });
+    if (this.#startsLater(stream)) this.#deferred.push({ stream, seq, what });
     else this.#differs(stream, seq, what);
   }
 
