@@ -265,7 +265,7 @@ describe("thsm doctor", function () {
     const found = outcome.findings.filter(({ code }) => code !== "SERVER_OLD");
     expect(found, outcome.text).to.deep.equal([]);
     await chown(join(folder, "identity.json"), 0, 0);
-    await expectFinding("FILE_OWNER", /^chown nobody \S+identity\.json$/, doctor([folder]));
+    await expectFinding("FILE_OWNER", /^chown -h nobody \S+identity\.json$/, doctor([folder]));
   });
 
   it("names programs that a service's user cannot read", async function () {

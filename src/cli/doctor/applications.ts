@@ -2,10 +2,13 @@
 import { stat } from "node:fs/promises";
 import { unescape } from "node:querystring";
 import { readText } from "../../identity/settings-file.js";
-import { currentUser, ownerOf, packagedUser, userNamed, userOfGroup, type Owner } from "./owner.js";
+import { readerFor } from "./authors.js";
+import { edit } from "./cures.js";
+import { asOwner, currentUser, packagedUser, userNamed, userOfGroup, type Owner } from "./owner.js";
 import type { Pin } from "./pin.js";
-import { processesOf, type Running } from "./processes.js";
-import { edit, type Round } from "./round.js";
+import { ownProcesses, processesOf, type Running } from "./processes.js";
+import type { Round } from "./round.js";
+import { ownerOf } from "./trust.js";
 
 export interface Application {
   readonly name: string;
@@ -29,7 +32,7 @@ export async function readerOf(pinFile: string): Promise<Application> {
   const found = await stat(pinFile).catch(() => undefined);
   const byGroup = found && (found.mode & 0o040) !== 0 ? userOfGroup(found.gid) : undefined;
   const isOther = byGroup !== undefined && byGroup.uid !== 0;
-  const user = isOther ? byGroup : ((await ownerOf([pinFile])) ?? currentUser());
+  const user = isOther ? byGroup : (ownerOf([pinFile]) ?? currentUser());
   return { name: `the application that reads ${pinFile}`, user, pin: pinFile };
 }
 
@@ -40,7 +43,9 @@ export async function knotOf(
   allowsSha1: boolean | undefined,
 ): Promise<Application[]> {
   round.look(`the keystores and policies in ${configFile}`);
-  const text = await readText(configFile);
+  const reader = readerFor(round, configFile);
+  if (reader === undefined) return [];
+  const text = await asOwner(reader, () => readText(configFile));
   const items = parseKnot(text);
   const section = (name: string): Map<string, string>[] =>
     items.filter((one) => one.get("") === name);
@@ -52,14 +57,11 @@ export async function knotOf(
     );
     return [];
   }
-  const [running] = await processesOf("knotd", configFile, knotConfig);
   const [named = ""] = section("server")[0]?.get("user")?.split(":") ?? [];
-  const user =
-    running?.user ??
-    userNamed(named) ??
-    packagedUser("knot", configFile, "/etc/knot") ??
-    (await ownerOf([configFile])) ??
-    currentUser();
+  const all = await processesOf("knotd", configFile, knotConfig);
+  const users = [userNamed(named) ?? packagedUser("knot", configFile, "/etc/knot"), reader];
+  const { running: own, user } = ownProcesses(round, "knotd", all, reader, users);
+  const running = own.find((one) => one.user.uid === user.uid);
   const find = (problem: string): void =>
     round.find("SETTING_WRONG", `${configFile}: ${problem}`, `${edit(configFile)} && knotc reload`);
   return ours.flatMap((store) => {
@@ -124,9 +126,13 @@ function parseKnot(text: string): Map<string, string>[] {
 }
 
 /** One application for each repository of OpenDNSSEC that uses our module. */
-export async function openDnssecOf(configFile: string): Promise<Application[]> {
-  const text = (await readText(configFile)).replaceAll(/<!--[^]*?(-->|$)/g, "");
-  const user = userNamed(element(text, "User") ?? "") ?? currentUser();
+export async function openDnssecOf(round: Round, configFile: string): Promise<Application[]> {
+  const reader = readerFor(round, configFile);
+  if (reader === undefined) return [];
+  const xml = await asOwner(reader, () => readText(configFile));
+  const text = xml.replaceAll(/<!--[^]*?(-->|$)/g, "");
+  const user =
+    reader.isAuthor === true ? reader : (userNamed(element(text, "User") ?? "") ?? reader);
   return text.split("<Repository ").flatMap((repository) => {
     const [module, pin] = [element(repository, "Module"), element(repository, "PIN")];
     if (module?.includes("thsm") !== true) return [];

@@ -3,7 +3,8 @@ import { createPrivateKey, type KeyObject } from "node:crypto";
 import { basename } from "node:path";
 import { readSmallFile } from "../../small-file.js";
 import { endingFiles, readCertificates, type TlsFiles } from "../../streams/certificates.js";
-import { word, type Round } from "./round.js";
+import { copy, restore, word } from "./cures.js";
+import type { Round } from "./round.js";
 
 export const renewal = "thsm cluster renew --dir ./cluster";
 const maxKeyBytes = 1 << 20;
@@ -16,10 +17,11 @@ export async function lookAtCertificates(
 ): Promise<boolean> {
   const { certFile, keyFile, caFile } = files;
   round.look(`${certFile}, its key and its CA`);
-  const copy = (file: string): string => `cp -a ${folder}/${word(basename(file))} ${word(file)}`;
+  const fetch = (file: string): string =>
+    copy(round.user, `${folder}/${word(basename(file))}`, file);
   const [own] =
-    (await round.ask("CERTIFICATE_WRONG", copy(certFile), () => readCertificates(certFile))) ?? [];
-  const authorities = await round.ask("CERTIFICATE_CA", copy(caFile), () =>
+    (await round.ask("CERTIFICATE_WRONG", fetch(certFile), () => readCertificates(certFile))) ?? [];
+  const authorities = await round.ask("CERTIFICATE_CA", fetch(caFile), () =>
     readCertificates(caFile),
   );
   const key = await readKey(round, keyFile);
@@ -27,13 +29,13 @@ export async function lookAtCertificates(
   const subject = own.subject.replaceAll("\n", ", ");
   if (!own.checkPrivateKey(key)) {
     const text = `${certFile}, which was issued to ${subject}, is not for the key in ${keyFile}; if the certificate is the right one, restore the key from a backup`;
-    round.find("CERTIFICATE_WRONG", text, copy(certFile));
+    round.find("CERTIFICATE_WRONG", text, fetch(certFile));
     return false;
   }
   // While a CA is replaced, its file has several.
   if (!authorities.some(({ publicKey }) => own.verify(publicKey))) {
     const text = `${certFile} was not issued by the CA in ${caFile}, so TLS connections would fail; if the CA is the right one, copy the certificate from ${folder} instead`;
-    round.find("CERTIFICATE_CA", text, copy(caFile));
+    round.find("CERTIFICATE_CA", text, fetch(caFile));
     return false;
   }
   if (Date.parse(own.validFrom) > Date.now()) {
@@ -70,11 +72,7 @@ async function readKey(round: Round, keyFile: string): Promise<KeyObject | undef
     return createPrivateKey(bytes);
   } catch {
     const text = `${keyFile} does not contain a complete, unencrypted PEM private key`;
-    round.find(
-      "CERTIFICATE_WRONG",
-      text,
-      `cp -a BACKUP/${word(basename(keyFile))} ${word(keyFile)}`,
-    );
+    round.find("CERTIFICATE_WRONG", text, restore(round.user, keyFile));
     return undefined;
   } finally {
     bytes?.fill(0);

@@ -3,13 +3,15 @@ import { stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { IdentityLock, readClientConfig } from "../../client/index.js";
 import { readCustodian } from "../../custodians/key-file.js";
+import { copy, edit, runAs, word } from "./cures.js";
 import { lookAtDirectory } from "./directories.js";
 import { lookAtSecret, lookAtSettings } from "./files.js";
 import type { Member } from "./member.js";
-import { asOwner } from "./owner.js";
+import { asOwner, currentUser } from "./owner.js";
 import { findLockHolder } from "./processes.js";
-import { edit, word, type Round } from "./round.js";
+import type { Round } from "./round.js";
 import { sandboxOf, type Service } from "./service.js";
+import { authorsOf } from "./trust.js";
 
 /** Returns the file that pinSource names, if thsm can use it. */
 export async function lookAtClient(
@@ -18,14 +20,17 @@ export async function lookAtClient(
   daemon: Service | undefined,
 ): Promise<string | undefined> {
   const { path, owner, login } = member;
-  const config = await round.ask("SETTING_WRONG", edit(path), () => readClientConfig(path));
+  const reader = owner.isAuthor === true ? owner : currentUser();
+  const config = await asOwner(reader, () =>
+    round.ask("SETTING_WRONG", edit(path), () => readClientConfig(path)),
+  );
   if (config === undefined) return undefined;
   const { identityFile, pinAttemptsFile = `${identityFile}.attempts`, backupDirectory } = config;
   const service = daemon && sandboxOf(daemon);
   const canCount = await round.passes(pinAttemptsFile, async () => {
     const directory = { path: dirname(pinAttemptsFile), setting: "for pinAttemptsFile", service };
     if (!(await round.passes(path, () => lookAtDirectory(round, owner, directory)))) return;
-    await findLockHolder(round, directory.path);
+    await findLockHolder(round, owner, directory.path);
     const isPresent = await stat(pinAttemptsFile).then(Boolean, () => false);
     if (isPresent) await lookAtSecret(round, owner, pinAttemptsFile);
   });
@@ -57,11 +62,10 @@ export async function lookAtClient(
     round.find(
       "TOKEN_WRONG",
       text,
-      `thsm cluster change --dir ./cluster --token ${token?.name}=${clients}`,
+      `thsm cluster change --dir ./cluster --token ${word(`${token?.name}=${clients}`)}`,
     );
   }
-  const user = owner.uid === process.geteuid?.() ? "" : `runuser -u ${owner.name} -- `;
-  const unlock = `${user}thsm --config ${word(path)} pin unlock`;
+  const unlock = `${runAs(owner)}thsm --config ${word(path)} pin unlock`;
   const count = async () => await (await IdentityLock.of(config)).pinState();
   const state = canCount
     ? await asOwner(owner, () => round.ask("PIN_LOCKED", unlock, count))
@@ -85,9 +89,11 @@ async function lookAtCustodians(
 ): Promise<void> {
   const custodians = [];
   for (const file of files) {
-    const copy = `cp NAME.custodian.toml ${word(file)}    # from that custodian`;
-    if (!(await round.passes(file, () => lookAtSettings(round, owner, file, copy)))) continue;
-    const custodian = await round.ask("SETTING_WRONG", copy, () => readCustodian(file));
+    const fetch = `${copy(owner, "NAME.custodian.toml", file)}    # from that custodian`;
+    if (!(await round.passes(file, () => lookAtSettings(round, owner, file, fetch)))) continue;
+    const custodian = await asOwner(owner, () =>
+      round.ask("SETTING_WRONG", fetch, () => readCustodian(file)),
+    );
     if (custodian !== undefined) custodians.push(custodian);
   }
   const isRepeated = new Set(custodians.map(({ key }) => key)).size < custodians.length;
@@ -98,7 +104,7 @@ async function lookAtCustodians(
   round.find("SETTING_WRONG", `${path}: ${fault}, so no key can be generated`, edit(path));
 }
 
-/** pinSource must be private. A file that looks like another application's gets a copy, not a chmod or a chown. */
+/** pinSource must be private. A file that looks like another application's gets a second file, not a chmod or a chown. */
 async function lookAtPinSource(
   round: Round,
   { path, owner }: Member,
@@ -113,9 +119,14 @@ async function lookAtPinSource(
     return (await round.passes(file, () => lookAtSecret(round, owner, file))) ? file : undefined;
   }
   if (found.uid === owner.uid && (found.mode & 0o077) === 0) return file;
-  const copy = join(dirname(path), "pin");
+  const own = join(dirname(path), "pin");
   const text = `pinSource in ${path} must belong to ${owner.name} and have mode 600, but ${file} is shared with another user, who may need it`;
-  const command = `install -m 600 -o ${owner.name} ${word(file)} ${word(copy)} && ${edit(path)}    # set pinSource = "pin"`;
+  // The PIN is typed, because a copy would hand over whichever file pinSource names.
+  const write =
+    authorsOf(dirname(path)).length === 0
+      ? `install -m 600 -o ${word(owner.name)} /dev/stdin`
+      : `${runAs(owner)}sh -c 'umask 077 && cat >"$0"'`;
+  const command = `${write} ${word(own)} && ${edit(path)}    # type the PIN, Enter, Ctrl-D; then set pinSource = "pin"`;
   round.find("FILE_MODE", text, command);
   return undefined;
 }

@@ -9,6 +9,7 @@ import {
 import { streamNames } from "../../streams/subjects.js";
 import { reportEndings } from "./certificates.js";
 import type { DoctorCode } from "./codes.js";
+import { word } from "./cures.js";
 import type { Round } from "./round.js";
 import { reload, restart } from "./servers.js";
 import {
@@ -25,7 +26,7 @@ const onItsHost = "thsm doctor    # on that node's host";
 const onServers = "thsm doctor    # on each NATS server";
 
 /** NODE and KEY in a command stand for the warning's node and its first key. */
-const cures: Partial<Record<WarningCode, readonly [DoctorCode, command: string]>> = {
+export const cures: Partial<Record<WarningCode, readonly [DoctorCode, command: string]>> = {
   "server-away": ["SERVER_AWAY", onServers],
   "server-stopped": ["DISK_FULL", `${restart}    # on that server, after freeing space`],
   "server-behind": ["STATUS", onServers],
@@ -61,7 +62,7 @@ const cures: Partial<Record<WarningCode, readonly [DoctorCode, command: string]>
   "key-not-moved": ["KEY_SHARES", "thsm key redeal --all"],
   "redeal-unfinished": [
     "STATUS",
-    "thsm node approve --config /etc/thsm/node.toml    # on the nodes",
+    "thsm key show KEY    # if nobody ordered this redeal, veto it on a node with thsm node reject, and treat the client as compromised",
   ],
   "refresh-unfinished": ["STATUS", "thsm key refresh KEY"],
 };
@@ -71,7 +72,7 @@ export async function lookAtCluster(round: Round, configFile: string): Promise<v
   const status = await clusterStatus(configFile);
   lookAtClocks(round, status.nodes);
   for (const { node, verdict, text } of status.blames) {
-    const command = `thsm node clear ${node} --reason "memory replaced"`;
+    const command = `thsm node clear ${word(node)} --reason "memory replaced"`;
     const way =
       "repair or replace the node before you clear it (docs/incidents.md, “A misbehaving node”)";
     round.find("NODE_REFUSES", `node ${node} is a ${verdict}: ${text}; ${way}`, command);
@@ -105,7 +106,9 @@ function relay(round: Round, finding: StatusFinding, status: ClusterStatus): voi
         ? "; it may have been retired, if this host's cluster.toml is outdated"
         : "";
     const subject = code === "node-away" || code === "node-halted" ? node : undefined;
-    const filled = command.replace(/\bNODE\b/, node ?? "NODE").replace(/\bKEY\b/, key);
+    const filled = command.replaceAll(/\b(NODE|KEY)\b/g, (name) =>
+      word(name === "KEY" ? key : (node ?? name)),
+    );
     round.find(found, text + doubt, filled, subject);
   }
 }

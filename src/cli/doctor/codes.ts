@@ -9,7 +9,8 @@ export const doctorCodes = {
     advice: "Restore the file from a backup, or correct the path.",
   },
   FILE_OWNER: {
-    meaning: "A secret or a directory does not belong to the user that runs the program.",
+    meaning:
+      "A secret or a directory does not belong to the user that runs the program, or several users can modify a configuration.",
     advice: "Change its owner with `chown`.",
   },
   FILE_MODE: {

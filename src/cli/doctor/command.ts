@@ -39,6 +39,7 @@ error that a service logged in the last 15 minutes.
 
 Run it as root. It repairs nothing, and connects only to the cluster's own
 servers. A wrong PIN is not counted if the client's files are on this machine.
+A configuration that another user can modify is checked as that user.
 
 Examples:
   thsm doctor

@@ -4,12 +4,14 @@ import { dirname, resolve } from "node:path";
 import { reasonOf } from "../../errors.js";
 import { readConfig } from "../../identity/settings-file.js";
 import { IsBoolean, IsString } from "../../validators.js";
+import { readerFor } from "./authors.js";
+import { asFileOwner, edit, word } from "./cures.js";
 import { ckr, DaemonProbe } from "./daemon-probe.js";
 import { canRead, codeOf, findClosedDirectory, lookAtSettings } from "./files.js";
 import type { Member } from "./member.js";
-import { asOwner, currentUser, ownerOf, packagedUser, type Owner } from "./owner.js";
+import { asOwner, packagedUser, type Owner } from "./owner.js";
 import { askDaemon } from "./programs.js";
-import { edit, word, type Round } from "./round.js";
+import type { Round } from "./round.js";
 import { eventsOf, noteProblems, readLog } from "./service-log.js";
 import {
   findFrozen,
@@ -17,6 +19,7 @@ import {
   lastFailureOf,
   lookAtRunningService,
   lookForChanges,
+  ownService,
   reportDown,
   startCommand,
   type Service,
@@ -30,7 +33,9 @@ export class DaemonFile {
 }
 
 export interface Daemon {
+  /** Until its client has been read, this may include the processes of other users. */
   readonly service: Service;
+  readonly reader: Owner;
   /** Both are undefined if the configuration is invalid. */
   readonly config: DaemonFile | undefined;
   readonly clientFile: string | undefined;
@@ -38,12 +43,16 @@ export interface Daemon {
   isAnswering?: boolean;
 }
 
-export async function readDaemon(round: Round, path: string): Promise<Daemon> {
-  const isReadable = await canRead(round, currentUser(), path, "public");
-  const read = (): Promise<DaemonFile> => readConfig(DaemonFile, path, true);
+export async function readDaemon(round: Round, path: string): Promise<Daemon | undefined> {
+  const reader = readerFor(round, path);
+  if (reader === undefined) return undefined;
+  const isReadable = await canRead(round, reader, path, "public");
+  const read = (): Promise<DaemonFile> => asOwner(reader, () => readConfig(DaemonFile, path, true));
   const config = isReadable ? await round.ask("SETTING_WRONG", edit(path), read) : undefined;
   const clientFile = config && resolve(dirname(path), config.client);
-  return { service: await findService("thsm-pkcs11d", path), config, clientFile };
+  if (clientFile !== undefined && readerFor(round, clientFile, reader) === undefined)
+    return undefined;
+  return { service: await findService("thsm-pkcs11d", path), reader, config, clientFile };
 }
 
 /** `isClientGood`: the client's files have no findings, and it has logged in to NATS. */
@@ -57,23 +66,27 @@ export async function lookAtDaemon(
   const path = daemon.service.configFile;
   daemon.isAnswering = false;
   if (config === undefined) return;
-  const owner =
-    client?.owner ??
-    packagedUser("thsm", path, "/etc/thsm") ??
-    (await ownerOf([path])) ??
-    currentUser();
+  const user = client?.owner ?? packagedUser("thsm", path, "/etc/thsm");
+  const reader = client?.owner ?? daemon.reader;
+  const { service: before, owner } = ownService(round, daemon.service, reader, user, undefined);
   const isValid = await round.passes(path, async () => {
     await lookAtSettings(round, owner, path);
     if (isClientGood) await asOwner(owner, () => askDaemon(round, path));
   });
   const isExplained = !isValid || client?.login === undefined;
   round.look(`whether the daemon answers on ${config.socket}`);
-  if (findFrozen(round, daemon.service)) return;
+  if (findFrozen(round, before)) return;
   const probe: unknown = await asOwner(owner, () => DaemonProbe.connect(config.socket)).catch(
     (error: unknown) => error,
   );
   // With socket activation, the connection has just started the daemon.
-  const service = await findService("thsm-pkcs11d", path);
+  const { service } = ownService(
+    round,
+    await findService("thsm-pkcs11d", path),
+    reader,
+    owner,
+    undefined,
+  );
   if (!(probe instanceof DaemonProbe)) {
     await explainSilence(round, service, owner, config.socket, probe, isExplained);
     return;
@@ -119,7 +132,8 @@ async function explainSilence(
   if (code === "EACCES" && (await findClosedDirectory(round, owner, socket))) return;
   if (found !== undefined && !found.isSocket() && !found.isSymbolicLink()) {
     const text = `${socket} is not a socket, so the daemon cannot listen there`;
-    round.find("DAEMON", text, `mv ${word(socket)} ${word(`${socket}.old`)} && ${start}`);
+    const move = (file: string): string => `mv -T ${file} ${word(`${socket}.old`)} && ${start}`;
+    round.find("DAEMON", text, asFileOwner(owner, socket, move));
     return;
   }
   const [first] = service.running;

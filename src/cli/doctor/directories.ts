@@ -5,10 +5,13 @@ import { lstat, open, readdir, realpath, stat, statfs, unlink } from "node:fs/pr
 import { dirname, join } from "node:path";
 import { formatBytes } from "../../bytes.js";
 import { reasonOf } from "../../errors.js";
+import { findForeignLink } from "./authors.js";
+import { chmod, chown, makeDirectory, runAs, unlessChosen, word } from "./cures.js";
 import { codeOf, findClosedDirectory } from "./files.js";
-import { asOwner, canBecome, groupName, type Owner } from "./owner.js";
+import { asOwner, canBecome, type Owner } from "./owner.js";
 import { readProc } from "./processes.js";
-import { word, type Round } from "./round.js";
+import type { Round } from "./round.js";
+import { routeTo } from "./trust.js";
 
 /** Of a large disk this is full enough; of a small one, a twentieth. */
 const leastFree = 2 ** 30;
@@ -32,10 +35,11 @@ export async function lookAtDirectory(
   { path, setting, isCreated = false, service }: Directory,
 ): Promise<void> {
   round.look(`whether ${owner.name} can write to ${path}, and its free space`);
+  if (findForeignLink(round, owner, path)) return;
   let place = path;
   if (isCreated) while (!existsSync(place)) place = dirname(place);
   const what = `${owner.name} cannot write to ${path} (${setting})`;
-  const create = `install -d -o ${owner.name} -g ${word(groupName(owner.gid))} -m 700 ${word(path)}`;
+  const create = makeDirectory(owner, path);
   const error: unknown = await asOwner(owner, () => tryWriting(place)).catch((cause) => cause);
   const code = codeOf(error);
   if (code === "ENOENT" || (code === "EACCES" && place !== path && canBecome(owner))) {
@@ -44,15 +48,22 @@ export async function lookAtDirectory(
     if (await findClosedDirectory(round, owner, path)) return;
     const { uid, mode } = await stat(path);
     const text = `${what}, which has uid ${uid} and mode ${(mode & 0o777).toString(8)}`;
-    if (uid === owner.uid) round.find("FILE_MODE", text, `chmod u+rwx ${word(path)}`, path);
-    else round.find("FILE_OWNER", text, `chown ${owner.name} ${word(path)}`, path);
+    if (uid === owner.uid) round.find("FILE_MODE", text, chmod(owner, path, "u+rwx"), path);
+    else round.find("FILE_OWNER", text, chown(owner, path), path);
   } else if (code === "EROFS") {
     const { point } = await mountOf("self", place);
     const text = `${what}, because ${point} is mounted read-only; first look for disk errors with dmesg`;
-    round.find("DISK_READ_ONLY", text, `mount -o remount,rw ${word(point)}`, point);
+    const remount = `mount -o remount,rw ${word(point)}`;
+    const isOwn = routeTo(place).found?.uid === owner.uid;
+    round.find("DISK_READ_ONLY", text, isOwn ? remount : unlessChosen(owner, path, remount), point);
   } else if (code === "EPERM") {
     const text = `${what}, because the directory is immutable or append-only`;
-    round.find("DISK_READ_ONLY", text, `chattr -ia ${word(place)}`, path);
+    round.find(
+      "DISK_READ_ONLY",
+      text,
+      unlessChosen(owner, place, `chattr -ia ${word(place)}`),
+      path,
+    );
   } else if (code === "ENOSPC" || code === "EDQUOT" || error === undefined) {
     await lookAtSpace(round, place, code);
   } else {
@@ -123,6 +134,11 @@ async function mountOf(
  */
 export async function lookInside(round: Round, owner: Owner, root: string): Promise<number> {
   round.look(`owners and modes of the files in ${root}`);
+  if (findForeignLink(round, owner, root)) return 0;
+  return await asOwner(owner, () => walk(round, owner, root));
+}
+
+async function walk(round: Round, owner: Owner, root: string): Promise<number> {
   const pending = [root];
   let bytes = 0;
   for (const directory of pending) {
@@ -143,11 +159,13 @@ export async function lookInside(round: Round, owner: Owner, root: string): Prom
 function lookAtEntry(round: Round, owner: Owner, root: string, path: string, found: Stats): void {
   const needed = found.isDirectory() ? 0o700 : 0o600;
   if (owner.uid === 0 || !(found.isDirectory() || found.isFile())) return;
+  const subject = `inside ${root}`;
   if (found.uid !== owner.uid) {
     const text = `${path} belongs to uid ${found.uid}, but the service runs as ${owner.name}`;
-    round.find("FILE_OWNER", text, `chown -R ${owner.name} ${word(root)}`, `inside ${root}`);
+    if (!round.has("FILE_OWNER", subject))
+      round.find("FILE_OWNER", text, chown(owner, root, true), subject);
   } else if ((found.mode & needed) !== needed) {
     const text = `${path} has mode ${(found.mode & 0o777).toString(8)}, so ${owner.name} cannot read and write it`;
-    round.find("FILE_MODE", text, `chmod -R u+rwX ${word(root)}`, `inside ${root}`);
+    round.find("FILE_MODE", text, `${runAs(owner)}chmod -R u+rwX ${word(root)}`, subject);
   }
 }

@@ -3,8 +3,10 @@ import { existsSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
 import { HsmError } from "../../errors.js";
 import { knotOf, openDnssecOf, readerOf, type Application } from "./applications.js";
+import { readerFor } from "./authors.js";
 import { lookAtClient } from "./client.js";
 import { lookAtCluster } from "./cluster-view.js";
+import { edit } from "./cures.js";
 import { lookAtDaemon, readDaemon, type Daemon } from "./daemon.js";
 import { lookAtApplication, type Surroundings } from "./login.js";
 import { lookAtLogin, readMember, type Member } from "./member.js";
@@ -15,7 +17,7 @@ import { asOwner, currentUser } from "./owner.js";
 import { isRightPin, readPin } from "./pin.js";
 import { findPlaces, type Place } from "./places.js";
 import { loadModule, lookAtP11Kit, trySigning } from "./programs.js";
-import { edit, Round } from "./round.js";
+import { Round } from "./round.js";
 import { findService } from "./service.js";
 import { lookAtPlan } from "./workstation.js";
 
@@ -51,7 +53,12 @@ export async function examine(named: readonly string[], wishes: Wishes): Promise
     await round.passes(path, () => lookAtNatsServer(round, path));
   for (const path of pathsOf("plan")) await round.passes(path, () => lookAtPlan(round, path));
   const daemons: Daemon[] = [];
-  for (const path of pathsOf("daemon")) daemons.push(await readDaemon(round, path));
+  for (const path of pathsOf("daemon")) {
+    await round.passes(path, async () => {
+      const one = await readDaemon(round, path);
+      if (one !== undefined) daemons.push(one);
+    });
+  }
   const examined: Examined[] = [];
   const clientFiles = daemons.flatMap(({ clientFile }) => clientFile ?? []);
   for (const path of new Set([...pathsOf("member"), ...clientFiles])) {
@@ -79,6 +86,7 @@ export async function examine(named: readonly string[], wishes: Wishes): Promise
     isClientGood: client?.isGood ?? true,
     daemon,
     moduleConfig,
+    module: wishes.module,
   };
   const applications: Application[] = [];
   // Knot may also run on a node, without any business with the token.
@@ -87,7 +95,8 @@ export async function examine(named: readonly string[], wishes: Wishes): Promise
       const allowsSha1 = daemon?.config?.allowSha1;
       for (const path of pathsOf("knot"))
         applications.push(...(await knotOf(round, path, allowsSha1)));
-      for (const path of pathsOf("opendnssec")) applications.push(...(await openDnssecOf(path)));
+      for (const path of pathsOf("opendnssec"))
+        applications.push(...(await openDnssecOf(round, path)));
     });
   }
   const pin = await lookAtApplications(round, applications, surroundings, wishes);
@@ -111,10 +120,12 @@ async function lookAtMember(
   path: string,
   daemon: Daemon | undefined,
 ): Promise<Examined | undefined> {
-  const service = daemon?.service ?? (await findService("thsm-node", path));
-  const member = await readMember(round, path, service.running[0]?.user);
+  const reader = readerFor(round, path, daemon?.reader);
+  if (reader === undefined) return undefined;
+  const found = daemon?.service ?? (await findService("thsm-node", path));
+  const member = await readMember(round, path, reader, found);
   if (member === undefined) return undefined;
-  const { file, login, owner } = member;
+  const { file, login, owner, service } = member;
   if (file.dataDir !== undefined) {
     await lookAtNode(round, member, file.dataDir, service);
     return undefined;
@@ -125,7 +136,7 @@ async function lookAtMember(
       : login.role === "client";
   let pinSource: string | undefined;
   const isGood = await round.passes(path, async () => {
-    if (isClient) pinSource = await lookAtClient(round, member, daemon?.service);
+    if (isClient) pinSource = await lookAtClient(round, member, daemon && service);
     if (login?.role === "node")
       round.find("SETTING_WRONG", `${path}: dataDir is missing`, edit(path));
   });

@@ -1,12 +1,14 @@
 /** @module Whether a program's user can read its files, and nobody else can read its secrets. */
 import { constants } from "node:fs";
 import { lstat, open, readlink, stat } from "node:fs/promises";
-import { basename, dirname } from "node:path";
+import { dirname } from "node:path";
 import { reasonOf } from "../../errors.js";
 import { requireSecretFiles } from "../../identity/secret-file.js";
 import { readSettings } from "../../identity/settings-file.js";
-import { asOwner, canBecome, groupName, type Owner } from "./owner.js";
-import { edit, word, type Round } from "./round.js";
+import { findForeignLink } from "./authors.js";
+import { chmod, chown, edit, restore, share, word } from "./cures.js";
+import { asOwner, canBecome, type Owner } from "./owner.js";
+import type { Round } from "./round.js";
 
 /** A `secret` belongs to its program's user. A `shared` secret, such as a PIN file, may be read through its group. */
 type FileKind = "secret" | "shared" | "public";
@@ -21,11 +23,14 @@ export async function canRead(
   owner: Owner,
   path: string,
   kind: FileKind,
-  restore: string = `cp -a BACKUP/${word(basename(path))} ${word(path)}`,
+  cure: string = restore(owner, path),
 ): Promise<boolean> {
   round.look(`whether ${owner.name} can read ${path}`);
+  if (findForeignLink(round, owner, path)) return false;
   try {
     await asOwner(owner, async () => {
+      // Reading a pipe would wait for as long as its author likes.
+      if (owner.isAuthor === true && (await stat(path)).isFIFO()) throw new Error("it is a pipe");
       await (await open(path, constants.O_RDONLY | constants.O_NONBLOCK)).close();
     });
     return true;
@@ -37,7 +42,7 @@ export async function canRead(
     } else {
       const target = await readlink(path).catch(() => undefined);
       const what = target === undefined ? "" : ` is a link to ${target}, which`;
-      round.find("FILE_MISSING", `${path}${what} does not exist`, restore);
+      round.find("FILE_MISSING", `${path}${what} does not exist`, cure);
     }
     return false;
   }
@@ -51,13 +56,12 @@ async function explainDenial(
 ): Promise<void> {
   if (await findClosedDirectory(round, owner, path)) return;
   const { uid, gid, mode } = await stat(path);
-  const [file, shown] = [word(path), (mode & 0o777).toString(8)];
+  const shown = (mode & 0o777).toString(8);
   const text = `${owner.name} cannot read ${path}, which has uid ${uid}, gid ${gid} and mode ${shown}`;
-  const group = word(groupName(owner.gid));
-  if (uid === owner.uid) round.find("FILE_MODE", text, `chmod u+r ${file}`);
-  else if (kind === "public") round.find("FILE_MODE", text, `chmod a+r ${file}`);
-  else if (kind === "secret") round.find("FILE_OWNER", text, `chown ${owner.name} ${file}`);
-  else round.find("FILE_MODE", text, `chgrp ${group} ${file} && chmod 640 ${file}`);
+  if (uid === owner.uid) round.find("FILE_MODE", text, chmod(owner, path, "u+r"));
+  else if (kind === "public") round.find("FILE_MODE", text, chmod(owner, path, "a+r"));
+  else if (kind === "secret") round.find("FILE_OWNER", text, chown(owner, path));
+  else round.find("FILE_MODE", text, share(owner, path));
 }
 
 /** Reports the first directory above `path` that the user may not enter. Returns whether that explains a denial. */
@@ -80,7 +84,7 @@ export async function findClosedDirectory(
     // Permission to enter takes nothing from anybody, and each secret inside has its own mode.
     const who = uid === owner.uid ? "u+rwx" : owner.groups.includes(gid) ? "g+x" : "o+x";
     const text = `${owner.name} cannot enter ${directory}, which has uid ${uid} and mode ${(mode & 0o777).toString(8)}`;
-    round.find("FILE_MODE", text, `chmod ${who} ${word(directory)}`);
+    round.find("FILE_MODE", text, chmod(owner, directory, who));
     return true;
   }
   return false;
@@ -90,7 +94,7 @@ export async function lookAtSecret(round: Round, owner: Owner, path: string): Pr
   const found = await stat(path).catch(() => undefined);
   if (found !== undefined && found.uid !== owner.uid) {
     const text = `${path} belongs to uid ${found.uid}, but the program that uses it runs as ${owner.name}`;
-    round.find("FILE_OWNER", text, `chown ${owner.name} ${word(path)}`);
+    round.find("FILE_OWNER", text, chown(owner, path));
   } else if (await canRead(round, owner, path, "secret")) {
     const command = `ls -ld ${word(path)}`;
     await asOwner(owner, () =>
@@ -104,9 +108,9 @@ export async function lookAtSettings(
   round: Round,
   owner: Owner,
   path: string,
-  restore?: string,
+  cure?: string,
 ): Promise<void> {
-  if (!(await canRead(round, owner, path, "public", restore))) return;
+  if (!(await canRead(round, owner, path, "public", cure))) return;
   await asOwner(owner, () => round.ask("SETTING_WRONG", edit(path), () => readSettings(path)));
 }
 
@@ -115,16 +119,13 @@ export async function lookAtSharedSecret(
   round: Round,
   owner: Owner,
   path: string,
-  restore?: string,
+  cure?: string,
 ): Promise<boolean> {
-  if (!(await canRead(round, owner, path, "shared", restore))) return false;
+  if (!(await canRead(round, owner, path, "shared", cure))) return false;
   const { uid, gid, mode } = await stat(path);
   if ((mode & 0o007) === 0) return true;
-  const file = word(path);
   const isKept = uid === owner.uid || (owner.groups.includes(gid) && (mode & 0o040) !== 0);
-  const command = isKept
-    ? `chmod o-rwx ${file}`
-    : `chgrp ${word(groupName(owner.gid))} ${file} && chmod 640 ${file}`;
+  const command = isKept ? chmod(owner, path, "o-rwx") : share(owner, path);
   round.find("FILE_MODE", `every user of this machine has access to the secret ${path}`, command);
   return true;
 }

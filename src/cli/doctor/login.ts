@@ -2,16 +2,18 @@
 import { existsSync } from "node:fs";
 import { stat } from "node:fs/promises";
 import type { Application } from "./applications.js";
+import { asFileOwner, edit, runAs, word } from "./cures.js";
 import { ckr, DaemonProbe } from "./daemon-probe.js";
 import { canRead, codeOf, findClosedDirectory } from "./files.js";
 import type { Member } from "./member.js";
 import { moduleConfigPath, readModuleConfig } from "./module-config.js";
-import { asOwner, canBecome, groupName, userWith, type Owner } from "./owner.js";
+import { asOwner, canBecome, groupName, userNamed, userWith, type Owner } from "./owner.js";
 import { isRightPin, readPin, type Pin } from "./pin.js";
 import { readProc } from "./processes.js";
 import { installedModule, loadModule } from "./programs.js";
-import { edit, word, type Round } from "./round.js";
 import type { Daemon } from "./daemon.js";
+import type { Round } from "./round.js";
+import { authorsOf, isTrusted, namesOf, routeTo } from "./trust.js";
 
 /** What else this run has found on the machine. */
 export interface Surroundings {
@@ -20,25 +22,28 @@ export interface Surroundings {
   readonly isClientGood: boolean;
   readonly daemon: Daemon | undefined;
   readonly moduleConfig: string | undefined;
+  /** The file that --module names. */
+  readonly module: string | undefined;
 }
 
 /** Returns the application's PIN, if it is the right one. */
 export async function lookAtApplication(
   round: Round,
   application: Application,
-  { client, isClientGood, daemon, moduleConfig }: Surroundings,
+  { client, isClientGood, daemon, moduleConfig, module: wished }: Surroundings,
 ): Promise<Pin | undefined> {
   const { name, user, module, configFile, running } = application;
   if (!canBecome(user)) {
     round.note(`did not try the login of ${name} as ${user.name}: run thsm doctor as root`);
     return undefined;
   }
+  round.user = user;
   const correct = configFile === undefined ? undefined : edit(configFile);
   if (module !== undefined) {
     const hint = `${correct}    # the module is ${installedModule()}`;
     const isReadable =
       !module.includes("/") || (await canRead(round, user, module, "public", hint));
-    if (isReadable) await loadModule(round, module);
+    if (isReadable) await loadIfTrusted(round, application, module, wished);
   }
   const given = application.pin;
   const pin = typeof given === "string" ? await readPin(round, user, given, "gnutls") : given;
@@ -50,13 +55,19 @@ export async function lookAtApplication(
   const path = own ?? moduleConfig ?? moduleConfigPath();
   // A PIN file may also be named only for thsm itself, on a machine without the module.
   if (configFile === undefined && !existsSync(path)) return right;
-  const config = await readModuleConfig(round, user, path, client);
+  const chooser = { ...user, isAuthor: own !== undefined && !isTrusted(user.uid) };
+  const config = await readModuleConfig(round, chooser, path, client);
   if (config === undefined || round.has("SOCKET_WRONG", path)) return right;
   const token = application.token ?? config.tokens[0] ?? "";
   if (!config.tokens.includes(token)) {
     const isOurs = client?.login?.cluster.mayUse(client.login.name, token) === true;
     const text = `${name} asks for the token ${token}, but ${path} lists only ${config.tokens.join(", ")}`;
-    const add = `echo ${word(`token = ${token}`)} >>${word(path)}`;
+    const add = asFileOwner(
+      chooser,
+      path,
+      (file) => `tee -a ${file} <<<${word(`token = ${token}`)}`,
+      `echo ${word(`token = ${token}`)} >>${word(path)}`,
+    );
     if (!isOurs || !round.has("TOKEN_WRONG", path)) {
       round.find("TOKEN_WRONG", text, isOurs ? add : (correct ?? add));
     }
@@ -64,8 +75,20 @@ export async function lookAtApplication(
   }
   // The findings on the daemon say why.
   if (daemon?.isAnswering === false || round.has("TOKEN_WRONG", path)) return right;
+  const isOwnChoice = own !== undefined || path === moduleConfigPath();
+  const strangers = strangersOf(user, client, path, isOwnChoice, config.socket);
+  if (strangers.length > 0) {
+    const text = `did not try the login of ${name}, because ${namesOf(strangers)} can choose who receives the PIN, through ${path} or ${config.socket}`;
+    round.find("UNCHECKED", text, `namei -l ${word(path)} ${word(config.socket)}`);
+    return right;
+  }
   round.look(`a login of ${name} as ${user.name} to the token ${token}`);
-  const probe = await connectAs(round, application, config.socket);
+  const probe = await connectAs(
+    round,
+    application,
+    config.socket,
+    chooser.isAuthor || authorsOf(path).length > 0,
+  );
   if (probe === undefined) return right;
   try {
     const left = await probe.attemptsLeft(token);
@@ -82,10 +105,49 @@ export async function lookAtApplication(
   return right;
 }
 
+/** Loading a library runs its code, so a library that an untrusted user names or can modify is not loaded. */
+async function loadIfTrusted(
+  round: Round,
+  { name, user }: Application,
+  module: string,
+  wished: string | undefined,
+): Promise<void> {
+  const { real } = routeTo(module);
+  const known = [installedModule(), wished].find(
+    (one) => one !== undefined && routeTo(one).real === real,
+  );
+  const isRoots =
+    user.isAuthor !== true && !module.startsWith(".") && authorsOf(module).length === 0;
+  if (known !== undefined || isRoots) await loadModule(round, known ?? module);
+  else
+    round.note(
+      `did not load ${module}, the module of ${name}, because a user other than root can choose it; if you trust it, name it with --module`,
+    );
+}
+
+/**
+ * The users, other than the application's and the daemon's, who can redirect a login. Whoever can modify the
+ * pkcs11.conf that the application uses anyway (`isOwnChoice`) is taken to be the daemon's user.
+ */
+function strangersOf(
+  user: Owner,
+  client: Member | undefined,
+  moduleConfig: string,
+  isOwnChoice: boolean,
+  socket: string,
+): number[] {
+  const authors = authorsOf(moduleConfig);
+  const appointed = client?.owner.isAuthor === true ? undefined : client?.owner;
+  const known = [user.uid, userNamed("thsm")?.uid, appointed?.uid, ...(isOwnChoice ? authors : [])];
+  return [...new Set([...authors, ...authorsOf(socket)])].filter((uid) => !known.includes(uid));
+}
+
+/** `isChosen`: an untrusted user has named the socket. */
 async function connectAs(
   round: Round,
   { name, user, running, restart = "" }: Application,
   socket: string,
+  isChosen: boolean,
 ): Promise<DaemonProbe | undefined> {
   const attempt = (as: Owner): Promise<unknown> =>
     asOwner(as, () => DaemonProbe.connect(socket)).catch((error: unknown) => error);
@@ -105,20 +167,36 @@ async function connectAs(
     round.find("RESTART_NEEDED", text, restart);
     return undefined;
   }
-  if (await findClosedDirectory(round, user, socket)) return undefined;
+  if (await findClosedDirectory(round, { ...user, isAuthor: isChosen }, socket)) return undefined;
   const { uid, gid, mode } = await stat(socket);
   const start = `${name} runs as ${user.name}, who may not connect to ${socket}`;
   const group = groupName(gid);
-  if ((mode & 0o060) !== 0o060 || gid === 0) {
-    const own = word(groupName(userWith(uid, gid).gid));
+  const listener = userWith(uid, gid);
+  const isExposed = isChosen || routeTo(socket).choosers.length > 0;
+  // The socket may be another program's, and its group may grant much more than access to it.
+  if (isExposed && group !== "thsm" && (uid === 0 || (gid !== 0 && gid !== listener.gid))) {
+    round.find(
+      "SOCKET_CLOSED",
+      `${start}, which may not be the daemon's socket`,
+      `namei -l ${word(socket)}`,
+    );
+  } else if ((mode & 0o060) !== 0o060 || gid === 0) {
+    const own = word(groupName(listener.gid));
     const text = `${start} (group ${group}, mode ${(mode & 0o777).toString(8)}). For later starts, set SocketGroup and SocketMode=0660 in thsm-pkcs11d.socket, or without systemd socketMode = "0660" in pkcs11d.toml. ${user.name} must be in the socket's group`;
-    const regroup = gid === 0 && uid !== 0 ? `chgrp ${own} ${word(socket)} && ` : "";
-    round.find("SOCKET_CLOSED", text, `${regroup}chmod 660 ${word(socket)}`);
+    const as = isExposed ? runAs(listener) : "";
+    const regroup = gid === 0 && uid !== 0 ? `${as}chgrp ${own} ${word(socket)} && ` : "";
+    round.find(
+      "SOCKET_CLOSED",
+      text,
+      isExposed && uid === 0
+        ? "systemctl restart thsm-pkcs11d.socket"
+        : `${regroup}${as}chmod 660 ${word(socket)}`,
+    );
   } else if (listed.groups.includes(gid)) {
     const text = `${start}, because the daemon started when the socket had another group or mode`;
     round.find("SOCKET_CLOSED", text, "systemctl restart thsm-pkcs11d");
   } else {
-    const command = `adduser ${user.name} ${word(group)}${restart && ` && ${restart}`}`;
+    const command = `adduser ${word(user.name)} ${word(group)}${restart && ` && ${restart}`}`;
     round.find(
       "SOCKET_CLOSED",
       `${start}, because that user is not in the group ${group}`,

@@ -10,11 +10,14 @@ import { IsPath, readConfig, readText } from "../../identity/settings-file.js";
 import { readLogin } from "../../streams/login.js";
 import { IsOptional, IsString } from "../../validators.js";
 import { lookAtCertificates } from "./certificates.js";
+import { copy, edit, folderOf, restore, substitute, word } from "./cures.js";
 import { canRead, lookAtSecret, lookAtSettings } from "./files.js";
-import { asOwner, currentUser, ownerOf, packagedUser, type Owner } from "./owner.js";
-import { edit, word, type Round } from "./round.js";
+import { asOwner, packagedUser, type Owner } from "./owner.js";
+import type { Round } from "./round.js";
 import { lookAtServers, type Login } from "./servers.js";
+import { ownService, type Service } from "./service.js";
 import { lookAtStreams } from "./streams.js";
+import { ownerOf, statOf } from "./trust.js";
 
 /** What is looked at in the file of whoever logs in to NATS; each program checks the rest of its own. */
 export class MemberFile extends LoginSettings {
@@ -30,20 +33,23 @@ export interface Member {
   readonly path: string;
   readonly file: MemberFile;
   readonly owner: Owner;
+  /** The daemon that uses it, else a node with this configuration. */
+  readonly service: Service;
   /** Undefined if a finding on its files keeps the member from connecting. */
   readonly login: Login | undefined;
 }
 
-/** `user` is the one that its service is running as. Returns undefined if the configuration cannot be read. */
+/** `reader` is from `readerFor`. Returns undefined if the configuration cannot be read. */
 export async function readMember(
   round: Round,
   path: string,
-  user: Owner | undefined,
+  reader: Owner,
+  found: Service,
 ): Promise<Member | undefined> {
-  const regenerate = `cp -a cluster/NAME/${word(basename(path))} ${word(path)}`;
-  if (!(await canRead(round, currentUser(), path, "public", regenerate))) return undefined;
-  const file = await round.ask("SETTING_WRONG", edit(path), () =>
-    readConfig(MemberFile, path, true),
+  const regenerate = copy(reader, `cluster/NAME/${word(basename(path))}`, path);
+  if (!(await canRead(round, reader, path, "public", regenerate))) return undefined;
+  const file = await asOwner(reader, () =>
+    round.ask("SETTING_WRONG", edit(path), () => readConfig(MemberFile, path, true)),
   );
   if (file === undefined) return undefined;
   // An auditor signs its bookmarks with this key, although auditor.toml does not name it.
@@ -53,40 +59,37 @@ export async function readMember(
   }
   const { identityFile, loginFile, tlsKey, dataDir, pinAttemptsFile } = file;
   const secrets = [identityFile, loginFile, tlsKey].flatMap((one) => one ?? []);
-  const service = dataDir === undefined ? pinAttemptsFile && "thsm" : "thsm-node";
-  const owner =
-    user ??
-    (service ? packagedUser(service, path, "/etc/thsm") : undefined) ??
-    (await ownerOf([...secrets, ...(dataDir === undefined ? [] : [dataDir])]));
-  if (owner === undefined) {
+  const account = dataDir === undefined ? pinAttemptsFile && "thsm" : "thsm-node";
+  const packaged = account ? packagedUser(account, path, "/etc/thsm") : undefined;
+  const filesOwner = ownerOf([...secrets, ...(dataDir === undefined ? [] : [dataDir])]);
+  if (packaged === undefined && filesOwner === undefined) {
     const text = `none of these files exists: ${secrets.join(", ")}`;
     round.find("FILE_MISSING", text, `ls -l ${word(dirname(path))}`);
     return undefined;
   }
-  const member = { path, file, owner, login: undefined };
+  const { service, owner } = ownService(round, found, reader, packaged, filesOwner);
+  const member = { path, file, owner, service, login: undefined };
   const isReadable = await round.passes(path, async () => {
     for (const secret of secrets) await lookAtSecret(round, owner, secret);
     for (const one of [path, file.cluster, file.tlsCert ?? []].flat()) {
-      await lookAtSettings(round, owner, one, copyCommand(file, one));
+      await lookAtSettings(round, owner, one, copyCommand(member, one));
     }
   });
   return { ...member, login: isReadable ? await readLoginOf(round, member) : undefined };
 }
 
 /** Fetches a file that is not secret from the admin workstation. */
-function copyCommand({ name = provisioner }: MemberFile, path: string): string {
-  return `cp -a cluster/${word(name)}/${word(basename(path))} ${word(path)}`;
-}
-
-function restore(key: string): string {
-  return `cp -a BACKUP/${word(basename(key))} ${word(key)}`;
+function copyCommand({ file, owner }: Member, path: string): string {
+  return copy(owner, `${folderOf(file.name ?? provisioner)}/${word(basename(path))}`, path);
 }
 
 async function readLoginOf(round: Round, member: Member): Promise<Login | undefined> {
   const { path, file, owner } = member;
   const { name = provisioner, loginFile, cluster: clusterFile } = file;
-  const copy = copyCommand(file, clusterFile);
-  const cluster = await round.ask("SETTING_WRONG", copy, () => readCluster(clusterFile));
+  const fetch = copyCommand(member, clusterFile);
+  const cluster = await asOwner(owner, () =>
+    round.ask("SETTING_WRONG", fetch, () => readCluster(clusterFile)),
+  );
   if (cluster === undefined) return undefined;
   const role = cluster.members.find((one) => one.name === name)?.role ?? "provisioner";
   let login: Login | undefined;
@@ -96,26 +99,31 @@ async function readLoginOf(round: Round, member: Member): Promise<Login | undefi
   await round.ask("SETTING_WRONG", edit(path), async () => {
     const tls = cluster.tlsOf(file);
     if (tls !== undefined) {
-      if (!(await canRead(round, owner, tls.caFile, "public", copyCommand(file, tls.caFile))))
+      if (!(await canRead(round, owner, tls.caFile, "public", copyCommand(member, tls.caFile))))
         return;
-      const folder = `cluster/${word(name)}`;
+      const folder = folderOf(name);
       if (!(await asOwner(owner, () => lookAtCertificates(round, tls, folder)))) return;
     }
     login = { name, role, cluster, clusterFile, loginFile, tls };
   });
-  if (role === "operator" || role === "auditor") await lookAtContexts(round, dirname(loginFile));
+  if (role === "operator" || role === "auditor")
+    await asOwner(owner, () => lookAtContexts(round, owner, dirname(loginFile)));
   return isOwn ? login : undefined;
 }
 
-async function lookAtKeys(round: Round, { path, file }: Member, cluster: Cluster): Promise<void> {
+async function lookAtKeys(round: Round, member: Member, cluster: Cluster): Promise<void> {
+  const { path, file, owner } = member;
   const { name, loginFile, identityFile, cluster: clusterFile } = file;
   round.look(`whether the keys of ${name ?? provisioner} match ${clusterFile}`);
-  const nkey = (await round.ask("KEY_WRONG", restore(loginFile), () => readLogin(loginFile)))?.()
-    .nkey;
+  const nkey = (
+    await round.ask("KEY_WRONG", restore(owner, loginFile), () => readLogin(loginFile))
+  )?.().nkey;
   const identity =
     identityFile === undefined
       ? undefined
-      : await round.ask("KEY_WRONG", restore(identityFile), () => readIdentityFile(identityFile));
+      : await round.ask("KEY_WRONG", restore(owner, identityFile), () =>
+          readIdentityFile(identityFile),
+        );
   const listed = cluster.members.find((one) => one.name === name);
   const byLogin = cluster.members.find(({ login }) => login === nkey);
   const byIdentity = identity && cluster.byKeyId(identity.publicKey.keyId);
@@ -128,7 +136,7 @@ async function lookAtKeys(round: Round, { path, file }: Member, cluster: Cluster
   } else if (listed === undefined || (nkey !== undefined && !byLogin && identity && !byIdentity)) {
     const lack = listed === undefined ? `has no member ${name}` : `lists other keys for ${name}`;
     const text = `${clusterFile} ${lack}: the file is outdated or from another cluster, or the keys were generated anew and never added with thsm cluster change`;
-    round.find("SETTING_WRONG", text, copyCommand(file, clusterFile));
+    round.find("SETTING_WRONG", text, copyCommand(member, clusterFile));
   } else if (listed.retired) {
     const text = `${clusterFile} lists ${name} as retired, so it cannot log in; disable its service, or add this machine under a new name (docs/members.md)`;
     const unit = listed.role === "node" ? "thsm-node@node" : "thsm-pkcs11d.socket thsm-pkcs11d";
@@ -142,19 +150,20 @@ async function lookAtKeys(round: Round, { path, file }: Member, cluster: Cluster
       if (!key || holder === listed) continue;
       const whose = holder === undefined ? "no member" : `${holder.role} ${holder.name}`;
       const text = `${key} is not the ${kind} that ${clusterFile} lists for ${name}; it belongs to ${whose}. Restore the original file. If it is lost, replace the member (docs/members.md)`;
-      round.find("KEY_WRONG", text, restore(key));
+      round.find("KEY_WRONG", text, restore(owner, key));
     }
   }
 }
 
 /** A context of the nats command has absolute paths, which are wrong after the directory has moved. */
-async function lookAtContexts(round: Round, directory: string): Promise<void> {
+async function lookAtContexts(round: Round, owner: Owner, directory: string): Promise<void> {
   for (const name of ["nats-context.json", "nats-archive-context.json"]) {
     const file = join(directory, name);
-    if (!existsSync(file)) continue;
-    const [, named] = /"nkey": "(\/[^"]*)\/[^"/]+"/.exec(await readText(file)) ?? [];
+    if (statOf(file)?.isFile() !== true) continue;
+    const [, named] =
+      /"nkey": "(\/[^"]*)\/[^"/]+"/.exec(await readText(file).catch(() => "")) ?? [];
     if (named === undefined || named === directory) continue;
-    const command = `sed -i ${word(`s|"${named}/|"${directory}/|`)} ${word(file)}`;
+    const command = substitute(owner, file, `"${named}/`, `"${directory}/`);
     round.note(
       `${file} makes the nats command use the keys in ${named}; to correct it, run: ${command}`,
     );
@@ -168,6 +177,7 @@ export async function lookAtLogin(
   more?: (connection: NatsConnection) => Promise<void>,
 ): Promise<boolean> {
   if (login === undefined) return false;
+  round.user = owner;
   return await asOwner(owner, () =>
     lookAtServers(round, login, async (connection) => {
       const isGood = await round.passes("the streams", () =>

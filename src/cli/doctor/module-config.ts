@@ -1,9 +1,11 @@
 /** @module pkcs11.conf, read by the module's own code, and compared with the daemon's socket and the client's tokens. */
 import { loadAddon } from "../../kernel.js";
+import { readerFor } from "./authors.js";
+import { copy, edit, folderOf, substitute } from "./cures.js";
 import { canRead } from "./files.js";
 import type { Member } from "./member.js";
 import { asOwner, type Owner } from "./owner.js";
-import { edit, word, type Round } from "./round.js";
+import type { Round } from "./round.js";
 
 export interface ModuleSettings {
   readonly socket: string;
@@ -20,13 +22,17 @@ export function moduleConfigPath(): string {
 /** `daemonSocket` is where the daemon listens, if it is configured on this machine. */
 export async function readModuleConfig(
   round: Round,
-  user: Owner,
+  application: Owner,
   path: string,
   client: Member | undefined,
   daemonSocket?: string,
 ): Promise<ModuleSettings | undefined> {
-  const copy = `install -m 644 cluster/${word(client?.file.name ?? "NAME")}/pkcs11.conf ${word(path)}`;
-  if (!(await canRead(round, user, path, "public", copy))) return undefined;
+  const author = readerFor(round, path);
+  if (author === undefined) return undefined;
+  const user = application.uid === 0 ? author : application;
+  round.user = user;
+  const fetch = copy(user, `${folderOf(client?.file.name)}/pkcs11.conf`, path);
+  if (!(await canRead(round, user, path, "public", fetch))) return undefined;
   const addon = loadAddon();
   const before = process.env[variable];
   process.env[variable] = path;
@@ -39,7 +45,7 @@ export async function readModuleConfig(
   }
   if (daemonSocket !== undefined && config.socket !== daemonSocket) {
     const text = `${path} has socket = ${config.socket}, but pkcs11d.toml has socket = ${daemonSocket}; if pkcs11d.toml is the one that is wrong, correct it and restart the daemon`;
-    const command = `sed -i ${word(`s|^socket.*|socket = ${daemonSocket}|`)} ${word(path)}`;
+    const command = substitute(user, path, "^socket.*", `socket = ${daemonSocket}`);
     round.find("SOCKET_WRONG", text, command, path);
   }
   const tokens = client?.login?.cluster.tokensOf(client.login.name).map(({ name }) => name) ?? [];

@@ -10,13 +10,15 @@ import { readText } from "../../identity/settings-file.js";
 import { readCertificates } from "../../streams/certificates.js";
 import { explainFailure } from "../../streams/connect-failure.js";
 import { greetings } from "../../streams/greetings.js";
+import { readerFor } from "./authors.js";
 import { lookAtCertificates } from "./certificates.js";
+import { copy, edit, folderOf, word } from "./cures.js";
 import { lookAtDirectory, lookInside, roughly } from "./directories.js";
 import { canRead, codeOf, lookAtSharedSecret } from "./files.js";
-import { asOwner, currentUser, ownerOf, packagedUser, type Owner } from "./owner.js";
+import { asOwner, packagedUser, type Owner } from "./owner.js";
 import { reportLeftovers } from "./permissions.js";
 import { askNatsServer } from "./programs.js";
-import { edit, word, type Round } from "./round.js";
+import type { Round } from "./round.js";
 import { answerMs, lookAtVersion, reload } from "./servers.js";
 import { readLog } from "./service-log.js";
 import {
@@ -25,11 +27,13 @@ import {
   findService,
   lastFailureOf,
   lookAtRunningService,
+  ownService,
   reportDown,
   sandboxOf,
   startCommand,
   type Service,
 } from "./service.js";
+import { ownerOf } from "./trust.js";
 
 /** The settings of a server.conf that `thsm` generated, with or without later edits. */
 class ServerConfig {
@@ -61,19 +65,21 @@ class ServerConfig {
 
   /** The admin workstation's folder for this server. */
   get folder(): string {
-    return `cluster/${word(this.values("server_name")[0] ?? "NAME")}`;
+    return folderOf(this.values("server_name")[0]);
   }
 }
 
 export async function lookAtNatsServer(round: Round, path: string): Promise<void> {
-  if (!(await canRead(round, currentUser(), path, "public"))) return;
-  const config = new ServerConfig(path, await readText(path));
-  const service = await findService("nats-server", path);
-  const owner =
-    service.running[0]?.user ??
-    packagedUser("nats", path, "/etc/nats") ??
-    (await ownerOf([...config.paths("key_file"), ...config.paths("store_dir"), path])) ??
-    currentUser();
+  const reader = readerFor(round, path);
+  if (reader === undefined || !(await canRead(round, reader, path, "public"))) return;
+  const config = new ServerConfig(path, await asOwner(reader, () => readText(path)));
+  const { service, owner } = ownService(
+    round,
+    await findService("nats-server", path),
+    reader,
+    packagedUser("nats", path, "/etc/nats"),
+    ownerOf([...config.paths("key_file"), ...config.paths("store_dir"), path]),
+  );
   const isValid = await round.passes(path, () => lookAtFiles(round, config, owner, service));
   const changes = config.text.match(
     /\$JS\.API\.(STREAM\.(UPDATE|DELETE|PURGE|MSG\.DELETE)|CONSUMER\.DELETE)\.[^"\s]+/g,
@@ -120,7 +126,7 @@ async function lookAtFiles(
   service: Service,
 ): Promise<void> {
   const { path, folder } = config;
-  const restore = `cp -a ${folder}/server.conf ${word(path)}`;
+  const original = copy(owner, `${folder}/server.conf`, path);
   const [keys, authorities] = [config.paths("key_file"), config.paths("ca_file")];
   const isReadable = await round.passes(`the TLS files of ${path}`, async () => {
     await canRead(round, owner, path, "public");
@@ -132,22 +138,24 @@ async function lookAtFiles(
       };
       const canOpen = [await lookAtSharedSecret(round, owner, files.keyFile)];
       for (const file of [certFile, files.caFile]) {
-        const copy = `cp -a ${folder}/tls/${word(file.split("/").at(-1) ?? "")} ${word(file)}`;
-        canOpen.push(await canRead(round, owner, file, "public", copy));
+        const fetch = copy(owner, `${folder}/tls/${word(file.split("/").at(-1) ?? "")}`, file);
+        canOpen.push(await canRead(round, owner, file, "public", fetch));
       }
-      if (!canOpen.every(Boolean) || !(await lookAtCertificates(round, files, `${folder}/tls`)))
-        continue;
-      await lookAtHostName(round, config, certFile);
+      if (!canOpen.every(Boolean)) continue;
+      await asOwner(owner, async () => {
+        if (await lookAtCertificates(round, files, `${folder}/tls`))
+          await lookAtHostName(round, config, certFile);
+      });
     }
   });
   const isAccepted =
     isReadable &&
-    (await round.passes(path, () => asOwner(owner, () => askNatsServer(round, path, restore))));
+    (await round.passes(path, () => asOwner(owner, () => askNatsServer(round, path, original))));
   const [store] = config.paths("store_dir");
   if (store === undefined) {
     const text = `${path} has no jetstream section with a store_dir, so this server stores nothing`;
     if (isAccepted)
-      round.find("JETSTREAM_OFF", text, `${restore} && ${startCommand(service, owner)}`, path);
+      round.find("JETSTREAM_OFF", text, `${original} && ${startCommand(service, owner)}`, path);
     return;
   }
   if ((config.bytes("max_payload") ?? maxPayload) < maxPayload) {
@@ -181,7 +189,7 @@ async function lookAtHostName(round: Round, config: ServerConfig, certFile: stri
   round.find(
     "CERTIFICATE_WRONG",
     text,
-    `cp -a cluster/NAME/. ${word(dirname(config.path))}/ && ${reload}`,
+    `${copy(round.user, "cluster/NAME/.", dirname(config.path))} && ${reload}`,
   );
 }
 

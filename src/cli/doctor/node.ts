@@ -7,12 +7,13 @@ import { verifyMessage } from "../../streams/envelope.js";
 import { StreamReader } from "../../streams/read.js";
 import { streamNames } from "../../streams/subjects.js";
 import { parseJson } from "../../validate.js";
+import { word } from "./cures.js";
 import { lookAtDirectory, lookInside } from "./directories.js";
 import { lookAtLogin, type Member } from "./member.js";
 import { asOwner } from "./owner.js";
 import { findLockHolder } from "./processes.js";
 import { askNode, replaceCommand } from "./programs.js";
-import { word, type Round } from "./round.js";
+import type { Round } from "./round.js";
 import type { Login } from "./servers.js";
 import { eventsOf, noteProblems, readLog } from "./service-log.js";
 import {
@@ -40,8 +41,10 @@ export async function lookAtNode(
   });
   round.look(`whether node ${name} is running`);
   // The lock also shows a node that runs in a container.
-  const isHeld = await isLocked(dataDir).catch(() => existsSync(dataDir) && undefined);
-  const isBlocked = service.running.length === 0 && (await findLockHolder(round, dataDir));
+  const isHeld = await asOwner(owner, () => isLocked(dataDir)).catch(
+    () => existsSync(dataDir) && undefined,
+  );
+  const isBlocked = service.running.length === 0 && (await findLockHolder(round, owner, dataDir));
   const isRunning = (isHeld === true && !isBlocked) || service.running.length > 0;
   let journaled: number | undefined;
   let isValid = false;

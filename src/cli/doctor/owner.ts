@@ -1,6 +1,5 @@
 /** @module The Unix user that a program runs as. Root makes each check as that user, with that user's groups. */
 import { readFileSync } from "node:fs";
-import { stat } from "node:fs/promises";
 
 export interface Owner {
   readonly uid: number;
@@ -8,20 +7,13 @@ export interface Owner {
   readonly groups: readonly number[];
   /** The name, else the number. */
   readonly name: string;
+  /** This untrusted user can modify the configuration, and so chooses the paths in it. */
+  readonly isAuthor?: boolean;
 }
 
 /** The user that a package created, if the files lie where that package expects them. */
 export function packagedUser(name: string, configFile: string, folder: string): Owner | undefined {
   return configFile.startsWith(`${folder}/`) ? userNamed(name) : undefined;
-}
-
-/** The user that has most of these files, or the first ones if that is undecided. */
-export async function ownerOf(paths: readonly string[]): Promise<Owner | undefined> {
-  const stats = await Promise.all(paths.map((path) => stat(path).catch(() => undefined)));
-  const all = stats.flatMap((one) => one ?? []);
-  const count = (uid: number): number => all.filter((one) => one.uid === uid).length;
-  const [first] = all.toSorted((a, b) => count(b.uid) - count(a.uid));
-  return first && userWith(first.uid, first.gid);
 }
 
 export function userWith(uid: number, gid: number): Owner {
@@ -35,6 +27,10 @@ export function userNamed(name: string): Owner | undefined {
 /** The user whose primary group this is. */
 export function userOfGroup(gid: number): Owner | undefined {
   return readUsers().find((one) => one.gid === gid);
+}
+
+export function membersOf(gid: number): number[] {
+  return readUsers().flatMap(({ uid, groups }) => (groups.includes(gid) ? uid : []));
 }
 
 export function groupName(gid: number): string {

@@ -12,6 +12,7 @@ import { addressOf } from "../../streams/greetings.js";
 import { probeHeaders } from "../../streams/probe.js";
 import { keptStreams } from "../../streams/subjects.js";
 import type { Cluster, Role } from "../../identity/cluster.js";
+import { word } from "./cures.js";
 import type { Round } from "./round.js";
 
 interface Asker {
@@ -76,7 +77,7 @@ export async function lookAtPermissions(
   const left = updates.filter((subject) => !denied.delete(`publish to ${subject}`));
   if (left.length > 0) reportLeftovers(round, `the NATS server ${address}`, left);
   const [token] = cluster.tokens;
-  const same = `--token ${token?.name}=${token?.clients.join(",")}`;
+  const same = `--token ${word(`${token?.name}=${token?.clients.join(",")}`)}`;
   const command = `thsm cluster change --dir ./cluster ${same}`;
   const way =
     "regenerate server.conf on the admin workstation, copy it to that server, and reload the server";

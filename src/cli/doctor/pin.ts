@@ -1,13 +1,15 @@
 /** @module A PIN as an application sends it, tried against the client's identity file so that a wrong one is not counted. */
-import { statSync } from "node:fs";
+import { resolve } from "node:path";
 import { HsmError } from "../../errors.js";
 import { readIdentityFile } from "../../identity/identity-file.js";
 import { parseSecret } from "../../identity/secret-text.js";
 import { readSmallFile } from "../../small-file.js";
+import { asFileOwner, unlessChosen, word } from "./cures.js";
 import { lookAtSharedSecret } from "./files.js";
 import type { Member } from "./member.js";
 import { asOwner, groupName, userWith, type Owner } from "./owner.js";
-import { word, type Round } from "./round.js";
+import type { Round } from "./round.js";
+import { routeTo } from "./trust.js";
 
 export interface Pin {
   readonly text: string;
@@ -23,11 +25,14 @@ const maxPinFileBytes = 4096;
 
 /** Keeps the file's owner, group and mode, on which its application depends. */
 function rewrite(file: string, user: Owner): string {
-  const found = statSync(file, { throwIfNoEntry: false });
+  const { found } = routeTo(file);
   const { uid, gid, mode } = found ?? { ...user, mode: 0o600 };
   const isMine = uid === process.geteuid?.() && (mode & 0o070) === 0;
-  const owners = isMine ? "" : ` -o ${userWith(uid, gid).name} -g ${word(groupName(gid))}`;
-  return `install -m ${(mode & 0o777).toString(8)}${owners} /dev/stdin ${word(file)}    # then type the PIN, Enter, Ctrl-D`;
+  const owners = isMine ? "" : ` -o ${word(userWith(uid, gid).name)} -g ${word(groupName(gid))}`;
+  const how = "    # then type the PIN, Enter, Ctrl-D";
+  const install = `install -m ${(mode & 0o777).toString(8)}${owners} /dev/stdin ${word(resolve(file))}${how}`;
+  if (uid === 0 || found === undefined || isMine) return unlessChosen(user, file, install);
+  return asFileOwner(user, file, (path) => `tee ${path} >/dev/null${how}`, install);
 }
 
 /** `thsm` ignores blanks and further lines. GnuTLS sends them, and the token ignores only one line break. */

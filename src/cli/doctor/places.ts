@@ -4,8 +4,11 @@ import { readdir, stat } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
 import { HsmError, reasonOf } from "../../errors.js";
 import { parseToml, readText } from "../../identity/settings-file.js";
+import { copy } from "./cures.js";
 import { codeOf } from "./files.js";
-import { word, type Round } from "./round.js";
+import { asOwner, currentUser } from "./owner.js";
+import type { Round } from "./round.js";
+import { anybody, asAuthor, authorsOf } from "./trust.js";
 
 /** "member": who logs in to NATS; "daemon": pkcs11d.toml; "server": of nats-server; "module": pkcs11.conf. */
 export interface Place {
@@ -38,7 +41,9 @@ export async function findPlaces(round: Round, named: readonly string[]): Promis
   for (const root of roots) {
     const before = round.findings.length;
     const files = await filesIn(round, resolve(root), 2);
-    const found = (await Promise.all(files.map(placeOf))).flatMap((one) => one ?? []);
+    const found = (await placesOf(round, files)).filter((one) =>
+      isExpected(one, resolve(root), named.length > 0),
+    );
     for (const place of found) places.set(place.path, place);
     if (named.length > 0 && found.length === 0 && round.findings.length === before) {
       const text = `found no readable Threshold HSM configuration in ${root}: specify a configuration file, or its directory`;
@@ -46,6 +51,13 @@ export async function findPlaces(round: Round, named: readonly string[]): Promis
     }
   }
   return [...places.values()];
+}
+
+/** A service's user must not be able to add another program's configuration to its own directory. */
+function isExpected({ kind, path }: Place, root: string, isNamed: boolean): boolean {
+  if (kind === "knot" || kind === "opendnssec")
+    return path === root || (isNamed && basename(path) === "knot.conf");
+  return isNamed || root !== "/etc/nats" || kind === "server";
 }
 
 async function standardRoots(): Promise<string[]> {
@@ -85,19 +97,27 @@ async function filesIn(round: Round, path: string, depth: number): Promise<strin
     else if (/\.(toml|conf)$/.test(entry.name) && file !== plan) files.push(file);
   }
   const hasKeys = entries.some(({ name }) => name === "login.nk");
-  if (hasKeys && !(await Promise.all(files.map(placeOf))).some((one) => one?.kind === "member")) {
+  if (hasKeys && !(await placesOf(round, files)).some((one) => one.kind === "member")) {
     const text = `${path} has a member's keys, but not its node.toml, client.toml, operator.toml or auditor.toml: copy the member's directory from the admin workstation`;
-    round.find("FILE_MISSING", text, `cp -a cluster/NAME/. ${word(path)}/`);
+    round.find("FILE_MISSING", text, copy(currentUser(), "cluster/NAME/.", path));
   }
   return files;
 }
 
-/** By its contents, because a node's file may have any name; else by its name. */
-async function placeOf(path: string): Promise<Place | undefined> {
-  const isFile = (await stat(path).catch(() => undefined))?.isFile() === true;
-  const text = isFile ? await readText(path).catch(() => "") : "";
-  const kind = kindOf(path, text) ?? usualNames[basename(path)];
-  return kind && { kind, path };
+/** By their contents, because a node's file may have any name; else by their names. */
+async function placesOf(round: Round, paths: readonly string[]): Promise<Place[]> {
+  const places: Place[] = [];
+  for (const path of paths) {
+    const isFile = (await stat(path).catch(() => undefined))?.isFile() === true;
+    const author = authorsOf(path).findLast((uid) => uid !== anybody);
+    const reader = author === undefined ? currentUser() : asAuthor(author);
+    const text = isFile ? await asOwner(reader, () => readText(path)).catch(() => undefined) : "";
+    const kind = kindOf(path, text ?? "") ?? usualNames[basename(path)];
+    if (kind !== undefined) places.push({ kind, path });
+    else if (text === undefined && author !== undefined)
+      round.note(`did not check ${path}, which ${reader.name} cannot read`);
+  }
+  return places;
 }
 
 function kindOf(path: string, text: string): Place["kind"] | undefined {

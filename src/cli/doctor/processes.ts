@@ -1,8 +1,10 @@
 /** @module The processes that run with a configuration file, from /proc. */
+import type { Stats } from "node:fs";
 import { readdir, readFile, realpath, readlink, stat as statFile } from "node:fs/promises";
 import { basename, join, resolve } from "node:path";
-import { userWith, type Owner } from "./owner.js";
+import { asOwner, userWith, type Owner } from "./owner.js";
 import type { Round } from "./round.js";
+import { statOf } from "./trust.js";
 
 export interface Running {
   readonly pid: number;
@@ -47,12 +49,41 @@ function real(path: string): Promise<string> {
   return realpath(path).catch(() => path);
 }
 
+/**
+ * Any user can give a process any command line, so only those of `users` and of root count. The others get a note.
+ * `user` is that of the oldest process of `users`, else the first of them. If `reader` is an author, it is that user.
+ */
+export function ownProcesses(
+  round: Round,
+  program: string,
+  all: readonly Running[],
+  reader: Owner,
+  users: readonly (Owner | undefined)[],
+): { running: Running[]; user: Owner } {
+  const eligible = reader.isAuthor === true ? [reader] : users.flatMap((one) => one ?? []);
+  const isEligible = ({ user }: Running): boolean => eligible.some(({ uid }) => uid === user.uid);
+  const running = all.filter((one) => isEligible(one) || one.user.uid === 0);
+  const user = {
+    ...(running.find(isEligible)?.user ?? eligible[0] ?? reader),
+    isAuthor: reader.isAuthor === true,
+  };
+  for (const other of all.filter((one) => !running.includes(one))) {
+    round.note(
+      `ignored process ${other.pid}, which looks like ${program} but runs as ${other.user.name}, not as ${user.name}`,
+    );
+  }
+  round.user = user;
+  return { running, user };
+}
+
 async function describe(pid: number): Promise<Running | undefined> {
   const [status, stat] = [await readProc(pid, "status"), await readProc(pid, "stat")];
   const numbers = (name: string): number[] =>
     (new RegExp(`^${name}:(.*)$`, "m").exec(status)?.[1]?.match(/\d+/g) ?? []).map(Number);
-  const [[, uid], [, gid]] = [numbers("Uid"), numbers("Gid")];
+  const [[realUid, uid], [, gid]] = [numbers("Uid"), numbers("Gid")];
   if (uid === undefined || gid === undefined) return undefined;
+  // Any user can start a set-uid program under another name.
+  if (realUid !== uid && realUid !== 0) return undefined;
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
   const [, bootSeconds] = /^btime (\d+)/m.exec(await read("/proc/stat")) ?? [];
   return {
@@ -64,22 +95,31 @@ async function describe(pid: number): Promise<Running | undefined> {
 }
 
 /** Reports a foreign or frozen process that holds one of our locks in the directory, and returns whether there is one. */
-export async function findLockHolder(round: Round, directory: string): Promise<boolean> {
-  const names = (await readdir(directory).catch(() => [])).filter((name) =>
+export async function findLockHolder(
+  round: Round,
+  owner: Owner,
+  directory: string,
+): Promise<boolean> {
+  const names = (await asOwner(owner, () => readdir(directory)).catch(() => [])).filter((name) =>
     /lock\.\d+$/.test(name),
   );
   const locks = [
     ...(await read("/proc/locks")).matchAll(/^\d+: FLOCK +\S+ +WRITE +(\d+) \S+:(\d+) /gm),
   ];
   for (const name of names) {
-    const found = await statFile(join(directory, name)).catch(() => undefined);
-    const pid = Number(locks.find(([, , inode]) => Number(inode) === found?.ino)?.[1] ?? 0);
+    const found = statOf(join(directory, name));
+    // A link, or a path into another program's directory, would name that program's process.
+    if (
+      found?.isFile() !== true ||
+      (found.uid !== owner.uid && statOf(directory)?.uid !== owner.uid)
+    )
+      continue;
+    const pid = Number(locks.find(([, , inode]) => Number(inode) === found.ino)?.[1] ?? 0);
     const words = (await readProc(pid, "cmdline")).split("\0");
     const isOurs = words.some((one) => /^thsm(-node|-pkcs11d)?(\.js)?$|^node$/.test(basename(one)));
     const isFrozen = (await describe(pid))?.isFrozen === true;
     // /proc/locks names a file by its inode number, which another file system may have too.
-    if (words[0] === "" || (isOurs && !isFrozen) || !(await hasOpen(pid, join(directory, name))))
-      continue;
+    if (words[0] === "" || (isOurs && !isFrozen) || !(await hasOpen(pid, found))) continue;
     const text = `process ${pid} (${words[0]}) ${isFrozen ? "is frozen, and " : ""}holds the lock ${join(directory, name)}, so no other process can work there; do not delete the file`;
     round.find("LOCK_HELD", text, isFrozen ? `kill -CONT ${pid}` : `kill ${pid}`);
     return true;
@@ -87,8 +127,7 @@ export async function findLockHolder(round: Round, directory: string): Promise<b
   return false;
 }
 
-async function hasOpen(pid: number, path: string): Promise<boolean> {
-  const { dev, ino } = await statFile(path);
+async function hasOpen(pid: number, { dev, ino }: Stats): Promise<boolean> {
   const descriptors = await readdir(`/proc/${pid}/fd`).catch(() => []);
   const files = descriptors.map((fd) => statFile(`/proc/${pid}/fd/${fd}`).catch(() => undefined));
   return (await Promise.all(files)).some((one) => one?.dev === dev && one.ino === ino);

@@ -12,7 +12,8 @@ import { packageFolder } from "../../package.js";
 import { validated } from "../../validate.js";
 import { findProgram } from "../programs.js";
 import { IsBoolean, IsString } from "../../validators.js";
-import { edit, word, type Round } from "./round.js";
+import { edit, word } from "./cures.js";
+import type { Round } from "./round.js";
 
 const childMs = 30_000;
 const programs = join(packageFolder, "dist/programs");

@@ -1,6 +1,8 @@
 /** @module One run of `thsm doctor`: the checks that ran, the findings, and notes on what was seen or skipped. */
 import { reasonOf } from "../../errors.js";
 import type { DoctorCode } from "./codes.js";
+import { chmod, chown } from "./cures.js";
+import { currentUser, type Owner } from "./owner.js";
 
 export interface DoctorFinding {
   readonly code: DoctorCode;
@@ -13,6 +15,8 @@ export class Round {
   readonly looked: string[] = [];
   /** What was skipped, and what a service logged lately. A note does not change the exit code. */
   readonly notes: string[] = [];
+  /** The user whose configuration is being checked. Suggested commands depend on what that user can choose. */
+  user: Owner = currentUser();
   readonly #findings = new Map<string, DoctorFinding>();
   #count = 0;
 
@@ -44,12 +48,17 @@ export class Round {
     this.#findings.delete(`${code} ${subject}`);
   }
 
-  /** Reports an error of the product. Many errors name their command; `command` is for the others. */
+  /**
+   * Reports an error of the product. An error about a file's mode or owner names its command; `command` is for the others.
+   * Errors quote configurations, so the named command is built anew and never copied.
+   */
   complain(code: DoctorCode, error: unknown, command: string): void {
     const said = reasonOf(error).replace(/ \(ERR_\w+\)$/, "");
-    const [, text = said, named] = /^([^]*?); run: ([^]+)$/.exec(said) ?? [];
-    const fileCode = named?.startsWith("chown") === true ? "FILE_OWNER" : "FILE_MODE";
-    this.find(named === undefined ? code : fileCode, text, named ?? command);
+    const [, text = said, named = ""] = /^([^]*?); run: ([^]+)$/.exec(said) ?? [];
+    const [, mode, path] = /^(?:chmod (600|g?o?-w)|chown \d+) (\/[^]*)$/.exec(named) ?? [];
+    if (path === undefined || !text.startsWith(`${path} `)) this.find(code, text, command);
+    else if (mode === undefined) this.find("FILE_OWNER", text, chown(this.user, path));
+    else this.find("FILE_MODE", text, chmod(this.user, path, mode));
   }
 
   /** Returns the result of `action`. Reports its error, and then returns undefined. */
@@ -77,13 +86,4 @@ export class Round {
     }
     return this.#count === before;
   }
-}
-
-/** A word for a suggested command. Paths come from configuration files, and root pastes the command into a shell. */
-export function word(text: string): string {
-  return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
-}
-
-export function edit(path: string): string {
-  return `$EDITOR ${word(path)}`;
 }

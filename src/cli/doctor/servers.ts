@@ -11,8 +11,9 @@ import { connectBus } from "../../streams/connection.js";
 import { addressOf, greetings, type Greeting } from "../../streams/greetings.js";
 import { knownHoles } from "../../streams/server-versions.js";
 import { renewal, reportEndings } from "./certificates.js";
+import { edit, word } from "./cures.js";
 import { lookAtPermissions } from "./permissions.js";
-import { edit, word, type Round } from "./round.js";
+import type { Round } from "./round.js";
 
 export interface Login {
   readonly name: string;
@@ -72,7 +73,9 @@ export async function lookAtServers(
 /** Prefixes a command for the server's host. */
 export function on(server: string, command: string): string {
   const { hostname } = new URL(server);
-  return isLoopback(hostname) ? command : `ssh ${word(hostname)} ${command}`;
+  return isLoopback(hostname)
+    ? command
+    : `ssh ${hostname.startsWith("-") ? "-- " : ""}${word(hostname)} ${command}`;
 }
 
 function reportAbsence(

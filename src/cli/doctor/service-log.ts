@@ -1,13 +1,16 @@
 /** @module The end of a service's own log, from systemd's journal or from the file that its stderr goes to. */
 import { constants } from "node:fs";
-import { open, stat } from "node:fs/promises";
+import { open } from "node:fs/promises";
 import { errorAdvice } from "../../error-advice.js";
 import { findProgram } from "../programs.js";
+import { readProc } from "./processes.js";
 import { run } from "./programs.js";
 import type { Round } from "./round.js";
 
 const maxLines = 2000;
 const maxBytes = 1 << 19;
+/** Linux's O_PATH, which Node.js does not name. */
+const openPathOnly = 0o10_000_000;
 const recentMs = 15 * 60_000;
 const maxNotes = 5;
 const [warnLevel, errorLevel] = [40, 50];
@@ -19,10 +22,33 @@ export async function readLog(
   unit: string | undefined,
   pid: number | undefined,
 ): Promise<string[]> {
-  const stderr = `/proc/${pid}/fd/2`;
-  const found = pid === undefined ? undefined : await stat(stderr).catch(() => undefined);
-  if (found?.isFile() === true) {
-    const file = await open(stderr, constants.O_RDONLY | constants.O_NONBLOCK);
+  const lines = pid === undefined ? undefined : await readStderr(pid).catch(() => undefined);
+  if (lines !== undefined) return lines;
+  const journalctl = findProgram("journalctl");
+  if (unit === undefined || journalctl === undefined) return [];
+  const args = ["-u", unit, "-n", String(maxLines), "-o", "cat", "--no-pager", "-q"];
+  return (await run(journalctl, args)).out.split("\n");
+}
+
+/**
+ * A process can make any file that it can name its descriptor 2, without any access to it. The file is therefore read
+ * only if the process has it open for writing.
+ */
+async function readStderr(pid: number): Promise<string[] | undefined> {
+  const pinned = await open(`/proc/${pid}/fd/2`, openPathOnly);
+  try {
+    const found = await pinned.stat();
+    const [theirs, ours] = [
+      await readProc(pid, "fdinfo/2"),
+      await readProc("self", `fdinfo/${pinned.fd}`),
+    ];
+    const flags = Number.parseInt(/^flags:\s*(\d+)/m.exec(theirs)?.[1] ?? "0", 8);
+    const isWritten = (flags & (constants.O_WRONLY | constants.O_RDWR)) !== 0;
+    if (!found.isFile() || !isWritten || fileOf(theirs) !== fileOf(ours)) return undefined;
+    const file = await open(
+      `/proc/self/fd/${pinned.fd}`,
+      constants.O_RDONLY | constants.O_NONBLOCK,
+    );
     try {
       const length = Math.min(found.size, maxBytes);
       const { buffer } = await file.read(Buffer.alloc(length), 0, length, found.size - length);
@@ -30,11 +56,14 @@ export async function readLog(
     } finally {
       await file.close();
     }
+  } finally {
+    await pinned.close();
   }
-  const journalctl = findProgram("journalctl");
-  if (unit === undefined || journalctl === undefined) return [];
-  const args = ["-u", unit, "-n", String(maxLines), "-o", "cat", "--no-pager", "-q"];
-  return (await run(journalctl, args)).out.split("\n");
+}
+
+/** Identifies the file of an entry in /proc/PID/fdinfo. Linux shows the inode from 5.14 on. */
+function fileOf(info: string): string | undefined {
+  return info.match(/^(mnt_id|ino):.*$/gm)?.join();
 }
 
 /** Why the last run ended: in the program's own words, else in systemd's. Undefined after an orderly stop. */

@@ -7,11 +7,13 @@ import { failureFileOf, recoveredMs } from "../../last-failure.js";
 import { readSmallFile } from "../../small-file.js";
 import { findProgram } from "../programs.js";
 import type { DoctorCode } from "./codes.js";
+import { runAs, word } from "./cures.js";
 import { asOwner, type Owner } from "./owner.js";
 import { run } from "./programs.js";
-import { lookAtMemory, processesOf, readProc, type Running } from "./processes.js";
-import { word, type Round } from "./round.js";
+import { lookAtMemory, ownProcesses, processesOf, readProc, type Running } from "./processes.js";
+import type { Round } from "./round.js";
 import { fatalLineOf, readLog } from "./service-log.js";
+import { routeTo, statOf } from "./trust.js";
 
 export interface Service {
   readonly program: "thsm-node" | "thsm-pkcs11d" | "nats-server";
@@ -45,6 +47,27 @@ export async function findService(
   return { program, configFile, unit, running: await processesOf(program, configFile, byDefault) };
 }
 
+/** The service without other users' processes, and the user as whom it is checked: see `ownProcesses`. */
+export function ownService(
+  round: Round,
+  found: Service,
+  reader: Owner,
+  packaged: Owner | undefined,
+  filesOwner: Owner | undefined,
+): { service: Service; owner: Owner } {
+  const { program, configFile, unit } = found;
+  const { running, user } = ownProcesses(round, program, found.running, reader, [
+    packaged,
+    filesOwner,
+  ]);
+  if (unit !== undefined && packaged && packaged.uid !== user.uid && running.length === 0) {
+    round.note(
+      `checked ${configFile} as ${user.name}, who can modify it; if ${unit} runs as ${packaged.name}, that user must own it (docs/install.md, “Start the services”)`,
+    );
+  }
+  return { service: { ...found, running }, owner: user };
+}
+
 export function sandboxOf({
   running: [first],
   unit,
@@ -59,8 +82,7 @@ export function startCommand(
   if (unit !== undefined) {
     return `systemctl restart ${program === "thsm-pkcs11d" ? `${unit}.socket ` : ""}${unit}`;
   }
-  const user = owner.uid === process.geteuid?.() ? "" : `runuser -u ${owner.name} -- `;
-  const start = `${user}${program} --config ${word(configFile)}`;
+  const start = `${runAs(owner)}${program} --config ${word(configFile)}`;
   const [first] = running;
   return first === undefined ? start : `kill ${first.pid}    # and when it has exited: ${start}`;
 }
@@ -71,9 +93,15 @@ export function startCommand(
  */
 export async function lastFailureOf(service: Service, owner: Owner): Promise<string | undefined> {
   const { program, configFile, unit, running } = service;
-  const file = program === "nats-server" ? undefined : await failureFileOf(program, configFile);
+  const file =
+    program === "nats-server"
+      ? undefined
+      : await asOwner(owner, () => failureFileOf(program, configFile));
   const read = async (): Promise<string | undefined> => {
     if (file === undefined) return undefined;
+    // The service writes a regular file, never a link or a pipe.
+    if (statOf(file)?.isFile() !== true || routeTo(file).linkers.some((uid) => uid !== owner.uid))
+      return undefined;
     const bytes = await asOwner(owner, () => readSmallFile(file, 1 << 16)).catch(() => undefined);
     return bytes?.toString("utf8").trim();
   };

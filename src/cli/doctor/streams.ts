@@ -103,7 +103,7 @@ export function reportMissing(
 }
 
 export function reportAltered(round: Round, stream: string, text: string): void {
-  const command = `nats stream edit ${stream} --interactive    # as the provisioner, ${permitChanges}`;
+  const command = `nats stream edit ${Object.values<string>(streamNames).includes(stream) ? stream : "STREAM"} --interactive    # as the provisioner, ${permitChanges}`;
   round.find("STREAM_ALTERED", text, command, stream);
 }
 

@@ -1,0 +1,93 @@
+/**
+ * @module Who can choose what a path leads to, or what a file says. The doctor gives a configuration no more rights than
+ * its author has. Root and the user who runs the doctor are trusted, and never count as authors.
+ */
+import { lstatSync, readlinkSync, type Stats } from "node:fs";
+import { dirname, isAbsolute, join } from "node:path";
+import { membersOf, userWith, type Owner } from "./owner.js";
+
+/** Stands for every user, in a list of uids. */
+export const anybody = -1;
+const maxLinks = 40;
+
+export interface Route {
+  /** The path without symbolic links. */
+  readonly real: string;
+  /** Undefined if the file is missing or out of reach. */
+  readonly found: Stats | undefined;
+  /** The untrusted users who can make the path lead elsewhere. */
+  readonly choosers: readonly number[];
+  /** Those of them in whose directories the path follows a symbolic link. */
+  readonly linkers: readonly number[];
+}
+
+export function isTrusted(uid: number): boolean {
+  return uid === 0 || uid === process.getuid?.();
+}
+
+export function statOf(path: string): Stats | undefined {
+  try {
+    return lstatSync(path);
+  } catch {
+    return undefined;
+  }
+}
+
+function writersOf({ uid, gid, mode }: Stats): number[] {
+  if ((mode & 0o002) !== 0) return [anybody];
+  return [uid, ...((mode & 0o020) === 0 ? [] : membersOf(gid))].filter((one) => !isTrusted(one));
+}
+
+/** Resolves the path as the kernel does, one name at a time. */
+export function routeTo(path: string): Route {
+  const names = (isAbsolute(path) ? path : `${process.cwd()}/${path}`).split("/");
+  const [choosers, linkers] = [new Set<number>(), new Set<number>()];
+  let [real, links] = ["/", 0];
+  for (let name = names.shift(); name !== undefined; name = names.shift()) {
+    if (name === "..") real = dirname(real);
+    if (name === "" || name === "." || name === "..") continue;
+    const next = join(real, name);
+    const [directory, entry] = [statOf(real), statOf(next)];
+    let writers = directory?.isDirectory() === true ? writersOf(directory) : [];
+    // In a sticky directory, only its owner and the entry's owner can replace an entry.
+    if (directory !== undefined && (directory.mode & 0o1000) !== 0)
+      writers = [directory.uid, entry?.uid ?? 0].filter((one) => !isTrusted(one));
+    for (const uid of writers) choosers.add(uid);
+    if (entry?.isSymbolicLink() === true && links++ < maxLinks) {
+      for (const uid of writers) linkers.add(uid);
+      const target = readlinkSync(next);
+      if (isAbsolute(target)) real = "/";
+      names.unshift(...target.split("/"));
+    } else real = next;
+  }
+  return { real, found: statOf(real), choosers: [...choosers], linkers: [...linkers] };
+}
+
+/** The untrusted users who can replace or modify the file. Those of the outer directories come first. */
+export function authorsOf(path: string): number[] {
+  const { found, choosers } = routeTo(path);
+  // Write permission on a socket or a device only allows its use.
+  const own = found?.isFile() === true ? writersOf(found) : [found?.uid ?? 0];
+  return [...new Set([...choosers, ...own])].filter((one) => !isTrusted(one));
+}
+
+export function asAuthor(uid: number): Owner {
+  return { ...userWith(uid, uid), isAuthor: true };
+}
+
+export function namesOf(uids: readonly number[]): string {
+  return uids
+    .map((uid) => (uid === anybody ? "every user" : userWith(uid, uid).name))
+    .join(" and ");
+}
+
+/** The user that has most of these files, or the first ones if that is undecided. A link counts for whoever chose it. */
+export function ownerOf(paths: readonly string[]): Owner | undefined {
+  const all = paths.map(routeTo).flatMap(({ found, linkers }) => {
+    const linker = linkers.find((uid) => uid !== anybody);
+    return linker === undefined ? (found ?? []) : { uid: linker, gid: linker };
+  });
+  const count = (uid: number): number => all.filter((one) => one.uid === uid).length;
+  const [first] = all.toSorted((a, b) => count(b.uid) - count(a.uid));
+  return first && userWith(first.uid, first.gid);
+}

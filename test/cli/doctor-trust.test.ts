@@ -1,0 +1,224 @@
+/** @module The doctor runs as root, and must not lend root's rights to the users whose files and processes it reads. */
+import { spawn, type ChildProcess, type SpawnOptions } from "node:child_process";
+import { once } from "node:events";
+import * as fs from "node:fs";
+import { createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { expect } from "chai";
+import { cures } from "../../src/cli/doctor/cluster-view.js";
+import { examine, type Wishes } from "../../src/cli/doctor/examine.js";
+import { Round } from "../../src/cli/doctor/round.js";
+import { readLog } from "../../src/cli/doctor/service-log.js";
+
+const [nobody, other] = [65_534, 54_321];
+
+describe("the doctor's suggestions", () => {
+  it("does not suggest approving a redeal that nobody may have ordered", () => {
+    const [, command] = cures["redeal-unfinished"] ?? [];
+    expect(command).to.include("thsm node reject").and.not.include("approve");
+  });
+
+  it("copies no command from an error, and quotes the path in one that it rebuilds", () => {
+    const round = new Round();
+    round.complain("DAEMON", "the server says no; run: echo chosen", "thsm status");
+    round.complain("DAEMON", "the server says so; run: chmod 600 /absent/file", "thsm status");
+    round.complain("DAEMON", "/absent/a;b has mode 644; run: chmod 600 /absent/a;b", "thsm status");
+    expect(round.findings.map(({ command }) => command)).to.deep.equal([
+      "thsm status",
+      "thsm status",
+      "chmod 600 '/absent/a;b'",
+    ]);
+  });
+});
+
+describe("the doctor among untrusted users", function () {
+  this.timeout(60_000);
+  let root = "";
+  const children: ChildProcess[] = [];
+  const at = (path: string): string => join(root, path);
+
+  before(function () {
+    if (process.geteuid?.() !== 0) this.skip();
+  });
+  beforeEach(() => {
+    root = fs.mkdtempSync(join(tmpdir(), "thsm-trust-"));
+    fs.chmodSync(root, 0o755);
+    fs.mkdirSync(at("theirs"), 0o755);
+    fs.chownSync(at("theirs"), nobody, nobody);
+  });
+  afterEach(() => {
+    for (const child of children.splice(0)) child.kill("SIGKILL");
+    fs.rmSync(root, { recursive: true, force: true });
+  });
+
+  function put(path: string, text: string, uid = 0, mode = 0o644): string {
+    fs.mkdirSync(dirname(at(path)), { recursive: true, mode: 0o755 });
+    fs.writeFileSync(at(path), text, { mode });
+    fs.chownSync(at(path), uid, uid);
+    return at(path);
+  }
+
+  /** A node whose cluster.toml is missing, so that it connects to nothing. */
+  function putNode(folder: string, uid: number, login = "login.nk", data = "data"): string {
+    for (const name of ["login.nk", "identity.json"]) put(`${folder}/${name}`, "", uid, 0o600);
+    const text = `version = 1\nname = "n1"\ncluster = "cluster.toml"\nidentityFile = "identity.json"\nloginFile = "${login}"\ndataDir = "${data}"\n`;
+    return put(`${folder}/node.toml`, text, uid);
+  }
+
+  function knotText(pin: string, module = "/absent/libthsm-pkcs11.so"): string {
+    return `server:\n  user: root\nkeystore:\n  - id: hsm\n    backend: pkcs11\n    config: "pkcs11:token=dns;${pin} ${module}"\npolicy:\n  - id: p\n    keystore: hsm\n`;
+  }
+
+  function putModuleConfig(folder: string, uid: number): string {
+    return put(`${folder}/pkcs11.conf`, `socket = ${at(`${folder}/s`)}\ntoken = dns\n`, uid);
+  }
+
+  /** A shell that waits for its input. */
+  async function start(args: string[], options: SpawnOptions): Promise<number> {
+    const child = spawn("sh", ["-s", "--", ...args], { cwd: "/", ...options });
+    children.push(child);
+    await once(child, "spawn");
+    return child.pid ?? expect.fail("no process");
+  }
+
+  async function report(paths: string[], wishes: Wishes = {}): Promise<string> {
+    const { findings, notes, looked } = await examine(paths, wishes);
+    const lines = findings.map(({ code, text, command }) => `${code} ${text} → ${command}`);
+    return [...lines, ...notes, ...looked].join("\n");
+  }
+
+  it("loads no library that another user names or can replace", async () => {
+    const [ours, theirs] = [put("thsm.so", "text"), put("theirs/thsm.so", "text", nobody)];
+    const module = putModuleConfig(".", 0);
+    const xml = `<Repository name="a"><Module>${ours}</Module></Repository> libthsm-pkcs11`;
+    const files = [
+      put("theirs/knot.conf", knotText("pin-value=1", ours), nobody),
+      put("theirs/conf.xml", xml, nobody),
+      put("knot.conf", knotText("pin-value=1", theirs)),
+    ];
+    for (const file of files) {
+      const text = await report([file, module]);
+      expect(text)
+        .to.include("did not load")
+        .and.not.match(/can load \S+\/thsm\.so/);
+    }
+    const wished = await report([at("knot.conf"), module], { module: theirs });
+    expect(wished).not.to.include("did not load");
+    const roots = await report([put("knot.conf", knotText("pin-value=1", ours)), module]);
+    expect(roots).to.include(`MODULE applications cannot load ${ours}`);
+  });
+
+  it("takes no other file in a directory for Knot's", async () => {
+    put("theirs/x.conf", knotText("pin-value=1"), nobody);
+    putModuleConfig("theirs", nobody);
+    expect(await report([at("theirs")])).not.to.include("x.conf");
+  });
+
+  it("reads a PIN file as the author of the configuration that names it", async () => {
+    const secret = put("secret", "12345678", 0, 0o600);
+    const conf = put("theirs/knot.conf", knotText(`pin-source=${secret}`), nobody);
+    const text = await report([conf, putModuleConfig(".", 0)]);
+    expect(text).to.match(/nobody cannot read \S+secret, .* → namei -l /);
+  });
+
+  it("does not read root's file through a user's link", async () => {
+    put("closed", 'jetstream {\nstore_dir: "confidential"\n}\n', 0, 0o600);
+    fs.symlinkSync(at("closed"), at("theirs/server.conf"));
+    const text = await report([at("theirs")]);
+    expect(text)
+      .to.match(/nobody cannot read .* → namei -l /)
+      .and.not.include("confidential");
+  });
+
+  it("sends no PIN to a socket that a third user has chosen", async () => {
+    const module = putModuleConfig("theirs", nobody);
+    let connections = 0;
+    const server = createServer((socket) => {
+      connections += 1;
+      socket.destroy();
+    });
+    await once(server.listen(at("theirs/s")), "listening");
+    try {
+      const conf = put("knot.conf", knotText("pin-value=12345678"), 0, 0o600);
+      const ours = put("pkcs11.conf", fs.readFileSync(module, "utf8"));
+      for (const file of [module, ours])
+        expect(await report([conf, file])).to.include("nobody can choose who receives the PIN");
+      expect(connections).to.equal(0);
+    } finally {
+      server.close();
+    }
+  });
+
+  it("ignores another user's process that looks like the service", async () => {
+    const conf = putNode("node", 0);
+    const pid = await start(["--config", conf], { argv0: "thsm-node", uid: nobody, gid: nobody });
+    const text = await report([conf]);
+    expect(text).to.include(`ignored process ${pid}`).and.not.include("chown");
+    expect(text).to.include("node n1 is not running");
+  });
+
+  it("keeps a node's files with its user while root runs it", async () => {
+    const conf = putNode("theirs", nobody);
+    await start(["--config", conf], { argv0: "thsm-node" });
+    put("theirs/data/journal", "");
+    fs.chownSync(at("theirs/data"), nobody, nobody);
+    const text = await report([conf]);
+    expect(text).to.include(`→ chown -R nobody ${at("theirs/data")}`);
+    expect(text).not.to.match(/chown root|is not running/);
+  });
+
+  it("suggests no change to a file that a user names or links to", async () => {
+    const [secret, others] = [put("etc/secret", "", 0, 0o600), put("etc/key", "", other, 0o600)];
+    fs.symlinkSync(secret, at("theirs/link"));
+    fs.linkSync(secret, at("theirs/hard"));
+    const cases = [
+      [secret, at("etc")],
+      [others, at("etc/new")],
+      ["link", at("etc")],
+      ["hard", at("etc")],
+      [at("etc/absent"), at("etc")],
+    ];
+    for (const [login, data] of cases) {
+      const text = await report([putNode("theirs", nobody, login, data)]);
+      const changes = text
+        .split("\n")
+        .filter((line) => /→ .*\b(chown|chmod|chgrp|install|cp) /.test(line));
+      expect(changes.filter((line) => !line.includes("cluster.toml"))).to.deep.equal([]);
+      expect(text).to.include("nobody can choose this path");
+    }
+  });
+
+  it("changes the mode of a user's file as that user", async () => {
+    const conf = putNode("theirs", nobody);
+    fs.chmodSync(at("theirs/login.nk"), 0o644);
+    expect(await report([conf])).to.match(/→ runuser -u nobody -- chmod 600 \S+login\.nk$/m);
+  });
+
+  it("does not check one user's configuration on behalf of another", async () => {
+    const client = putNode("node", other);
+    const conf = put(
+      "theirs/pkcs11d.toml",
+      `socket = "${at("s")}"\nclient = "${client}"\n`,
+      nobody,
+    );
+    const text = await report([conf]);
+    expect(text).to.include(`nobody and ${other} can modify`).and.not.include("login.nk");
+  });
+
+  it("shows a log or a last error only if the service wrote it", async () => {
+    const log = put("log", "confidential", 0, 0o600);
+    const linesWith = async (flags: string): Promise<string[]> => {
+      const fd = fs.openSync(log, flags);
+      const pid = await start([], { stdio: ["pipe", "ignore", fd], uid: nobody, gid: nobody });
+      fs.closeSync(fd);
+      return await readLog(undefined, pid);
+    };
+    expect(await linesWith("r")).to.deep.equal([]);
+    expect(await linesWith("a")).to.deep.equal(["confidential"]);
+    fs.symlinkSync(log, at("theirs/thsm-node.last-error"));
+    expect(await report([putNode("node", 0, "login.nk", at("theirs"))])).not.to.include(
+      "confidential",
+    );
+  });
+});
