@@ -1,7 +1,7 @@
 /** @module Checks a node's data directory without NATS. It changes nothing, so the node may be running. */
 import { access, constants, readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { describeError, HsmError, reasonOf } from "../errors.js";
+import { HsmError, reasonOf } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { isMissing } from "../identity/secret-file.js";
 import type { KeyRecord } from "../keys/key-life.js";
@@ -109,7 +109,7 @@ async function loggedKeys(dataDir: string, cluster: Cluster): Promise<Map<string
   } catch (cause) {
     // Releases up to 0.2.0 keep no key log.
     if (!isMissing(cause))
-      throw new HsmError("ERR_JOURNAL", `cannot read ${path}: ${describeError(cause)}`, { cause });
+      throw new HsmError("ERR_JOURNAL", `cannot read ${path}: ${reasonOf(cause)}`, { cause });
   }
   const lives = new KeyLives(cluster, { verify: claimedSender, needs: (type) => type !== "ready" });
   for (const message of history) {

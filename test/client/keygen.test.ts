@@ -387,8 +387,11 @@ describe("generating and destroying a key", () => {
       replace.value(process, "env", { ...process.env, THSM_TEST_PRIMES: "never" });
       client.prepareKey(4096);
       const making = client.generateKey({ token: "zones", label: "never", modulusBits: 3072 });
-      making.catch(() => undefined);
-      await eventually("the children", () => own().length >= 2 || undefined);
+      // If the generation fails first, its error explains the missing child.
+      await Promise.race([
+        making,
+        eventually("the children", () => own().length >= 2 || undefined),
+      ]);
       await client.close();
       await failure(making, "ERR_ABORTED");
       await eventually("their end", () => own().length === 0 || undefined);

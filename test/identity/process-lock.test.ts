@@ -101,6 +101,7 @@ describe("the lock of a data directory", () => {
     for (const file of [
       "errors.js",
       "kernel.js",
+      "small-file.js",
       "identity/process-lock.js",
       "identity/secret-file.js",
     ]) {
