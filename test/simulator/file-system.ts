@@ -104,11 +104,17 @@ async function open(at: Place, flags: string | number) {
       if (inode === undefined) disk.syncDirectory(path);
       else inode.synced = inode.bytes;
     });
+  let cursor = 0;
   return {
     stat: () => at.read(() => statsOf(inode?.bytes ?? empty)),
     readFile: (encoding?: BufferEncoding) => at.read(() => copyOf(inode?.bytes ?? empty, encoding)),
-    read: (into: Buffer, offset: number, length: number, position: number) =>
-      at.read(() => inode?.bytes.copy(into, offset, position, position + length)),
+    read: (into: Buffer, offset: number, length: number, position: number | null) =>
+      at.read(() => {
+        const from = position ?? cursor;
+        const bytesRead = (inode?.bytes ?? empty).subarray(from, from + length).copy(into, offset);
+        if (position === null) cursor += bytesRead;
+        return { bytesRead };
+      }),
     writeFile: append,
     appendFile: append,
     write: (data: Buffer, offset: number, length: number, position: number) =>
@@ -132,5 +138,5 @@ function copyOf(bytes: Buffer, encoding?: BufferEncoding): Buffer | string {
 }
 
 function statsOf({ length }: Buffer): object {
-  return { mode: 0o600, uid, gid: uid, size: length, isFile: () => true };
+  return { mode: 0o600, uid, gid: uid, size: length, isFile: () => true, isDirectory: () => false };
 }
