@@ -738,9 +738,12 @@ export interface HsmClient {
   /**
    * Turns a session key into a permanent key with these names.
    * @throws HsmError `ERR_REFUSED_BY_POLICY` if client.toml requires backups, because a session key
-   *   has none
+   *   has none, or if fewer than k of its nodes run a release after 0.2.0; `ERR_KEY_NOT_ACTIVE` if
+   *   the key ended first
    */
   makeKeyPermanent(keyId: string, names: Names, options?: CallOptions): Promise<void>;
+  /** Destroys a session key of `owner`. Returns false, and keeps the key, if it has become permanent. */
+  endSessionKey(keyId: string, owner: string, options?: CallOptions): Promise<boolean>;
   /** Extends the lease of a session key. */
   extendKey(keyId: string, bond: KeyBond, options?: CallOptions): Promise<void>;
 

@@ -43,7 +43,7 @@ import { EndingKeys } from "./ending-keys.js";
 import { Following } from "./following.js";
 import type { IdentityLock } from "./identity-lock.js";
 import { importKey, type ImportContext } from "./import/import-key.js";
-import { boundBy, decideAll, madePermanent, relabelling } from "./key-care.js";
+import { boundBy, decideAll, relabelling } from "./key-care.js";
 import { KeyMaker } from "./keygen/find-or-make.js";
 import type { Decision } from "./keygen/key-decisions.js";
 import { requireBackup } from "./keygen/key-backup.js";
@@ -56,6 +56,7 @@ import { restoreKeys } from "./redeal/restore.js";
 import { refreshKeys } from "./refresh/refresh.js";
 import { awaitRevival, reviveKey } from "./revive.js";
 import { Session } from "./session.js";
+import { endSessionKey, makePermanent } from "./session-keys.js";
 import { track } from "./signing/session-record.js";
 import { objectOf, relabelObject, removeObject, storeObject } from "./token-objects.js";
 import { within } from "./within.js";
@@ -215,7 +216,9 @@ export class Client implements HsmClient {
         this.#requireWish(wish);
         return await this.#maker.findOrMake(bus, wish, deadlineMs, dealer);
       };
-      const context = { bus, parties: this.#cluster.parties.length, make };
+      const requireSize: ImportContext["requireSize"] = (bits, signal) =>
+        this.#maker.requireSize(bus, bits, signal);
+      const context = { bus, parties: this.#cluster.parties.length, requireSize, make };
       return await importKey(context, options, this.#maker.signalOf(options, deadlineMs));
     });
   }
@@ -371,15 +374,13 @@ export class Client implements HsmClient {
         "client.toml requires a backup of every permanent key, and a session key has none: generate the key with CKA_TOKEN = TRUE",
       );
     }
-    await this.#careFor(keyId, (key) => madePermanent(key, names), options);
-    // Another client may have destroyed the key just before.
-    const { state, owner } = this.#record(await this.#ready(options), keyId);
-    if (state !== "active" || owner !== undefined) {
-      throw new HsmError(
-        "ERR_KEY_NOT_ACTIVE",
-        `session key ${keyId} ended before it became permanent`,
-      );
-    }
+    const bus = await this.#current(options);
+    await makePermanent(bus, this.name, this.#record(bus, keyId), names, options);
+  }
+
+  async endSessionKey(keyId: string, owner: string, options: CallOptions = {}): Promise<boolean> {
+    const bus = await this.#current(options);
+    return await endSessionKey(bus, this.name, this.#record(bus, keyId), owner, options);
   }
 
   extendKey(keyId: string, bond: KeyBond, options: CallOptions = {}): Promise<void> {

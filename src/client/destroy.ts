@@ -36,27 +36,7 @@ export async function destroyKey(
   if (state !== "active" && state !== "destroyed") {
     throw new HsmError("ERR_KEY_NOT_ACTIVE", `key ${keyId} is ${state}`);
   }
-  const isCurrent = (): Promise<boolean> =>
-    within(bus.keys.catchUp(), {
-      deadlineMs: Date.now() + left(),
-      signal,
-      late: () => new HsmError("ERR_DEADLINE", "the key directory is not up to date"),
-    }).then(
-      () => true,
-      () => false,
-    );
-  for (let now = record, races = 0; now.state === "active"; races++) {
-    if (races === mostRaces || now.destructions.length > record.destructions.length) {
-      const text = `key ${keyId} is still active: another client has revived it, or keeps changing its lifetime`;
-      throw new HsmError("ERR_CONFLICT", text);
-    }
-    bus.keys.requireMayDecide(client, now);
-    const limits = { timeoutMs: Math.min(publishMs, left()) };
-    const options = signal === undefined ? limits : { ...limits, signal };
-    await decideDestruction(bus, client, now, "on request", options);
-    if (!(await isCurrent())) break;
-    now = bus.keys.record(keyId) ?? now;
-  }
+  await recordDestruction(bus, client, record, { reason: "on request", signal, deadlineMs });
   const limit = AbortSignal.timeout(Math.ceil(Math.min(waitMs, left(), longestMs)));
   const isAwaited = (node: string): boolean => bus.cluster.find("node", node)?.retired !== true;
   let told = -1;
@@ -80,6 +60,50 @@ export async function destroyKey(
     );
   }
   return resultOf(bus.keys.record(keyId) ?? record);
+}
+
+interface Destruction {
+  readonly reason: string;
+  /** If set, the key is destroyed only while it is a session key of this owner. */
+  readonly owner?: string;
+  readonly signal: AbortSignal | undefined;
+  readonly deadlineMs: number;
+}
+
+/**
+ * Publishes `destroyed`, and repeats it if another decision has overtaken it. Each event names the record that was
+ * checked, so it does not count if the owner has changed since. Returns false if the key has another owner, or none.
+ */
+export async function recordDestruction(
+  bus: Bus,
+  client: string,
+  record: KeyRecord,
+  { reason, owner, signal, deadlineMs }: Destruction,
+): Promise<boolean> {
+  const { keyId } = record;
+  const isCurrent = (): Promise<boolean> =>
+    within(bus.keys.catchUp(), {
+      deadlineMs: Math.max(Date.now() + 1, deadlineMs),
+      signal,
+      late: () => new HsmError("ERR_DEADLINE", "the key directory is not up to date"),
+    }).then(
+      () => true,
+      () => false,
+    );
+  for (let now = record, races = 0; now.state === "active"; races++) {
+    if (owner !== undefined && now.owner !== owner) return false;
+    if (races === mostRaces || now.destructions.length > record.destructions.length) {
+      const text = `key ${keyId} is still active: another client has revived it, or keeps changing its lifetime`;
+      throw new HsmError("ERR_CONFLICT", text);
+    }
+    bus.keys.requireMayDecide(client, now);
+    const limits = { timeoutMs: Math.min(publishMs, Math.max(1, deadlineMs - Date.now())) };
+    const options = signal === undefined ? limits : { ...limits, signal };
+    await decideDestruction(bus, client, now, reason, options);
+    if (!(await isCurrent())) break;
+    now = bus.keys.record(keyId) ?? now;
+  }
+  return true;
 }
 
 /** Every party of each of the key's dealings may hold a share until it reports that it has none. */

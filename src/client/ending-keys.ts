@@ -13,6 +13,7 @@ const againMs = 10_000;
 
 /** The `reason` of a destruction that carries out a scheduled deletion. */
 export const deletionWasDue = "its scheduled deletion was due";
+export const leaseExpired = "the lease of the session key expired";
 
 export class EndingKeys {
   readonly #bus: Bus;
@@ -41,7 +42,7 @@ export class EndingKeys {
       if (!this.#isDue(record)) continue;
       const { keyId: key, ends, owner } = record;
       this.#triedMs.set(key, performance.now());
-      const reason = owner === undefined ? deletionWasDue : "the lease of the session key expired";
+      const reason = owner === undefined ? deletionWasDue : leaseExpired;
       try {
         await decideDestruction(this.#bus, this.#client, record, reason);
         log.info(

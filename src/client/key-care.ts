@@ -5,7 +5,7 @@
 import { toHex } from "../identity/encoding.js";
 import { formatVersion } from "../streams/fields.js";
 import type { KeyRecord } from "../keys/key-life.js";
-import { keyEvents, neverEnds } from "../streams/keys.js";
+import { keyEvents } from "../streams/keys.js";
 import { validated } from "../validate.js";
 import type { CallOptions, KeyBond, KeyHalf, Names } from "./api.js";
 import type { Bus } from "./bus.js";
@@ -22,17 +22,6 @@ export function firstWords(names: Names | undefined, bond: KeyBond | undefined):
 
 export function boundBy({ owner, ends }: KeyBond): Decision {
   return { type: "bound", owner, ends: ends.toISOString() };
-}
-
-/** The names come first, so that other applications never see the key without them. */
-export function madePermanent(key: KeyRecord, names: Names): Decision[] {
-  const { owner } = key;
-  if (owner === undefined) return [];
-  const isRenamed = names.label !== undefined || names.id !== undefined;
-  return [
-    ...(isRenamed ? relabelling(key, names, undefined) : []),
-    { type: "bound", owner, ends: neverEnds },
-  ];
 }
 
 /**

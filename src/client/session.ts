@@ -9,6 +9,7 @@ import { toBase64url } from "../identity/encoding.js";
 import { blind, hashLengths, rsaKeyOf, type ThresholdKey } from "../scheme/index.js";
 import type { KeyRecord } from "../keys/key-life.js";
 import { testOf, zoneFault } from "../keys/policy.js";
+import { holderNames } from "../keys/redeal-life.js";
 import { connectedForMs, isConnected } from "../streams/connection.js";
 import { maxInputBytes, maxSaltBytes } from "../streams/fields.js";
 import type { CallOptions, DecryptInput, SignInput, SigningSession } from "./api.js";
@@ -17,7 +18,7 @@ import { CallItem, type Task } from "./signing/call-item.js";
 import { Lanes, type LanesContext } from "./signing/lanes.js";
 import { Outage } from "./signing/outage.js";
 import { requirePadding, unpad } from "./padding.js";
-import { requireSkill } from "./skills.js";
+import { needOf, requireSkill } from "./skills.js";
 import { SessionRecord } from "./signing/session-record.js";
 import type { Outcome } from "./signing/work.js";
 
@@ -25,8 +26,6 @@ const closeMs = 2000;
 /** A beat of every node that lives comes within this time after a lost connection is back. */
 const heardMs = 3000;
 const againMs = 250;
-/** Nodes of release 0.2.0 and earlier ignore a request with a longer salt, or with an empty input. */
-const longestShortSalt = 64;
 
 type TaskFor = (key: ThresholdKey) => Task;
 
@@ -92,10 +91,10 @@ export class Session implements SigningSession {
     const task = taskFor(key);
     requireAllowed(task.input, record);
     const item = new CallItem(call, key, task, this.#outage, startMs);
-    const unusual = unusualLength(task);
-    if (unusual !== undefined) {
-      const limits = { deadlineMs: call.deadlineMs };
-      await requireSkill(this.#context.bus.health, "any-length", unusual, limits);
+    const need = needOf(task.input.data, task.salt);
+    if (need !== undefined) {
+      const quorum = { nodes: holderNames(record.dealing), count: record.dealing.threshold };
+      await requireSkill(this.#context.bus.health, need, quorum, { deadlineMs: call.deadlineMs });
       this.#requireOpen();
     }
     this.#lanes.add(record, key, task.input, item);
@@ -176,12 +175,6 @@ function requireAllowed({ encoding, data }: Task["input"], { proposal }: KeyReco
   }
   const fault = zoneFault(data, proposal);
   if (fault !== undefined) throw new HsmError("ERR_REFUSED_BY_POLICY", fault);
-}
-
-function unusualLength({ input, salt }: Task): string | undefined {
-  if (input.data.length === 0) return "signing the empty message";
-  const isLong = salt !== undefined && salt.length > longestShortSalt;
-  return isLong ? `a PSS salt of more than ${longestShortSalt} bytes` : undefined;
 }
 
 function saltFor({ encoding, hash, saltLength }: SignInput): Uint8Array | undefined {

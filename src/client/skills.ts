@@ -7,27 +7,45 @@ import type { NodeHealth } from "./signing/node-health.js";
 /** Nodes announce their skills every five seconds. */
 const longestWaitMs = 15_000;
 const againMs = 100;
+/** Nodes of release 0.2.0 and earlier ignore a request with a longer salt, or with an empty input. */
+const longestShortSalt = 64;
+
+export interface Need {
+  readonly skill: Skill;
+  /** The subject of the error message. */
+  readonly what: string;
+}
+
+/** What the nodes need in order to sign this input. Undefined if every release can. */
+export function needOf(data: Uint8Array, salt: Uint8Array | undefined): Need | undefined {
+  const skill = "any-length";
+  if (data.length === 0) return { skill, what: "signing the empty message" };
+  if (salt === undefined || salt.length <= longestShortSalt) return undefined;
+  return { skill, what: `a PSS salt of more than ${longestShortSalt} bytes` };
+}
 
 /**
- * Waits until every running node has announced the skill. `what` is the subject of the error message.
+ * Waits until `count` of the nodes have announced the skill. Requiring it of all would let a single node stop the work.
  * @throws HsmError `ERR_UNSUPPORTED_MECHANISM`, `ERR_ABORTED`
  */
 export async function requireSkill(
-  health: Pick<NodeHealth, "haveAll">,
-  skill: Skill,
-  what: string,
+  health: Pick<NodeHealth, "haveEnough">,
+  need: Need,
+  { nodes, count }: { nodes: readonly string[]; count: number },
   { signal, deadlineMs = Infinity }: { signal?: AbortSignal | undefined; deadlineMs?: number },
 ): Promise<void> {
   // Ends before the caller's deadline, whose error would hide this cause.
   const untilMs = Math.min(Date.now() + longestWaitMs, deadlineMs - 2 * againMs);
-  while (!health.haveAll(skill)) {
+  while (!health.haveEnough(need.skill, nodes, count)) {
     if (signal?.aborted === true) throw new HsmError("ERR_ABORTED", "the call was cancelled");
-    if (Date.now() >= untilMs) {
-      throw new HsmError(
-        "ERR_UNSUPPORTED_MECHANISM",
-        `${what} needs a release after 0.2.0, and not every node has confirmed that it runs one: check thsm status, and upgrade all nodes, clients and auditors`,
-      );
-    }
+    if (Date.now() >= untilMs) throw unmetNeed(need, count);
     await delay(againMs);
   }
+}
+
+export function unmetNeed({ what }: Need, count: number): HsmError {
+  return new HsmError(
+    "ERR_UNSUPPORTED_MECHANISM",
+    `${what} needs a release after 0.2.0 on ${count} nodes, and fewer have confirmed that they run one: check thsm status, and upgrade all nodes, clients and auditors`,
+  );
 }

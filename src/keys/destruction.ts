@@ -33,7 +33,8 @@ export function destroy(
   if (state === "destroyed") return before;
   if (state !== "active") return conflict(`the key is ${state}`);
   // Its sender had not seen a later decision, such as `kept`. That is a race and no offence.
-  if ((decisionBefore(event) ?? lastDecision) !== lastDecision)
+  const isStale = (decisionBefore(event) ?? lastDecision) !== lastDecision;
+  if (isStale || mistakesForSessionKey(before, event))
     return { ...before, destroyer: event.client };
   return {
     ...before,
@@ -45,6 +46,18 @@ export function destroy(
     redeals: redeals.map(ended),
     refreshes: refreshes.map(ended),
   };
+}
+
+/**
+ * Whether a client of release 0.2.0 or earlier destroys a former session key. Such a client does not know that the key is
+ * permanent, and it sends the same event when a session closes as when its user destroys the key.
+ */
+export function mistakesForSessionKey(
+  { state, wasBound, owner }: KeyRecord,
+  event: KeyDestroyed,
+): boolean {
+  const isPermanent = state === "active" && wasBound && owner === undefined;
+  return isPermanent && decisionBefore(event) === undefined;
 }
 
 export function revive(before: KeyRecord, event: KeyRevived, hash: string): KeyRecord | KeyRefusal {

@@ -69,6 +69,8 @@ export interface KeyRecord {
   readonly isPublicRemoved: boolean;
   /** Of a session key: the program and session that it belongs to. */
   readonly owner: string | undefined;
+  /** It is or was a session key. Releases up to 0.2.0 take it for one even after it has become permanent. */
+  readonly wasBound: boolean;
   /** The clients for whom it is gone already. */
   readonly letGo: ReadonlySet<string>;
   /** When any client of the token destroys it, as a session key or because it was let go. */
@@ -198,6 +200,7 @@ function propose(members: Members, event: KeyProposed, hash: string): KeyRecord 
     publicNames: {},
     isPublicRemoved: false,
     owner: undefined,
+    wasBound: false,
     letGo: new Set(),
     ends: undefined,
     isUndestroyable: false,
@@ -322,7 +325,13 @@ function careFor(before: KeyRecord, event: Care, hash: string): KeyRecord | KeyR
       if (event.ends === neverEnds) {
         return { ...before, owner: undefined, ends: undefined, lastDecision: hash };
       }
-      return { ...before, owner: event.owner, ends: event.ends, lastDecision: hash };
+      return {
+        ...before,
+        owner: event.owner,
+        wasBound: true,
+        ends: event.ends,
+        lastDecision: hash,
+      };
     case "let-go": {
       if (owner !== undefined) return conflict("the key is a session key");
       if (later(keptAt, event.time) !== event.time) return before;

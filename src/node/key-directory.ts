@@ -6,6 +6,7 @@ import { HsmError, type HsmErrorCode } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { wordOf, type DealingRecord, type Word } from "../keys/dealing.js";
 import { thresholdKeyOf } from "../keys/group-key.js";
+import { mistakesForSessionKey } from "../keys/destruction.js";
 import { dealingsOf, isDead, recordIn, type KeyRecord, type KeyState } from "../keys/key-life.js";
 import { KeyLives } from "../keys/key-lives.js";
 import { isRedealStep } from "../keys/redeal-life.js";
@@ -106,6 +107,8 @@ export interface KeyDirectoryOptions {
   readonly onCopy?: (event: KeyEvent) => void;
   /** Called for a new event that names a member, or relies on a token, that this node's cluster.toml lacks. */
   readonly onUnknownMember?: (reason: string) => void;
+  /** A client of an earlier release has destroyed a former session key, and this node keeps it. */
+  readonly onSpared?: (key: string, client: string) => void;
 }
 
 const tellEveryMs = 60_000;
@@ -120,6 +123,7 @@ export class KeyDirectory {
   /** Hashes of what this node has journaled in this life, or had not published before. */
   readonly #journaled = new Set<string>();
   #isWhole = false;
+  readonly #spared = new Set<string>();
   #toldMs = -Infinity;
   #ownSettings: NodeSettings | undefined;
   #lastOwn: StoredMessage | undefined;
@@ -242,6 +246,7 @@ export class KeyDirectory {
     if (isOwn) this.#remember(event);
     if (record === undefined) return;
     const changed = this.#update(record);
+    if (event.type === "destroyed" && mistakesForSessionKey(record, event)) this.#spare(event);
     if (event.type === "proposed" && !record.isAuthorised) {
       this.#ignore("ERR_UNKNOWN_SENDER", `${event.client} has no token ${event.token}`);
     }
@@ -280,6 +285,13 @@ export class KeyDirectory {
   #ignore(code: HsmErrorCode, why: string): void {
     this.#options.ignored.count(code, why);
     if (code === "ERR_UNKNOWN_SENDER") this.#tell(why);
+  }
+
+  /** Once for each key, because a client can repeat the event without end. */
+  #spare({ key, client }: { key: string; client: string }): void {
+    if (!this.#isWhole || this.#spared.has(key)) return;
+    this.#spared.add(key);
+    this.#options.onSpared?.(key, client);
   }
 
   /** At most once a minute, because any member can publish such events. */

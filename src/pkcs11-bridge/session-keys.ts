@@ -42,9 +42,9 @@ export async function endSessionKeys(
   const owner = session === undefined ? undefined : `${application.tag}.${session}`;
   const ending = (await ownKeys(client, application, token))
     .filter((key) => owner === undefined || key.owner === owner)
-    .map(async ({ keyId }) => {
+    .map(async ({ keyId, owner: own = "" }) => {
       try {
-        await client.destroyKey(keyId, { waitMs: 0 });
+        if (!(await client.endSessionKey(keyId, own))) return;
         application.log.info(
           { event: "session-key-destroyed", token, key: keyId },
           "session key destroyed",

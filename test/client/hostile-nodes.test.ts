@@ -6,6 +6,7 @@ import { subsets, type Dealt } from "../../src/scheme/index.js";
 import { prss } from "../../src/scheme/prss.js";
 import { sealable } from "../../src/scheme/shoup.js";
 import { loadCurve } from "../../src/scheme/sodium.js";
+import { failure } from "../support/errors.js";
 import { testKey } from "../support/keys.js";
 import { Chance, seed } from "../support/random.js";
 import { replacements } from "../support/replace.js";
@@ -122,6 +123,19 @@ describe("hostile nodes among five", function () {
       await clock.advance(31_000);
     }
   }
+
+  it("stop no empty message by omitting a skill, and are neither asked nor blamed", async () => {
+    await start("Ed25519");
+    const lacking = ["n1", "n2"];
+    replace.value(nodes.health, "lacks", (node: string) => lacking.includes(node));
+    prefer(lacking);
+    const { requests } = await clock.run(nodes.sign(undefined, new Uint8Array()));
+    expect(requests.map(({ parties }) => parties)).to.deep.equal([[3, 4, 5]]);
+    expect(reported()).to.deep.equal([]);
+    lacking.push("n3");
+    await failure(clock.run(nodes.sign(undefined, new Uint8Array())), "ERR_UNSUPPORTED_MECHANISM");
+    expect(await sign(), "another message").to.equal(1);
+  });
 
   for (const kind of ["RSA", "Ed25519"] as const) {
     it(`fail no ${kind} signature, whichever two they are and whatever they send`, async () => {

@@ -6,8 +6,10 @@ import { join } from "node:path";
 import { expect } from "chai";
 import type { Bus } from "../../src/client/bus.js";
 import { importKey } from "../../src/client/import/import-key.js";
+import { KeyMaker, type MakerContext } from "../../src/client/keygen/find-or-make.js";
 import { failure } from "../support/errors.js";
 import { isSlow } from "../support/slow.js";
+import { fiveNodes } from "./simulated-nodes.js";
 
 describe("client/import/import-key", () => {
   // The import waits 15 seconds for the nodes.
@@ -18,8 +20,15 @@ describe("client/import/import-key", () => {
     const file = join(directory, "key.pem");
     const { privateKey } = generateKeyPairSync("rsa", { modulusLength: 1031 });
     await writeFile(file, privateKey.export({ type: "pkcs8", format: "pem" }));
-    const bus = { keys: { all: () => [] }, health: { haveAll: () => false } } as unknown as Bus;
-    const context = { bus, parties: 3, make: () => expect.fail("the key was proposed") };
+    const bus = { keys: { all: () => [] }, health: { haveEnough: () => false } } as unknown as Bus;
+    const maker = new KeyMaker({ config: {}, cluster: fiveNodes } as MakerContext);
+    const requireSize = (bits: number, signal: AbortSignal) => maker.requireSize(bus, bits, signal);
+    const context = {
+      bus,
+      parties: 3,
+      requireSize,
+      make: () => expect.fail("the key was proposed"),
+    };
     const options = { token: "dns", label: "ksk", file, allowShort: true };
     try {
       const attempt = importKey(context, options, new AbortController().signal);

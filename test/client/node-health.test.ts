@@ -183,6 +183,26 @@ describe("a client's view of its nodes", () => {
     expect(health.haveAll("seats"), "another life, of an earlier version").to.equal(false);
   });
 
+  it("needs a skill of only so many nodes, once all have had time to announce it", async () => {
+    const names = ["n1", "n2", "n3"] as const;
+    const say = (what: "beat" | "skills", node: MemberName, more: object): void => {
+      const { subject: on = "", body: usual } = examples[what] ?? {};
+      const said = { ...usual, node, time: new Date(Date.now()).toISOString(), ...more };
+      send(signMessage(keys[node], "", on.replace("n1", node), said));
+    };
+    for (const node of ["n1", "n2"] as const) say("skills", node, { skills: ["any-length"] });
+    const enough: boolean[] = [];
+    for (let beat = 1; beat <= 7; beat++) {
+      for (const node of names) say("beat", node, { beat });
+      enough.push(health.haveEnough("any-length", names, 2));
+      await clock.advance(1000);
+    }
+    expect(enough.indexOf(true)).to.equal(6);
+    expect(health.haveEnough("any-length", names, 3)).to.equal(false);
+    expect(health.haveEnough("any-length", ["n2", "n3"], 2), "n1 has no share").to.equal(false);
+    expect(names.filter((node) => health.lacks(node, "any-length"))).to.deep.equal(["n3"]);
+  });
+
   it("asks a node that was slow again before long, and then believes its new answer time", async () => {
     const names = ["n1", "n2", "n3"];
     const quick = (node: string): void => {

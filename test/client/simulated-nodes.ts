@@ -121,10 +121,9 @@ export class SimulatedNodes {
   }
 
   /** Rejects if the run fails or its signature is invalid. */
-  async sign(timeoutMs = 25_000): Promise<Signed> {
+  async sign(timeoutMs = 25_000, data: Uint8Array = randomBytes(32)): Promise<Signed> {
     const key = this.#key;
     const encoding = { ed25519: "eddsa", p256: "ecdsa" }[key.algorithm] ?? "pkcs1v15-opaque";
-    const data = randomBytes(32);
     const encoded = key.encode({ encoding, data });
     const dealing = { epoch: 0, proposal: { type: "proposed" }, parties: nodeNames };
     const record = {

@@ -3,15 +3,18 @@ import { requireSkill } from "../../src/client/skills.js";
 import { HsmError } from "../../src/errors.js";
 
 describe("a request that earlier releases would take for malformed", () => {
+  const need = { skill: "any-length", what: "this" } as const;
+  const quorum = { nodes: ["n1", "n2", "n3"], count: 2 };
+
   it("waits until every running node has announced the skill", async () => {
     let asked = 0;
-    await requireSkill({ haveAll: () => ++asked > 1 }, "any-length", "this", {});
+    await requireSkill({ haveEnough: () => ++asked > 1 }, need, quorum, {});
     expect(asked).to.equal(2);
   });
 
   it("is refused with advice if a node does not announce it", async () => {
     const limits = { deadlineMs: Date.now() };
-    const waiting = requireSkill({ haveAll: () => false }, "any-length", "this", limits);
+    const waiting = requireSkill({ haveEnough: () => false }, need, quorum, limits);
     const error: unknown = await waiting.catch((caught: unknown) => caught);
     expect(error).to.be.instanceOf(HsmError).and.include({ code: "ERR_UNSUPPORTED_MECHANISM" });
     expect(String(error)).to.contain("upgrade all nodes");

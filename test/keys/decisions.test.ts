@@ -1,12 +1,15 @@
 /** @module A client's decision on a key cannot be replayed, and keeps its meaning when the token's clients change. */
 import { expect } from "chai";
+import type { Bus } from "../../src/client/bus.js";
 import { resultOf } from "../../src/client/destroy.js";
+import { endSessionKey, makePermanent } from "../../src/client/session-keys.js";
 import type { KeyRecord } from "../../src/keys/key-life.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
 import { HsmError } from "../../src/errors.js";
 import { signMessage, type StoredMessage } from "../../src/streams/envelope.js";
 import { reasonAfter, settingsKey, type NodeSettings } from "../../src/streams/erasures.js";
-import type { KeyProposed } from "../../src/streams/keys.js";
+import { neverEnds, type KeyProposed } from "../../src/streams/keys.js";
+import { failure } from "../support/errors.js";
 import { examples } from "../streams/examples.js";
 import { cluster, keyOf, say } from "./members.js";
 
@@ -207,5 +210,76 @@ describe("a decision on a key", () => {
       isRevivable: true,
       revivableUntil: at(200_000),
     });
+  });
+});
+
+describe("a session key that is made permanent", () => {
+  const owner = `${"a".repeat(32)}.1`;
+  const bound = byClient("bound", "alice", { owner, ends: at(3_600_000) });
+  const copied = byClient("bound", "alice", { owner, ends: neverEnds });
+  const session = [proposed, bound, ...active.slice(1)];
+  const byRelease = byClient("destroyed", "alice", { reason: undefined });
+
+  /** The stream stores `first` between the client's view of the key and its first event. */
+  function busWith(first: readonly StoredMessage[], upgraded: readonly string[] = all) {
+    const history = [...session, ...first];
+    const bus = {
+      identity: { require: () => keyOf("alice") },
+      publisher: {
+        publish: async (one: StoredMessage) =>
+          void history.push(Object.assign(one, { seq: 0, time: at(0) })),
+      },
+      keys: {
+        record: () => after(...history),
+        catchUp: async () => undefined,
+        requireMayDecide: () => undefined,
+        isUpgraded: (node: string) => upgraded.includes(node),
+      },
+    } as unknown as Bus;
+    return { bus, history };
+  }
+
+  it("outlives the end of its session, which had seen it as a session key", async () => {
+    const { bus, history } = busWith([copied]);
+    expect(await endSessionKey(bus, "alice", after(...session), owner, {})).to.equal(false);
+    expect(await endSessionKey(bus, "alice", after(...history), owner, {})).to.equal(false);
+    expect(after(...history)).to.include({ state: "active", owner: undefined });
+  });
+
+  it("is unlike one whose lease was only extended", async () => {
+    const { bus, history } = busWith([byClient("bound", "alice", { owner, ends: at(7_200_000) })]);
+    expect(await endSessionKey(bus, "alice", after(...session), owner, {})).to.equal(true);
+    expect(after(...history).state).to.equal("destroyed");
+  });
+
+  it("is not reported as permanent if its destruction is stored first", async () => {
+    const { bus } = busWith([byRelease]);
+    await failure(makePermanent(bus, "alice", after(...session), {}, {}), "ERR_KEY_NOT_ACTIVE");
+  });
+
+  it("needs k upgraded holders, because the others obey any destruction", async () => {
+    const record = after(...session);
+    const { threshold } = record.dealing;
+    const { bus, history } = busWith([], all.slice(0, threshold - 1));
+    const attempt = makePermanent(bus, "alice", record, { label: "new" }, {});
+    expect((await failure(attempt, "ERR_REFUSED_BY_POLICY")).message).to.contain("n3");
+    expect(history).to.deep.equal(session);
+    await makePermanent(busWith([], all.slice(0, threshold)).bus, "alice", record, {}, {});
+  });
+
+  it("is not destroyed by release 0.2.0, whose nodes' receipts still count", () => {
+    const lease = byClient("destroyed", "bob", { reason: "its program's session is over" });
+    const record = after(...session, copied, byRelease, lease, byNode("erased", 1));
+    expect(record.state).to.equal("active");
+    expect([...record.dealing.erased]).to.deep.equal([1]);
+    const revival = byClient("revived", "alice", { after: byRelease.hash });
+    expect(after(...session, byRelease, revival, lease).state).to.equal("active");
+  });
+
+  it("is still destroyed on request, as are the other keys of release 0.2.0", () => {
+    const wanted = byClient("destroyed", "bob", { reason: reasonAfter(copied.hash, "on request") });
+    expect(after(...session, copied, byRelease, wanted).state).to.equal("destroyed");
+    expect(after(...session, byRelease).state).to.equal("destroyed");
+    expect(after(...active, byRelease).state).to.equal("destroyed");
   });
 });

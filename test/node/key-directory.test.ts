@@ -3,6 +3,7 @@ import { silentLogger } from "../../src/log.js";
 import { IgnoredMessages } from "../../src/node/ignored.js";
 import { KeyDirectory, type KeyEntry } from "../../src/node/key-directory.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
+import { neverEnds } from "../../src/streams/keys.js";
 import { streamNames } from "../../src/streams/subjects.js";
 import { numbersOf, testKey } from "../support/keys.js";
 import { randomId, timeFromNow } from "../support/ids.js";
@@ -127,6 +128,24 @@ describe("the key directory", () => {
     decide("destroyed", hash, "bob");
     decide("activated", hash, "alice");
     expect(state()).to.equal("destroyed");
+  });
+
+  it("keeps a former session key that release 0.2.0 destroys, and reports that once", () => {
+    const spared: string[] = [];
+    const onSpared = (_: string, client: string): void => void spared.push(client);
+    directory = new KeyDirectory({ cluster, node: "n1", ignored, onChange() {}, onSpared });
+    directory.isWhole();
+    const { hash } = propose();
+    const owner = `${"a".repeat(32)}.1`;
+    const bound = { version: 1, type: "bound", key, client: "alice", proposal: hash, owner };
+    say("alice", { ...bound, ends: timeFromNow(), time: timeFromNow() });
+    accept(hash);
+    decide("activated", hash, "alice");
+    say("alice", { ...bound, ends: neverEnds, time: timeFromNow() });
+    decide("destroyed", hash, "alice");
+    decide("destroyed", hash, "bob");
+    expect(state()).to.equal("active");
+    expect(spared).to.deep.equal(["alice"]);
   });
 
   it("does not wake what was abandoned", () => {

@@ -254,6 +254,13 @@ export class FakeClient implements HsmClient {
     this.#changed();
   }
 
+  async endSessionKey(keyId: string, owner: string): Promise<boolean> {
+    const stored = this.#keys.find(({ info }) => info.keyId === keyId);
+    if (stored !== undefined && stored.info.owner !== owner) return false;
+    await this.destroyKey(keyId);
+    return true;
+  }
+
   async extendKey(keyId: string, { owner, ends }: KeyBond): Promise<void> {
     this.#change(keyId, { owner, ends: ends.toISOString() });
   }

@@ -237,6 +237,21 @@ describe("the daemon, asked about objects and PINs", function () {
     }
   });
 
+  for (const op of ["end-session", "destroy"] as const) {
+    it(`keeps a session key that another thread makes permanent during ${op}`, async () => {
+      await module.login("dns", pin);
+      const { privateKey } = await makePair(7n);
+      const listed = await client.keys("dns");
+      const keys = client.keys.bind(client);
+      await client.makeKeyPermanent(listed[0]?.keyId ?? "", {});
+      // The call sees the key as it was before the copy.
+      client.keys = () => Promise.resolve(listed);
+      const body = new Writer().text("dns").u64(op === "destroy" ? privateKey : 7n);
+      expect((await module.call(op, body)).code).to.equal(ckr.OK);
+      expect(await keys("dns")).to.have.lengthOf(1);
+    });
+  }
+
   it("destroys a session's key when its program has gone, before the identity is locked", async () => {
     const own = await RawModule.open(socketPath);
     await module.login("dns", pin);

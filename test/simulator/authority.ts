@@ -2,14 +2,18 @@
  * @module Which destructions in a history are authorised. This is the specification, written without the product's
  * rules. While the honest nodes disagree on a token's members, it allows either outcome.
  */
-import { deletionWasDue } from "../../src/client/ending-keys.js";
+import { deletionWasDue, leaseExpired } from "../../src/client/ending-keys.js";
+import { sessionKeyEnded } from "../../src/client/session-keys.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
+import { neverEnds } from "../../src/streams/keys.js";
 import type { Key } from "./ledger.js";
 import { bodyOf, token, type Body } from "./members.js";
+import { oldLeaseEnded } from "./sessions.js";
 
 export interface Destruction {
   readonly hash: string;
   readonly timeMs: number;
+  readonly endsSessionKey: boolean;
   /** Positions of the revivals that cancel it. */
   readonly revivals: readonly number[];
 }
@@ -46,13 +50,32 @@ export function authorisedDestructions(
   return all
     .filter((one) => one.body.type === "destroyed" && one.mayCount)
     .filter((one) => !isAutomatic(one) || carriesOutLetGo(one, all))
+    .filter((one) => !endsSessionKey(one.body) || !followsCopy(one, all))
     .map(({ hash, body, position }) => ({
       hash,
+      endsSessionKey: endsSessionKey(body),
       timeMs: Date.parse(body.time),
       revivals: all
         .filter((one) => one.body.after === hash && one.mustCount && one.position > position)
         .map((one) => one.position),
     }));
+}
+
+function endsSessionKey({ reason = "" }: Body): boolean {
+  return [sessionKeyEnded, leaseExpired, oldLeaseEnded].some((one) => reason.startsWith(one));
+}
+
+/** The end of a session, or of a lease, has no authority over a key that was made permanent after its activation. */
+function followsCopy(destruction: Decision, all: readonly Decision[]): boolean {
+  const activation = all.find(({ body }) => body.type === "activated")?.position ?? Infinity;
+  return all.some(
+    ({ body, mustCount, position }) =>
+      body.type === "bound" &&
+      body.ends === neverEnds &&
+      mustCount &&
+      position > activation &&
+      position < destruction.position,
+  );
 }
 
 function isAutomatic({ body }: Decision): boolean {

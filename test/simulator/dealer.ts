@@ -25,6 +25,8 @@ export interface NewKey extends Sharing {
   readonly isImported: boolean;
   readonly isUndestroyable: boolean;
   readonly hasCustodians: boolean;
+  /** Makes it a session key. */
+  readonly bond?: { readonly owner: string; readonly ends: string } | undefined;
 }
 
 export interface Move extends Sharing {
@@ -54,6 +56,7 @@ export class Dealer {
     const proposal = await this.#say({ ...firstProposal(wanted), ...imported });
     await this.#orEnd("abandoned", proposal, async () => {
       if (wanted.isUndestroyable) await this.#say({ type: "undestroyable", proposal });
+      if (wanted.bond !== undefined) await this.#say({ type: "bound", proposal, ...wanted.bond });
       await this.#distribute(proposal);
       if (wanted.hasCustodians) {
         const backup = randomBytes(32).toString("hex");

@@ -13,7 +13,7 @@
  *
  * Without a delay, that protects a key from crashes, from clients outside the token, from k−1 nodes, and from a broker
  * that replays, rolls back or empties the store. It does not protect the key from a client inside the token. Nor does it
- * protect it from a broker that hides a `kept` or a change of membership from the nodes, or whose rollback of one the
+ * protect it from a broker that hides a `kept`, a copy or a change of membership from the nodes, or whose rollback of one the
  * administrators accept. With a delay, each of those takes the whole delay, and a revival that a node has confirmed, or
  * its administrator's order to keep the share, holds against all of them.
  *
@@ -78,9 +78,13 @@ export class Invariants {
   }
 
   destructionsOf(key: Key, history: World["broker"]["main"]["messages"]): Destruction[] {
-    const { honest, ledger } = this.#world;
+    const { honest, ledger, broker } = this.#world;
     const names = honest.map(({ name }) => name);
-    return authorisedDestructions(key, history, names, ledger.everMembers);
+    // After a client has reported a copy, no order of the events excuses the end of the session key.
+    const isCopied = key.isPermanent && !broker.hasLied;
+    return authorisedDestructions(key, history, names, ledger.everMembers).filter(
+      ({ endsSessionKey, revivals }) => !endsSessionKey || !isCopied || revivals.length > 0,
+    );
   }
 
   /** Judges each erasure at the instant of the write. */

@@ -29,6 +29,8 @@ export interface Key {
   isEstablished: boolean;
   /** An honest node has erased a share with authority, so the key may be beyond revival. */
   isEnding: boolean;
+  /** A client has reported that it made this session key permanent. */
+  isPermanent: boolean;
 }
 
 export class NodeFacts {
@@ -112,7 +114,7 @@ export class Ledger {
       [...this.#nodes.values()].some(({ reportedErased }) => reportedErased.has(first))
     )
       return;
-    const state = { isEstablished: false, isEnding: false };
+    const state = { isEstablished: false, isEnding: false, isPermanent: false };
     this.keys.push({ first, isUndestroyable, history: [...history], ...state });
   }
 

@@ -8,7 +8,7 @@ import { canReplace, holderNames } from "../../src/keys/redeal-life.js";
 import { pickClient, pickKey, type Actions } from "./action.js";
 import { order } from "./administrator.js";
 import type { SimulatedClient } from "./client.js";
-import { Dealer, type Sharing } from "./dealer.js";
+import { Dealer, type NewKey, type Sharing } from "./dealer.js";
 import type { Dice } from "./dice.js";
 import type { World } from "./world.js";
 
@@ -175,7 +175,12 @@ export function keep(world: World, client: SimulatedClient, record: KeyRecord): 
   });
 }
 
-function generate(world: World, dice: Dice, key: string): string | undefined {
+export function generate(
+  world: World,
+  dice: Dice,
+  key: string,
+  bond?: NewKey["bond"],
+): string | undefined {
   const client = pickClient(world, dice);
   // The real client repeats a generation only if it finds no key with the id.
   if (client === undefined || client.keys.record(key) !== undefined) return undefined;
@@ -186,11 +191,12 @@ function generate(world: World, dice: Dice, key: string): string | undefined {
     isImported: dice.oneIn(4),
     isUndestroyable: world.destroyDelaySeconds > 0 && dice.oneIn(8),
     hasCustodians: dice.oneIn(2),
+    bond,
   };
   world.command(client, () => new Dealer(world, client, key).generate(wanted));
   const verb = wanted.isImported ? "imports" : "generates";
   const traits = `${wanted.isUndestroyable ? ", undestroyable" : ""}${wanted.hasCustodians ? ", with custodians" : ""}`;
-  return `${client.name} ${verb} key ${key.slice(0, 4)} on ${textOf(wanted)}${traits}`;
+  return `${client.name} ${verb} ${bond === undefined ? "key" : "session key"} ${key.slice(0, 4)} on ${textOf(wanted)}${traits}`;
 }
 
 /** The honest parties alone are a quorum, and the hostile ones are none. */

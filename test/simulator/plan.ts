@@ -4,9 +4,11 @@ import { attacks } from "./attacks.js";
 import { Dice } from "./dice.js";
 import { brokerFaults, machineFaults } from "./faults.js";
 import { operations } from "./operations.js";
+import { sessionActions } from "./sessions.js";
 import type { Setup } from "./world.js";
 
-export const actions: Actions = { ...operations, ...machineFaults, ...brokerFaults, ...attacks };
+const general: Actions = { ...operations, ...machineFaults, ...brokerFaults, ...attacks };
+export const actions: Actions = { ...general, ...sessionActions };
 
 /** Actions that bear on each other, each list in its natural order. */
 const topics: readonly (readonly string[])[] = [
@@ -59,7 +61,7 @@ export function planOf(seed: number): Plan {
     ...chosen,
     ...dice.some(Object.keys(machineFaults), dice.below(2)),
     ...dice.some(Object.keys(brokerFaults), dice.pick([0, 1, 1, 1, 2, 2])),
-    ...dice.some(Object.keys(actions), dice.below(3)),
+    ...dice.some(Object.keys(general), dice.below(3)),
     "wait",
     "repair",
   ];
@@ -78,5 +80,16 @@ export function planOf(seed: number): Plan {
   if (!dice.oneIn(3)) steps.push(stepOf("wait for a deadline", false));
   // Most actions apply only after certain others, so some runs begin with their topics in order.
   if (dice.oneIn(4)) steps.splice(1, 0, ...chosen.map((action) => stepOf(action, dice.oneIn(4))));
+  // These choices come last and concern only every tenth seed, so the seeds that have found defects keep their plans.
+  if (seed % 10 === 0) {
+    const [generation = "", ...uses] = Object.keys(sessionActions);
+    const at = steps.findIndex(({ action }) => action === "generate");
+    const first = dice.pick(["copy while the session closes", ...uses]);
+    steps.splice(at, 1, stepOf(generation, false));
+    steps.splice(at + 1 + dice.below(2), 0, stepOf(first, dice.oneIn(3)));
+    for (const action of uses) {
+      steps.splice(at + 2 + dice.below(steps.length - at), 0, stepOf(action, dice.oneIn(3)));
+    }
+  }
   return { setup, steps };
 }

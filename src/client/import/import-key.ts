@@ -13,7 +13,6 @@ import { minModulusBits, type KeyAlgorithm } from "../../scheme/index.js";
 import type { DnskeyInfo, ImportedKey, ImportKeyOptions, KeyInfo } from "../api.js";
 import type { Bus } from "../bus.js";
 import { defaultPolicyOf } from "../keygen/key-proposal.js";
-import { requireSkill } from "../skills.js";
 import { dnskeysOf } from "./dnskeys.js";
 import { ForeignDealer } from "./foreign-dealer.js";
 import type { ForeignKey, KeyFileWish } from "./read-key.js";
@@ -23,6 +22,8 @@ type Policy = NonNullable<ImportKeyOptions["policy"]>;
 export interface ImportContext {
   readonly bus: Bus;
   readonly parties: number;
+  /** Rejects unless enough nodes can take an RSA key of this unusual size. */
+  readonly requireSize: (modulusBits: number, signal: AbortSignal) => Promise<void>;
   /** Deals the key that the process has, and ends in an active one. */
   readonly make: (
     dealer: ForeignDealer,
@@ -36,7 +37,7 @@ const usualBits = 2048;
 
 /** @throws HsmError what is wrong with the file, its key or the wish; `ERR_CONFLICT` for a key that the token has */
 export async function importKey(
-  { bus, parties, make }: ImportContext,
+  { bus, parties, requireSize, make }: ImportContext,
   options: ImportKeyOptions,
   signal: AbortSignal,
 ): Promise<ImportedKey> {
@@ -58,11 +59,7 @@ export async function importKey(
     const policy = policyFor(options, found, dnskeys);
     const { modulusBits = 0 } = found;
     // Auditors of earlier releases report even an abandoned proposal of such a key.
-    if (modulusBits % 8 !== 0) {
-      await requireSkill(bus.health, "any-modulus-size", `a modulus of ${modulusBits} bits`, {
-        signal,
-      });
-    }
+    if (modulusBits % 8 !== 0) await requireSize(modulusBits, signal);
     return { key: await make(dealer, found.kind, policy), dnskeys, copies: found.copies };
   } finally {
     dealer.end();

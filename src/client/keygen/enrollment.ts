@@ -149,9 +149,12 @@ function silentParties({
 }
 
 /** Nodes that live and say nothing of a kind of key that came later: without a share once, they would be for ever. */
-function outdatedNodes({ proposal, dealing }: KeyRecord, { bus }: EnrollmentContext): string[] {
-  if (isFirstScheme(proposal)) return [];
-  return silentParties(dealing).filter((node) => !bus.health.isGone(node));
+function outdatedNodes(record: KeyRecord, { bus }: EnrollmentContext): string[] {
+  if (isFirstScheme(record.proposal)) return [];
+  const silent = silentParties(record.dealing).filter((node) => !bus.health.isGone(node));
+  if (silent.length === 0 || (bus.keys.info(record).modulusBits ?? 0) % 8 === 0) return silent;
+  // These nodes were known to skip the proposal, and enough others take the key.
+  return silent.filter((node) => !bus.health.lacks(node, "any-modulus-size"));
 }
 
 function ignorance(nodes: readonly string[], { bus, enrollmentMs }: EnrollmentContext): HsmError {

@@ -109,10 +109,7 @@ export class KeyMaker {
   async #generate(bus: Bus, keyId: string, wish: TimedWish): Promise<KeyInfo> {
     const { algorithm = "rsa", modulusBits = 2048 } = wish.options;
     if (algorithm === "rsa" && !modulusSizes.includes(modulusBits)) {
-      const signal = this.signalOf(wish.options, wish.deadlineMs);
-      await requireSkill(bus.health, "any-modulus-size", `a modulus of ${modulusBits} bits`, {
-        signal,
-      });
+      await this.requireSize(bus, modulusBits, this.signalOf(wish.options, wish.deadlineMs));
     }
     // Only primes are worth preparing.
     const dealer =
@@ -141,6 +138,18 @@ export class KeyMaker {
     };
     const signal = this.signalOf(options, deadlineMs);
     return bus.keys.info(await dealKeyOut(context, keyId, options, signal));
+  }
+
+  /**
+   * Waits until as many nodes as must accept a new key can take an RSA key of an unusual size. Nodes of earlier releases
+   * skip its proposal, and get no share.
+   * @throws HsmError what `requireSkill` throws
+   */
+  async requireSize(bus: Bus, modulusBits: number, signal: AbortSignal): Promise<void> {
+    const need = { skill: "any-modulus-size", what: `a modulus of ${modulusBits} bits` } as const;
+    const nodes = this.#context.cluster.parties.map(({ name }) => name);
+    const count = this.terms({ algorithm: "rsa" }).minimum;
+    await requireSkill(bus.health, need, { nodes, count }, { signal });
   }
 
   /** Fires when the caller gives up, at his deadline, and when the client closes. */

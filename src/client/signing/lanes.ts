@@ -10,6 +10,7 @@ import type { SigningInput, ThresholdKey } from "../../scheme/index.js";
 import type { RequestKind } from "../../streams/requests.js";
 import { inquire, type Trouble } from "../blame/inquiry.js";
 import type { Bus } from "../bus.js";
+import { needOf, type Need } from "../skills.js";
 import { atMost } from "../within.js";
 import { Backlog } from "./backlog.js";
 import { Batcher, type Item } from "./batcher.js";
@@ -60,7 +61,7 @@ export class Lanes {
 
   /** Gives an input its turn with others of its kind. */
   add(record: KeyRecord, key: ThresholdKey, input: Wish, item: Item): void {
-    this.#batcher(record, key, input).add(item);
+    this.#batcher(record, key, input, needOf(input.data, item.salt)).add(item);
   }
 
   /** Lets calls and runs end by themselves for so long, and then ends them. */
@@ -71,8 +72,9 @@ export class Lanes {
     await atMost(patienceMs, this.#runs);
   }
 
-  #batcher(record: KeyRecord, key: ThresholdKey, input: Wish): Batcher {
-    const lane = `${record.dealing.hash} ${input.encoding} ${input.hash ?? ""}`;
+  #batcher(record: KeyRecord, key: ThresholdKey, input: Wish, need: Need | undefined): Batcher {
+    // An input that only some nodes can sign must not restrict the choice of nodes for other inputs.
+    const lane = `${record.dealing.hash} ${input.encoding} ${input.hash ?? ""} ${need?.skill ?? ""}`;
     const known = this.#batchers.get(lane);
     if (known !== undefined) return known;
     // A lane is made again when it is needed: keys come and go.

@@ -16,6 +16,8 @@ const listenMs = 500;
 const silentAfter = 7;
 /** Who lives is heard so soon after the first node that was: until then its silence says nothing. */
 const firstBeats = 3;
+/** A node announces its skills every five seconds, so all have done that this long after the first heartbeat. */
+const skillsKnownAfter = 12;
 /** Ten seconds later its absence is no hiccup: nobody waits long for it again. */
 const goneAfter = silentAfter + 20;
 /**
@@ -86,6 +88,8 @@ export class NodeHealth {
   readonly #timer: NodeJS.Timeout;
   readonly #now: () => number;
   #heardAny = false;
+  /** Half seconds since the first heartbeat. */
+  #listened = 0;
 
   constructor(
     cluster: Cluster,
@@ -116,6 +120,7 @@ export class NodeHealth {
     // After this process was stopped or busy, one tick has passed, whatever the clock says.
     this.#timer = setInterval(() => {
       for (const state of this.#states.values()) state.silence += 1;
+      if (this.#heardAny) this.#listened += 1;
     }, listenMs);
     this.#timer.unref();
     this.#subscription = listenForBeats(
@@ -151,11 +156,26 @@ export class NodeHealth {
 
   /** Whether all nodes that live have said so. One of an earlier version says nothing. */
   haveAll(skill: Skill): boolean {
-    const there = [...this.#states.values()].filter(({ silence }) => silence < silentAfter);
-    return (
-      there.length > 0 &&
-      there.every(({ boot, skills }) => skills?.boot === boot && skills.skills.includes(skill))
-    );
+    const there = [...this.#states.values()].filter(isHeard);
+    return there.length > 0 && there.every((state) => hasSkill(state, skill));
+  }
+
+  /**
+   * Whether `count` of these nodes are alive and have announced the skill, or no live node lacks it. The first condition
+   * counts only after all nodes have had time to announce, so that a hostile node cannot make itself indispensable by
+   * announcing first.
+   */
+  haveEnough(skill: Skill, nodes: readonly string[], count: number): boolean {
+    if (this.haveAll(skill)) return true;
+    const states = nodes.flatMap((node) => this.#states.get(node) ?? []);
+    const skilled = states.filter((state) => isHeard(state) && hasSkill(state, skill));
+    return this.#listened >= skillsKnownAfter && skilled.length >= count;
+  }
+
+  /** Whether the node sends heartbeats, but has not announced the skill. */
+  lacks(node: string, skill: Skill): boolean {
+    const state = this.#states.get(node);
+    return state !== undefined && isHeard(state) && !hasSkill(state, skill);
   }
 
   seen(): NodeSeen[] {
@@ -312,6 +332,14 @@ export class NodeHealth {
     const clockMs = Date.parse(time) - Date.now();
     Object.assign(state, { boot, beat, time, silence: 0, clockMs, isHalted: halted !== undefined });
   }
+}
+
+function isHeard({ silence }: NodeState): boolean {
+  return silence < silentAfter;
+}
+
+function hasSkill({ boot, skills }: NodeState, skill: Skill): boolean {
+  return skills?.boot === boot && skills.skills.includes(skill);
 }
 
 /** One answer time more. It weighs the more, the older the others are. */

@@ -21,6 +21,7 @@ import type { SignedMessage } from "../../streams/envelope.js";
 import type { ShareMessage } from "../../streams/shares.js";
 import type { Trouble } from "../blame/inquiry.js";
 import { compareClocks } from "../clocks.js";
+import { needOf, unmetNeed, type Need } from "../skills.js";
 import type { Answer } from "./collector.js";
 import { disputeCharge, disputesOfRefusal, disputesOfShares } from "./attempt-disputes.js";
 import type { Dispute } from "./disputes.js";
@@ -59,6 +60,7 @@ const lifetimeMs = 120_000 - clocksMs;
 export class SigningRun {
   readonly #work: Work;
   readonly #context: RunContext;
+  readonly #need: Need | undefined;
   readonly #attempts: SentAttempt[] = [];
   readonly #refusals = new Map<number, Refusal>();
   /** Party → the attempt whose answer it owes. */
@@ -89,6 +91,7 @@ export class SigningRun {
   constructor(work: Work, context: RunContext) {
     this.#work = work;
     this.#context = context;
+    [this.#need] = work.inputs.flatMap((data, index) => needOf(data, work.salts?.[index]) ?? []);
     this.#endsMs = performance.now() + work.deadlineMs - Date.now();
     this.#done = new Promise((resolve, reject) => {
       this.#finish = resolve;
@@ -112,7 +115,11 @@ export class SigningRun {
     signal.addEventListener("abort", abort);
     if (signal.aborted) abort();
     try {
-      this.#ask(this.#work.key.threshold);
+      const { threshold } = this.#work.key;
+      // Nodes may have restarted with an earlier release while the input waited for its turn.
+      if (this.#need !== undefined && this.#open().length < threshold) {
+        this.#fail(unmetNeed(this.#need, threshold));
+      } else this.#ask(threshold);
       this.#timer = setInterval(() => this.#tick(), tickMs);
       const combined = await this.#done;
       // The signature counts only when its requests are on record.
@@ -442,8 +449,15 @@ export class SigningRun {
         !this.#waitingFor.has(party) &&
         !this.#hasRefused(party) &&
         !wrong.includes(party) &&
+        !this.#wouldIgnore(party) &&
         !(mixesAttempts && this.#newest?.tracker.hasAnswered(party) === true),
     );
+  }
+
+  /** An earlier release takes the request for malformed. Its node would be blamed for the silence if it were asked. */
+  #wouldIgnore(party: number): boolean {
+    const need = this.#need;
+    return need !== undefined && this.#context.health.lacks(this.#nodeOf(party), need.skill);
   }
 
   /** Live nodes that owe an answer, and may still be waiting for a peer. */

@@ -155,6 +155,16 @@ export function objectCalls(
         );
         return noBody;
       }
+      if (key.owner !== undefined) {
+        // Another thread may be copying the session object, and the copy must survive.
+        if (await client.endSessionKey(keyId, key.owner, options)) {
+          application.log.info(
+            { event: "session-key-destroyed", token, key: keyId },
+            "session key destroyed",
+          );
+        }
+        return noBody;
+      }
       const days = keepDaysOf(client, key, keepDays);
       if (days > 0) {
         const ends = new Date(Date.now() + days * 86_400_000);
@@ -259,10 +269,9 @@ async function rename(
 /** Where nobody else may sign with a key, nobody misses it. */
 function keepDaysOf(
   client: HsmClient,
-  { token, policy, owner }: KeyInfo,
+  { token, policy }: KeyInfo,
   configured: number | undefined,
 ): number {
-  if (owner !== undefined) return 0;
   const others = (policy.clients ?? client.clientsOf(token)).filter((one) => one !== client.name);
   return configured ?? (others.length > 0 ? defaultKeepDays : 0);
 }
