@@ -138,5 +138,10 @@ function copyOf(bytes: Buffer, encoding?: BufferEncoding): Buffer | string {
 }
 
 function statsOf({ length }: Buffer): object {
-  return { mode: 0o600, uid, gid: uid, size: length, isFile: () => true, isDirectory: () => false };
+  const kind = { isFile: () => true, isDirectory: no, isCharacterDevice: no, isBlockDevice: no };
+  return { mode: 0o600, uid, gid: uid, size: length, ...kind };
+}
+
+function no(): boolean {
+  return false;
 }
