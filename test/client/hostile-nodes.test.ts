@@ -6,7 +6,7 @@ import { subsets, type Dealt } from "../../src/scheme/index.js";
 import { prss } from "../../src/scheme/prss.js";
 import { sealable } from "../../src/scheme/shoup.js";
 import { loadCurve } from "../../src/scheme/sodium.js";
-import { failure } from "../support/errors.js";
+import { failure as rejection } from "../support/errors.js";
 import { testKey } from "../support/keys.js";
 import { Chance, seed } from "../support/random.js";
 import { replacements } from "../support/replace.js";
@@ -133,7 +133,10 @@ describe("hostile nodes among five", function () {
     expect(requests.map(({ parties }) => parties)).to.deep.equal([[3, 4, 5]]);
     expect(reported()).to.deep.equal([]);
     lacking.push("n3");
-    await failure(clock.run(nodes.sign(undefined, new Uint8Array())), "ERR_UNSUPPORTED_MECHANISM");
+    await rejection(
+      clock.run(nodes.sign(undefined, new Uint8Array())),
+      "ERR_UNSUPPORTED_MECHANISM",
+    );
     expect(await sign(), "another message").to.equal(1);
   });
 
