@@ -192,7 +192,7 @@ export class Checkpoints {
     const facts = { seq, shown: hash, reason: error.message };
     log.error(
       { event: "no-checkpoints-until-an-operator-acts", ...facts },
-      "THSM_REQ has changed: no checkpoints are signed until the node administrator runs thsm-node --accept-history",
+      "THSM_REQ has changed, so this node stops signing checkpoints: see docs/troubleshooting.md, “A node without checkpoints”",
     );
     this.#then(async () => {
       await this.#save(this.#last, this.#signed);

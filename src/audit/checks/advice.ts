@@ -95,7 +95,7 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
   AUDIT_CHAIN_GAP: of("Messages are missing from the hash chain of a node or a session.", altered),
   AUDIT_CHAIN_FORK: of(
     "A node signed two different messages with the same chain number, or a client did so within one session.",
-    "The member ran twice with one identity, was restored from a copy, or is compromised. Stop it. If it is a node, replace it under a new name: see docs/members.md, “Replace a node”.",
+    "The member ran twice with one identity, was restored from a copy, or is compromised. Stop it. If it is a node, follow docs/incidents.md, “A compromised node”.",
   ),
   AUDIT_CHAIN_BROKEN: of(
     "A message does not link to the previous message in its hash chain.",
