@@ -198,7 +198,7 @@ describe("generating and destroying a key", () => {
     expect((await runUntilLate({ minimum: 3 })).dealing.holders).to.deep.equal([1, 2, 3, 5]);
   });
 
-  it("names nodes that live and do not know the kind of key, though enough others do", async () => {
+  it("treats a node that ignores a newer kind of key as absent, and names it if it is needed", async () => {
     dealWith(4, "silent");
     const whole = privateKeyBytes({ ...ordinaryPrimes(1024), publicExponent: 65537n });
     const foreign = shoupIntegers.deal(whole, 5, 3);
@@ -207,8 +207,10 @@ describe("generating and destroying a key", () => {
       deal: () => Promise.resolve(foreign.record),
       seal: (to) => sealShare(to, foreign.secretOf(to.party)),
     };
-    const error = await failure(runUntilLate({ minimum: 3, dealer }), "ERR_KEY_ABANDONED");
-    expect(error.message).to.match(/n4 did not answer .* upgrade them first/);
+    const error = await failure(runUntilLate({ dealer }), "ERR_KEY_ABANDONED");
+    expect(error.message).to.match(/n4 did not accept .* upgrade them first/);
+    const record = await runUntilLate({ minimum: 4, dealer });
+    expect(record.dealing.holders).to.deep.equal([1, 2, 3, 5]);
   });
 
   it("does not wait for a node that is gone", async () => {

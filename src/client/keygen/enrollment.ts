@@ -54,8 +54,7 @@ export async function sealAndAwait(
     } catch (error) {
       const known = bus.keys.recordIn(keyId, dealing);
       if (!late.aborted || known === undefined) throw error;
-      const outdated = outdatedNodes(known, context);
-      if (outdated.length > 0) throw ignorance(outdated, context);
+      // A silent node counts as absent, even if it only lacks an upgrade. Otherwise one node could block every rollover.
       if (known.dealing.accepted.size >= minimum) return ascending(known.dealing.accepted);
       throw absence(known, context);
     }
@@ -148,31 +147,16 @@ function silentParties({
   return parties.filter((_, i) => !accepted.has(i + 1) && !rejected.has(i + 1));
 }
 
-/** Nodes that live and say nothing of a kind of key that came later: without a share once, they would be for ever. */
-function outdatedNodes(record: KeyRecord, { bus }: EnrollmentContext): string[] {
-  if (isFirstScheme(record.proposal)) return [];
-  const silent = silentParties(record.dealing).filter((node) => !bus.health.isGone(node));
-  if (silent.length === 0 || (bus.keys.info(record).modulusBits ?? 0) % 8 === 0) return silent;
-  // These nodes were known to skip the proposal, and enough others take the key.
-  return silent.filter((node) => !bus.health.lacks(node, "any-modulus-size"));
-}
-
-function ignorance(nodes: readonly string[], { bus, enrollmentMs }: EnrollmentContext): HsmError {
-  const causes = nodes.map(
-    (node) =>
-      causeOfSilence(node, bus) ??
-      `${node} sends no health reports, so it runs release 0.2.0 or earlier. Check that it has the current cluster.toml. ` +
-        "Nodes of release 0.1.0 do not support this type of key: upgrade them first",
-  );
-  return new HsmError(
-    "ERR_KEY_ABANDONED",
-    `${nodes.join(", ")} did not answer within ${enrollmentMs / 1000} s. ${causes.join(". ")}`,
+/** Why a node that sends heartbeats but no reports may ignore a type of key that release 0.1.0 did not have. */
+function oldRelease(node: string): string {
+  return (
+    `${node} sends no health reports, so it runs release 0.2.0 or earlier. Check that it has the current cluster.toml. ` +
+    "Old nodes do not support every type and size of key: upgrade them first"
   );
 }
 
 /** By the node's own report. Undefined for a node that sends heartbeats but no reports. */
-function causeOfSilence(node: string, { cluster, connection, health }: Bus): string | undefined {
-  if (!health.isAlive(node)) return `${node} sends no heartbeats: start it`;
+function causeOfSilence(node: string, { cluster, connection }: Bus): string | undefined {
   const report = reportsOf(connection).get(node);
   if (report === undefined) return undefined;
   if (report.cluster !== clusterDigest(cluster)) {
@@ -188,16 +172,18 @@ function ascending(parties: Iterable<number>): number[] {
 }
 
 function absence(
-  { dealing }: KeyRecord,
+  { dealing, proposal }: KeyRecord,
   { bus, minimum, enrollmentMs }: EnrollmentContext,
 ): HsmError {
   const { accepted, rejected, parties, kind } = dealing;
   const missing = parties.filter((_, index) => !accepted.has(index + 1));
   const causes = [
     ...[...rejected].map(([party, why]) => `${parties[party - 1]} rejected its share: ${why}`),
-    ...silentParties(dealing).flatMap((node) =>
-      bus.health.isAlive(node) ? (causeOfSilence(node, bus) ?? []) : [],
-    ),
+    ...silentParties(dealing)
+      .filter((node) => bus.health.isAlive(node))
+      .flatMap(
+        (node) => causeOfSilence(node, bus) ?? (isFirstScheme(proposal) ? [] : oldRelease(node)),
+      ),
   ];
   const cure =
     causes.length === 0 ? "start them" : `${causes.join(". ")}. Repair or start those nodes`;
