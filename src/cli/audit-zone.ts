@@ -55,10 +55,10 @@ Examples:
   thsm audit zone --offline /archive/2026-11-22 example.org.signed --json
 
 Exit codes:
-  0  neither the zone nor the audit log has findings
+  0  every signature is recorded and valid; 'thsm audit verify' judges the log
   1  usage error
   2  the zone file or the audit log could not be read
-  3  a signature is not recorded or is invalid, or the audit log has findings`,
+  3  a signature is not recorded or is invalid`,
     )
     .action(async (file: string, flags: ZoneFlags) => {
       await withHistory(flags, async ({ source, cluster }) => {
@@ -71,7 +71,7 @@ Exit codes:
         const isClean = report.findings.length === 0;
         progress.end(isClean ? "every signature is recorded" : "NOT every signature is recorded");
         print(program.opts<GlobalOptions>(), report, formatZoneReport(report));
-        process.exitCode = isClean && report.historyFindings === 0 ? 0 : found;
+        process.exitCode = isClean ? 0 : found;
       });
     });
 }

@@ -135,7 +135,7 @@ describe("zone files in an audit", function () {
     for (const zone of complete) expect((await audit(zone)).matched, zone).to.equal(1);
   });
 
-  it("exits with 3 if only the audit log has findings", async () => {
+  it("mentions findings of the audit log, and exits with 0 if the zone has none", async () => {
     const { ksk = "", records = [] } = zones["13"] ?? {};
     await writeFile(command.path("zone"), `${clean}${records.join("\n")}\n`);
     await writeFile(command.path("foreign"), ksk);
@@ -158,7 +158,7 @@ describe("zone files in an audit", function () {
     expect(text)
       .to.contain("0 findings, 3 are by foreign keys")
       .and.contain("the audit log itself has");
-    expect(code).to.equal(3);
+    expect(code).to.equal(0);
   });
 
   it("takes linear time for long strings, origins and repeated signatures", async () => {
