@@ -153,7 +153,7 @@ groups:
         for: 1h
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.stream }} is over 80 % full or will be full within 14 days; a full stream stops signing"
+          summary: "{{ $labels.stream }} is over 80 % full or will be full within 14 days; a full stream can stop signing"
           command: thsm status
           manual: docs/storage.md#stream-capacity
       - alert: ThsmStreamFull

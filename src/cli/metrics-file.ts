@@ -101,7 +101,7 @@ export function statusMetrics(
     {
       name: "thsm_stream_limit_bytes",
       type: "gauge",
-      help: "Size limit of the stream, in bytes. Signing stops when the stream is full.",
+      help: "Size limit of the stream, in bytes. A full stream can stop signing.",
       samples: byStream(({ maxBytes }) => (maxBytes > 0 ? maxBytes : undefined)),
     },
     {

@@ -128,7 +128,7 @@ first time, after you add a node, and after an upgrade. It is safe to repeat.
 Existing streams keep their capacity unless you specify --grow, which needs a
 temporary permission in server.conf.
 
-Warning: signing stops when a stream is full. To choose and change the sizes,
+Warning: a full stream can stop signing. To choose and change the sizes,
 see docs/storage.md, “Stream capacity”.
 
 Examples:

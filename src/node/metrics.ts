@@ -121,7 +121,7 @@ function metricsOf(figures: NodeFigures): Metric[] {
     {
       name: "thsm_stream_limit_bytes",
       type: "gauge",
-      help: "Size limit of the stream, in bytes. Signing stops when the stream is full.",
+      help: "Size limit of the stream, in bytes. A full stream can stop signing.",
       samples: [...streams].flatMap(([stream, { maxBytes: value }]) =>
         value > 0 ? [{ labels: { stream }, value }] : [],
       ),

@@ -83,7 +83,7 @@ export function streamFaultsOf({ config, state }: Pick<StreamInfo, "config" | "s
     faults.push({
       code: "stream-misconfigured",
       stops: refusing.length > 0 ? "signing" : "nothing",
-      text: `${name} is not configured as thsm provision created it (${[...refusing, ...drifted].join(", ")}): restore its settings with nats stream edit. A sealed stream cannot be edited (docs/recovery.md)`,
+      text: `${name} is not configured as thsm provision created it (${[...refusing, ...drifted].join(", ")}): restore its settings with nats stream edit, which needs a temporary permission (docs/storage.md, “Allow stream changes temporarily”). A sealed stream cannot be edited (docs/recovery.md)`,
     });
   }
   return faults;

@@ -106,7 +106,8 @@ if (nats !== undefined) {
           if (isMessage) expect(text).to.match(/permissions violation/i);
         }),
       );
-      const beats = await call(env, "permitted", ["sub", "thsm.v1.beat.*", "--count", "1"]);
+      // Each of at most five nodes sends up to two other messages on this subject before a heartbeat.
+      const beats = await call(env, "permitted", ["sub", "thsm.v1.beat.*", "--count", "11"]);
       expect(beats.text).to.include("activeKeys");
     }).timeout(240_000);
 
