@@ -41,7 +41,7 @@ export class DaemonConfig {
   readonly socketMode: string = "0600";
 
   @Setting(
-    "additional users who may connect; root, the daemon's user and the socket's group always may; set peers = \"modes\" to skip this check and rely on the socket's permissions",
+    "additional users who may connect. Root, the daemon's user and the socket's group are always allowed. Set peers = \"modes\" to skip this check and rely on the socket's permissions",
   )
   @ValidateIf(({ peers }: DaemonConfig) => peers !== "modes")
   @IsArray()
