@@ -7,8 +7,9 @@
  * on two threads occupies 50 MB less and is no slower; on one it takes an eighth more of the processor.
  */
 import { concealProcess } from "../conceal.js";
+import { runToEnd } from "../unfinished.js";
 
 // Before the rest is loaded, or stacks name lines of the bundle instead of ours. It takes 30 ms: not always.
 if (process.argv.includes("--debug")) process.setSourceMapsEnabled(true);
 concealProcess();
-await import("./commands.js");
+await runToEnd("thsm", () => import("./commands.js"));

@@ -7,8 +7,9 @@
 import { concealProcess } from "../conceal.js";
 import { resetSemiSpaceFlag } from "../heap.js";
 import { keepLastFailure } from "../last-failure.js";
+import { runToEnd } from "../unfinished.js";
 
 resetSemiSpaceFlag();
 concealProcess();
 await keepLastFailure("thsm-node");
-await import("./command.js");
+await runToEnd("thsm-node", () => import("./command.js"));

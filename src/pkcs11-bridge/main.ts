@@ -3,8 +3,9 @@
 import { concealProcess } from "../conceal.js";
 import { resetSemiSpaceFlag } from "../heap.js";
 import { keepLastFailure } from "../last-failure.js";
+import { runToEnd } from "../unfinished.js";
 
 resetSemiSpaceFlag();
 concealProcess();
 await keepLastFailure("thsm-pkcs11d", "/etc/thsm/pkcs11d.toml");
-await import("./command.js");
+await runToEnd("thsm-pkcs11d", () => import("./command.js"));

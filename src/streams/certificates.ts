@@ -121,7 +121,10 @@ async function withHandshake<T>(
   use: (encrypted: TLSSocket, signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const { hostname, port } = new URL(server);
-  const signal = AbortSignal.timeout(answerMs);
+  // The timer of AbortSignal.timeout() would not keep the process alive once the server has closed the socket.
+  const deadline = new AbortController();
+  const { signal } = deadline;
+  const timer = setTimeout(() => deadline.abort(), answerMs);
   const socket = connectSocket({
     host: hostname.replaceAll(/[[\]]/g, ""),
     port: Number(port || defaultPort),
@@ -134,11 +137,14 @@ async function withHandshake<T>(
     const [ca, cert, key] = await Promise.all(
       [files.caFile, files.certFile, files.keyFile].map((file) => readFile(file)),
     );
+    // TLS on a closed socket would neither succeed nor fail.
+    if (socket.destroyed) throw new Error("connection closed by the server");
     const encrypted = connectTls({ socket, ca, cert, key, rejectUnauthorized: false });
     encrypted.on("error", () => undefined);
     await once(encrypted, "secureConnect", { signal });
     return await use(encrypted, signal);
   } finally {
+    clearTimeout(timer);
     socket.destroy();
   }
 }

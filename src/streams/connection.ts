@@ -17,6 +17,7 @@ import { readSecretFile } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
 import { endingFiles, rejectionOf, type TlsFiles } from "./certificates.js";
 import { describeFailure, explainFailure } from "./connect-failure.js";
+import { limitErrorOf } from "./greetings.js";
 import { guardInbound } from "./inbound.js";
 import { dialMs, Link, linkOf } from "./link.js";
 import { readLogin } from "./login.js";
@@ -145,8 +146,7 @@ async function firstConnection(
       if (!isStopped()) return guardInbound(connection, log);
       await connection.close();
     } catch (error) {
-      const isUnexplained = tls !== undefined && error instanceof TimeoutError;
-      const cause = (isUnexplained && (await rejectionOf(servers, tls, rejectionMs))) || error;
+      const cause = (tls && (await hiddenCauseOf(error, servers, tls))) ?? error;
       // A server just closes the connection of somebody whose certificate has ended.
       const ended = tls === undefined ? [] : await endingFiles(tls, 0).catch(() => []);
       const failure = explainFailure(cause);
@@ -169,6 +169,21 @@ async function firstConnection(
       );
     }
   }
+}
+
+/** With TLS, nats.js reports a rejected certificate or a full server as a timeout or as a broken handshake. */
+async function hiddenCauseOf(
+  failure: unknown,
+  servers: readonly string[],
+  tls: TlsFiles,
+): Promise<Error | undefined> {
+  const isTimeout = failure instanceof TimeoutError;
+  if (!isTimeout && explainFailure(failure).kind !== "other") return undefined;
+  const causes = await Promise.all([
+    ...servers.map((server) => limitErrorOf(server, rejectionMs)),
+    ...(isTimeout ? [rejectionOf(servers, tls, rejectionMs)] : []),
+  ]);
+  return causes.find((one) => one !== undefined);
 }
 
 /** The server was there, and server or we too busy for the other: two seconds are all that it gives a login. */

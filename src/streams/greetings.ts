@@ -33,6 +33,24 @@ export function addressOf(server: string): string {
   return `${hostname}:${port || defaultPort}`;
 }
 
+/**
+ * The error of a server that has reached max_connections. It follows the greeting in plain text, so a client that starts
+ * TLS sees only a failed handshake.
+ */
+export async function limitErrorOf(server: string, answerMs: number): Promise<Error | undefined> {
+  const { hostname, port } = new URL(server);
+  const host = hostname.replaceAll(/[[\]]/g, "");
+  const socket = connect({ host, port: Number(port || defaultPort) });
+  const timer = setTimeout(() => socket.destroy(), answerMs);
+  let tail = "";
+  socket.on("error", () => undefined);
+  socket.on("data", (part: Buffer) => (tail = (tail + part.toString("latin1")).slice(-200)));
+  await new Promise((resolve) => socket.once("close", resolve));
+  clearTimeout(timer);
+  const [, said] = /-ERR '(maximum connections exceeded)'/i.exec(tail) ?? [];
+  return said === undefined ? undefined : new Error(said);
+}
+
 async function greetingOf(server: string, answerMs: number): Promise<Greeting> {
   const { hostname, port } = new URL(server);
   const host = hostname.replaceAll(/[[\]]/g, "");
