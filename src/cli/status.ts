@@ -5,6 +5,7 @@ import { clusterStatus, UnseenStatusError } from "../client/index.js";
 import { describeError, HsmError } from "../errors.js";
 import { configFile, print, say, warnOfUnusedFlag, type GlobalOptions } from "./context.js";
 import { statusMetrics, writeMetrics } from "./metrics-file.js";
+import { localFindings } from "./status-local.js";
 import { formatStatus } from "./status-text.js";
 
 interface StatusFlags {
@@ -35,7 +36,8 @@ servers may fail. Only nodes that have verified their share of a key count. An
 auditor sees everything. A client cannot see the sizes of the streams, and an
 operator cannot see response times. On a terminal, nodes and streams are shown
 as tables. Scripts should prefer --json, which has each key's margin and a code
-for each warning. See docs/monitoring.md, “Status”.
+for each warning. A client also checks its own daemon, PIN attempts, pkcs11.conf
+and Knot's access to the socket. See docs/monitoring.md, “Status”.
 
 Example:
   thsm status --as /etc/thsm/auditor.toml
@@ -53,7 +55,9 @@ configuration is invalid, 3 there are warnings.`,
       const isQuick = flags.watch !== true && flags.metrics === undefined;
       for (;;) {
         try {
-          const status = await clusterStatus(file, { isQuick });
+          const seen = await clusterStatus(file, { isQuick });
+          const findings = [...seen.findings, ...(await localFindings(file))];
+          const status = { ...seen, findings, warnings: findings.map(({ text }) => text) };
           if (flags.metrics !== undefined) await writeMetrics(flags.metrics, statusMetrics(status));
           print(options, status, formatStatus(status, process.stdout.isTTY));
           process.exitCode = status.warnings.length > 0 ? 3 : 0;

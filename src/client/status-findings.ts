@@ -39,6 +39,12 @@ export const warningCodes = [
   "refresh-unfinished",
   "restore-in-progress",
   "certificate-ends",
+  "daemon-away",
+  "pin-wrong",
+  "pin-locked",
+  "login-impossible",
+  "module-config",
+  "socket-closed",
 ] as const;
 
 /** The kind of a warning. Later releases may add codes. */

@@ -2,14 +2,12 @@
 import { addressOf, type Greeting } from "../streams/greetings.js";
 import { knownHoles } from "../streams/server-versions.js";
 import { streamNames } from "../streams/subjects.js";
-import { compareClocks } from "./clocks.js";
+import { clockAlarmMs, compareClocks } from "./clocks.js";
 import { isBehind, type Standing } from "./standing.js";
 import type { StatusFinding, WarningCode } from "./status-findings.js";
 import type { ClusterStatus, NodeStatus, OlderShares } from "./status.js";
 
 const alarmShare = 0.8;
-/** Far below what nodes allow, and far above what a busy host takes to hear a beat. */
-const clockAlarmMs = 5000;
 
 interface Seen {
   readonly standing?: Standing;
@@ -153,7 +151,7 @@ function findingsOfServers({
 
 function missingText(missing: readonly string[]): string {
   const cure = missing.includes(streamNames.keys)
-    ? "For a new cluster, run thsm provision. If the cluster has signed before, it has lost its streams: run thsm cluster recover (docs/recovery.md)"
+    ? "If the cluster has signed before, mount or put back the store of the NATS servers; if the store is lost, run thsm cluster recover (docs/recovery.md). For a new cluster, run thsm provision"
     : "Signing stops soon, if it has not already. Confirm this with an operator's thsm status, then run thsm provision with the sizes that you chose at installation (docs/recovery.md)";
   return `missing streams: ${missing.join(", ")}. ${cure}`;
 }

@@ -18,6 +18,7 @@ import { readShare } from "../streams/open.js";
 import { allKeys, answeredSubject, streamNames } from "../streams/subjects.js";
 import { Ledger, ledgerSubjects, readLedger } from "../evidence/ledger.js";
 import { openMember, readMember, type OpenMember } from "../members/member.js";
+import { commonOffsetMs } from "./clocks.js";
 import { ClientConfig, readClientConfig } from "./config.js";
 import { isOutOfOrder, ownFaults, type KeyMargin } from "./margins.js";
 import { isUsable, standingOf, type NodeFacts, type Standing } from "./standing.js";
@@ -270,16 +271,26 @@ function judge(
   requestMs: number,
 ): Verdict {
   const { greeted, isEveryServerUp, nodes, reports, blames, lives, streams } = observed;
-  const facts = nodes.map(({ node, alive, halted, lacks, lag, clockMs }): NodeFacts => {
-    const report = reports.get(node);
-    const refuses =
-      halted !== undefined || isCulprit(node, blames) || isOutOfOrder(report, clockMs, requestMs);
-    return { node, alive, refuses, isFull: lacks === "room", lag };
-  });
+  const factsWith = (correctionMs: number): NodeFacts[] =>
+    nodes.map(({ node, alive, halted, lacks, lag, clockMs }) => {
+      const offsetMs = clockMs === undefined ? undefined : clockMs - correctionMs;
+      const isOut = isOutOfOrder(reports.get(node), offsetMs, requestMs);
+      const refuses = halted !== undefined || isCulprit(node, blames) || isOut;
+      return { node, alive, refuses, isFull: lacks === "room", lag };
+    });
+  const facts = factsWith(0);
   const working = new Set(facts.filter(isUsable).map(({ node }) => node));
   const client = role === "client" ? name : undefined;
   const view = { cluster, reports, client, isWorking: (node: string) => working.has(node) };
   const shares = lives && sharesOf(lives.records, view);
+  // This host's wrong clock is no reason to repair nodes or to restore keys.
+  const ownOffsetMs = commonOffsetMs(nodes);
+  const sound = factsWith(ownOffsetMs ?? 0).filter(isUsable);
+  const isSound = (node: string): boolean => sound.some((one) => one.node === node);
+  const advised =
+    lives && ownOffsetMs !== undefined
+      ? sharesOf(lives.records, { ...view, isWorking: isSound })
+      : shares;
   const exclusion = exclusionOf(lives?.records ?? [], view);
   const faults = clusterFaultsOf(streams.views, [...reports.values()]);
   const isDenied = (node: string): boolean =>
@@ -298,13 +309,20 @@ function judge(
     ...(exclusion === undefined ? [] : [exclusion]),
     ...findingsOfStreams(streams, faults, isEveryServerUp),
     ...findingsOfMembers(nodes, view, requestMs),
-    ...(shares?.findings ?? []),
+    ...(ownOffsetMs === undefined ? [] : [ownClockFinding(ownOffsetMs)]),
+    ...(advised?.findings ?? []),
     ...(lives?.custody.warnings ?? []).map(
       (text) => ({ code: "restore-in-progress", text }) as const,
     ),
     ...observed.endings.map((text) => ({ code: "certificate-ends", text }) as const),
   ];
   return { standing, margins: shares?.margins ?? [], findings };
+}
+
+function ownClockFinding(offsetMs: number): StatusFinding {
+  const side = offsetMs > 0 ? "behind" : "ahead of";
+  const text = `this host's clock is ${Math.round(Math.abs(offsetMs) / 1000)} s ${side} those of the nodes, which agree with each other: correct it with timedatectl set-ntp true`;
+  return { code: "clock-off", text };
 }
 
 async function look(

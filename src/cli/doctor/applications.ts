@@ -24,7 +24,7 @@ export interface Application {
   readonly pin: string | Pin | undefined;
 }
 
-const knotConfig = "/etc/knot/knot.conf";
+export const knotConfig = "/etc/knot/knot.conf";
 const supported = ["rsasha256", "rsasha512", "ecdsap256sha256", "ed25519"];
 
 /** The application that reads this PIN file is taken to be its group's user, if the group may read it. */

@@ -33,7 +33,7 @@ export class DaemonProbe {
    * @throws HsmError `ERR_REFUSED_BY_POLICY` if the daemon does not admit this user, `ERR_DEADLINE`,
    * `ERR_INVALID_MESSAGE`, `ERR_CONFLICT`; and the system's error if the socket cannot be opened
    */
-  static async connect(path: string): Promise<DaemonProbe> {
+  static async connect(path: string, waitMs: number = answerMs): Promise<DaemonProbe> {
     const socket = connect(path);
     socket.on("error", () => undefined);
     try {
@@ -43,7 +43,7 @@ export class DaemonProbe {
       const features = integer(0, 4);
       const caller = [randomBytes(16), integer(process.pid, 4), ...string("thsm-doctor")];
       probe.#send([magic, version, features, ...caller]);
-      requireWelcome(await probe.#next(AbortSignal.timeout(answerMs)));
+      requireWelcome(await probe.#next(AbortSignal.timeout(waitMs), waitMs));
       return probe;
     } catch (error) {
       socket.destroy();
@@ -89,9 +89,9 @@ export class DaemonProbe {
     }
   }
 
-  async #next(deadline: AbortSignal): Promise<Buffer> {
+  async #next(deadline: AbortSignal, waitMs: number = answerMs): Promise<Buffer> {
     const late = (): void => {
-      const text = `the daemon did not answer within ${answerMs / 1000} s`;
+      const text = `the daemon did not answer within ${waitMs / 1000} s`;
       this.#socket.destroy(new HsmError("ERR_DEADLINE", text));
     };
     deadline.addEventListener("abort", late);

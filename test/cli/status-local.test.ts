@@ -1,0 +1,145 @@
+/** @module What `thsm status` finds on a name server although the cluster works. */
+import { spawn, type ChildProcess } from "node:child_process";
+import { once } from "node:events";
+import { chmod, chown, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { createServer, type Server } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { localFindings, lockoutOf } from "../../src/cli/status-local.js";
+import { commonOffsetMs } from "../../src/client/clocks.js";
+import { createWholeCluster } from "../../src/deployment/whole-cluster.js";
+
+const welcome = Buffer.concat([
+  Buffer.from([0, 0, 0, 15]),
+  Buffer.from("thsm-p11"),
+  Buffer.from([0, 2, 0, 0, 0, 0, 0]),
+]);
+
+describe("the status of a name server", function () {
+  this.timeout(60_000);
+  const moduleConfig = process.env["THSM_PKCS11_CONF"];
+  let root = "";
+  let daemon: Server;
+  let knot: ChildProcess | undefined;
+  let answer = welcome;
+  const at = (path: string): string => join(root, path);
+  const put = (path: string, text: string): Promise<void> =>
+    writeFile(at(path), text, { mode: 0o600 });
+
+  async function codes(file = "client/client.toml"): Promise<string[]> {
+    return (await localFindings(at(file))).map(({ code }) => code);
+  }
+
+  before(async () => {
+    root = await mkdtemp(join(tmpdir(), "thsm-local-"));
+    await createWholeCluster({
+      dir: root,
+      folderOf: (part) => (part.role === "node" || part.role === "server" ? part.name : part.role),
+      name: "zones",
+      parties: 2,
+      threshold: 2,
+      token: "dns",
+      hosts: ["127.0.0.1"],
+      port: 4222,
+      natsDir: at("nats"),
+      natsStoreDir: at("nats/store"),
+      dataDir: "data",
+      memberDir: ({ role }) => at(role),
+      socket: at("socket"),
+      pinAttemptsFile: at("state/attempts"),
+      tls: false,
+    });
+  });
+  beforeEach(async () => {
+    answer = welcome;
+    daemon = createServer((socket) => socket.on("error", () => undefined).end(answer));
+    await once(daemon.listen(at("socket")), "listening");
+    await chmod(at("socket"), 0o660);
+    await chmod(at("client"), 0o755);
+    await mkdir(at("state"), 0o700);
+    await put("client/pkcs11.conf", `socket = ${at("socket")}\ntoken = dns\n`);
+    await chmod(at("client/pkcs11.conf"), 0o644);
+    process.env["THSM_PKCS11_CONF"] = at("client/pkcs11.conf");
+  });
+  afterEach(async () => {
+    if (moduleConfig === undefined) delete process.env["THSM_PKCS11_CONF"];
+    else process.env["THSM_PKCS11_CONF"] = moduleConfig;
+    knot?.kill("SIGKILL");
+    daemon.close();
+    await rm(at("state"), { recursive: true, force: true });
+  });
+  after(() => rm(root, { recursive: true }));
+
+  it("has no finding when all is well, without a daemon, or for an operator", async () => {
+    expect(await codes()).to.deep.equal([]);
+    answer = Buffer.alloc(0);
+    expect(await codes("operator/operator.toml")).to.deep.equal([]);
+    daemon.close();
+    expect(await codes()).to.deep.equal([]);
+  });
+
+  it("warns of a daemon that does not answer", async () => {
+    answer = Buffer.alloc(0);
+    expect(await codes()).to.deep.equal(["daemon-away"]);
+  });
+
+  it("warns of a wrong and of a locked PIN", async () => {
+    await put("state/attempts", '{"version":1,"wrong":1}');
+    expect(await codes()).to.deep.equal(["pin-wrong"]);
+    await put("state/attempts", '{"version":1,"wrong":1000}');
+    expect(await codes()).to.deep.equal(["pin-locked"]);
+  });
+
+  it("warns when PIN attempts cannot be counted", async () => {
+    await put("state/attempts", "damaged");
+    expect(await codes()).to.deep.equal(["login-impossible"]);
+    await rm(at("state"), { recursive: true });
+    expect(await codes()).to.deep.equal(["login-impossible"]);
+  });
+
+  it("warns of a pkcs11.conf that is wrong, or closed to the socket's users", async () => {
+    await chmod(at("client/pkcs11.conf"), 0o600);
+    expect(await codes()).to.deep.equal(["module-config"]);
+    await chmod(at("socket"), 0o600);
+    expect(await codes()).to.deep.equal([]);
+    for (const text of [
+      `socket = ${at("other")}\ntoken = dns\n`,
+      `socket = ${at("socket")}\ntoken = dnz\n`,
+      "nonsense\n",
+    ]) {
+      await put("client/pkcs11.conf", text);
+      expect(await codes(), text).to.deep.equal(["module-config"]);
+    }
+  });
+
+  it("warns when a Knot that uses the module may not open the socket", async function () {
+    if (process.geteuid?.() !== 0) this.skip();
+    const [uid, gid, otherGid] = [54_321, 54_322, 54_323];
+    const lockout = (peers: readonly string[] = []): Promise<string | undefined> =>
+      lockoutOf(at("knot.conf"), uid, at("socket"), peers);
+    await chown(at("socket"), 0, otherGid);
+    expect(await lockout(), "Knot is not running").to.equal(undefined);
+    const options = { argv0: "knotd", uid, gid, cwd: "/" };
+    knot = spawn("/bin/sh", ["-s", "--", "-c", at("knot.conf")], options);
+    await once(knot, "spawn");
+    expect(await lockout(), "knot.conf is unreadable").to.include("may not connect");
+    await put("knot.conf", '# config: "pkcs11:token=dns /usr/lib/libthsm-pkcs11.so"\n');
+    expect(await lockout(), "Knot has no use for the token").to.equal(undefined);
+    await put("knot.conf", '  config: "pkcs11:token=dns /usr/lib/libthsm-pkcs11.so"\n');
+    expect(await lockout()).to.include("may not connect");
+    expect(await lockout([`${uid}`]), "Knot is a peer").to.equal(undefined);
+    await chown(at("socket"), 0, gid);
+    expect(await lockout(), "Knot is in the group").to.equal(undefined);
+    await chmod(at("socket"), 0o600);
+    expect(await lockout()).to.include("mode 600");
+  });
+});
+
+describe("the clock of the host that asks for a status", () => {
+  it("is blamed only if several nodes agree that it is off", () => {
+    const cases = [[600_000, 600_100], [600_000], [600_000, 0], [600_000, -600_000], [10, 20]];
+    const offsets = cases.map((all) => commonOffsetMs(all.map((clockMs) => ({ clockMs }))));
+    expect(offsets).to.deep.equal([600_000, undefined, undefined, undefined, undefined]);
+  });
+});
