@@ -26,6 +26,7 @@ import { silentLogger } from "../../src/log.js";
 import { connectBus } from "../../src/streams/connection.js";
 import { greetings } from "../../src/streams/greetings.js";
 import { knownHoles } from "../../src/streams/server-versions.js";
+import { keptStreams } from "../../src/streams/subjects.js";
 import { natsServers, versionOf } from "../support/nats-servers.js";
 import { reservePort } from "../support/ports.js";
 import { run, succeed } from "../support/run.js";
@@ -319,6 +320,9 @@ describe("thsm doctor", function () {
     await writeFile(conf, moved);
     const server = root.adopt(spawn(old, ["-c", conf], { stdio: "ignore" }));
     await until("it greets", () => greets(port));
+    // An empty store would be a second finding.
+    for (const stream of keptStreams)
+      await mkdir(join(folder, "store/jetstream/THSM/streams", stream), { recursive: true });
     await expectFinding(
       "SERVER_OLD",
       /install -m 755 .*systemctl restart nats-server$/,

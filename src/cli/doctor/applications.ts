@@ -18,6 +18,8 @@ export interface Application {
   readonly running?: Running | undefined;
   readonly restart?: string;
   readonly module?: string;
+  /** Of Knot: the zones that it signs with this keystore, each with its final dot. */
+  readonly zones?: readonly string[];
   /** Undefined: the first one in pkcs11.conf. */
   readonly token?: string | undefined;
   /** The path of a PIN file, or the PIN itself. */
@@ -105,7 +107,16 @@ export async function knotOf(
       find(`the config of keystore ${id} has neither pin-source nor pin-value`);
     const restart = "systemctl restart knot";
     const token = attribute("token");
-    return [{ name: "Knot", configFile, user, running, restart, module, token, pin }];
+    const zones = section("zone").flatMap((zone) => {
+      const wanted = zone.get("template") ?? "default";
+      const template = section("template").find((one) => one.get("id") === wanted);
+      const setting = (name: string): string | undefined => zone.get(name) ?? template?.get(name);
+      const isOurs = policies.some((one) => one.get("id") === setting("dnssec-policy"));
+      const isSigned = isOurs && /^(on|true)$/.test(setting("dnssec-signing") ?? "");
+      const domain = zone.get("domain")?.toLowerCase() ?? "";
+      return isSigned && /^(\w[\w./-]*|\.)$/.test(domain) ? [domain.replace(/\.?$/, ".")] : [];
+    });
+    return [{ name: "Knot", configFile, user, running, restart, module, zones, token, pin }];
   });
 }
 

@@ -13,12 +13,14 @@ import { word } from "./cures.js";
 import type { Round } from "./round.js";
 import { reload, restart } from "./servers.js";
 import {
+  findLostStore,
   mostClockMs,
   reportAltered,
   reportFull,
   reportMissing,
   reportNoConsumer,
   reportNoLeader,
+  storeHint,
 } from "./streams.js";
 
 const sync = "timedatectl set-ntp true";
@@ -90,6 +92,9 @@ function relay(round: Round, finding: StatusFinding, status: ClusterStatus): voi
   if (code === "client-without-token" && has("TOKEN_WRONG")) return;
   if (code === "permission-denied" && node === undefined && has("PERMISSION_MISSING")) return;
   if (code === "no-signing" && round.findings.some((one) => one.code !== "SERVER_OLD")) return;
+  const isStoreGone = status.standing.servers.missing.length > 0;
+  if (code === "cannot-publish" && isStoreGone) return;
+  if (code === "node-halted" && isStoreGone && findLostStore(round, node ?? "", text)) return;
   if (code === "stream-missing") reportMissing(round, status.standing.servers.missing);
   else if (code === "stream-leaderless") reportNoLeader(round, text);
   else if (code === "stream-misconfigured") reportAltered(round, stream, text);
@@ -109,7 +114,12 @@ function relay(round: Round, finding: StatusFinding, status: ClusterStatus): voi
     const filled = command.replaceAll(/\b(NODE|KEY)\b/g, (name) =>
       word(name === "KEY" ? key : (node ?? name)),
     );
-    round.find(found, text + doubt, filled, subject);
+    round.find(
+      found,
+      text + doubt + (code === "node-halted" ? storeHint(text) : ""),
+      filled,
+      subject,
+    );
   }
 }
 

@@ -6,7 +6,8 @@
 export const doctorCodes = {
   FILE_MISSING: {
     meaning: "A file that a configuration names does not exist.",
-    advice: "Restore the file from a backup, or correct the path.",
+    advice:
+      "Correct the path, or restore the file from a backup. If a node has lost its identity or login key, replace the node instead: see docs/members.md, “Replace a node”.",
   },
   FILE_OWNER: {
     meaning:
@@ -29,7 +30,8 @@ export const doctorCodes = {
   KEY_WRONG: {
     meaning:
       "A member's identity or login key is damaged, retired, or not the one in `cluster.toml`.",
-    advice: "Restore the file, or replace the member: see docs/members.md.",
+    advice:
+      "If the member is a node, replace it: see docs/members.md, “Replace a node”. For any other member, restore the file from a backup, or replace the member.",
   },
   RESTART_NEEDED: {
     meaning: "A service still uses files or groups that have changed since it started.",
@@ -104,13 +106,14 @@ export const doctorCodes = {
     advice: "Run `thsm doctor` on each NATS server.",
   },
   STREAM_MISSING: {
-    meaning: "A stream was never created, or was lost.",
+    meaning: "A stream was never created, or NATS runs on an empty or foreign store.",
     advice:
-      "Run `thsm provision` with the capacity that the stream needs. If the stream existed before, see docs/recovery.md.",
+      "Mount or put back the store. If it is lost, see docs/recovery.md. For a new cluster, run `thsm provision`.",
   },
   STREAM_ALTERED: {
     meaning: "A stream's settings differ from those that `thsm provision` gave it.",
-    advice: "Restore them with `nats stream edit`.",
+    advice:
+      "Give the provisioner a temporary permission: see docs/storage.md, “Allow stream changes temporarily”. Then restore the settings with `nats stream edit`.",
   },
   CONSUMER_WRONG: {
     meaning: "A node's consumer is missing, paused or altered.",
@@ -118,7 +121,7 @@ export const doctorCodes = {
   },
   STREAM_FILLS: {
     meaning:
-      "A stream is at least 80 % full, or will be full within 14 days. A full stream stops signing.",
+      "A stream is at least 80 % full, or will be full within 14 days. A full stream can stop signing.",
     advice: "Rotate the audit log or raise the limit: see docs/storage.md, “Stream capacity”.",
   },
   NODE_AWAY: {
@@ -136,7 +139,7 @@ export const doctorCodes = {
   NODE_TWICE: {
     meaning:
       "Two processes run with the same node identity. They sign conflicting messages, which makes the node a culprit.",
-    advice: "Stop the copy. Then follow docs/incidents.md, “A misbehaving node”.",
+    advice: "Stop the copy. Then follow docs/incidents.md, “A compromised node”.",
   },
   NODE_REFUSES: {
     meaning:
@@ -172,6 +175,10 @@ export const doctorCodes = {
   PIN_LOCKED: {
     meaning: "The PIN is locked after too many wrong attempts.",
     advice: "Run `thsm pin unlock`: see docs/pins.md.",
+  },
+  KNOT_ZONE: {
+    meaning: "Knot has not loaded a signed zone, or has stopped signing it.",
+    advice: "Correct the other findings, and restart Knot.",
   },
   SIGNING: {
     meaning: "The test signature for `--sign` failed.",

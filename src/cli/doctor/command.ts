@@ -29,9 +29,11 @@ export function addDoctorCommand(program: Command): void {
       `
 Tries what each service on this machine has to do, as that service's user: read
 its files, write its directories, and log in to each NATS server. On a name
-server, it logs in to the token as Knot or OpenDNSSEC does. If a service is not
-running, it shows the service's last error. Where a client, an operator or an
-auditor is configured, it also reports every warning of 'thsm status'.
+server, it logs in to the token as Knot or OpenDNSSEC does, and asks Knot for
+its zones. If a service is not running, it shows the service's last error. For
+an unreachable server, it checks the name, the route and the firewall. Where a
+client, an operator or an auditor is configured, it also reports every warning
+of 'thsm status'.
 
 Each finding has a code, a description and a suggested command: see
 docs/errors.md, “Doctor findings”. A note names a check that was skipped, or an

@@ -8,12 +8,13 @@ import { lookAtClient } from "./client.js";
 import { lookAtCluster } from "./cluster-view.js";
 import { edit } from "./cures.js";
 import { lookAtDaemon, readDaemon, type Daemon } from "./daemon.js";
+import { lookAtZones } from "./knot-zones.js";
 import { lookAtApplication, type Surroundings } from "./login.js";
 import { lookAtLogin, readMember, type Member } from "./member.js";
 import { moduleConfigPath, readModuleConfig } from "./module-config.js";
 import { lookAtNatsServer } from "./nats-server.js";
 import { lookAtNode } from "./node.js";
-import { asOwner, currentUser } from "./owner.js";
+import { asOwner, canBecome, currentUser } from "./owner.js";
 import { isRightPin, readPin } from "./pin.js";
 import { findPlaces, type Place } from "./places.js";
 import { loadModule, lookAtP11Kit, trySigning } from "./programs.js";
@@ -36,6 +37,15 @@ interface Examined {
   /** Of a client: the PIN from pinSource, or false if that is wrong. */
   readonly pin?: string | false | undefined;
 }
+
+/** With one of these findings, a program that uses the token would only wait and fail. */
+const loginCodes = new Set([
+  "DAEMON",
+  "PIN_LOCKED",
+  "SERVER_AWAY",
+  "SERVER_REFUSES",
+  "SOCKET_WRONG",
+]);
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` if there is nothing to check, or nothing that a flag could apply to */
 export async function examine(named: readonly string[], wishes: Wishes): Promise<Round> {
@@ -192,10 +202,17 @@ async function lookAtApplications(
   }
   let result: string | false | undefined = file === undefined ? undefined : false;
   for (const application of isKnown ? found : [...found, await readerOf(file)]) {
-    await round.passes(`the login of ${application.name}`, async () => {
+    let isRight = false;
+    const isGood = await round.passes(`the login of ${application.name}`, async () => {
       const pin = await lookAtApplication(round, application, surroundings);
+      isRight = pin !== undefined;
       if (file === undefined || application.pin === file) result = pin?.text ?? result;
     });
+    if (!canBecome(application.user)) continue;
+    const canLogIn = isGood && isRight && round.findings.every(({ code }) => !loginCodes.has(code));
+    await round.passes(`the zones of ${application.name}`, () =>
+      lookAtZones(round, application, canLogIn ? surroundings.client : undefined),
+    );
   }
   return result;
 }

@@ -12,9 +12,10 @@ import { IsOptional, IsString } from "../../validators.js";
 import { lookAtCertificates } from "./certificates.js";
 import { copy, edit, folderOf, restore, substitute, word } from "./cures.js";
 import { canRead, lookAtSecret, lookAtSettings } from "./files.js";
+import { lookAtPath } from "./network.js";
 import { asOwner, packagedUser, type Owner } from "./owner.js";
 import type { Round } from "./round.js";
-import { lookAtServers, type Login } from "./servers.js";
+import { lookAtServers, type Login, type Unreachable } from "./servers.js";
 import { ownService, type Service } from "./service.js";
 import { lookAtStreams } from "./streams.js";
 import { ownerOf, statOf } from "./trust.js";
@@ -173,17 +174,21 @@ async function lookAtContexts(round: Round, owner: Owner, directory: string): Pr
 /** Returns whether a server accepted the login. `more` makes the checks of the member's role. */
 export async function lookAtLogin(
   round: Round,
-  { owner, login }: Member,
+  { owner, login, service }: Member,
   more?: (connection: NatsConnection) => Promise<void>,
 ): Promise<boolean> {
   if (login === undefined) return false;
   round.user = owner;
-  return await asOwner(owner, () =>
-    lookAtServers(round, login, async (connection) => {
+  const unreachable: Unreachable[] = [];
+  const isConnected = await asOwner(owner, () =>
+    lookAtServers(round, login, unreachable, async (connection) => {
       const isGood = await round.passes("the streams", () =>
         lookAtStreams(round, login, connection),
       );
       if (isGood) await more?.(connection);
     }),
   );
+  for (const one of unreachable)
+    await lookAtPath(round, owner, one, login.cluster.servers, service.running[0]?.pid);
+  return isConnected;
 }

@@ -15,6 +15,8 @@ import { lookAtCertificates } from "./certificates.js";
 import { copy, edit, folderOf, word } from "./cures.js";
 import { lookAtDirectory, lookInside, roughly } from "./directories.js";
 import { canRead, codeOf, lookAtSharedSecret } from "./files.js";
+import { blockingRules } from "./firewall.js";
+import { lookAtStore } from "./nats-store.js";
 import { asOwner, packagedUser, type Owner } from "./owner.js";
 import { reportLeftovers } from "./permissions.js";
 import { askNatsServer } from "./programs.js";
@@ -81,6 +83,9 @@ export async function lookAtNatsServer(round: Round, path: string): Promise<void
     ownerOf([...config.paths("key_file"), ...config.paths("store_dir"), path]),
   );
   const isValid = await round.passes(path, () => lookAtFiles(round, config, owner, service));
+  const [store] = config.paths("store_dir");
+  if (store !== undefined)
+    await lookAtStore(round, owner, store, config.text, startCommand(service, owner));
   const changes = config.text.match(
     /\$JS\.API\.(STREAM\.(UPDATE|DELETE|PURGE|MSG\.DELETE)|CONSUMER\.DELETE)\.[^"\s]+/g,
   );
@@ -93,6 +98,7 @@ export async function lookAtNatsServer(round: Round, path: string): Promise<void
     return;
   }
   if (findFrozen(round, service)) return;
+  await noteFirewall(round, Number(port));
   const address = `${["", "0.0.0.0", "[::]"].includes(host) ? "127.0.0.1" : host}:${port}`;
   round.look(`the NATS server ${address}`);
   const [greeting] = await greetings([`nats://${address}`], answerMs);
@@ -116,6 +122,15 @@ export async function lookAtNatsServer(round: Round, path: string): Promise<void
         ? "nats-server is not running"
         : `nats-server (process ${first.pid}) does not answer on ${address}: ${greeting?.absence}`;
     reportDown(round, service, owner, state, await lastFailureOf(service, owner), !isValid);
+  }
+}
+
+/** A note and not a finding, because a rule that admits only the members is good practice. */
+async function noteFirewall(round: Round, port: number): Promise<void> {
+  for (const { text, command } of (await blockingRules({ addresses: [], port })) ?? []) {
+    round.note(
+      `this machine's firewall may block port ${port} (${text}); if a member cannot connect, run: ${command}`,
+    );
   }
 }
 

@@ -25,6 +25,7 @@ import {
   sandboxOf,
   type Service,
 } from "./service.js";
+import { findLostStore, storeHint } from "./streams.js";
 
 export async function lookAtNode(
   round: Round,
@@ -100,8 +101,8 @@ async function lookAtProcess(
   const events = eventsOf(await readLog(service.unit, pid), startedMs);
   noteProblems(round, service.program, events);
   const history = events.findLast(({ event }) => /^history-(broken|is-whole)/.test(event));
-  if (history?.event === "history-broken") {
-    const text = `node ${file.name} refuses to sign: ${history.text} (docs/incidents.md, “The audit log was altered”)`;
+  if (history?.event === "history-broken" && !findLostStore(round, file.name ?? "", history.text)) {
+    const text = `node ${file.name} refuses to sign: ${history.text} (docs/incidents.md, “The audit log was altered”)${storeHint(history.text)}`;
     round.find("NODE_REFUSES", text, "thsm audit verify", file.name);
   }
   if (isHeld === false && events.some(({ event }) => event === "serving")) {

@@ -43,6 +43,16 @@ export class Round {
     return this.#findings.has(`${code} ${subject}`);
   }
 
+  /** Rewrites a finding about which a later check knows more. */
+  amend(
+    code: DoctorCode,
+    subject: string,
+    change: (found: DoctorFinding) => Omit<DoctorFinding, "code">,
+  ): void {
+    const found = this.#findings.get(`${code} ${subject}`);
+    if (found !== undefined) this.#findings.set(`${code} ${subject}`, { code, ...change(found) });
+  }
+
   /** Drops a finding for which a later check has found the real cause. */
   withdraw(code: DoctorCode, subject: string): void {
     this.#findings.delete(`${code} ${subject}`);

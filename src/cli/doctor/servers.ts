@@ -24,6 +24,15 @@ export interface Login {
   readonly tls: TlsFiles | undefined;
 }
 
+/** A finding on a server that `lookAtPath` can say more about. `start` is its text without the advice. */
+export interface Unreachable {
+  readonly server: string;
+  readonly failure: "refused" | "silent" | "stalled";
+  readonly code: "SERVER_AWAY" | "SERVER_REFUSES";
+  readonly subject: string;
+  readonly start: string;
+}
+
 export const answerMs = 3000;
 const loginMs = 10_000;
 export const restart = "systemctl restart nats-server";
@@ -31,11 +40,12 @@ export const reload = "nats-server --signal reload";
 
 /**
  * Tries every server, because a member uses only one until that one fails. Runs `use` on a connection to a server
- * without findings, and returns whether there was one.
+ * without findings, and returns whether there was one. Adds to `unreachable` the servers that the network may hide.
  */
 export async function lookAtServers(
   round: Round,
   login: Login,
+  unreachable: Unreachable[],
   use: (connection: NatsConnection) => Promise<void>,
 ): Promise<boolean> {
   const { cluster, tls, name } = login;
@@ -46,14 +56,14 @@ export async function lookAtServers(
       const { server, absence } = greeting;
       round.look(`the NATS server ${addressOf(server)}`);
       if (absence !== undefined) {
-        reportAbsence(round, greeting, login);
+        reportAbsence(round, greeting, login, unreachable);
         continue;
       }
       lookAtVersion(round, greeting);
       round.look(`the login and permissions of ${name} on ${addressOf(server)}`);
       const options = { ...login, servers: [server], log: silentLogger, timeoutMs: loginMs };
       const connection = await connectBus(options).catch((error: unknown) =>
-        reportRefusal(round, login, server, error),
+        reportRefusal(round, login, server, error, unreachable),
       );
       if (connection === undefined) continue;
       opened.push(connection);
@@ -82,15 +92,15 @@ function reportAbsence(
   round: Round,
   { server, absence, failure }: Greeting,
   { cluster, clusterFile }: Login,
+  unreachable: Unreachable[],
 ): void {
   const address = addressOf(server);
+  const start = `the NATS server ${address} is unreachable: ${absence}`;
+  const isNew = !round.has("SERVER_AWAY", address) && !hasOddPort(server, cluster.servers);
+  if (isNew && (failure === "refused" || failure === "silent"))
+    unreachable.push({ server, failure, code: "SERVER_AWAY", subject: address, start });
   const find = (advice: string, command: string): void =>
-    round.find(
-      "SERVER_AWAY",
-      `the NATS server ${address} is unreachable: ${absence}; ${advice}`,
-      command,
-      address,
-    );
+    round.find("SERVER_AWAY", `${start}; ${advice}`, command, address);
   if (failure === "lookup") {
     const advice = `correct the name in ${clusterFile}, or add it to /etc/hosts, which also works while DNS is down`;
     find(advice, `echo ADDRESS ${word(new URL(server).hostname)} >>/etc/hosts`);
@@ -122,7 +132,13 @@ export function lookAtVersion(round: Round, { server, version = "" }: Greeting):
 }
 
 /** The member's own files were checked before, so the cause is probably on the server. */
-function reportRefusal(round: Round, login: Login, server: string, error: unknown): undefined {
+function reportRefusal(
+  round: Round,
+  login: Login,
+  server: string,
+  error: unknown,
+  unreachable: Unreachable[],
+): undefined {
   if (!(error instanceof HsmError) || error.code !== "ERR_BROKER_UNREACHABLE") throw error;
   const { kind, cause, advice } = explainFailure(error.cause);
   const start = `${login.name} cannot connect to the NATS server ${addressOf(server)}: ${cause}`;
@@ -140,6 +156,14 @@ function reportRefusal(round: Round, login: Login, server: string, error: unknow
     round.find("CERTIFICATE_CA", text, after("tls/server.crt and tls/ca.crt"), server);
   } else {
     round.find("SERVER_REFUSES", text, on(server, "thsm doctor"));
+    if (kind === "silent")
+      unreachable.push({
+        server,
+        failure: "stalled",
+        code: "SERVER_REFUSES",
+        subject: text,
+        start,
+      });
   }
   return undefined;
 }

@@ -19,6 +19,10 @@ import { answerMs, restart, type Login } from "./servers.js";
 export const mostClockMs = 1000;
 export const provision = "thsm provision --dir ./cluster";
 export const permitChanges = "after docs/storage.md, “Allow stream changes temporarily”";
+const putBack =
+  "mount or put back the original store on the NATS servers, and restart them. Do not create the streams again, which makes matters worse. Only if the store is lost, follow docs/recovery.md";
+const findStore =
+  "thsm doctor    # on each NATS server, to find the store that must be mounted or put back";
 const dayMs = 86_400_000;
 const soonMs = 14 * dayMs;
 const alarmShare = 0.8;
@@ -95,11 +99,37 @@ export function reportMissing(
     infos.size > 0
       ? sizeFlagsLike(Object.fromEntries(sizes), lost)
       : lost.map((kind) => `--${kind} SIZE`).join(" ");
-  const recover = missing.includes(streamNames.keys)
-    ? "If the cluster had keys, follow docs/recovery.md instead, which also rebuilds THSM_KEY with thsm cluster recover"
-    : "If they existed before, the audit log has lost their entries: see docs/recovery.md";
-  const text = `missing streams: ${missing.join(", ")}. Create them with the capacity that they had or need (docs/storage.md, “Stream capacity”). ${recover}`;
-  round.find("STREAM_MISSING", text, `${provision} ${flags}`.trim(), "streams");
+  const start = `missing streams: ${missing.join(", ")}`;
+  const create = `${provision} ${flags}`.trim();
+  if (missing.includes(streamNames.keys)) {
+    const text = `${start}. If the cluster has had keys, ${putBack}. Only for a new cluster, run ${create}`;
+    round.find("STREAM_MISSING", text, findStore, "streams");
+    return;
+  }
+  const text = `${start}. If a store with them still exists, put it back. Otherwise create them with the capacity that they had or need (docs/storage.md, “Stream capacity”). If they existed before, the audit log has lost their entries: see docs/recovery.md`;
+  round.find("STREAM_MISSING", text, create, "streams");
+}
+
+/**
+ * Returns whether a node refuses to sign because a stream that it knew is missing. That is one finding for all nodes,
+ * and it overrides the advice to create the streams.
+ */
+export function findLostStore(round: Round, node: string, reason: string): boolean {
+  const [lost] = /THSM_\w+ no longer exists/.exec(reason) ?? [];
+  if (lost === undefined || !round.has("STREAM_MISSING", "streams")) return false;
+  const text = `Node ${node} refuses to sign because ${lost}, so NATS does not run on the store that it had before: ${putBack}`;
+  round.amend("STREAM_MISSING", "streams", (found) => {
+    const [missing] = /^missing streams: [^.]*\. /.exec(found.text) ?? [""];
+    return { text: missing + text, command: findStore };
+  });
+  return true;
+}
+
+/** What to add to a node's reason for refusing to sign, if another store would explain it. */
+export function storeHint(reason: string): string {
+  return /THSM_\w+ (was replaced|ends at|delivered two)/.test(reason)
+    ? `; if NATS was started on an empty, older or foreign store, ${putBack}`
+    : "";
 }
 
 export function reportAltered(round: Round, stream: string, text: string): void {

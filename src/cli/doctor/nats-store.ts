@@ -1,0 +1,73 @@
+/** @module Whether the store of a NATS server holds this cluster's streams. */
+import { readdir, readFile } from "node:fs/promises";
+import { join } from "node:path";
+import { keptStreams, streamNames } from "../../streams/subjects.js";
+import { word } from "./cures.js";
+import { codeOf } from "./files.js";
+import { asOwner, type Owner } from "./owner.js";
+import type { Round } from "./round.js";
+
+/** `config` is the text of server.conf, whose permissions name each node's consumer. */
+export async function lookAtStore(
+  round: Round,
+  owner: Owner,
+  store: string,
+  config: string,
+  restart: string,
+): Promise<void> {
+  if (!/^\s*THSM\b/m.test(config)) return;
+  round.look(`the streams in ${store}`);
+  const list = (...names: string[]): Promise<string[] | undefined> =>
+    asOwner(owner, () => readdir(join(store, "jetstream", "THSM", "streams", ...names))).catch(
+      (error: unknown) => (codeOf(error) === "ENOENT" ? [] : undefined),
+    );
+  const streams = await list();
+  // The findings on the directory say why it cannot be read.
+  if (streams === undefined) return;
+  const missing = keptStreams.filter((name) => !streams.includes(name));
+  const consumers = (await list(streamNames.requests, "obs")) ?? [];
+  const named = new Set(config.match(/(?<=THSM_REQ\.)[\w-]+/g));
+  const isForeign = consumers.length > 0 && !consumers.some((name) => named.has(name));
+  if (missing.length === 0 && !isForeign) return;
+  const state = isForeign
+    ? "has the streams of another cluster, because its consumers belong to no node in server.conf"
+    : streams.length === 0
+      ? "has none of the cluster's streams"
+      : `lacks the streams ${missing.join(", ")}`;
+  const volume = await unmountedVolume(store);
+  const isOneOfSeveral = config.includes("nats-route:");
+  // The replicas of a stream need not be on every server.
+  if (isOneOfSeveral && !isForeign && volume === undefined) {
+    if (streams.length === 0)
+      round.note(
+        `the store ${store} ${state}; if it had some, mount or put back the original store`,
+      );
+    return;
+  }
+  const cause =
+    volume === undefined
+      ? "If the cluster has had keys, its volume is not mounted, store_dir was changed, or files were deleted"
+      : `/etc/fstab lists ${volume}, which is not mounted`;
+  const lost = isOneOfSeveral
+    ? "If only this server's store is lost, it copies the streams from the others; otherwise see docs/recovery.md"
+    : "If it is lost, see docs/recovery.md";
+  const text = `the store ${store} ${state}. ${cause}: mount or put back the original store, and do not create the streams again. ${lost}. Only a new cluster needs thsm provision`;
+  const command =
+    volume === undefined
+      ? `findmnt -T ${word(store)}; lsblk -f    # stop nats-server, mount or put back the store, then: ${restart}`
+      : `mount ${word(volume)} && ${restart}`;
+  round.find("STREAM_MISSING", text, command, store);
+}
+
+/** A mount point above `path` that /etc/fstab lists and that is not mounted. */
+async function unmountedVolume(path: string): Promise<string | undefined> {
+  const mounted = await mountPoints("/proc/self/mounts");
+  return (await mountPoints("/etc/fstab")).find(
+    (point) => `${path}/`.startsWith(`${point}/`) && !mounted.includes(point),
+  );
+}
+
+async function mountPoints(table: string): Promise<string[]> {
+  const text = await readFile(table, "utf8").catch(() => "");
+  return Array.from(text.matchAll(/^[^#\s]+[ \t]+(\/\S*[^\s/])/gm), ([, point = ""]) => point);
+}

@@ -1,0 +1,187 @@
+/** @module How the doctor finds causes outside its own files: the network, the firewall, Knot's zones and the NATS store. */
+import { mkdir, mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { iptablesRules, nftRules, type Flow } from "../../src/cli/doctor/firewall.js";
+import { privateKeysOf, stuckZones } from "../../src/cli/doctor/knot-zones.js";
+import { lookAtStore } from "../../src/cli/doctor/nats-store.js";
+import { explainPath, hostsEntries, type PathFacts } from "../../src/cli/doctor/network.js";
+import { currentUser } from "../../src/cli/doctor/owner.js";
+import { Round } from "../../src/cli/doctor/round.js";
+import { findLostStore, reportMissing, storeHint } from "../../src/cli/doctor/streams.js";
+import { keptStreams } from "../../src/streams/subjects.js";
+
+describe("the doctor's reading of a firewall", () => {
+  const flow: Flow = { addresses: ["192.0.2.7"], port: 4222 };
+
+  function nft(rule: string, of = flow, policy = "accept"): string[] {
+    const ruleset = `table inet fw { # handle 1\n\tchain out { # handle 1\n\t\ttype filter hook output priority 0; policy ${policy};\n\t\t${rule} # handle 5\n\t}\n}\n`;
+    return nftRules(ruleset, of).map(({ command }) => command);
+  }
+
+  it("names the nft rules that match the server's address or port", () => {
+    for (const rule of [
+      "ip daddr 192.0.2.7 tcp dport 4222 drop",
+      "ip daddr 192.0.2.0/24 reject with icmp 3",
+      "tcp dport { 22, 4000-5000 } counter packets 0 bytes 0 drop",
+    ])
+      expect(nft(rule), rule).to.deep.equal(["nft delete rule inet fw out handle 5"]);
+  });
+
+  it("ignores the nft rules for other traffic", () => {
+    for (const rule of [
+      "ip daddr 192.0.2.8 tcp dport 4222 drop",
+      "ip daddr 192.0.2.7 tcp dport 42220 drop",
+      "ip daddr != 192.0.2.7 drop",
+      "ip6 daddr 2001:db8::/32 drop",
+      "udp dport 4222 drop",
+      'tcp dport 4222 accept comment "do not drop"',
+      "ct state 0x1 drop",
+    ])
+      expect(nft(rule), rule).to.deep.equal([]);
+  });
+
+  it("names a dropping policy, and for a stalled connection only a limit on length", () => {
+    const stalled = { ...flow, isStalled: true };
+    expect(nft("tcp dport 22 accept", flow, "drop")).to.deep.equal([
+      "nft insert rule inet fw out tcp dport 4222 accept",
+    ]);
+    expect(nft("tcp dport 4222 drop", stalled, "drop")).to.deep.equal([]);
+    expect(nft("meta length > 1200 drop", stalled)).to.have.length(1);
+  });
+
+  it("names an iptables rule, and quotes its comment in the command", () => {
+    const saved = [
+      "*filter",
+      ":OUTPUT ACCEPT [0:0]",
+      "-A OUTPUT -d 192.0.2.8/32 -j DROP",
+      '-A OUTPUT -p tcp -m tcp --dport 4000:5000 -m comment --comment "a; b" -j DROP',
+      "COMMIT",
+    ].join("\n");
+    expect(iptablesRules(saved, flow, "iptables").map(({ command }) => command)).to.deep.equal([
+      "iptables -t filter -D OUTPUT -p tcp -m tcp --dport 4000:5000 -m comment --comment 'a; b' -j DROP",
+    ]);
+    const [policy] = iptablesRules("*filter\n:OUTPUT DROP [0:0]\n", flow, "iptables");
+    expect(policy?.command).to.equal("iptables -t filter -I OUTPUT -p tcp --dport 4222 -j ACCEPT");
+  });
+});
+
+describe("the doctor's explanation of an unreachable server", () => {
+  function explain(facts: Partial<PathFacts>): string {
+    const { text, command } = explainPath(
+      {
+        server: "tls://nats.example.net:4222",
+        stage: "silent",
+        addresses: ["192.0.2.7"],
+        inHosts: ["192.0.2.7"],
+        inDns: [],
+        connected: [],
+        route: { text: "192.0.2.7 dev eth0 src 192.0.2.1", exists: true },
+        rules: [],
+        ...facts,
+      },
+      "unreachable",
+      { code: "SERVER_AWAY", text: "refused", command: "start it" },
+    );
+    return `${text} → ${command}`;
+  }
+
+  it("reads a name's addresses from /etc/hosts, without comments and longer names", () => {
+    const hosts =
+      "192.0.2.7\tother NATS.example.net # old\n#192.0.2.8 nats.example.net\n192.0.2.9 nats.example.net.au\n::1 nats.example.net";
+    expect(hostsEntries(hosts, "nats.example.net")).to.deep.equal(["192.0.2.7", "::1"]);
+  });
+
+  it("blames /etc/hosts if the running service or DNS knows another address", () => {
+    const cure = /→ \$EDITOR \/etc\/hosts +# give nats.example.net the address 192.0.2.9$/;
+    expect(explain({ connected: ["192.0.2.9"] }))
+      .to.match(cure)
+      .and.include("resolves to 192.0.2.7 (/etc/hosts)")
+      .and.include("do not restart");
+    expect(explain({ inDns: ["192.0.2.9"] })).to.match(cure);
+    expect(explain({ inDns: ["192.0.2.7"], connected: ["192.0.2.7"] })).to.not.include("$EDITOR");
+  });
+
+  it("names a local firewall rule or a missing route", () => {
+    const rules = [{ text: "tcp dport 4222 drop", command: "delete it" }];
+    expect(explain({ rules })).to.include("blocks it (tcp dport 4222 drop) → delete it");
+    expect(explain({ rules: [...rules, ...rules] })).to.include("→ delete it && delete it");
+    const route = { text: "Network is unreachable", exists: false };
+    expect(explain({ route })).to.include("no route to 192.0.2.7");
+    expect(explain({ rules: undefined })).to.include("firewall could not be listed");
+  });
+
+  it("suspects the MTU only if the connection stalls after the greeting", () => {
+    expect(explain({ stage: "stalled" })).to.include("ip link set eth0 mtu");
+    for (const stage of ["silent", "mute", "refused"] as const)
+      expect(explain({ stage })).to.not.match(/mtu/i);
+    expect(explain({ stage: "refused" })).to.match(/^refused; .* → start it$/);
+  });
+});
+
+describe("the doctor's reading of Knot's tools", () => {
+  it("names the signed zones that are not loaded or have no next signing", () => {
+    const status = [
+      "[good.] role: master | serial: 5 | re-sign: +13D21h59m57s",
+      "[unloaded.] role: master | serial: -",
+      "[stopped.] role: master | serial: 5",
+      "[loading.] role: master | serial: - | load: running",
+      "[unsigned.] role: master | serial: 5",
+    ].join("\n");
+    const zones = ["good.", "unloaded.", "stopped.", "loading."];
+    expect(stuckZones(status, zones)).to.deep.equal(["unloaded.", "stopped."]);
+  });
+
+  it("expects only private keys on the token", () => {
+    const list =
+      "0a1b 12345 KSK ED25519 created=1 publish=1\n2c3d 23456 ZSK ED25519 public-only created=1\n";
+    expect(privateKeysOf(list)).to.deep.equal(["0a1b"]);
+  });
+});
+
+describe("the doctor's look at a NATS store", () => {
+  const config = 'accounts {\n  THSM {\n    "$JS.API.CONSUMER.INFO.THSM_REQ.node-n1"\n';
+
+  async function look(folders: readonly string[], text = config): Promise<string[]> {
+    const store = await mkdtemp(join(tmpdir(), "thsm-store-"));
+    try {
+      for (const folder of folders)
+        await mkdir(join(store, "jetstream/THSM/streams", folder), { recursive: true });
+      const round = new Round();
+      await lookAtStore(round, currentUser(), store, text, "restart");
+      return round.findings.map((one) => `${one.code} ${one.text} → ${one.command}`);
+    } finally {
+      await rm(store, { recursive: true });
+    }
+  }
+
+  it("tells the cluster's store from an empty, an incomplete and a foreign one", async () => {
+    expect(await look([...keptStreams, "THSM_REQ/obs/node-n1"])).to.deep.equal([]);
+    expect((await look([])).join()).to.match(/^STREAM_MISSING .* has none of .* → findmnt /);
+    const others = keptStreams.filter((name) => name !== "THSM_KEY");
+    expect((await look(others)).join()).to.include("lacks the streams THSM_KEY.");
+    expect((await look([...keptStreams, "THSM_REQ/obs/node-x"])).join()).to.include(
+      "another cluster",
+    );
+  });
+
+  it("accepts that one of several servers holds only some streams", async () => {
+    expect(await look(["THSM_KEY"], `${config}"nats-route://other:6222"`)).to.deep.equal([]);
+  });
+
+  it("asks for the old store, not for new streams, when a node has known the streams", () => {
+    for (const missing of [["THSM_REQ"], keptStreams]) {
+      const round = new Round();
+      reportMissing(round, missing);
+      expect(findLostStore(round, "n1", "the disk is full")).to.equal(false);
+      expect(findLostStore(round, "n1", "THSM_REQ no longer exists")).to.equal(true);
+      const [finding, ...more] = round.findings;
+      expect(more).to.deep.equal([]);
+      expect(finding?.text).to.match(/^missing streams: .*mount or put back the original store/);
+      expect(finding?.command).to.not.include("provision");
+    }
+    expect(storeHint("THSM_REQ was replaced")).to.include("put back");
+    expect(storeHint("the disk is full")).to.equal("");
+  });
+});
