@@ -2,7 +2,6 @@
  * @module Figures of what has no port: `thsm status` and `thsm audit verify` leave them in a file, which the textfile
  * collector of Prometheus' node_exporter reads. docs/metrics.md is made from this.
  */
-import { chmod } from "node:fs/promises";
 import type { AuditSummary } from "../audit/index.js";
 import {
   warningCodes,
@@ -18,8 +17,6 @@ import { metricsText, type Metric } from "../open-metrics.js";
 export async function writeMetrics(file: string, metrics: readonly Metric[]): Promise<void> {
   try {
     await writeFileDurably(file, metricsText(metrics, "prometheus"), 0o644);
-    // The umask restricts the mode of a new file, and node_exporter runs as another user.
-    await chmod(file, 0o644);
   } catch (cause) {
     const why = `cannot write ${file}: ${describeError(cause)}`;
     throw new HsmError("ERR_INVALID_ARGUMENT", why, { cause });

@@ -4,6 +4,7 @@
  */
 import type { Cluster } from "../identity/cluster.js";
 import { presentBackup } from "../keys/backups.js";
+import { hasNewSize } from "../keys/group-key.js";
 import type { KeyRecord } from "../keys/key-life.js";
 import { holderNames } from "../keys/redeal-life.js";
 import { mostListedKeys, shareCauses, type NodeHealthReport } from "../streams/beats.js";
@@ -20,6 +21,7 @@ import { isClusterFault, parseFault, type Fault } from "../streams/faults.js";
  * - `cluster-file`: its cluster.toml lacks the key's client or another of its members.
  * - `rounds`: it cannot exchange round messages, which Ed25519 and P-256 keys need.
  * - `rate-limited`, `rate-file`: the key has reached its rate limit, or the node cannot keep the count.
+ * - `old-release`: it runs release 0.2.0 or earlier, which cannot use an RSA key of this size.
  * - `no-client`: no client may use the key.
  */
 export type LackCause =
@@ -33,6 +35,7 @@ export type LackCause =
   | "rounds"
   | "rate-limited"
   | "rate-file"
+  | "old-release"
   | "no-client";
 
 /** How many node failures an active key tolerates. */
@@ -83,6 +86,7 @@ export function marginsOf(records: Iterable<KeyRecord>, view: MarginView): KeyMa
       const cause = known?.shareCause(keyId);
       if (cause !== undefined) return cause;
       if (!isWorking(node)) return "unavailable";
+      if (known === undefined && hasNewSize(proposal)) return "old-release";
       if (clients.length === 0) return "no-client";
       if (known?.grantsAny(proposal.token, clients) === false) return "cluster-file";
       return known?.lacksRounds === true && proposal.algorithm !== "rsa" ? "rounds" : undefined;

@@ -12,7 +12,6 @@
  */
 import { randomBytes } from "node:crypto";
 import {
-  chmod,
   link,
   open,
   readdir,
@@ -20,7 +19,6 @@ import {
   rename,
   rm,
   unlink,
-  writeFile,
   type FileHandle,
 } from "node:fs/promises";
 import { join } from "node:path";
@@ -106,8 +104,14 @@ async function release(path: string): Promise<void> {
 /** Nothing in it is secret, and another user's process must see who holds it. */
 async function writePublic(path: string, text: string): Promise<void> {
   try {
-    await writeFile(path, text, { flag: "wx" });
-    await chmod(path, 0o644);
+    const file = await open(path, "wx");
+    try {
+      // By the descriptor, because the directory's owner could replace the path with a link.
+      await file.chmod(0o644);
+      await file.writeFile(text);
+    } finally {
+      await file.close();
+    }
   } catch (error) {
     // On a full disk each try would leave an empty file.
     await rm(path, { force: true });

@@ -139,6 +139,8 @@ export async function writeFileDurably(
         const { uid, gid } = await stat(like);
         await file.chown(uid, gid);
       }
+      // The umask may have restricted it. A chmod by path would follow a link that replaces the file.
+      await file.chmod(mode);
       await file.writeFile(bytes);
       await file.sync();
     } finally {

@@ -2,6 +2,7 @@
 import { HsmError } from "../errors.js";
 import { fromBase64url, toBase64url } from "../identity/encoding.js";
 import {
+  modulusSizes,
   openKey,
   schemeOf,
   shoupIntegers,
@@ -21,6 +22,14 @@ export function isKnownScheme(proposal: Proposal): boolean {
 export function isFromElsewhere({ algorithm, scheme, imported }: Proposal): boolean {
   if (imported === true) return true;
   return algorithm === shoupIntegers.algorithm && scheme === shoupIntegers.scheme;
+}
+
+/** Whether it is an RSA key of a size that releases up to 0.2.0 cannot sign with. */
+export function hasNewSize(proposal: Proposal): boolean {
+  if (proposal.algorithm !== "rsa" || proposal.modulus === undefined) return false;
+  const modulus = Buffer.from(proposal.modulus, "base64url");
+  const isWholeBytes = (modulus[0] ?? 0) >= 0x80;
+  return !isWholeBytes || !(isFromElsewhere(proposal) || modulusSizes.includes(8 * modulus.length));
 }
 
 /** How many nodes may be stolen, and the key stays secret. None for all that this version knows of a later scheme. */

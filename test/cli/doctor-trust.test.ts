@@ -8,6 +8,8 @@ import { dirname, join } from "node:path";
 import { expect } from "chai";
 import { cures } from "../../src/cli/doctor/cluster-view.js";
 import { examine, type Wishes } from "../../src/cli/doctor/examine.js";
+import { asOwner, userWith } from "../../src/cli/doctor/owner.js";
+import { run as runChild } from "../../src/cli/doctor/programs.js";
 import { Round } from "../../src/cli/doctor/round.js";
 import { readLog } from "../../src/cli/doctor/service-log.js";
 
@@ -87,6 +89,17 @@ describe("the doctor among untrusted users", function () {
     const lines = findings.map(({ code, text, command }) => `${code} ${text} → ${command}`);
     return [...lines, ...notes, ...looked].join("\n");
   }
+
+  it("leaves a user's child process neither root's id nor root's environment", async () => {
+    process.env["ROOT_SECRET"] = "hidden";
+    const { out } = await asOwner(userWith(nobody, nobody), () =>
+      runChild("cat", ["/proc/self/status", "/proc/self/environ"]),
+    ).finally(() => delete process.env["ROOT_SECRET"]);
+    expect(out)
+      .to.match(/^Uid:(\t65534){4}$/m)
+      .and.match(/^CapPrm:\t0+$/m);
+    expect(out).to.include("PATH=").and.not.include("ROOT_SECRET");
+  });
 
   it("loads no library that another user names or can replace", async () => {
     const [ours, theirs] = [put("thsm.so", "text"), put("theirs/thsm.so", "text", nobody)];

@@ -15,7 +15,10 @@ import { cluster, clusterWith, say, withoutEve } from "../keys/members.js";
 import { examples } from "../streams/examples.js";
 
 const keyId = String(examples["proposed"]?.body["key"]);
-const proposed = say("alice", { ...examples["proposed"]?.body });
+const proposed = say("alice", {
+  ...examples["proposed"]?.body,
+  modulus: Buffer.alloc(128, 0xff).toString("base64url"),
+});
 const event = (type: string, who: string, more: object): StoredMessage =>
   say(who, { ...examples[type]?.body, proposal: proposed.hash, ...more });
 const parties = [1, 2, 3];
@@ -65,6 +68,20 @@ describe("thsm status, by the nodes' reports on their shares", () => {
     });
     expect(verdict).to.equal("NO SIGNING");
     expect(warnings).to.include("cannot sign for now").and.not.include("lost");
+  });
+
+  it("does not count a downgraded node for an RSA size that it cannot use", () => {
+    const sized = (bytes: number, first: number): KeyRecord[] => {
+      const modulus = Buffer.alloc(bytes, first).toString("base64url");
+      return recordsAfter().map((one) => ({ ...one, proposal: { ...one.proposal, modulus } }));
+    };
+    expect(look(sized(256, 0xff), ["n3"], {})[0]).to.equal("SIGNING WORKS");
+    for (const records of [sized(160, 0xff), sized(256, 0x0f)]) {
+      expect(look(records, ["n1", "n2", "n3"], {})[0]).to.equal("SIGNING WORKS");
+      const [verdict, warnings] = look(records, ["n3"], {});
+      expect(verdict).to.equal("NO SIGNING");
+      expect(warnings).to.include("n1: old-release");
+    }
   });
 
   it("counts only holders that have their share", () => {

@@ -129,6 +129,7 @@ async function open(at: Place, flags: string | number) {
     sync,
     datasync: sync,
     chown: () => Promise.resolve(),
+    chmod: () => Promise.resolve(),
     close: () => Promise.resolve(),
   };
 }

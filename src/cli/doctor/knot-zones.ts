@@ -110,15 +110,8 @@ async function keyIdsOf(configFile: string, token: string): Promise<Set<string>>
   }
 }
 
-/**
- * Knot's tools load what their configuration names, so they run with no way back to root, and without root's terminal.
- * Both wrappers replace themselves with the tool, so that the deadline ends the tool itself.
- */
+/** Knot's tools load what their configuration names, so they run as Knot's user. */
 async function ask(user: Owner, tool: string, args: readonly string[]): Promise<Said | undefined> {
-  const [program, setsid, setpriv] = [tool, "setsid", "setpriv"].map((one) => findProgram(one));
-  if (program === undefined) return undefined;
-  if (process.getuid?.() === user.uid) return await run(program, args);
-  if (setsid === undefined || setpriv === undefined) return undefined;
-  const ids = [`--reuid=${user.uid}`, `--regid=${user.gid}`, `--groups=${user.groups.join(",")}`];
-  return await run(setsid, [setpriv, ...ids, "--no-new-privs", program, ...args], {});
+  const program = findProgram(tool);
+  return program === undefined ? undefined : await asOwner(user, () => run(program, args));
 }

@@ -19,6 +19,7 @@ const childMs = 30_000;
 const programs = join(packageFolder, "dist/programs");
 const installed = join(packageFolder, "dist/module/libthsm-pkcs11.so");
 const p11KitEntry = "/usr/share/p11-kit/modules/threshold-hsm.module";
+const harmless = /^(PATH|LANG|LC_\w+|TZ|THSM_(ARITHMETIC|PKCS11_\w+))$/;
 const reinstall = "apt-get install --reinstall threshold-hsm-module";
 
 export interface Said {
@@ -108,7 +109,8 @@ export async function trySigning(
   round.look(`a test signature with key ${key}`);
   if (!(await canRead(round, "thsm.js"))) return;
   const args = ["--config", configFile, "sign", "--key", key, "-o", "/dev/null", configFile];
-  const env = { ...process.env, ...(pin === undefined ? {} : { THSM_PIN: pin }) };
+  const given = pin ?? process.env["THSM_PIN"];
+  const env = given === undefined ? {} : { THSM_PIN: given };
   const { code, error } = await run(process.execPath, [join(programs, "thsm.js"), ...args], env);
   if (code === 0) return;
   const said = error.trim().replace(/^thsm: /, "") || `no signature within ${childMs / 1000} s`;
@@ -182,17 +184,29 @@ async function canRead(round: Round, program: string): Promise<boolean> {
   }
 }
 
+/**
+ * Inside `asOwner`, a child would keep root as its real user, and the owner could take it over, for example by opening
+ * Node's debugger with a signal. So the child becomes the owner for good, and does not inherit root's environment.
+ */
 export function run(
   program: string,
   args: readonly string[],
-  env: NodeJS.ProcessEnv = process.env,
+  settings: Readonly<Record<string, string>> = {},
 ): Promise<Said> {
+  const [uid = 0, gid = 0] = [process.geteuid?.(), process.getegid?.()];
+  const isLent = process.getuid?.() === 0 && uid !== 0;
+  const ids = [`--reuid=${uid}`, `--regid=${gid}`, "--keep-groups", "--no-new-privs"];
+  const [file, words] = isLent ? ["/usr/bin/setpriv", [...ids, program, ...args]] : [program, args];
+  const inherited = Object.entries(process.env).filter(([name]) => !isLent || harmless.test(name));
+  const env = { ...Object.fromEntries(inherited), ...settings };
   return new Promise((resolve) => {
     const stdio = ["ignore", "pipe", "pipe"] as const;
-    const child = spawn(program, args, {
+    const child = spawn(file, words, {
       stdio: [...stdio],
       timeout: childMs,
       killSignal: "SIGKILL",
+      // Without root's terminal, into which the owner could otherwise type.
+      detached: isLent,
       env,
     });
     let [out, error] = ["", ""];
