@@ -8,6 +8,7 @@ import {
   readClientConfig,
   readConfig,
   type ClientConfig,
+  type Standing,
   type StatusFinding,
 } from "../client/index.js";
 import { reasonOf } from "../errors.js";
@@ -31,6 +32,8 @@ const daemonMs = 10_000;
 const loginMs = 2000;
 const standardDirectory = "/etc/thsm";
 const enabledUnit = "/etc/systemd/system/sockets.target.wants/thsm-pkcs11d.socket";
+/** These stop every application on the host. The others may stop only some, or none. */
+const certainCodes = new Set(["daemon-away", "pin-locked", "login-impossible"]);
 const doctor = "run thsm doctor as root";
 
 /** Empty unless `configFile` is a client's. Files that cannot be read are left to `thsm doctor`. */
@@ -39,6 +42,16 @@ export async function localFindings(configFile: string): Promise<StatusFinding[]
   if (config === undefined) return [];
   const checks = [pinFindings(config), daemonFindings(resolve(configFile), config)];
   return (await Promise.all(checks.map((check) => check.catch(() => [])))).flat();
+}
+
+/** The cluster's verdict, corrected by what `localFindings` has found. */
+export function withLocalFaults(standing: Standing, local: readonly StatusFinding[]): Standing {
+  if (local.length === 0 || standing.signing === "fails") return standing;
+  const isCertain = local.some(({ code }) => certainCodes.has(code));
+  const verdict = isCertain ? "NO SIGNING" : "CANNOT SEE WHETHER SIGNING WORKS";
+  const codes = local.map(({ code }) => code).join(" ");
+  const summary = `${standing.summary.replace(/^[^;]*/, verdict)}; this host: ${codes}`;
+  return { ...standing, signing: isCertain ? "fails" : "unknown", summary };
 }
 
 async function pinFindings(config: ClientConfig): Promise<StatusFinding[]> {

@@ -5,7 +5,7 @@ import { clusterStatus, UnseenStatusError } from "../client/index.js";
 import { describeError, HsmError } from "../errors.js";
 import { configFile, print, say, warnOfUnusedFlag, type GlobalOptions } from "./context.js";
 import { statusMetrics, writeMetrics } from "./metrics-file.js";
-import { localFindings } from "./status-local.js";
+import { localFindings, withLocalFaults } from "./status-local.js";
 import { formatStatus } from "./status-text.js";
 
 interface StatusFlags {
@@ -56,8 +56,14 @@ configuration is invalid, 3 there are warnings.`,
       for (;;) {
         try {
           const seen = await clusterStatus(file, { isQuick });
-          const findings = [...seen.findings, ...(await localFindings(file))];
-          const status = { ...seen, findings, warnings: findings.map(({ text }) => text) };
+          const local = await localFindings(file);
+          const findings = [...seen.findings, ...local];
+          const status = {
+            ...seen,
+            standing: withLocalFaults(seen.standing, local),
+            findings,
+            warnings: findings.map(({ text }) => text),
+          };
           if (flags.metrics !== undefined) await writeMetrics(flags.metrics, statusMetrics(status));
           print(options, status, formatStatus(status, process.stdout.isTTY));
           process.exitCode = status.warnings.length > 0 ? 3 : 0;

@@ -6,7 +6,8 @@ import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { localFindings, lockoutOf } from "../../src/cli/status-local.js";
+import { standingOf } from "../../src/client/standing.js";
+import { localFindings, lockoutOf, withLocalFaults } from "../../src/cli/status-local.js";
 import { commonOffsetMs } from "../../src/client/clocks.js";
 import { createWholeCluster } from "../../src/deployment/whole-cluster.js";
 
@@ -141,5 +142,23 @@ describe("the clock of the host that asks for a status", () => {
     const cases = [[600_000, 600_100], [600_000], [600_000, 0], [600_000, -600_000], [10, 20]];
     const offsets = cases.map((all) => commonOffsetMs(all.map((clockMs) => ({ clockMs }))));
     expect(offsets).to.deep.equal([600_000, undefined, undefined, undefined, undefined]);
+  });
+});
+
+describe("the first line of thsm status on a name server", () => {
+  it("does not say that signing works while the host has a fault", () => {
+    const healthy = standingOf({
+      nodes: ["n1", "n2", "n3"].map((node) => ({ node, alive: true, refuses: false })),
+      greetings: [{ server: "nats://host:4222", name: "s1" }],
+      isConnected: true,
+      keys: [{ threshold: 2, holders: ["n1", "n2", "n3"] }],
+    });
+    expect(withLocalFaults(healthy, []).summary).to.match(/^SIGNING WORKS; nodes/);
+    const down = withLocalFaults(healthy, [{ code: "daemon-away", text: "" }]);
+    expect(down.signing).to.equal("fails");
+    expect(down.summary).to.match(/^NO SIGNING; nodes: 3 of 3 .*; this host: daemon-away$/);
+    const doubtful = withLocalFaults(healthy, [{ code: "pin-wrong", text: "" }]);
+    expect(doubtful.signing).to.equal("unknown");
+    expect(doubtful.summary).to.match(/^CANNOT SEE WHETHER SIGNING WORKS; nodes/);
   });
 });

@@ -39,9 +39,7 @@ export async function lookAtZones(
     round.find("KNOT_ZONE", text, restart);
   } else if (status?.code !== 0) {
     const why =
-      status === undefined
-        ? "knotc, setsid or setpriv is missing"
-        : `${status.error}${status.out}`.trim();
+      status === undefined ? "knotc is not on the PATH" : `${status.error}${status.out}`.trim();
     round.note(`could not ask Knot for its zones: ${why}`);
   } else if (isBlocked) {
     round.note(
