@@ -12,7 +12,7 @@ const files = {
   thsm: "dist/src/cli/main.js",
   "thsm-node": "dist/src/node/main.js",
   "thsm-pkcs11d": "dist/src/pkcs11-bridge/main.js",
-  "signing-worker": "dist/src/node/signing-worker.js",
+  "signing-worker": "dist/src/node/signing/signing-worker.js",
   "arithmetic-worker": "dist/src/audit/checks/arithmetic-worker.js",
   "dealer-child": "dist/src/client/keygen/dealer-child.js",
   // In which piscina's threads load ours. The name is piscina's.
@@ -71,11 +71,12 @@ const built = await Promise.all(
     }),
   ),
 );
-for (const folder of folders) await copyFile("dist/src/kernel.node", `${folder}/kernel.node`);
+for (const folder of folders)
+  await copyFile("dist/src/native/kernel.node", `${folder}/kernel.node`);
 // libsodium's machine code, for the machines that most clusters run on; others have it as WebAssembly.
 const native = "node_modules/sodium-native";
 for (const machine of ["linux-x64", "linux-arm64"]) {
-  for (const folder of ["dist/src", ...folders]) {
+  for (const folder of ["dist/src/native", ...folders]) {
     const file = `${folder}/sodium-${machine}.node`;
     await copyFile(`${native}/prebuilds/${machine}/sodium-native.node`, file);
   }

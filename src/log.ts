@@ -3,7 +3,7 @@
  * Callers must pass no secret. The redaction below is only a second line of defence.
  */
 import { pino } from "pino";
-import { escapeJson } from "./one-line.js";
+import { escapeJson } from "./util/one-line.js";
 
 /**
  * `fields.event` is the line's name. Alerts match on it, so a released name never changes, and no other field may be

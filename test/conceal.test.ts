@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { eventually } from "./support/eventually.js";
 
-const conceal = JSON.stringify(new URL("../src/conceal.js", import.meta.url));
+const conceal = JSON.stringify(new URL("../src/process/conceal.js", import.meta.url));
 const begin = `import { concealProcess } from ${conceal}; concealProcess();`;
 
 describe("a process with secrets", () => {

@@ -9,7 +9,7 @@ import { readPlan } from "../src/deployment/cluster-plan.js";
 import { readPart } from "../src/deployment/public-part.js";
 import { HsmError } from "../src/errors.js";
 import { readEvidence } from "../src/evidence/evidence-file.js";
-import { readCheckpointState } from "../src/node/checkpoint-state.js";
+import { readCheckpointState } from "../src/node/storage/checkpoint-state.js";
 import { rejection } from "./support/errors.js";
 
 const readers: Readonly<Record<string, (path: string) => Promise<unknown>>> = {

@@ -5,7 +5,7 @@ import { asInstalled } from "../src/cli/programs.js";
 import { succeed } from "./support/run.js";
 
 const nodeProgram = fileURLToPath(new URL("../programs/thsm-node.js", import.meta.url));
-const heap = new URL("../src/heap.js", import.meta.url).href;
+const heap = new URL("../src/process/heap.js", import.meta.url).href;
 /** Garbage of which some lives for a while. Prints the most MiB that the young generation had. */
 const churn = `{
   const { getHeapSpaceStatistics } = require("node:v8");

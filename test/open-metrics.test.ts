@@ -2,8 +2,8 @@
 import { expect } from "chai";
 import { HsmError } from "../src/errors.js";
 import { silentLogger } from "../src/log.js";
-import { serveMetrics, type MetricsEndpoint } from "../src/metrics-endpoint.js";
-import { metricsText } from "../src/open-metrics.js";
+import { serveMetrics, type MetricsEndpoint } from "../src/metrics/endpoint.js";
+import { metricsText } from "../src/metrics/open-metrics.js";
 import { metrics } from "./monitoring/example-metrics.js";
 import { rejection } from "./support/errors.js";
 

@@ -9,7 +9,7 @@ import { isSlow } from "./support/slow.js";
 const names = Array.from({ length: 30_000 }, (_, i) => `name${i}`).join();
 
 const script = `
-  const { ThreadPool } = await import(${JSON.stringify(new URL("../src/thread-pool.js", import.meta.url))});
+  const { ThreadPool } = await import(${JSON.stringify(new URL("../src/util/thread-pool.js", import.meta.url))});
   const options = { filename: process.argv[1], name: "runTask", minThreads: 1, maxThreads: 1 };
   for (let delayMs = 0; delayMs < 200; delayMs += ${isSlow ? 5 : 20}) {
     const pool = new ThreadPool(options);

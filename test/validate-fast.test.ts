@@ -4,8 +4,8 @@ import * as fc from "fast-check";
 import { SigningResult } from "../src/streams/audit-events.js";
 import { SignRequest } from "../src/streams/requests.js";
 import { ShareMessage } from "../src/streams/shares.js";
-import { isCertainlyValid } from "../src/validate-fast.js";
-import { parseJson } from "../src/validate.js";
+import { isCertainlyValid } from "../src/validation/validate-fast.js";
+import { parseJson } from "../src/validation/validate.js";
 import { honestHistory } from "./audit/history.js";
 
 const strict = { whitelist: true, forbidNonWhitelisted: true, forbidUnknownValues: true };

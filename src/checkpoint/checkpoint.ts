@@ -4,7 +4,7 @@
  */
 import { createHash, createPublicKey, verify } from "node:crypto";
 import { HsmError } from "../errors.js";
-import { fromBase64url } from "../identity/encoding.js";
+import { fromBase64url } from "../util/encoding.js";
 import type { IdentityKey, IdentityPublicKey } from "../identity/identity-key.js";
 import { hashLength, leafHash, type TreeHead } from "./merkle.js";
 import { noteKeyHash, signatureOf, type Note, type NoteKey, type NoteSignature } from "./note.js";

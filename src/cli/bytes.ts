@@ -1,6 +1,6 @@
 /** @module Sizes as people write them: `256MiB`. */
 import { InvalidArgumentError } from "commander";
-import { byteUnits } from "../bytes.js";
+import { byteUnits } from "../util/byte-sizes.js";
 
 /** @throws InvalidArgumentError for what is no size */
 export function parseBytes(text: string): number {

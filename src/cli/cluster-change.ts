@@ -9,7 +9,7 @@ import { HsmError } from "../errors.js";
 import { caFolder, writeCertificates } from "../deployment/cluster-certificates.js";
 import { extendCluster } from "../deployment/cluster-files.js";
 import { readPlan, tokensOf, type TokenPlan } from "../deployment/cluster-plan.js";
-import { majorityOf } from "../threshold.js";
+import { majorityOf } from "../util/threshold.js";
 import { print, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { collect, parseToken } from "./parse.js";

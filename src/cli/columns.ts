@@ -1,5 +1,5 @@
 /** @module Tables for a terminal. */
-import { oneLine } from "../one-line.js";
+import { oneLine } from "../util/one-line.js";
 
 /**
  * One line for each row, with the cells aligned to the left. Cells are escaped first, because labels come from other

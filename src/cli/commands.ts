@@ -4,7 +4,7 @@
  */
 import { inspect } from "node:util";
 import { describeError, ErrorWithLog, HsmError } from "../errors.js";
-import { oneLine, printable } from "../one-line.js";
+import { oneLine, printable } from "../util/one-line.js";
 import { withDashedValues } from "./parse.js";
 import { addCommands, createProgram } from "./program.js";
 

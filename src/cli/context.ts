@@ -17,7 +17,7 @@ import { HsmError, WrongPinError } from "../errors.js";
 import { readSecretFile } from "../identity/secret-file.js";
 import { parseSecret, type SecretText } from "../identity/secret-text.js";
 import { createLogger } from "../log.js";
-import { escapeJson, printable } from "../one-line.js";
+import { escapeJson, printable } from "../util/one-line.js";
 
 export interface GlobalOptions {
   readonly config?: string;

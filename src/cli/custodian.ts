@@ -19,7 +19,7 @@ import { readSavedFile } from "../custodians/saved-file.js";
 import { describeError, HsmError, reasonOf } from "../errors.js";
 import { custodianFingerprint, guardText } from "../identity/custodian.js";
 import { writeFileDurably, writeSecretFile } from "../identity/secret-file.js";
-import { backupFiles } from "./backup-flags.js";
+import { backupFiles } from "./key/backup-flags.js";
 import { print, prompted, readSecretText, say, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { bareFingerprint, parseName, parseZone } from "./parse.js";

@@ -5,7 +5,7 @@ import { operatorConfigOf, print, warnOfUnusedFlag, type GlobalOptions } from ".
 import { exitCodes } from "./exit-codes.js";
 import { addConsoleCommands } from "./node-console.js";
 import { addErasureCommands } from "./node-erasures.js";
-import { addNodeReplace } from "./redeal.js";
+import { addNodeReplace } from "./key/redeal.js";
 
 interface ClearFlags {
   readonly operator?: string;

@@ -4,7 +4,7 @@ import { InvalidArgumentError, Option } from "commander";
 import { absolute } from "../dns/names.js";
 import { memberName } from "../identity/names.js";
 import type { TokenPlan } from "../deployment/cluster-plan.js";
-import { metricsAddress } from "../metrics-endpoint.js";
+import { metricsAddress } from "../metrics/endpoint.js";
 import { longestDestroyDelayDays } from "../streams/erasures.js";
 
 export function parseName(text: string): string {

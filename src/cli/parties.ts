@@ -1,7 +1,7 @@
 /** @module How many nodes, and how many of them sign: the flags of `thsm init` and `thsm dev up`. */
 import { InvalidArgumentError, type Command } from "commander";
 import { HsmError } from "../errors.js";
-import { isValidThreshold, majorityOf, maxParties } from "../threshold.js";
+import { isValidThreshold, majorityOf, maxParties } from "../util/threshold.js";
 
 export interface PartiesFlags {
   readonly parties: number;

@@ -5,14 +5,14 @@ import { softwareVersion } from "../package.js";
 /** The commands in the order of the help. A start loads only the one that it runs, which is much faster. */
 const commands: Record<string, (parent: Command) => Promise<unknown>> = {
   key: async (parent) => {
-    const { addKeyCommands } = await import("./key.js");
-    (await import("./key-import.js")).addKeyImport(addKeyCommands(parent), parent);
+    const { addKeyCommands } = await import("./key/command.js");
+    (await import("./key/import.js")).addKeyImport(addKeyCommands(parent), parent);
   },
   sign: async (parent) => (await import("./sign.js")).addSignCommand(parent),
   audit: async (parent) => {
     const { developmentHistory } = await import("./dev/history.js");
-    (await import("./audit-source.js")).readDirectoriesOf(developmentHistory);
-    (await import("./audit.js")).addAuditCommands(parent);
+    (await import("./auditing/source.js")).readDirectoriesOf(developmentHistory);
+    (await import("./auditing/command.js")).addAuditCommands(parent);
   },
   dev: async (parent) => (await import("./dev/commands.js")).addDevCommands(parent),
   identity: async (parent) => (await import("./identity.js")).addIdentityCommands(parent),
@@ -21,7 +21,7 @@ const commands: Record<string, (parent: Command) => Promise<unknown>> = {
   provision: async (parent) => (await import("./provision.js")).addProvisionCommand(parent),
   node: async (parent) => (await import("./node.js")).addNodeCommands(parent),
   custodian: async (parent) => (await import("./custodian.js")).addCustodianCommands(parent),
-  status: async (parent) => (await import("./status.js")).addStatusCommand(parent),
+  status: async (parent) => (await import("./status/command.js")).addStatusCommand(parent),
   doctor: async (parent) => (await import("./doctor/command.js")).addDoctorCommand(parent),
   pin: async (parent) => (await import("./pin.js")).addPinCommands(parent),
 };

@@ -1,5 +1,5 @@
 /** @module One line on the terminal that keeps changing. Where there is none nobody waits, and cron would send it as mail. */
-import { oneLine } from "../one-line.js";
+import { oneLine } from "../util/one-line.js";
 
 export interface Progress {
   update(text: string): void;

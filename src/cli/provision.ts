@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { InvalidArgumentError, type Command } from "commander";
 import type { NatsConnection } from "nats";
-import { formatBytes } from "../bytes.js";
+import { formatBytes } from "../util/byte-sizes.js";
 import { readCluster, type Cluster } from "../identity/cluster.js";
 import { LoginSettings } from "../identity/login-settings.js";
 import { readConfig } from "../identity/settings-file.js";

@@ -16,9 +16,9 @@ import { CallMeasures } from "./signing/calls.js";
 import { Collector } from "./signing/collector.js";
 import type { ReadyClientConfig } from "./config.js";
 import type { IdentityLock } from "./identity-lock.js";
-import { KeyRecords } from "./key-records.js";
+import { KeyRecords } from "./keys/key-records.js";
 import { NodeHealth } from "./signing/node-health.js";
-import { LeftBehind } from "./outbox/left-behind.js";
+import { LeftBehind } from "./outbox/orphaned-files.js";
 import { ClientOutbox } from "./outbox/outbox.js";
 
 export interface Bus {

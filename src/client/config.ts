@@ -6,8 +6,8 @@ import { LoginSettings } from "../identity/login-settings.js";
 import { memberName } from "../identity/names.js";
 import { IsPath, readConfig } from "../identity/settings-file.js";
 import { logLevels, type LogLevel } from "../log.js";
-import { Setting } from "../setting.js";
-import { maxParties } from "../threshold.js";
+import { Setting } from "../validation/setting.js";
+import { maxParties } from "../util/threshold.js";
 import {
   ArrayMaxSize,
   ArrayMinSize,
@@ -19,7 +19,7 @@ import {
   Matches,
   Max,
   Min,
-} from "../validators.js";
+} from "../validation/validators.js";
 
 export class ClientConfig extends LoginSettings {
   @Setting("the client's name in cluster.toml")

@@ -31,17 +31,17 @@ export {
   type OlderShares,
   type StatusOptions,
   type StreamStatus,
-} from "./status.js";
-export type { KeyMargin, LackCause } from "./margins.js";
-export { warningCodes, type StatusFinding, type WarningCode } from "./status-findings.js";
-export type { KeyGuard } from "./status-backups.js";
-export type { SigningFigures } from "./figures.js";
-export type { NodeReserve, Reserve, ServerReserve, Standing } from "./standing.js";
+} from "./status/status.js";
+export type { KeyMargin, LackCause } from "./status/margins.js";
+export { warningCodes, type StatusFinding, type WarningCode } from "./status/findings.js";
+export type { KeyGuard } from "./status/backups.js";
+export type { SigningFigures } from "./metrics.js";
+export type { NodeReserve, Reserve, ServerReserve, Standing } from "./status/health.js";
 export { readClientConfig, type ClientConfig } from "./config.js";
 export { requireSafeDirectory } from "../identity/secret-file.js";
 export { readConfig } from "../identity/settings-file.js";
 export { parseDigestInfo } from "../scheme/index.js";
-export { oneLine, quoted } from "../one-line.js";
+export { oneLine, quoted } from "../util/one-line.js";
 export {
   dnskeyOf,
   publicKeyObject,

@@ -5,7 +5,7 @@
 import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { HsmError } from "../errors.js";
-import { toBase64url } from "../identity/encoding.js";
+import { toBase64url } from "../util/encoding.js";
 import { blind, hashLengths, rsaKeyOf, type ThresholdKey } from "../scheme/index.js";
 import type { KeyRecord } from "../keys/key-life.js";
 import { testOf, zoneFault } from "../keys/policy.js";
@@ -18,7 +18,7 @@ import { CallItem, type Task } from "./signing/call-item.js";
 import { Lanes, type LanesContext } from "./signing/lanes.js";
 import { Outage } from "./signing/outage.js";
 import { requirePadding, unpad } from "./padding.js";
-import { needOf, requireSkill } from "./skills.js";
+import { needOf, requireSkill } from "./capabilities.js";
 import { SessionRecord } from "./signing/session-record.js";
 import type { Outcome } from "./signing/work.js";
 

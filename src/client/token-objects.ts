@@ -1,12 +1,12 @@
 /** @module What a client does with the certificates and data on its tokens. */
 import { createHash, randomBytes } from "node:crypto";
 import { HsmError } from "../errors.js";
-import { fromBase64url, fromHex, toBase64url, toHex } from "../identity/encoding.js";
+import { fromBase64url, fromHex, toBase64url, toHex } from "../util/encoding.js";
 import { formatVersion } from "../streams/fields.js";
 import { ObjectDescribed, ObjectRelabelled, ObjectStored } from "../streams/objects.js";
 import { formatSubject, streamNames } from "../streams/subjects.js";
 import { maxObjects, type KeptObject } from "../streams/token-objects.js";
-import { validated } from "../validate.js";
+import { validated } from "../validation/validate.js";
 import type {
   CallOptions,
   CertificateDescription,
@@ -15,7 +15,7 @@ import type {
   TokenObject,
 } from "./api.js";
 import type { Bus } from "./bus.js";
-import { textsOf } from "./key-care.js";
+import { textsOf } from "./keys/key-updates.js";
 import { publishSigned } from "./keygen/key-decisions.js";
 
 const fields = ["subject", "issuer", "serialNumber", "application", "objectId"] as const;

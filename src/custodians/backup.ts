@@ -14,7 +14,7 @@ import {
 import { possibleDnskeys, type Dnskey } from "../dns/dnskey.js";
 import { HsmError } from "../errors.js";
 import { maxCustodians, sealingKeyOf, type Custodian } from "../identity/custodian.js";
-import { fromBase64url, toBase64url, toHex } from "../identity/encoding.js";
+import { fromBase64url, toBase64url, toHex } from "../util/encoding.js";
 import { guardFault, guardOf, type Guard } from "../keys/backups.js";
 import { dnskeyOf } from "../keys/public-key.js";
 import { joinSecret, partLength, shareSecret } from "../scheme/index.js";
@@ -35,7 +35,7 @@ import {
   MayBeAbsent,
 } from "../streams/fields.js";
 import { sealTo } from "../streams/sealing.js";
-import { parseJson, validated } from "../validate.js";
+import { parseJson, validated } from "../validation/validate.js";
 import {
   ArrayMaxSize,
   ArrayMinSize,
@@ -47,7 +47,7 @@ import {
   Max,
   MaxLength,
   Min,
-} from "../validators.js";
+} from "../validation/validators.js";
 import type { CustodianKey } from "./custodian-key.js";
 
 /** What a backup says in clear. */

@@ -4,7 +4,7 @@
  */
 import { hkdfSync } from "node:crypto";
 import { custodianWord, type Custodian } from "../identity/custodian.js";
-import { fromBase64url, toBase64url } from "../identity/encoding.js";
+import { fromBase64url, toBase64url } from "../util/encoding.js";
 import { IdentityKey, seedLength } from "../identity/identity-key.js";
 import { createSealingKey, type SealingKey } from "../streams/sealing.js";
 

@@ -7,15 +7,15 @@ import { access, constants, mkdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { asHsmError, HsmError, reasonOf } from "../errors.js";
 import { custodianFingerprint, custodianKey, type Custodian } from "../identity/custodian.js";
-import { toBase64url } from "../identity/encoding.js";
+import { toBase64url } from "../util/encoding.js";
 import { seedLength } from "../identity/identity-key.js";
 import { memberName } from "../identity/names.js";
 import { cost, deriveKey, openSeed, sealSeed } from "../identity/pin-encryption.js";
 import { newRecoveryCode, normalizedRecoveryCode } from "../identity/recovery-code.js";
 import { writeFileDurably, writeSecretFile } from "../identity/secret-file.js";
 import { readConfig } from "../identity/settings-file.js";
-import { parseJson, validated } from "../validate.js";
-import { Equals, IsInt, Matches, Max, Min } from "../validators.js";
+import { parseJson, validated } from "../validation/validate.js";
+import { Equals, IsInt, Matches, Max, Min } from "../validation/validators.js";
 import { custodianOf, type CustodianKey } from "./custodian-key.js";
 import { readSavedFile } from "./saved-file.js";
 

@@ -12,8 +12,15 @@ import { readKeyEvent } from "../streams/open.js";
 import type { RedealWished } from "../streams/redeals.js";
 import { sealTo, type Sealed } from "../streams/sealing.js";
 import { formatSubject, streamNames } from "../streams/subjects.js";
-import { parseJson, validated } from "../validate.js";
-import { ArrayMaxSize, ArrayMinSize, Equals, IsArray, IsString, Matches } from "../validators.js";
+import { parseJson, validated } from "../validation/validate.js";
+import {
+  ArrayMaxSize,
+  ArrayMinSize,
+  Equals,
+  IsArray,
+  IsString,
+  Matches,
+} from "../validation/validators.js";
 import { backupHash, openPart, readBackup, type Backup } from "./backup.js";
 import type { CustodianKey } from "./custodian-key.js";
 

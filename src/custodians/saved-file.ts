@@ -1,6 +1,6 @@
 /** @module Reads the JSON files that people carry by mail and on removable media: key files, backups, requests and answers. */
 import { HsmError } from "../errors.js";
-import { normalizedText, readSmallFile } from "../small-file.js";
+import { normalizedText, readSmallFile } from "../util/small-file.js";
 
 type Kind = "key file" | "backup" | "answer" | "request";
 

@@ -9,7 +9,7 @@ import { stringify } from "smol-toml";
 import { HsmError } from "../errors.js";
 import { memberName } from "../identity/names.js";
 import { fileProblem, parseToml, readText } from "../identity/settings-file.js";
-import { validated } from "../validate.js";
+import { validated } from "../validation/validate.js";
 import {
   Equals,
   IsArray,
@@ -20,7 +20,7 @@ import {
   IsOptional,
   IsString,
   Matches,
-} from "../validators.js";
+} from "../validation/validators.js";
 import { checkedPart, type PartRole, type PublicPart } from "./public-part.js";
 
 /** The folder of each participant below a cluster's directory. */

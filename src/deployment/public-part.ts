@@ -8,7 +8,7 @@ import { HsmError } from "../errors.js";
 import { roles, type Role } from "../identity/cluster.js";
 import { memberName, userNKey } from "../identity/names.js";
 import { fileProblem, parseToml, readText } from "../identity/settings-file.js";
-import { validated } from "../validate.js";
+import { validated } from "../validation/validate.js";
 import {
   ArrayMinSize,
   Equals,
@@ -17,7 +17,7 @@ import {
   IsOptional,
   IsString,
   Matches,
-} from "../validators.js";
+} from "../validation/validators.js";
 
 /** The roles of cluster.toml, and who has a place on the bus without speaking for itself. */
 export const partRoles: readonly [

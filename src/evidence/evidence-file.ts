@@ -3,8 +3,8 @@ import { HsmError, reasonOf } from "../errors.js";
 import { IsName } from "../streams/fields.js";
 import { IsCarriedList, unpack, type CarriedMessage } from "../streams/carried.js";
 import type { SignedMessage } from "../streams/envelope.js";
-import { parseJson, validated } from "../validate.js";
-import { readSmallFile } from "../small-file.js";
+import { parseJson, validated } from "../validation/validate.js";
+import { readSmallFile } from "../util/small-file.js";
 
 class EvidenceFile {
   @IsName() readonly node!: string;

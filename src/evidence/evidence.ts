@@ -15,7 +15,7 @@ import type { ShareMessage } from "../streams/shares.js";
 import { streamNames } from "../streams/subjects.js";
 import { Exhibits, unfit, type BoundAnswer, type NodeLink, type Looked } from "./exhibits.js";
 import { judge } from "./recombine.js";
-import { judgeWords } from "./round-words.js";
+import { judgeWords } from "./round-messages.js";
 import { jobOfInput, sameTerms, type PartyShares, type SigningJob } from "./signing-job.js";
 
 /** What can be proven of a node. */

@@ -3,7 +3,7 @@
  * that it can run on any thread. It is nearly all of an audit's cost.
  */
 import { HsmError } from "../errors.js";
-import { toBase64url } from "../identity/encoding.js";
+import { toBase64url } from "../util/encoding.js";
 import { encodedInputs } from "../keys/inputs.js";
 import type { PartyShare } from "../scheme/index.js";
 import { recordedQuorums } from "./recorded-quorum.js";

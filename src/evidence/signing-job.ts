@@ -3,7 +3,7 @@
  * values, so that they can go to any thread.
  */
 import { HsmError } from "../errors.js";
-import { fromBase64url } from "../identity/encoding.js";
+import { fromBase64url } from "../util/encoding.js";
 import type { Terms } from "../keys/inputs.js";
 import type { Attempt, ThresholdKey } from "../scheme/index.js";
 import type { SignRequest } from "../streams/requests.js";

@@ -4,9 +4,9 @@
  */
 import { dirname, resolve } from "node:path";
 import { HsmError, reasonOf } from "../errors.js";
-import { Setting } from "../setting.js";
-import { maxParties } from "../threshold.js";
-import { validated } from "../validate.js";
+import { Setting } from "../validation/setting.js";
+import { maxParties } from "../util/threshold.js";
+import { validated } from "../validation/validate.js";
 import {
   ArrayMinSize,
   Equals,
@@ -16,8 +16,8 @@ import {
   IsString,
   Matches,
   MaxLength,
-} from "../validators.js";
-import { fromBase64url, toBase64url } from "./encoding.js";
+} from "../validation/validators.js";
+import { fromBase64url, toBase64url } from "../util/encoding.js";
 import { IdentityPublicKey } from "./identity-key.js";
 import { isLoopback, memberName, nkeyBytes, userNKey } from "./names.js";
 import { parseToml, readSettings, settingsError } from "./settings-file.js";

@@ -6,10 +6,18 @@ import { createHash } from "node:crypto";
 import { mkdir, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { HsmError } from "../errors.js";
-import { parseJson, validated } from "../validate.js";
-import { Equals, IsArray, IsBoolean, IsInt, IsOptional, IsString, Matches } from "../validators.js";
+import { parseJson, validated } from "../validation/validate.js";
+import {
+  Equals,
+  IsArray,
+  IsBoolean,
+  IsInt,
+  IsOptional,
+  IsString,
+  Matches,
+} from "../validation/validators.js";
 import { inGroups } from "./custodian.js";
-import { fromBase64url } from "./encoding.js";
+import { fromBase64url } from "../util/encoding.js";
 import {
   eraseDrafts,
   eraseFile,

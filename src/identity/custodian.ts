@@ -3,7 +3,7 @@
  * one of them says is a signature that others carry.
  */
 import { createHash } from "node:crypto";
-import { fromBase64url, fromHex, toBase64url } from "./encoding.js";
+import { fromBase64url, fromHex, toBase64url } from "../util/encoding.js";
 import { IdentityPublicKey } from "./identity-key.js";
 
 /** Most of them for a key. */

@@ -5,8 +5,8 @@
 import { readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { HsmError } from "../errors.js";
-import { parseJson, validated } from "../validate.js";
-import { IsArray, IsIn, IsInt, IsOptional, IsString, Matches } from "../validators.js";
+import { parseJson, validated } from "../validation/validate.js";
+import { IsArray, IsIn, IsInt, IsOptional, IsString, Matches } from "../validation/validators.js";
 import {
   readIfPresent,
   readSecretFile,

@@ -5,10 +5,10 @@
  */
 import { randomBytes } from "node:crypto";
 import { asHsmError, HsmError } from "../errors.js";
-import { decodeText } from "../small-file.js";
-import { validated } from "../validate.js";
-import { Equals, IsIn, IsInt, Matches, Max, Min, ValidateIf } from "../validators.js";
-import { fromBase64url, toBase64url } from "./encoding.js";
+import { decodeText } from "../util/small-file.js";
+import { validated } from "../validation/validate.js";
+import { Equals, IsIn, IsInt, Matches, Max, Min, ValidateIf } from "../validation/validators.js";
+import { fromBase64url, toBase64url } from "../util/encoding.js";
 import { IdentityKey, IdentityPublicKey, seedLength } from "./identity-key.js";
 import { memberName } from "./names.js";
 import { cost, deriveKey, openSeed, sealSeed, type Sealed } from "./pin-encryption.js";

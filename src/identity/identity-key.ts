@@ -11,8 +11,8 @@ import {
   type KeyObject,
 } from "node:crypto";
 import { HsmError } from "../errors.js";
-import { sodiumFunction } from "../libsodium.js";
-import { toBase64url } from "./encoding.js";
+import { sodiumFunction } from "../native/libsodium.js";
+import { toBase64url } from "../util/encoding.js";
 
 export const seedLength = 32;
 const publicKeyLength = 32;

@@ -2,8 +2,8 @@
  * @module What the configuration files of all who log in to NATS have in common: nodes, clients, auditors, operators,
  * and the provisioner.
  */
-import { Setting } from "../setting.js";
-import { Equals, IsOptional } from "../validators.js";
+import { Setting } from "../validation/setting.js";
+import { Equals, IsOptional } from "../validation/validators.js";
 import { IsPath } from "./settings-file.js";
 
 export class LoginSettings {

@@ -8,8 +8,8 @@ import { createHash } from "node:crypto";
 import { basename, dirname } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { HsmError, WrongPinError, reasonOf } from "../errors.js";
-import { parseJson, validated } from "../validate.js";
-import { Equals, IsInt, Max, Min } from "../validators.js";
+import { parseJson, validated } from "../validation/validate.js";
+import { Equals, IsInt, Max, Min } from "../validation/validators.js";
 import { lockDirectory, type Release } from "./process-lock.js";
 import { eraseDrafts, isMissing, readSecretFile, writeSecretFile } from "./secret-file.js";
 

@@ -1,6 +1,6 @@
 /** @module A seed encrypted under something that a person knows: scrypt (RFC 7914), AES-256-GCM. */
 import { createCipheriv, createDecipheriv, randomBytes, scrypt } from "node:crypto";
-import { fromBase64url, toBase64url } from "./encoding.js";
+import { fromBase64url, toBase64url } from "../util/encoding.js";
 
 /** Of new files; 32 MiB and about 0.1 s a guess. */
 export const cost = { scryptN: 32768, scryptR: 8, scryptP: 1 };

@@ -5,7 +5,7 @@
 import { createHash, randomBytes } from "node:crypto";
 import { open, readdir, rename, rm, stat, type FileHandle } from "node:fs/promises";
 import { join } from "node:path";
-import { tryLock } from "../kernel.js";
+import { tryLock } from "../native/kernel.js";
 import { isMissing, readIfPresent } from "./secret-file.js";
 
 /** A file that nobody refers to is closed, and its lock gone. */

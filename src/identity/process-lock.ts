@@ -23,7 +23,7 @@ import {
 } from "node:fs/promises";
 import { join } from "node:path";
 import { HsmError, reasonOf } from "../errors.js";
-import { tryLock } from "../kernel.js";
+import { tryLock } from "../native/kernel.js";
 import { isMissing } from "./secret-file.js";
 
 export type Release = () => Promise<void>;

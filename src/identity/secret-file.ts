@@ -7,7 +7,7 @@ import { constants, type Stats } from "node:fs";
 import { open, readdir, readFile, realpath, rename, stat, unlink } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { HsmError, reasonOf } from "../errors.js";
-import { readOpenFile } from "../small-file.js";
+import { readOpenFile } from "../util/small-file.js";
 
 /** Far above the largest secret, which is a key share. */
 const maxSecretBytes = 1 << 20;

@@ -1,5 +1,5 @@
 /** @module The text of a PIN, passphrase or code file, in each of the ways in which programs read it. */
-import { decodeText, encodingOf } from "../small-file.js";
+import { decodeText, encodingOf } from "../util/small-file.js";
 
 export interface SecretText {
   /** The first line that is not empty, without blanks at either end. */

@@ -7,9 +7,9 @@ import { open, readFile } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
 import { parse, TomlError } from "smol-toml";
 import { HsmError, reasonOf } from "../errors.js";
-import { decodeText, readOpenFile, readSmallFile } from "../small-file.js";
-import { validated } from "../validate.js";
-import { getMetadataStorage, IsNotEmpty, IsString } from "../validators.js";
+import { decodeText, readOpenFile, readSmallFile } from "../util/small-file.js";
+import { validated } from "../validation/validate.js";
+import { getMetadataStorage, IsNotEmpty, IsString } from "../validation/validators.js";
 import { requireSafeDirectory } from "./secret-file.js";
 
 /** A cluster.toml takes 150 bytes per member, and a plan.toml 1,500. */

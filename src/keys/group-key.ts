@@ -1,6 +1,6 @@
 /** @module The checked public numbers of a recorded key: what nodes sign with, and clients and auditors verify by. */
 import { HsmError } from "../errors.js";
-import { fromBase64url, toBase64url } from "../identity/encoding.js";
+import { fromBase64url, toBase64url } from "../util/encoding.js";
 import {
   modulusSizes,
   openKey,

@@ -1,5 +1,5 @@
 /** @module What exactly is signed when a request asks for it: the same for nodes, and for auditors years later. */
-import { fromHex } from "../identity/encoding.js";
+import { fromHex } from "../util/encoding.js";
 import type { ThresholdKey } from "../scheme/index.js";
 import type { SignRequest } from "../streams/requests.js";
 

@@ -5,8 +5,8 @@ import type { StoredMessage, verifyMessage } from "../streams/envelope.js";
 import type { NodeSettings } from "../streams/erasures.js";
 import type { KeyEvent } from "../streams/keys.js";
 import { readKeyEvent, verifySender } from "../streams/open.js";
-import { majorityOf } from "../threshold.js";
-import { parseJson } from "../validate.js";
+import { majorityOf } from "../util/threshold.js";
+import { parseJson } from "../validation/validate.js";
 import {
   advanceKey,
   isRefusal,

@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import { absolute } from "../dns/names.js";
 import { recordSetFault, type ZoneRules } from "../dns/signed-data.js";
-import { fromHex } from "../identity/encoding.js";
+import { fromHex } from "../util/encoding.js";
 import { schemeOf, type Scheme } from "../scheme/index.js";
 import type { Proposal } from "../streams/key-event.js";
 import type { SignRequest } from "../streams/requests.js";

@@ -1,7 +1,7 @@
 /** @module A public key in the forms that others know: OpenSSL's DER, node:crypto's object, and a zone's DNSKEY. */
 import { createPublicKey, type JsonWebKey, type KeyObject } from "node:crypto";
 import { rsaKeyData, type Dnskey } from "../dns/dnskey.js";
-import { fromBase64url, toBase64url } from "../identity/encoding.js";
+import { fromBase64url, toBase64url } from "../util/encoding.js";
 
 /** Big-endian. */
 export interface RsaNumbers {

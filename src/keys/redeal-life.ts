@@ -5,7 +5,7 @@
  * token must not take the key's present shares with it.
  */
 import { custodianWord, hasSigned } from "../identity/custodian.js";
-import { isValidThreshold } from "../threshold.js";
+import { isValidThreshold } from "../util/threshold.js";
 import type { KeyEvent } from "../streams/keys.js";
 import type {
   KeyRedealt,

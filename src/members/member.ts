@@ -9,10 +9,10 @@ import { LoginSettings } from "../identity/login-settings.js";
 import { memberName } from "../identity/names.js";
 import { IsPath, readConfig, settingsError } from "../identity/settings-file.js";
 import { silentLogger, type Logger } from "../log.js";
-import { Setting } from "../setting.js";
+import { Setting } from "../validation/setting.js";
 import type { TlsFiles } from "../streams/certificates.js";
 import { connectBus } from "../streams/connection.js";
-import { IsOptional, Matches } from "../validators.js";
+import { IsOptional, Matches } from "../validation/validators.js";
 
 /** What client.toml, operator.toml and auditor.toml have in common. */
 export class MemberConfig extends LoginSettings {

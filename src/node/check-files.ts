@@ -9,10 +9,10 @@ import { KeyLives } from "../keys/key-lives.js";
 import { silentLogger } from "../log.js";
 import { claimedSender, type StoredMessage } from "../streams/envelope.js";
 import { keyLogName, readKeyLog } from "../streams/key-log.js";
-import { checkpointFiles, readCheckpointState } from "./checkpoint-state.js";
-import { ErasureState } from "./erasure-state.js";
-import { HistoryGuard } from "./history-guard.js";
-import { KeyStore } from "./key-store.js";
+import { checkpointFiles, readCheckpointState } from "./storage/checkpoint-state.js";
+import { ErasureState } from "./keys/erasure-state.js";
+import { HistoryGuard } from "./storage/history-guard.js";
+import { KeyStore } from "./keys/key-store.js";
 
 export interface UnusableShare {
   readonly keyId: string;

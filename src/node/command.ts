@@ -4,26 +4,26 @@ import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { describeError, HsmError, reasonOf } from "../errors.js";
-import { collectSooner, limitHeapGrowth } from "../heap.js";
+import { collectSooner, limitHeapGrowth } from "../process/heap.js";
 import { readCluster, type Cluster } from "../identity/cluster.js";
 import { readIdentityFile } from "../identity/identity-file.js";
 import type { IdentityKey } from "../identity/identity-key.js";
 import { lockDirectory } from "../identity/process-lock.js";
 import { requireSecretFiles } from "../identity/secret-file.js";
 import { createLogger, type Logger } from "../log.js";
-import { serveMetrics } from "../metrics-endpoint.js";
+import { serveMetrics } from "../metrics/endpoint.js";
 import { arithmeticFor } from "../scheme/index.js";
-import type { Metric } from "../open-metrics.js";
-import { optionalSettings } from "../setting.js";
+import type { Metric } from "../metrics/open-metrics.js";
+import { optionalSettings } from "../validation/setting.js";
 import { endingFiles, endsOf } from "../streams/certificates.js";
 import { checkShares, checkStateFiles } from "./check-files.js";
 import { NodeFile, readNodeConfig, type NodeConfig } from "./config.js";
-import { outlastFullDisk } from "./full-disk.js";
-import { acceptHistory } from "./history-guard.js";
-import { verifyJournal } from "./journal.js";
-import { nodeMetrics } from "./metrics.js";
+import { outlastFullDisk } from "./storage/full-disk.js";
+import { acceptHistory } from "./storage/history-guard.js";
+import { verifyJournal } from "./storage/journal.js";
+import { nodeMetrics } from "./monitoring/metrics.js";
 import { startNode, type RunningNode } from "./service.js";
-import { beatWithoutRoom } from "./without-room.js";
+import { beatWithoutRoom } from "./monitoring/full-disk-heartbeat.js";
 
 const help =
   (): string => `thsm-node: a signing node of Threshold HSM. It holds one share of each key and signs with it.

@@ -4,10 +4,10 @@ import { LoginSettings } from "../identity/login-settings.js";
 import { memberName } from "../identity/names.js";
 import { IsPath, readConfig, settingsError } from "../identity/settings-file.js";
 import { logLevels, type LogLevel } from "../log.js";
-import { MetricsAddress } from "../metrics-endpoint.js";
-import { Setting } from "../setting.js";
+import { MetricsAddress } from "../metrics/endpoint.js";
+import { Setting } from "../validation/setting.js";
 import { longestDestroyDelayDays } from "../streams/erasures.js";
-import { IsIn, IsInt, IsNumber, Matches, Max, Min } from "../validators.js";
+import { IsIn, IsInt, IsNumber, Matches, Max, Min } from "../validation/validators.js";
 
 export class NodeFile extends LoginSettings {
   @Setting("the node's name in cluster.toml")

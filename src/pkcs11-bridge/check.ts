@@ -9,7 +9,7 @@ import {
   type HsmClient,
 } from "../client/index.js";
 import { describeError, HsmError } from "../errors.js";
-import { loadAddon } from "../kernel.js";
+import { loadAddon } from "../native/kernel.js";
 import { silentLogger, type Logger } from "../log.js";
 import { readDaemonConfig } from "./config.js";
 import { requirePeers } from "./peers.js";

@@ -2,8 +2,8 @@
 import { readConfig } from "../client/index.js";
 import { HsmError } from "../errors.js";
 import { logLevels, type LogLevel } from "../log.js";
-import { MetricsAddress } from "../metrics-endpoint.js";
-import { Setting } from "../setting.js";
+import { MetricsAddress } from "../metrics/endpoint.js";
+import { Setting } from "../validation/setting.js";
 import {
   IsArray,
   ValidateIf,
@@ -18,7 +18,7 @@ import {
   MaxLength,
   Min,
   MinLength,
-} from "../validators.js";
+} from "../validation/validators.js";
 
 /** thsm-pkcs11d.toml. */
 export class DaemonConfig {

@@ -2,8 +2,8 @@
 import { setTimeout as delay } from "node:timers/promises";
 import type { HsmClient } from "../client/index.js";
 import { describeError, HsmError } from "../errors.js";
-import { serveMetrics, type MetricsEndpoint } from "../metrics-endpoint.js";
-import type { Metric } from "../open-metrics.js";
+import { serveMetrics, type MetricsEndpoint } from "../metrics/endpoint.js";
+import type { Metric } from "../metrics/open-metrics.js";
 import { daemonMetrics } from "./metrics.js";
 import { RefreshTimer } from "./refresh-timer.js";
 import { Pkcs11Server, type ServerOptions } from "./server.js";

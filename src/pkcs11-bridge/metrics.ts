@@ -3,7 +3,7 @@
  */
 import type { ClientFigures, SigningFigures } from "../client/index.js";
 import type { HsmErrorCode } from "../errors.js";
-import { labelled, type Metric } from "../open-metrics.js";
+import { labelled, type Metric } from "../metrics/open-metrics.js";
 import { ckr } from "./ckr.js";
 import type { OpName } from "./rpc/ops.js";
 

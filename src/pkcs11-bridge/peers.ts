@@ -5,7 +5,7 @@
 import { readFileSync, statSync } from "node:fs";
 import type { Socket } from "node:net";
 import { HsmError, reasonOf } from "../errors.js";
-import { loadAddon } from "../kernel.js";
+import { loadAddon } from "../native/kernel.js";
 
 export interface Peer {
   readonly pid: number;

@@ -13,7 +13,7 @@ import {
 } from "../client/index.js";
 import { HsmError } from "../errors.js";
 import type { Logger } from "../log.js";
-import { Counts } from "../measures.js";
+import { Counts } from "../metrics/measures.js";
 import { Applications, type ApplicationLimits } from "./application.js";
 import { Connection } from "./connection.js";
 import { allCalls } from "./calls/all.js";

@@ -3,28 +3,33 @@
  * Signatures", EUROCRYPT 2000), hardened, and Ed25519 signatures (FROST, RFC 9591). Pure: no I/O, no clock, no log;
  * randomness is a parameter.
  */
-export { blind, type Blinded } from "./blind.js";
-export { combine, combineAll, verifySignature } from "./combine.js";
-export { dealKey, type DealOptions, type DealtKey } from "./dealer.js";
-export { hashLengths, parseDigestInfo } from "./digest-info.js";
-export { verifyDigest } from "./ecdsa.js";
-export { decodeOaep, decodeType2, encodeOaep, encodeType2, type OaepOptions } from "./eme.js";
-export { encodeMessage, pssSaltOf, type EncodingInput } from "./emsa.js";
-export { requireDealable, type DealableOptions } from "./foreign-key.js";
-export { groupKeyBytes, isModulusSize, parseGroupKey } from "./group-key.js";
-export { isValidThreshold, maxParties } from "../threshold.js";
-export { dealOverIntegers } from "./integer-dealer.js";
-export { type KeyShare, parseKeyShare, serializeKeyShare, verifyKeyShare } from "./key-share.js";
-export { arithmeticFor, selfCheck } from "./modexp.js";
-export { generateSafePrime } from "./primes.js";
-export { verifyShareProof } from "./proof.js";
-export { findQuorum, maxQuorumsTried, subsets, type QuorumResult } from "./quorum.js";
+export { blind, type Blinded } from "./rsa/blind.js";
+export { combine, combineAll, verifySignature } from "./rsa/combine.js";
+export { dealKey, type DealOptions, type DealtKey } from "./rsa/dealer.js";
+export { hashLengths, parseDigestInfo } from "./rsa/digest-info.js";
+export { verifyDigest } from "./p256/ecdsa.js";
+export { decodeOaep, decodeType2, encodeOaep, encodeType2, type OaepOptions } from "./rsa/eme.js";
+export { encodeMessage, pssSaltOf, type EncodingInput } from "./rsa/emsa.js";
+export { requireDealable, type DealableOptions } from "./rsa/foreign-key.js";
+export { groupKeyBytes, isModulusSize, parseGroupKey } from "./rsa/group-key.js";
+export { isValidThreshold, maxParties } from "../util/threshold.js";
+export { dealOverIntegers } from "./rsa/integer-dealer.js";
+export {
+  type KeyShare,
+  parseKeyShare,
+  serializeKeyShare,
+  verifyKeyShare,
+} from "./rsa/key-share.js";
+export { arithmeticFor, selfCheck } from "./math/modexp.js";
+export { generateSafePrime } from "./rsa/primes.js";
+export { verifyShareProof } from "./rsa/proof.js";
+export { findQuorum, maxQuorumsTried, subsets, type QuorumResult } from "./rsa/quorum.js";
 export {
   QuorumTracker,
   type Accusation,
   type Combined,
   type PartyAnswer,
-} from "./quorum-tracker.js";
+} from "./rsa/quorum-tracker.js";
 export type {
   Attempt,
   Contribution,
@@ -42,12 +47,12 @@ export type {
   ThresholdKey,
 } from "./scheme.js";
 export { addScheme, openKey, schemeOf, schemeOfNew } from "./schemes.js";
-export { joinSecret, partLength, shareSecret } from "./secret-sharing.js";
-export { messageRepresentative, parseSignatureShare } from "./share.js";
-export { rsaKeyOf, ShoupKey } from "./shoup.js";
-export { privateKeyBytes, shoupIntegers } from "./shoup-integers.js";
-export { ShareSigner } from "./signer.js";
-export { verifyGroupKey } from "./verify-group.js";
+export { joinSecret, partLength, shareSecret } from "./math/secret-sharing.js";
+export { messageRepresentative, parseSignatureShare } from "./rsa/share.js";
+export { rsaKeyOf, ShoupKey } from "./rsa/shoup.js";
+export { privateKeyBytes, shoupIntegers } from "./rsa/shoup-integers.js";
+export { ShareSigner } from "./rsa/signer.js";
+export { verifyGroupKey } from "./rsa/verify-group.js";
 export {
   type Encoding,
   encodings,

@@ -2,7 +2,7 @@
  * @module What a threshold scheme is to nodes, clients and auditors. They ask a key what they want of it, in bytes, and
  * the key knows how its scheme does that: nobody above this folder reads its numbers.
  */
-import type { QuorumResult } from "./quorum.js";
+import type { QuorumResult } from "./rsa/quorum.js";
 import type { ProofContext } from "./types.js";
 
 /** How a key signs: the two names that its proposal and every request for it have. */

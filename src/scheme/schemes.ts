@@ -1,10 +1,10 @@
 /** @module The schemes that this version knows, by the names that a key's proposal has. A new one enters here. */
 import { HsmError } from "../errors.js";
-import { frost } from "./frost.js";
+import { frost } from "./frost/frost.js";
 import type { PublicRecord, Scheme, SchemeName, ThresholdKey } from "./scheme.js";
-import { prss } from "./prss.js";
-import { shoup } from "./shoup.js";
-import { shoupIntegers } from "./shoup-integers.js";
+import { prss } from "./p256/prss.js";
+import { shoup } from "./rsa/shoup.js";
+import { shoupIntegers } from "./rsa/shoup-integers.js";
 import type { KeyAlgorithm } from "./types.js";
 
 const schemes = new Map<string, Scheme>(

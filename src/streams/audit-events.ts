@@ -4,7 +4,7 @@
  * `thsm.v1.audit.blame.<client>.<node>` and `thsm.v1.audit.operator.<operator>.<node>`; and what an operator does:
  * `thsm.v1.audit.operator.<operator>`.
  */
-import { Equals, IsIn, Matches } from "../validators.js";
+import { Equals, IsIn, Matches } from "../validation/validators.js";
 import { IsCarriedList, type CarriedMessage } from "./carried.js";
 import {
   formatVersion,

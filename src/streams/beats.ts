@@ -1,5 +1,5 @@
 /** @module `thsm.v1.beat.<node>`: what a node says of itself again and again. Not stored; signed all the same. */
-import { IsIn, Matches } from "../validators.js";
+import { IsIn, Matches } from "../validation/validators.js";
 import { faultForm, longestFault, mostFaults } from "./faults.js";
 import {
   formatVersion,

@@ -3,7 +3,7 @@
  * that whoever gets them can verify them without the stream.
  */
 import { HsmError } from "../errors.js";
-import { ArrayMaxSize, ArrayMinSize, IsArray, ValidateBy } from "../validators.js";
+import { ArrayMaxSize, ArrayMinSize, IsArray, ValidateBy } from "../validation/validators.js";
 import { assembleMessage, type SignedMessage } from "./envelope.js";
 import { parseSubject, streamNames, type StreamName } from "./subjects.js";
 

@@ -8,7 +8,7 @@ import { readFile } from "node:fs/promises";
 import { connect as connectSocket } from "node:net";
 import { connect as connectTls, type TLSSocket } from "node:tls";
 import { HsmError } from "../errors.js";
-import { readSmallFile } from "../small-file.js";
+import { readSmallFile } from "../util/small-file.js";
 
 /** A member's own files, as nats.js reads them at each connection. */
 export interface TlsFiles {

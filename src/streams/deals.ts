@@ -2,7 +2,7 @@
  * @module THSM_DEAL: `thsm.v1.deal.<node>.<keyid>`, dealer → one node. A work queue: the sealed
  * share is gone from the stream once the node has it.
  */
-import { Matches, MaxLength } from "../validators.js";
+import { Matches, MaxLength } from "../validation/validators.js";
 import {
   canonical,
   formatVersion,

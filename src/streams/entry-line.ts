@@ -1,8 +1,8 @@
 /** @module One entry of a stream as a line of JSON. Exports and the nodes' key logs share this format. */
 import { HsmError, type HsmErrorCode } from "../errors.js";
-import { fromBase64url, toBase64url } from "../identity/encoding.js";
-import { validated } from "../validate.js";
-import { IsIn, IsInt, IsOptional, IsString, Min } from "../validators.js";
+import { fromBase64url, toBase64url } from "../util/encoding.js";
+import { validated } from "../validation/validate.js";
+import { IsIn, IsInt, IsOptional, IsString, Min } from "../validation/validators.js";
 import { assembleMessage } from "./envelope.js";
 import type { Entry } from "./replies.js";
 import { parseSubject, type KeptStream } from "./subjects.js";

@@ -7,7 +7,7 @@ import { hash as digestOf } from "node:crypto";
 import { headers, type MsgHdrs } from "nats";
 import { HsmError } from "../errors.js";
 import type { Cluster, Member } from "../identity/cluster.js";
-import { fromBase64url, toBase64url } from "../identity/encoding.js";
+import { fromBase64url, toBase64url } from "../util/encoding.js";
 import type { IdentityKey } from "../identity/identity-key.js";
 import type { StreamName } from "./subjects.js";
 

@@ -3,7 +3,7 @@
  * numbers is checked where they are used, in scheme/.
  */
 import { memberName } from "../identity/names.js";
-import { maxParties } from "../threshold.js";
+import { maxParties } from "../util/threshold.js";
 import {
   ArrayMaxSize,
   ArrayMinSize,
@@ -18,7 +18,7 @@ import {
   Min,
   ValidateBy,
   ValidateIf,
-} from "../validators.js";
+} from "../validation/validators.js";
 
 export const formatVersion = 1;
 /** Most inputs of a request. */

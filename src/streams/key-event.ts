@@ -1,5 +1,14 @@
 /** @module What several events of THSM_KEY have in common: their frames, and the public record of a dealing. */
-import { Equals, IsIn, IsInt, Matches, Max, MaxLength, Min, ValidateIf } from "../validators.js";
+import {
+  Equals,
+  IsIn,
+  IsInt,
+  Matches,
+  Max,
+  MaxLength,
+  Min,
+  ValidateIf,
+} from "../validation/validators.js";
 import {
   canonical,
   formatVersion,

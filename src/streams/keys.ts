@@ -4,7 +4,7 @@
  * or abandoned; destroyed → erased. `redeals.ts` has the events of a key that is dealt anew,
  * `refreshes.ts` those of one whose holders refresh their shares.
  */
-import { Equals, Matches } from "../validators.js";
+import { Equals, Matches } from "../validation/validators.js";
 import { IsPartyList, IsRandomId, IsText, IsTime, MayBeAbsent } from "./fields.js";
 import { ClientEvent, PartyEvent, Proposal, ReadyEvent, RejectedEvent } from "./key-event.js";
 import { KeyBackedUp } from "./backups.js";

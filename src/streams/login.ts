@@ -6,7 +6,7 @@ import { Codec } from "@nats-io/nkeys/lib/codec.js";
 import { HsmError } from "../errors.js";
 import { IdentityKey } from "../identity/identity-key.js";
 import { readSecretFile } from "../identity/secret-file.js";
-import { decodeText } from "../small-file.js";
+import { decodeText } from "../util/small-file.js";
 
 /** @throws HsmError `ERR_INVALID_CONFIG` for a file that holds no NKey seed, and what `readSecretFile` throws */
 export async function readLogin(

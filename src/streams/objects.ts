@@ -2,7 +2,7 @@
  * @module Certificates and data that applications keep on a token, as events on THSM_KEY:
  * `thsm.v1.key.object.<client>.<token>.<object>`. All of it is public, and none of it the nodes' concern.
  */
-import { Equals, IsIn, IsInt, Matches, Max, MaxLength, Min } from "../validators.js";
+import { Equals, IsIn, IsInt, Matches, Max, MaxLength, Min } from "../validation/validators.js";
 import {
   canonical,
   formatVersion,

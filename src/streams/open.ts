@@ -4,7 +4,7 @@
  */
 import { HsmError } from "../errors.js";
 import type { Cluster, Member, Role } from "../identity/cluster.js";
-import { parseJson, validated } from "../validate.js";
+import { parseJson, validated } from "../validation/validate.js";
 import { auditEvents, type AuditEvent } from "./audit-events.js";
 import { Heartbeat, NodeReport, NodeSkills } from "./beats.js";
 import { SealedShare } from "./deals.js";

@@ -10,7 +10,7 @@ import {
   type StreamConfig,
 } from "@nats-io/jetstream";
 import { errors, type NatsConnection } from "nats";
-import { formatBytes } from "../bytes.js";
+import { formatBytes } from "../util/byte-sizes.js";
 import { HsmError, reasonOf } from "../errors.js";
 import {
   developmentLimits,

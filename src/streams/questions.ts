@@ -2,7 +2,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { createInbox, type Msg, type NatsConnection } from "nats";
 import { HsmError } from "../errors.js";
-import { oneLine } from "../one-line.js";
+import { oneLine } from "../util/one-line.js";
 import { inboxPrefixOf, obstacleOf, onPublishDenied } from "./connection.js";
 import { linkOf, type Doubt } from "./link.js";
 import { isPassing } from "./replies.js";

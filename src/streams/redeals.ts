@@ -16,8 +16,8 @@ import {
   IsX25519Key,
   MayBeAbsent,
 } from "./fields.js";
-import { maxParties } from "../threshold.js";
-import { Equals, Matches } from "../validators.js";
+import { maxParties } from "../util/threshold.js";
+import { Equals, Matches } from "../validation/validators.js";
 import {
   ClientEvent,
   NodeEvent,

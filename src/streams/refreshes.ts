@@ -3,8 +3,8 @@
  * commitments, and the next dealing's record that follows from them. All of it has type names of its own, so that earlier
  * releases skip it.
  */
-import { maxParties } from "../threshold.js";
-import { Equals } from "../validators.js";
+import { maxParties } from "../util/threshold.js";
+import { Equals } from "../validation/validators.js";
 import {
   canonical,
   IsList,

@@ -1,5 +1,5 @@
 /** @module THSM_REQ: `thsm.v1.req.<client>.<session>.<seat>`, client → nodes. */
-import { IsIn } from "../validators.js";
+import { IsIn } from "../validation/validators.js";
 import {
   formatVersion,
   IsCount,

@@ -7,7 +7,7 @@ import type { Msg } from "nats";
 import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import type { IdentityKey } from "../identity/identity-key.js";
-import { parseJson, validated } from "../validate.js";
+import { parseJson, validated } from "../validation/validate.js";
 import { assembleMessage, signatureOf, signMessage, type SignedMessage } from "./envelope.js";
 import {
   canonical,

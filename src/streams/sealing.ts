@@ -6,7 +6,7 @@
  */
 import { Aes256Gcm, CipherSuite, DhkemX25519HkdfSha256, HkdfSha256 } from "@hpke/core";
 import { HsmError } from "../errors.js";
-import { fromBase64url, toBase64url } from "../identity/encoding.js";
+import { fromBase64url, toBase64url } from "../util/encoding.js";
 import { sealingInfo, type SealedShare } from "./deals.js";
 import { formatVersion } from "./fields.js";
 

@@ -11,7 +11,7 @@ import {
   type ConsumerConfig,
   type StreamConfig,
 } from "@nats-io/jetstream";
-import { formatBytes } from "../bytes.js";
+import { formatBytes } from "../util/byte-sizes.js";
 import { maxKeyMessageBytes } from "./keys.js";
 import {
   allAudit,

@@ -16,8 +16,8 @@ import {
   maxInputs,
   MayBeAbsent,
 } from "./fields.js";
-import { maxParties } from "../threshold.js";
-import { IsIn, Matches } from "../validators.js";
+import { maxParties } from "../util/threshold.js";
+import { IsIn, Matches } from "../validation/validators.js";
 
 export const answerKinds = ["shares", "refusal", "explanation"] as const;
 export type AnswerKind = (typeof answerKinds)[number];

@@ -5,7 +5,7 @@
 import { createHash } from "node:crypto";
 import { Cluster } from "../../src/identity/cluster.js";
 import { IdentityKey } from "../../src/identity/identity-key.js";
-import { toBase64url, toHex } from "../../src/identity/encoding.js";
+import { toBase64url, toHex } from "../../src/util/encoding.js";
 import { isDealing } from "../../src/keys/dealing.js";
 import { testDigest } from "../../src/keys/policy.js";
 import {
@@ -16,7 +16,7 @@ import {
   serializeKeyShare,
   ShareSigner,
 } from "../../src/scheme/index.js";
-import { contribute, refreshedGroup, renewedShare } from "../../src/scheme/shoup-refresh.js";
+import { contribute, refreshedGroup, renewedShare } from "../../src/scheme/rsa/refresh.js";
 import { chainStart, signMessage, type SignedMessage } from "../../src/streams/envelope.js";
 import type { SignRequest } from "../../src/streams/requests.js";
 import type { ShareMessage } from "../../src/streams/shares.js";

@@ -1,6 +1,6 @@
 /** @module Signings judged together: what is wrong with one of them changes the verdict on no other. */
 import { expect } from "chai";
-import { toBase64url } from "../../src/identity/encoding.js";
+import { toBase64url } from "../../src/util/encoding.js";
 import { judge, judgeAll } from "../../src/evidence/recombine.js";
 import type { SigningJob } from "../../src/evidence/signing-job.js";
 import { ShoupKey } from "../../src/scheme/index.js";

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { parseAlgorithm } from "../../src/cli/key-kinds.js";
+import { parseAlgorithm } from "../../src/cli/key/kinds.js";
 
 describe("thsm key generate --algorithm", () => {
   it("takes a kind by the names that operators write", () => {

@@ -6,8 +6,8 @@ import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { standingOf } from "../../src/client/standing.js";
-import { localFindings, lockoutOf, withLocalFaults } from "../../src/cli/status-local.js";
+import { standingOf } from "../../src/client/status/health.js";
+import { localFindings, lockoutOf, withLocalFaults } from "../../src/cli/status/local.js";
 import { commonOffsetMs } from "../../src/client/clocks.js";
 import { createWholeCluster } from "../../src/deployment/whole-cluster.js";
 

@@ -5,9 +5,9 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { stepsAfterRecovery } from "../../src/cli/cluster-recover.js";
 import { stepsAfterCreation } from "../../src/cli/cluster.js";
-import { warningsAfterDestruction } from "../../src/cli/key-destroy.js";
-import { remarksOn } from "../../src/cli/key-import.js";
-import { p256Warnings } from "../../src/cli/key-kinds.js";
+import { warningsAfterDestruction } from "../../src/cli/key/destroy.js";
+import { remarksOn } from "../../src/cli/key/import.js";
+import { p256Warnings } from "../../src/cli/key/kinds.js";
 
 describe("the warnings of thsm", () => {
   it("give the limits of this cluster's P-256 keys, once for each threshold", () => {

@@ -1,10 +1,10 @@
 /** @module Which process ever has a key that is dealt anew: one that has no other key, and ends with it. */
 import { expect } from "chai";
-import { GivenShares } from "../../src/client/redeal/given-shares.js";
+import { GivenShares } from "../../src/client/redeal/released-shares.js";
 import { Redealer } from "../../src/client/redeal/redealer.js";
 import { silentLogger } from "../../src/log.js";
 import { serializeKeyShare } from "../../src/scheme/index.js";
-import { ShoupKey } from "../../src/scheme/shoup.js";
+import { ShoupKey } from "../../src/scheme/rsa/shoup.js";
 import type { SealedShare } from "../../src/streams/deals.js";
 import { sealShare } from "../../src/streams/sealing.js";
 import { failure } from "../support/errors.js";

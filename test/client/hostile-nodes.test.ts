@@ -1,11 +1,11 @@
 /** @module Signing while two of five nodes say whatever they like, whenever they like. */
 import { expect } from "chai";
-import { fromBase64url, toBase64url } from "../../src/identity/encoding.js";
-import { dealFrostKey } from "../../src/scheme/frost.js";
+import { fromBase64url, toBase64url } from "../../src/util/encoding.js";
+import { dealFrostKey } from "../../src/scheme/frost/frost.js";
 import { subsets, type Dealt } from "../../src/scheme/index.js";
-import { prss } from "../../src/scheme/prss.js";
-import { sealable } from "../../src/scheme/shoup.js";
-import { loadCurve } from "../../src/scheme/sodium.js";
+import { prss } from "../../src/scheme/p256/prss.js";
+import { sealable } from "../../src/scheme/rsa/shoup.js";
+import { loadCurve } from "../../src/scheme/frost/sodium.js";
 import { failure as rejection } from "../support/errors.js";
 import { testKey } from "../support/keys.js";
 import { Chance, seed } from "../support/random.js";

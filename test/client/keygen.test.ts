@@ -10,7 +10,7 @@ import type { BackupWish, GenerateKeyOptions, KeygenProgress } from "../../src/c
 import { openBus, type Bus } from "../../src/client/bus.js";
 import { connect, readClientConfig, type HsmClient } from "../../src/client/index.js";
 import { Dealer } from "../../src/client/keygen/dealer.js";
-import { destroyKey } from "../../src/client/destroy.js";
+import { destroyKey } from "../../src/client/keys/destroy.js";
 import { sealAndAwait } from "../../src/client/keygen/enrollment.js";
 import { IdentityLock } from "../../src/client/identity-lock.js";
 import { defaultMinimum } from "../../src/client/keygen/key-proposal.js";

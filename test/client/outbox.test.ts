@@ -3,7 +3,7 @@ import { expect } from "chai";
 import { appendFileSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { LeftBehind } from "../../src/client/outbox/left-behind.js";
+import { LeftBehind } from "../../src/client/outbox/orphaned-files.js";
 import { ClientOutbox } from "../../src/client/outbox/outbox.js";
 import { SessionChain } from "../../src/client/signing/session-chain.js";
 import type { HsmError } from "../../src/errors.js";

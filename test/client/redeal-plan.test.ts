@@ -5,7 +5,7 @@ import { proposedNumbers } from "../../src/keys/group-key.js";
 import type { KeyRecord } from "../../src/keys/key-life.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
 import { dealOverIntegers } from "../../src/scheme/index.js";
-import { ShoupKey } from "../../src/scheme/shoup.js";
+import { ShoupKey } from "../../src/scheme/rsa/shoup.js";
 import { cluster, say } from "../keys/members.js";
 import { examples } from "../streams/examples.js";
 import { failure } from "../support/errors.js";

@@ -1,15 +1,15 @@
 /** @module Which keys are not refreshed, who deals after a failure, and who is named for it. */
 import { expect } from "chai";
 import { nextRecord, obstacleTo, WrongCommitments } from "../../src/client/refresh/plan.js";
-import { Quarrels } from "../../src/client/refresh/quarrels.js";
-import { toBase64url } from "../../src/identity/encoding.js";
+import { Quarrels } from "../../src/client/refresh/complaints.js";
+import { toBase64url } from "../../src/util/encoding.js";
 import type { Complaint } from "../../src/keys/dealing.js";
 import { thresholdKeyOf } from "../../src/keys/group-key.js";
 import type { KeyRecord } from "../../src/keys/key-life.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
-import { bytesToNumber, numberToBytes } from "../../src/scheme/bytes.js";
+import { bytesToNumber, numberToBytes } from "../../src/scheme/math/bytes.js";
 import { schemeOf } from "../../src/scheme/index.js";
-import { inverse } from "../../src/scheme/inverse.js";
+import { inverse } from "../../src/scheme/math/inverse.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import { cluster, keyOf, say } from "../keys/members.js";
 import { examples } from "../streams/examples.js";

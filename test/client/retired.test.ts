@@ -1,6 +1,6 @@
 /** @module A node that is retired in cluster.toml is named by old keys and messages, and nobody waits for it. */
 import { expect } from "chai";
-import { witnessesOf } from "../../src/cli/audit-checkpoint.js";
+import { witnessesOf } from "../../src/cli/auditing/checkpoint.js";
 import { provisioner } from "../../src/deployment/nats-permissions.js";
 import { planCuts } from "../../src/audit/history/cuts.js";
 import { byStream, type HistorySource } from "../../src/audit/history/sources.js";

@@ -5,7 +5,7 @@
 import { randomBytes } from "node:crypto";
 import { expect } from "chai";
 import type { NatsConnection } from "nats";
-import { fromBase64url, fromHex, toBase64url } from "../../src/identity/encoding.js";
+import { fromBase64url, fromHex, toBase64url } from "../../src/util/encoding.js";
 import { silentLogger } from "../../src/log.js";
 import {
   encodeMessage,

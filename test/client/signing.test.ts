@@ -8,7 +8,7 @@ import {
 } from "../../src/client/index.js";
 import type { SignInput } from "../../src/client/api.js";
 import { NodeHealth } from "../../src/client/signing/node-health.js";
-import { fromBase64url, toBase64url } from "../../src/identity/encoding.js";
+import { fromBase64url, toBase64url } from "../../src/util/encoding.js";
 import { readAuditEvent } from "../../src/streams/open.js";
 import { StreamReader } from "../../src/streams/read.js";
 import type { SignRequest } from "../../src/streams/requests.js";

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { requireSkill } from "../../src/client/skills.js";
+import { requireSkill } from "../../src/client/capabilities.js";
 import { HsmError } from "../../src/errors.js";
 
 describe("a request that earlier releases would take for malformed", () => {

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { standingOf, type Facts, type StreamCopies } from "../../src/client/standing.js";
+import { standingOf, type Facts, type StreamCopies } from "../../src/client/status/health.js";
 
 const node = (name: string, changes: object = {}): Facts["nodes"][number] =>
   Object.assign({ node: name, alive: true, refuses: false }, changes);

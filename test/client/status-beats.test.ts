@@ -1,7 +1,7 @@
 /** @module For how long `thsm status` listens, and what it makes of beats that come again. */
 import { expect } from "chai";
 import type { Msg, NatsConnection, Subscription } from "nats";
-import { listen, saidBy } from "../../src/client/status-beats.js";
+import { listen, saidBy } from "../../src/client/status/heartbeats.js";
 import { messageHeaders, signMessage } from "../../src/streams/envelope.js";
 import { formatSubject, rollCall } from "../../src/streams/subjects.js";
 import { HistoryBuilder } from "../audit/history.js";

@@ -1,11 +1,11 @@
 import { expect } from "chai";
-import { isOutOfOrder, type MarginView } from "../../src/client/margins.js";
-import { standingOf } from "../../src/client/standing.js";
-import { deletionNotesOf } from "../../src/client/status-deletions.js";
-import { exclusionOf, findingsOfMembers } from "../../src/client/status-members.js";
-import { sharesOf, unfinishedWork } from "../../src/client/status-shares.js";
-import { clusterFaultsOf } from "../../src/client/status-streams.js";
-import { findingsOf } from "../../src/client/status-warnings.js";
+import { isOutOfOrder, type MarginView } from "../../src/client/status/margins.js";
+import { standingOf } from "../../src/client/status/health.js";
+import { deletionNotesOf } from "../../src/client/status/deletions.js";
+import { exclusionOf, findingsOfMembers } from "../../src/client/status/members.js";
+import { sharesOf, unfinishedWork } from "../../src/client/status/shares.js";
+import { clusterFaultsOf } from "../../src/client/status/streams.js";
+import { findingsOf } from "../../src/client/status/warnings.js";
 import type { KeyRecord } from "../../src/keys/key-life.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
 import { mostListedKeys, type NodeHealthReport, type ShareGaps } from "../../src/streams/beats.js";

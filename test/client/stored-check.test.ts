@@ -2,7 +2,7 @@ import { expect } from "chai";
 import type { Charge } from "../../src/client/blame/blame-book.js";
 import { StoredCheck } from "../../src/client/blame/stored-check.js";
 import type { Answer } from "../../src/client/signing/collector.js";
-import { Seats, type Seat } from "../../src/client/signing/seats.js";
+import { Seats, type Seat } from "../../src/client/signing/slots.js";
 import { silentLogger } from "../../src/log.js";
 import { assembleMessage, signMessage, type StoredMessage } from "../../src/streams/envelope.js";
 import { examples } from "../streams/examples.js";

@@ -4,7 +4,7 @@ import {
   whomToAsk,
   type Choice,
   type NewStart,
-} from "../../src/client/signing/whom-to-ask.js";
+} from "../../src/client/signing/node-selection.js";
 import { Chance } from "../support/random.js";
 
 const namesIn = (text: string): string[] => text.match(/\w+/g) ?? [];

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { within } from "../../src/client/within.js";
+import { within } from "../../src/client/deadline.js";
 import { HsmError } from "../../src/errors.js";
 import { failure } from "../support/errors.js";
 

@@ -11,7 +11,7 @@ import { MemberConfig } from "../../src/members/member.js";
 import { ClusterFile, NodeEntry, TokenEntry } from "../../src/identity/cluster.js";
 import { NodeFile } from "../../src/node/config.js";
 import { DaemonConfig } from "../../src/pkcs11-bridge/config.js";
-import { settingsOf, type SettingText } from "../../src/setting.js";
+import { settingsOf, type SettingText } from "../../src/validation/setting.js";
 import { expectTables, tableOf } from "./tables.js";
 
 const page = "docs/configuration.md";

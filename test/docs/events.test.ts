@@ -12,7 +12,7 @@ const speakers: Readonly<Record<string, string>> = {
   "pkcs11-bridge": "daemon",
   client: "daemon",
   streams: "both",
-  "metrics-endpoint.ts": "both",
+  metrics: "both",
 };
 
 interface Event {

@@ -42,7 +42,7 @@ describe("the manual", () => {
     const dead: string[] = [];
     let sections = 0;
     for (const file of files.filter((one) =>
-      /^(src|bin|packaging|compose|test|Makefile)/.test(one),
+      /^(src|bin|packaging|compose|test|tools|Makefile)/.test(one),
     )) {
       const text = readFileSync(file, "utf8");
       // A text may go on in the next line of a string.

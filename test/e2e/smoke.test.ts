@@ -5,7 +5,7 @@ import { expect } from "chai";
 import type { HsmClient, KeyInfo } from "../../src/client/index.js";
 import { OperatorConsole } from "../../src/identity/console.js";
 import type { ZoneReport } from "../../src/index.js";
-import { writeTldZone } from "../bench/tld-zone.js";
+import { writeTldZone } from "../../tools/bench/tld-zone.js";
 import { eventually } from "../support/eventually.js";
 import { TestCluster } from "./cluster.js";
 import { Knot, zone } from "./knot.js";

@@ -1,7 +1,7 @@
 import { expect } from "chai";
-import type { Call } from "./calls.js";
-import { judge, judgeAll, type Course } from "./outcome.js";
-import type { Fault, Promised } from "./schedule.js";
+import type { Call } from "../../tools/faults/calls.js";
+import { judge, judgeAll, type Course } from "../../tools/faults/outcome.js";
+import type { Fault, Promised } from "../../tools/faults/schedule.js";
 
 const fault = (promised: Promised): Fault => ({
   name: "some",

@@ -1,8 +1,8 @@
 import { readFileSync } from "node:fs";
 import { expect } from "chai";
-import { judge, type Outcome } from "./outcome.js";
-import { schedule } from "./schedule.js";
-import { page, withOutcomes } from "./table.js";
+import { judge, type Outcome } from "../../tools/faults/outcome.js";
+import { schedule } from "../../tools/faults/schedule.js";
+import { page, withOutcomes } from "../../tools/faults/table.js";
 
 const text = readFileSync(page, "utf8");
 const run = (changes: Readonly<Record<string, Partial<Outcome>>> = {}): Outcome[] =>

@@ -100,8 +100,8 @@ describe("the lock of a data directory", () => {
     const copy = join(directory, "copy");
     for (const file of [
       "errors.js",
-      "kernel.js",
-      "small-file.js",
+      "native/kernel.js",
+      "util/small-file.js",
       "identity/process-lock.js",
       "identity/secret-file.js",
     ]) {

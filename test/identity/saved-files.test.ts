@@ -11,7 +11,7 @@ import { WrongPinError } from "../../src/errors.js";
 import { readIdentityFile } from "../../src/identity/identity-file.js";
 import { readSecretFile } from "../../src/identity/secret-file.js";
 import { parseSecret } from "../../src/identity/secret-text.js";
-import { readSmallFile } from "../../src/small-file.js";
+import { readSmallFile } from "../../src/util/small-file.js";
 import { readLogin } from "../../src/streams/login.js";
 
 const utf16 = (text: string): Buffer => Buffer.from(text, "utf16le");

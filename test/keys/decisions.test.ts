@@ -1,8 +1,8 @@
 /** @module A client's decision on a key cannot be replayed, and keeps its meaning when the token's clients change. */
 import { expect } from "chai";
 import type { Bus } from "../../src/client/bus.js";
-import { resultOf } from "../../src/client/destroy.js";
-import { endSessionKey, makePermanent } from "../../src/client/session-keys.js";
+import { resultOf } from "../../src/client/keys/destroy.js";
+import { endSessionKey, makePermanent } from "../../src/client/keys/session-keys.js";
 import type { KeyRecord } from "../../src/keys/key-life.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
 import { HsmError } from "../../src/errors.js";

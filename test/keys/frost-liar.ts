@@ -4,10 +4,10 @@
  */
 import { setTimeout as delay } from "node:timers/promises";
 import type { NatsConnection } from "nats";
-import { fromBase64url, fromHex, toBase64url } from "../../src/identity/encoding.js";
+import { fromBase64url, fromHex, toBase64url } from "../../src/util/encoding.js";
 import type { KeyRecord } from "../../src/keys/key-life.js";
 import { silentLogger } from "../../src/log.js";
-import { KeyStore } from "../../src/node/key-store.js";
+import { KeyStore } from "../../src/node/keys/key-store.js";
 import type { Signer, ThresholdKey } from "../../src/scheme/index.js";
 import { consume } from "../../src/streams/consume.js";
 import { messageHeaders, signMessage, type StoredMessage } from "../../src/streams/envelope.js";

@@ -1,8 +1,8 @@
 /** @module P-256 keys in nodes that lie. */
 import { addScheme } from "../../src/scheme/index.js";
-import type { P256Group } from "../../src/scheme/p256-group.js";
-import { multiplesOfBase } from "../../src/scheme/p256-points.js";
-import { P256Key, prss } from "../../src/scheme/prss.js";
+import type { P256Group } from "../../src/scheme/p256/group.js";
+import { multiplesOfBase } from "../../src/scheme/p256/points.js";
+import { P256Key, prss } from "../../src/scheme/p256/prss.js";
 import type { RoundOpening, Signer } from "../../src/scheme/scheme.js";
 
 export type Lie = (signer: Signer) => Pick<Signer, "open"> | Pick<Signer, "sign">;

@@ -3,12 +3,12 @@
  * thread keeps it.
  */
 import { addScheme, type Signer } from "../../src/scheme/index.js";
-import { frost, FrostKey } from "../../src/scheme/frost.js";
-import { FrostSigner } from "../../src/scheme/frost-signer.js";
-import { P256Share, strangersOf } from "../../src/scheme/p256-group.js";
-import { P256Signer } from "../../src/scheme/p256-signer.js";
-import { P256Key, prss } from "../../src/scheme/prss.js";
-import { loadCurve } from "../../src/scheme/sodium.js";
+import { frost, FrostKey } from "../../src/scheme/frost/frost.js";
+import { FrostSigner } from "../../src/scheme/frost/signer.js";
+import { P256Share, strangersOf } from "../../src/scheme/p256/group.js";
+import { P256Signer } from "../../src/scheme/p256/signer.js";
+import { P256Key, prss } from "../../src/scheme/p256/prss.js";
+import { loadCurve } from "../../src/scheme/frost/sodium.js";
 import { frostGroupOf } from "../scheme/frost-group.js";
 // oxlint-disable-next-line import/no-unassigned-import -- it changes the node
 import "./patient-rounds.js";

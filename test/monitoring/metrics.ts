@@ -1,10 +1,10 @@
 /** @module Every metric that our programs have, with an example of each label. */
-import { auditMetrics, statusMetrics } from "../../src/cli/metrics-file.js";
+import { auditMetrics, statusMetrics } from "../../src/cli/status/metrics-file.js";
 import type { KeyMargin, StreamStatus } from "../../src/client/index.js";
-import { standingOf } from "../../src/client/standing.js";
-import { Histogram } from "../../src/measures.js";
-import { nodeMetrics } from "../../src/node/metrics.js";
-import type { Metric } from "../../src/open-metrics.js";
+import { standingOf } from "../../src/client/status/health.js";
+import { Histogram } from "../../src/metrics/measures.js";
+import { nodeMetrics } from "../../src/node/monitoring/metrics.js";
+import type { Metric } from "../../src/metrics/open-metrics.js";
 import { daemonMetrics } from "../../src/pkcs11-bridge/metrics.js";
 
 const histogram = new Histogram();

@@ -1,7 +1,7 @@
 import { mkdir, readdir, readFile, rename, rmdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
-import { toBase64url } from "../../src/identity/encoding.js";
+import { toBase64url } from "../../src/util/encoding.js";
 import { groupKeyBytes } from "../../src/scheme/index.js";
 import type { KeyProposed, KeyRejected } from "../../src/streams/keys.js";
 import { keyLogName } from "../../src/streams/key-log.js";

@@ -12,8 +12,8 @@ import { asInstalled } from "../../src/cli/programs.js";
 import { expect } from "chai";
 import type { Cluster } from "../../src/identity/cluster.js";
 import { silentLogger } from "../../src/log.js";
-import type { JournalEntry } from "../../src/node/journal-segments.js";
-import { Journal } from "../../src/node/journal.js";
+import type { JournalEntry } from "../../src/node/storage/journal-segments.js";
+import { Journal } from "../../src/node/storage/journal.js";
 import { verifyMessage, type StoredMessage } from "../../src/streams/envelope.js";
 import { StreamReader } from "../../src/streams/read.js";
 import {
@@ -23,7 +23,7 @@ import {
   streamNames,
   type StreamName,
 } from "../../src/streams/subjects.js";
-import { parseJson } from "../../src/validate.js";
+import { parseJson } from "../../src/validation/validate.js";
 import { auditorName, startCluster, type TestCluster } from "../support/cluster.js";
 import { FakeClient } from "./fake-client.js";
 

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setImmediate as turn } from "node:timers/promises";
 import { silentLogger } from "../../src/log.js";
-import { acceptHistory, HistoryGuard } from "../../src/node/history-guard.js";
+import { acceptHistory, HistoryGuard } from "../../src/node/storage/history-guard.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import { ReadDenied } from "../../src/streams/questions.js";
 import type { Entry, StreamReader, StreamState } from "../../src/streams/read.js";

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { silentLogger } from "../../src/log.js";
-import { IgnoredMessages } from "../../src/node/ignored.js";
-import { KeyDirectory, type KeyEntry } from "../../src/node/key-directory.js";
+import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
+import { KeyDirectory, type KeyEntry } from "../../src/node/keys/key-directory.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import { neverEnds } from "../../src/streams/keys.js";
 import { streamNames } from "../../src/streams/subjects.js";

@@ -3,7 +3,7 @@ import { copyFile, readdir, readFile, rm, stat, writeFile } from "node:fs/promis
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { KeyStore, type ShareBinding } from "../../src/node/key-store.js";
+import { KeyStore, type ShareBinding } from "../../src/node/keys/key-store.js";
 import { codeOf } from "../support/errors.js";
 
 const share = Buffer.from("a key share that nobody may see".repeat(4));

@@ -2,7 +2,7 @@
 import type { ConsumerInfo, StreamInfo } from "@nats-io/jetstream";
 import { expect } from "chai";
 import type { NatsConnection } from "nats";
-import { PathWatch, type PathAnswers } from "../../src/node/path-watch.js";
+import { PathWatch, type PathAnswers } from "../../src/node/monitoring/path-watch.js";
 import { formatFault, parseFault } from "../../src/streams/faults.js";
 import { developmentLimits, streamSettings } from "../../src/streams/settings.js";
 

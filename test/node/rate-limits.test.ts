@@ -3,8 +3,8 @@ import { readdir, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import type { KeyEntry } from "../../src/node/key-directory.js";
-import { RateLimits } from "../../src/node/rate-limits.js";
+import type { KeyEntry } from "../../src/node/keys/key-directory.js";
+import { RateLimits } from "../../src/node/signing/rate-limits.js";
 import { codeOf } from "../support/errors.js";
 
 const key = "ab".repeat(16);

@@ -1,7 +1,7 @@
 import { silentLogger } from "../../src/log.js";
-import { IgnoredMessages } from "../../src/node/ignored.js";
-import { KeyDirectory, type KeyEntry } from "../../src/node/key-directory.js";
-import { ShareIntake } from "../../src/node/share-intake.js";
+import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
+import { KeyDirectory, type KeyEntry } from "../../src/node/keys/key-directory.js";
+import { ShareIntake } from "../../src/node/keys/share-intake.js";
 import { streamNames } from "../../src/streams/subjects.js";
 import { examples } from "../streams/examples.js";
 import { failure } from "../support/errors.js";

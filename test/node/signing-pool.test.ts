@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import { expect } from "chai";
 import { HsmError } from "../../src/errors.js";
-import { SigningPool, type PoolKey, type ShareJob } from "../../src/node/signing-pool.js";
+import { SigningPool, type PoolKey, type ShareJob } from "../../src/node/signing/signing-pool.js";
 import { encodeMessage, serializeKeyShare, ShareSigner, ShoupKey } from "../../src/scheme/index.js";
 import { testKey } from "../support/keys.js";
 import { rejection } from "../support/errors.js";

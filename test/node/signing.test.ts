@@ -2,7 +2,7 @@ import { createHash, createPublicKey, randomBytes, verify } from "node:crypto";
 import { expect } from "chai";
 import { jetstream } from "@nats-io/jetstream";
 import { headers as newHeaders, type NatsConnection } from "nats";
-import { fromBase64url, fromHex, toHex } from "../../src/identity/encoding.js";
+import { fromBase64url, fromHex, toHex } from "../../src/util/encoding.js";
 import {
   combine,
   encodeMessage,

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { HsmError } from "../../src/errors.js";
 import { silentLogger } from "../../src/log.js";
-import { UndeliveredRequests } from "../../src/node/undelivered.js";
+import { UndeliveredRequests } from "../../src/node/signing/undelivered.js";
 import { eventually } from "../support/eventually.js";
 import { testKey } from "../support/keys.js";
 import { NatsProxy } from "../support/proxy.js";

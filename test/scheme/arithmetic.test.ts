@@ -1,23 +1,23 @@
 import { modInv, modPow } from "bigint-mod-arith";
 import { expect } from "chai";
 import * as fc from "fast-check";
-import { bytesToNumber, numberToBytes, randomBelow, uint32 } from "../../src/scheme/bytes.js";
-import { engines, isRight } from "../../src/scheme/engines.js";
-import { inverse, isCoprime } from "../../src/scheme/inverse.js";
+import { bytesToNumber, numberToBytes, randomBelow, uint32 } from "../../src/scheme/math/bytes.js";
+import { engines, isRight } from "../../src/scheme/math/engines.js";
+import { inverse, isCoprime } from "../../src/scheme/math/inverse.js";
 import {
   arithmeticFor,
   Exponentiator,
   productOfPowers,
   publicPower,
   selfCheck,
-} from "../../src/scheme/modexp.js";
+} from "../../src/scheme/math/modexp.js";
 import {
   evaluate,
   factorial,
   interpolation,
   randomPolynomial,
-} from "../../src/scheme/polynomial.js";
-import { hasTopBits, isSafePrime } from "../../src/scheme/primes.js";
+} from "../../src/scheme/math/polynomial.js";
+import { hasTopBits, isSafePrime } from "../../src/scheme/rsa/primes.js";
 import { generateSafePrime } from "../../src/scheme/index.js";
 import { fixedRandom, testKey, testPrimes } from "../support/keys.js";
 import { numRuns } from "./support.js";

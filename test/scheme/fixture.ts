@@ -1,12 +1,12 @@
 /** @module One message signed by all five parties of a 3-of-5 key, and ways to spoil that. */
-import { randomBelow } from "../../src/scheme/bytes.js";
+import { randomBelow } from "../../src/scheme/math/bytes.js";
 import {
   combine,
   type GroupKey,
   type ProofContext,
   type SignatureShare,
 } from "../../src/scheme/index.js";
-import { smallerOf } from "../../src/scheme/share.js";
+import { smallerOf } from "../../src/scheme/rsa/share.js";
 import { fixedRandom, testKey, type TestKey } from "../support/keys.js";
 import { allShares, encoded } from "./support.js";
 

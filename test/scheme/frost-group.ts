@@ -1,5 +1,5 @@
 /** @module The points of an Ed25519 key's record, as one party at work knows them. */
-import type { FrostGroup } from "../../src/scheme/frost-numbers.js";
+import type { FrostGroup } from "../../src/scheme/frost/attempt.js";
 import type { PublicRecord } from "../../src/scheme/index.js";
 
 export function frostGroupOf({ threshold, parties, numbers }: PublicRecord): FrostGroup {

@@ -3,11 +3,11 @@ import { modInv, modPow } from "bigint-mod-arith";
 import { expect } from "chai";
 import * as fc from "fast-check";
 import { checkPrimeSync } from "node:crypto";
-import { bitLength, bytesToNumber, numberToBytes } from "../../src/scheme/bytes.js";
-import { withRecord } from "../../src/scheme/dealer.js";
-import { factorsBy } from "../../src/scheme/factors.js";
-import { isExponent } from "../../src/scheme/group-key.js";
-import { isCoprime } from "../../src/scheme/inverse.js";
+import { bitLength, bytesToNumber, numberToBytes } from "../../src/scheme/math/bytes.js";
+import { withRecord } from "../../src/scheme/rsa/dealer.js";
+import { factorsBy } from "../../src/scheme/rsa/factors.js";
+import { isExponent } from "../../src/scheme/rsa/group-key.js";
+import { isCoprime } from "../../src/scheme/math/inverse.js";
 import {
   combineAll,
   type DealtKey,
@@ -31,11 +31,11 @@ import {
   verifyKeyShare,
   verifyShareProof,
 } from "../../src/scheme/index.js";
-import { exponentOfGroup } from "../../src/scheme/integer-dealer.js";
-import { KeyShare } from "../../src/scheme/key-share.js";
-import { factorial } from "../../src/scheme/polynomial.js";
-import { smallerOf } from "../../src/scheme/share.js";
-import { coefficientLimit, secretLength, secretLimit } from "../../src/scheme/sharing.js";
+import { exponentOfGroup } from "../../src/scheme/rsa/integer-dealer.js";
+import { KeyShare } from "../../src/scheme/rsa/key-share.js";
+import { factorial } from "../../src/scheme/math/polynomial.js";
+import { smallerOf } from "../../src/scheme/rsa/share.js";
+import { coefficientLimit, secretLength, secretLimit } from "../../src/scheme/rsa/sharing.js";
 import { fixedRandom, ordinaryPrimes, testPrimes } from "../support/keys.js";
 import { choices } from "./fixture.js";
 import { byFactors, expectCode, numRuns } from "./support.js";

@@ -11,9 +11,9 @@ import {
   serializeKeyShare,
   verifyKeyShare,
 } from "../../src/scheme/index.js";
-import { bytesToNumber, numberToBytes } from "../../src/scheme/bytes.js";
-import { verificationKey } from "../../src/scheme/group-key.js";
-import { KeyShare } from "../../src/scheme/key-share.js";
+import { bytesToNumber, numberToBytes } from "../../src/scheme/math/bytes.js";
+import { verificationKey } from "../../src/scheme/rsa/group-key.js";
+import { KeyShare } from "../../src/scheme/rsa/key-share.js";
 import { testKey, testPrimes } from "../support/keys.js";
 import { expectCode, mutated, numRuns } from "./support.js";
 

@@ -1,18 +1,18 @@
 /** @module What threshold ECDSA is computed with, against OpenSSL and published vectors. */
 import { createHash, generateKeyPairSync, randomBytes, sign } from "node:crypto";
 import { expect } from "chai";
-import { bytesToNumber, modulo, numberToBytes, randomBelow } from "../../src/scheme/bytes.js";
-import { messageOfDigest, numberOfMessage, verifyNumbers } from "../../src/scheme/ecdsa.js";
+import { bytesToNumber, modulo, numberToBytes, randomBelow } from "../../src/scheme/math/bytes.js";
+import { messageOfDigest, numberOfMessage, verifyNumbers } from "../../src/scheme/p256/ecdsa.js";
 import {
   curveOrder,
   multiplesOfBase,
   parsePoint,
   type Point,
   sumsOf,
-} from "../../src/scheme/p256-points.js";
-import { randomShares } from "../../src/scheme/subset-keys.js";
-import { interpolation } from "../../src/scheme/polynomial.js";
-import { strangersOf } from "../../src/scheme/p256-group.js";
+} from "../../src/scheme/p256/points.js";
+import { randomShares } from "../../src/scheme/p256/subset-keys.js";
+import { interpolation } from "../../src/scheme/math/polynomial.js";
+import { strangersOf } from "../../src/scheme/p256/group.js";
 import { Chance } from "../support/random.js";
 import { expectCode } from "./support.js";
 

@@ -4,17 +4,17 @@
  */
 import { createHash, randomBytes } from "node:crypto";
 import { expect } from "chai";
-import { modulo, numberToBytes } from "../../src/scheme/bytes.js";
-import { commonPoints, scaleOf } from "../../src/scheme/common-points.js";
-import { numberOfMessage } from "../../src/scheme/ecdsa.js";
-import { inverse } from "../../src/scheme/inverse.js";
-import { combineP256, type P256Answer } from "../../src/scheme/p256-answers.js";
-import { dealP256Key } from "../../src/scheme/p256-dealer.js";
-import { P256Share, strangersOf } from "../../src/scheme/p256-group.js";
-import { curveOrder, multiplesOfBase, parsePoint, sumsOf } from "../../src/scheme/p256-points.js";
-import { P256Signer } from "../../src/scheme/p256-signer.js";
-import { interpolation } from "../../src/scheme/polynomial.js";
-import { randomShares } from "../../src/scheme/subset-keys.js";
+import { modulo, numberToBytes } from "../../src/scheme/math/bytes.js";
+import { commonPoints, scaleOf } from "../../src/scheme/p256/common-points.js";
+import { numberOfMessage } from "../../src/scheme/p256/ecdsa.js";
+import { inverse } from "../../src/scheme/math/inverse.js";
+import { combineP256, type P256Answer } from "../../src/scheme/p256/answers.js";
+import { dealP256Key } from "../../src/scheme/p256/dealer.js";
+import { P256Share, strangersOf } from "../../src/scheme/p256/group.js";
+import { curveOrder, multiplesOfBase, parsePoint, sumsOf } from "../../src/scheme/p256/points.js";
+import { P256Signer } from "../../src/scheme/p256/signer.js";
+import { interpolation } from "../../src/scheme/math/polynomial.js";
+import { randomShares } from "../../src/scheme/p256/subset-keys.js";
 import { messageOf, newRequest, P256Parties, signWith } from "./p256-parties.js";
 import { expectCode, mutated } from "./support.js";
 

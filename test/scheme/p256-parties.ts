@@ -1,10 +1,10 @@
 /** @module All parties of a P-256 key in one process: their words go round at once. */
 import { createHash, createPublicKey, randomBytes, verify } from "node:crypto";
-import { messageOfDigest } from "../../src/scheme/ecdsa.js";
-import { combineP256, parseP256Answer, type P256Answer } from "../../src/scheme/p256-answers.js";
-import { dealP256Key, type DealtP256Key } from "../../src/scheme/p256-dealer.js";
-import { parseP256Share, type P256Share } from "../../src/scheme/p256-group.js";
-import { P256Signer } from "../../src/scheme/p256-signer.js";
+import { messageOfDigest } from "../../src/scheme/p256/ecdsa.js";
+import { combineP256, parseP256Answer, type P256Answer } from "../../src/scheme/p256/answers.js";
+import { dealP256Key, type DealtP256Key } from "../../src/scheme/p256/dealer.js";
+import { parseP256Share, type P256Share } from "../../src/scheme/p256/group.js";
+import { P256Signer } from "../../src/scheme/p256/signer.js";
 import type { Attempt } from "../../src/scheme/scheme.js";
 
 export const digestOf = (text: string, hash: string = "sha256"): Uint8Array =>

@@ -1,17 +1,17 @@
 /** @module Threshold ECDSA with all parties in one process: signatures, liars in either round, and who is named. */
 import { expect } from "chai";
-import { bytesToNumber, numberToBytes } from "../../src/scheme/bytes.js";
-import { combineP256, judgeP256, type P256Answer } from "../../src/scheme/p256-answers.js";
-import { dealP256Key } from "../../src/scheme/p256-dealer.js";
+import { bytesToNumber, numberToBytes } from "../../src/scheme/math/bytes.js";
+import { combineP256, judgeP256, type P256Answer } from "../../src/scheme/p256/answers.js";
+import { dealP256Key } from "../../src/scheme/p256/dealer.js";
 import {
   isP256GroupSound,
   isP256Threshold,
   parseP256Group,
   parseP256Share,
-} from "../../src/scheme/p256-group.js";
-import { curveOrder, multiplesOfBase } from "../../src/scheme/p256-points.js";
-import { prss } from "../../src/scheme/prss.js";
-import { subsets } from "../../src/scheme/quorum.js";
+} from "../../src/scheme/p256/group.js";
+import { curveOrder, multiplesOfBase } from "../../src/scheme/p256/points.js";
+import { prss } from "../../src/scheme/p256/prss.js";
+import { subsets } from "../../src/scheme/rsa/quorum.js";
 import { Chance } from "../support/random.js";
 import { messageOf, newRequest, P256Parties, signWith, type Words } from "./p256-parties.js";
 import { expectCode, mutated, numRuns } from "./support.js";

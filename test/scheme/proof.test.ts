@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import * as fc from "fast-check";
-import { numberToBytes } from "../../src/scheme/bytes.js";
+import { numberToBytes } from "../../src/scheme/math/bytes.js";
 import {
   type GroupKey,
   parseSignatureShare,
@@ -9,7 +9,7 @@ import {
   type SignatureShare,
   verifyShareProof,
 } from "../../src/scheme/index.js";
-import { KeyShare } from "../../src/scheme/key-share.js";
+import { KeyShare } from "../../src/scheme/rsa/key-share.js";
 import { fixedRandom, testKey } from "../support/keys.js";
 import { context, group, key, length, message, modulus, shares, spoiled } from "./fixture.js";
 import { allShares, encoded, mutated, numRuns, signersOf } from "./support.js";

@@ -8,8 +8,8 @@ import {
   verifyShareProof,
   verifySignature,
 } from "../../src/scheme/index.js";
-import { inverse } from "../../src/scheme/inverse.js";
-import { smallerOf } from "../../src/scheme/share.js";
+import { inverse } from "../../src/scheme/math/inverse.js";
+import { smallerOf } from "../../src/scheme/rsa/share.js";
 import { testKey, type TestKey } from "../support/keys.js";
 import {
   choices,

@@ -9,7 +9,7 @@ import {
   ShoupKey,
   subsets,
 } from "../../src/scheme/index.js";
-import { shoup } from "../../src/scheme/shoup.js";
+import { shoup } from "../../src/scheme/rsa/shoup.js";
 import { testKey, type TestKey } from "../support/keys.js";
 import { allShares, encoded, expectCode } from "./support.js";
 

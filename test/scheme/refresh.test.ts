@@ -1,11 +1,11 @@
 /** @module New shares of a key without its dealer: what they sign, what they hide, and what is none. */
 import { expect } from "chai";
 import * as fc from "fast-check";
-import { bytesToNumber, numberToBytes, randomBelow } from "../../src/scheme/bytes.js";
-import { withRecord } from "../../src/scheme/dealer.js";
-import { elementLength, groupOrder } from "../../src/scheme/edwards.js";
-import { dealFrostKey, frost } from "../../src/scheme/frost.js";
-import { scalarOf } from "../../src/scheme/frost-numbers.js";
+import { bytesToNumber, numberToBytes, randomBelow } from "../../src/scheme/math/bytes.js";
+import { withRecord } from "../../src/scheme/rsa/dealer.js";
+import { elementLength, groupOrder } from "../../src/scheme/frost/edwards.js";
+import { dealFrostKey, frost } from "../../src/scheme/frost/frost.js";
+import { scalarOf } from "../../src/scheme/frost/attempt.js";
 import {
   combineAll,
   type Contribution,
@@ -26,23 +26,23 @@ import {
   verifyKeyShare,
   verifyShareProof,
 } from "../../src/scheme/index.js";
-import { inverse } from "../../src/scheme/inverse.js";
-import { evaluate, factorial, randomPolynomial } from "../../src/scheme/polynomial.js";
+import { inverse } from "../../src/scheme/math/inverse.js";
+import { evaluate, factorial, randomPolynomial } from "../../src/scheme/math/polynomial.js";
 import {
   interpolationBound,
   mostRefreshes,
   multiplierOf,
   refreshLimit,
   secretLimit,
-} from "../../src/scheme/sharing.js";
-import { shoup, ShoupKey } from "../../src/scheme/shoup.js";
+} from "../../src/scheme/rsa/sharing.js";
+import { shoup, ShoupKey } from "../../src/scheme/rsa/shoup.js";
 import {
   contribute,
   isPieceOf,
   refreshedGroup,
   renewedShare,
-} from "../../src/scheme/shoup-refresh.js";
-import { loadCurve } from "../../src/scheme/sodium.js";
+} from "../../src/scheme/rsa/refresh.js";
+import { loadCurve } from "../../src/scheme/frost/sodium.js";
 import { failure } from "../support/errors.js";
 import { fixedRandom, ordinaryPrimes, testKey } from "../support/keys.js";
 import { choices } from "./fixture.js";

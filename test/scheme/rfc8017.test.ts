@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import * as fc from "fast-check";
 import { constants, createHash, createPublicKey, publicEncrypt, sign, verify } from "node:crypto";
-import { digestInfo, hashInfos } from "../../src/scheme/digest-info.js";
+import { digestInfo, hashInfos } from "../../src/scheme/rsa/digest-info.js";
 import {
   combine,
   encodeMessage,

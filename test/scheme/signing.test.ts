@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import * as fc from "fast-check";
 import { HsmError, InvalidSignatureShareError } from "../../src/errors.js";
-import { numberToBytes } from "../../src/scheme/bytes.js";
+import { numberToBytes } from "../../src/scheme/math/bytes.js";
 import {
   combine,
   combineAll,
@@ -14,7 +14,7 @@ import {
   verifyShareProof,
   verifySignature,
 } from "../../src/scheme/index.js";
-import { KeyShare } from "../../src/scheme/key-share.js";
+import { KeyShare } from "../../src/scheme/rsa/key-share.js";
 import { testKey } from "../support/keys.js";
 import {
   choices,

@@ -11,7 +11,7 @@ import {
   ShareSigner,
   type SignatureShare,
 } from "../../src/scheme/index.js";
-import { numberToBytes } from "../../src/scheme/bytes.js";
+import { numberToBytes } from "../../src/scheme/math/bytes.js";
 import type { TestKey } from "../support/keys.js";
 import { isSlow } from "../support/slow.js";
 

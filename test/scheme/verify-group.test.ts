@@ -1,7 +1,7 @@
 import { expect } from "chai";
-import { numberToBytes } from "../../src/scheme/bytes.js";
-import { KeyShare } from "../../src/scheme/key-share.js";
-import { Exponentiator } from "../../src/scheme/modexp.js";
+import { numberToBytes } from "../../src/scheme/math/bytes.js";
+import { KeyShare } from "../../src/scheme/rsa/key-share.js";
+import { Exponentiator } from "../../src/scheme/math/modexp.js";
 import {
   dealKey,
   encodeMessage,

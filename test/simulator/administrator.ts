@@ -7,7 +7,7 @@ import { describeError, HsmError } from "../../src/errors.js";
 import { approvalFingerprint } from "../../src/identity/console.js";
 import { ErasureConsole, type KeptShare } from "../../src/identity/erasure-console.js";
 import { isMissing } from "../../src/identity/secret-file.js";
-import { acceptHistory } from "../../src/node/history-guard.js";
+import { acceptHistory } from "../../src/node/storage/history-guard.js";
 import type { SimulatedNode } from "./node.js";
 import type { World } from "./world.js";
 

@@ -2,8 +2,8 @@
  * @module Which destructions in a history are authorised. This is the specification, written without the product's
  * rules. While the honest nodes disagree on a token's members, it allows either outcome.
  */
-import { deletionWasDue, leaseExpired } from "../../src/client/ending-keys.js";
-import { sessionKeyEnded } from "../../src/client/session-keys.js";
+import { deletionWasDue, leaseExpired } from "../../src/client/keys/expiring-keys.js";
+import { sessionKeyEnded } from "../../src/client/keys/session-keys.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import { neverEnds } from "../../src/streams/keys.js";
 import type { Key } from "./ledger.js";

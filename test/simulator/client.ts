@@ -1,7 +1,7 @@
 /** @module A client's process: the product's key records, decisions and sweepers on a simulated link. */
 import type { Bus } from "../../src/client/bus.js";
-import { EndingKeys } from "../../src/client/ending-keys.js";
-import { KeyRecords } from "../../src/client/key-records.js";
+import { EndingKeys } from "../../src/client/keys/expiring-keys.js";
+import { KeyRecords } from "../../src/client/keys/key-records.js";
 import { OverdueKeys } from "../../src/client/keygen/overdue-keys.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import type { KeyRecord } from "../../src/keys/key-life.js";

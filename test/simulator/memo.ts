@@ -13,9 +13,9 @@ type Key = (...args: never[]) => unknown;
 
 /** Module → function → what its result depends on. All clusters of a run have the same identities. */
 const pureFunctions: Readonly<Record<string, Readonly<Record<string, Key>>>> = {
-  "validate.js": { parseJson: (bytes: Uint8Array) => bytes },
+  "validation/validate.js": { parseJson: (bytes: Uint8Array) => bytes },
   "identity/console.js": { identityFingerprint: (identity: string) => identity },
-  "node/key-log.js": { nameOf: ({ hash }: Hashed) => hash },
+  "node/keys/key-log.js": { nameOf: ({ hash }: Hashed) => hash },
   "streams/subjects.js": { parseSubject: (text: string) => text },
   "streams/open.js": { readKeyEvent: ({ hash }: Hashed) => hash },
   "streams/entry-line.js": {

@@ -8,20 +8,20 @@ import type { Cluster } from "../../src/identity/cluster.js";
 import type { KeptShare } from "../../src/identity/erasure-console.js";
 import { eraseDrafts } from "../../src/identity/secret-file.js";
 import { holderNames } from "../../src/keys/redeal-life.js";
-import { ActiveDealings } from "../../src/node/active-dealings.js";
-import { Custody } from "../../src/node/custody.js";
-import { ErasureState } from "../../src/node/erasure-state.js";
-import { HistoryGuard } from "../../src/node/history-guard.js";
-import { IgnoredMessages } from "../../src/node/ignored.js";
-import { KeyDirectory } from "../../src/node/key-directory.js";
-import { KeyLog } from "../../src/node/key-log.js";
-import { KeyStore } from "../../src/node/key-store.js";
-import type { NodeOutbox } from "../../src/node/outbox.js";
-import { Redeals } from "../../src/node/redeals.js";
-import { Refreshes } from "../../src/node/refreshes.js";
-import { announceSettings } from "../../src/node/settings-announcement.js";
-import { shareGapsOf } from "../../src/node/share-gaps.js";
-import { ShareWatch } from "../../src/node/share-watch.js";
+import { ActiveDealings } from "../../src/node/keys/active-dealings.js";
+import { Custody } from "../../src/node/keys/custody.js";
+import { ErasureState } from "../../src/node/keys/erasure-state.js";
+import { HistoryGuard } from "../../src/node/storage/history-guard.js";
+import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
+import { KeyDirectory } from "../../src/node/keys/key-directory.js";
+import { KeyLog } from "../../src/node/keys/key-log.js";
+import { KeyStore } from "../../src/node/keys/key-store.js";
+import type { NodeOutbox } from "../../src/node/storage/outbox.js";
+import { Redeals } from "../../src/node/keys/redeals.js";
+import { Refreshes } from "../../src/node/keys/refreshes.js";
+import { announceSettings } from "../../src/node/keys/settings-announcement.js";
+import { shareGapsOf } from "../../src/node/keys/share-gaps.js";
+import { ShareWatch } from "../../src/node/keys/share-watch.js";
 import {
   chainStart,
   claimedSender,
@@ -38,7 +38,7 @@ import { bodyOf, identityOf } from "./members.js";
 import { dealLifetimeMs, type Surroundings } from "./surroundings.js";
 
 const clockToleranceMs = 5000;
-/** As in `src/node/reconcile.ts`. */
+/** As in `src/node/storage/reconcile.ts`. */
 const lossWindowMs = 600_000;
 
 interface Serving {

@@ -1,7 +1,7 @@
 /** @module What honest users and administrators do. */
-import { destroyKey } from "../../src/client/destroy.js";
+import { destroyKey } from "../../src/client/keys/destroy.js";
 import { decide } from "../../src/client/keygen/key-decisions.js";
-import { awaitRevival, reviveKey } from "../../src/client/revive.js";
+import { awaitRevival, reviveKey } from "../../src/client/keys/revive.js";
 import { presentBackup } from "../../src/keys/backups.js";
 import type { KeyRecord } from "../../src/keys/key-life.js";
 import { canReplace, holderNames } from "../../src/keys/redeal-life.js";

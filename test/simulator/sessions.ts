@@ -1,6 +1,6 @@
 /** @module What daemons do with session keys. */
 import { decide } from "../../src/client/keygen/key-decisions.js";
-import { endSessionKey, makePermanent } from "../../src/client/session-keys.js";
+import { endSessionKey, makePermanent } from "../../src/client/keys/session-keys.js";
 import type { KeyRecord } from "../../src/keys/key-life.js";
 import { pickKey, type Actions } from "./action.js";
 import type { SimulatedClient } from "./client.js";

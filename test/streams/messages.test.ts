@@ -4,7 +4,7 @@ import * as fc from "fast-check";
 import { headers } from "nats";
 import { HsmError } from "../../src/errors.js";
 import { Cluster } from "../../src/identity/cluster.js";
-import { toBase64url } from "../../src/identity/encoding.js";
+import { toBase64url } from "../../src/util/encoding.js";
 import { IdentityKey } from "../../src/identity/identity-key.js";
 import {
   assembleMessage,
@@ -33,7 +33,7 @@ import {
   parseSubject,
   type Subject,
 } from "../../src/streams/subjects.js";
-import { parseJson } from "../../src/validate.js";
+import { parseJson } from "../../src/validation/validate.js";
 import { failure } from "../support/errors.js";
 import { examples, type Example } from "./examples.js";
 import { isSlow } from "../support/slow.js";

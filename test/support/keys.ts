@@ -6,7 +6,7 @@ import { modInv } from "bigint-mod-arith";
 import { checkPrimeSync, createHash, createPrivateKey, type KeyObject } from "node:crypto";
 import { proposedNumbers } from "../../src/keys/group-key.js";
 import { type DealtKey, dealKey, type RandomSource } from "../../src/scheme/index.js";
-import { ShoupKey } from "../../src/scheme/shoup.js";
+import { ShoupKey } from "../../src/scheme/rsa/shoup.js";
 
 const safePrimes: Readonly<Record<number, readonly [p: string, q: string]>> = {
   1024: [

@@ -12,7 +12,7 @@ import {
   type ZoneReport,
 } from "../../src/index.js";
 import { rrsigOf, zoneRecords } from "../../src/dns/master-file.js";
-import { toBase64url } from "../../src/identity/encoding.js";
+import { toBase64url } from "../../src/util/encoding.js";
 import { TestCluster } from "../e2e/cluster.js";
 import { Knot, zone } from "../e2e/knot.js";
 import { Liar } from "./liar.js";

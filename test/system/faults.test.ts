@@ -4,7 +4,7 @@ import { expect } from "chai";
 import { natsServers } from "../support/nats-servers.js";
 import { run, succeed } from "../support/run.js";
 
-const program = fileURLToPath(new URL("../faults/main.js", import.meta.url));
+const program = fileURLToPath(new URL("../../tools/faults/main.js", import.meta.url));
 
 describe("one server in trouble", function () {
   this.timeout(300_000);

@@ -12,7 +12,7 @@ import {
 } from "../../src/client/index.js";
 import { HsmError } from "../../src/errors.js";
 import { readCluster } from "../../src/identity/cluster.js";
-import { toBase64url } from "../../src/identity/encoding.js";
+import { toBase64url } from "../../src/util/encoding.js";
 import { readIdentityFile } from "../../src/identity/identity-file.js";
 import type { IdentityKey } from "../../src/identity/identity-key.js";
 import { silentLogger, type Logger } from "../../src/log.js";

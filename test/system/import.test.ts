@@ -8,7 +8,7 @@ import { constants, generateKeyPairSync, randomUUID, verify } from "node:crypto"
 import { copyFileSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { reservePort } from "../support/ports.js";
-import { dsRecord } from "../../src/cli/key-show.js";
+import { dsRecord } from "../../src/cli/key/show.js";
 import { findProgram } from "../../src/cli/programs.js";
 import type { ImportKeyOptions } from "../../src/client/index.js";
 import type { HsmError } from "../../src/errors.js";

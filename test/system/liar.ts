@@ -6,13 +6,13 @@ import { join } from "node:path";
 import type { NatsConnection } from "nats";
 import type { KeyInfo } from "../../src/client/index.js";
 import { readCluster } from "../../src/identity/cluster.js";
-import { fromHex, toBase64url } from "../../src/identity/encoding.js";
+import { fromHex, toBase64url } from "../../src/util/encoding.js";
 import { thresholdKeyOf } from "../../src/keys/group-key.js";
 import { readIdentityFile } from "../../src/identity/identity-file.js";
 import type { IdentityKey } from "../../src/identity/identity-key.js";
 import { silentLogger } from "../../src/log.js";
-import { KeyStore } from "../../src/node/key-store.js";
-import { Pulse } from "../../src/node/pulse.js";
+import { KeyStore } from "../../src/node/keys/key-store.js";
+import { Pulse } from "../../src/node/monitoring/heartbeats.js";
 import {
   encodeMessage,
   parseKeyShare,

@@ -1,6 +1,6 @@
 /** @module Prometheus' own tool judges the text format that we write. */
 import { expect } from "chai";
-import { metricsText } from "../../src/open-metrics.js";
+import { metricsText } from "../../src/metrics/open-metrics.js";
 import { metrics } from "../monitoring/example-metrics.js";
 import { run } from "../support/run.js";
 

@@ -9,8 +9,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Worker } from "node:worker_threads";
-import { loadAddon } from "../../src/kernel.js";
-import { bytesToNumber } from "../../src/scheme/bytes.js";
+import { loadAddon } from "../../src/native/kernel.js";
+import { bytesToNumber } from "../../src/scheme/math/bytes.js";
 import {
   addonSources,
   buildAddon,
@@ -65,7 +65,7 @@ function byAddon(task: Task): bigint {
 
 /** What a new process computes with, at each usual length. */
 function arithmeticWith(setting: string | undefined): string[] {
-  const modexp = new URL("../../src/scheme/modexp.js", import.meta.url).href;
+  const modexp = new URL("../../src/scheme/math/modexp.js", import.meta.url).href;
   const script = `import("${modexp}").then((m) => console.log(...[128, 256, 384, 512].map(m.arithmeticFor)))`;
   const env = { ...process.env, THSM_ARITHMETIC: setting };
   const printed = execFileSync(process.execPath, ["-e", script], { env, encoding: "utf8" });

@@ -5,7 +5,7 @@ import { expect } from "chai";
 import { openLive, tailHistory } from "../../src/audit/index.js";
 import { auditorConfigOf } from "../../src/cli/dev/cluster.js";
 import type { HsmClient, KeyInfo, RedealResult, RedealWish } from "../../src/client/index.js";
-import { toHex } from "../../src/identity/encoding.js";
+import { toHex } from "../../src/util/encoding.js";
 import { listenForShares } from "../../src/streams/heartbeats.js";
 import { readCluster } from "../../src/identity/cluster.js";
 import { readIdentityFile } from "../../src/identity/identity-file.js";

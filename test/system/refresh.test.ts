@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import type { NatsConnection } from "nats";
 import type { HsmClient, KeyInfo, RefreshResult } from "../../src/client/index.js";
-import { toHex } from "../../src/identity/encoding.js";
+import { toHex } from "../../src/util/encoding.js";
 import { readIdentityFile } from "../../src/identity/identity-file.js";
 import type { IdentityKey } from "../../src/identity/identity-key.js";
 import { readCluster } from "../../src/identity/cluster.js";

@@ -4,7 +4,7 @@ import { createPublicKey, publicDecrypt, type KeyObject } from "node:crypto";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import type { KeyInfo } from "../../src/client/index.js";
-import { toBase64url } from "../../src/identity/encoding.js";
+import { toBase64url } from "../../src/util/encoding.js";
 import { compile } from "../support/compile.js";
 import type { TestCluster } from "../e2e/cluster.js";
 import { until } from "../support/until.js";
@@ -12,7 +12,7 @@ import { until } from "../support/until.js";
 /** Compiles an application of this directory, `sign-loop` or another, below the cluster's directory. */
 export async function buildApplication(cluster: TestCluster, name: string): Promise<string> {
   const program = cluster.path(name);
-  await compile(`system/${name}.c`, program);
+  await compile(`test/system/${name}.c`, program);
   return program;
 }
 

@@ -9,7 +9,7 @@ import {
 import { parseNote, type Note } from "../../checkpoint/note.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { normalizedText, readSmallFile } from "../../small-file.js";
+import { normalizedText, readSmallFile } from "../../util/small-file.js";
 
 /** A checkpoint in a file, whosever. @throws HsmError `ERR_INVALID_ARGUMENT` */
 export async function readCheckpoint(path: string): Promise<Note> {

@@ -17,11 +17,11 @@ import { carry, IsCarriedList, unpack, type CarriedMessage } from "../../streams
 import { verifyMessage, type SignedMessage } from "../../streams/envelope.js";
 import { IsList } from "../../streams/fields.js";
 import { readRequest } from "../../streams/open.js";
-import { parseJson, validated } from "../../validate.js";
+import { parseJson, validated } from "../../validation/validate.js";
 import { checkpointIn, signedBy } from "./checkpoint-note.js";
-import { readSmallFile } from "../../small-file.js";
+import { readSmallFile } from "../../util/small-file.js";
 import type { HistorySource } from "../history/sources.js";
-import { Equals, IsInt, IsString, MaxLength, Min } from "../../validators.js";
+import { Equals, IsInt, IsString, MaxLength, Min } from "../../validation/validators.js";
 import { StreamLeaves } from "./stream-leaves.js";
 
 const longestNote = 64 * 1024;

@@ -25,7 +25,7 @@ import type { Entry } from "../../streams/read.js";
 import type { SignRequest } from "../../streams/requests.js";
 import type { ShareMessage } from "../../streams/shares.js";
 import { parseSubject, type KeptStream } from "../../streams/subjects.js";
-import { parseJson } from "../../validate.js";
+import { parseJson } from "../../validation/validate.js";
 import type { FindingCode, Reporter } from "./findings.js";
 
 /** A message together with its checked body. */

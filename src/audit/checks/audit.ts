@@ -25,7 +25,7 @@ import type { Signing } from "./signing.js";
 import { Signings } from "./signings.js";
 import { byStream, type Damage, type HistoryBounds } from "../history/sources.js";
 import { Told, type Beginning } from "./told.js";
-import { isSigned, jobOf, tellSigning } from "./tell-signing.js";
+import { isSigned, jobOf, tellSigning } from "./signing-findings.js";
 import { keptStreams, type KeptStream } from "../../streams/subjects.js";
 
 const defaultHeldInputs = 4000;

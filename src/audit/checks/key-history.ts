@@ -5,7 +5,7 @@
  */
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { fromBase64url } from "../../identity/encoding.js";
+import { fromBase64url } from "../../util/encoding.js";
 import { followsFrom, isKnownScheme, thresholdKeyOf } from "../../keys/group-key.js";
 import {
   isDealing,

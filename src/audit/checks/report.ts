@@ -1,7 +1,7 @@
 /**
  * @module What an audit tells: a text for people, an object for programs, an outcome for scripts.
  */
-import { oneLine } from "../../one-line.js";
+import { oneLine } from "../../util/one-line.js";
 import type { Finding } from "./findings.js";
 import type { AuditSummary } from "./audit-items.js";
 import { keptStreams } from "../../streams/subjects.js";

@@ -6,12 +6,12 @@
 import { rename, unlink, writeFile } from "node:fs/promises";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { fromBase64url, toBase64url } from "../../identity/encoding.js";
+import { fromBase64url, toBase64url } from "../../util/encoding.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import { memberName } from "../../identity/names.js";
-import { parseJson, validated } from "../../validate.js";
+import { parseJson, validated } from "../../validation/validate.js";
 import type { Mark, Position } from "./positions.js";
-import { readSmallFile } from "../../small-file.js";
+import { readSmallFile } from "../../util/small-file.js";
 import { byStream } from "./sources.js";
 import type { KeptStream } from "../../streams/subjects.js";
 import {
@@ -23,7 +23,7 @@ import {
   IsObject,
   Matches,
   Min,
-} from "../../validators.js";
+} from "../../validation/validators.js";
 
 const domain = "thsm/v1 bookmark\0";
 const maxAgain = 100_000;

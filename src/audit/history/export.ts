@@ -11,7 +11,7 @@ import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { createGzip } from "node:zlib";
 import { HsmError, reasonOf } from "../../errors.js";
-import { parseJson, validated } from "../../validate.js";
+import { parseJson, validated } from "../../validation/validate.js";
 import type { Entry } from "../../streams/read.js";
 import { formatEntry, parseEntry } from "../../streams/entry-line.js";
 import { longestLine } from "../../streams/lines.js";
@@ -26,7 +26,7 @@ import {
 import { byStream, type Damage, type HistorySource } from "./sources.js";
 import type { VerifyProgress } from "../checks/audit-items.js";
 import { keptStreams, type KeptStream } from "../../streams/subjects.js";
-import { Equals, IsInt, IsObject, Matches, Min } from "../../validators.js";
+import { Equals, IsInt, IsObject, Matches, Min } from "../../validation/validators.js";
 
 /** What an export has of a stream. */
 class StreamDigest {

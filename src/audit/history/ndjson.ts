@@ -11,10 +11,10 @@ import { HsmError, reasonOf } from "../../errors.js";
 import { parseEntry } from "../../streams/entry-line.js";
 import type { Entry } from "../../streams/read.js";
 import type { KeptStream } from "../../streams/subjects.js";
-import { parseJson, validated } from "../../validate.js";
+import { parseJson, validated } from "../../validation/validate.js";
 import { linesOf } from "../../streams/lines.js";
-import { readSmallFile } from "../../small-file.js";
-import { IsInt, IsObject, Min } from "../../validators.js";
+import { readSmallFile } from "../../util/small-file.js";
+import { IsInt, IsObject, Min } from "../../validation/validators.js";
 import { byStream, type HistoryBounds, type HistorySource } from "./sources.js";
 
 class Bounds {

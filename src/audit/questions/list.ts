@@ -1,5 +1,5 @@
 /** @module Every signing of a history, each as one line. */
-import { oneLine } from "../../one-line.js";
+import { oneLine } from "../../util/one-line.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { SigningResult } from "../../streams/audit-events.js";
 import type { Finding } from "../checks/findings.js";

@@ -2,9 +2,9 @@
  * @module What a person asks about: a request id, a signature in base64, or an RRSIG record as a zone file
  * or `dig` shows it.
  */
-import { fromDer } from "../../ecdsa-der.js";
+import { fromDer } from "../../util/ecdsa-der.js";
 import { HsmError } from "../../errors.js";
-import { toBase64url } from "../../identity/encoding.js";
+import { toBase64url } from "../../util/encoding.js";
 import { absolute, algorithmName, typeName } from "../../dns/names.js";
 import { isOurs, rrsigOf, zoneRecords, type Rrsig } from "../../dns/master-file.js";
 import { readZone } from "./zone-file.js";

@@ -1,5 +1,5 @@
 /** @module A signing's story for a person. */
-import { oneLine } from "../../one-line.js";
+import { oneLine } from "../../util/one-line.js";
 import { formatFinding } from "../checks/report.js";
 import type { NodePart, SigningStory } from "./explain.js";
 

@@ -1,5 +1,5 @@
 /** @module A stored message as one line: when, who, which key, what. */
-import { oneLine } from "../../one-line.js";
+import { oneLine } from "../../util/one-line.js";
 import type { Admitted } from "../checks/admit.js";
 import type { FindingFacts } from "../checks/findings.js";
 import { describePurge } from "../checks/purge-text.js";

@@ -5,7 +5,7 @@
 import { hash } from "node:crypto";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { oneLine } from "../../one-line.js";
+import { oneLine } from "../../util/one-line.js";
 import type { AuditItem } from "../checks/audit-items.js";
 import { algorithmName } from "../../dns/names.js";
 import {

@@ -1,7 +1,7 @@
 /** @module What a development cluster hands to an audit of it: its history, also while it is down. */
 import { resolve } from "node:path";
 import { readCluster } from "../../identity/cluster.js";
-import type { LocalHistory } from "../audit-source.js";
+import type { LocalHistory } from "../auditing/source.js";
 import { auditorConfigOf, startNats } from "./cluster.js";
 import { Processes } from "./processes.js";
 

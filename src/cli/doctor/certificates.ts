@@ -1,7 +1,7 @@
 /** @module Whether a certificate, its key and its CA belong together, and are valid now. */
 import { createPrivateKey, type KeyObject } from "node:crypto";
 import { basename } from "node:path";
-import { readSmallFile } from "../../small-file.js";
+import { readSmallFile } from "../../util/small-file.js";
 import { endingFiles, readCertificates, type TlsFiles } from "../../streams/certificates.js";
 import { copy, restore, word } from "./cures.js";
 import type { Round } from "./round.js";

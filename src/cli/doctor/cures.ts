@@ -3,7 +3,7 @@
  * aim one at somebody else's file, even by replacing a path after the doctor has run.
  */
 import { basename, dirname, join, resolve } from "node:path";
-import { oneLine } from "../../one-line.js";
+import { oneLine } from "../../util/one-line.js";
 import { groupName, userWith, type Owner } from "./owner.js";
 import { namesOf, routeTo, statOf } from "./trust.js";
 

@@ -3,7 +3,7 @@ import { lstat } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
 import { reasonOf } from "../../errors.js";
 import { readConfig } from "../../identity/settings-file.js";
-import { IsBoolean, IsString } from "../../validators.js";
+import { IsBoolean, IsString } from "../../validation/validators.js";
 import { readerFor } from "./authors.js";
 import { asFileOwner, edit, word } from "./cures.js";
 import { ckr, DaemonProbe } from "./daemon-probe.js";

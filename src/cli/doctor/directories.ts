@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import { existsSync, type Stats } from "node:fs";
 import { lstat, open, readdir, realpath, stat, statfs, unlink } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { formatBytes } from "../../bytes.js";
+import { formatBytes } from "../../util/byte-sizes.js";
 import { reasonOf } from "../../errors.js";
 import { findForeignLink } from "./authors.js";
 import { chmod, chown, makeDirectory, runAs, unlessChosen, word } from "./cures.js";

@@ -8,7 +8,7 @@ import { readIdentityFile } from "../../identity/identity-file.js";
 import { LoginSettings } from "../../identity/login-settings.js";
 import { IsPath, readConfig, readText } from "../../identity/settings-file.js";
 import { readLogin } from "../../streams/login.js";
-import { IsOptional, IsString } from "../../validators.js";
+import { IsOptional, IsString } from "../../validation/validators.js";
 import { lookAtCertificates } from "./certificates.js";
 import { copy, edit, folderOf, restore, substitute, word } from "./cures.js";
 import { canRead, lookAtSecret, lookAtSettings } from "./files.js";

@@ -1,5 +1,5 @@
 /** @module pkcs11.conf, read by the module's own code, and compared with the daemon's socket and the client's tokens. */
-import { loadAddon } from "../../kernel.js";
+import { loadAddon } from "../../native/kernel.js";
 import { readerFor } from "./authors.js";
 import { copy, edit, folderOf, substitute } from "./cures.js";
 import { canRead } from "./files.js";

@@ -6,7 +6,7 @@ import { isLocked } from "../../identity/process-lock.js";
 import { verifyMessage } from "../../streams/envelope.js";
 import { StreamReader } from "../../streams/read.js";
 import { streamNames } from "../../streams/subjects.js";
-import { parseJson } from "../../validate.js";
+import { parseJson } from "../../validation/validate.js";
 import { word } from "./cures.js";
 import { lookAtDirectory, lookInside } from "./directories.js";
 import { lookAtLogin, type Member } from "./member.js";

@@ -3,7 +3,7 @@ import { resolve } from "node:path";
 import { HsmError } from "../../errors.js";
 import { readIdentityFile } from "../../identity/identity-file.js";
 import { parseSecret } from "../../identity/secret-text.js";
-import { readSmallFile } from "../../small-file.js";
+import { readSmallFile } from "../../util/small-file.js";
 import { asFileOwner, unlessChosen, word } from "./cures.js";
 import { lookAtSharedSecret } from "./files.js";
 import type { Member } from "./member.js";

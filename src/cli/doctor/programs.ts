@@ -9,9 +9,9 @@ import { join } from "node:path";
 import { errorAdvice } from "../../error-advice.js";
 import { describeError } from "../../errors.js";
 import { packageFolder } from "../../package.js";
-import { validated } from "../../validate.js";
+import { validated } from "../../validation/validate.js";
 import { findProgram } from "../programs.js";
-import { IsBoolean, IsString } from "../../validators.js";
+import { IsBoolean, IsString } from "../../validation/validators.js";
 import { edit, word } from "./cures.js";
 import type { Round } from "./round.js";
 

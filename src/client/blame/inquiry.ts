@@ -4,16 +4,16 @@
  */
 import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
-import { toBase64url } from "../../identity/encoding.js";
+import { toBase64url } from "../../util/encoding.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { SignedMessage } from "../../streams/envelope.js";
 import { mayBeStolen } from "../../keys/group-key.js";
 import type { KeyRecord } from "../../keys/key-life.js";
 import type { Answer, Collector } from "../signing/collector.js";
-import type { KeyRecords } from "../key-records.js";
+import type { KeyRecords } from "../keys/key-records.js";
 import { weigh } from "../../evidence/evidence.js";
 import { judge } from "../../evidence/recombine.js";
-import { judgeWords } from "../../evidence/round-words.js";
+import { judgeWords } from "../../evidence/round-messages.js";
 import { readRequest } from "../../streams/open.js";
 import type { BlameBook } from "./blame-book.js";
 

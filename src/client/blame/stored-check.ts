@@ -12,7 +12,7 @@ import { readShare, verifySender } from "../../streams/open.js";
 import type { StreamReader } from "../../streams/read.js";
 import { streamNames } from "../../streams/subjects.js";
 import type { Answer } from "../signing/collector.js";
-import type { Seat } from "../signing/seats.js";
+import type { Seat } from "../signing/slots.js";
 import type { BlameBook, Charge } from "./blame-book.js";
 import { StoredShares, type UsedShare } from "./stored-shares.js";
 

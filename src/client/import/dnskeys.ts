@@ -5,7 +5,7 @@ import { keyTagOf } from "../../dns/dnskey.js";
 import { rsaAlgorithms, zoneKeyOf, zoneRecords, type ZoneKey } from "../../dns/master-file.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { isMissing } from "../../identity/secret-file.js";
-import { decodeText, readSmallFile } from "../../small-file.js";
+import { decodeText, readSmallFile } from "../../util/small-file.js";
 import type { DnskeyInfo } from "../api.js";
 import type { ForeignKey } from "./read-key.js";
 

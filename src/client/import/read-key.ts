@@ -2,7 +2,7 @@
 import { createReadStream } from "node:fs";
 import { rsaKeyData } from "../../dns/dnskey.js";
 import { HsmError } from "../../errors.js";
-import { toBase64url } from "../../identity/encoding.js";
+import { toBase64url } from "../../util/encoding.js";
 import {
   privateKeyBytes,
   requireDealable,

@@ -4,10 +4,10 @@
  * key, and the whole key to custodians if it has any. Its parent ends it when the key is active or abandoned, or by dying.
  * It keeps its parent's priority: at a lower one it would hold a whole key, and keep nodes waiting, while its host is busy.
  */
-import { concealProcess } from "../../conceal.js";
+import { concealProcess } from "../../process/conceal.js";
 import { readBackup, sealBackup } from "../../custodians/backup.js";
 import { asHsmError, describeError, HsmError } from "../../errors.js";
-import { toBase64url } from "../../identity/encoding.js";
+import { toBase64url } from "../../util/encoding.js";
 import { publicNumbersOf } from "../../keys/group-key.js";
 import { publicKeyDer } from "../../keys/public-key.js";
 import { openKey, schemeOf, type Dealt } from "../../scheme/index.js";

@@ -1,7 +1,7 @@
 /** @module The dealer's wait for its nodes: seals to every `ready` as it comes, until enough accepted. */
 import { HsmError } from "../../errors.js";
 import { recordInDealing, type DealingRecord, type KeyRecord } from "../../keys/key-life.js";
-import { oneLine } from "../../one-line.js";
+import { oneLine } from "../../util/one-line.js";
 import { clusterDigest } from "../../streams/cluster-digest.js";
 import { parseFault } from "../../streams/faults.js";
 import { reportsOf } from "../../streams/heartbeats.js";

@@ -6,12 +6,12 @@ import { randomBytes } from "node:crypto";
 import type { Cluster } from "../../identity/cluster.js";
 import type { KeyRecord } from "../../keys/key-life.js";
 import { modulusSizes } from "../../scheme/index.js";
-import { majorityOf } from "../../threshold.js";
+import { majorityOf } from "../../util/threshold.js";
 import type { CallOptions, GenerateKeyOptions, KeyInfo } from "../api.js";
 import type { Bus } from "../bus.js";
 import type { ClientConfig } from "../config.js";
 import type { Session } from "../session.js";
-import { requireSkill } from "../skills.js";
+import { requireSkill } from "../capabilities.js";
 import { Dealer } from "./dealer.js";
 import { decide } from "./key-decisions.js";
 import {

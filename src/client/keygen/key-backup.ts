@@ -9,10 +9,10 @@ import { HsmError, reasonOf } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { guardFault, guardFields, type Guard } from "../../keys/backups.js";
 import type { KeyRecord } from "../../keys/key-life.js";
-import { majorityOf } from "../../threshold.js";
+import { majorityOf } from "../../util/threshold.js";
 import type { BackupWish } from "../api.js";
 import type { Bus } from "../bus.js";
-import { requireShape } from "../key-care.js";
+import { requireShape } from "../keys/key-updates.js";
 import type { DealingProcess } from "./dealing-process.js";
 import { decide, type Decision } from "./key-decisions.js";
 

@@ -2,7 +2,7 @@
 import { createHash, randomBytes } from "node:crypto";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { toHex } from "../../identity/encoding.js";
+import { toHex } from "../../util/encoding.js";
 import { proposedNumbers } from "../../keys/group-key.js";
 import { policyFault } from "../../keys/policy.js";
 import {
@@ -17,8 +17,8 @@ import {
 } from "../../scheme/index.js";
 import { formatVersion, maxInputs } from "../../streams/fields.js";
 import { KeyProposed } from "../../streams/keys.js";
-import { validated } from "../../validate.js";
-import { firstWords, requireShape } from "../key-care.js";
+import { validated } from "../../validation/validate.js";
+import { firstWords, requireShape } from "../keys/key-updates.js";
 import { hashes, type GenerateKeyOptions, type KeyAlgorithm, type KeyPolicy } from "../api.js";
 
 /**

@@ -5,7 +5,7 @@
  */
 import { describeError, HsmError, reasonOf } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { fromHex } from "../../identity/encoding.js";
+import { fromHex } from "../../util/encoding.js";
 import type { KeyRecord } from "../../keys/key-life.js";
 import { testDigest } from "../../keys/policy.js";
 import { keySubject, streamNames } from "../../streams/subjects.js";
@@ -13,7 +13,7 @@ import type { KeygenProgress } from "../api.js";
 import type { Bus } from "../bus.js";
 import type { Dealer } from "./dealer.js";
 import { requireProposed, sealAndAwait } from "./enrollment.js";
-import { decideAll, firstWords } from "../key-care.js";
+import { decideAll, firstWords } from "../keys/key-updates.js";
 import { backUp, removeBackup } from "./key-backup.js";
 import { abandon, decide, publishSigned, type DecidedKey } from "./key-decisions.js";
 import { proposalOf, type KeyWish, type ProposalTerms } from "./key-proposal.js";

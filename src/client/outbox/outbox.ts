@@ -13,7 +13,7 @@ import {
   type Stored,
 } from "../../streams/publish.js";
 import type { StreamName } from "../../streams/subjects.js";
-import { atMost } from "../within.js";
+import { atMost } from "../deadline.js";
 import { forgottenLine, headLine, messageLine, type SessionHead } from "./lines.js";
 import { OutboxFile } from "./outbox-file.js";
 

@@ -15,8 +15,8 @@ import {
 import { isValidThreshold, schemeOf, type PublicRecord } from "../../scheme/index.js";
 import { formatVersion } from "../../streams/fields.js";
 import { RedealProposed, RedealWished } from "../../streams/redeals.js";
-import { majorityOf } from "../../threshold.js";
-import { validated } from "../../validate.js";
+import { majorityOf } from "../../util/threshold.js";
+import { validated } from "../../validation/validate.js";
 import type { RedealOptions, RedealWish } from "../api.js";
 import { dealingMs } from "../keygen/key-proposal.js";
 

@@ -24,11 +24,11 @@ import { sealAndAwait } from "../keygen/enrollment.js";
 import { backUp, guardIn, removeBackup, requireBackup } from "../keygen/key-backup.js";
 import { decide, publishSigned } from "../keygen/key-decisions.js";
 import { testKey } from "../keygen/keygen.js";
-import { awaitReceipts, openReceipts } from "../receipts.js";
+import { awaitReceipts, openReceipts } from "../keys/receipts.js";
 import type { Session } from "../session.js";
 import { absenceOf, Exchange, type TakenPart } from "./exchange.js";
 import { fingerprintsOf } from "./fingerprints.js";
-import { GivenShares } from "./given-shares.js";
+import { GivenShares } from "./released-shares.js";
 import { planOf, redealtBody, wishBody, type OpenedBackup, type Plan } from "./plan.js";
 import { Redealer } from "./redealer.js";
 

@@ -9,7 +9,7 @@ import { guardText } from "../../identity/custodian.js";
 import { guardOf, isFinished, recordOfBackup } from "../../keys/backups.js";
 import type { KeyRecord } from "../../keys/key-life.js";
 import type { RedealResult, RestoreOptions } from "../api.js";
-import { bringBack, type RestoreContext } from "./bring-back.js";
+import { bringBack, type RestoreContext } from "./restore-as-new.js";
 import type { OpenedBackup } from "./plan.js";
 import { redealKeys } from "./redeal.js";
 

@@ -1,6 +1,6 @@
 /** @module Whether a key's holders can refresh its shares, and the public record that follows when they have dealt. */
 import { HsmError, reasonOf } from "../../errors.js";
-import { fromBase64url } from "../../identity/encoding.js";
+import { fromBase64url } from "../../util/encoding.js";
 import { proposedNumbers } from "../../keys/group-key.js";
 import type { DealingRecord, KeyRecord, RefreshRecord } from "../../keys/key-life.js";
 import { isExpired, nextEpoch } from "../../keys/redeal-life.js";

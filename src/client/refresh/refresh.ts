@@ -14,10 +14,10 @@ import type { RefreshOptions, RefreshProgress, RefreshResult } from "../api.js";
 import type { Bus } from "../bus.js";
 import { decide, publishSigned } from "../keygen/key-decisions.js";
 import { testKey } from "../keygen/keygen.js";
-import { awaitReceipts } from "../receipts.js";
+import { awaitReceipts } from "../keys/receipts.js";
 import type { Session } from "../session.js";
 import { nextRecord, obstacleTo, WrongCommitments } from "./plan.js";
-import { Quarrels } from "./quarrels.js";
+import { Quarrels } from "./complaints.js";
 
 export interface RefreshContext {
   readonly bus: Bus;

@@ -1,5 +1,5 @@
 /** @module The disputes that the answers to a failed attempt imply, and the charge for a dispute that lasts. */
-import { judgeWords } from "../../evidence/round-words.js";
+import { judgeWords } from "../../evidence/round-messages.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { KeyRecord } from "../../keys/key-life.js";
 import type { SignedMessage } from "../../streams/envelope.js";

@@ -6,7 +6,7 @@
  * Where that has proved faster (`grouping.ts`), callers wait for each other and fill as few requests as they can.
  */
 import { HsmError } from "../../errors.js";
-import { atMost } from "../within.js";
+import { atMost } from "../deadline.js";
 import { Backlog } from "./backlog.js";
 import { Grouping } from "./grouping.js";
 

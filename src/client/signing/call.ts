@@ -4,7 +4,7 @@
  * with one promise, where `within` and `await` would make dozens.
  */
 import type { HsmError } from "../../errors.js";
-import { gaveUp, timerMs } from "../within.js";
+import { gaveUp, timerMs } from "../deadline.js";
 import type { CallMeasures } from "./calls.js";
 
 /** A run ends by its own deadline and says who was silent; this is for calls that wait behind it. */

@@ -1,6 +1,6 @@
 /** @module What became of the calls of all sessions, and where their time went. */
 import { HsmError, type HsmErrorCode } from "../../errors.js";
-import { Counts, Histogram } from "../../measures.js";
+import { Counts, Histogram } from "../../metrics/measures.js";
 
 export class CallMeasures {
   /** From a call to its signature or plaintext: waiting for its turn, the nodes, the record. */

@@ -4,14 +4,14 @@
  */
 import { setMaxListeners } from "node:events";
 import { describeError, HsmError, reasonOf } from "../../errors.js";
-import { toBase64url } from "../../identity/encoding.js";
+import { toBase64url } from "../../util/encoding.js";
 import type { KeyRecord } from "../../keys/key-life.js";
 import type { SigningInput, ThresholdKey } from "../../scheme/index.js";
 import type { RequestKind } from "../../streams/requests.js";
 import { inquire, type Trouble } from "../blame/inquiry.js";
 import type { Bus } from "../bus.js";
-import { needOf, type Need } from "../skills.js";
-import { atMost } from "../within.js";
+import { needOf, type Need } from "../capabilities.js";
+import { atMost } from "../deadline.js";
 import { Backlog } from "./backlog.js";
 import { Batcher, type Item } from "./batcher.js";
 import { track, type PublishedRequest, type SessionRecord } from "./session-record.js";

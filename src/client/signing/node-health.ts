@@ -4,9 +4,9 @@
  */
 import type { NatsConnection, Subscription } from "nats";
 import type { Cluster } from "../../identity/cluster.js";
-import { Counts } from "../../measures.js";
+import { Counts } from "../../metrics/measures.js";
 import type { Heartbeat, NodeSkills, Skill } from "../../streams/beats.js";
-import { Patience, waitLimitMs } from "../../patience.js";
+import { Patience, waitLimitMs } from "../../util/adaptive-timeout.js";
 import { listenForBeats } from "../../streams/heartbeats.js";
 import type { AnswerKind } from "../../streams/shares.js";
 import { Disputes, type Dispute } from "./disputes.js";

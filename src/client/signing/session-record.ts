@@ -8,9 +8,9 @@ import { formatVersion } from "../../streams/fields.js";
 import { formatSubject, streamNames } from "../../streams/subjects.js";
 import type { Bus } from "../bus.js";
 import type { Unsaid } from "../outbox/lines.js";
-import { Seats, type Seat } from "./seats.js";
+import { Seats, type Seat } from "./slots.js";
 import { SessionChain } from "./session-chain.js";
-import { atMost, within } from "../within.js";
+import { atMost, within } from "../deadline.js";
 import type { RequestFields } from "./work.js";
 
 export interface PublishedRequest {

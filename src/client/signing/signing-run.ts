@@ -6,11 +6,11 @@
  */
 import { randomBytes } from "node:crypto";
 import { HsmError } from "../../errors.js";
-import { fromBase64url, toBase64url, toHex } from "../../identity/encoding.js";
+import { fromBase64url, toBase64url, toHex } from "../../util/encoding.js";
 import { requestedDealing } from "../../keys/dealing.js";
 import { mayBeStolen } from "../../keys/group-key.js";
 import type { KeyRecord } from "../../keys/key-life.js";
-import { mostPatienceMs, waitLimitMs } from "../../patience.js";
+import { mostPatienceMs, waitLimitMs } from "../../util/adaptive-timeout.js";
 import {
   QuorumTracker,
   type Accusation,
@@ -21,12 +21,12 @@ import type { SignedMessage } from "../../streams/envelope.js";
 import type { ShareMessage } from "../../streams/shares.js";
 import type { Trouble } from "../blame/inquiry.js";
 import { compareClocks } from "../clocks.js";
-import { needOf, unmetNeed, type Need } from "../skills.js";
+import { needOf, unmetNeed, type Need } from "../capabilities.js";
 import type { Answer } from "./collector.js";
 import { disputeCharge, disputesOfRefusal, disputesOfShares } from "./attempt-disputes.js";
 import type { Dispute } from "./disputes.js";
 import { quorumError, shortfallError, type Refusal, type Shortfall } from "./shortfall.js";
-import { anotherQuorum, whomToAsk } from "./whom-to-ask.js";
+import { anotherQuorum, whomToAsk } from "./node-selection.js";
 import type { Outcome, RunContext, Work } from "./work.js";
 
 interface SentAttempt {

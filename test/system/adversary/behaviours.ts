@@ -2,7 +2,7 @@
 import { writeFile } from "node:fs/promises";
 import { expect } from "chai";
 import type { BlameStatus, ClusterStatus } from "../../../src/client/index.js";
-import { toBase64url } from "../../../src/identity/encoding.js";
+import { toBase64url } from "../../../src/util/encoding.js";
 import type { SigningResult } from "../../../src/streams/audit-events.js";
 import type { TestCluster } from "../../e2e/cluster.js";
 import { bodyOf, readHistory } from "../history.js";

@@ -15,7 +15,7 @@ import { headers as newHeaders, type NatsConnection } from "nats";
 import { findNatsServer } from "../../../src/cli/programs.js";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { readCluster } from "../../../src/identity/cluster.js";
-import { toBase64url } from "../../../src/identity/encoding.js";
+import { toBase64url } from "../../../src/util/encoding.js";
 import { silentLogger } from "../../../src/log.js";
 import { connectBus } from "../../../src/streams/connection.js";
 import { assembleMessage, verifyMessage } from "../../../src/streams/envelope.js";

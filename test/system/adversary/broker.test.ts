@@ -6,7 +6,7 @@
 import { expect } from "chai";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { HsmError } from "../../../src/errors.js";
-import { toHex } from "../../../src/identity/encoding.js";
+import { toHex } from "../../../src/util/encoding.js";
 import type { Lie } from "../../support/proxy.js";
 import { NonceWatch } from "../../keys/nonce-watch.js";
 import { bodyOf, readHistory } from "../history.js";

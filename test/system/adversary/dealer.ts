@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { connect } from "../../../src/client/index.js";
 import { describeError } from "../../../src/errors.js";
-import { fromBase64url, toBase64url } from "../../../src/identity/encoding.js";
+import { fromBase64url, toBase64url } from "../../../src/util/encoding.js";
 import { silentLogger } from "../../../src/log.js";
 
 export type ToDealer =

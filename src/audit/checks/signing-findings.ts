@@ -1,0 +1,261 @@
+/** @module From the arithmetic of one signing to what is told of it. */
+import type { Cluster } from "../../identity/cluster.js";
+import type { SigningResult } from "../../streams/audit-events.js";
+import type { Blames } from "./blames.js";
+import type { FindingCode, FindingFacts, Reporter } from "./findings.js";
+import type { AuditedKey } from "./key-history.js";
+import { limitOfProof } from "../../evidence/evidence.js";
+import type { Verdict } from "../../evidence/recombine.js";
+import { timeNear } from "./scope.js";
+import { judgeWords, type WordsVerdict } from "../../evidence/round-messages.js";
+import type { SigningJob } from "../../evidence/signing-job.js";
+import type { Signing } from "./signing.js";
+
+type About = Pick<FindingFacts, "client" | "key" | "rid" | "session" | "time">;
+
+/** The work that a signing is; undefined when there is nothing to compute with. */
+export function jobOf(
+  signing: Signing,
+  key: AuditedKey | undefined,
+  recombine: boolean,
+): SigningJob | undefined {
+  const terms = signing.attempts[0]?.body;
+  if (terms === undefined || key?.key === undefined) return undefined;
+  const result = resultOf(signing);
+  return {
+    key: key.key,
+    terms,
+    answers: signing.answers,
+    ...(result === undefined ? {} : { result }),
+    // A key's test is what its activation rests on. Of others without a result only the shares tell what was signed.
+    recombine: recombine || terms.kind === "test" || result === undefined,
+  };
+}
+
+/** Whether every input of the signing is known to have a valid signature. */
+export function isSigned(signing: Signing, verdict: Verdict): boolean {
+  return verdict.valid === signing.attempts[0]?.body.inputs.length;
+}
+
+/** What telling takes beside the signing. */
+export interface TellingContext {
+  readonly cluster: Cluster;
+  readonly blames: Blames;
+  readonly report: Reporter;
+}
+
+/** Reports what is wrong with a settled signing. */
+export function tellSigning(
+  signing: Signing,
+  key: AuditedKey | undefined,
+  verdict: Verdict | undefined,
+  { cluster, blames, report }: TellingContext,
+): void {
+  const request = signing.attempts[0];
+  if (request === undefined) return;
+  const { rid, client, key: keyId, session, expires } = request.body;
+  const time = timeNear(request.body, signing.closing?.body.time);
+  const about = { client, key: keyId, rid, session, time };
+  const atRequest = { ...about, stream: "THSM_REQ", seq: [request.seq] } as const;
+  const subject = `request ${rid} of client ${client}, valid until ${expires},`;
+
+  if (key === undefined) {
+    const text = `${subject} is for key ${keyId}, which was never proposed`;
+    report({ ...atRequest, code: "AUDIT_REQUEST_UNKNOWN_KEY", text });
+  }
+  const made = verdict?.unrecorded.length ?? 0;
+  const isFailed = signing.closing?.body.type === "failure";
+  if (request.body.kind === "sign" && (signing.closing === undefined || (isFailed && made > 0))) {
+    const ended = isFailed ? "is recorded as failed" : "has no recorded result";
+    const what =
+      made > 0
+        ? "although the stored shares combine to its signatures"
+        : "and no stored shares combine to a signature";
+    report({
+      ...atRequest,
+      code: "AUDIT_REQUEST_WITHOUT_RESULT",
+      text: `${subject} ${ended}, ${what}`,
+    });
+  }
+  const result = resultOf(signing);
+  const isOfLaterScheme = key !== undefined && key.key === undefined;
+  if (result !== undefined && !isOfLaterScheme) {
+    tellResult({ signing, key, result, verdict, blames, about, report });
+  }
+  if (verdict === undefined) return;
+  if (verdict.unencodable !== undefined && signing.answers.length > 0) {
+    const text = `${subject} was answered with shares although its input cannot be signed: ${verdict.unencodable}`;
+    report({ ...atRequest, code: "AUDIT_SHARE_AGAINST_POLICY", text });
+  }
+  for (const hash of verdict.spoiled) {
+    const together = signing.answers.filter(({ attempt }) => attempt.request === hash);
+    // A node that another attempt has convicted explains this one too.
+    if (together.some(({ party }) => verdict.culprits.includes(party))) continue;
+    const nodes = together.map(({ node }) => node).join(", ");
+    const text = `${subject} has an attempt whose shares do not combine to a signature: at least one of ${nodes} sent an invalid share`;
+    const seq = together.map((one) => one.seq);
+    report({ ...about, code: "AUDIT_SUSPECT_SHARE", stream: "THSM_SHARE", seq, text });
+  }
+  if (result === undefined && verdict.inconsistent.length > 0 && verdict.spoiled.length === 0) {
+    const nodes = signing.answers.map(({ node }) => node).join(", ");
+    const text = `${subject} has shares from ${nodes}, but no quorum of them combines to a signature of input ${verdict.inconsistent.join(", ")}`;
+    report({ ...atRequest, code: "AUDIT_SUSPECT_SHARE", text });
+  }
+  const words = wordsOf(signing, key, verdict, cluster);
+  const { unless = "" } = (key?.key && limitOfProof(key.key)) ?? {};
+  tellShares(signing, verdict, { words, unless }, about, report);
+  if (result !== undefined) tellFalseBlame(signing, verdict, result, { blames, about, report });
+}
+
+interface ResultFacts {
+  readonly signing: Signing;
+  readonly key: AuditedKey | undefined;
+  readonly result: SigningResult;
+  readonly verdict: Verdict | undefined;
+  readonly blames: Blames;
+  readonly about: About;
+  readonly report: Reporter;
+}
+
+function tellResult(facts: ResultFacts): void {
+  const { signing, key, result, verdict, blames, about, report } = facts;
+  const seq = signing.closing?.seq ?? 0;
+  const tell = (code: FindingCode, what: string, node?: string): void =>
+    report({
+      ...about,
+      ...(node === undefined ? {} : { node }),
+      code,
+      stream: "THSM_AUDIT",
+      seq: [seq],
+      text: `the result of request ${result.rid} that client ${result.client} recorded at ${result.time} ${what}`,
+    });
+  if (key === undefined || verdict?.unencodable !== undefined) {
+    tell(
+      "AUDIT_RESULT_WITHOUT_QUORUM",
+      "is invalid: the key does not exist, or the input cannot be signed",
+    );
+    return;
+  }
+  const { quorum } = result;
+  const { threshold, parties } = key.record.dealing;
+  const missing = quorum.filter((party) => signing.answers.every((one) => one.party !== party));
+  if (quorum.length !== threshold) {
+    tell(
+      "AUDIT_RESULT_WITHOUT_QUORUM",
+      `names ${quorum.length} parties, but the threshold is ${threshold}`,
+    );
+  } else if (missing.length > 0) {
+    for (const party of missing) {
+      const node = parties[party - 1] ?? String(party);
+      // Only what the node signed shows that it is to blame, and not the client.
+      const isShown = signing.attempts.some(({ hash }) => blames.answered(node, hash));
+      const why = isShown ? "; the client has the share, signed by the node" : "";
+      tell(
+        "AUDIT_RESULT_WITHOUT_QUORUM",
+        `names node ${node}, whose shares are not stored${why}`,
+        isShown ? node : undefined,
+      );
+    }
+  } else if (verdict !== undefined && verdict.otherQuorum.length > 0) {
+    tell(
+      "AUDIT_RESULT_WITHOUT_QUORUM",
+      "names nodes whose stored shares do not combine to its signatures",
+    );
+  }
+  const wrong = verdict?.wrongSignatures ?? [];
+  if (wrong.length > 0) {
+    tell("AUDIT_RESULT_WRONG_SIGNATURE", `has an invalid signature for input ${wrong.join(", ")}`);
+  }
+}
+
+/** Where shares do not go together because nodes were told different things: who did that. */
+function wordsOf(
+  { attempts, answers }: Signing,
+  key: AuditedKey | undefined,
+  { suspects }: Verdict,
+  cluster: Cluster,
+): readonly WordsVerdict[] | undefined {
+  const scheme = key?.key;
+  if (suspects.length === 0 || scheme?.wordsOf === undefined) return undefined;
+  const nodes = key?.record.dealing.parties ?? [];
+  return attempts.flatMap(({ hash }) =>
+    judgeWords(
+      cluster,
+      scheme,
+      nodes,
+      answers.filter(({ attempt }) => attempt.request === hash),
+    ),
+  );
+}
+
+function tellShares(
+  { answers }: Signing,
+  { culprits, suspects, wrongProofs }: Verdict,
+  { words, unless }: { words: readonly WordsVerdict[] | undefined; unless: string },
+  about: About,
+  report: Reporter,
+): void {
+  const tell = (party: number, code: FindingCode, what: string): void => {
+    const answer = answers.find((one) => one.party === party);
+    if (answer === undefined) return;
+    const { node, seq } = answer;
+    const text = `node ${node} answered request ${about.rid} of client ${about.client} with ${what}`;
+    report({ ...about, code, stream: "THSM_SHARE", seq: [seq], node, text });
+  };
+  const right = answers.filter(
+    ({ party }) => !culprits.includes(party) && !suspects.includes(party),
+  );
+  const nodes = [...new Set(right.map(({ node }) => node))].join(", ");
+  for (const party of culprits) {
+    tell(party, "AUDIT_WRONG_SHARE", `an invalid share, as the shares of ${nodes} prove${unless}`);
+  }
+  for (const { node, text, shown, isProven } of words ?? []) {
+    const seq = answers.flatMap((one) => (shown.includes(one.hash) ? [one.seq] : []));
+    const what = `node ${node} ${text}: request ${about.rid} of client ${about.client}`;
+    const code = isProven ? "AUDIT_FALSE_WORDS" : "AUDIT_SUSPECT_SHARE";
+    report({ ...about, code, stream: "THSM_SHARE", seq, node, text: what });
+  }
+  for (const party of words === undefined ? suspects : []) {
+    tell(
+      party,
+      "AUDIT_SUSPECT_SHARE",
+      `a share that is inconsistent with those of ${nodes}; a share proof or more shares are needed to identify the invalid one`,
+    );
+  }
+  for (const party of wrongProofs) tell(party, "AUDIT_WRONG_PROOF", "an invalid share proof");
+}
+
+/**
+ * A culprit is who is proven one, by its shares or by what clients show of it, not who is called one. Of an answer that
+ * cannot be judged it is told by itself what is wrong with it.
+ */
+function tellFalseBlame(
+  { answers, attempts, closing }: Signing,
+  { culprits, suspects, wrongProofs, recombined }: Verdict,
+  { culprits: blamed = [], client, rid, time }: SigningResult,
+  { blames, about, report }: Pick<ResultFacts, "blames" | "about" | "report">,
+): void {
+  if (recombined !== attempts[0]?.body.inputs.length) return;
+  const [seq, wrong] = [closing?.seq ?? 0, [...culprits, ...suspects, ...wrongProofs]];
+  for (const node of blamed) {
+    const answer = answers.find((one) => one.node === node);
+    const isUnjudged = answer === undefined && attempts.some(({ answered }) => answered.has(node));
+    if (isUnjudged || wrong.includes(answer?.party ?? 0) || blames.isProven(node, seq)) continue;
+    const what =
+      answer === undefined
+        ? "no recorded evidence proves it"
+        : "the node's stored shares are valid";
+    report({
+      ...about,
+      code: "AUDIT_RESULT_FALSE_BLAME",
+      stream: "THSM_AUDIT",
+      seq: [seq, ...(answer === undefined ? [] : [answer.seq])],
+      node,
+      text: `client ${client} reported node ${node} as a culprit in request ${rid} at ${time}, but ${what}`,
+    });
+  }
+}
+
+function resultOf({ closing }: Signing): SigningResult | undefined {
+  return closing?.body.type === "result" ? closing.body : undefined;
+}

@@ -1,0 +1,202 @@
+/** @module `thsm audit …`: the recorded history, replayed and verified. */
+import type { Command } from "commander";
+import {
+  auditExitCode,
+  auditReport,
+  formatFinding,
+  formatSummary,
+  verifyHistory,
+  type Finding,
+} from "../../audit/index.js";
+import { oneLine, readEvidence, weigh } from "../../client/index.js";
+import { HsmError } from "../../errors.js";
+import { addCheckpointCommand, readCheckpoints } from "./checkpoint.js";
+import { addExplainCommand } from "./explain.js";
+import { addExportCommands } from "./export.js";
+import { addListCommand } from "./list.js";
+import { addProofCommands } from "./prove.js";
+import { addTailCommand } from "./tail.js";
+import { addZoneCommand } from "./zone.js";
+import { addRotateCommand } from "./rotate.js";
+import { addReportCommand } from "./report.js";
+import {
+  clusterOf,
+  jobsOf,
+  scopeOf,
+  tellVerified,
+  withHistory,
+  withRecombination,
+  withScope,
+  withSource,
+  type RecombineFlags,
+  type ScopeFlags,
+  type SourceFlags,
+} from "./source.js";
+import { print, remark, say, type GlobalOptions } from "../context.js";
+import { auditMetrics, writeMetrics } from "../status/metrics-file.js";
+import { showProgress } from "../progress.js";
+
+interface VerifyFlags extends SourceFlags, ScopeFlags, RecombineFlags {
+  readonly notes?: boolean;
+  readonly bookmark?: string;
+  readonly checkpoint?: string;
+  readonly metrics?: string;
+}
+
+export function addAuditCommands(program: Command): void {
+  const audit = program
+    .command("audit")
+    .description("verify, search, export and rotate the audit log");
+
+  withRecombination(withScope(withSource(audit.command("verify"))))
+    .description("verify every message, hash chain and signature in the audit log")
+    .option("--notes", "also print notes, even with --quiet: unusual events that are not findings")
+    .option(
+      "--checkpoint <file>",
+      "also check that every request covered by this checkpoint is still present",
+    )
+    .option(
+      "--metrics <file>",
+      "write the result to this file as Prometheus metrics (docs/metrics.md)",
+    )
+    .option(
+      "--bookmark <file>",
+      "continue from the previous audit's bookmark in this file, and update it",
+    )
+    .addHelpText(
+      "after",
+      `
+Checks each message's signature, checks the messages against each other, and
+recombines every signature from its recorded shares. Each finding is printed
+with its code. See docs/errors.md, “Audit findings”.
+
+--since, --until, --session and --key limit which signatures are verified and
+which findings are printed. The audit still reads and cross-checks every message.
+
+With --bookmark, the audit checks that the audit log starts with what the
+previous audit read, and verifies only new signatures. This keeps a daily audit
+fast. The bookmark is signed with the auditor's identity key.
+
+Examples:
+  thsm audit verify --auditor /etc/thsm/auditor.toml --since 2026-03-01T00:00:00Z
+  # Every night, from cron:
+  thsm --quiet audit verify --auditor /etc/thsm/auditor.toml \\
+    --bookmark /var/lib/thsm/bookmark
+
+Exit codes:
+  0  no findings
+  1  usage error
+  2  the audit log could not be read
+  3  at least one finding`,
+    )
+    .action(async (flags: VerifyFlags) => {
+      const options = program.opts<GlobalOptions>();
+      const scope = scopeOf(flags);
+      if (flags.bookmark !== undefined && Object.keys(scope).length > 0) {
+        throw new HsmError(
+          "ERR_INVALID_ARGUMENT",
+          "--bookmark cannot be combined with --since, --until, --session or --key",
+        );
+      }
+      const checkpoints = await readCheckpoints(flags.checkpoint);
+      const threads = jobsOf(flags.jobs);
+      await withHistory(flags, async (history) => {
+        const progress = showProgress();
+        const findings: Finding[] = [];
+        const bookmark =
+          flags.bookmark === undefined ? undefined : await history.bookmark(flags.bookmark);
+        if (bookmark !== undefined) {
+          // Whoever takes the file away, or puts an older one there, takes what it would show with it.
+          if (bookmark.mark !== undefined)
+            remark(`compared with the audit of ${bookmark.mark.time}`);
+          else
+            say(`no bookmark at ${flags.bookmark} yet: nothing is compared with an earlier audit`);
+        }
+        let isCompared = false;
+        const run = verifyHistory(history.source, history.cluster, {
+          ...(bookmark?.mark === undefined ? {} : { bookmark: bookmark.mark }),
+          ...(bookmark === undefined
+            ? {}
+            : {
+                onMark: (mark) => {
+                  isCompared = true;
+                  bookmark.remember(mark);
+                },
+              }),
+          recombine: flags.recombine,
+          scope,
+          checkpoints,
+          threads,
+          onProgress: tellVerified(progress),
+        });
+        let step = await run.next();
+        while (step.done !== true) {
+          const finding = step.value;
+          if (options.json === true) findings.push(finding);
+          else if (finding.severity === "finding" || flags.notes === true) {
+            process.stdout.write(`${formatFinding(finding)}\n`);
+          }
+          step = await run.next();
+        }
+        const summary = step.value;
+        progress.end(
+          summary.findings === 0 ? "the audit log is clean" : "the audit log is NOT clean",
+        );
+        print(options, auditReport(summary, findings), formatSummary(summary).trimEnd());
+        process.exitCode = auditExitCode(summary);
+        if (flags.metrics !== undefined) await writeMetrics(flags.metrics, auditMetrics(summary));
+        if (bookmark !== undefined && !isCompared) {
+          say(
+            "the bookmark was neither compared nor updated, because a rotation has purged entries that it covers: add the exports with --with",
+          );
+        }
+        // What was rolled back must show again tomorrow.
+        if (summary.byCode.AUDIT_ROLLED_BACK === undefined) await bookmark?.save();
+      });
+    });
+
+  audit
+    .command("evidence")
+    .description("check whether recorded evidence proves that a node misbehaved")
+    .argument("<file>", "the payload of a misbehaviour event, or only its node and messages fields")
+    .option("--cluster <file>", "cluster.toml (default: in the directory of $THSM_AUDITOR_CONFIG)")
+    .addHelpText(
+      "after",
+      `
+A client that detects misbehaviour records the node's signed messages in
+THSM_AUDIT. thsm status shows the entry's number N, and nats stream get
+THSM_AUDIT N prints its payload. This command needs only that payload and
+cluster.toml; the cluster does not have to be running.
+
+Example:
+  thsm audit evidence --cluster /etc/thsm/cluster.toml n2.json
+
+Exit codes:
+  0  the evidence proves that the node misbehaved
+  1  usage error
+  2  a file could not be read
+  3  the evidence proves nothing`,
+    )
+    .action(async (file: string, flags: { cluster?: string }) => {
+      const cluster = await clusterOf(flags.cluster);
+      const { node, messages } = await readEvidence(file);
+      const weighed = weigh(cluster, node, messages);
+      const verdict = weighed.guilt === undefined ? "NOT PROVEN" : `PROVEN, ${weighed.guilt}`;
+      const looked = weighed.messages.map(({ hash, stream, by, time = "" }) =>
+        `  ${hash} ${stream} by ${by} ${time}`.trimEnd(),
+      );
+      const text = [`${verdict}: ${weighed.text}`, ...looked].map(oneLine).join("\n");
+      print(program.opts<GlobalOptions>(), { version: 1, ...weighed }, text);
+      process.exitCode = weighed.guilt === undefined ? 3 : 0;
+    });
+
+  addCheckpointCommand(program, audit);
+  addExportCommands(program, audit);
+  addProofCommands(program, audit);
+  addRotateCommand(program, audit);
+  addExplainCommand(program, audit);
+  addZoneCommand(program, audit);
+  addListCommand(program, audit);
+  addTailCommand(program, audit);
+  addReportCommand(program, audit);
+}

@@ -1,0 +1,114 @@
+/** @module `thsm audit explain`: the story of one signature. */
+import type { Command } from "commander";
+import {
+  explainSignings,
+  formatFinding,
+  formatStory,
+  isForeign,
+  nameQuestion,
+  parseQuestions,
+  questionsOfZone,
+  type Question,
+} from "../../audit/index.js";
+import { HsmError } from "../../errors.js";
+import {
+  jobsOf,
+  tellVerified,
+  withArithmetic,
+  withHistory,
+  withSource,
+  type ArithmeticFlags,
+  type SourceFlags,
+} from "./source.js";
+import { print, say, type GlobalOptions } from "../context.js";
+import { showProgress } from "../progress.js";
+
+interface ExplainFlags extends SourceFlags, ArithmeticFlags {
+  readonly zone?: string;
+}
+
+/** Nobody of the cluster asked for the signature, or something is wrong with how it was made. */
+const found = 3;
+
+export function addExplainCommand(program: Command, audit: Command): void {
+  withArithmetic(withSource(audit.command("explain")))
+    .description("show who requested a signature and which nodes produced it, and verify it")
+    .argument("<what...>", "a request id, a signature in base64, or RRSIG records")
+    .option(
+      "--zone <file>",
+      "take the RRSIG from this signed zone file; <what> is then NAME TYPE [KEYTAG]",
+    )
+    .addHelpText(
+      "after",
+      `
+Prints the request, each node's answer and the result. The command verifies the
+signature of each message, that the shares combine to the signature, and that
+the signature is valid under the public key. The times come from the NATS server
+and are not authenticated.
+
+Examples:
+  thsm audit explain --zone example.org.zone www A
+  thsm audit explain --zone example.org.zone example.org. DNSKEY 12345
+  thsm audit explain "$(dig +dnssec +noall +answer www.example.org A | grep RRSIG)"
+  thsm audit explain "$(base64 -w0 file.sig)"
+  thsm audit explain vD1mR1mPZ7Yt8Jq0K3xw5A
+
+Exit codes:
+  0  the request was found, and there are no findings
+  1  usage error
+  2  the input or the audit log could not be read
+  3  no client requested the signature, or there are findings`,
+    )
+    .action(async (what: string[], flags: ExplainFlags) => {
+      const options = program.opts<GlobalOptions>();
+      const questions = await questionsOf(what, flags.zone);
+      await withHistory(flags, async ({ source, cluster }) => {
+        const progress = showProgress();
+        progress.update("searching the audit log");
+        const { stories, otherFindings, unknown } = await explainSignings(
+          source,
+          cluster,
+          questions,
+          {
+            threads: jobsOf(flags.jobs),
+            onProgress: tellVerified(progress),
+          },
+        );
+        progress.end(stories.length === 0 ? "not found in the audit log" : "explained");
+        const nobody = unknown.map((one) =>
+          isForeign(one)
+            ? `${nameQuestion(one)} is not from this cluster, which does not support its algorithm`
+            : `no client of the cluster requested this signature: ${nameQuestion(one)} is not in the audit log`,
+        );
+        const text = [...stories.map(formatStory), ...nobody].join("\n\n");
+        print(options, { version: 1, stories, otherFindings, unknown }, text);
+        for (const finding of otherFindings) say(formatFinding(finding));
+        const isInOrder = stories.every(({ findings, signatures }) =>
+          [
+            ...findings.map(({ severity }) => severity !== "finding"),
+            ...signatures.map(({ isValid }) => isValid),
+          ].every(Boolean),
+        );
+        const isKnown = stories.length > 0 && unknown.every(isForeign);
+        const isClean = isKnown && isInOrder && otherFindings.length === 0;
+        process.exitCode = isClean ? 0 : found;
+      });
+    });
+}
+
+async function questionsOf(
+  what: readonly string[],
+  zone: string | undefined,
+): Promise<readonly Question[]> {
+  if (zone === undefined) return await parseQuestions(what.join(" "));
+  const [owner = "", type = "", tag, more] = what;
+  const keyTag = Number(tag ?? 0);
+  const isTag = tag === undefined || (/^\d{1,5}$/.test(tag) && keyTag <= 65_535);
+  if (type === "" || !isTag || more !== undefined) {
+    throw new HsmError(
+      "ERR_INVALID_ARGUMENT",
+      "with --zone, specify a name, a type and optionally a key tag, for example: www A 12345",
+    );
+  }
+  return await questionsOfZone(zone, { owner, type, ...(tag === undefined ? {} : { keyTag }) });
+}

@@ -1,0 +1,101 @@
+/** @module `thsm audit report`: an audit for people who would rather look. */
+import { rename, rm, writeFile } from "node:fs/promises";
+import { resolve } from "node:path";
+import type { Command } from "commander";
+import { auditExitCode, auditReport } from "../../audit/index.js";
+import { HsmError, reasonOf } from "../../errors.js";
+import {
+  jobsOf,
+  scopeOf,
+  tellVerified,
+  withHistory,
+  withRecombination,
+  withScope,
+  withSource,
+  type RecombineFlags,
+  type ScopeFlags,
+  type SourceFlags,
+} from "./source.js";
+import { print, type GlobalOptions } from "../context.js";
+import { showProgress } from "../progress.js";
+import { collectReport } from "../report/collect.js";
+import { renderPage } from "../report/page.js";
+
+interface ReportFlags extends SourceFlags, ScopeFlags, RecombineFlags {
+  readonly html?: string;
+}
+
+export function addReportCommand(program: Command, audit: Command): void {
+  withRecombination(withScope(withSource(audit.command("report"))))
+    .description("verify the audit log and write an HTML report with findings and statistics")
+    .option("--html <file>", "write the report to this file")
+    .addHelpText(
+      "after",
+      `
+Runs the same checks as thsm audit verify, and writes the report whether or not
+there are findings. The report lists every import, backup, redeal, restore and
+destruction of a key, and has statistics by hour, node, key and application. It
+is a single printable file that needs no network access.
+
+With --json, the same data is printed as one object, and --html is optional.
+
+Examples:
+  thsm audit report --auditor /etc/thsm/auditor.toml --html report.html
+  thsm audit report --html march.html \\
+    --since 2026-03-01T00:00:00Z --until 2026-04-01T00:00:00Z
+
+Exit codes:
+  0  no findings
+  1  usage error
+  2  the audit log could not be read, or the report could not be written
+  3  at least one finding`,
+    )
+    .action(async (flags: ReportFlags) => {
+      const options = program.opts<GlobalOptions>();
+      if (flags.html === undefined && options.json !== true) {
+        throw new HsmError(
+          "ERR_INVALID_ARGUMENT",
+          "specify an output: --html report.html or --json",
+        );
+      }
+      const scope = scopeOf(flags);
+      await withHistory(flags, async ({ source, cluster }) => {
+        const progress = showProgress();
+        const report = await collectReport(source, cluster, {
+          recombine: flags.recombine,
+          scope,
+          asked: describeScope(flags),
+          threads: jobsOf(flags.jobs),
+          onProgress: tellVerified(progress),
+        });
+        const { summary, statistics, findings, operations } = report;
+        if (flags.html !== undefined) await writeWhole(flags.html, renderPage(report));
+        progress.end(
+          summary.findings === 0 ? "the audit log is clean" : "the audit log is NOT clean",
+        );
+        const text = `wrote ${flags.html}: ${summary.findings} findings, ${summary.notes} notes`;
+        print(options, { ...auditReport(summary, findings), statistics, operations }, text);
+        process.exitCode = auditExitCode(summary);
+      });
+    });
+}
+
+function describeScope({ since, until, session, key }: ScopeFlags): string[] {
+  const flags = { since, until, session, key };
+  return Object.entries(flags).flatMap(([name, value]) =>
+    value === undefined ? [] : [`--${name} ${value}`],
+  );
+}
+
+/** A reader never sees half a page. */
+async function writeWhole(file: string, text: string): Promise<void> {
+  const part = `${resolve(file)}.${process.pid}.part`;
+  try {
+    await writeFile(part, text);
+    await rename(part, resolve(file));
+  } catch (cause) {
+    await rm(part, { force: true });
+    const why = reasonOf(cause);
+    throw new HsmError("ERR_INVALID_ARGUMENT", `cannot write ${file}: ${why}`, { cause });
+  }
+}

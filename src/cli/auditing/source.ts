@@ -1,0 +1,189 @@
+/** @module Where a command of `thsm audit` reads its history, and what of it is asked for. */
+import { readFile } from "node:fs/promises";
+import { availableParallelism } from "node:os";
+import { resolve } from "node:path";
+import { Option, type Command } from "commander";
+import {
+  openHistory,
+  type AuditScope,
+  type OpenHistory,
+  type VerifyProgress,
+} from "../../audit/index.js";
+import { HsmError } from "../../errors.js";
+import { parseCluster, type Cluster } from "../../identity/cluster.js";
+import { settingsError } from "../../identity/settings-file.js";
+import { say } from "../context.js";
+import type { Progress } from "../progress.js";
+import { timeOf } from "../time.js";
+
+export interface SourceFlags {
+  readonly auditor?: string;
+  readonly dir?: string;
+  readonly offline?: string;
+  readonly server?: string;
+  readonly with?: readonly string[];
+}
+
+/** What `--dir` names: a cluster on this machine that hands its history to who audits it, also when it is down. */
+export interface LocalHistory {
+  /** Where its auditor has its configuration. */
+  readonly configFileOf: (dir: string) => string;
+  /** Starts what holds the history unless it runs; the result ends that again. */
+  readonly wake: (dir: string, configFile: string) => Promise<(() => Promise<void>) | undefined>;
+}
+
+let local: LocalHistory | undefined;
+
+/** Said once, where the commands are put together: an audit needs no such cluster. */
+export function readDirectoriesOf(history: LocalHistory): void {
+  local = history;
+}
+
+export interface ScopeFlags {
+  readonly since?: string;
+  readonly until?: string;
+  readonly session?: string;
+  readonly key?: string;
+}
+
+/** @throws HsmError `ERR_INVALID_ARGUMENT` */
+export function scopeOf({ since, until, session, key }: ScopeFlags): AuditScope {
+  return {
+    ...(since === undefined ? {} : { sinceMs: timeOf(since) }),
+    ...(until === undefined ? {} : { untilMs: timeOf(until) }),
+    ...(session === undefined ? {} : { session }),
+    ...(key === undefined ? {} : { key }),
+  };
+}
+
+export interface ArithmeticFlags {
+  readonly jobs?: string;
+}
+
+/** Flags of what verifies many signatures. */
+export function withArithmetic(command: Command): Command {
+  return command.option(
+    "--jobs <n>",
+    "number of threads that verify signatures (default: one per processor)",
+  );
+}
+
+export interface RecombineFlags extends ArithmeticFlags {
+  readonly recombine: boolean;
+}
+
+/** Flags of what verifies a whole history. */
+export function withRecombination(command: Command): Command {
+  return withArithmetic(command).option(
+    "--no-recombine",
+    "do not recombine signatures from their shares (faster)",
+  );
+}
+
+/** How far an audit is, for the person who waits. */
+export function tellVerified(progress: Progress): (at: VerifyProgress) => void {
+  return ({ done, total }) => progress.update(`verified ${done} of ${total} messages`);
+}
+
+/** Threads: one a processor unless told. */
+export function jobsOf(text: string | undefined): number {
+  if (text === undefined) return availableParallelism();
+  const jobs = Number(text);
+  if (Number.isInteger(jobs) && jobs >= 1 && jobs <= 256) return jobs;
+  throw new HsmError("ERR_INVALID_ARGUMENT", `--jobs must be a number from 1 to 256, not ${text}`);
+}
+
+/** Flags that say what of the history is asked for. */
+export function withScope(command: Command): Command {
+  return command
+    .option(
+      "--since <time>",
+      "report only on requests from this time on, such as 2026-03-01T12:00:00Z (UTC unless the time has an offset)",
+    )
+    .option("--until <time>", "report only on requests up to this time")
+    .option("--session <id>", "report only on this session")
+    .option("--key <id>", "report only on this key");
+}
+
+/** Who is who, for what needs no history: cluster.toml as named, or the auditor's. */
+export async function clusterOf(file: string | undefined): Promise<Cluster> {
+  const beside = process.env["THSM_AUDITOR_CONFIG"];
+  const path = file ?? (beside === undefined ? undefined : resolve(beside, "../cluster.toml"));
+  if (path === undefined) {
+    throw new HsmError(
+      "ERR_INVALID_CONFIG",
+      "specify the cluster's members with --cluster cluster.toml",
+    );
+  }
+  // Named by who asks, and perhaps somebody else's: what is verified with it is no more than that.
+  const text = await readFile(path, "utf8").catch((cause: unknown) => {
+    throw settingsError(path, cause);
+  });
+  return parseCluster(text, path);
+}
+
+/** Flags that say where the history is. A command that is `liveOnly` must refuse --offline and --server. */
+export function withSource(
+  command: Command,
+  { liveOnly = false }: { liveOnly?: boolean } = {},
+): Command {
+  const help = (text: string): string =>
+    liveOnly ? "not allowed: this command changes the cluster's streams" : text;
+  return command
+    .option("--auditor <file>", "auditor.toml (default: $THSM_AUDITOR_CONFIG)")
+    .option("--dir <dir>", "directory of a development cluster, running or stopped")
+    .option("--offline <dir>", help("read this export instead of the cluster's streams"))
+    .addOption(
+      new Option(
+        "--server <url>",
+        help("read a scratch server filled by thsm audit replay instead of the cluster's streams"),
+      ).conflicts("offline"),
+    )
+    .option("--with <dir...>", "also read these exports from earlier rotations, oldest first");
+}
+
+/** @throws HsmError `ERR_INVALID_CONFIG` when neither flags nor environment say */
+export function whose(flags: Pick<SourceFlags, "auditor" | "dir">): {
+  readonly configFile: string;
+  readonly dir: string | undefined;
+} {
+  const dir = flags.dir ?? (flags.auditor === undefined ? process.env["THSM_DIR"] : undefined);
+  const configFile =
+    flags.auditor ??
+    (dir === undefined ? process.env["THSM_AUDITOR_CONFIG"] : local?.configFileOf(dir));
+  if (configFile === undefined) {
+    throw new HsmError(
+      "ERR_INVALID_CONFIG",
+      "specify which audit log to read: --auditor auditor.toml, or --dir for a development cluster",
+    );
+  }
+  return { configFile, dir };
+}
+
+/** Opens the history that the flags name; for a stopped development cluster starts its NATS. */
+export async function withHistory(
+  flags: SourceFlags,
+  action: (history: OpenHistory) => Promise<void>,
+): Promise<void> {
+  const { dir, configFile } = whose(flags);
+  const isLive = flags.offline === undefined && flags.server === undefined;
+  const sleepAgain = dir !== undefined && isLive ? await local?.wake(dir, configFile) : undefined;
+  try {
+    if (sleepAgain !== undefined) {
+      say("the cluster is down: started its NATS server for the duration of this audit");
+    }
+    const history = await openHistory({
+      configFile,
+      ...(flags.offline === undefined ? {} : { exportDir: flags.offline }),
+      ...(flags.server === undefined ? {} : { server: flags.server }),
+      ...(flags.with === undefined ? {} : { with: flags.with }),
+    });
+    try {
+      await action(history);
+    } finally {
+      await history.close();
+    }
+  } finally {
+    await sleepAgain?.();
+  }
+}

@@ -1,0 +1,89 @@
+/** @module `thsm audit tail`: what is stored, while it is. */
+import type { Command } from "commander";
+import { formatTailLine, openLive, tailHistory } from "../../audit/index.js";
+import { HsmError } from "../../errors.js";
+import { whose } from "./source.js";
+import { print, say, type GlobalOptions } from "../context.js";
+
+interface TailFlags {
+  readonly auditor?: string;
+  readonly dir?: string;
+  readonly session?: string;
+  readonly key?: string;
+  readonly client?: string;
+  readonly node?: string;
+  readonly failures?: boolean;
+  readonly last: string;
+}
+
+export function addTailCommand(program: Command, audit: Command): void {
+  audit
+    .command("tail")
+    .description(
+      "follow the audit log: print requests, answers, results and events as they are stored",
+    )
+    .option("--auditor <file>", "auditor.toml (default: $THSM_AUDITOR_CONFIG)")
+    .option("--dir <dir>", "directory of a development cluster")
+    .option("--last <n>", "start with the last n stored messages", "10")
+    .option("--session <id>", "show only messages about this session")
+    .option("--key <id>", "show only messages about this key")
+    .option("--client <name>", "show only messages from this client, and the answers to it")
+    .option("--node <name>", "show only messages from, to or about this node")
+    .option("--failures", "show only failures, refusals and misbehaviour")
+    .addHelpText(
+      "after",
+      `
+Prints one line per message, or one JSON object per line with --json. The
+filters also apply to the messages that --last selects. The command runs until
+you press Ctrl-C, and resumes automatically after a NATS outage.
+
+Each message's signature is verified. A message that fails this check or is
+malformed is printed as JUNK with the reason, regardless of the filters.
+Messages are not checked against each other, and the threshold signatures in
+them are not verified: use thsm audit verify for that.
+
+Examples:
+  thsm audit tail --failures
+  thsm audit tail --last 0 --client knot --json | jq -r 'select(.type == "result") | .rid'
+
+Exit codes:
+  0  stopped with Ctrl-C
+  1  usage error
+  2  NATS was unreachable at the start`,
+    )
+    .action(async (flags: TailFlags) => {
+      const options = program.opts<GlobalOptions>();
+      const { auditor: _auditor, dir: _dir, last, ...filter } = flags;
+      const count = countOf(last);
+      const ending = new AbortController();
+      const end = (): void => ending.abort();
+      const { connection, cluster } = await openLive(whose(flags).configFile);
+      // A read under way does not wait for a server that is away.
+      ending.signal.addEventListener("abort", () => void connection.close());
+      process.once("SIGINT", end).once("SIGTERM", end);
+      // `… | head` has read enough.
+      process.stdout.once("error", end);
+      try {
+        const { signal } = ending;
+        const lines = tailHistory(connection, cluster, {
+          ...filter,
+          last: count,
+          signal,
+          onSilence: saySilence,
+        });
+        for await (const line of lines) print(options, line, formatTailLine(line));
+      } finally {
+        await connection.close();
+      }
+    });
+}
+
+function saySilence({ message }: HsmError): void {
+  say(`${message}; waiting for NATS`);
+}
+
+function countOf(text: string): number {
+  const count = Number(text);
+  if (/^\d+$/.test(text) && count <= 100_000) return count;
+  throw new HsmError("ERR_INVALID_ARGUMENT", `--last must be a number up to 100000, not ${text}`);
+}

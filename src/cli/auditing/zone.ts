@@ -1,0 +1,77 @@
+/** @module `thsm audit zone`: a signed zone against the log. */
+import type { Command } from "commander";
+import { auditZone, formatZoneReport } from "../../audit/index.js";
+import {
+  jobsOf,
+  tellVerified,
+  withArithmetic,
+  withHistory,
+  withSource,
+  type ArithmeticFlags,
+  type SourceFlags,
+} from "./source.js";
+import { print, type GlobalOptions } from "../context.js";
+import { collect } from "../parse.js";
+import { showProgress } from "../progress.js";
+
+interface ZoneFlags extends SourceFlags, ArithmeticFlags {
+  readonly foreignKeys?: readonly string[];
+}
+
+/** The zone or the audit log has findings. */
+const found = 3;
+
+export function addZoneCommand(program: Command, audit: Command): void {
+  withArithmetic(withSource(audit.command("zone")))
+    .description("check that every RRSIG of a signed zone is recorded in the audit log")
+    .argument("<file>", "the signed zone file, with its RRSIG and DNSKEY records")
+    .option(
+      "--foreign-keys <file>",
+      "accept signatures that verify under the DNSKEY records in this file, such as an offline KSK (repeatable)",
+      collect,
+    )
+    .addHelpText(
+      "after",
+      `
+Checks the RRSIGs of RSA (algorithms 5, 7, 8 and 10), ECDSA P-256 (13) and
+Ed25519 (15). Such an RRSIG is a finding if the audit log does not have its
+signature, unless it verifies under one of the --foreign-keys. For P-256 and
+Ed25519, only foreign signatures of DNSKEY, CDS and CDNSKEY RRsets can be
+verified. RRSIGs of other algorithms are only counted.
+
+The file may be the output of dig or kdig for a complete zone transfer. It may
+have any size, but each record is limited to 1 MiB.
+
+For each key, the command also counts failed requests, and recorded signatures
+that are not in the zone, such as those that have since been replaced.
+
+The command does not check that an RRSIG matches the RRset in the zone. Use a
+DNSSEC validator for that.
+
+Examples:
+  knotc zone-flush example.org +outdir /tmp/zones
+  thsm audit zone /tmp/zones/example.org.zone
+  thsm audit zone --foreign-keys Kexample.org.+013+12345.key example.org.zone
+  thsm audit zone --offline /archive/2026-11-22 example.org.signed --json
+
+Exit codes:
+  0  every signature is recorded and valid; 'thsm audit verify' judges the log
+  1  usage error
+  2  the zone file or the audit log could not be read
+  3  a signature is not recorded or is invalid`,
+    )
+    .action(async (file: string, flags: ZoneFlags) => {
+      await withHistory(flags, async ({ source, cluster }) => {
+        const progress = showProgress();
+        const report = await auditZone(file, source, cluster, {
+          threads: jobsOf(flags.jobs),
+          foreignKeyFiles: flags.foreignKeys ?? [],
+          onProgress: tellVerified(progress),
+        });
+        const isClean = report.findings.length === 0;
+        progress.end(isClean ? "every signature is recorded" : "NOT every signature is recorded");
+        print(program.opts<GlobalOptions>(), report, formatZoneReport(report));
+        process.exitCode = isClean ? 0 : found;
+      });
+    });
+}

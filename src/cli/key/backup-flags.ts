@@ -1,0 +1,70 @@
+/** @module The flags by which a key gets custodians, wherever one is dealt. */
+import { readdir, stat } from "node:fs/promises";
+import { join } from "node:path";
+import { InvalidArgumentError, type Command } from "commander";
+import type { BackupWish } from "../../client/index.js";
+import { readCustodian } from "../../custodians/key-file.js";
+import { HsmError, reasonOf } from "../../errors.js";
+import { majorityOf } from "../../util/threshold.js";
+import { say } from "../context.js";
+
+export interface BackupFlags {
+  readonly custodians?: readonly string[];
+  readonly custodianThreshold?: number;
+  readonly backup?: string;
+}
+
+export function withBackupFlags(command: Command): Command {
+  return command
+    .option(
+      "--custodians <files...>",
+      "back the key up to these custodians (NAME.custodian.toml files), who can together restore it without the nodes",
+    )
+    .option(
+      "--custodian-threshold <m>",
+      "number of custodians needed to restore the key, at least 2 (default: a majority)",
+      parsePeople,
+    )
+    .option("--backup <dir>", "directory for the encrypted backup (required with --custodians)");
+}
+
+/** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` */
+export async function backupIn(flags: BackupFlags): Promise<{ backup?: BackupWish }> {
+  const { custodians: files, custodianThreshold: opening, backup: directory } = flags;
+  if (files === undefined && directory === undefined && opening === undefined) return {};
+  if (files === undefined || directory === undefined) {
+    throw new HsmError("ERR_INVALID_ARGUMENT", "a backup needs both --custodians and --backup");
+  }
+  const custodians = await Promise.all(files.map(readCustodian));
+  if ((opening ?? majorityOf(custodians.length)) === custodians.length) {
+    say(
+      `note: all ${custodians.length} custodians are needed: if one of them loses their key file or code, the backup cannot be opened`,
+    );
+  }
+  return { backup: { custodians, directory, ...(opening === undefined ? {} : { opening }) } };
+}
+
+/** Backups that are named, or lie in a directory that is. @throws HsmError `ERR_INVALID_ARGUMENT` */
+export async function backupFiles(paths: readonly string[]): Promise<string[]> {
+  const found = await Promise.all(
+    paths.map(async (path) => {
+      try {
+        if (!(await stat(path)).isDirectory()) return [path];
+        const names = await readdir(path);
+        return names.filter((name) => name.endsWith(".backup")).map((name) => join(path, name));
+      } catch (cause) {
+        throw new HsmError("ERR_INVALID_ARGUMENT", `cannot read ${path}: ${reasonOf(cause)}`, {
+          cause,
+        });
+      }
+    }),
+  );
+  return found.flat().toSorted();
+}
+
+export function parsePeople(text: string): number {
+  if (/^\d{1,2}$/.test(text) && Number(text) >= 2) return Number(text);
+  throw new InvalidArgumentError(
+    "expected 2 or more: a single custodian must not be able to restore a key",
+  );
+}

@@ -1,0 +1,129 @@
+/** @module `thsm key backup verify`: whether the files are there that custodians would need, and none that nobody should have. */
+import type { Command } from "commander";
+import type { HsmClient, KeyInfo, RecordedBackup } from "../../client/index.js";
+import { backupHash, readBackup, type Backup } from "../../custodians/backup.js";
+import { readSavedFile } from "../../custodians/saved-file.js";
+import { HsmError } from "../../errors.js";
+import { guardText } from "../../identity/custodian.js";
+import { oneLine } from "../../util/one-line.js";
+import { backupFiles } from "./backup-flags.js";
+import { backupsOf, print, withClient, type GlobalOptions } from "../context.js";
+
+interface Verdict {
+  readonly file?: string;
+  readonly key?: string;
+  readonly state: "good" | "older" | "unfinished" | "destroyed" | "unknown" | "missing" | "none";
+  readonly text: string;
+}
+
+/** What somebody should look at. */
+const bad: ReadonlySet<Verdict["state"]> = new Set([
+  "unfinished",
+  "destroyed",
+  "unknown",
+  "missing",
+]);
+
+export function addKeyBackup(key: Command, program: Command): void {
+  key
+    .command("backup")
+    .description("manage the key backups that custodians can open")
+    .command("verify")
+    .description("compare backup files with the recorded backups, without decrypting them")
+    .argument("<backups...>", "backup files, or directories that contain them")
+    .option("--token <name>", "check only the keys of this token")
+    .addHelpText(
+      "after",
+      `
+The command reports whether each file is a key's current backup, an older one,
+the backup of a destroyed key, or damaged or unknown. It also lists the keys
+whose backup is not among the files. To check that a backup can be decrypted,
+each custodian runs 'thsm custodian check'.
+
+Example:
+  thsm key backup verify /var/lib/thsm-pkcs11d/backup
+
+Exit codes: 0 no problems, 1 usage error, 2 failure, 3 a backup is missing,
+damaged or unknown, or should be deleted.`,
+    )
+    .action(async (paths: string[], { token }: { token?: string }) => {
+      const options = program.opts<GlobalOptions>();
+      const files = await backupFiles(paths);
+      await withClient(options, async (client) => {
+        const recorded = await backupsOf(client, token);
+        const found = await Promise.all(files.map((file) => judge(file, recorded)));
+        const verdicts = [...found, ...(await missing(client, token, found))];
+        const lines = verdicts.map(({ state, file, text }) =>
+          oneLine(
+            `${(bad.has(state) ? state.toUpperCase() : state).padEnd(10)} ${file ?? "-"}  ${text}`,
+          ),
+        );
+        print(options, verdicts, lines.join("\n"));
+        if (verdicts.some(({ state }) => bad.has(state))) process.exitCode = 3;
+      });
+    });
+}
+
+async function judge(file: string, recorded: readonly RecordedBackup[]): Promise<Verdict> {
+  let bytes: Buffer;
+  try {
+    bytes = await readSavedFile(file, "backup");
+  } catch (error) {
+    if (!(error instanceof HsmError)) throw error;
+    return { file, state: "unknown", text: `not a backup, or damaged (${error.message})` };
+  }
+  const hash = backupHash(bytes);
+  const says = headOf(bytes);
+  // Anybody can say this hash of a key of his own.
+  const same = recorded.filter((one) => one.hash === hash && one.publicKey === says?.publicKey);
+  // A key that came back as a new one shares the backup with the one that it was.
+  const known = same.find(({ keyState }) => keyState === "active") ?? same.at(-1);
+  if (known === undefined) {
+    const text =
+      says === undefined
+        ? "not a backup, or damaged"
+        : `claims to be a backup of key ${says.label}, but is not recorded: it is damaged, belongs to another token, or was created secretly`;
+    return { file, state: "unknown", text };
+  }
+  const { label, keyId, keyState, opening, custodians, state } = known;
+  const guard = guardText({ custodians, opening });
+  const named = { file, key: keyId };
+  const name = `key ${label} (${keyId.slice(0, 8)}), backup ${hash.slice(0, 16)}`;
+  if (keyState === "proposed") {
+    return { ...named, state: "older", text: `${name}: the key is still being generated` };
+  }
+  if (keyState !== "active") {
+    const text = `${name} is ${keyState}, and ${guard} can restore it: destroy every copy of this file, unless you want that`;
+    return { ...named, state: "destroyed", text };
+  }
+  if (state === "present") return { ...named, state: "good", text: `${name}, ${guard}` };
+  const text = `${guard} can also restore ${name} from this file: destroy every copy, unless you want that`;
+  return { ...named, state, text };
+}
+
+function headOf(bytes: Uint8Array): Backup | undefined {
+  try {
+    return readBackup(bytes);
+  } catch {
+    return undefined;
+  }
+}
+
+async function missing(
+  client: HsmClient,
+  token: string | undefined,
+  found: readonly Verdict[],
+): Promise<Verdict[]> {
+  const tokens = token === undefined ? client.tokens : [token];
+  const keys = (await Promise.all(tokens.map((name) => client.keys(name)))).flat();
+  const isHere = ({ keyId }: KeyInfo): boolean =>
+    found.some(({ key, state }) => key === keyId && state === "good");
+  return keys
+    .filter((key) => key.owner === undefined && !isHere(key))
+    .map(({ keyId, label, backup }) => {
+      const name = `key ${label} (${keyId.slice(0, 8)})`;
+      return backup === undefined
+        ? { key: keyId, state: "none", text: `${name} has no backup` }
+        : { key: keyId, state: "missing", text: `the backup of ${name} is not among these files` };
+    });
+}

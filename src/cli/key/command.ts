@@ -1,0 +1,335 @@
+/** @module `thsm key …`: generates and lists keys, and adds the other key commands. */
+import { InvalidArgumentError, type Command } from "commander";
+import {
+  defaultPolicyOf,
+  encodings,
+  hashes,
+  type Encoding,
+  type GenerateKeyOptions,
+  type Hash,
+  type HsmClient,
+  type KeyAlgorithm,
+  type KeyInfo,
+  type KeygenProgress,
+  type RateLimit,
+} from "../../client/index.js";
+import { fromHex } from "../../util/encoding.js";
+import {
+  chooseToken,
+  login,
+  print,
+  say,
+  untilInterrupted,
+  withClient,
+  type GlobalOptions,
+} from "../context.js";
+import { exitCodes } from "../exit-codes.js";
+import { p256Warnings, parseAlgorithm } from "./kinds.js";
+import { keyLines, keyTable, withoutShare } from "./list.js";
+import { showProgress } from "../progress.js";
+import { addKeyDestroy, addKeyKeep, listDestroyed } from "./destroy.js";
+import { addKeyRefresh } from "./refresh.js";
+import { backupIn, withBackupFlags, type BackupFlags } from "./backup-flags.js";
+import { addKeyBackup } from "./backup.js";
+import { addKeyRestore } from "./restore.js";
+import { addKeyShow, plain } from "./show.js";
+import { collect, parseZone } from "../parse.js";
+import { addKeyRedeal } from "./redeal.js";
+
+interface GenerateFlags extends WishFlags, BackupFlags {
+  readonly algorithm: KeyAlgorithm;
+  readonly bits?: number;
+}
+
+/** What may be said of any key that is to be. */
+export interface WishFlags {
+  readonly label: string;
+  readonly algorithm?: KeyAlgorithm;
+  readonly token?: string;
+  readonly id?: Uint8Array;
+  readonly allowSha1?: boolean;
+  readonly allowOpaque?: boolean;
+  readonly allowRaw?: boolean;
+  readonly decrypt?: boolean;
+  readonly proofs: "on-failure" | "always";
+  readonly hash?: Hash[];
+  readonly encoding?: Encoding[];
+  readonly client?: string[];
+  readonly maxInputs?: number;
+  readonly rate?: RateLimit;
+  readonly zone?: string;
+  readonly undestroyable?: boolean;
+}
+
+/** Returns `thsm key`, for further commands. */
+export function addKeyCommands(program: Command): Command {
+  const key = program
+    .command("key")
+    .description("generate, import, list, refresh, redeal, restore and destroy keys");
+  addKeyKeep(key, program);
+  addKeyRedeal(key, program);
+  addKeyRefresh(key, program);
+  addKeyBackup(key, program);
+  addKeyRestore(key, program);
+
+  withBackupFlags(withWishFlags(key.command("generate")))
+    .description(
+      "generate a key and split it among the nodes; the whole private key exists only briefly",
+    )
+    .option(
+      "--algorithm <name>",
+      "rsa, ed25519 (DNSSEC algorithm 15) or p256 (13)",
+      parseAlgorithm,
+      "rsa",
+    )
+    .option("--bits <n>", "RSA modulus size: 1024 to 4096 (default: 2048)", parseBits)
+    .addHelpText(
+      "after",
+      `
+The command prints the new key's id. Each node independently enforces the
+restrictions that you specify. Only the list of clients can be changed later
+('thsm key redeal --client'). SHA-1, opaque data and raw RSA are disabled by
+default. Each node applies --rate separately, so a k-of-n cluster can make up to
+n/k times that many signatures.
+
+P-256 keys tolerate fewer compromised nodes than RSA and Ed25519 keys: 1 if 3
+nodes sign (clusters of 3 to 5 nodes), and 2 if 5 nodes sign (6 to 9 nodes). The
+threshold protocol for P-256 is new and has had no external review. Use RSA or
+Ed25519 for a KSK.
+
+For P-256 and Ed25519 keys, all nodes and auditors need release 0.2.0 or later.
+
+Examples:
+  thsm key generate --label zsk --hash sha256 --encoding pkcs1v15 \\
+    --rate 10000/3600
+  thsm key generate --label csk --algorithm ed25519 --zone example.com
+  thsm key generate --label ksk --custodians *.custodian.toml \\
+    --backup /var/lib/thsm-pkcs11d/backup
+
+${exitCodes}`,
+    )
+    .action(async (flags: GenerateFlags) => {
+      const options = program.opts<GlobalOptions>();
+      const backup = await backupIn(flags);
+      const { key: made } = await showDealing(options, async (client, run) => {
+        const { algorithm, bits } = flags;
+        const size = bits === undefined ? {} : { modulusBits: bits };
+        const wish = { ...wishOf(client, flags), algorithm, ...size, ...backup };
+        return { key: await client.generateKey({ ...wish, ...run }) };
+      });
+      print(options, plain(made), made.keyId);
+      for (const warning of p256Warnings([made])) say(warning);
+    });
+
+  key
+    .command("list")
+    .description("list the active keys of this client's tokens")
+    .option("--token <name>", "list only the keys of this token")
+    .option("--destroyed", "list the destroyed keys instead, and until when each can be revived")
+    .addHelpText(
+      "after",
+      `
+On a terminal, the list has a header and shows each key's DNSKEY key tags. A key
+tag depends on the DNSKEY's flags and algorithm, which the token does not store.
+The list therefore shows the tag as a KSK (flags 257) and as a ZSK (flags 256),
+for the algorithm in the DNSSEC column. For RSA, that is 10 (RSASHA512) if the
+key allows only SHA-512, and 8 (RSASHA256) otherwise.
+
+If the output is not a terminal, there is no header, and the columns are: id,
+token, type, threshold, creation time, label. Remarks follow the label in
+parentheses. Scripts should prefer --json.
+
+Example:
+  thsm key list --token dns
+
+${exitCodes}`,
+    )
+    .action(async ({ token, destroyed }: { token?: string; destroyed?: boolean }) => {
+      const options = program.opts<GlobalOptions>();
+      await withClient(options, async (client) => {
+        if (destroyed === true) return await listDestroyed(options, client, token);
+        const tokens = token === undefined ? client.tokens : [token];
+        const keys = (await Promise.all(tokens.map((name) => client.keys(name)))).flat();
+        const lines = process.stdout.isTTY ? keyTable(keys) : keyLines(keys);
+        print(options, keys.map(plain), keys.length > 0 ? lines.join("\n") : "no active keys");
+      });
+    });
+
+  addKeyShow(key, program);
+  addKeyDestroy(key, program);
+  return key;
+}
+
+/** The flags of `WishFlags`. */
+export function withWishFlags(command: Command): Command {
+  return command
+    .requiredOption("--label <label>", "the key's label, CKA_LABEL (required)")
+    .option(
+      "--token <name>",
+      "the token that the key belongs to (default: the client's only token)",
+    )
+    .option("--id <hex>", "the key's CKA_ID (default: 20 random bytes)", parseHex)
+    .option("--allow-sha1", "also allow signatures over SHA-1 digests")
+    .option(
+      "--allow-opaque",
+      "also allow PKCS#1 v1.5 signatures over data that is not a DigestInfo",
+    )
+    .option("--allow-raw", "also allow raw RSA operations without padding (dangerous)")
+    .option(
+      "--decrypt",
+      "allow decryption; the key then cannot sign, unless you also specify --allow-raw",
+    )
+    .option(
+      "--encoding <name>",
+      `allow only this encoding (repeatable): ${all(encodings)}`,
+      collect,
+    )
+    .option("--hash <name>", `allow only this hash (repeatable): ${all(hashes)}`, collect)
+    .option("--client <name>", "allow only this client of the token (repeatable)", collect)
+    .option(
+      "--zone <name>",
+      "sign only RRsets of this zone; Ed25519 only, because nodes see only a digest with other algorithms",
+      parseZone,
+    )
+    .option(
+      "--undestroyable",
+      "applications cannot destroy the key, and only node administrators can erase its shares",
+    )
+    .option("--max-inputs <n>", "maximum number of signatures in one request, 1 to 64", parseCount)
+    .option(
+      "--rate <n/seconds>",
+      "rate limit, counted by each node; 1000/3600 means 1000 signatures an hour",
+      parseRate,
+    )
+    .option(
+      "--proofs <when>",
+      "when nodes must send share proofs: on-failure or always",
+      parseProofs,
+      "on-failure",
+    );
+}
+
+/** A dealing with its progress on the terminal; Ctrl-C ends it. */
+export async function showDealing<T extends { readonly key: KeyInfo }>(
+  options: GlobalOptions,
+  deal: (client: HsmClient, run: Pick<GenerateKeyOptions, "signal" | "onProgress">) => Promise<T>,
+): Promise<T> {
+  return await withClient(options, async (client) => {
+    await login(options, client);
+    const signal = untilInterrupted();
+    const progress = showProgress();
+    try {
+      const onProgress = (step: KeygenProgress): void => progress.update(describeProgress(step));
+      const made = await deal(client, { signal, onProgress });
+      progress.end(`key ${made.key.keyId} is active${withoutShare(made.key)}`);
+      const { ignoringZone = [] } = made.key;
+      if (ignoringZone.length > 0) {
+        say(
+          `${ignoringZone.join(", ")} did not confirm that they enforce the key's zone. Nodes of earlier releases sign any data` +
+            " with this key. Upgrade them; until then, thsm key show lists them as ignoringZone.",
+        );
+      }
+      return made;
+    } catch (error) {
+      progress.end("no key was created");
+      throw error;
+    }
+  });
+}
+
+export function wishOf(
+  client: HsmClient,
+  flags: WishFlags,
+): Pick<GenerateKeyOptions, "token" | "label" | "id" | "policy" | "isUndestroyable"> {
+  return {
+    token: chooseToken(client, flags.token),
+    label: flags.label,
+    ...(flags.id === undefined ? {} : { id: flags.id }),
+    policy: policyOf(flags),
+    ...(flags.undestroyable === true ? { isUndestroyable: true } : {}),
+  };
+}
+
+function policyOf(flags: WishFlags): NonNullable<GenerateKeyOptions["policy"]> {
+  const { allowOpaque, allowRaw, allowSha1, maxInputs, client, rate, proofs, zone } = flags;
+  const { encodings: padded, hashes: safe } = defaultPolicyOf(flags.algorithm ?? "rsa");
+  const allEncodings = distinct([
+    ...also(flags.decrypt, "decrypt" as const),
+    // Who has a key for decryption asks for raw, or for nothing else.
+    ...(flags.encoding ?? (flags.decrypt === true && allowRaw !== true ? [] : padded)),
+    ...also(allowOpaque, "pkcs1v15-opaque" as const),
+    ...also(allowRaw, "raw" as const),
+  ]);
+  const allHashes = distinct([...also(allowSha1, "sha1" as const), ...(flags.hash ?? safe)]);
+  // Which kind of key a file has, and what that is for by itself, tells the file.
+  const isOpen = flags.algorithm === undefined;
+  return {
+    ...(isOpen && allEncodings.join() === padded.join() ? {} : { encodings: allEncodings }),
+    ...(isOpen && allHashes.join() === safe.join() ? {} : { hashes: allHashes }),
+    proofs,
+    ...(maxInputs === undefined ? {} : { maxInputs }),
+    ...(client === undefined ? {} : { clients: distinct(client) }),
+    ...(rate === undefined ? {} : { rate }),
+    ...(zone === undefined ? {} : { zone }),
+  };
+}
+
+function also<T>(isWanted: boolean | undefined, one: T): T[] {
+  return isWanted === true ? [one] : [];
+}
+
+function distinct<T>(values: readonly T[]): T[] {
+  return [...new Set(values)];
+}
+
+function all(names: readonly string[]): string {
+  return names.join(", ");
+}
+
+function parseCount(text: string): number {
+  if (!/^[1-9]\d{0,8}$/.test(text)) throw new InvalidArgumentError("expected a positive number");
+  return Number(text);
+}
+
+function parseRate(text: string): RateLimit {
+  const [signatures, perSeconds, more] = text.split("/");
+  if (perSeconds === undefined || more !== undefined) {
+    throw new InvalidArgumentError("expected signatures/seconds, such as 1000/3600");
+  }
+  return { signatures: parseCount(signatures ?? ""), perSeconds: parseCount(perSeconds) };
+}
+
+function describeProgress({ step, done, total }: KeygenProgress): string {
+  const count = total === undefined ? "" : ` ${done} of ${total}`;
+  const texts = {
+    primes: `searching for safe primes,${count} found`,
+    propose: "publishing the public record",
+    ready: `nodes ready:${count}`,
+    deal: "encrypting the key shares",
+    accepted: `nodes accepted:${count}`,
+    test: "making a test signature",
+    active: "active",
+  };
+  return texts[step];
+}
+
+function parseBits(text: string): number {
+  if (!/^\d{4}$/.test(text) || Number(text) < 1024 || Number(text) > 4096) {
+    throw new InvalidArgumentError("expected 1024 to 4096");
+  }
+  return Number(text);
+}
+
+function parseHex(text: string): Uint8Array {
+  if (!/^([0-9a-f]{2}){1,255}$/i.test(text)) {
+    throw new InvalidArgumentError("expected 1 to 255 bytes in hex");
+  }
+  return fromHex(text.toLowerCase(), "id");
+}
+
+function parseProofs(text: string): string {
+  if (text !== "on-failure" && text !== "always") {
+    throw new InvalidArgumentError("expected on-failure or always");
+  }
+  return text;
+}

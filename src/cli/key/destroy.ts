@@ -1,0 +1,248 @@
+/** @module `thsm key destroy`, `thsm key keep`, and the list of destroyed keys. */
+import type { Command } from "commander";
+import {
+  oneLine,
+  type DestroyedKey,
+  type DestroyResult,
+  type HsmClient,
+  type RecordedBackup,
+} from "../../client/index.js";
+import { HsmError } from "../../errors.js";
+import {
+  backupsOf,
+  chooseKey,
+  login,
+  print,
+  say,
+  withClient,
+  type GlobalOptions,
+} from "../context.js";
+import { exitCodes } from "../exit-codes.js";
+import { alignColumns } from "../columns.js";
+import { showProgress } from "../progress.js";
+
+const wholeId = /^[0-9a-f]{32}$/;
+
+export function addKeyDestroy(key: Command, program: Command): void {
+  key
+    .command("destroy")
+    .description("stop a key from signing; each node erases its share after its deletion delay")
+    .usage("[options] <key>")
+    .argument("[key]", "the key's label, id or id prefix")
+    .option("--token <name>", "search only this token")
+    .option("--wait [seconds]", "wait until every node has erased its share or started its delay")
+    .addHelpText(
+      "after",
+      `
+The key stops signing immediately. Each node keeps its share for the deletion
+delay (destroyDelayDays in its node.toml). During that time, 'thsm key keep'
+revives the key. A node that is down starts its delay when it returns.
+
+Warning: if the nodes have no deletion delay, they erase their shares at once,
+and only custodians can restore the key.
+
+The command never waits for the delay to end. To see which nodes have erased
+their shares, repeat it with the key's full id. If the key was restored with
+--as-new, 'thsm status' lists any nodes that still have its earlier shares.
+
+Example:
+  thsm key destroy old-zsk --wait 3600
+
+Exit codes: 0 the destruction is recorded, 1 usage error, 2 failure.`,
+    )
+    .action(async (named: string | undefined, flags: DestroyFlags, command: Command) => {
+      const { wanted, seconds } = argumentsOf(named, flags, command);
+      const options = program.opts<GlobalOptions>();
+      await withClient(options, async (client) => {
+        await login(options, client);
+        // A destroyed key is in no token, but still has an id.
+        const isWhole = wholeId.test(wanted);
+        const keyId = isWhole ? wanted : (await chooseKey(client, flags.token, wanted)).keyId;
+        if (isWhole && flags.token !== undefined) await requireToken(client, flags.token, keyId);
+        const backups = await backupsOf(client);
+        const hasBackup = backups.some((one) => one.keyId === keyId);
+        const progress = showProgress();
+        const waitMs = seconds === undefined ? {} : { waitMs: seconds * 1000 };
+        const onProgress = (so: DestroyResult): void => progress.update(describeEnd(so, hasBackup));
+        let result;
+        try {
+          result = await client.destroyKey(keyId, { ...waitMs, onProgress });
+        } catch (error) {
+          progress.end("no key was destroyed");
+          throw error;
+        }
+        progress.end(describeEnd(result, hasBackup));
+        print(options, result, `key ${keyId} is destroyed; ${describeEnd(result, hasBackup)}`);
+        for (const line of warningsAfterDestruction(keyId, backups)) say(line);
+      });
+    });
+}
+
+/** A key whose generation is unfinished is in no token's list. It passes, because only its id can select it. */
+async function requireToken(client: HsmClient, token: string, keyId: string): Promise<void> {
+  for (const name of new Set([token, ...client.tokens])) {
+    const keys = [...(await client.keys(name)), ...(await client.destroyedKeys(name))];
+    if (name === token || !keys.some((one) => one.keyId === keyId)) continue;
+    const text = `key ${keyId} belongs to token ${name}, not to ${token}; no key was destroyed`;
+    throw new HsmError("ERR_UNKNOWN_KEY", text);
+  }
+}
+
+/** A key that was restored with `--as-new` shares its backup with the key that it replaced. */
+export function warningsAfterDestruction(
+  keyId: string,
+  backups: readonly Pick<RecordedBackup, "keyId" | "publicKey">[],
+): string[] {
+  const own = backups.find((one) => one.keyId === keyId);
+  if (own === undefined) return [];
+  const twin = backups.find((one) => one.publicKey === own.publicKey && one.keyId !== keyId);
+  return [
+    "custodians can still restore this key: also destroy every copy of its backup",
+    ...(twin === undefined
+      ? []
+      : [
+          `key ${twin.keyId} is the same key pair: check with thsm status and thsm key list that its shares are erased too`,
+        ]),
+  ];
+}
+
+interface DestroyFlags {
+  readonly token?: string;
+  readonly wait?: string | true;
+}
+
+/** In `--wait LABEL`, the optional value of the flag has taken the only argument. */
+function argumentsOf(
+  named: string | undefined,
+  { wait }: DestroyFlags,
+  command: Command,
+): { wanted: string; seconds: number | undefined } {
+  if (named === undefined) {
+    if (typeof wait !== "string") command.error("error: missing required argument 'key'");
+    return { wanted: wait, seconds: Infinity };
+  }
+  if (typeof wait !== "string") return { wanted: named, seconds: wait && Infinity };
+  if (!/^[1-9]\d{0,8}$/.test(wait)) {
+    command.error("error: option '--wait [seconds]' expects a positive number");
+  }
+  return { wanted: named, seconds: Number(wait) };
+}
+
+export function addKeyKeep(key: Command, program: Command): void {
+  key
+    .command("keep")
+    .description("cancel the pending deletion of a key, or revive a destroyed key")
+    .argument("<key>", "the key's label, id or id prefix")
+    .option("--token <name>", "search only this token")
+    .addHelpText(
+      "after",
+      `
+When an application destroys a key through PKCS#11, the key disappears at once
+for all applications of that client. Other clients of the token can still use it
+for keepDestroyedDays (pkcs11d.toml); 'thsm key list' shows until when.
+
+After that period, or after 'thsm key destroy', the nodes keep their shares for
+their deletion delay, and 'thsm key list --destroyed' shows the key.
+
+This command works during both periods. Every node that has a share must
+confirm. If a node is down, the command fails: start the node and repeat it.
+
+Example:
+  thsm key keep old-ksk
+
+${exitCodes}`,
+    )
+    .action(async (wanted: string, { token }: { token?: string }) => {
+      const options = program.opts<GlobalOptions>();
+      await withClient(options, async (client) => {
+        await login(options, client);
+        const destroyed = await chooseDestroyed(client, token, wanted);
+        if (destroyed !== undefined) {
+          const { keyId } = destroyed;
+          await client.keepKey(keyId);
+          const text = `key ${keyId} is active again, and its nodes keep their shares`;
+          print(options, { keyId, letGo: [], isRevived: true }, text);
+          return;
+        }
+        const { keyId, letGo = [] } = await chooseKey(client, token, wanted);
+        await client.keepKey(keyId);
+        const text =
+          letGo.length > 0
+            ? `the deletion of key ${keyId} is cancelled, and ${letGo.join(", ")} can use it again`
+            : `key ${keyId} is not scheduled for deletion; nothing was changed`;
+        print(options, { keyId, letGo }, text);
+      });
+    });
+}
+
+/** A label or the beginning of an id selects a destroyed key only if no active key fits. */
+async function chooseDestroyed(
+  client: HsmClient,
+  token: string | undefined,
+  wanted: string,
+): Promise<DestroyedKey | undefined> {
+  const fits = ({ keyId, label }: Pick<DestroyedKey, "keyId" | "label">): boolean =>
+    label === wanted || (/^[0-9a-f]{4,32}$/.test(wanted) && keyId.startsWith(wanted));
+  const tokens = token === undefined ? client.tokens : [token];
+  const active = (await Promise.all(tokens.map((name) => client.keys(name)))).flat();
+  const all = (await destroyedKeys(client, token)).filter(fits);
+  const revivable = all.filter(({ isRevivable }) => isRevivable);
+  if (active.some(fits)) {
+    for (const { keyId } of revivable)
+      say(`a destroyed key also matches; to revive it, run: thsm key keep ${keyId}`);
+    return undefined;
+  }
+  if (revivable.length > 1) {
+    const ids = revivable.map(({ keyId }) => keyId).join(", ");
+    const text = `${JSON.stringify(wanted)} matches several destroyed keys; specify one of these ids: ${ids}`;
+    throw new HsmError("ERR_INVALID_ARGUMENT", text);
+  }
+  return revivable[0] ?? all.at(-1);
+}
+
+async function destroyedKeys(client: HsmClient, token?: string): Promise<DestroyedKey[]> {
+  const tokens = token === undefined ? client.tokens : [token];
+  return (await Promise.all(tokens.map((name) => client.destroyedKeys(name)))).flat();
+}
+
+export async function listDestroyed(
+  options: GlobalOptions,
+  client: HsmClient,
+  token: string | undefined,
+): Promise<void> {
+  const keys = await destroyedKeys(client, token);
+  const backedUp = new Set((await backupsOf(client, token)).map(({ keyId }) => keyId));
+  const rows = keys.map((one) => [
+    one.keyId,
+    one.token,
+    `${one.label} (${describeEnd(one, backedUp.has(one.keyId))})`,
+  ]);
+  const lines = process.stdout.isTTY
+    ? alignColumns([["ID", "TOKEN", "LABEL"], ...rows])
+    : rows.map((cells) => oneLine(cells.join("  ")));
+  print(options, keys, rows.length > 0 ? lines.join("\n") : "no destroyed keys");
+}
+
+/** A key with a backup can be restored, and one that was restored as a new key may have left shares under its earlier id. */
+function describeEnd(result: DestroyResult, hasBackup: boolean): string {
+  const never = hasBackup ? "these shares can no longer sign" : "it can never sign again";
+  const { keyId, erased, pending, lost, scheduled, mayBeStolen, beyondRecovery } = result;
+  const ofLost =
+    lost.length === 0 ? "" : `; the shares on lost nodes cannot be erased: ${lost.join(", ")}`;
+  if (result.isRevivable && scheduled.length > 0) {
+    const { revivableUntil: until } = result;
+    const period =
+      until === undefined ? "until their administrators erase them" : `at least until ${until}`;
+    const nodes = scheduled.map(({ node }) => node).join(", ");
+    return `${nodes} keep their shares${ofLost}. You can revive the key ${period} with: thsm key keep ${keyId}`;
+  }
+  if (pending.length === 0) {
+    if (lost.length === 0) return `every node has erased its share: ${never}`;
+    const outcome = beyondRecovery ? never : "anyone who obtains the lost shares can still sign";
+    return `${outcome}: every other node has erased its share${ofLost}`;
+  }
+  const needed = erased.length + pending.length + lost.length - mayBeStolen;
+  return beyondRecovery
+    ? `${never}: ${erased.length} shares are erased; not yet erased on: ${pending.join(", ")}${ofLost}`
+    : `${erased.length} shares are erased, and ${needed} erasures make the destruction final; not yet erased on: ${pending.join(", ")}${ofLost}`;
+}

@@ -1,0 +1,113 @@
+/** @module `thsm key import`: a key that was made elsewhere moves to the nodes, and its public half stays as it is. */
+import { InvalidArgumentError, type Command } from "commander";
+import { algorithmName } from "../../dns/names.js";
+import type { DnskeyInfo, ImportedKey } from "../../client/index.js";
+import { oneLine } from "../../util/one-line.js";
+import { backupIn, withBackupFlags, type BackupFlags } from "./backup-flags.js";
+import { print, readPassphrases, say, type GlobalOptions } from "../context.js";
+import { exitCodes } from "../exit-codes.js";
+import { plain } from "./show.js";
+import { showDealing, wishOf, withWishFlags, type WishFlags } from "./command.js";
+
+interface ImportFlags extends WishFlags, BackupFlags {
+  readonly passphraseSource?: string;
+  readonly expectTag?: number;
+  readonly allowShort?: boolean;
+}
+
+export function addKeyImport(key: Command, program: Command): void {
+  withBackupFlags(withWishFlags(key.command("import")))
+    .description(
+      "split an existing private key among the nodes; its DNSKEY and DS records do not change",
+    )
+    .argument(
+      "<file>",
+      "an RSA, P-256 or Ed25519 private key of up to 1 MiB: BIND K*.private, PEM, DER, PKCS #12, OpenSSH or JWK; - reads standard input",
+    )
+    .option(
+      "--passphrase-source <file>",
+      "read the passphrase of an encrypted key from this file (default: prompt)",
+    )
+    .option("--expect-tag <tag>", "refuse the key unless its DNSKEY has this key tag", parseTag)
+    .option("--allow-short", "also accept an RSA modulus of 1024 to 2047 bits")
+    .addHelpText(
+      "after",
+      `
+A short-lived process reads the file and deals the shares. It does not write the
+private key to disk. The nodes verify their shares and make a test signature
+before the key is activated. If there is a .key file next to the .private file,
+the command reads the DNSKEY record from it. If the files state the DNSSEC
+algorithm of an RSA key, the default of --hash is that algorithm's hash.
+
+Warning: anyone who has a copy of the private key can still sign without the
+nodes. Destroy all copies as soon as the zone is signed through the token. The
+command lists the files that it saw, but cannot know about your backups.
+
+All nodes, and all clients of the token, need release 0.2.0 or later. If the size
+of an RSA modulus is not a multiple of 8 bits, they and all auditors need a
+release after 0.2.0.
+
+Examples:
+  thsm key import --label ksk Kexample.com.+008+12345.private
+  thsm key import --label csk Kexample.net.+013+23456.private
+  age --decrypt ksk.pem.age | thsm key import --label ksk --expect-tag 12345 -
+
+${exitCodes}`,
+    )
+    .action(async (file: string, flags: ImportFlags) => {
+      const options = program.opts<GlobalOptions>();
+      const { allowShort = false, expectTag, passphraseSource } = flags;
+      const backup = await backupIn(flags);
+      let isEncrypted = false;
+      const made = await showDealing(options, (client, run) =>
+        client.importKey({
+          ...wishOf(client, flags),
+          ...backup,
+          file,
+          allowShort,
+          ...(expectTag === undefined ? {} : { keyTag: expectTag }),
+          passphrase: () => {
+            isEncrypted = true;
+            return readPassphrase(passphraseSource);
+          },
+          ...run,
+        }),
+      );
+      const { key: imported, dnskeys, copies } = made;
+      print(options, { ...plain(imported), dnskeys, copies }, imported.keyId);
+      if (passphraseSource !== undefined && !isEncrypted) {
+        say("note: the key file has no passphrase, so --passphrase-source was not used");
+      }
+      for (const line of remarksOn(made)) say(oneLine(line));
+    });
+}
+
+function readPassphrase(source: string | undefined): Promise<string[]> {
+  const otherwise = "the key is encrypted: specify --passphrase-source, or run this on a terminal";
+  return readPassphrases(source, "passphrase for the key", otherwise);
+}
+
+export function remarksOn({ dnskeys, copies }: Pick<ImportedKey, "dnskeys" | "copies">): string[] {
+  return [
+    `the DNSKEY is unchanged: ${dnskeys.map(dnskeyText).join(", or ")}`,
+    "Warning: anyone who has a copy of the private key can sign without the nodes.",
+    "Once the zone is signed through the token, destroy all copies:",
+    ...copies.map((copy) => `  shred -u ${quoted(copy)}`),
+    "Remember backups, snapshots, the old signer's disk, and the token that the key was exported from.",
+  ];
+}
+
+function dnskeyText({ zone, flags, algorithm, keyTag }: DnskeyInfo): string {
+  const role = (flags & 1) === 1 ? "KSK" : "ZSK";
+  const of = zone === undefined ? "" : ` of ${zone}`;
+  return `tag ${keyTag} as a ${role}${of} (${algorithmName(algorithm)})`;
+}
+
+function quoted(path: string): string {
+  return /^[\w./+:@%~-]+$/.test(path) ? path : `'${path.replaceAll("'", String.raw`'\''`)}'`;
+}
+
+function parseTag(text: string): number {
+  if (/^\d{1,5}$/.test(text) && Number(text) < 65_536) return Number(text);
+  throw new InvalidArgumentError("expected a key tag, 0 to 65535");
+}

@@ -1,0 +1,328 @@
+/** @module `thsm key redeal` and `thsm node replace`: other nodes, or another threshold, for keys that there are. */
+import { InvalidArgumentError, type Command } from "commander";
+import {
+  oneLine,
+  type HsmClient,
+  type KeyInfo,
+  type OpenReceipts,
+  type RedealOptions,
+  type RedealProgress,
+  type RedealResult,
+  type RedealWish,
+} from "../../client/index.js";
+import { HsmError } from "../../errors.js";
+import { readCluster } from "../../identity/cluster.js";
+import { memberName } from "../../identity/names.js";
+import { backupIn, withBackupFlags, type BackupFlags } from "./backup-flags.js";
+import {
+  chooseKey,
+  clusterFileOf,
+  login,
+  print,
+  say,
+  untilInterrupted,
+  withClient,
+  type GlobalOptions,
+} from "../context.js";
+import { collect } from "../parse.js";
+
+export interface RedealFlags {
+  readonly token?: string;
+  readonly threshold?: number;
+  readonly reason?: string;
+  readonly without: readonly string[];
+  readonly wait: number;
+}
+
+interface KeyRedealFlags extends RedealFlags, BackupFlags {
+  readonly all?: boolean;
+  readonly client: readonly string[];
+  readonly nodes?: readonly string[];
+  readonly lost: readonly string[];
+}
+
+const howItGoes = `
+The administrators of k nodes that currently hold a key must approve, each by
+running 'thsm node approve' on their own node. All of them must approve a lower
+threshold. Read them the fingerprint that this command shows: they must type it.
+
+A short-lived process on this machine then reconstructs the key and deals new
+shares. Signing continues, and the public key does not change. The old shares
+stay in use until every new share is stored, so you can repeat the command after
+a crash. Ctrl-C cancels the request.`;
+
+const redealExitCodes = "Exit codes: 0 success, 1 usage error, 2 at least one key was not redealt.";
+
+export function addKeyRedeal(key: Command, program: Command): void {
+  const command = withTokenFlags(
+    key
+      .command("redeal")
+      .description(
+        "reconstruct keys and deal new shares, to change their nodes, threshold, clients or custodians",
+      )
+      .argument("[keys...]", "the keys' labels, ids or id prefixes")
+      .option("--all", "select all keys of this client's tokens; --token narrows this")
+      .option(
+        "--client <name>",
+        "allow only this client to sign afterwards (repeatable)",
+        collect,
+        [],
+      )
+      .option(
+        "--nodes <names>",
+        "the nodes that will hold the keys, such as n1,n2,n3 (default: all nodes)",
+        parseNames,
+      )
+      .option(
+        "--lost <node>",
+        "a node that is permanently gone, with its share (repeatable)",
+        collect,
+        [],
+      ),
+  );
+  withBackupFlags(command)
+    .addHelpText(
+      "after",
+      `${howItGoes}
+
+All administrators must also approve --client and --custodians.
+
+Examples:
+  # Redeal all keys to all current nodes
+  thsm key redeal --all
+  thsm key redeal zsk --nodes n1,n2,n3 --threshold 2
+  thsm key redeal ksk --custodians *.custodian.toml \\
+    --backup /var/lib/thsm-pkcs11d/backup
+
+${redealExitCodes}`,
+    )
+    .action(async (wanted: string[], flags: KeyRedealFlags) => {
+      if (wanted.length > 0 === (flags.all === true)) {
+        throw new HsmError("ERR_INVALID_ARGUMENT", "specify either keys or --all");
+      }
+      const backup = await backupIn(flags);
+      const wishesOf = async (client: HsmClient): Promise<RedealWish[]> => {
+        const keys =
+          flags.all === true
+            ? await keysOf(client, flags.token)
+            : await Promise.all(wanted.map((one) => chooseKey(client, flags.token, one)));
+        const all = await servingNodes(program);
+        const nodes = flags.nodes ?? all;
+        const clients = flags.client.length === 0 ? {} : { clients: [...new Set(flags.client)] };
+        const terms = { nodes, ...thresholdIn(flags), ...clients };
+        return keys.map(({ keyId }) => Object.assign({ keyId }, terms));
+      };
+      await redeal(program, flags, wishesOf, backup);
+    });
+}
+
+export function addNodeReplace(node: Command, program: Command): void {
+  withTokenFlags(
+    node
+      .command("replace")
+      .description("redeal every key that a node holds, so that another node takes its place")
+      .argument("<old>", "the node to replace")
+      .argument("<new>", "the node that takes its place")
+      .option("--lost", "the old node is permanently gone, with its shares"),
+  )
+    .addHelpText(
+      "after",
+      `${howItGoes}
+
+First add the new node with 'thsm cluster change', and follow the steps that it
+prints. A retired node counts as lost. If the old node is not lost, it must be
+running, so that it can erase its shares. Only the keys of this client's tokens
+are redealt. See docs/members.md, “Replace a node”.
+
+Example:
+  thsm cluster change --dir ./cluster --retire n2 n6.public.toml
+  thsm node replace n2 n6
+
+${redealExitCodes}`,
+    )
+    .action(async (old: string, next: string, flags: RedealFlags & { lost?: boolean }) => {
+      const reason = flags.reason ?? `${next} in place of ${old}`;
+      const lost = flags.lost === true ? [old] : [];
+      await redeal(program, { ...flags, reason, lost }, async (client) => {
+        const keys = (await keysOf(client, flags.token)).filter(({ parties }) =>
+          parties.includes(old),
+        );
+        if (keys.length === 0) {
+          throw new HsmError(
+            "ERR_UNKNOWN_KEY",
+            `node ${old} holds no share of any key of this client's tokens`,
+          );
+        }
+        return keys.map((one) => {
+          const nodes = one.parties.map((name) => (name === old ? next : name));
+          return { keyId: one.keyId, nodes, ...thresholdIn(flags) };
+        });
+      });
+    });
+}
+
+function withTokenFlags(command: Command): Command {
+  return withRedealFlags(command.option("--token <name>", "select only keys of this token"), 60);
+}
+
+/** `wait`: how many minutes, unless somebody says otherwise. */
+export function withRedealFlags(command: Command, wait: number): Command {
+  return command
+    .option(
+      "--threshold <k>",
+      "number of nodes needed to sign afterwards (default: unchanged if that is valid for the new nodes, otherwise a majority)",
+      parseCount,
+    )
+    .option("--reason <text>", "the reason, which is shown to those who approve")
+    .option("--without <client>", "do not wait for this client (repeatable)", collect, [])
+    .option("--wait <minutes>", "how long to wait for approvals", parseCount, wait);
+}
+
+async function redeal(
+  program: Command,
+  flags: Pick<KeyRedealFlags, "reason" | "without" | "wait" | "lost">,
+  wishesOf: (client: HsmClient) => Promise<RedealWish[]>,
+  backup: Pick<RedealOptions, "backup"> = {},
+): Promise<void> {
+  await showRedeal(program, async (client, run) => {
+    const wishes = await wishesOf(client);
+    if (wishes.length === 0) throw new HsmError("ERR_UNKNOWN_KEY", "there are no keys to redeal");
+    const { reason = "another choice of nodes", without, lost, wait } = flags;
+    const timeoutMs = wait * 60_000;
+    return await client.redealKeys({ wishes, reason, without, lost, ...backup, timeoutMs, ...run });
+  });
+}
+
+/** Says how far keys are that are dealt anew, and what came of it; Ctrl-C ends it. */
+export async function showRedeal(
+  program: Command,
+  deal: (
+    client: HsmClient,
+    run: Pick<RedealOptions, "signal" | "onProgress" | "onFingerprint">,
+  ) => Promise<readonly RedealResult[]>,
+): Promise<void> {
+  const options = program.opts<GlobalOptions>();
+  await withClient(options, async (client) => {
+    await login(options, client);
+    let labels = await labelsOf(client);
+    const nameOf = (keyId: string): string => labels.get(keyId) ?? keyId;
+    const results = await deal(client, {
+      signal: untilInterrupted(),
+      onProgress: (so) => say(lines(describeProgress(so, nameOf(so.keyId)))),
+      onFingerprint: ({ nodes, fingerprint }) =>
+        say(`fingerprint for the administrators of ${nodes.join(", ")}: ${fingerprint}`),
+    });
+    // Some may be new.
+    labels = await labelsOf(client);
+    print(
+      options,
+      results,
+      results.map((one) => oneLine(describeResult(one, nameOf(one.keyId)))).join("\n"),
+    );
+    if (results.some(({ failure }) => failure !== undefined)) process.exitCode = 2;
+  });
+}
+
+export async function keysOf(client: HsmClient, token: string | undefined): Promise<KeyInfo[]> {
+  const tokens = token === undefined ? client.tokens : [token];
+  const keys = (await Promise.all(tokens.map((name) => client.keys(name)))).flat();
+  // A program's session key ends with the program.
+  return keys.filter(({ owner }) => owner === undefined);
+}
+
+export async function labelsOf(client: HsmClient): Promise<ReadonlyMap<string, string>> {
+  const keys = await keysOf(client, undefined);
+  return new Map(
+    keys.map(({ keyId, label }) => [keyId, `${JSON.stringify(label)} (${keyId.slice(0, 8)})`]),
+  );
+}
+
+async function servingNodes(program: Command): Promise<string[]> {
+  const cluster = await readCluster(await clusterFileOf(program.opts<GlobalOptions>()));
+  return cluster.parties.map(({ name }) => name);
+}
+
+function thresholdIn({ threshold }: RedealFlags): Pick<RedealWish, "threshold"> {
+  return threshold === undefined ? {} : { threshold };
+}
+
+/** Labels and names are others' words: each line stays one. */
+function lines(text: string): string {
+  return text.split("\n").map(oneLine).join("\n");
+}
+
+function describeProgress(
+  { hash, step, nodes, total, open }: RedealProgress,
+  name: string,
+): string {
+  const who = nodes.join(", ");
+  switch (step) {
+    case "proposed":
+      return `key ${name}: needs approval from ${total} of: ${open.join(", ")}\n  request ${hash}`;
+    case "approved":
+      return `key ${name}: approved by ${who || "nobody yet"}, ${total} needed`;
+    case "vouched":
+      return `key ${name}: ${who} sent their parts, ${total} needed`;
+    case "given":
+      return `key ${name}: ${who} released their shares`;
+    case "dealt":
+      return `key ${name}: new shares dealt`;
+    case "accepted":
+      return `key ${name}: ${nodes.length} of ${total} nodes have their new shares`;
+    case "active":
+      return `key ${name}: the new shares are active on ${who}`;
+  }
+}
+
+function describeResult(
+  { keyId, failure, formerly, isRehearsed, epoch, threshold, nodes, ...receipts }: RedealResult,
+  name: string,
+): string {
+  const holders = `${threshold} of ${nodes.join(", ")}`;
+  if (isRehearsed === true) {
+    return failure === undefined
+      ? `key ${name} can be restored; nothing was changed`
+      : `key ${name} can NOT be restored: ${failure}`;
+  }
+  if (formerly !== undefined) {
+    return failure === undefined
+      ? `key ${name} was restored as ${keyId}, with the same public key; it signs with ${holders}. Its label and CKA_ID are those in the backup`
+      : `key ${name} was not restored: ${failure}`;
+  }
+  if (failure !== undefined) {
+    return `key ${name} was not redealt: ${failure}; it still signs with ${holders}`;
+  }
+  return `key ${name} now signs with ${holders} (epoch ${epoch}); ${describeReceipts(receipts)}`;
+}
+
+export function describeReceipts(receipts: OpenReceipts): string {
+  const { pending, lost = [], canLostReconstruct } = receipts;
+  if (lost.length === 0)
+    return pending.length === 0 ? "no older share is left" : describePending(receipts);
+  const others =
+    pending.length === 0
+      ? "the remaining nodes have erased their older shares"
+      : describePending(receipts);
+  const advice =
+    canLostReconstruct === true
+      ? "TOGETHER THESE SHARES REVEAL THE KEY: wipe the disks, or roll the key"
+      : "these shares are too few to reveal the key, but wipe the disks if you can";
+  return `${others}; lost nodes never erased theirs (${lost.join(", ")}); ${advice}`;
+}
+
+function describePending({ pending, unconfirmed }: OpenReceipts): string {
+  return unconfirmed.length === 0
+    ? `these nodes will erase their older shares when they are running: ${pending.join(", ")}`
+    : `older shares are kept until ${unconfirmed.join(", ")} has confirmed its new share: start or replace that node`;
+}
+
+export function parseNames(text: string): string[] {
+  const names = text.split(",");
+  if (names.every((name) => memberName.test(name))) return names;
+  throw new InvalidArgumentError("expected node names, such as n1,n2,n3");
+}
+
+export function parseCount(text: string): number {
+  if (!/^[1-9]\d{0,4}$/.test(text)) throw new InvalidArgumentError("expected a positive number");
+  return Number(text);
+}

@@ -1,0 +1,126 @@
+/** @module `thsm key restore`: custodians bring keys back of which too few shares are left. */
+import type { Command } from "commander";
+import { oneLine, type RestoreOptions } from "../../client/index.js";
+import { readRequest } from "../../custodians/restore-request.js";
+import { HsmError } from "../../errors.js";
+import { backupFiles } from "./backup-flags.js";
+import { say } from "../context.js";
+import { collect, parseZone } from "../parse.js";
+import { parseNames, showRedeal, withRedealFlags, type RedealFlags } from "./redeal.js";
+import { describeRequest } from "../restore-request.js";
+
+/** Couriers are slow. */
+const threeDays = 3 * 24 * 60;
+
+interface RestoreFlags extends RedealFlags {
+  readonly asNew?: boolean;
+  readonly rehearse?: boolean;
+  readonly client?: readonly string[];
+  readonly exchange: string;
+  readonly nodes?: readonly string[];
+  readonly lost: readonly string[];
+  readonly zone?: string;
+}
+
+export function addKeyRestore(key: Command, program: Command): void {
+  withRedealFlags(
+    key
+      .command("restore")
+      .description("restore keys from their backups, with the approval of custodians")
+      .argument("<backups...>", "backup files, or directories that contain them")
+      .requiredOption(
+        "--exchange <dir>",
+        "directory for the request file and the custodians' answers (required)",
+      )
+      .option(
+        "--nodes <names>",
+        "the nodes that will hold the keys, such as n1,n2,n3 (default: all nodes)",
+        parseNames,
+      )
+      .option(
+        "--lost <node>",
+        "a node that is permanently gone, with its share (repeatable)",
+        collect,
+        [],
+      )
+      .option("--as-new", "restore unrecorded or destroyed keys under new ids")
+      .option(
+        "--token <name>",
+        "with --as-new: the token of the new keys (default: as in the backup)",
+      )
+      .option(
+        "--client <names...>",
+        "with --as-new: the clients that may use the new keys (default: as in the backup)",
+      )
+      .option("--zone <name>", "show the keys' DS records for this zone", parseZone)
+      .option("--rehearse", "reconstruct the keys to test the backups, but change nothing"),
+    threeDays,
+  )
+    .addHelpText(
+      "after",
+      `
+Use this command if fewer than k shares of a key remain. It writes a request to
+the --exchange directory, and waits until enough custodians have answered (the
+custodian threshold of the backup). For each custodian:
+
+  1. Send them the request file.
+  2. They run this on their own machine:
+       thsm custodian approve --key NAME.custodian.key restore-1a2b.request
+  3. They call you, and you read them the fingerprint on this screen.
+  4. Copy their answer file to the --exchange directory.
+
+A short-lived process on this machine then reconstructs each key and deals new
+shares. No one else learns a key, and no custodian learns another's part. If the
+command exits early, all custodians must answer a new request.
+
+A key that the cluster still has keeps its id. With --as-new, any other key
+becomes a new key with the same public key, label and CKA_ID. Before you read
+out the fingerprint, check that the parent zone has one of the DS records shown.
+A destroyed key is restored only if you specify its backup file itself, not a
+directory. See docs/backup.md.
+
+Examples:
+  thsm key restore --rehearse --exchange /media/stick \\
+    /var/lib/thsm-pkcs11d/backup
+  thsm key restore --exchange /media/stick --lost n1 --lost n2 --lost n3 \\
+    /var/lib/thsm-pkcs11d/backup
+
+Exit codes: 0 success, 1 usage error, 2 at least one key was not restored.`,
+    )
+    .action(async (paths: string[], flags: RestoreFlags) => {
+      const backups = await backupFiles(paths);
+      if (backups.length === 0)
+        throw new HsmError("ERR_INVALID_ARGUMENT", "no backup files (*.backup) were found");
+      // A directory may have those of keys that nobody wants back.
+      const revived = flags.asNew === true ? backups.filter((file) => paths.includes(file)) : [];
+      const wish = { ...wishOf(flags), backups, revived };
+      await showRedeal(program, (client, run) => client.restoreKeys({ ...wish, ...run }));
+    });
+}
+
+function wishOf(flags: RestoreFlags): Omit<RestoreOptions, "backups"> {
+  const { exchange, nodes, threshold, lost, without, wait, token, client: clients, zone } = flags;
+  const { rehearse: isRehearsal = false, asNew = false } = flags;
+  const { reason = isRehearsal ? "a rehearsal" : "too many nodes are lost" } = flags;
+  let asked: string | undefined;
+  return {
+    exchange,
+    reason,
+    lost,
+    without,
+    isRehearsal,
+    asNew,
+    timeoutMs: wait * 60_000,
+    ...(nodes === undefined ? {} : { nodes }),
+    ...(threshold === undefined ? {} : { threshold }),
+    ...(token === undefined ? {} : { token }),
+    ...(clients === undefined ? {} : { clients }),
+    onRequest: ({ file, content, fingerprint }) => {
+      say(describeRequest(readRequest(content), zone));
+      asked = `request for the custodians: ${file}\n  fingerprint ${fingerprint}`;
+      say(asked);
+    },
+    // Files that come back may say anything. What is read out to custodians stands last, and is ours.
+    onRemark: (text) => say([oneLine(text), ...(asked === undefined ? [] : [asked])].join("\n")),
+  };
+}

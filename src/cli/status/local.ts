@@ -1,0 +1,190 @@
+/** @module What keeps applications on this machine from signing although the cluster works: daemon, socket, PIN and pkcs11.conf. */
+import { existsSync } from "node:fs";
+import { access, constants, readFile, stat, statfs } from "node:fs/promises";
+import { dirname, join, resolve } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import {
+  IdentityLock,
+  readClientConfig,
+  readConfig,
+  type ClientConfig,
+  type Standing,
+  type StatusFinding,
+} from "../../client/index.js";
+import { reasonOf } from "../../errors.js";
+import { readCluster } from "../../identity/cluster.js";
+import { loadAddon } from "../../native/kernel.js";
+import { IsOptional, IsString } from "../../validation/validators.js";
+import { knotConfig } from "../doctor/applications.js";
+import { DaemonProbe } from "../doctor/daemon-probe.js";
+import { groupName, membersOf, userNamed } from "../doctor/owner.js";
+import { processesOf } from "../doctor/processes.js";
+
+class DaemonFile {
+  @IsString() readonly socket!: string;
+  @IsString() readonly client!: string;
+  @IsOptional() @IsString({ each: true }) readonly peers?: string | readonly string[];
+}
+
+/** With socket activation, systemd may have to start the daemon first. */
+const daemonMs = 10_000;
+/** An attempt counts as wrong until it has succeeded, so a login that is under way gets this long. */
+const loginMs = 2000;
+const standardDirectory = "/etc/thsm";
+const enabledUnit = "/etc/systemd/system/sockets.target.wants/thsm-pkcs11d.socket";
+/** These stop every application on the host. The others may stop only some, or none. */
+const certainCodes = new Set(["daemon-away", "pin-locked", "login-impossible"]);
+const doctor = "run thsm doctor as root";
+
+/** Empty unless `configFile` is a client's. Files that cannot be read are left to `thsm doctor`. */
+export async function localFindings(configFile: string): Promise<StatusFinding[]> {
+  const config = await readClientConfig(configFile).catch(() => undefined);
+  if (config === undefined) return [];
+  const checks = [pinFindings(config), daemonFindings(resolve(configFile), config)];
+  return (await Promise.all(checks.map((check) => check.catch(() => [])))).flat();
+}
+
+/** The cluster's verdict, corrected by what `localFindings` has found. */
+export function withLocalFaults(standing: Standing, local: readonly StatusFinding[]): Standing {
+  if (local.length === 0 || standing.signing === "fails") return standing;
+  const isCertain = local.some(({ code }) => certainCodes.has(code));
+  const verdict = isCertain ? "NO SIGNING" : "CANNOT SEE WHETHER SIGNING WORKS";
+  const codes = local.map(({ code }) => code).join(" ");
+  const summary = `${standing.summary.replace(/^[^;]*/, verdict)}; this host: ${codes}`;
+  return { ...standing, signing: isCertain ? "fails" : "unknown", summary };
+}
+
+async function pinFindings(config: ClientConfig): Promise<StatusFinding[]> {
+  const lock = await IdentityLock.of(config);
+  let state = await lock.pinState();
+  for (const endMs = performance.now() + loginMs; state.wrong > 0 && performance.now() < endMs;) {
+    await delay(50);
+    state = await lock.pinState();
+  }
+  if (state.wrong === 0) return [];
+  if (state.left === 0) {
+    const text = `the PIN is locked, so no application on this host can log in: ${doctor} to find the wrong PIN, then run thsm pin unlock`;
+    return [{ code: "pin-locked", text }];
+  }
+  const text = `the last login on this host had a wrong PIN (attempts left: ${state.left}), so an application may be unable to sign: ${doctor}`;
+  return [{ code: "pin-wrong", text }];
+}
+
+async function daemonFindings(configFile: string, config: ClientConfig): Promise<StatusFinding[]> {
+  const directory = dirname(configFile);
+  const {
+    socket,
+    client,
+    peers = [],
+  } = await readConfig(DaemonFile, join(directory, "pkcs11d.toml"), true);
+  if (resolve(directory, client) !== configFile) return [];
+  // Every client's directory has a pkcs11d.toml, also on a machine that uses only the command line or the library.
+  if (!existsSync(socket) && !(directory === standardDirectory && (await isDaemonExpected())))
+    return [];
+  const silence = await silenceOf(socket);
+  const fault = await moduleFault(directory, socket, config).catch(() => undefined);
+  const findings: StatusFinding[] = [];
+  if (silence !== undefined) {
+    const text = `thsm-pkcs11d does not answer on ${socket} (${silence}), so no application on this host can sign: ${doctor}`;
+    findings.push({ code: "daemon-away", text });
+  }
+  if (fault !== undefined) {
+    const text = `applications on this host may find no token, because ${fault}: ${doctor}`;
+    findings.push({ code: "module-config", text });
+  }
+  // This follows the probe, because systemd creates the daemon's directory when it starts the daemon.
+  const obstacle = silence === undefined ? await countingFault(config) : undefined;
+  if (obstacle !== undefined) {
+    const text = `no application on this host can log in, because PIN attempts cannot be counted (${obstacle}): ${doctor}`;
+    findings.push({ code: "login-impossible", text });
+  }
+  const knot = directory === standardDirectory ? userNamed("knot") : undefined;
+  const lockout =
+    knot && (await lockoutOf(knotConfig, knot.uid, socket, peers).catch(() => undefined));
+  if (lockout !== undefined)
+    findings.push({ code: "socket-closed", text: `${lockout}: ${doctor}` });
+  return findings;
+}
+
+/**
+ * Says so if a Knot that runs as `uid` uses our module and may not open the socket. Debian's knot.conf is not readable
+ * for the daemon's user. Knot is then taken to use the module only if the socket's group has no application at all.
+ */
+export async function lockoutOf(
+  configFile: string,
+  uid: number,
+  socket: string,
+  peers: string | readonly string[],
+): Promise<string | undefined> {
+  const { uid: owner, gid, mode } = await stat(socket);
+  const running = await processesOf("knotd", configFile, knotConfig);
+  const user = running.find((one) => one.user.uid === uid)?.user;
+  if (user === undefined || uid === owner) return undefined;
+  const isPeer = peers === "modes" || peers.includes(user.name);
+  // The group's bits also show what an access control list grants to a peer.
+  const bits = user.groups.includes(gid) ? 0o020 : isPeer ? 0o022 : 0;
+  if ((mode & bits) !== 0) return undefined;
+  const text = await readFile(configFile, "utf8").catch(() => undefined);
+  const usesModule =
+    text === undefined
+      ? membersOf(gid).every((member) => member === owner || member === uid)
+      : /^[^#\n]*libthsm-pkcs11/m.test(text);
+  if (!usesModule) return undefined;
+  return `Knot runs as ${user.name}, who may not connect to ${socket} (group ${groupName(gid)}, mode ${(mode & 0o777).toString(8)}), so it cannot sign with the token`;
+}
+
+/** Only the daemon's user can tell. Nothing is written, so that a status never waits for a login or delays one. */
+async function countingFault(config: ClientConfig): Promise<string | undefined> {
+  const { identityFile, pinAttemptsFile = identityFile } = config;
+  const identity = await stat(identityFile).catch(() => undefined);
+  if (identity === undefined || identity.uid !== process.geteuid?.()) return undefined;
+  const directory = dirname(pinAttemptsFile);
+  try {
+    await access(directory, constants.W_OK);
+    await (await IdentityLock.of(config)).pinState();
+    const { blocks, bavail } = await statfs(directory);
+    return blocks > 0 && bavail === 0 ? `the disk of ${directory} is full` : undefined;
+  } catch (error) {
+    return reasonOf(error);
+  }
+}
+
+/** The administrator has enabled the socket, or has added an application's user to its group. */
+async function isDaemonExpected(): Promise<boolean> {
+  return existsSync(enabledUnit) || /^thsm:[^:]*:\d+:./m.test(await readFile("/etc/group", "utf8"));
+}
+
+async function silenceOf(socket: string): Promise<string | undefined> {
+  try {
+    (await DaemonProbe.connect(socket, daemonMs)).close();
+    return undefined;
+  } catch (error) {
+    const code = error instanceof Error && "code" in error ? String(error.code) : "";
+    // That this user is not admitted says nothing about the applications.
+    if (code === "EACCES" || code === "ERR_REFUSED_BY_POLICY") return undefined;
+    return code === "ENOENT" || code === "ECONNREFUSED" ? "nothing listens there" : reasonOf(error);
+  }
+}
+
+/** Only the file that the module would read is checked, and only if it lies beside client.toml. */
+async function moduleFault(
+  directory: string,
+  socket: string,
+  config: ClientConfig,
+): Promise<string | undefined> {
+  const found = loadAddon().moduleConfig();
+  const { path } = found;
+  if (dirname(resolve(path)) !== directory) return undefined;
+  if ("why" in found) return found.why;
+  if (found.socket !== socket)
+    return `${path} has socket = ${found.socket}, but the daemon's is ${socket}`;
+  const cluster = await readCluster(config.cluster);
+  const strange = found.tokens.filter((token) => !cluster.mayUse(config.name, token));
+  if (strange.length > 0)
+    return `${path} has token = ${strange.join(", ")}, which this client may not use`;
+  // A private socket is only for applications that run as the daemon's user.
+  if (((await stat(socket)).mode & 0o066) === 0) return undefined;
+  if (((await stat(path)).mode & 0o044) === 0) return `only its owner can read ${path}`;
+  const isClosed = ((await stat(directory)).mode & 0o011) === 0;
+  return isClosed ? `only its owner can enter ${directory}` : undefined;
+}

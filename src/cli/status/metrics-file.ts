@@ -1,0 +1,148 @@
+/**
+ * @module Figures of what has no port: `thsm status` and `thsm audit verify` leave them in a file, which the textfile
+ * collector of Prometheus' node_exporter reads. docs/metrics.md is made from this.
+ */
+import type { AuditSummary } from "../../audit/index.js";
+import {
+  warningCodes,
+  type ClusterStatus,
+  type NodeStatus,
+  type StreamStatus,
+} from "../../client/index.js";
+import { describeError, HsmError } from "../../errors.js";
+import { writeFileDurably } from "../../identity/secret-file.js";
+import { metricsText, type Metric } from "../../metrics/open-metrics.js";
+
+/** Replaces the file at once. @throws HsmError `ERR_INVALID_ARGUMENT` */
+export async function writeMetrics(file: string, metrics: readonly Metric[]): Promise<void> {
+  try {
+    await writeFileDurably(file, metricsText(metrics, "prometheus"), 0o644);
+  } catch (cause) {
+    const why = `cannot write ${file}: ${describeError(cause)}`;
+    throw new HsmError("ERR_INVALID_ARGUMENT", why, { cause });
+  }
+}
+
+const signing = { works: 1, partly: 0, fails: 0, unknown: undefined } as const;
+
+/** Only `standing` is known while no NATS server lets the member in. */
+export function statusMetrics(
+  status: Pick<ClusterStatus, "standing"> & Partial<ClusterStatus>,
+): Metric[] {
+  const { standing, nodes = [], streams = [], margins = [], findings } = status;
+  const byNode = (value: (node: NodeStatus) => number | undefined): Metric["samples"] =>
+    nodes.map((one) => ({ labels: { node: one.node }, value: value(one) }));
+  const byStream = (value: (stream: StreamStatus) => number | undefined): Metric["samples"] =>
+    streams.map((one) => ({ labels: { stream: one.stream }, value: value(one) }));
+  return [
+    {
+      name: "thsm_cluster_signing",
+      type: "gauge",
+      help: "1 if every key can sign, otherwise 0.",
+      samples: signing[standing.signing],
+    },
+    {
+      name: "thsm_cluster_spare_nodes",
+      type: "gauge",
+      help: "How many more nodes may fail before some key cannot sign. A value of -1 means that one more node is needed.",
+      samples: standing.nodes.spare,
+    },
+    {
+      name: "thsm_cluster_key_spare_nodes",
+      type: "gauge",
+      help: "How many more nodes may fail before the key cannot sign. Only nodes with a usable share count.",
+      samples: margins.map(({ keyId: key, label, token, spare: value }) => ({
+        labels: { key, label, token },
+        value,
+      })),
+    },
+    {
+      name: "thsm_cluster_warnings",
+      type: "gauge",
+      help: "Warnings of the last status check, by code.",
+      samples: warningCodes.map((code) => ({
+        labels: { code },
+        value: findings?.filter((one) => one.code === code).length,
+      })),
+    },
+    {
+      name: "thsm_cluster_servers_away",
+      type: "gauge",
+      help: "NATS servers that are down, unreachable or storing nothing.",
+      samples: standing.servers.away.length + standing.servers.stopped.length,
+    },
+    {
+      name: "thsm_cluster_spare_servers",
+      type: "gauge",
+      help: "Number of additional NATS server failures that signing tolerates; if negative, the number of missing servers.",
+      samples: standing.servers.spare,
+    },
+    {
+      name: "thsm_cluster_node_up",
+      type: "gauge",
+      help: "1 if the node's heartbeats are received, otherwise 0.",
+      samples: byNode(({ alive }) => Number(alive)),
+    },
+    {
+      name: "thsm_cluster_node_lag_requests",
+      type: "gauge",
+      help: "Requests in the stream that the node has not yet processed.",
+      samples: byNode(({ lag }) => lag),
+    },
+    {
+      name: "thsm_stream_size_bytes",
+      type: "gauge",
+      help: "Size of the stream, in bytes.",
+      samples: byStream(({ bytes }) => bytes),
+    },
+    {
+      name: "thsm_stream_limit_bytes",
+      type: "gauge",
+      help: "Size limit of the stream, in bytes. A full stream can stop signing.",
+      samples: byStream(({ maxBytes }) => (maxBytes > 0 ? maxBytes : undefined)),
+    },
+    {
+      name: "thsm_stream_room_seconds",
+      type: "gauge",
+      help: "Estimated time until the stream is full, at its average growth rate since its oldest message.",
+      samples: byStream(({ lastsMs }) => (lastsMs === undefined ? undefined : lastsMs / 1000)),
+    },
+    {
+      name: "thsm_cluster_status_timestamp_seconds",
+      type: "gauge",
+      help: "Time of the last status check, as a Unix timestamp.",
+      samples: Math.round(Date.now() / 1000),
+    },
+  ];
+}
+
+export function auditMetrics(
+  summary: Pick<AuditSummary, "findings" | "notes" | "signaturesValid">,
+): Metric[] {
+  return [
+    {
+      name: "thsm_audit_findings",
+      type: "gauge",
+      help: "Number of findings in the last audit; 0 for a clean audit log.",
+      samples: summary.findings,
+    },
+    {
+      name: "thsm_audit_notes",
+      type: "gauge",
+      help: "Number of notes on unusual events in the last audit.",
+      samples: summary.notes,
+    },
+    {
+      name: "thsm_audit_verified_signatures",
+      type: "gauge",
+      help: "Number of signatures that the last audit verified.",
+      samples: summary.signaturesValid,
+    },
+    {
+      name: "thsm_audit_end_timestamp_seconds",
+      type: "gauge",
+      help: "Time at which the last audit finished, as a Unix timestamp.",
+      samples: Math.round(Date.now() / 1000),
+    },
+  ];
+}

@@ -1,0 +1,136 @@
+/** @module The output of `thsm status`: nodes and streams are tables on a terminal, and one labelled line each for scripts. */
+import {
+  oneLine,
+  type ClusterStatus,
+  type KeyMargin,
+  type NodeStatus,
+  type StreamStatus,
+} from "../../client/index.js";
+import { groupKeys, keysText } from "../../util/key-groups.js";
+import { alignColumns } from "../columns.js";
+
+export function formatStatus(status: ClusterStatus, isTerminal: boolean): string {
+  const { standing, nodes, blames, keys, backups, server, seenBy, role, time } = status;
+  const { streams = [], warnings, notes } = status;
+  const counts = Object.entries(keys).map(([state, number]) => `${number} ${state}`);
+  const sections = [
+    [standing.summary, `${time}, queried as ${role} ${seenBy}; nats-server ${server}`],
+    isTerminal ? nodeTable(nodes) : nodes.map(nodeLine),
+    blames.flatMap(({ node, verdict, code, time: since, by, text, evidence, seq }) => [
+      `${verdict.toUpperCase()} ${node}, ${code}, since ${since}, reported by client ${by}`,
+      `    ${text}`,
+      `    evidence ${evidence.join(" ") || "none"}, entry ${seq} of THSM_AUDIT`,
+    ]),
+    [
+      `keys: ${counts.join(", ")}`,
+      ...marginLines(status.margins),
+      ...backups.map(
+        (one) =>
+          `backup: any ${one.opening} of ${one.custodians.join(", ")} can restore ${one.keys.length === 1 ? "key" : "keys"} ${one.keys.join(", ")}, even after a refresh`,
+      ),
+    ],
+    isTerminal ? streamTable(streams) : streams.map(streamLine),
+    [...notes.map((text) => `note: ${text}`), ...warnings.map((text) => `WARNING ${text}`)],
+  ];
+  return sections
+    .filter((lines) => lines.length > 0)
+    .map((lines) => lines.map(oneLine).join("\n"))
+    .join(isTerminal ? "\n\n" : "\n");
+}
+
+/** One line for all keys that have the same threshold and the same usable nodes, the smallest margin first. */
+function marginLines(margins: readonly KeyMargin[]): string[] {
+  const groups = groupKeys(
+    margins.toSorted((a, b) => a.spare - b.spare),
+    ({ threshold, usable, spare }) => {
+      const reserve = spare < 0 ? `${-spare} missing` : `${spare || "none"} may fail`;
+      return `${reserve} (${threshold} needed, usable: ${usable.join(" ") || "none"})`;
+    },
+  );
+  return groups.map(([text, keys]) => `margin of ${keysText(keys)}: ${text}`);
+}
+
+function nodeLine({ node, alive, boot, beat, queued, activeKeys, ...rest }: NodeStatus): string {
+  const { clockMs, lag, latencyMs, software, sharesPerSecond } = rest;
+  if (!alive) return `${node}  no heartbeat`;
+  const parts = [
+    `up ${beat} s`,
+    `boot ${boot?.slice(0, 6)}`,
+    ...(software === undefined ? [] : [`version ${software}`]),
+    `${activeKeys} keys`,
+    `${queued} queued`,
+    ...(sharesPerSecond === undefined ? [] : [`${sharesPerSecond} shares/s`]),
+    `clock ${clockMs} ms`,
+    ...(latencyMs === undefined ? [] : [`last answer ${latencyMs} ms`]),
+    ...(lag === undefined ? [] : [`lag ${lag}`]),
+  ];
+  return `${node}  ${parts.join(", ")}`;
+}
+
+type NodeColumn = readonly [title: string, cell: (node: NodeStatus) => string | number | undefined];
+
+const nodeColumns: readonly NodeColumn[] = [
+  ["UPTIME", ({ beat }) => (beat === undefined ? undefined : uptime(beat))],
+  ["BOOT", ({ boot }) => boot?.slice(0, 6)],
+  ["VERSION", ({ software }) => software],
+  ["KEYS", ({ activeKeys }) => activeKeys],
+  ["QUEUED", ({ queued }) => queued],
+  ["SHARES/S", ({ sharesPerSecond }) => sharesPerSecond],
+  ["CLOCK", ({ clockMs }) => milliseconds(clockMs)],
+  ["LATENCY", ({ latencyMs }) => milliseconds(latencyMs)],
+  ["LAG", ({ lag }) => lag],
+];
+
+/** Omits the columns that no node has a value for, such as those that the member's role cannot see. */
+function nodeTable(nodes: readonly NodeStatus[]): string[] {
+  const columns = nodeColumns.filter(([, cell]) =>
+    nodes.some((one) => one.alive && cell(one) !== undefined),
+  );
+  const cellsOf = (one: NodeStatus): string[] =>
+    one.alive ? columns.map(([, cell]) => String(cell(one) ?? "-")) : ["no heartbeat"];
+  return alignColumns([
+    ["NODE", ...columns.map(([title]) => title)],
+    ...nodes.map((one) => [one.node].concat(cellsOf(one))),
+  ]);
+}
+
+function milliseconds(ms: number | undefined): string | undefined {
+  return ms === undefined ? undefined : `${ms} ms`;
+}
+
+/** Rounded down, in the largest unit that fits twice. */
+function uptime(seconds: number): string {
+  const units = [
+    ["d", 86_400],
+    ["h", 3600],
+    ["min", 60],
+  ] as const;
+  const [unit, length] = units.find(([, one]) => seconds >= 2 * one) ?? ["s", 1];
+  return `${Math.floor(seconds / length)} ${unit}`;
+}
+
+function streamLine(one: StreamStatus): string {
+  const days = daysLeft(one);
+  const forecast = days === undefined ? "" : `, full in ${days} days`;
+  return `${one.stream.padEnd(10)} ${one.messages} messages, ${percentUsed(one)} % full${forecast}`;
+}
+
+function streamTable(streams: readonly StreamStatus[]): string[] {
+  if (streams.length === 0) return [];
+  const rows = streams.map((one) => {
+    const days = daysLeft(one);
+    const used = one.maxBytes > 0 ? `${percentUsed(one)} %` : "-";
+    return [one.stream, String(one.messages), used, days === undefined ? "-" : `${days} days`];
+  });
+  return alignColumns([["STREAM", "MESSAGES", "USED", "FULL IN"], ...rows]);
+}
+
+function percentUsed({ bytes, maxBytes }: StreamStatus): string {
+  return ((100 * bytes) / maxBytes).toFixed(1);
+}
+
+/** Undefined if there is no estimate, or if it is more than ten years. */
+function daysLeft({ lastsMs = Infinity }: StreamStatus): number | undefined {
+  const days = Math.floor(lastsMs / 86_400_000);
+  return days > 3650 ? undefined : days;
+}

@@ -1,0 +1,71 @@
+/**
+ * @module Keys that end at a time that is on record: session keys whose program or daemon has died, and keys that
+ * programs have destroyed and other clients may still have needed. Any client of the token destroys them then.
+ */
+import { describeError } from "../../errors.js";
+import type { KeyRecord } from "../../keys/key-life.js";
+import type { Bus } from "../bus.js";
+import { decideDestruction } from "../keygen/key-decisions.js";
+
+const sweepMs = 1000;
+/** A decision that was not stored is tried again after so long. */
+const againMs = 10_000;
+
+/** The `reason` of a destruction that carries out a scheduled deletion. */
+export const deletionWasDue = "its scheduled deletion was due";
+export const leaseExpired = "the lease of the session key expired";
+
+export class EndingKeys {
+  readonly #bus: Bus;
+  readonly #client: string;
+  readonly #tokens: readonly string[];
+  readonly #triedMs = new Map<string, number>();
+  readonly #timer: NodeJS.Timeout;
+
+  constructor(bus: Bus, client: string, tokens: readonly string[]) {
+    this.#bus = bus;
+    this.#client = client;
+    this.#tokens = tokens;
+    this.#timer = setInterval(() => void this.#sweep(), sweepMs);
+    this.#timer.unref();
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+  }
+
+  /** As far as the identity is unlocked. Never rejects. */
+  async #sweep(): Promise<void> {
+    const { identity, keys, log } = this.#bus;
+    if (!identity.isOpen) return;
+    for (const record of keys.all()) {
+      if (!this.#isDue(record)) continue;
+      const { keyId: key, ends, owner } = record;
+      this.#triedMs.set(key, performance.now());
+      const reason = owner === undefined ? deletionWasDue : leaseExpired;
+      try {
+        await decideDestruction(this.#bus, this.#client, record, reason);
+        log.info(
+          { event: "key-destroyed-at-its-end", key, ends, reason },
+          "key destroyed: its scheduled deletion was due or its session lease expired",
+        );
+      } catch (error) {
+        log.warn(
+          { event: "key-not-destroyed-at-its-end", key, reason: describeError(error) },
+          "cannot destroy a key that is due for deletion; retrying",
+        );
+      }
+    }
+  }
+
+  /** By the clocks of the nodes: one host whose clock is ahead must not cost anybody a key. */
+  #isDue({ keyId, state, ends, proposal, dealing }: KeyRecord): boolean {
+    if (ends === undefined || state !== "active") {
+      this.#triedMs.delete(keyId);
+      return false;
+    }
+    if (!this.#tokens.includes(proposal.token) || !this.#bus.health.isPast(ends, dealing.threshold))
+      return false;
+    return performance.now() >= (this.#triedMs.get(keyId) ?? -Infinity) + againMs;
+  }
+}

@@ -1,0 +1,78 @@
+/**
+ * @module What a client does when another one deals a key of its tokens anew, or has its shares refreshed: says that it
+ * will follow, and ends a re-deal that nobody has finished in time.
+ */
+import { describeError } from "../../errors.js";
+import type { KeyRecord, RedealRecord } from "../../keys/key-life.js";
+import { isOverdue } from "../../keys/redeal-life.js";
+import { openRefreshes } from "../../keys/refresh-life.js";
+import type { Bus } from "../bus.js";
+import { decide, type Decision } from "../keygen/key-decisions.js";
+
+const lookMs = 1000;
+
+export class Following {
+  readonly #bus: Bus;
+  readonly #client: string;
+  readonly #tokens: readonly string[];
+  readonly #timer: NodeJS.Timeout;
+  /** What was said, or tried in vain: `hash type`. */
+  readonly #said = new Set<string>();
+
+  constructor(bus: Bus, client: string, tokens: readonly string[]) {
+    this.#bus = bus;
+    this.#client = client;
+    this.#tokens = tokens;
+    this.#timer = setInterval(() => void this.#look(), lookMs);
+    this.#timer.unref();
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+  }
+
+  async #look(): Promise<void> {
+    if (!this.#bus.identity.isOpen) return;
+    for (const record of this.#bus.keys.all()) {
+      if (!this.#tokens.includes(record.proposal.token)) continue;
+      for (const redeal of record.redeals) {
+        const decision = this.#answerTo(record, redeal);
+        if (decision !== undefined) await this.#say(record, redeal.hash, decision);
+      }
+      // Said once, it holds for all later ones.
+      const [refresh] = record.followers.has(this.#client) ? [] : openRefreshes(record);
+      if (refresh !== undefined) await this.#say(record, refresh.hash, { type: "refresh-known" });
+    }
+  }
+
+  #answerTo(record: KeyRecord, redeal: RedealRecord): Decision | undefined {
+    const { wish, seen, end } = redeal;
+    if (end !== undefined) return undefined;
+    if (isOverdue(record, redeal, Date.now())) {
+      return { type: "redeal-ended", reason: "the request expired before the redeal finished" };
+    }
+    const isKnown = wish.client === this.#client || seen.has(this.#client);
+    return isKnown ? undefined : { type: "redeal-known" };
+  }
+
+  async #say({ keyId }: KeyRecord, hash: string, decision: Decision): Promise<void> {
+    const name = `${hash} ${decision.type}`;
+    if (this.#said.has(name)) return;
+    this.#said.add(name);
+    try {
+      await decide(this.#bus, this.#client, { keyId, hash }, decision);
+    } catch (error) {
+      const facts = { key: keyId, error: describeError(error) };
+      if (decision.type === "refresh-known")
+        this.#bus.log.warn(
+          { event: "cannot-answer-a-refresh", ...facts },
+          "cannot acknowledge another client's refresh",
+        );
+      else
+        this.#bus.log.warn(
+          { event: "cannot-answer-a-re-deal", ...facts },
+          "cannot acknowledge a redeal, or cancel an expired one",
+        );
+    }
+  }
+}

@@ -1,0 +1,364 @@
+/** @module The keys of this client's tokens: the replay of THSM_KEY, kept up to date. */
+import { once, EventEmitter } from "node:events";
+import type { NatsConnection } from "nats";
+import { HsmError } from "../../errors.js";
+import type { Cluster } from "../../identity/cluster.js";
+import { fromHex, toBase64url } from "../../util/encoding.js";
+import {
+  isFromElsewhere,
+  isKnownScheme,
+  pointOf,
+  rsaPublicKeyOf,
+  thresholdKeyOf,
+  mayBeStolen,
+  publicNumbersOf,
+} from "../../keys/group-key.js";
+import { publicKeyDer } from "../../keys/public-key.js";
+import { isDealing, nodesWithShare, wordOf } from "../../keys/dealing.js";
+import { isFinished, presentBackup } from "../../keys/backups.js";
+import { recordInDealing, type DealingRecord, type KeyRecord } from "../../keys/key-life.js";
+import { KeyLives } from "../../keys/key-lives.js";
+import type { Logger } from "../../log.js";
+import { keyAlgorithms, type ThresholdKey } from "../../scheme/index.js";
+import type { SignedMessage, StoredMessage } from "../../streams/envelope.js";
+import { StreamFollower } from "../../streams/follow.js";
+import type { Proposal } from "../../streams/key-event.js";
+import { readObjectEvent, verifySender } from "../../streams/open.js";
+import type { StreamReader } from "../../streams/read.js";
+import { allKeys, parseSubject, streamNames } from "../../streams/subjects.js";
+import { TokenObjects } from "../../streams/token-objects.js";
+import { encodings, hashes, type KeyInfo, type RateLimit, type RecordedBackup } from "../api.js";
+
+export class KeyRecords {
+  readonly #cluster: Cluster;
+  readonly #lives: KeyLives;
+  readonly #follower: StreamFollower;
+  /** By dealing: the hash of its proposal. */
+  readonly #keys = new Map<string, ThresholdKey>();
+  readonly #infos = new WeakMap<KeyRecord, KeyInfo>();
+  readonly #changes = new EventEmitter();
+  /** Where the stream has what a party's guilt stands on: `dealing` and `dealing party`. */
+  readonly #places = new Map<string, number>();
+  readonly #reader: StreamReader;
+  readonly #log: Logger;
+  #revision = 0;
+
+  constructor(cluster: Cluster, connection: NatsConnection, reader: StreamReader, log: Logger) {
+    this.#cluster = cluster;
+    this.#lives = new KeyLives(cluster);
+    this.#reader = reader;
+    this.#log = log;
+    this.objects = new TokenObjects(this.#lives);
+    this.#changes.setMaxListeners(0);
+    this.#follower = new StreamFollower({
+      connection,
+      reader,
+      stream: streamNames.keys,
+      filter: allKeys,
+      log,
+      apply: (message) => {
+        if (!this.#take(message)) {
+          log.warn(
+            { event: "key-event-of-an-unknown-type-skipped", seq: message.seq },
+            "skipped a key event of an unknown type",
+          );
+          return;
+        }
+        this.#revision += 1;
+        this.#changes.emit("change");
+      },
+    });
+  }
+
+  /** Certificates and data. */
+  readonly objects: TokenObjects;
+
+  /** False for an event of a type that this version does not know. */
+  #take(message: StoredMessage): boolean {
+    if (parseSubject(message.subject).kind !== "object") return this.#takeKeyEvent(message);
+    const event = readObjectEvent(message);
+    if (event === undefined) return false;
+    verifySender(this.#cluster, message, event, "client");
+    this.objects.take(event);
+    return true;
+  }
+
+  #takeKeyEvent(message: StoredMessage): boolean {
+    const event = this.#lives.apply(message)?.event;
+    if (event !== undefined && isDealing(event)) {
+      this.#places.set(message.hash, message.seq);
+      const { key, algorithm, scheme } = event;
+      if (!isKnownScheme(event))
+        this.#log.warn(
+          { event: "key-of-an-unknown-scheme", key, algorithm, scheme },
+          "a key uses a signature scheme that this version does not support",
+        );
+    }
+    if (event !== undefined && "party" in event && wordOf(event) === "accepted") {
+      this.#places.set(`${event.proposal} ${event.party}`, message.seq);
+    }
+    return event !== undefined;
+  }
+
+  /** Grows with every event; equal numbers mean an unchanged directory. */
+  get revision(): number {
+    return this.#revision;
+  }
+
+  /** How far THSM_KEY has been read. */
+  get applied(): number {
+    return this.#follower.applied;
+  }
+
+  /** @throws HsmError `ERR_BROKER_UNREACHABLE` */
+  catchUp(): Promise<void> {
+    return this.#follower.catchUp();
+  }
+
+  /** Every record, in order of proposal. */
+  all(): Iterable<KeyRecord> {
+    return this.#lives.all();
+  }
+
+  record(keyId: string): KeyRecord | undefined {
+    return this.#lives.get(keyId);
+  }
+
+  /** @throws HsmError `ERR_REFUSED_BY_POLICY` if a decision of this client on the key would not count */
+  requireMayDecide(client: string, record: KeyRecord, type?: "revived"): void {
+    if (this.#lives.mayDecide(client, record, type)) return;
+    const { keyId, proposal, dealing } = record;
+    throw new HsmError(
+      "ERR_REFUSED_BY_POLICY",
+      `the nodes of key ${keyId} do not list ${client} as a client of token ${proposal.token}:` +
+        ` restart at least ${dealing.threshold} of ${dealing.parties.join(", ")} with the current cluster.toml`,
+    );
+  }
+
+  /** Whether the node has announced its settings, as every release after 0.2.0 does. */
+  isUpgraded(node: string): boolean {
+    return this.#lives.settingsOf(node) !== undefined;
+  }
+
+  /** The nodes that have announced no deletion delay. */
+  get nodesWithoutDelay(): string[] {
+    return this.#cluster.parties
+      .map(({ name }) => name)
+      .filter((node) => (this.#lives.settingsOf(node)?.destroyDelaySeconds ?? 0) === 0);
+  }
+
+  /** The same as the parties of one dealing see it, by its hash. */
+  recordIn(keyId: string, hash: string): KeyRecord | undefined {
+    const record = this.record(keyId);
+    return record && recordInDealing(record, hash);
+  }
+
+  /**
+   * The record of an active key of this token; reads the stream once more before it says no.
+   * @throws HsmError `ERR_UNKNOWN_KEY`, `ERR_KEY_NOT_ACTIVE`
+   */
+  async activeRecord(keyId: string, token: string): Promise<KeyRecord> {
+    if (this.record(keyId)?.state !== "active") await this.catchUp();
+    const record = this.record(keyId);
+    if (record?.proposal.token !== token) {
+      throw new HsmError("ERR_UNKNOWN_KEY", `token ${token} has no key ${keyId}`);
+    }
+    if (record.state !== "active") {
+      throw new HsmError("ERR_KEY_NOT_ACTIVE", `key ${keyId} is ${record.state}`);
+    }
+    return record;
+  }
+
+  /**
+   * The messages that a party's duty stands on: the key as proposed, and as it accepted it.
+   * @throws HsmError `ERR_BROKER_UNREACHABLE`
+   */
+  async charter({ hash }: DealingRecord, party: number): Promise<SignedMessage[]> {
+    const places = [hash, `${hash} ${party}`].flatMap((name) => this.#places.get(name) ?? []);
+    const entries = await Promise.all(places.map((seq) => this.#reader.at(streamNames.keys, seq)));
+    return entries.flatMap((one) => (one !== undefined && "message" in one ? [one.message] : []));
+  }
+
+  /** Active keys of a token, in order of proposal: those that this version can describe. */
+  active(token: string): KeyInfo[] {
+    const infos: KeyInfo[] = [];
+    for (const record of this.#lives.all()) {
+      const { state, proposal } = record;
+      if (state !== "active" || proposal.token !== token) continue;
+      if (proposal.algorithm === "rsa" || this.#pointOf(record) !== undefined) {
+        infos.push(this.info(record));
+      }
+    }
+    return infos;
+  }
+
+  /** DER of the SubjectPublicKeyInfo, base64url; undefined for a key of a kind that this version does not know. */
+  publicKey(record: KeyRecord): string | undefined {
+    try {
+      return toBase64url(publicKeyDer(publicNumbersOf(this.key(record))));
+    } catch {
+      return undefined;
+    }
+  }
+
+  /**
+   * The keys that have this backup on record, the last one first. Anybody can say its hash of a key of his own, so their
+   * public keys have to be the backup's.
+   */
+  withBackup(hash: string, publicKey: string): KeyRecord[] {
+    return [...this.#lives.all()]
+      .filter(({ backups }) => backups.some((one) => one.hash === hash))
+      .filter((record) => this.publicKey(record) === publicKey)
+      .toReversed();
+  }
+
+  /** Every backup of a token's keys, in order of proposal and time. */
+  backups(token: string): RecordedBackup[] {
+    return [...this.#lives.all()]
+      .filter(({ proposal }) => proposal.token === token)
+      .flatMap((record) => {
+        const { keyId, label, state: keyState, backups } = record;
+        const present = presentBackup(record);
+        return backups.map((one) => {
+          const { hash, opening, custodians, time } = one;
+          const state = isFinished(record, one) ? "older" : "unfinished";
+          const publicKey = this.publicKey(record) ?? "";
+          const named = { keyId, label, keyState, publicKey, hash, opening, custodians, time };
+          return { ...named, state: one === present ? "present" : state };
+        });
+      });
+  }
+
+  #pointOf(record: KeyRecord): Uint8Array | undefined {
+    return pointOf(record.proposal, () => this.key(record));
+  }
+
+  /** @throws HsmError as `thresholdKeyOf` */
+  key({ proposal, dealing }: KeyRecord): ThresholdKey {
+    const known = this.#keys.get(dealing.hash);
+    if (known !== undefined) return known;
+    const key = thresholdKeyOf(proposal);
+    this.#keys.set(dealing.hash, key);
+    return key;
+  }
+
+  info(record: KeyRecord): KeyInfo {
+    const known = this.#infos.get(record);
+    if (known !== undefined) return known;
+    const { proposal, dealing, state } = record;
+    const { modulus, publicExponent } = rsaPublicKeyOf(proposal);
+    const point = this.#pointOf(record);
+    const info: KeyInfo = {
+      keyId: record.keyId,
+      token: proposal.token,
+      label: record.label,
+      id: fromHex(record.id, "id"),
+      algorithm: keyAlgorithms.find((one) => one === proposal.algorithm) ?? "rsa",
+      modulusBits: modulus.length === 0 ? 0 : 8 * modulus.length + 24 - Math.clz32(modulus[0] ?? 0),
+      modulus,
+      publicExponent,
+      ...(point === undefined ? {} : { point }),
+      threshold: dealing.threshold,
+      mayBeStolen: mayBeStolen(proposal),
+      parties: dealing.parties,
+      lacking: this.#lacking(record.dealing),
+      ...(proposal.zone === undefined ? {} : { ignoringZone: ignoringZone(dealing) }),
+      policy: {
+        encodings: encodings.filter((name) => proposal.encodings.includes(name)),
+        hashes: hashes.filter((name) => proposal.hashes.includes(name)),
+        maxInputs: proposal.maxInputs,
+        proofs: proposal.proofs,
+        ...(proposal.clients === undefined ? {} : { clients: proposal.clients }),
+        ...rateOf(proposal),
+        ...(proposal.zone === undefined ? {} : { zone: proposal.zone }),
+      },
+      state,
+      createdAt: record.createdAt,
+      epoch: dealing.epoch,
+      dealtAt: dealing.proposal.time,
+      older: record.others.flatMap((one) => {
+        const nodes = nodesWithShare(one);
+        return nodes.length === 0 || one.state === "proposed" ? [] : [{ epoch: one.epoch, nodes }];
+      }),
+      ...(isFromElsewhere(proposal) ? { isImported: true } : {}),
+      ...backupOf(record),
+      ...careOf(record),
+    };
+    this.#infos.set(record, info);
+    return info;
+  }
+
+  #lacking({ parties, holders }: DealingRecord): string[] {
+    const serving = this.#cluster.parties.map(({ name }) => name);
+    const hold = (node: string): boolean =>
+      serving.includes(node) && holders.includes(parties.indexOf(node) + 1);
+    return [...new Set([...parties, ...serving])].filter((node) => !hold(node));
+  }
+
+  /**
+   * Resolves when `test` returns something for the record, looking again after every event.
+   * @throws HsmError `ERR_DEADLINE`, `ERR_ABORTED`; whatever `test` throws
+   */
+  async until<T>(
+    keyId: string,
+    test: (record: KeyRecord | undefined) => T | undefined,
+    signal: AbortSignal,
+  ): Promise<T> {
+    for (;;) {
+      const found = test(this.#lives.get(keyId));
+      if (found !== undefined) return found;
+      try {
+        await once(this.#changes, "change", { signal });
+      } catch (cause) {
+        const isTimeout =
+          signal.reason instanceof DOMException && signal.reason.name === "TimeoutError";
+        throw isTimeout
+          ? new HsmError("ERR_DEADLINE", "the nodes did not answer in time", { cause })
+          : new HsmError("ERR_ABORTED", "the caller cancelled the call", { cause });
+      }
+    }
+  }
+
+  close(): void {
+    this.#follower.close();
+  }
+}
+
+function ignoringZone({ holders, knowZone, parties }: DealingRecord): string[] {
+  return holders.flatMap((party) => (knowZone.has(party) ? [] : (parties[party - 1] ?? [])));
+}
+
+function backupOf(record: KeyRecord): Pick<KeyInfo, "backup"> {
+  const present = presentBackup(record);
+  if (present === undefined) return {};
+  const { hash, opening, custodians, time } = present;
+  return { backup: { hash, opening, custodians, time } };
+}
+
+function careOf({
+  publicNames: { label, id },
+  isPublicRemoved,
+  isUndestroyable,
+  owner,
+  letGo,
+  ends,
+}: KeyRecord): Partial<KeyInfo> {
+  const names = {
+    ...(label === undefined ? {} : { label }),
+    ...(id === undefined ? {} : { id: fromHex(id, "id") }),
+  };
+  return {
+    ...(Object.keys(names).length === 0 ? {} : { publicNames: names }),
+    ...(isPublicRemoved ? { isPublicRemoved } : {}),
+    ...(isUndestroyable ? { isUndestroyable } : {}),
+    ...(owner === undefined ? {} : { owner }),
+    ...(letGo.size === 0 ? {} : { letGo: [...letGo] }),
+    ...(ends === undefined ? {} : { ends }),
+  };
+}
+
+function rateOf({ rateLimit, ratePeriodSeconds }: Proposal): { rate?: RateLimit } {
+  return rateLimit === undefined || ratePeriodSeconds === undefined
+    ? {}
+    : { rate: { signatures: rateLimit, perSeconds: ratePeriodSeconds } };
+}

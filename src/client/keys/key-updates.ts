@@ -1,0 +1,90 @@
+/**
+ * @module What clients may change about an active key: the names of its halves, whether it has a public one, and who
+ * needs it for how long. What nodes do with the key is none of it.
+ */
+import { toHex } from "../../util/encoding.js";
+import { formatVersion } from "../../streams/fields.js";
+import type { KeyRecord } from "../../keys/key-life.js";
+import { keyEvents } from "../../streams/keys.js";
+import { validated } from "../../validation/validate.js";
+import type { CallOptions, KeyBond, KeyHalf, Names } from "../api.js";
+import type { Bus } from "../bus.js";
+import { decide, type DecidedKey, type Decision } from "../keygen/key-decisions.js";
+
+/** What is said of a new key before it is active, so that nobody ever sees it without. */
+export function firstWords(names: Names | undefined, bond: KeyBond | undefined): Decision[] {
+  const own = textsOf(names ?? {});
+  return [
+    ...(Object.keys(own).length === 0 ? [] : [{ type: "public-relabelled", ...own } as const]),
+    ...(bond === undefined ? [] : [boundBy(bond)]),
+  ];
+}
+
+export function boundBy({ owner, ends }: KeyBond): Decision {
+  return { type: "bound", owner, ends: ends.toISOString() };
+}
+
+/**
+ * Publishes each, in its turn, and waits until they are in view.
+ * @throws HsmError `ERR_INVALID_ARGUMENT` before anything is published
+ */
+export async function decideAll(
+  bus: Bus,
+  client: string,
+  record: KeyRecord,
+  decisions: readonly Decision[],
+  options: CallOptions,
+): Promise<void> {
+  if (decisions.length === 0) return;
+  requireShape(decisions, client, record);
+  for (const one of decisions) await decide(bus, client, record, one, options);
+  await bus.keys.catchUp();
+}
+
+/** @throws HsmError `ERR_INVALID_ARGUMENT` */
+export function requireShape(
+  decisions: readonly Decision[],
+  client: string,
+  { keyId: key, hash: proposal }: DecidedKey,
+): void {
+  const head = { version: formatVersion, key, client, proposal, time: new Date().toISOString() };
+  for (const one of decisions) {
+    validated<object>(keyEvents[one.type], { ...head, ...one }, "ERR_INVALID_ARGUMENT");
+  }
+}
+
+/**
+ * `relabelled` is what every version knows, and speaks of both halves until the public one has names of its own. So those
+ * are said first where only the private half changes: whatever is lost on the way, no half gets a name that is not its own.
+ */
+export function relabelling(
+  { label, id, publicNames }: KeyRecord,
+  names: Names,
+  half: KeyHalf | undefined,
+): Decision[] {
+  const wanted = textsOf(names);
+  const now = { label, id };
+  const ofPublic: { label?: string; id?: string } = {};
+  for (const name of ["label", "id"] as const) {
+    const next = wanted[name];
+    const own = publicNames[name];
+    if (next === undefined) continue;
+    if (half === "private") {
+      if (own === undefined && next !== now[name]) ofPublic[name] = now[name];
+    } else if (half === "public" ? next !== (own ?? now[name]) : own !== undefined) {
+      ofPublic[name] = next;
+    }
+  }
+  const hasOwn = Object.keys(ofPublic).length > 0;
+  return [
+    ...(hasOwn ? [{ type: "public-relabelled", ...ofPublic } as const] : []),
+    ...(half === "public" ? [] : [{ type: "relabelled", ...wanted } as const]),
+  ];
+}
+
+export function textsOf({ label, id }: Names): { label?: string; id?: string } {
+  return {
+    ...(label === undefined ? {} : { label }),
+    ...(id === undefined ? {} : { id: toHex(id) }),
+  };
+}

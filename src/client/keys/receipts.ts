@@ -1,0 +1,43 @@
+/** @module What is left of a key's older shares once newer ones sign, and the wait until nothing is. */
+import { nodesWithShare, unconfirmedNodes, type DealingRecord } from "../../keys/dealing.js";
+import { mayBeStolen } from "../../keys/group-key.js";
+import type { OpenReceipts } from "../api.js";
+import type { Bus } from "../bus.js";
+
+/** They come as soon as all holders have confirmed, and nobody asks for the old shares any more. */
+const longestMs = 20_000;
+
+export function openReceipts(bus: Pick<Bus, "keys">, keyId: string): OpenReceipts {
+  const record = bus.keys.record(keyId);
+  if (record?.state !== "active") return { pending: [], unconfirmed: [] };
+  const pending = [...new Set(record.others.flatMap((dealing) => nodesWithShare(dealing)))];
+  const unconfirmed = pending.length === 0 ? [] : unconfirmedNodes(record.dealing);
+  const lost = [...new Set(record.others.flatMap(lostWithShare))];
+  if (lost.length === 0) return { pending, unconfirmed };
+  const canLostReconstruct = record.others.some(
+    (dealing) => lostWithShare(dealing).length > mayBeStolen(dealing.proposal),
+  );
+  return { pending, unconfirmed, lost, canLostReconstruct };
+}
+
+/** Nobody waits for a lost node to erase its share, but its disk may still exist. */
+function lostWithShare(dealing: DealingRecord): string[] {
+  return nodesWithShare({ ...dealing, lost: [] }).filter((node) => dealing.lost.includes(node));
+}
+
+/** The results with what is still out when it has come, or does not come soon. */
+export async function awaitReceipts<
+  T extends { readonly keyId: string; readonly failure?: string },
+>(
+  bus: Pick<Bus, "keys">,
+  results: readonly T[],
+  pause: () => Promise<void>,
+): Promise<(T & OpenReceipts)[]> {
+  const endsMs = performance.now() + longestMs;
+  const now = (): (T & OpenReceipts)[] =>
+    results.map((one) => ({ ...one, ...openReceipts(bus, one.keyId) }));
+  const isOpen = ({ pending, failure }: T & OpenReceipts): boolean =>
+    failure === undefined && pending.length > 0;
+  while (now().some(isOpen) && performance.now() < endsMs) await pause();
+  return now();
+}

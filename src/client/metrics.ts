@@ -1,0 +1,107 @@
+/**
+ * @module One picture of a client: what its calls came to, and how the nodes are doing as it sees them. How many nodes
+ * may fail is worked out as for `thsm status`.
+ */
+import type { HsmErrorCode } from "../errors.js";
+import type { Histogram } from "../metrics/measures.js";
+import { clusterDigest } from "../streams/cluster-digest.js";
+import { reportsOf } from "../streams/heartbeats.js";
+import type { Bus } from "./bus.js";
+import { ClientConfig } from "./config.js";
+import type { NodeSeen } from "./signing/node-health.js";
+import { isOutOfOrder, marginsOf, type KeyMargin } from "./status/margins.js";
+import { isUsable } from "./status/health.js";
+
+/** A snapshot of a client's metrics. */
+export interface ClientFigures {
+  readonly client: string;
+  /** The software version. */
+  readonly software: string;
+  readonly isConnected: boolean;
+  /**
+   * The expiry times of the client's certificate and its CA, in milliseconds since 1970. Empty
+   * without TLS.
+   */
+  readonly certificateEnds: Readonly<Record<string, number>>;
+  /** Undefined until the client has connected to NATS for the first time. */
+  readonly signing: SigningFigures | undefined;
+}
+
+/** Metrics of sign and decrypt calls, and the health of the nodes as this client sees it. */
+export interface SigningFigures {
+  /** The number of calls in progress. */
+  readonly underWay: number;
+  /** The durations of successful calls. */
+  readonly calls: Histogram;
+  /** The number of failed calls, by error code. */
+  readonly failures: ReadonlyMap<HsmErrorCode, number>;
+  /** The durations of the stages of a call: collecting valid shares, and recording the result. */
+  readonly stages: Readonly<Record<"nodes" | "record", Histogram>>;
+  readonly nodes: readonly BlamedNode[];
+  /**
+   * How many more node failures every key tolerates. A negative value is the number
+   * of missing nodes. Undefined if there is no key.
+   */
+  readonly spareNodes: number | undefined;
+  /** The margin of each active key of all tokens. */
+  readonly margins: readonly KeyMargin[];
+  /** The number of keys that were destroyed and not revived, without session keys. */
+  readonly destroyedKeys: number;
+  /** The nodes whose cluster.toml differs from this client's. */
+  readonly differingNodes: readonly string[];
+  /** The number of active keys of all tokens, by epoch. */
+  readonly epochs: ReadonlyMap<number, number>;
+  /** The number of messages rejected because they were not valid answers, by error code. */
+  readonly refused: ReadonlyMap<string, number>;
+  /** The number of messages in the outbox that NATS has not stored yet. */
+  readonly unstored: number;
+}
+
+export interface BlamedNode extends NodeSeen {
+  /** It is not asked while others are there: proven guilty, or suspected by this client. */
+  readonly isCulprit: boolean;
+  readonly isAvoided: boolean;
+}
+
+export function signingFigures(bus: Bus): SigningFigures {
+  const { cluster, connection, calls, health, book, keys, collector, outbox } = bus;
+  const nodes = health.seen().map((one) => ({
+    ...one,
+    isCulprit: book.isCulprit(one.node),
+    isAvoided: book.isAvoided(one.node),
+  }));
+  const records = [...keys.all()];
+  const epochs = new Map<number, number>();
+  for (const { state, dealing } of records) {
+    if (state === "active") epochs.set(dealing.epoch, (epochs.get(dealing.epoch) ?? 0) + 1);
+  }
+  const reports = reportsOf(connection);
+  const { timeoutMs } = new ClientConfig();
+  const client = cluster.byKeyId(bus.identity.keyId)?.name;
+  const working = nodes.filter(({ node, isAlive, isHalted, isCulprit, clockMs }) => {
+    // Signing assumes that nodes are alive until it has heard any of them. A margin must not.
+    const alive = isAlive && clockMs !== undefined;
+    const report = reports.get(node);
+    const refuses = isHalted || isCulprit || isOutOfOrder(report, clockMs, timeoutMs);
+    return isUsable({ node, alive, refuses, lag: report?.lag });
+  });
+  const isWorking = (node: string): boolean => working.some((one) => one.node === node);
+  const margins = marginsOf(records, { cluster, reports, isWorking, client });
+  const spare = margins.map((one) => one.spare);
+  const digest = clusterDigest(cluster);
+  return {
+    underWay: calls.underWay,
+    calls: calls.whole,
+    failures: calls.failures.all,
+    stages: { nodes: calls.nodes, record: calls.record },
+    nodes,
+    spareNodes: spare.length === 0 ? undefined : Math.min(...spare),
+    margins,
+    destroyedKeys: records.filter((one) => one.state === "destroyed" && one.owner === undefined)
+      .length,
+    differingNodes: [...reports].flatMap(([node, one]) => (one.cluster === digest ? [] : [node])),
+    epochs,
+    refused: collector.refused,
+    unstored: outbox.waiting,
+  };
+}

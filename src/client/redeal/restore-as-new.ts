@@ -1,0 +1,240 @@
+/**
+ * @module Keys of which the cluster has nothing any more become new ones with the same public half, out of backups. They were
+ * destroyed, or the streams are lost.
+ */
+import { dirname } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import { backupHash, custodiansOf } from "../../custodians/backup.js";
+import { HsmError, reasonOf } from "../../errors.js";
+import { fromHex } from "../../util/encoding.js";
+import { keyAlgorithms } from "../../scheme/index.js";
+import { signMessage, type SignedMessage } from "../../streams/envelope.js";
+import { formatVersion } from "../../streams/fields.js";
+import { RedealWished } from "../../streams/redeals.js";
+import { keySubject, streamNames } from "../../streams/subjects.js";
+import { validated } from "../../validation/validate.js";
+import { encodings, hashes, type KeyInfo, type RedealResult, type RestoreOptions } from "../api.js";
+import type { Bus } from "../bus.js";
+import type { KeyWish, ProposalTerms } from "../keygen/key-proposal.js";
+import { requireBackup } from "../keygen/key-backup.js";
+import type { KeygenContext } from "../keygen/keygen.js";
+import { absenceOf, Exchange, type AskedWish } from "./exchange.js";
+import type { OpenedBackup } from "./plan.js";
+import type { RedealContext } from "./redeal.js";
+import { Redealer } from "./redealer.js";
+
+export interface RestoreContext extends RedealContext {
+  /** Refuses what no node would accept, and says how many nodes will sign, and have to take a share. @throws HsmError */
+  readonly check: (options: KeyWish) => Pick<ProposalTerms, "threshold" | "minimum">;
+  /** Where the client keeps backups. */
+  readonly backupDirectory: string | undefined;
+  /** Deals a new key that the process has, and ends in an active one. */
+  readonly make: (options: KeyWish, dealer: KeygenContext["dealer"]) => Promise<KeyInfo>;
+}
+
+const answerMs = 3_600_000;
+const lookMs = 100;
+
+/** Has custodians open backups, and makes new keys of them, one after the other. @throws HsmError as `HsmClient.restoreKeys` */
+export async function bringBack(
+  context: RestoreContext,
+  backups: readonly OpenedBackup[],
+  options: RestoreOptions,
+  signal: AbortSignal,
+): Promise<RedealResult[]> {
+  // Before anybody troubles his custodians.
+  for (const backup of backups) {
+    requireNew(context.bus, backup);
+    requireDefaultSharing(context, backup, options);
+    const { backup: copy } = wishOf(context, backup, options);
+    if (copy !== undefined) await requireBackup(copy);
+  }
+  const redealer = new Redealer();
+  const exchange = new Exchange(options, redealer);
+  try {
+    const asked: AskedWish[] = [];
+    for (const backup of backups) {
+      const { key } = backup.file;
+      const sealingKey = await redealer.listen(key, signal);
+      asked.push({ key, message: wishFor(context, backup, options, sealingKey), backup });
+    }
+    await exchange.ask(asked);
+    await awaitParts(context, exchange, asked, options, signal);
+    const results: RedealResult[] = [];
+    for (const one of asked) results.push(await makeAgain(context, redealer, one, options, signal));
+    return results;
+  } finally {
+    redealer.end();
+    await exchange.end();
+  }
+}
+
+/** @throws HsmError `ERR_CONFLICT`: two keys of one number would be one key with twice as many shares to steal */
+function requireNew({ keys }: Bus, { file }: OpenedBackup): void {
+  const known = [...keys.all()].find(
+    (record) =>
+      record.state === "active" &&
+      record.proposal.algorithm === file.algorithm &&
+      keys.publicKey(record) === file.publicKey,
+  );
+  if (known === undefined) return;
+  const text = `key ${known.label} (${known.keyId}) is active and has the same public key as the backup: there is nothing to restore`;
+  throw new HsmError("ERR_CONFLICT", text);
+}
+
+/** @throws HsmError `ERR_INVALID_ARGUMENT` for a choice of nodes or a threshold that a new key cannot have */
+function requireDefaultSharing(
+  context: RestoreContext,
+  backup: OpenedBackup,
+  options: RestoreOptions,
+): void {
+  const all = context.cluster.parties.map(({ name }) => name);
+  const { threshold: usual } = context.check(wishOf(context, backup, options));
+  const { nodes = all, lost = [], threshold = usual } = options;
+  const isAll =
+    nodes.toSorted().join() === all.toSorted().join() && !lost.some((node) => all.includes(node));
+  if (isAll && threshold === usual) return;
+  throw new HsmError(
+    "ERR_INVALID_ARGUMENT",
+    `--as-new gives shares to all nodes (${usual} of ${all.join(", ")}). To leave a node out, first retire it with` +
+      " thsm cluster change --retire. For another threshold, set threshold in client.toml",
+  );
+}
+
+/** It is on no stream, for no key there is dealt by it. Custodians see the same all the same. */
+function wishFor(
+  context: RestoreContext,
+  backup: OpenedBackup,
+  options: RestoreOptions,
+  sealingKey: string,
+): SignedMessage {
+  const { bus, cluster, client, check } = context;
+  const { key } = backup.file;
+  const now = Date.now();
+  const body = {
+    version: formatVersion,
+    type: "redeal-wished",
+    key,
+    client,
+    proposal: "0".repeat(64),
+    threshold: check(wishOf(context, backup, options)).threshold,
+    parties: cluster.parties.map(({ name }) => name),
+    identities: cluster.parties.map(({ identity }) => identity.text),
+    reason: options.reason,
+    sealingKey,
+    restores: backupHash(backup.bytes),
+    time: new Date(now).toISOString(),
+    expires: new Date(now + (options.timeoutMs ?? answerMs)).toISOString(),
+  };
+  const wish = validated(RedealWished, body, "ERR_INVALID_ARGUMENT");
+  return signMessage(bus.identity.require(), streamNames.keys, keySubject(key), wish);
+}
+
+/** Until enough parts of all of them are there, and the nodes that shall have the keys. @throws HsmError `ERR_DEADLINE` */
+async function awaitParts(
+  context: RestoreContext,
+  exchange: Exchange,
+  asked: readonly AskedWish[],
+  options: RestoreOptions,
+  signal: AbortSignal,
+): Promise<void> {
+  const { timeoutMs = answerMs, isRehearsal = false, onProgress, onRemark } = options;
+  const parties = context.cluster.parties.map(({ name }) => name);
+  const minima = asked.map(({ backup }) => context.check(wishOf(context, backup, options)).minimum);
+  const given = new Map(asked.map(({ message }) => [message.hash, new Set<string>()]));
+  const isEnough = ({ message, backup }: AskedWish): boolean =>
+    (given.get(message.hash)?.size ?? 0) >= backup.file.opening;
+  const endsMs = performance.now() + timeoutMs;
+  let told: string | undefined;
+  for (;;) {
+    for (const { wish, name } of await exchange.look(signal)) {
+      const one = asked.find(({ message }) => message.hash === wish);
+      const names = given.get(wish);
+      if (one === undefined || names === undefined) continue;
+      names.add(name);
+      const { custodians, opening } = one.backup.file;
+      const open = custodians.filter((custodian) => !names.has(custodian));
+      const so = { keyId: one.key, hash: wish, step: "vouched", total: opening } as const;
+      onProgress?.({ ...so, nodes: [...names], open });
+    }
+    let missing: string | undefined = "not enough custodians answered in time";
+    if (asked.every(isEnough)) {
+      missing = isRehearsal ? undefined : absenceOf(context.bus, parties, Math.max(...minima));
+      if (missing === undefined) return;
+      if (missing !== told) onRemark?.(missing);
+      told = missing;
+    }
+    if (performance.now() >= endsMs) throw new HsmError("ERR_DEADLINE", missing);
+    await delay(lookMs, undefined, { signal }).catch((cause: unknown) => {
+      throw new HsmError("ERR_ABORTED", "the restore was cancelled", { cause });
+    });
+  }
+}
+
+/** Deals a key whose parts are there, as a new one; for a rehearsal to nobody. */
+async function makeAgain(
+  context: RestoreContext,
+  redealer: Redealer,
+  { key, backup }: AskedWish,
+  options: RestoreOptions,
+  signal: AbortSignal,
+): Promise<RedealResult> {
+  const { make, check, cluster, bus } = context;
+  const wish = wishOf(context, backup, options);
+  const parties = cluster.parties.map(({ name }) => name);
+  const so = { keyId: key, formerly: key, epoch: 0, nodes: parties, pending: [], unconfirmed: [] };
+  const { threshold } = check(wish);
+  try {
+    // Days have passed.
+    requireNew(bus, backup);
+    if (options.isRehearsal === true) {
+      await redealer.deal(key, parties.length, threshold, signal);
+      return { ...so, threshold, isRehearsed: true };
+    }
+    const made = await make(wish, {
+      deal: (count, many, either) => redealer.deal(key, count, many, either),
+      seal: (to, either) => redealer.seal(to, either),
+      // It has one: the file that it comes out of.
+      backUp: () => Promise.resolve(backup.bytes),
+    });
+    return { ...so, keyId: made.keyId, threshold: made.threshold, nodes: made.parties };
+  } catch (cause) {
+    if (signal.aborted) throw cause;
+    // The other keys' parts are there, too.
+    return { ...so, threshold, failure: reasonOf(cause) };
+  }
+}
+
+/** The key as it was when the backup was made, but for what is said otherwise. */
+function wishOf(
+  { backupDirectory }: Pick<RestoreContext, "backupDirectory">,
+  { path, file }: OpenedBackup,
+  { token = file.token, clients = file.clients }: Pick<RestoreOptions, "token" | "clients">,
+): KeyWish {
+  const { label, id, algorithm, maxInputs, proofs, opening, zone, imported = false } = file;
+  const { rateLimit, ratePeriodSeconds } = file;
+  const kind = keyAlgorithms.find((one) => one === algorithm);
+  return {
+    token,
+    label,
+    id: fromHex(id, "id"),
+    ...(kind === undefined ? {} : { algorithm: kind }),
+    isImported: imported,
+    policy: {
+      encodings: encodings.filter((name) => file.encodings.includes(name)),
+      hashes: hashes.filter((name) => file.hashes.includes(name)),
+      maxInputs,
+      proofs,
+      ...(zone === undefined ? {} : { zone }),
+      ...(clients === undefined ? {} : { clients }),
+      ...(rateLimit === undefined || ratePeriodSeconds === undefined
+        ? {}
+        : { rate: { signatures: rateLimit, perSeconds: ratePeriodSeconds } }),
+    },
+    backup: {
+      custodians: custodiansOf(file),
+      opening,
+      directory: backupDirectory ?? dirname(path),
+    },
+  };
+}

@@ -1,0 +1,50 @@
+/** @module The notes of `thsm status` on the deletion delay, and on destroyed keys that can still be revived. Pure. */
+import type { KeyRecord } from "../../keys/key-life.js";
+import { resultOf } from "../keys/destroy.js";
+import { needsOf } from "./health.js";
+
+const units = [
+  ["day", 86_400],
+  ["hour", 3600],
+  ["minute", 60],
+  ["second", 1],
+] as const;
+
+/** `delayOf`: a node's deletion delay in seconds; undefined if it has announced none. */
+export function deletionNotesOf(
+  records: readonly KeyRecord[],
+  delayOf: (node: string) => number | undefined,
+): string[] {
+  const active = records.filter(({ state }) => state === "active");
+  const delays = active.map(({ dealing }) => {
+    const { threshold, holders } = needsOf(dealing);
+    const longestFirst = holders.map((node) => delayOf(node) ?? 0).toSorted((a, b) => b - a);
+    return { longest: longestFirst[0] ?? 0, revivable: longestFirst[threshold - 1] ?? 0 };
+  });
+  const byDelay = [...new Set(delays.map(({ revivable }) => revivable))].toSorted((a, b) => a - b);
+  const delayNotes = byDelay.map((seconds) => {
+    const labels = active
+      .filter((_, i) => delays[i]?.revivable === seconds)
+      .map(({ label }) => label);
+    const which = byDelay.length === 1 ? "a destroyed key" : `${labels.join(", ")}, if destroyed,`;
+    return seconds === 0
+      ? `${which} cannot be revived: too few of its holders have a deletion delay`
+      : `${which} can be revived for ${duration(seconds)}: enough of its holders keep their shares that long`;
+  });
+  const revivable = records.flatMap((record) => {
+    if (record.state !== "destroyed") return [];
+    const { isRevivable, revivableUntil, scheduled } = resultOf(record);
+    // Without a reported delay, the nodes are erasing their shares right now.
+    if (!isRevivable || scheduled.length === 0) return [];
+    const until = revivableUntil ?? "the nodes' administrators erase its shares";
+    return `key ${record.label} is destroyed and can be revived until ${until}: thsm key keep ${record.keyId}`;
+  });
+  return [...(delays.some(({ longest }) => longest > 0) ? delayNotes : []), ...revivable];
+}
+
+/** Rounded down, in the largest unit that fits twice. */
+function duration(seconds: number): string {
+  const [unit, length] = units.find(([, one]) => seconds >= 2 * one) ?? units[3];
+  const count = Math.floor(seconds / length);
+  return `${count} ${unit}${count === 1 ? "" : "s"}`;
+}

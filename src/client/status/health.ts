@@ -1,0 +1,295 @@
+/**
+ * @module Whether signing works right now, and what is missing for the next fault: the first line of
+ * `thsm status`, out of what could be found out. Pure.
+ */
+import { addressOf, type Greeting } from "../../streams/greetings.js";
+import type { DealingRecord } from "../../keys/key-life.js";
+import { streamNames } from "../../streams/subjects.js";
+import { majorityOf } from "../../util/threshold.js";
+
+/** Of those that there are: how many work, and how many of these are not needed. */
+export interface Reserve {
+  readonly total: number;
+  /** Absent while nobody can say, like the next two. */
+  readonly present?: number;
+  readonly needed?: number;
+  /** How many more may fail until nothing is signed. Below 0: so many are missing. */
+  readonly spare?: number;
+  readonly away: readonly string[];
+}
+
+export interface NodeReserve extends Reserve {
+  /** They are there and do not sign: by themselves, or because no client asks a proven liar. */
+  readonly refusing: readonly string[];
+  /** They wait for room on their disk. */
+  readonly full: readonly string[];
+  /** They read requests that came while they were away, and new ones only after those. */
+  readonly behind: readonly string[];
+}
+
+export interface ServerReserve extends Reserve {
+  /** They lack a part of a stream, and catch up. */
+  readonly behind: readonly string[];
+  /** They run, but store nothing: JetStream ends itself when the disk is full. */
+  readonly stopped: readonly string[];
+  /** Streams without a leader: they take nothing. */
+  readonly leaderless: readonly string[];
+  /** Streams that were never made, or deleted. */
+  readonly missing: readonly string[];
+  /** Streams that have reached their limit. */
+  readonly full: readonly string[];
+  /** Streams whose settings make them refuse messages. Absent if there are none. */
+  readonly misconfigured?: readonly string[];
+}
+
+export interface Standing {
+  /** `partly`: with some keys; `unknown`: who asks cannot see it. */
+  readonly signing: "works" | "partly" | "fails" | "unknown";
+  /** One line for whoever was woken. */
+  readonly summary: string;
+  readonly nodes: NodeReserve;
+  readonly servers: ServerReserve;
+}
+
+type Dealt = Pick<DealingRecord, "threshold" | "parties" | "holders">;
+
+/** What an active key needs. */
+export interface KeyNeeds {
+  readonly threshold: number;
+  readonly holders: readonly string[];
+}
+
+/** Another copy of a stream, as its leader sees it. */
+export interface Replica {
+  readonly name: string;
+  readonly current: boolean;
+  readonly offline: boolean;
+  /** Since the leader heard of it. */
+  readonly silentMs: number;
+}
+
+export interface StreamCopies {
+  readonly stream: string;
+  /** There is no such stream. */
+  readonly isMissing: boolean;
+  /** Whether one server answers for all. */
+  readonly isLed: boolean;
+  /** Absent for a server that stands alone, and while the copies have no leader. */
+  readonly leader?: string | undefined;
+  readonly replicas: readonly Replica[];
+  readonly isFull: boolean;
+  /** Its settings make it refuse messages. */
+  readonly isMisconfigured?: boolean;
+}
+
+export interface NodeFacts {
+  readonly node: string;
+  readonly alive: boolean;
+  readonly refuses: boolean;
+  /** It waits for room on its disk. */
+  readonly isFull?: boolean;
+  /** Requests that it has not taken yet; undefined for who may not ask. */
+  readonly lag?: number | undefined;
+}
+
+export interface Facts {
+  readonly nodes: readonly NodeFacts[];
+  readonly greetings: readonly Greeting[];
+  /** Whether NATS let the asking member in. Without that, nodes, keys and streams say nothing. */
+  readonly isConnected: boolean;
+  /** Undefined when the key directory cannot be read. */
+  readonly keys?: readonly KeyNeeds[] | undefined;
+  /** Undefined for who may not ask. */
+  readonly streams?: readonly StreamCopies[] | undefined;
+  /** A node says that a stream takes nothing from it. */
+  readonly isUnheard?: boolean;
+  /**
+   * Every working node would report it if too many of its answers were waiting for THSM_SHARE. Until then, clients
+   * receive answers directly, even if that stream stores none.
+   */
+  readonly areBacklogsKnown?: boolean;
+  /** The asking client has no token, or lacks a NATS permission that signing needs. */
+  readonly isExcluded?: boolean;
+}
+
+/** A leader hears of each copy every second. */
+const silenceMs = 5000;
+/** A node reads some thousand requests a second, and clients have far fewer under way: with more, calls time out. */
+const mostLag = 20_000;
+/** A client returns a signature only after it has stored the request and the result. */
+const vital: readonly string[] = [streamNames.requests, streamNames.audit];
+
+export function standingOf(facts: Facts): Standing {
+  const nodes = nodesOf(facts);
+  const servers = serversOf(facts);
+  const signing = signingOf(facts, servers);
+  const verdict = {
+    works: "SIGNING WORKS",
+    partly: `SIGNING WORKS WITH ${usableKeys(facts)} OF ${facts.keys?.length} KEYS`,
+    fails: "NO SIGNING",
+    unknown: "CANNOT SEE WHETHER SIGNING WORKS",
+  }[signing];
+  const summary = `${verdict}; nodes: ${nodesText(nodes)}; NATS servers: ${serversText(servers)}`;
+  return { signing, summary, nodes, servers };
+}
+
+function signingOf(facts: Facts, servers: ServerReserve): Standing["signing"] {
+  const { greetings, isConnected, keys, nodes } = facts;
+  const greeting = greetings.filter(({ absence }) => absence === undefined).length;
+  if (greeting === 0) return "fails";
+  if (!isConnected) return "unknown";
+  const { leaderless, missing, full, misconfigured = [] } = servers;
+  const refusing = new Set([...missing, ...full, ...misconfigured]);
+  const isBlocked =
+    facts.isExcluded === true ||
+    leaderless.includes(streamNames.shares) ||
+    vital.some((one) => refusing.has(one) || leaderless.includes(one)) ||
+    (refusing.has(streamNames.shares) && facts.areBacklogsKnown !== true);
+  // One that is behind still votes. A leader that has just lost the others does not know yet.
+  const { total, away, stopped } = servers;
+  const isMinority = total - away.length - stopped.length < majorityOf(total);
+  if (isBlocked || isMinority || keys === undefined) return "fails";
+  if (keys.length === 0) return nodes.some(isUsable) ? "works" : "fails";
+  const usable = usableKeys(facts);
+  if (usable === keys.length) return "works";
+  return usable === 0 ? "fails" : "partly";
+}
+
+export function isUsable(node: NodeFacts): boolean {
+  return node.alive && !node.refuses && node.isFull !== true && !isBehind(node);
+}
+
+export function isBehind({ alive, lag = 0 }: Pick<NodeFacts, "alive" | "lag">): boolean {
+  return alive && lag > mostLag;
+}
+
+export function needsOf({ threshold, parties, holders }: Dealt): KeyNeeds {
+  return { threshold, holders: holders.flatMap((party) => parties[party - 1] ?? []) };
+}
+
+/** How many more nodes than it needs each key has. */
+function margins({
+  keys = [],
+  nodes,
+}: Pick<Facts, "keys" | "nodes">): { needed: number; spare: number }[] {
+  const usable = new Set(nodes.filter(isUsable).map(({ node }) => node));
+  return keys.map(({ threshold, holders }) => ({
+    needed: threshold,
+    spare: holders.filter((node) => usable.has(node)).length - threshold,
+  }));
+}
+
+function usableKeys(facts: Facts): number {
+  return margins(facts).filter(({ spare }) => spare >= 0).length;
+}
+
+function nodesOf(facts: Facts): NodeReserve {
+  const { nodes, isConnected } = facts;
+  const total = nodes.length;
+  if (!isConnected) return { total, away: [], refusing: [], full: [], behind: [] };
+  const [worst] = margins(facts).toSorted((a, b) => a.spare - b.spare);
+  return {
+    total,
+    present: nodes.filter(isUsable).length,
+    ...worst,
+    away: nodes.filter(({ alive }) => !alive).map(({ node }) => node),
+    refusing: nodes.filter(({ alive, refuses }) => alive && refuses).map(({ node }) => node),
+    full: nodes.filter(({ isFull }) => isFull === true).map(({ node }) => node),
+    behind: nodes.filter(isBehind).map(({ node }) => node),
+  };
+}
+
+function serversOf({ greetings, streams = [], isUnheard = false }: Facts): ServerReserve {
+  const absent = greetings.filter(({ absence }) => absence !== undefined);
+  const copies = streams.flatMap(({ replicas }) => replicas);
+  const names = [
+    ...streams.flatMap(({ leader }) => leader ?? []),
+    ...copies.map(({ name }) => name),
+  ];
+  // Only a leader hears from the copies. A server without one reports all of them as silent, including its own.
+  const watched = streams.flatMap(({ leader, replicas }) => (leader ? replicas : []));
+  const away: string[] = [];
+  const behind: string[] = [];
+  const stopped: string[] = [];
+  for (const name of [...new Set(names)].toSorted()) {
+    const own = watched.filter((one) => one.name === name);
+    const isOffline = copies.some((one) => one.name === name && one.offline);
+    const isSilent = own.some(({ current, silentMs }) => !current && silentMs > silenceMs);
+    // cluster.toml need not name each server: one that it does not name is there until its leader misses it.
+    if (!greetings.some((one) => one.name === name)) {
+      if (absent.length > 0 || isSilent || isOffline) away.push(name);
+    } else if (isSilent) {
+      stopped.push(name);
+    } else if (own.some(({ current }) => !current)) {
+      behind.push(name);
+    }
+  }
+  // Without a leader nobody tells names.
+  if (names.length === 0) away.push(...absent.map(({ server }) => addressOf(server)));
+  const all =
+    names.length === 0 ? greetings.map(({ server }) => addressOf(server)) : [...new Set(names)];
+  const full = streams.filter(({ isFull }) => isFull).map(({ stream }) => stream);
+  const missing = streams.filter(({ isMissing }) => isMissing).map(({ stream }) => stream);
+  const misconfigured = streams.filter((one) => one.isMisconfigured).map(({ stream }) => stream);
+  const isExplained = away.length + full.length + missing.length + misconfigured.length > 0;
+  // One that stands alone has no leader to miss it. What was stored before it still tells.
+  if (isUnheard && all.length === 1 && !isExplained) stopped.push(...all);
+  const total = all.length;
+  const present = total - away.length - behind.length - stopped.length;
+  const needed = majorityOf(total);
+  return {
+    total,
+    present,
+    needed,
+    spare: present - needed,
+    away,
+    behind,
+    stopped,
+    leaderless: streams
+      .filter(({ isLed, isMissing }) => !isLed && !isMissing)
+      .map(({ stream }) => stream),
+    missing,
+    full,
+    ...(misconfigured.length === 0 ? {} : { misconfigured }),
+  };
+}
+
+function nodesText({ refusing, full, behind, ...reserve }: NodeReserve): string {
+  return [
+    reserveText(reserve),
+    ...list("refusing", refusing),
+    ...list("disk full", full),
+    ...list("behind", behind),
+  ].join(", ");
+}
+
+function serversText({
+  behind,
+  stopped,
+  leaderless,
+  missing,
+  full,
+  misconfigured = [],
+  ...reserve
+}: ServerReserve): string {
+  return [
+    reserveText(reserve),
+    ...list("behind", behind),
+    ...list("storing nothing, as after a full disk", stopped),
+    ...list("without a leader", leaderless),
+    ...list("without the streams", missing),
+    ...list("full", full),
+    ...list("misconfigured", misconfigured),
+  ].join(", ");
+}
+
+function reserveText({ total, present, needed = 0, spare, away }: Reserve): string {
+  if (present === undefined) return `nobody can say of ${total}`;
+  const reserve =
+    spare === undefined ? [] : [spare < 0 ? `${needed} needed` : `${spare || "none"} may fail`];
+  return [`${present} of ${total} work`, ...reserve, ...list("away", away)].join(", ");
+}
+
+function list(what: string, names: readonly string[]): string[] {
+  return names.length === 0 ? [] : [`${what}: ${names.join(" ")}`];
+}

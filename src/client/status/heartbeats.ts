@@ -1,0 +1,109 @@
+/** @module What `thsm status` hears of the nodes, and for how long it listens. */
+import { setTimeout as delay } from "node:timers/promises";
+import type { OpenMember } from "../../members/member.js";
+import type { Heartbeat } from "../../streams/beats.js";
+import { listenForBeats } from "../../streams/heartbeats.js";
+import { rollCall } from "../../streams/subjects.js";
+import type { NodeStatus } from "./status.js";
+import { atMost } from "../deadline.js";
+
+/** A node beats every second. */
+const listenMs = 2500;
+const togetherMs = 500;
+/** How much later than all nodes a copy of one may answer a roll call. */
+const copyMs = 100;
+/** Without a roll call: in this time each process beats, whoever else has called. */
+const everybodyMs = 1100;
+
+export interface Heard {
+  /** The first and the newest beat of the node's newest boot. */
+  readonly first: Heartbeat;
+  readonly body: Heartbeat;
+  readonly atMs: number;
+  /** All of its boots, and whether one beat again after a newer one: a node that starts anew never does. */
+  readonly boots: ReadonlySet<string>;
+  readonly isTwice: boolean;
+  /** Said beside other beats, or in place of them. */
+  readonly lacks: Heartbeat["lacks"];
+}
+
+interface Beats {
+  readonly heard: Map<string, Heard>;
+  /** Resolves when each node has beaten twice; after all the time when one has not, or in two boots. */
+  readonly settled: Promise<void>;
+}
+
+export function listen(
+  { cluster, connection }: Pick<OpenMember, "cluster" | "connection">,
+  isCalling: boolean,
+): Beats {
+  const heard = new Map<string, Heard>();
+  const isSettled = ({ name }: { readonly name: string }): boolean => {
+    const { first, body, boots } = heard.get(name) ?? {};
+    // What a node lacks it says beside its beat.
+    const apartMs = Date.parse(body?.time ?? "") - Date.parse(first?.time ?? "");
+    return boots?.size === 1 && apartMs > togetherMs;
+  };
+  const beganMs = performance.now();
+  const all = new Promise<void>((resolve) => {
+    const end = async (): Promise<void> => {
+      const restMs = isCalling ? copyMs : everybodyMs - (performance.now() - beganMs);
+      await delay(Math.max(0, restMs), undefined, { ref: false });
+      if (cluster.parties.every(isSettled)) resolve();
+    };
+    listenForBeats(cluster, connection, (body) => {
+      heard.set(body.node, hear(body, heard.get(body.node)));
+      if (cluster.parties.every(isSettled)) void end();
+    });
+  });
+  if (isCalling) connection.publish(rollCall);
+  return { heard, settled: atMost(listenMs, [all]) };
+}
+
+function hear(body: Heartbeat, before: Heard | undefined): Heard {
+  const { first = body, boots = new Set<string>(), isTwice = false } = before ?? {};
+  const isSameBoot = first.boot === body.boot;
+  // Repeated for a roll call.
+  if (before !== undefined && isSameBoot && body.beat < before.body.beat) {
+    return body.beat < first.beat ? { ...before, first: body } : before;
+  }
+  // A replayed beat of an earlier boot is older than all beats of the current boot. Compare with the first of them:
+  // two processes that beat at the same moment can be heard in either order.
+  const isNew = before === undefined || body.time > before.first.time;
+  return {
+    first: isSameBoot ? first : body,
+    body,
+    atMs: Date.now(),
+    boots: new Set([...boots, body.boot]),
+    isTwice: isTwice || (!isSameBoot && isNew && boots.has(body.boot)),
+    lacks: body.lacks ?? before?.lacks,
+  };
+}
+
+export function saidBy({ first, body, atMs, isTwice, lacks }: Heard): Partial<NodeStatus> {
+  const { boot, beat, queued, activeKeys, software, signed, halted } = body;
+  const rate = sharesPerSecond(first, body);
+  return {
+    boot,
+    beat,
+    queued,
+    activeKeys,
+    clockMs: Date.parse(body.time) - atMs,
+    ...(isTwice ? { isTwice } : {}),
+    ...(software === undefined ? {} : { software }),
+    ...(signed === undefined ? {} : { signed }),
+    ...(rate === undefined ? {} : { sharesPerSecond: rate }),
+    ...(halted === undefined ? {} : { halted }),
+    ...(lacks === undefined ? {} : { lacks }),
+  };
+}
+
+/** By the node's own clock. Undefined for one beat alone, and for nodes that do not count. */
+export function sharesPerSecond(
+  { signed: before, time: from }: Heartbeat,
+  { signed, time }: Heartbeat,
+): number | undefined {
+  const ms = Date.parse(time) - Date.parse(from);
+  if (before === undefined || signed === undefined || ms <= 0) return undefined;
+  return Math.round((1000 * (signed - before)) / ms);
+}

@@ -1,0 +1,177 @@
+/** @module What `thsm status` reports on keys and shares: lost quorums, unusable shares and unfinished work. Pure. */
+import type { Cluster } from "../../identity/cluster.js";
+import { keysText, type NamedKey } from "../../util/key-groups.js";
+import type { KeyRecord } from "../../keys/key-life.js";
+import { isExpired } from "../../keys/redeal-life.js";
+import { openRefreshes } from "../../keys/refresh-life.js";
+import { majorityOf } from "../../util/threshold.js";
+import {
+  isLoss,
+  lackOf,
+  marginsOf,
+  type KeyMargin,
+  type LackCause,
+  type MarginView,
+} from "./margins.js";
+import type { KeyNeeds } from "./health.js";
+import { findingsByKeys, type StatusFinding } from "./findings.js";
+
+export interface Shares {
+  readonly margins: readonly KeyMargin[];
+  /** One for each active key, and one without holders for each key whose record is lost. */
+  readonly needs: readonly KeyNeeds[];
+  readonly findings: readonly StatusFinding[];
+}
+
+const recover = "run thsm cluster recover (docs/recovery.md)";
+const redeal = "run thsm key redeal";
+const restore = "thsm key restore (docs/backup.md)";
+
+export function sharesOf(records: readonly KeyRecord[], view: MarginView): Shares {
+  const margins = marginsOf(records, view);
+  const needs = margins.map(({ threshold, usable }) => ({ threshold, holders: usable }));
+  const findings = [
+    ...findingsByKeys("key-needs-restore", margins, lossText),
+    ...findingsByKeys("key-without-quorum", margins, quorumText),
+    ...findingsByKeys("key-without-client", margins, ({ token, lacking }) =>
+      lacking.some(({ cause }) => cause === "no-client")
+        ? `: no client may sign. Add a client that the key's policy allows to token ${token} with thsm cluster change --token`
+        : undefined,
+    ),
+    ...findingsOfNodes(records, view),
+    ...findingsByKeys("key-not-moved", margins, retiredText),
+    ...unfinishedWork(records, Date.now()),
+  ];
+  return { margins, needs: [...needs, ...unrecordedKeys(records, view)], findings };
+}
+
+function lackingText(lacking: KeyMargin["lacking"]): string {
+  return lacking.map(({ node, cause }) => `${node}: ${cause}`).join(", ");
+}
+
+function lossText({
+  needsRestore,
+  hasBackup,
+  threshold,
+  usable,
+  lacking,
+}: KeyMargin): string | undefined {
+  if (!needsRestore) return undefined;
+  const lost = lacking.filter(({ cause }) => isLoss(cause));
+  const left = usable.length + lacking.length - lost.length;
+  const cure = hasBackup
+    ? `Restore from the backup with ${restore}`
+    : "There is no backup to restore from: put the lost share files or nodes back, or replace the key";
+  return `: only ${left} of the ${threshold} necessary shares ${left === 1 ? "is" : "are"} left (${lackingText(lost)}), so a redeal is impossible. ${cure}`;
+}
+
+function quorumText({
+  needsRestore,
+  spare,
+  hasBackup,
+  threshold,
+  usable,
+  lacking,
+}: KeyMargin): string | undefined {
+  if (needsRestore || spare >= 0 || lacking.some(({ cause }) => cause === "no-client"))
+    return undefined;
+  const limited = lacking.filter(({ cause }) => cause === "rate-limited");
+  if (spare + limited.length >= 0) {
+    return " cannot sign for now, because the rate limit is reached. If you do not expect so many signatures, run thsm audit list";
+  }
+  const otherwise = hasBackup ? `use ${restore}` : "the key is lost, because it has no backup";
+  return ` cannot sign: ${usable.length} of the ${threshold} necessary nodes can (${lackingText(lacking)}). Repair those nodes. If their shares are permanently gone, ${otherwise}`;
+}
+
+function retiredText({ needsRestore, lacking }: KeyMargin): string | undefined {
+  const retired = lacking.filter(({ cause }) => cause === "retired").map(({ node }) => node);
+  if (needsRestore || retired.length === 0) return undefined;
+  return `: the share of retired node ${retired.join(", ")} is still valid, and no other node has taken its place. Run thsm node replace, or thsm key redeal --all (docs/members.md, “Replace a node”)`;
+}
+
+const shareTexts: Partial<Record<LackCause, (keys: string) => string>> = {
+  missing: (keys) =>
+    `lacks its share of ${keys}: if the NATS store was rolled back, ${recover}; otherwise ${redeal}, or put the file back and restart the node`,
+  damaged: (keys) =>
+    `cannot read its share of ${keys}, because the file is deleted, damaged or inaccessible: see share-damaged in the node's log, then repair the file or ${redeal}`,
+  "in-memory": (keys) =>
+    `has its share of ${keys} only in memory, because the file is deleted, damaged or inaccessible: do not restart the node before you repair the file or ${redeal}`,
+  stopped: (keys) =>
+    `has stopped signing with ${keys} after a faulty computation: check its memory, then restart the node`,
+  "cluster-file": (keys) =>
+    `does not regard ${keys} as active: give it the current cluster.toml and restart it, or ${recover} if the NATS store was rolled back`,
+  "rate-limited": (keys) => `refuses ${keys} for now, because the rate limit is reached`,
+  "rate-file": (keys) =>
+    `refuses ${keys}, because it cannot read or write the rate limit's file in the directory rates of its dataDir`,
+};
+
+function findingsOfNodes(records: readonly KeyRecord[], { reports }: MarginView): StatusFinding[] {
+  const labels = new Map(records.map(({ keyId, label }) => [keyId, label]));
+  const named = (keyIds: readonly string[]): string =>
+    keysText(keyIds.map((keyId): NamedKey => ({ keyId, label: labels.get(keyId) })));
+  const sorted = [...reports].toSorted(([one], [other]) => one.localeCompare(other));
+  return sorted.flatMap(([node, { missing, causes, unrecorded }]) => {
+    const lacks = missing.map((_, i) => lackOf(causes[i]));
+    const findings = [...new Set(lacks)].map((cause): StatusFinding => {
+      const keys = missing.filter((_, i) => lacks[i] === cause);
+      const text = `node ${node} ${shareTexts[cause]?.(named(keys))}`;
+      return { code: "share-unusable", node, keys, text };
+    });
+    if (unrecorded.length === 0) return findings;
+    const text = `node ${node} has a share of ${named(unrecorded)} that THSM_KEY has no record of: if the NATS store was lost or rolled back, ${recover}; if the node's cluster.toml is outdated, replace it; if the share is not needed, run thsm node erase on that node`;
+    return findings.concat({ code: "share-unrecorded", node, keys: unrecorded, text });
+  });
+}
+
+/** Keys that the nodes hold and THSM_KEY lacks. A share that a single node has left over is no lost key. */
+function unrecordedKeys(
+  records: readonly KeyRecord[],
+  { reports, cluster }: { reports: MarginView["reports"]; cluster: Pick<Cluster, "parties"> },
+): KeyNeeds[] {
+  const active = records.filter(({ state }) => state === "active");
+  const threshold = Math.min(
+    majorityOf(cluster.parties.length),
+    ...new Set(active.map(({ dealing }) => dealing.threshold)),
+  );
+  const decided = new Set(
+    records
+      .filter(({ state }) => state === "active" || state === "destroyed")
+      .map(({ keyId }) => keyId),
+  );
+  const lists = [...reports.values()].map(({ unrecorded }) => unrecorded);
+  return [...new Set(lists.flat())]
+    .filter((keyId) => {
+      const holders = lists.filter((list) => list.includes(keyId));
+      return !decided.has(keyId) && (holders.length >= threshold || active.length === 0);
+    })
+    .map(() => ({ threshold, holders: [] }));
+}
+
+/** Only work on a key's current shares counts: a later redeal or refresh settles what was left open before it. */
+export function unfinishedWork(records: readonly KeyRecord[], now: number): StatusFinding[] {
+  const active = records.filter(({ state }) => state === "active");
+  const redealText = ({ redeals, dealing }: KeyRecord): string | undefined => {
+    const open = redeals.filter(
+      (one) => one.end === undefined && one.wish.proposal === dealing.hash,
+    );
+    const waiting = open.find((one) => one.backup === undefined && !isExpired(one, now));
+    if (waiting !== undefined) {
+      const { wish, approved, needed } = waiting;
+      return `: a redeal by client ${wish.client} is not finished, and ${approved.size} of ${needed} nodes have approved it. Node administrators can review it with thsm node approve. If nobody ordered it, run thsm node reject, and treat that client as compromised`;
+    }
+    const cut = open.find((one) => one.released.size > 0 && isExpired(one, now));
+    return cut && `: a redeal by client ${cut.wish.client} was interrupted. Run it again`;
+  };
+  const refreshText = (record: KeyRecord): string | undefined => {
+    const cut = openRefreshes(record).find(
+      ({ wish }) => wish.proposal === record.dealing.hash && now >= Date.parse(wish.expires),
+    );
+    return (
+      cut && `: a refresh by client ${cut.wish.client} was interrupted. Run thsm key refresh again`
+    );
+  };
+  return [
+    ...findingsByKeys("redeal-unfinished", active, redealText),
+    ...findingsByKeys("refresh-unfinished", active, refreshText),
+  ];
+}

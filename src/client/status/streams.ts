@@ -1,0 +1,237 @@
+/**
+ * @module The state of the streams for `thsm status`. Operators and auditors ask NATS. A client may not, so it tries the
+ * subjects that it uses, and relies on the nodes for the rest.
+ */
+import { setTimeout as delay } from "node:timers/promises";
+import {
+  jetstreamManager,
+  JetStreamApiCodes,
+  JetStreamApiError,
+  type StreamInfo,
+} from "@nats-io/jetstream";
+import { PermissionViolationError, RequestError, type MsgHdrs } from "nats";
+import type { OpenMember } from "../../members/member.js";
+import type { NodeHealthReport } from "../../streams/beats.js";
+import { isClusterFault, parseFault, streamFaultsOf, type Fault } from "../../streams/faults.js";
+import { probeHeaders } from "../../streams/probe.js";
+import { lastsMs } from "../../streams/room.js";
+import { nodeConsumer } from "../../streams/settings.js";
+import { keptStreams, sharesTo, streamNames, type KeptStream } from "../../streams/subjects.js";
+import type { StreamCopies } from "./health.js";
+import type { StatusFinding } from "./findings.js";
+import type { StreamStatus } from "./status.js";
+
+const answerMs = 3000;
+/** A client asks several times, because a stream may be electing its leader, or a frozen server may get the question. */
+const attemptsMs = [300, 600, 900, 1500];
+const againMs = 400;
+const nanosInMs = 1_000_000;
+
+export interface StreamView {
+  readonly stream: string;
+  /** Absent for a client, and when nobody answers for the stream. */
+  readonly info?: StreamInfo;
+  readonly isLed: boolean;
+  readonly isMissing: boolean;
+}
+
+export interface StreamsSeen {
+  readonly views: readonly StreamView[];
+  /** What NATS does not permit the asking client, although signing needs it. */
+  readonly denied: readonly string[];
+}
+
+/** `isEveryServerUp`: otherwise a client cannot tell a missing stream from one that has too few servers. */
+export async function lookAtStreams(
+  member: OpenMember,
+  isEveryServerUp: boolean,
+): Promise<StreamsSeen> {
+  if (member.role === "client") return await tryStreams(member, isEveryServerUp);
+  const manager = await jetstreamManager(member.connection, { checkAPI: false, timeout: answerMs });
+  const views = await Promise.all(
+    Object.values(streamNames).map(async (stream): Promise<StreamView> => {
+      try {
+        return { stream, info: await manager.streams.info(stream), isLed: true, isMissing: false };
+      } catch (error) {
+        const isMissing =
+          error instanceof JetStreamApiError && error.code === JetStreamApiCodes.StreamNotFound;
+        return { stream, isLed: false, isMissing };
+      }
+    }),
+  );
+  return { views, denied: [] };
+}
+
+type Outcome = "answered" | "denied" | "unanswered";
+
+async function tryStreams(member: OpenMember, isEveryServerUp: boolean): Promise<StreamsSeen> {
+  const { connection, name } = member;
+  const denied: string[] = [];
+  const answers = connection.subscribe(sharesTo(name, "probe"), {
+    callback: (error) => {
+      if (error !== null) denied.push(`subscribe to thsm.v1.share.*.${name}.>`);
+    },
+  });
+  const subjects: Record<KeptStream, string> = {
+    THSM_KEY: "thsm.v1.key.probe",
+    THSM_REQ: `thsm.v1.req.${name}.probe`,
+    THSM_SHARE: `thsm.v1.share.*.${name}.probe`,
+    THSM_AUDIT: `thsm.v1.audit.client.${name}.probe`,
+  };
+  const headers = probeHeaders(connection);
+  const written: readonly KeptStream[] = [streamNames.requests, streamNames.audit];
+  const tried = await Promise.all(
+    keptStreams.map(async (stream) => {
+      const subject = subjects[stream];
+      const [read, published] = await Promise.all([
+        ask(member, `$JS.API.DIRECT.GET.${stream}.${subject}`),
+        headers !== undefined && written.includes(stream)
+          ? ask(member, subject, headers)
+          : undefined,
+      ]);
+      if (published === "denied") denied.push(`publish to ${subject.replace(/probe$/, ">")}`);
+      // Any replica answers a read, but only the leader answers a publication.
+      const outcome = published === undefined || published === "denied" ? read : published;
+      return { stream, read, isLed: outcome !== "unanswered" };
+    }),
+  );
+  if (!answers.isClosed()) answers.unsubscribe();
+  const canTell = isEveryServerUp && tried.some(({ read }) => read === "answered");
+  const views = tried.map(({ stream, read, isLed }): StreamView => {
+    return { stream, isLed, isMissing: canTell && !isLed && read === "unanswered" };
+  });
+  return { views, denied };
+}
+
+async function ask(
+  { connection }: OpenMember,
+  subject: string,
+  headers?: MsgHdrs,
+): Promise<Outcome> {
+  for (const timeout of attemptsMs) {
+    try {
+      await connection.request(subject, "", { timeout, ...(headers && { headers }) });
+      return "answered";
+    } catch (error) {
+      if (!(error instanceof RequestError)) continue;
+      if (error.cause instanceof PermissionViolationError) return "denied";
+      await delay(againMs);
+    }
+  }
+  return "unanswered";
+}
+
+/**
+ * The faults of streams and servers. What the asker cannot see itself counts if most of the reporting nodes agree, so
+ * that a single node cannot change the verdict.
+ */
+export function clusterFaultsOf(
+  views: readonly StreamView[],
+  reports: readonly NodeHealthReport[],
+): Fault[] {
+  const infos = views.flatMap(({ info }) => info ?? []);
+  const relayed = reports.map(({ faults }) => faults.map(parseFault).filter(isClusterFault));
+  const agreed = [...new Set(relayed.flat().map(nameOf))].flatMap((name) => {
+    const same = relayed.flatMap((own) => own.find((one) => nameOf(one) === name) ?? []);
+    // During an upgrade, a single node may be the only one that reports.
+    return same.length >= 2 && 2 * same.length > reports.length ? mostCommon(same) : [];
+  });
+  const seen = infos.flatMap(streamFaultsOf);
+  // A stream that nodes publish to can refuse them before its figures show it, for example at the account's limit.
+  const published: string[] = [streamNames.shares, streamNames.audit];
+  const isNews = (fault: Fault): boolean =>
+    infos.length === 0 ||
+    (published.includes(streamOf(fault)) && !seen.some((one) => nameOf(one) === nameOf(fault)));
+  return [...seen, ...agreed.filter(isNews)];
+}
+
+/** The fault whose text most nodes sent. If all texts differ, one node could have written the advice in any of them. */
+function mostCommon(faults: readonly Fault[]): Fault[] {
+  const votes = ({ text }: Fault): number => faults.filter((one) => one.text === text).length;
+  return faults
+    .toSorted((one, other) => votes(other) - votes(one))
+    .slice(0, 1)
+    .map((one) =>
+      votes(one) > 1 ? one : { ...one, text: `${one.text} (as one of the nodes describes it)` },
+    );
+}
+
+/** The same for one fault, whoever reports it. */
+function nameOf({ code, stops, text }: Fault): string {
+  return [code, stops, code === "server-away" ? text : streamOf({ text })].join(" ");
+}
+
+function streamOf({ text }: Pick<Fault, "text">): string {
+  return text.split(" ", 1)[0] ?? "";
+}
+
+export function copiesOf(view: StreamView, faults: readonly Fault[]): StreamCopies {
+  const { stream, info, isLed } = view;
+  const has = (code: Fault["code"]): boolean =>
+    faults.some((one) => one.code === code && one.stops === "signing" && streamOf(one) === stream);
+  return {
+    stream,
+    isMissing: view.isMissing || (!isLed && has("stream-missing")),
+    isLed,
+    leader: info?.cluster?.leader,
+    replicas: (info?.cluster?.replicas ?? []).map(({ name, current, offline, active }) => ({
+      name,
+      current,
+      offline,
+      silentMs: active / nanosInMs,
+    })),
+    isFull: has("stream-full"),
+    isMisconfigured: has("stream-misconfigured"),
+  };
+}
+
+/** `isEveryServerUp`: a server that does not even greet has its own warning. */
+export function findingsOfStreams(
+  { denied }: StreamsSeen,
+  faults: readonly Fault[],
+  isEveryServerUp: boolean,
+): StatusFinding[] {
+  return [
+    ...denied.map((what): StatusFinding => {
+      const text = `NATS does not permit this client to ${what}: restore its permissions in server.conf, and reload the NATS servers`;
+      return { code: "permission-denied", text };
+    }),
+    ...faults
+      .filter(
+        ({ code }) => code !== "stream-missing" && (code !== "server-away" || isEveryServerUp),
+      )
+      .map(({ code, text }) => ({ code, text })),
+  ];
+}
+
+export function statusOf({ config, state, cluster }: StreamInfo): StreamStatus {
+  const away = cluster?.replicas?.flatMap(({ name, offline }) => (offline ? [name] : [])) ?? [];
+  const { messages, bytes, first_ts: since } = state;
+  const { name: stream, max_bytes: maxBytes } = config;
+  const lasts = lastsMs({ bytes, maxBytes, since }, Date.now());
+  const lasting = lasts === undefined ? {} : { lastsMs: lasts };
+  return { stream, messages, bytes, maxBytes, ...lasting, away };
+}
+
+/** Undefined if the node has no consumer, or NATS does not answer. */
+export async function lagOf({ connection }: OpenMember, node: string): Promise<number | undefined> {
+  const manager = await jetstreamManager(connection, { checkAPI: false, timeout: answerMs });
+  try {
+    const info = await manager.consumers.info(streamNames.requests, nodeConsumer(node));
+    return info.num_pending + info.num_ack_pending;
+  } catch {
+    return undefined;
+  }
+}
+
+/** The consumer of a retired node looks like a node that falls ever further behind. */
+export async function notesOnRetiredConsumers(member: OpenMember): Promise<string[]> {
+  if (member.role === "client") return [];
+  const retired = member.cluster.nodes.filter((one) => one.retired).map(({ name }) => name);
+  const lags = await Promise.all(retired.map((node) => lagOf(member, node)));
+  const consumers = retired.filter((_, i) => lags[i] !== undefined).map(nodeConsumer);
+  if (consumers.length === 0) return [];
+  return [
+    `retired nodes still have consumers on THSM_REQ (${consumers.join(", ")}): their backlog grows but takes no space, so exclude them from your monitoring`,
+  ];
+}

@@ -1,0 +1,109 @@
+/**
+ * @module What nodes told each other before they signed together, as their answers show it. An answer carries the words
+ * that it rests on, and who signed them. So nobody can tell two nodes different things unseen, nor say that he was told
+ * what he was not.
+ */
+import { HsmError } from "../errors.js";
+import { toBase64url } from "../util/encoding.js";
+import type { Cluster } from "../identity/cluster.js";
+import type { ThresholdKey } from "../scheme/index.js";
+import { bootOf } from "../streams/rounds.js";
+import { bytesOf, type PartyShares } from "./signing-job.js";
+
+/** An answer to a request for which nodes spoke to each other. */
+export interface WordedAnswer extends PartyShares {
+  /** Hash of the answer's message. */
+  readonly hash: string;
+  /** One of each party that was asked, ascending. */
+  readonly heard?: readonly string[] | undefined;
+}
+
+export interface WordsVerdict {
+  readonly party: number;
+  readonly node: string;
+  readonly guilt: "false-words" | "two-words";
+  /** If not, the node was perhaps started anew in between, and does not know what it had said. */
+  readonly isProven: boolean;
+  readonly text: string;
+  /** Hashes of the answers that show it. */
+  readonly shown: readonly string[];
+}
+
+interface Saying {
+  readonly boot: string;
+  readonly words: string;
+  readonly shown: string;
+}
+
+/** Whom the answers to one request convict by the words that they carry. `nodes`: party i's is the i-th. */
+export function judgeWords(
+  cluster: Cluster,
+  key: ThresholdKey,
+  nodes: readonly string[],
+  answers: readonly WordedAnswer[],
+): WordsVerdict[] {
+  if (key.wordsOf === undefined) return [];
+  const verdicts: WordsVerdict[] = [];
+  const sayings = new Map<number, Saying[]>();
+  for (const answer of answers) {
+    const { party, attempt, hash, heard = [] } = answer;
+    const { request } = attempt;
+    const asked = attempt.parties.toSorted((one, other) => one - other);
+    for (const [at, words] of (wordsIn(key, answer) ?? []).entries()) {
+      const [by = 0, receipt = ""] = [asked[at], heard[at]];
+      const node = nodes[by - 1] ?? "";
+      const boot = bootOf(cluster, { node, request, words: [...words] }, receipt);
+      if (boot !== undefined) {
+        const saying = { boot, words: words.join(), shown: hash };
+        sayings.set(by, [...(sayings.get(by) ?? []), saying]);
+        continue;
+      }
+      const text = `based its shares on round messages that node ${node} did not sign`;
+      const liar = { party, node: nodes[party - 1] ?? "" };
+      verdicts.push({ ...liar, guilt: "false-words", isProven: true, text, shown: [hash] });
+    }
+  }
+  for (const [party, all] of sayings) {
+    const found = contradiction(all);
+    if (found !== undefined) verdicts.push({ party, node: nodes[party - 1] ?? "", ...found });
+  }
+  return verdicts;
+}
+
+/** Two different things that one party has said, of one process if there are such. */
+function contradiction(
+  sayings: readonly Saying[],
+): Omit<WordsVerdict, "party" | "node"> | undefined {
+  const pairs = sayings.flatMap((one) =>
+    sayings.flatMap((other) => (one.words === other.words ? [] : [[one, other] as const])),
+  );
+  const proof = pairs.find(([one, other]) => one.boot === other.boot);
+  const [one, other] = proof ?? pairs[0] ?? [];
+  if (one === undefined || other === undefined) return undefined;
+  return {
+    guilt: "two-words",
+    isProven: proof !== undefined,
+    text:
+      proof === undefined
+        ? "sent conflicting round messages for one request from two processes, which a restart can explain"
+        : "sent conflicting round messages for one request",
+    shown: [one.shown, other.shown],
+  };
+}
+
+/** For each party asked its words, one an input. Undefined when there is something else in the place of a share. */
+function wordsIn(
+  key: ThresholdKey,
+  { party, shares, attempt }: PartyShares,
+): (readonly string[])[] | undefined {
+  try {
+    const inputs = shares.map((text) => {
+      const share = key.parseShare(party, bytesOf(text) ?? new Uint8Array(), attempt);
+      return key.wordsOf?.(share).map(toBase64url) ?? [];
+    });
+    return attempt.parties.map((_, at) => inputs.map((words) => words[at] ?? ""));
+  } catch (error) {
+    if (error instanceof HsmError) return undefined;
+    throw error;
+  }
+}

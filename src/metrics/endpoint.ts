@@ -1,0 +1,129 @@
+/**
+ * @module Where a process shows its figures to monitoring: an address that a setting names, by default none. Whoever
+ * reaches it may read them: there is nothing secret in them, and nothing can be changed here.
+ */
+import type { IncomingMessage, ServerResponse } from "node:http";
+import type { AddressInfo } from "node:net";
+import { describeError, HsmError } from "../errors.js";
+import type { Logger } from "../log.js";
+import { contentTypes, metricsText, type Metric } from "./open-metrics.js";
+import { Setting } from "../validation/setting.js";
+import { IsOptional, Matches } from "../validation/validators.js";
+
+/** A port, or an address with one. */
+export const metricsAddress: RegExp = /^(?:(\d{1,3}(?:\.\d{1,3}){3}|\[[\da-f:.]+\]):)?(\d{1,5})$/i;
+const loopback = "127.0.0.1";
+
+/** The setting `metrics` of a configuration file. */
+export function MetricsAddress(): PropertyDecorator {
+  const message =
+    'metrics must be a quoted port or a quoted local address and port, for example "9748", "10.0.0.5:9748"';
+  const parts = [
+    Setting("port, or address:port, on which to serve /metrics; the default address is 127.0.0.1"),
+    IsOptional(),
+    Matches(metricsAddress, { message }),
+  ];
+  return (prototype, name) => {
+    for (const decorate of parts) decorate(prototype, name);
+  };
+}
+
+const path = "/metrics";
+/** Monitoring asks four times a minute: a few at once are many. */
+const maxConnections = 16;
+const answerMs = 5000;
+
+export interface MetricsEndpoint {
+  readonly url: string;
+  close(): Promise<void>;
+}
+
+/**
+ * Serves what `metrics` tells, asked anew each time.
+ * @throws HsmError `ERR_INVALID_CONFIG` when the address is taken, or is none of this machine
+ */
+export async function serveMetrics(
+  address: string,
+  metrics: () => Promise<readonly Metric[]> | readonly Metric[],
+  log: Logger,
+): Promise<MetricsEndpoint> {
+  const [, given = loopback, port = ""] = metricsAddress.exec(address) ?? [];
+  const host = given.replaceAll(/[[\]]/g, "");
+  const answer = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
+    const { method, url = "", headers } = request;
+    response.setHeader("cache-control", "no-store");
+    if (url.split("?")[0] !== path) {
+      response.writeHead(404).end(`metrics are at ${path}\n`);
+      return;
+    }
+    if (method !== "GET" && method !== "HEAD") {
+      response.writeHead(405, { allow: "GET, HEAD" }).end();
+      return;
+    }
+    const isOpen = headers.accept?.includes("application/openmetrics-text") === true;
+    const format = isOpen ? "openmetrics" : "prometheus";
+    const text = metricsText([...(await metrics()), ...processMetrics()], format);
+    response.writeHead(200, { "content-type": contentTypes[format] }).end(text);
+  };
+  // Who shows no metrics need not load it.
+  const { createServer } = await import("node:http");
+  const server = createServer((request, response) => {
+    answer(request, response).catch((error: unknown) => {
+      log.warn(
+        { event: "cannot-tell-metrics", error: describeError(error) },
+        "cannot collect metrics",
+      );
+      response.writeHead(500).end();
+    });
+  });
+  server.maxConnections = maxConnections;
+  server.requestTimeout = answerMs;
+  server.headersTimeout = answerMs;
+  await new Promise<void>((resolve, reject) => {
+    server.once("error", reject);
+    server.listen({ host, port: Number(port) }, resolve);
+  }).catch((cause: unknown) => {
+    const why = `cannot serve metrics on ${given}:${port}: ${describeError(cause)}`;
+    throw new HsmError("ERR_INVALID_CONFIG", why, { cause });
+  });
+  // Nobody stays for it.
+  server.unref();
+  const url = `http://${given}:${portOf(server.address())}${path}`;
+  log.info({ event: "metrics", url }, "serving metrics");
+  return {
+    url,
+    async close() {
+      server.closeAllConnections();
+      await new Promise<void>((resolve) => server.close(() => resolve()));
+    },
+  };
+}
+
+function portOf(address: AddressInfo | string | null): number {
+  return typeof address === "object" && address !== null ? address.port : 0;
+}
+
+/** Under the names that every library gives them, so that dashboards for processes show ours, too. */
+function processMetrics(): Metric[] {
+  const { user, system } = process.cpuUsage();
+  return [
+    {
+      name: "process_cpu_seconds",
+      type: "counter",
+      help: "CPU time that the process has used, in seconds.",
+      samples: (user + system) / 1e6,
+    },
+    {
+      name: "process_resident_memory_bytes",
+      type: "gauge",
+      help: "Resident memory of the process, in bytes.",
+      samples: process.memoryUsage.rss(),
+    },
+    {
+      name: "process_start_time_seconds",
+      type: "gauge",
+      help: "Start time of the process, in seconds since 1970.",
+      samples: Math.round(Date.now() / 1000 - process.uptime()),
+    },
+  ];
+}

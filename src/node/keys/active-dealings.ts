@@ -1,0 +1,78 @@
+/**
+ * @module Which dealings this node has known to be active, on its own disk. A broker that withholds one event, or an entry of
+ * cluster.toml that became another one, makes a key look as if it had never been active: no reason to erase its shares.
+ */
+import { open, readFile } from "node:fs/promises";
+import { join } from "node:path";
+import { HsmError } from "../../errors.js";
+import { syncDirectory } from "../../identity/secret-file.js";
+import { GroupCommit } from "../storage/group-commit.js";
+
+export class ActiveDealings {
+  /** Hashes of their proposals. */
+  readonly #known: Set<string>;
+  readonly #commits: GroupCommit<string, HsmError | undefined>;
+
+  private constructor(path: string, known: Set<string>) {
+    this.#known = known;
+    this.#commits = new GroupCommit({
+      what: path,
+      gatherMs: 0,
+      // A failed write is returned, not thrown, so that later ones are tried. Each line starts with its own line break,
+      // so a torn one cannot damage the next.
+      write: async (lines) => {
+        const failure = await append(path, lines.map((line) => `\n${line}`).join("")).then(
+          () => undefined,
+          (cause: unknown) => new HsmError("ERR_JOURNAL", `${path} cannot be written`, { cause }),
+        );
+        // A removal may have reached the disk despite the failure, so a later `add` must write its line again.
+        for (const line of lines)
+          if (failure === undefined || line.startsWith("-")) apply(known, line);
+        return lines.map(() => failure);
+      },
+      onFailure: () => undefined,
+    });
+  }
+
+  static async open(dataDir: string): Promise<ActiveDealings> {
+    const path = join(dataDir, "active");
+    await append(path, "");
+    await syncDirectory(dataDir);
+    const known = new Set<string>();
+    for (const line of (await readFile(path, "utf8")).split("\n")) apply(known, line);
+    return new ActiveDealings(path, known);
+  }
+
+  has(hash: string): boolean {
+    return this.#known.has(hash);
+  }
+
+  /**
+   * Resolves when it is on disk.
+   * @throws HsmError `ERR_JOURNAL`. The node signs on, but confirms no later dealing, so that the earlier shares stay.
+   */
+  async add(hash: string): Promise<void> {
+    const failure = this.has(hash) ? undefined : await this.#commits.add(hash);
+    if (failure !== undefined) throw failure;
+  }
+
+  /** Never rejects: a full disk must not prevent the erasure that follows. */
+  async remove(hash: string): Promise<void> {
+    if (this.has(hash)) await this.#commits.add(`-${hash}`);
+  }
+}
+
+function apply(known: Set<string>, line: string): void {
+  if (line.startsWith("-")) known.delete(line.slice(1));
+  else known.add(line);
+}
+
+async function append(path: string, text: string): Promise<void> {
+  const file = await open(path, "a", 0o600);
+  try {
+    await file.appendFile(text);
+    await file.datasync();
+  } finally {
+    await file.close();
+  }
+}

@@ -1,0 +1,315 @@
+/**
+ * @module A key's life on this node: ready → share opened, checked and stored → accepted → erased.
+ * Every step looks at what is on disk and on record and does what is missing, so that it may be cut
+ * short at any instant and taken up again.
+ */
+import { describeError, HsmError, type HsmErrorCode } from "../../errors.js";
+import type { KeptShare } from "../../identity/erasure-console.js";
+import type { Delivery } from "../../streams/consume.js";
+import type { SealedShare } from "../../streams/deals.js";
+import type { StoredMessage } from "../../streams/envelope.js";
+import { readSealedShare, verifySender } from "../../streams/open.js";
+import { Erasures, type ErasuresOptions } from "./erasures.js";
+import type { IgnoredMessages } from "../monitoring/ignored.js";
+import type { KeyEntry } from "./key-directory.js";
+import { KeyVoice } from "./event-publisher.js";
+import type { Refreshes } from "./refreshes.js";
+import { openShare, ShareIntake, takenKeyId } from "./share-intake.js";
+
+export interface CustodyOptions extends ErasuresOptions {
+  readonly ignored: IgnoredMessages;
+  readonly clockToleranceMs: number;
+  /** The newest sealed share of a key that waits in THSM_DEAL for this node. */
+  readonly dealt: (key: string) => Promise<StoredMessage | undefined>;
+  /** Makes this node's share of a dealing that its parties deal themselves. */
+  readonly refreshes: Pick<Refreshes, "renew" | "forget">;
+}
+
+export class Custody {
+  readonly #options: CustodyOptions;
+  readonly #intake: ShareIntake;
+  readonly #voice: KeyVoice;
+  /** The tail of each key's chain of steps: steps of one key never overlap. */
+  readonly #steps = new Map<string, Promise<void>>();
+  /** Keys that are being dealt: looked at again as time passes. */
+  readonly #open = new Set<KeyEntry>();
+  readonly #erasures: Erasures;
+  #isLooking = false;
+
+  constructor(options: CustodyOptions) {
+    this.#options = options;
+    this.#intake = new ShareIntake(options);
+    this.#voice = new KeyVoice(options);
+    this.#erasures = new Erasures(options, (key, step) => this.#enqueue(key, step));
+  }
+
+  /** The shares on this disk that do not sign. */
+  get kept(): KeptShare[] {
+    return this.#erasures.kept;
+  }
+
+  get keptCounts(): ReadonlyMap<string, number> {
+    return this.#erasures.counts;
+  }
+
+  /** Does what is missing for every known key. Resolves when the erasures that are due are done. */
+  async start(): Promise<void> {
+    await this.#erasures.start();
+    for (const entry of this.#options.directory.entries) this.consider(entry);
+    await this.idle();
+    await this.#erasures.tick();
+  }
+
+  /** To be called whenever a key's state has changed. */
+  consider(entry: KeyEntry): void {
+    if (entry.party === 0) return;
+    if (entry.state === "proposed") this.#open.add(entry);
+    else this.#open.delete(entry);
+    void this.#enqueue(entry.record.keyId, () => this.#step(entry));
+  }
+
+  /** Takes a sealed share from the work queue, and acknowledges it when it is dealt with for good. */
+  handle(delivery: Delivery): void {
+    const { ignored, log } = this.#options;
+    let sealed: SealedShare;
+    try {
+      sealed = readSealedShare(delivery.message);
+    } catch (error) {
+      ignored.count("ERR_INVALID_MESSAGE", describeError(error));
+      delivery.ack();
+      return;
+    }
+    void this.#enqueue(sealed.key, async () => {
+      try {
+        await this.#receive(delivery.message, sealed);
+        delivery.ack();
+      } catch (error) {
+        if (error instanceof HsmError && isSendersFault(error.code)) {
+          ignored.count(error.code, error.message);
+          delivery.ack();
+        } else {
+          log.warn(
+            { event: "cannot-take-a-key-share-now", key: sealed.key, error: describeError(error) },
+            "cannot process a dealt key share; retrying",
+          );
+          delivery.retry(1000);
+        }
+      }
+    });
+  }
+
+  /** Resolves when no step is under way. */
+  async idle(): Promise<void> {
+    while (this.#steps.size > 0) await Promise.all(this.#steps.values());
+  }
+
+  /** Call this every second: it ends overdue dealings and advances the erasures. It never rejects. */
+  async tick(): Promise<void> {
+    for (const entry of this.#open) if (this.#intake.isOver(entry)) this.consider(entry);
+    await this.#erasures.tick();
+  }
+
+  /**
+   * To be called now and then: a server that was killed can skip messages of its work queue until it has
+   * as many as it once had (nats-server 2.9.10 does). One key after the other, so that a client that
+   * proposes thousands does not have the broker asked for all of them at once.
+   */
+  async lookForShares(): Promise<void> {
+    if (this.#isLooking) return;
+    this.#isLooking = true;
+    for (const entry of this.#open) {
+      if (this.#intake.isPrepared(entry)) await this.#lookUp(entry.record.keyId);
+    }
+    this.#isLooking = false;
+  }
+
+  #enqueue(key: string, step: () => Promise<unknown>): Promise<void> {
+    const { log } = this.#options;
+    const before = this.#steps.get(key) ?? Promise.resolve();
+    const after: Promise<void> = before
+      .then(async () => void (await step()))
+      .catch((error: unknown) => {
+        log.error(
+          { event: "a-step-of-a-key-s-custody-failed", key, error: describeError(error) },
+          "cannot process a change to a key",
+        );
+      })
+      .finally(() => {
+        if (this.#steps.get(key) === after) this.#steps.delete(key);
+      });
+    this.#steps.set(key, after);
+    return after;
+  }
+
+  /** Does what is due. The record may change during any await, so each action is followed by a new judgement. */
+  async #step(entry: KeyEntry): Promise<void> {
+    do {
+      const isOver = await this.#erasures.handle(entry);
+      if (isOver || entry.isDead || entry.isWithdrawn) {
+        // The change that ended the dealing has queued another step.
+        this.#intake.forget(entry);
+        return;
+      }
+    } while (await this.#act(entry));
+  }
+
+  /** Takes one action for a dealing that is open or in use. Returns whether another may follow. */
+  async #act(entry: KeyEntry): Promise<boolean> {
+    const { store, active } = this.#options;
+    const { said, binding } = entry;
+    if (!store.has(binding)) {
+      if (entry.state !== "proposed" || said.has("rejected")) return false;
+      if (said.has("accepted")) {
+        const text = "another process accepted a share with this node's identity";
+        await this.#voice.reject(entry, new HsmError("ERR_CONFLICT", text));
+      } else if (this.#intake.isOver(entry)) this.#intake.forget(entry);
+      else if (entry.dealing.kind === "refreshed") return await this.#renew(entry);
+      else if (!this.#intake.isPrepared(entry)) await this.#prepare(entry);
+      return false;
+    }
+    if (!active.has(binding.proposal) && !(await store.holds(binding))) {
+      if (entry.state === "proposed" && entry.isAuthorised && !said.has("rejected")) {
+        await this.#voice.reject(entry, takenKeyId);
+      }
+      return false;
+    }
+    // Before it can sign, and after an upgrade.
+    if (entry.record.proposal.zone !== undefined && !said.has("zone-known")) {
+      await this.#voice.say(entry, { type: "zone-known" });
+      return true;
+    }
+    if (!said.has("accepted")) {
+      await this.#voice.say(entry, { type: "accepted" });
+      return true;
+    }
+    if (entry.state === "proposed") await this.#withdrawIfOver(entry);
+    // `Erasures` has recorded on disk that the dealing is active, or does so in the step that the activation queued.
+    else if (binding.epoch > 0 && active.has(binding.proposal)) await this.#confirm(entry);
+    return false;
+  }
+
+  /** From then on the others erase what came before: so the share is read back from the disk first. */
+  async #confirm(entry: KeyEntry): Promise<void> {
+    if (entry.said.has("confirmed")) return;
+    const share = await this.#options.store.load(entry.binding);
+    try {
+      if (!(await entry.key().isShareOf(entry.party, share))) {
+        throw new HsmError(
+          "ERR_INVALID_KEY_SHARE",
+          "the share on disk does not match this node's verification key",
+        );
+      }
+    } finally {
+      share.fill(0);
+    }
+    await this.#voice.say(entry, { type: "confirmed" });
+  }
+
+  /**
+   * Its dealer is gone, and perhaps for ever. The share is erased only when the withdrawal is on
+   * record with the key still proposed: an activation behind it cannot count on this party, and one
+   * before it has won.
+   */
+  async #withdrawIfOver(entry: KeyEntry): Promise<void> {
+    if (!this.#intake.isOver(entry) || entry.said.has("rejected")) return;
+    await this.#options.catchUp();
+    if (entry.state !== "proposed") return;
+    await this.#voice.reject(
+      entry,
+      new HsmError("ERR_EXPIRED", "the key was not activated before its proposal expired"),
+    );
+  }
+
+  async #prepare(entry: KeyEntry): Promise<void> {
+    if (!entry.isAuthorised) return;
+    try {
+      this.#intake.requireAcceptable(entry);
+    } catch (error) {
+      await this.#voice.reject(entry, error);
+      return;
+    }
+    const sealingKey = await this.#intake.prepare(entry);
+    await this.#voice.say(entry, { type: "ready", sealingKey });
+  }
+
+  /** Nothing happens as long as dealers' pieces are on their way: then this is called again. */
+  async #renew(entry: KeyEntry): Promise<boolean> {
+    const { refreshes, store } = this.#options;
+    let share: Uint8Array | undefined;
+    try {
+      share = await refreshes.renew(entry);
+      if (share === undefined) return false;
+      this.#intake.requireAcceptable(entry);
+      await store.save(entry.binding, share);
+    } catch (error) {
+      await this.#voice.reject(entry, error);
+      return false;
+    } finally {
+      share?.fill(0);
+      // With one piece that is left, the new share would tell the old one.
+      if (share !== undefined) refreshes.forget(entry);
+    }
+    return true;
+  }
+
+  /** Takes what THSM_DEAL holds for a key, delivered or not. What is wrong with it is counted on delivery. */
+  async #lookUp(key: string): Promise<void> {
+    const { dealt, log } = this.#options;
+    const tell = (error: unknown): void => {
+      log.debug(
+        { event: "cannot-look-up-a-key-share", key, error: describeError(error) },
+        "cannot look up a key share",
+      );
+    };
+    try {
+      const message = await dealt(key);
+      if (message === undefined) return;
+      const sealed = readSealedShare(message);
+      void this.#enqueue(key, async () => {
+        if (this.#intake.isAwaited(sealed)) await this.#receive(message, sealed).catch(tell);
+      });
+    } catch (error) {
+      tell(error);
+    }
+  }
+
+  async #receive(message: StoredMessage, sealed: SealedShare): Promise<void> {
+    const { cluster, directory, catchUp, store } = this.#options;
+    verifySender(cluster, message, sealed, "client");
+    if (directory.find(sealed.key, sealed.epoch) === undefined) await catchUp();
+    const entry = directory.find(sealed.key, sealed.epoch) ?? directory.find(sealed.key);
+    if (entry === undefined)
+      throw new HsmError("ERR_UNKNOWN_KEY", "received a share of an unknown key");
+    this.#intake.requireFor(entry, sealed);
+    const isOver = entry.state !== "proposed" || this.#intake.isOver(entry);
+    if (isOver || entry.said.has("rejected") || store.has(entry.binding)) {
+      // Repeated after a crash, or overtaken by events: what is still owed is said now.
+      await this.#step(entry);
+      return;
+    }
+    const oneTime = this.#intake.takeSealingKey(sealed);
+    let plain: Uint8Array;
+    try {
+      plain = await openShare(entry, oneTime, sealed);
+    } catch (error) {
+      await this.#voice.reject(entry, error);
+      return;
+    }
+    try {
+      await store.save(entry.binding, plain);
+    } finally {
+      plain.fill(0);
+    }
+    // Also the erasure, when the key has died meanwhile.
+    await this.#step(entry);
+  }
+}
+
+function isSendersFault(code: HsmErrorCode): boolean {
+  return [
+    "ERR_INVALID_SIGNATURE",
+    "ERR_UNKNOWN_SENDER",
+    "ERR_UNKNOWN_KEY",
+    "ERR_CONFLICT",
+  ].includes(code);
+}

@@ -1,0 +1,92 @@
+/** @module The one function that decides whether and when a node erases a share. It is pure; `erasures.ts` acts on it. */
+import type { ErasureCause } from "../../identity/erasure-console.js";
+import { wasActivated, type DealingRecord } from "../../keys/dealing.js";
+import { dealingsOf, type KeyRecord } from "../../keys/key-life.js";
+
+export interface ShareFacts {
+  /** Hash of the share's dealing. Undefined for a first dealing that is not on record: its file has no hash. */
+  readonly hash: string | undefined;
+  /** What THSM_KEY shows. Undefined for a share without a record. */
+  readonly shown?: {
+    readonly record: KeyRecord;
+    readonly dealing: DealingRecord;
+    readonly party: number;
+  };
+  /** The remaining facts come from the node's own disk, because the broker can hide, reorder and insert events. */
+  readonly wasActive: boolean;
+  /** The key is undestroyable, or the administrator has ordered the node to keep it. */
+  readonly isUndestroyable: boolean;
+  /** Whether the node's own cluster.toml lists that client in the key's token. */
+  readonly isClient: (client: string) => boolean;
+  readonly isClosed: (id: string) => boolean;
+  /** Whether the node is a party of that dealing and has no share of it. */
+  readonly lacksShareOf: (dealing: DealingRecord) => boolean;
+}
+
+export interface PendingErasure {
+  readonly when: "after-delay" | "by-administrator";
+  readonly cause: ErasureCause;
+  /** Names the cause: the hash of the `destroyed` event, or else of the share's dealing. */
+  readonly id: string;
+}
+
+export type Erasure = { readonly when: "never" } | { readonly when: "now" } | PendingErasure;
+
+export function erasureOf(facts: ShareFacts): Erasure {
+  const { hash, shown, wasActive, isUndestroyable, isClosed, isClient } = facts;
+  if (shown === undefined) {
+    // Together with a later share of this node, a share that never signed would reveal an earlier one.
+    if (hash !== undefined && !wasActive) return { when: "now" };
+    return { when: "by-administrator", cause: "unrecorded", id: hash ?? "" };
+  }
+  const { record, dealing, party } = shown;
+  const isWithdrawn = dealing.rejected.has(party);
+  if (!wasActive && !isShownActive(dealing, party)) {
+    return { when: isWithdrawn || dealing.state === "abandoned" ? "now" : "never" };
+  }
+  const successor = settledSuccessor(record, dealing, facts);
+  if (successor === "handover") return { when: "now" };
+  const delayed = (cause: ErasureCause, id: string): PendingErasure => ({
+    when: isUndestroyable || isClosed(id) ? "by-administrator" : "after-delay",
+    cause,
+    id,
+  });
+  if (record.state === "destroyed") {
+    const erasure = delayed("destroyed", record.lastDecision);
+    // The broker can hide that the other nodes have removed the client too.
+    return isClient(record.destroyer ?? "") ? erasure : { ...erasure, when: "by-administrator" };
+  }
+  // This also covers a dealing that the key has fallen back to after a restore.
+  if (dealing.state === "active" && !isWithdrawn) return { when: "never" };
+  // No holder approves a restore. An inserted `backed-up` event lets two compromised nodes and a client stage one.
+  if (successor === "restore") return delayed("restored", dealing.hash);
+  const cause = isShownActive(dealing, party) ? "superseded" : "contradicted";
+  return { when: "by-administrator", cause, id: dealing.hash };
+}
+
+/** Whether THSM_KEY shows that this party's share signs, or has signed. */
+export function isShownActive({ state, rejected }: DealingRecord, party: number): boolean {
+  return wasActivated(state) && !rejected.has(party);
+}
+
+/** How a dealing that all its holders have confirmed descends from this one. Epoch numbers alone prove no descent. */
+function settledSuccessor(
+  record: KeyRecord,
+  ancestor: DealingRecord,
+  { lacksShareOf }: ShareFacts,
+): "handover" | "restore" | undefined {
+  if (ancestor === record.dealing && record.others.length === 0) return undefined;
+  /** Descendant → whether a restore lies on the way to it. */
+  const descendants = new Map([[ancestor.hash, false]]);
+  let found: "restore" | undefined;
+  for (const dealing of dealingsOf(record)) {
+    const isAfterRestore = descendants.get(dealing.base ?? "");
+    if (isAfterRestore === undefined) continue;
+    const isRestored = isAfterRestore || dealing.isRestored;
+    descendants.set(dealing.hash, isRestored);
+    if (dealing.confirmed.size < dealing.parties.length || lacksShareOf(dealing)) continue;
+    if (!isRestored) return "handover";
+    found = "restore";
+  }
+  return found;
+}

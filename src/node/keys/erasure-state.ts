@@ -1,0 +1,149 @@
+/** @module What protects a node's shares, on its own disk: running delays, cancelled causes and undestroyable keys. */
+import { mkdir, readdir, readFile, rm } from "node:fs/promises";
+import { join } from "node:path";
+import { HsmError } from "../../errors.js";
+import { erasuresDirectory, keptSharesFile } from "../../identity/erasure-console.js";
+import {
+  eraseDrafts,
+  eraseFile,
+  isMissing,
+  readIfPresent,
+  syncDirectory,
+  writeSecretFile,
+} from "../../identity/secret-file.js";
+import { parseJson, validated } from "../../validation/validate.js";
+import { IsBoolean, Matches } from "../../validation/validators.js";
+
+class KeyState {
+  /** Also set by `thsm node keep`. */
+  @IsBoolean() readonly isUndestroyable: boolean = false;
+  /** Causes for which this node never erases a share. */
+  @Matches(/^[0-9a-f]{64}$/, { each: true }) readonly closed: string[] = [];
+  /** `dealing cause due`, where `due` is the value of `countedMs` at which the delay ends. */
+  @Matches(/^[0-9a-f]{64} [0-9a-f]{64} \d{1,15}$/, { each: true }) readonly delays: string[] = [];
+}
+
+const stateFile = /^([0-9a-f]{32})\.state$/;
+const none = new KeyState();
+
+/** Calls for one key must not overlap. */
+export class ErasureState {
+  /** The time that has counted towards delays, over all runs of the node. One counter serves all keys. */
+  countedMs: number;
+  readonly #directory: string;
+  readonly #keys: Map<string, KeyState>;
+
+  private constructor(directory: string, keys: Map<string, KeyState>, countedMs: number) {
+    this.#directory = directory;
+    this.#keys = keys;
+    this.countedMs = countedMs;
+  }
+
+  /** @throws HsmError `ERR_JOURNAL` for a damaged file */
+  static async open(dataDir: string): Promise<ErasureState> {
+    const directory = erasuresDirectory(dataDir);
+    await mkdir(directory, { recursive: true, mode: 0o700 });
+    const keys = new Map<string, KeyState>();
+    for (const name of await readdir(directory)) {
+      const [, key] = stateFile.exec(name) ?? [];
+      if (key !== undefined) keys.set(key, await readState(join(directory, name)));
+      // The administrator may be writing an order just now.
+      const [, draftOf] = /^(.+\.state|counted)\.[0-9a-f]+\.tmp$/.exec(name) ?? [];
+      if (draftOf !== undefined) await eraseFile(join(directory, name));
+    }
+    await eraseDrafts(directory, keptSharesFile);
+    // A killed process may have renamed a state file without syncing.
+    await syncDirectory(directory);
+    const counted = (await readIfPresent(join(directory, "counted")))?.toString("utf8") ?? "";
+    // A lost counter only lengthens the delays.
+    return new ErasureState(directory, keys, /^\d{1,15}$/.test(counted) ? Number(counted) : 0);
+  }
+
+  /** Reads the state files and changes nothing. @throws as `open` */
+  static async check(dataDir: string): Promise<void> {
+    const directory = erasuresDirectory(dataDir);
+    try {
+      for (const name of await readdir(directory)) {
+        if (stateFile.test(name)) await readState(join(directory, name));
+      }
+    } catch (error) {
+      if (!isMissing(error)) throw error;
+    }
+  }
+
+  has(key: string): boolean {
+    return this.#keys.has(key);
+  }
+
+  isUndestroyable(key: string): boolean {
+    return this.#of(key).isUndestroyable;
+  }
+
+  isClosed(key: string, id: string): boolean {
+    return this.#of(key).closed.includes(id);
+  }
+
+  /** The rest of the share's delay for this cause. Undefined if none has started. */
+  msLeft(key: string, dealing: string, id: string): number | undefined {
+    const delay = this.#of(key).delays.find((one) => one.startsWith(`${dealing} ${id} `));
+    return delay === undefined ? undefined : Number(delay.split(" ")[2]) - this.countedMs;
+  }
+
+  async markUndestroyable(key: string): Promise<void> {
+    if (!this.isUndestroyable(key)) await this.#update(key, { isUndestroyable: true });
+  }
+
+  async close(key: string, ids: readonly string[]): Promise<void> {
+    const before = this.#of(key).closed;
+    const closed = [...new Set([...before, ...ids])];
+    if (closed.length > before.length) await this.#update(key, { closed });
+  }
+
+  /** Starts the share's delay, or discards it if `delay` is absent. A delay for another cause is discarded either way. */
+  async setDelay(key: string, dealing: string, delay?: { id: string; ms: number }): Promise<void> {
+    const before = this.#of(key).delays;
+    const others = before.filter((one) => !one.startsWith(dealing));
+    if (delay !== undefined) {
+      const due = Math.ceil(this.countedMs + delay.ms);
+      await this.#update(key, { delays: [...others, `${dealing} ${delay.id} ${due}`] });
+    } else if (others.length < before.length) await this.#update(key, { delays: others });
+  }
+
+  async discardDelays(isGone: (dealing: string) => boolean): Promise<void> {
+    for (const [key, { delays }] of this.#keys) {
+      const dealings = delays.map((one) => one.split(" ")[0] ?? "");
+      for (const dealing of dealings.filter(isGone)) await this.setDelay(key, dealing);
+    }
+  }
+
+  /** Call this when the node holds no share of the key any more. */
+  async forget(key: string): Promise<void> {
+    await rm(join(this.#directory, `${key}.state`), { force: true });
+    this.#keys.delete(key);
+  }
+
+  async saveCounted(): Promise<void> {
+    await writeSecretFile(join(this.#directory, "counted"), String(Math.floor(this.countedMs)));
+  }
+
+  #of(key: string): KeyState {
+    return this.#keys.get(key) ?? none;
+  }
+
+  async #update(key: string, change: Partial<KeyState>): Promise<void> {
+    const { isUndestroyable, closed, delays } = this.#of(key);
+    const next = { isUndestroyable, closed, delays, ...change };
+    await writeSecretFile(join(this.#directory, `${key}.state`), JSON.stringify(next));
+    this.#keys.set(key, next);
+  }
+}
+
+async function readState(path: string): Promise<KeyState> {
+  const bytes = await readFile(path);
+  try {
+    return validated(KeyState, parseJson(bytes), "ERR_JOURNAL");
+  } catch (cause) {
+    const text = `${path} is damaged: remove it. The node then rebuilds it from THSM_KEY and restarts the key's deletion delay`;
+    throw new HsmError("ERR_JOURNAL", text, { cause });
+  }
+}

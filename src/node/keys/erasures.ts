@@ -1,0 +1,459 @@
+/**
+ * @module Carries out what `erasureOf` decides: erases shares, runs the deletion delay, and obeys the node's
+ * administrator. No other code removes a share.
+ */
+import { hash as digestOf } from "node:crypto";
+import { describeError, HsmError } from "../../errors.js";
+import type { Cluster } from "../../identity/cluster.js";
+import {
+  ErasureConsole,
+  type ErasureOrder,
+  type KeptShare,
+} from "../../identity/erasure-console.js";
+import { cancelledDestructions } from "../../keys/destruction.js";
+import { publicNumbersOf } from "../../keys/group-key.js";
+import { publicKeyDer } from "../../keys/public-key.js";
+import type { Logger } from "../../log.js";
+import type { ActiveDealings } from "./active-dealings.js";
+import { erasureOf, isShownActive, type Erasure, type PendingErasure } from "./erasure-rule.js";
+import type { ErasureState } from "./erasure-state.js";
+import type { HistoryGuard } from "../storage/history-guard.js";
+import type { KeyDirectory, KeyEntry } from "./key-directory.js";
+import type { KeyStore, StoredShare } from "./key-store.js";
+import { KeyVoice, type KeyVoiceOptions } from "./event-publisher.js";
+
+/** For so long nobody may have asked for the shares of a dealing that is over. */
+const quietMs = 3000;
+const countEveryMs = 5000;
+/** A longer gap means that the process was frozen, and its administrator could not have stopped the delay. */
+const longestCountMs = 60_000;
+const saveEveryMs = 300_000;
+
+export interface ErasuresOptions extends KeyVoiceOptions {
+  readonly cluster: Cluster;
+  readonly directory: KeyDirectory;
+  readonly store: KeyStore;
+  readonly active: ActiveDealings;
+  readonly state: ErasureState;
+  readonly dataDir: string;
+  readonly log: Logger;
+  readonly destroyDelaySeconds: number;
+  /** No request lives longer. */
+  readonly dealLifetimeMs: number;
+  readonly guard: Pick<HistoryGuard, "isIntact">;
+  /** Reads THSM_KEY to its end. */
+  readonly catchUp: () => Promise<void>;
+  /** Has the guard compare the streams with what this node has seen of them. */
+  readonly requireHistory: () => Promise<void>;
+  /** This share must not sign for now: remove it from memory. */
+  readonly onSuspended: (entry: KeyEntry) => Promise<void>;
+  /** This share is about to be erased. */
+  readonly onDead: (entry: KeyEntry) => Promise<void>;
+  /** Default: `performance.now`. Delays never read the wall clock. */
+  readonly monotonic?: () => number;
+}
+
+/** Runs a step after the key's earlier steps. */
+export type KeyQueue = (key: string, step: () => Promise<unknown>) => Promise<void>;
+
+export class Erasures {
+  readonly #options: ErasuresOptions;
+  readonly #enqueue: KeyQueue;
+  readonly #voice: KeyVoice;
+  readonly #console: ErasureConsole;
+  readonly #monotonic: () => number;
+  readonly #pending = new Map<KeyEntry, PendingErasure>();
+  #unrecorded: readonly StoredShare[] = [];
+  /** Shares to erase as soon as nobody asks for them and the history is intact. */
+  readonly #postponed = new Set<KeyEntry>();
+  readonly #retiredAtMs = new WeakMap<KeyEntry, number>();
+  readonly #fingerprints = new WeakMap<KeyEntry, string>();
+  #countedAtMs: number;
+  #savedMs: number;
+  #isShown = false;
+  #isTicking = false;
+  #failure = "";
+
+  constructor(options: ErasuresOptions, enqueue: KeyQueue) {
+    this.#options = options;
+    this.#enqueue = enqueue;
+    this.#voice = new KeyVoice(options);
+    this.#console = new ErasureConsole(options.dataDir);
+    this.#monotonic = options.monotonic ?? (() => performance.now());
+    this.#countedAtMs = this.#monotonic();
+    this.#savedMs = options.state.countedMs;
+  }
+
+  /** The shares on this disk that do not sign. */
+  get kept(): KeptShare[] {
+    const recorded = [...this.#pending].map(([entry, erasure]) => this.#describe(entry, erasure));
+    const unrecorded = this.#unrecorded.map(({ key, proposal = "" }): KeptShare => {
+      return { key, dealing: proposal, cause: "unrecorded", id: proposal };
+    });
+    return [...recorded, ...unrecorded];
+  }
+
+  /** Cause → how many of `kept` have it. */
+  get counts(): ReadonlyMap<string, number> {
+    const counts = new Map([
+      ["destroyed", 0],
+      ["unrecorded", this.#unrecorded.length],
+    ]);
+    for (const { cause } of this.#pending.values()) counts.set(cause, (counts.get(cause) ?? 0) + 1);
+    return counts;
+  }
+
+  /** Call this once THSM_KEY is read, and before the first `handle`. */
+  async start(): Promise<void> {
+    const { store, state, directory, log } = this.#options;
+    // Nobody can revive a key that the history lacks, so its delay must not run.
+    await state.discardDelays((dealing) => directory.entryOf(dealing) === undefined);
+    this.#unrecorded = await this.#withoutRecord(store.shares);
+    for (const { key } of this.#unrecorded)
+      log.warn(
+        { event: "key-share-without-a-key-on-record", key },
+        "THSM_KEY has no record of a key share that this node holds",
+      );
+    // An order to keep a share precedes the end of its delay. The next tick logs a failure, and counts no time meanwhile.
+    await this.#console.takeOrders((order) => this.#obey(order)).catch(() => undefined);
+  }
+
+  /** Call this every second. It never rejects. */
+  async tick(): Promise<void> {
+    if (this.#isTicking) return;
+    this.#isTicking = true;
+    try {
+      if (this.#pending.size + this.#unrecorded.length > 0) {
+        await this.#console.takeOrders((order) => this.#obey(order));
+      }
+      for (const entry of this.#postponed) this.#handleLater(entry);
+      this.#postponed.clear();
+      await this.#eraseUnrecorded();
+      await this.#count();
+      await this.#show();
+      this.#failure = "";
+    } catch (error) {
+      const text = describeError(error);
+      if (text !== this.#failure)
+        this.#options.log.error(
+          { event: "cannot-manage-erasures", error: text },
+          "cannot process pending erasures",
+        );
+      this.#failure = text;
+    } finally {
+      this.#isTicking = false;
+    }
+  }
+
+  /** Does what is due for one dealing, within its key's queue. Returns false if the dealing is open or in use. */
+  async handle(entry: KeyEntry): Promise<boolean> {
+    const { store, state, onSuspended } = this.#options;
+    if (store.has(entry.binding)) await this.#remember(entry);
+    const erasure = this.#erasureOf(entry);
+    const { key, proposal } = entry.binding;
+    if (erasure.when === "never") {
+      this.#setPending(entry, undefined);
+      await state.setDelay(key, proposal);
+      if (this.#hasGivenUp(entry)) await this.#reportMissing(entry);
+      return false;
+    }
+    if (entry.state === "destroyed") await onSuspended(entry);
+    if (!(await store.holds(entry.binding))) await this.#reportMissing(entry);
+    else if (erasure.when === "now" || this.#isDue(entry, erasure)) await this.#eraseIfSafe(entry);
+    else await this.#keep(entry, erasure);
+    return true;
+  }
+
+  /**
+   * Whether THSM_KEY counts on a share that this node erased while a shorter history lacked its dealing. Only the
+   * node's receipt lets the key fall back to the earlier shares, which all nodes keep until this one confirms.
+   */
+  #hasGivenUp({ binding, dealing, said }: KeyEntry): boolean {
+    const { store, active } = this.#options;
+    const isAwaited = dealing.state === "active" && dealing.epoch > 0 && !said.has("confirmed");
+    return isAwaited && !store.has(binding) && !active.has(dealing.hash);
+  }
+
+  /** Writes to disk what a later, shorter history must not take back. */
+  async #remember(entry: KeyEntry): Promise<void> {
+    const { active, state, store } = this.#options;
+    const { record, binding, dealing, party } = entry;
+    const isNewlyActive = isShownActive(dealing, party) && !active.has(dealing.hash);
+    if (isNewlyActive && (await store.holds(binding))) await active.add(dealing.hash);
+    if (record.isUndestroyable) await state.markUndestroyable(binding.key);
+    const cancelled = cancelledDestructions(record);
+    const last = cancelled.at(-1);
+    if (last === undefined) return;
+    if (!state.isClosed(binding.key, last)) await state.close(binding.key, cancelled);
+    await this.#voice.report(entry, { type: "closed", id: last });
+  }
+
+  #erasureOf({ life: { record }, dealing, party }: KeyEntry): Erasure {
+    const { node, cluster, active, state, store } = this.#options;
+    const key = record.keyId;
+    return erasureOf({
+      hash: dealing.hash,
+      shown: { record, dealing, party },
+      wasActive: active.has(dealing.hash),
+      isUndestroyable: state.isUndestroyable(key) || record.isUndestroyable,
+      isClient: (client) => cluster.mayUse(client, record.proposal.token),
+      isClosed: (id) => state.isClosed(key, id),
+      lacksShareOf: ({ parties, epoch, hash }) =>
+        parties.includes(node) && !store.has({ key, epoch, proposal: hash }),
+    });
+  }
+
+  #isDue({ binding }: KeyEntry, erasure: Erasure): boolean {
+    if (erasure.when !== "after-delay") return erasure.when === "now";
+    const { state, destroyDelaySeconds } = this.#options;
+    return (state.msLeft(binding.key, binding.proposal, erasure.id) ?? destroyDelaySeconds) <= 0;
+  }
+
+  async #keep(entry: KeyEntry, erasure: PendingErasure): Promise<void> {
+    const { state, destroyDelaySeconds: seconds, log } = this.#options;
+    const { key, proposal } = entry.binding;
+    const { when, cause, id } = erasure;
+    const known = this.#pending.get(entry);
+    if (known?.id === id && known.when === when && known.cause === cause) return;
+    if (when === "by-administrator") await state.setDelay(key, proposal);
+    else if (state.msLeft(key, proposal, id) === undefined) {
+      // Time that has not been counted yet lies before this delay.
+      if (!this.#hasDelays) this.#countedAtMs = this.#monotonic();
+      const uncounted = Math.min(this.#monotonic() - this.#countedAtMs, longestCountMs);
+      await state.setDelay(key, proposal, { id, ms: seconds * 1000 + uncounted });
+    }
+    const msLeft = state.msLeft(key, proposal, id);
+    const secondsLeft = msLeft === undefined ? undefined : Math.ceil(msLeft / 1000);
+    if (cause === "contradicted") {
+      log.error(
+        { event: "share-kept", key },
+        "share kept: the key was active, but according to THSM_KEY and cluster.toml it never was",
+      );
+    } else if (state.isClosed(key, id)) {
+      await this.#voice.report(entry, { type: "closed", id });
+    } else {
+      log.info({ event: "erasure-delayed", key, cause, secondsLeft }, "erasure delayed");
+      // The delay may have started before the setting was changed.
+      const length = secondsLeft === undefined ? {} : { seconds: Math.max(1, seconds) };
+      await this.#voice.report(entry, { type: "erasure-scheduled", id, ...length });
+    }
+    this.#setPending(entry, erasure);
+  }
+
+  async #eraseIfSafe(entry: KeyEntry): Promise<void> {
+    const { guard, active } = this.#options;
+    const hasSigned = active.has(entry.dealing.hash);
+    const isSafe =
+      !this.#isStillAsked(entry) && (hasSigned ? await this.#isCurrent() : guard.isIntact);
+    // Reading THSM_KEY to its end may have revealed a revival.
+    if (isSafe && this.#isDue(entry, this.#erasureOf(entry))) await this.#erase(entry);
+    else this.#postponed.add(entry);
+  }
+
+  async #erase(entry: KeyEntry): Promise<void> {
+    const { store, state, active, onDead } = this.#options;
+    const { key, epoch, proposal } = entry.binding;
+    await onDead(entry);
+    // Another key with this id may get the same file name, and its share must not pass for this one.
+    if (epoch === 0) await active.remove(proposal);
+    await store.erase(entry.binding);
+    this.#setPending(entry, undefined);
+    await state.setDelay(key, proposal);
+    await this.#forget(key);
+    // The key may have been revived during the erasure.
+    await this.#reportErased(
+      entry,
+      entry.state === "active" && entry.record.destructions.length > 0,
+    );
+  }
+
+  /** The node has no share of this dealing. A file under its name is damaged, or belongs to another proposal. */
+  async #reportMissing(entry: KeyEntry): Promise<void> {
+    const { store, onDead } = this.#options;
+    const { key } = entry.binding;
+    this.#setPending(entry, undefined);
+    if (!store.has(entry.binding)) {
+      if (entry.said.has("erased")) return;
+      await onDead(entry);
+    } else {
+      if (!this.#unrecorded.some((one) => one.key === key && one.proposal === undefined)) {
+        this.#setUnrecorded([...this.#unrecorded, { key, proposal: undefined }]);
+      }
+      // A damaged file may still reveal most of the share.
+      if (entry.said.has("accepted")) return;
+    }
+    await this.#reportErased(entry);
+  }
+
+  async #reportErased(entry: KeyEntry, hasJustErased = false): Promise<void> {
+    // A node that rejected the dealing before it held a share owes no receipt.
+    const isGone = entry.isWithdrawn || hasJustErased || this.#hasGivenUp(entry);
+    const isOwed = entry.isDead || (entry.said.has("accepted") && isGone);
+    if (isOwed && !entry.said.has("erased")) await this.#voice.say(entry, { type: "erased" });
+  }
+
+  /** Requests that were in flight when a later dealing took over. */
+  #isStillAsked(entry: KeyEntry): boolean {
+    if (entry.state !== "active" || !entry.isRetired) return false;
+    const now = this.#monotonic();
+    const since = this.#retiredAtMs.get(entry) ?? now;
+    this.#retiredAtMs.set(entry, since);
+    return now - entry.askedMs < quietMs && now - since < this.#options.dealLifetimeMs;
+  }
+
+  /** Whether the node has just read THSM_KEY to its end and found the history intact. */
+  async #isCurrent(): Promise<boolean> {
+    const { catchUp, requireHistory, guard } = this.#options;
+    try {
+      await catchUp();
+      await requireHistory();
+    } catch (error) {
+      if (error instanceof HsmError) return false;
+      throw error;
+    }
+    return guard.isIntact;
+  }
+
+  get #hasDelays(): boolean {
+    for (const { when } of this.#pending.values()) if (when === "after-delay") return true;
+    return false;
+  }
+
+  /** A delay advances only while a revival could have reached this node. */
+  async #count(): Promise<void> {
+    const { state } = this.#options;
+    const now = this.#monotonic();
+    const passed = now - this.#countedAtMs;
+    if (passed < countEveryMs || !this.#hasDelays) return;
+    const isCurrent = await this.#isCurrent();
+    this.#countedAtMs = now;
+    if (!isCurrent) return;
+    state.countedMs += Math.min(passed, longestCountMs);
+    if (state.countedMs - this.#savedMs >= saveEveryMs) {
+      await state.saveCounted();
+      this.#savedMs = state.countedMs;
+      this.#isShown = false;
+    }
+    for (const [entry, erasure] of this.#pending) {
+      if (this.#isDue(entry, erasure)) this.#handleLater(entry);
+    }
+  }
+
+  /** An order applies only to the shares and causes that the administrator saw. */
+  async #obey({ action, shares }: ErasureOrder): Promise<void> {
+    const { directory, state, store, log } = this.#options;
+    for (const { key, dealing, cause, id } of shares) {
+      const entry = directory.entryOf(dealing);
+      const step = async (): Promise<void> => {
+        if (action === "keep") {
+          // Closing one cause would not do: a compromised client can revive the key and destroy it again.
+          if (store.hasShareOf(key)) await state.markUndestroyable(key);
+          if (cause !== "unrecorded") await state.close(key, [id]);
+        } else if (cause === "unrecorded") {
+          const named = (one: StoredShare): boolean =>
+            one.key === key && (one.proposal ?? "") === id;
+          for (const one of await this.#withoutRecord(this.#unrecorded.filter(named))) {
+            await this.#eraseFile(one);
+          }
+        } else if (entry !== undefined && (await store.holds(entry.binding))) {
+          const now = this.#erasureOf(entry);
+          if ("id" in now && now.id === id) await this.#erase(entry);
+        }
+        log.warn(
+          { event: "administrator-order-carried-out", key, action },
+          "carried out the node administrator's order to erase or keep a share",
+        );
+        const affected = entry ?? directory.find(key, 0);
+        if (affected !== undefined && affected.party > 0) await this.handle(affected);
+      };
+      // The queue would only log a failure, and the order must stay until it has been carried out.
+      await new Promise(
+        (resolve, reject) => void this.#enqueue(key, () => step().then(resolve, reject)),
+      );
+    }
+    await this.#show();
+  }
+
+  async #eraseUnrecorded(): Promise<void> {
+    const { active, guard, log } = this.#options;
+    if (this.#unrecorded.length === 0 || !guard.isIntact) return;
+    const left = await this.#withoutRecord(this.#unrecorded);
+    if (left.length < this.#unrecorded.length) this.#setUnrecorded(left);
+    for (const share of left) {
+      const { key, proposal: hash } = share;
+      const wasActive = hash !== undefined && active.has(hash);
+      const unprotected = { isUndestroyable: false, isClosed: () => false, isClient: () => false };
+      const { when } = erasureOf({ hash, wasActive, ...unprotected, lacksShareOf: () => true });
+      if (when !== "now") continue;
+      await this.#enqueue(key, () => this.#eraseFile(share));
+      log.warn(
+        { event: "unknown-share-erased", key },
+        "erased an unrecorded share that was never active",
+      );
+    }
+  }
+
+  async #eraseFile(share: StoredShare): Promise<void> {
+    const { key, proposal } = share;
+    const epoch = proposal === undefined ? 0 : 1;
+    await this.#options.store.erase({ key, epoch, proposal: proposal ?? "" });
+    this.#setUnrecorded(this.#unrecorded.filter((one) => one !== share));
+    await this.#forget(key);
+  }
+
+  async #withoutRecord(shares: readonly StoredShare[]): Promise<StoredShare[]> {
+    const { directory, store, active } = this.#options;
+    const found: StoredShare[] = [];
+    for (const share of shares) {
+      const { key, proposal } = share;
+      const entry = proposal === undefined ? directory.find(key, 0) : directory.entryOf(proposal);
+      const isInUse =
+        entry?.state === "active" && !entry.isRetired && active.has(entry.dealing.hash);
+      const isRecorded = entry !== undefined && (isInUse || (await store.holds(entry.binding)));
+      if (!isRecorded) found.push(share);
+    }
+    return found;
+  }
+
+  async #forget(key: string): Promise<void> {
+    const { state, store } = this.#options;
+    if (state.has(key) && !store.hasShareOf(key)) await state.forget(key);
+  }
+
+  /** While the history is in doubt, the shares that sign look unrecorded. The console must not offer them. */
+  async #show(): Promise<void> {
+    if (this.#isShown || !this.#options.guard.isIntact) return;
+    this.#isShown = true;
+    await this.#console.show(this.kept).catch((error: unknown) => {
+      this.#isShown = false;
+      throw error;
+    });
+  }
+
+  #describe(entry: KeyEntry, { when, cause, id }: PendingErasure): KeptShare {
+    const { key, proposal: dealing, epoch } = entry.binding;
+    const publicKey =
+      this.#fingerprints.get(entry) ??
+      digestOf("sha256", publicKeyDer(publicNumbersOf(entry.key())), "hex");
+    this.#fingerprints.set(entry, publicKey);
+    const msLeft =
+      when === "after-delay" ? this.#options.state.msLeft(key, dealing, id) : undefined;
+    const left = msLeft === undefined ? {} : { secondsLeft: Math.max(0, Math.ceil(msLeft / 1000)) };
+    return { key, dealing, cause, id, label: entry.record.label, epoch, publicKey, ...left };
+  }
+
+  #handleLater(entry: KeyEntry): void {
+    void this.#enqueue(entry.binding.key, () => this.handle(entry));
+  }
+
+  #setPending(entry: KeyEntry, erasure: PendingErasure | undefined): void {
+    if (erasure !== undefined) this.#pending.set(entry, erasure);
+    else if (!this.#pending.delete(entry)) return;
+    this.#isShown = false;
+  }
+
+  #setUnrecorded(shares: readonly StoredShare[]): void {
+    this.#unrecorded = shares;
+    this.#isShown = false;
+  }
+}

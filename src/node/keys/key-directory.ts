@@ -1,0 +1,337 @@
+/**
+ * @module What this node knows of keys: the projection of THSM_KEY, in stream order, so that every
+ * start comes to the same result.
+ */
+import { HsmError, type HsmErrorCode } from "../../errors.js";
+import type { Cluster } from "../../identity/cluster.js";
+import { wordOf, type DealingRecord, type Word } from "../../keys/dealing.js";
+import { thresholdKeyOf } from "../../keys/group-key.js";
+import { mistakesForSessionKey } from "../../keys/destruction.js";
+import {
+  dealingsOf,
+  isDead,
+  recordIn,
+  type KeyRecord,
+  type KeyState,
+} from "../../keys/key-life.js";
+import { KeyLives } from "../../keys/key-lives.js";
+import { isRedealStep } from "../../keys/redeal-life.js";
+import { isRefreshStep } from "../../keys/refresh-life.js";
+import type { ThresholdKey } from "../../scheme/index.js";
+import type { SignedMessage, StoredMessage, verifyMessage } from "../../streams/envelope.js";
+import type { NodeSettings } from "../../streams/erasures.js";
+import type { KeyEvent } from "../../streams/keys.js";
+import { readKeyEvent } from "../../streams/open.js";
+import { parseSubject, streamNames } from "../../streams/subjects.js";
+import type { IgnoredMessages } from "../monitoring/ignored.js";
+import type { ShareBinding } from "./key-store.js";
+
+/** A key as it is now, one for all of its entries: after years of refreshes they are too many to be told of each event. */
+interface Life {
+  record: KeyRecord;
+}
+
+/** One dealing of a key as its events tell, and as this node has a part in it. */
+export class KeyEntry {
+  readonly life: Life;
+  dealing: DealingRecord;
+  /** Which party this node is, 1…parties; 0 when it is none. */
+  readonly party: number;
+  /** What this node has said about it: on record, or journaled and on its way there. */
+  readonly said: Set<Word> = new Set<Word>();
+  /** When a client asked for its shares last, by the process's own clock. */
+  askedMs: number = -Infinity;
+  #key: ThresholdKey | undefined;
+
+  constructor(life: Life, dealing: DealingRecord, node: string) {
+    this.life = life;
+    this.dealing = dealing;
+    this.party = dealing.parties.indexOf(node) + 1;
+  }
+
+  /** The key as this dealing's parties see it. */
+  get record(): KeyRecord {
+    return recordIn(this.life.record, this.dealing);
+  }
+
+  get state(): KeyState {
+    return this.record.state;
+  }
+
+  /**
+   * The proposer was a client of the token. A client that has left the token since proposed it
+   * rightly if this node accepted it then.
+   */
+  get isAuthorised(): boolean {
+    return this.record.isAuthorised || this.said.has("accepted");
+  }
+
+  /** Its shares are to be erased: with the key, or because a later dealing has taken its place. */
+  get isDead(): boolean {
+    return isDead(this.record) || this.isRetired;
+  }
+
+  /** The key signs with the shares of a later dealing. */
+  get isRetired(): boolean {
+    return this.dealing.state === "retired";
+  }
+
+  /** It is on record that this node takes no part: no activation can count on its share any more. */
+  get isWithdrawn(): boolean {
+    return this.dealing.rejected.has(this.party);
+  }
+
+  /** What this node's share is bound to, on its disk and on its way there. */
+  get binding(): ShareBinding {
+    const { keyId: key, dealing } = this.record;
+    return { key, epoch: dealing.epoch, party: this.party, proposal: dealing.hash };
+  }
+
+  /**
+   * The checked numbers of the record. Parsed when first asked for: a start does not pay for keys
+   * that nobody uses.
+   * @throws HsmError `ERR_INVALID_MESSAGE`, `ERR_UNSUPPORTED_MECHANISM`
+   */
+  key(): ThresholdKey {
+    this.#key ??= thresholdKeyOf(this.record.proposal);
+    return this.#key;
+  }
+}
+
+export interface KeyDirectoryOptions {
+  readonly cluster: Cluster;
+  readonly node: string;
+  readonly ignored: IgnoredMessages;
+  readonly verify?: typeof verifyMessage;
+  /** Called after each event that changed an entry, in stream order. */
+  readonly onChange: (entry: KeyEntry) => void;
+  /** Called after each event on dealing a key anew. */
+  readonly onRedeal?: (record: KeyRecord) => void;
+  /** Called after each event on refreshing a key's shares. */
+  readonly onRefresh?: (record: KeyRecord) => void;
+  /** Called for an event in this node's name that it has not said: somebody has a copy of its identity. */
+  readonly onCopy?: (event: KeyEvent) => void;
+  /** Called for a new event that names a member, or relies on a token, that this node's cluster.toml lacks. */
+  readonly onUnknownMember?: (reason: string) => void;
+  /** A client of an earlier release has destroyed a former session key, and this node keeps it. */
+  readonly onSpared?: (key: string, client: string) => void;
+}
+
+const tellEveryMs = 60_000;
+
+export class KeyDirectory {
+  readonly #options: KeyDirectoryOptions;
+  readonly #lives: KeyLives;
+  /** By dealing: the hash of its proposal. */
+  readonly #entries = new Map<string, KeyEntry>();
+  /** What this node has said of wishes to deal a key anew: `hash type`. */
+  readonly #steps = new Set<string>();
+  /** Hashes of what this node has journaled in this life, or had not published before. */
+  readonly #journaled = new Set<string>();
+  #isWhole = false;
+  readonly #spared = new Set<string>();
+  #toldMs = -Infinity;
+  #ownSettings: NodeSettings | undefined;
+  #lastOwn: StoredMessage | undefined;
+  #last: StoredMessage | undefined;
+
+  constructor(options: KeyDirectoryOptions) {
+    this.#options = options;
+    this.#lives = new KeyLives(options.cluster, {
+      verify: options.verify,
+      needs: (type, node) => ofAll.has(type) || (ofOneself.has(type) && node === options.node),
+      onRejudged: (record) => {
+        this.#update(record);
+        for (const entry of this.#entriesOf(record)) options.onChange(entry);
+      },
+    });
+  }
+
+  /** This node's part in the key's present dealing, or in that of an epoch. */
+  find(key: string, epoch?: number): KeyEntry | undefined {
+    const record = this.#lives.get(key);
+    if (record === undefined) return undefined;
+    const { dealing, others } = record;
+    const isPresent = epoch === undefined || epoch === dealing.epoch;
+    const wanted = isPresent ? dealing : others.find((one) => one.epoch === epoch);
+    return wanted === undefined ? undefined : this.#entries.get(wanted.hash);
+  }
+
+  entryOf(dealing: string): KeyEntry | undefined {
+    return this.#entries.get(dealing);
+  }
+
+  /** What this node last announced, on the stream or in its journal. */
+  get ownSettings(): NodeSettings | undefined {
+    return this.#ownSettings;
+  }
+
+  /** One for each dealing of each key. */
+  get entries(): Iterable<KeyEntry> {
+    return this.#entries.values();
+  }
+
+  get records(): Iterable<KeyRecord> {
+    return this.#lives.all();
+  }
+
+  /** Whether this node has published this step for the redeal request, or the cause of erasure, with this hash. */
+  hasTaken(step: KeyEvent["type"], hash: string): boolean {
+    return this.#steps.has(`${hash} ${step}`);
+  }
+
+  /** The newest message that this node has on THSM_KEY itself. */
+  get lastOwn(): StoredMessage | undefined {
+    return this.#lastOwn;
+  }
+
+  /** The newest message that was taken in. */
+  get last(): StoredMessage | undefined {
+    return this.#last;
+  }
+
+  /** Keys that sign, and in whose present dealing this node has a part. */
+  get active(): KeyRecord[] {
+    const { node } = this.#options;
+    return [...this.#lives.all()].filter(
+      ({ state, dealing }) => state === "active" && dealing.parties.includes(node),
+    );
+  }
+
+  /** Takes in the next message of THSM_KEY. Never throws for what stands in it. */
+  apply(message: StoredMessage): void {
+    this.#last = message;
+    try {
+      this.#apply(message);
+    } catch (error) {
+      if (!(error instanceof HsmError)) throw error;
+      this.#ignore(error.code, error.message);
+    }
+  }
+
+  /** This node has journaled the message, and the stream will have it: it must not say the same in other words. */
+  hasSaid(message: SignedMessage): void {
+    if (message.stream !== streamNames.keys) return;
+    this.#journaled.add(message.hash);
+    const event = readKeyEvent(message);
+    if (event !== undefined) this.#remember(event);
+  }
+
+  /** What this node has said before is here, or was told by `hasSaid`: from now on anything else is not its own. */
+  isWhole(): void {
+    this.#isWhole = true;
+  }
+
+  #remember(event: KeyEvent): void {
+    if ("party" in event) this.#entries.get(event.proposal)?.said.add(wordOf(event));
+    else if (isRedealStep(event) && "node" in event) {
+      this.#steps.add(`${event.proposal} ${event.type}`);
+    } else if (event.type === "erasure-scheduled" || event.type === "closed") {
+      this.#steps.add(`${event.id} ${event.type}`);
+    } else if (event.type === "node-settings" && event.n > (this.#ownSettings?.n ?? -1)) {
+      this.#ownSettings = event;
+    }
+  }
+
+  #apply(message: StoredMessage): void {
+    const { node, onChange, onRedeal, onRefresh, onCopy } = this.#options;
+    // Certificates and data of applications: no node needs them.
+    if (parseSubject(message.subject).kind === "object") return;
+    const event = this.#lives.open(message);
+    if (event === undefined) return;
+    const isOwn = "node" in event && event.node === node;
+    // Also one that no rule takes: the chain continues behind it.
+    if (isOwn) this.#lastOwn = message;
+    if (isOwn && this.#isWhole && !this.#journaled.has(message.hash)) onCopy?.(event);
+    const unknown = ("parties" in event ? event.parties : []).find(
+      (name) => this.#options.cluster.find("node", name) === undefined,
+    );
+    if (unknown !== undefined)
+      this.#tell(`${event.type} of key ${event.key} names the unknown node ${unknown}`);
+    const { record } = this.#lives.take(event, message.hash);
+    if (isOwn) this.#remember(event);
+    if (record === undefined) return;
+    const changed = this.#update(record);
+    if (event.type === "destroyed" && mistakesForSessionKey(record, event)) this.#spare(event);
+    if (event.type === "proposed" && !record.isAuthorised) {
+      this.#ignore("ERR_UNKNOWN_SENDER", `${event.client} has no token ${event.token}`);
+    }
+    // Another party's word gives this node nothing to do, unless it may have settled a dealing.
+    const isSettling = "party" in event && wordOf(event) === "confirmed";
+    const isForAll = isOwn || isSettling || !("node" in event);
+    for (const entry of isForAll ? this.#entriesOf(record) : changed) onChange(entry);
+    if (isRedealStep(event)) onRedeal?.(record);
+    if (isRefreshStep(event)) onRefresh?.(record);
+  }
+
+  /** Returns the entries whose shares serve something else now. */
+  #update(record: KeyRecord): KeyEntry[] {
+    const life = this.#entries.get(record.hash)?.life ?? { record };
+    life.record = record;
+    const changed: KeyEntry[] = [];
+    for (const dealing of dealingsOf(record)) {
+      const known = this.#entries.get(dealing.hash);
+      if (known?.dealing === dealing) continue;
+      const entry = known ?? new KeyEntry(life, dealing, this.#options.node);
+      if (known?.dealing.state !== dealing.state) changed.push(entry);
+      entry.dealing = dealing;
+      this.#entries.set(dealing.hash, entry);
+    }
+    return changed;
+  }
+
+  /** But for those that this node is done with: a later dealing has taken their place, and it has said that they are erased. */
+  #entriesOf(record: KeyRecord): KeyEntry[] {
+    return dealingsOf(record)
+      .map(({ hash }) => this.#entries.get(hash))
+      .filter((entry) => entry !== undefined)
+      .filter((entry) => isDead(record) || !entry.isRetired || !entry.said.has("erased"));
+  }
+
+  #ignore(code: HsmErrorCode, why: string): void {
+    this.#options.ignored.count(code, why);
+    if (code === "ERR_UNKNOWN_SENDER") this.#tell(why);
+  }
+
+  /** Once for each key, because a client can repeat the event without end. */
+  #spare({ key, client }: { key: string; client: string }): void {
+    if (!this.#isWhole || this.#spared.has(key)) return;
+    this.#spared.add(key);
+    this.#options.onSpared?.(key, client);
+  }
+
+  /** At most once a minute, because any member can publish such events. */
+  #tell(reason: string): void {
+    if (!this.#isWhole || performance.now() - this.#toldMs < tellEveryMs) return;
+    this.#toldMs = performance.now();
+    this.#options.onUnknownMember?.(reason);
+  }
+}
+
+/**
+ * Nodes' events at which a rule looks, and below those for this node's memory of what it said. The others are their
+ * dealer's concern.
+ */
+const ofAll: ReadonlySet<string> = new Set<KeyEvent["type"]>([
+  "accepted",
+  "rejected",
+  "erased",
+  "erasure-scheduled",
+  "closed",
+  "node-settings",
+  "redeal-approved",
+  "redeal-vetoed",
+  "redeal-released",
+  "redealt-accepted",
+  "redealt-rejected",
+  "redealt-confirmed",
+  "redealt-erased",
+  "refresh-ready",
+  "refresh-refused",
+  "refresh-dealt",
+  "refreshed-accepted",
+  "refreshed-rejected",
+  "refreshed-confirmed",
+  "refreshed-erased",
+]);
+const ofOneself: ReadonlySet<string> = new Set<KeyEvent["type"]>(["zone-known", "redeal-seen"]);

@@ -1,0 +1,182 @@
+/**
+ * @module This node's own copy of the signed messages of THSM_KEY, from which `thsm cluster recover` rebuilds the
+ * stream. The file only grows, and takes nothing while the history is in doubt. Where the stream differs from the file,
+ * it is logged again from that number on: see `keys/histories.ts`. The file holds only verified messages, so a start
+ * need not verify them again.
+ */
+import { open } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { describeError, HsmError, reasonOf } from "../../errors.js";
+import type { Cluster } from "../../identity/cluster.js";
+import { isMissing, syncDirectory } from "../../identity/secret-file.js";
+import type { Logger } from "../../log.js";
+import { formatEntry } from "../../streams/entry-line.js";
+import {
+  claimedSender,
+  verifyMessage,
+  type SignedMessage,
+  type StoredMessage,
+} from "../../streams/envelope.js";
+import { keyLogName, readKeyLog } from "../../streams/key-log.js";
+import { parseJson } from "../../validation/validate.js";
+
+const inDoubt = new HsmError(
+  "ERR_JOURNAL",
+  "the node does not write its key log until it has confirmed that the audit log is unaltered",
+);
+
+export class KeyLog {
+  /** While this returns false, messages wait in memory, and `sync` fails. */
+  isHistoryIntact: () => boolean = () => true;
+  readonly #path: string;
+  readonly #log: Logger;
+  readonly #verified = new Set<string>();
+  /** The newest history in the log, by sequence number. */
+  readonly #history: (string | undefined)[] = [];
+  readonly #unwritten: string[] = [];
+  /** The file's length after the last complete write. Undefined until the first write of this process. */
+  #size: number | undefined;
+  #added = 0;
+  /** How many of the added lines are on disk. Below 0 at first: an earlier process may have died before its fsync. */
+  #synced = -1;
+  #writing: Promise<void> | undefined;
+  #failure: HsmError | undefined;
+
+  private constructor(path: string, log: Logger) {
+    this.#path = path;
+    this.#log = log;
+  }
+
+  /** Never rejects: the node signs without its log. */
+  static async open(dataDir: string, log: Logger): Promise<KeyLog> {
+    const keyLog = new KeyLog(join(dataDir, keyLogName), log);
+    try {
+      for await (const message of readKeyLog(keyLog.#path)) {
+        if (message !== undefined) keyLog.#remember(message);
+      }
+    } catch (error) {
+      if (!isMissing(error))
+        log.error(
+          { event: "cannot-read-the-key-log", error: describeError(error) },
+          "cannot read the key log",
+        );
+    }
+    return keyLog;
+  }
+
+  /** Why the file cannot be written. Undefined while it can, and while writing only waits for an intact history. */
+  get writeFailure(): string | undefined {
+    return this.#failure === inDoubt ? undefined : this.#failure?.message;
+  }
+
+  /** As `verifyMessage`, but skips the arithmetic for a message that is in the log. */
+  readonly verify: typeof verifyMessage = (cluster, message) =>
+    (this.#verified.has(nameOf(message)) ? claimedSender : verifyMessage)(cluster, message);
+
+  /** Takes the next message of the stream, and starts to write it. Skips junk. */
+  add(cluster: Cluster, message: StoredMessage): void {
+    const name = nameOf(message);
+    if (this.#history[message.seq] === name) return;
+    if (!this.#verified.has(name) && !isSignedJson(cluster, message)) return;
+    this.#remember(message);
+    this.#unwritten.push(formatEntry({ seq: message.seq, message }));
+    this.#added++;
+    this.sync().catch(() => undefined);
+  }
+
+  /**
+   * Resolves when every message added so far is on disk.
+   * @throws HsmError `ERR_JOURNAL`, from a failed write until `resume` succeeds
+   */
+  async sync(): Promise<void> {
+    const wanted = this.#added;
+    while (this.#synced < wanted && this.#failure === undefined) await this.#flush();
+    if (this.#failure !== undefined) throw this.#failure;
+  }
+
+  /** Call this periodically. Returns true if writing had failed and works again. */
+  async resume(): Promise<boolean> {
+    if (this.#failure === undefined) return false;
+    await this.#flush();
+    if (this.#failure !== undefined) return false;
+    await this.sync().catch(() => undefined);
+    return true;
+  }
+
+  async close(): Promise<void> {
+    await this.sync().catch(() => undefined);
+  }
+
+  #flush(): Promise<void> {
+    return (this.#writing ??= this.#write().finally(() => (this.#writing = undefined)));
+  }
+
+  async #write(): Promise<void> {
+    if (!this.isHistoryIntact()) {
+      this.#failure ??= inDoubt;
+      return;
+    }
+    const hasFailed = this.#failure !== undefined && this.#failure !== inDoubt;
+    const count = this.#unwritten.length;
+    try {
+      await this.#append(this.#unwritten.join(""));
+    } catch (cause) {
+      const text = `cannot write ${this.#path}: ${reasonOf(cause)}; until this is fixed, the node does not confirm refreshes or redeals and does not erase shares of recorded keys`;
+      if (!hasFailed)
+        this.#log.error(
+          { event: "cannot-write-the-key-log", error: text },
+          "cannot write the key log",
+        );
+      this.#failure = new HsmError("ERR_JOURNAL", text, { cause });
+      return;
+    }
+    if (hasFailed)
+      this.#log.info({ event: "the-key-log-is-written-again" }, "the key log is writable again");
+    this.#failure = undefined;
+    this.#unwritten.splice(0, count);
+    this.#synced = this.#added - this.#unwritten.length;
+  }
+
+  async #append(lines: string): Promise<void> {
+    const file = await open(this.#path, "a+", 0o600);
+    try {
+      const { size } = await file.stat();
+      const start = (this.#size = Math.min(this.#size ?? size, size));
+      // Only a failed write of this process lies behind `start`.
+      if (this.#failure !== undefined && size > start) await file.truncate(start);
+      const last = Buffer.from("\n");
+      if (start > 0) await file.read(last, 0, 1, start - 1);
+      // A crash may have left half a line.
+      await file.appendFile(last.toString() === "\n" ? lines : `\n${lines}`);
+      await file.datasync();
+      if (start === 0) await syncDirectory(dirname(this.#path));
+      this.#size = (await file.stat()).size;
+    } finally {
+      await file.close();
+    }
+  }
+
+  #remember(message: StoredMessage): void {
+    const name = nameOf(message);
+    this.#verified.add(name);
+    this.#history.length = Math.min(this.#history.length, message.seq);
+    this.#history[message.seq] = name;
+  }
+}
+
+/** The hash covers the signature, but not the identity that the header claims for it. */
+function nameOf({ hash, signature }: SignedMessage): string {
+  return Buffer.from(hash + signature.split(" ")[1], "hex").toString("latin1");
+}
+
+/** Events of later releases pass. Other bytes would take up to six times their length in the log. */
+function isSignedJson(cluster: Cluster, message: SignedMessage): boolean {
+  try {
+    parseJson(message.payload);
+    verifyMessage(cluster, message);
+    return true;
+  } catch (error) {
+    if (error instanceof HsmError) return false;
+    throw error;
+  }
+}

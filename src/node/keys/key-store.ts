@@ -1,0 +1,284 @@
+/**
+ * @module Key shares at rest: one file a dealing, AES-256-GCM under a key that is derived from the node's
+ * secret. A copy of the share files without the secret is worth nothing, and a file that was swapped
+ * for another key's, or for an older dealing's, does not open.
+ */
+import {
+  createCipheriv,
+  createDecipheriv,
+  hkdfSync,
+  randomBytes,
+  timingSafeEqual,
+} from "node:crypto";
+import { mkdir, readdir, rename, stat } from "node:fs/promises";
+import { join } from "node:path";
+import { HsmError, reasonOf } from "../../errors.js";
+import {
+  eraseDrafts,
+  eraseFile,
+  isMissing,
+  readIfPresent,
+  readSecretFile,
+  requireSafeDirectory,
+  requireSecretFiles,
+  syncDirectory,
+  writeSecretFile,
+} from "../../identity/secret-file.js";
+
+const secretLength = 32;
+const saltLength = 16;
+const nonceLength = 12;
+const tagLength = 16;
+/** File format 1: magic ‖ salt ‖ nonce ‖ ciphertext ‖ tag. */
+const magic = Buffer.from("THSMKS\0\x01", "latin1");
+const headerLength = magic.length + saltLength + nonceLength;
+/** A key's first dealing goes by its id alone; the proposal's hash tells the later ones. */
+const shareFile = /^([0-9a-f]{32})(?:-([0-9a-f]{64}))?\.share$/;
+
+/** What a stored share belongs to. All of it is authenticated. */
+export interface ShareBinding {
+  readonly key: string;
+  readonly epoch: number;
+  readonly party: number;
+  /** Hash of the `proposed` event. */
+  readonly proposal: string;
+}
+
+/** A file in the store. That of a first dealing has no hash in its name. */
+export interface StoredShare {
+  readonly key: string;
+  readonly proposal: string | undefined;
+}
+
+type Dealt = Pick<ShareBinding, "key" | "epoch" | "proposal">;
+
+export class KeyStore {
+  readonly #directory: string;
+  readonly #secret: Buffer;
+  /** Names of the files. */
+  readonly #present: Set<string>;
+
+  private constructor(directory: string, secret: Buffer, present: Set<string>) {
+    this.#directory = directory;
+    this.#secret = secret;
+    this.#present = present;
+  }
+
+  /**
+   * Opens the shares below `dataDir`, and makes the node's secret when there is none yet.
+   * @throws HsmError `ERR_UNTRUSTED_FILE`; `ERR_INVALID_CONFIG` when there are shares without the
+   * secret that opens them
+   */
+  static async open(dataDir: string): Promise<KeyStore> {
+    const directory = join(dataDir, "keys");
+    await mkdir(directory, { recursive: true, mode: 0o700 });
+    await eraseDrafts(directory);
+    // A killed process may have renamed or removed a share without syncing, and this one will report on what it finds.
+    await syncDirectory(directory);
+    const path = join(dataDir, "secret");
+    if ((await sharesIn(directory)).size === 0 && (await readIfPresent(path)) === undefined) {
+      await writeSecretFile(path, randomBytes(secretLength));
+    }
+    return await KeyStore.inspect(dataDir);
+  }
+
+  /** As `open`, but changes nothing. The directory of a node that has never run gives an empty store. */
+  static async inspect(dataDir: string): Promise<KeyStore> {
+    const directory = join(dataDir, "keys");
+    const present = await sharesIn(directory);
+    const path = join(dataDir, "secret");
+    if (await stat(path).then(() => false, isMissing)) {
+      if (present.size === 0) return new KeyStore(directory, Buffer.alloc(0), present);
+      throw new HsmError(
+        "ERR_INVALID_CONFIG",
+        `${path} is missing: restore it, or remove ${directory} and replace the node with one that has a new name`,
+      );
+    }
+    const secret = await readSecretFile(path);
+    if (secret.length !== secretLength) {
+      throw new HsmError("ERR_INVALID_CONFIG", `${path}: expected ${secretLength} bytes`);
+    }
+    await KeyStore.check(dataDir);
+    return new KeyStore(directory, secret, present);
+  }
+
+  /**
+   * Whether nobody else can read or replace what lies below `dataDir`; changes nothing.
+   * @throws HsmError `ERR_UNTRUSTED_FILE`
+   */
+  static async check(dataDir: string): Promise<void> {
+    const directory = join(dataDir, "keys");
+    const names = await readIfThere(directory);
+    if (names === undefined) return;
+    await requireSafeDirectory(directory);
+    const shares = names
+      .filter((name) => shareFile.test(name))
+      .map((name) => join(directory, name));
+    await requireSecretFiles(shares.length > 0 ? [join(dataDir, "secret"), ...shares] : []);
+  }
+
+  /** Why the secret on disk would not open the shares after a restart. Undefined if it would. */
+  async secretFault(): Promise<string | undefined> {
+    const path = join(this.#directory, "..", "secret");
+    const advice = "the node loses all its shares if it restarts before you repair this file";
+    try {
+      const onDisk = await readSecretFile(path);
+      const isSame = onDisk.length === secretLength && timingSafeEqual(onDisk, this.#secret);
+      onDisk.fill(0);
+      return isSame ? undefined : `${path} has changed; ${advice}`;
+    } catch (error) {
+      return `${reasonOf(error)}; ${advice}`;
+    }
+  }
+
+  /** Changes whenever the share's file is written, replaced, removed, or gets another owner or mode. */
+  async stampOf(share: Dealt): Promise<string> {
+    return await stat(this.#path(share)).then(
+      ({ ino, size, ctimeMs, mode, uid }) => [ino, size, ctimeMs, mode, uid].join(" "),
+      () => "",
+    );
+  }
+
+  /** Checks what can be checked without the share's binding. @throws as `load` */
+  async requireWellFormed({ key, proposal }: StoredShare): Promise<void> {
+    const epoch = proposal === undefined ? 0 : 1;
+    await readShareFile(this.#path({ key, epoch, proposal: proposal ?? "" }));
+  }
+
+  /** The key of each share that is here. */
+  get keys(): readonly string[] {
+    return [...this.#present].flatMap((name) => shareFile.exec(name)?.[1] ?? []);
+  }
+
+  get shares(): readonly StoredShare[] {
+    return [...this.#present].flatMap((name) => {
+      const [, key, proposal] = shareFile.exec(name) ?? [];
+      return key === undefined ? [] : [{ key, proposal }];
+    });
+  }
+
+  hasShareOf(key: string): boolean {
+    for (const name of this.#present) if (name.startsWith(key)) return true;
+    return false;
+  }
+
+  /** Whether a file has this dealing's name. All proposals of one key id share the name of the first dealing. */
+  has(share: Dealt): boolean {
+    return this.#present.has(nameOf(share));
+  }
+
+  /** As `has`, but the file of a first dealing must also open under this binding. */
+  async holds(binding: ShareBinding): Promise<boolean> {
+    if (binding.epoch > 0 || !this.has(binding)) return this.has(binding);
+    try {
+      (await this.load(binding)).fill(0);
+      return true;
+    } catch (error) {
+      if (!(error instanceof HsmError)) throw error;
+      const bytes = await readIfPresent(this.#path(binding));
+      // Zeros remain when a release up to 0.2.0 is killed between overwriting and removing a file.
+      if (bytes === undefined || bytes.every((byte) => byte === 0)) await this.erase(binding);
+      else if (error.code !== "ERR_INVALID_KEY_SHARE") throw error;
+      return false;
+    }
+  }
+
+  /** Stores a share durably and atomically. `share` is secret; the caller erases it. */
+  async save(binding: ShareBinding, share: Uint8Array): Promise<void> {
+    const salt = randomBytes(saltLength);
+    const nonce = randomBytes(nonceLength);
+    const key = this.#deriveKey(salt, binding.key);
+    const cipher = createCipheriv("aes-256-gcm", key, nonce).setAAD(associatedData(binding));
+    const sealed = [cipher.update(share), cipher.final(), cipher.getAuthTag()];
+    key.fill(0);
+    const bytes = Buffer.concat([magic, salt, nonce, ...sealed]);
+    await writeSecretFile(this.#path(binding), bytes);
+    this.#present.add(nameOf(binding));
+  }
+
+  /**
+   * The share in clear, which the caller erases.
+   * @throws HsmError `ERR_INVALID_KEY_SHARE` when the file is damaged or belongs to another dealing,
+   * `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE`
+   */
+  async load(binding: ShareBinding): Promise<Uint8Array> {
+    const path = this.#path(binding);
+    const bytes = await readShareFile(path);
+    const salt = bytes.subarray(magic.length, magic.length + saltLength);
+    const key = this.#deriveKey(salt, binding.key);
+    const nonce = bytes.subarray(magic.length + saltLength, headerLength);
+    let share: Buffer | undefined;
+    try {
+      const decipher = createDecipheriv("aes-256-gcm", key, nonce, { authTagLength: tagLength })
+        .setAAD(associatedData(binding))
+        .setAuthTag(bytes.subarray(-tagLength));
+      share = decipher.update(bytes.subarray(headerLength, -tagLength));
+      // GCM is a stream: nothing is held back, `final` only checks the tag.
+      decipher.final();
+      return share;
+    } catch (cause) {
+      share?.fill(0);
+      throw new HsmError(
+        "ERR_INVALID_KEY_SHARE",
+        `cannot decrypt ${path}: the file is damaged, or belongs to another key, dealing or node`,
+        {
+          cause,
+        },
+      );
+    } finally {
+      key.fill(0);
+    }
+  }
+
+  /** Overwrites and removes the share of a dealing. Does nothing when there is none. */
+  async erase(share: Dealt): Promise<void> {
+    const path = this.#path(share);
+    // After a crash, zeros under the share's name would pass for a share. The next start erases a draft.
+    const draft = `${path}.0.tmp`;
+    try {
+      await rename(path, draft);
+      await syncDirectory(this.#directory);
+    } catch (error) {
+      if (!isMissing(error)) throw error;
+    }
+    await eraseFile(draft);
+    this.#present.delete(nameOf(share));
+  }
+
+  #path(share: Dealt): string {
+    return join(this.#directory, nameOf(share));
+  }
+
+  #deriveKey(salt: Uint8Array, key: string): Buffer {
+    return Buffer.from(hkdfSync("sha256", this.#secret, salt, `thsm/v1 key share\0${key}`, 32));
+  }
+}
+
+function nameOf({ key, epoch, proposal }: Dealt): string {
+  return epoch === 0 ? `${key}.share` : `${key}-${proposal}.share`;
+}
+
+async function readShareFile(path: string): Promise<Buffer> {
+  const bytes = await readSecretFile(path);
+  if (bytes.length < headerLength + tagLength || !bytes.subarray(0, magic.length).equals(magic)) {
+    throw new HsmError("ERR_INVALID_KEY_SHARE", `${path} is not a key share file`);
+  }
+  return bytes;
+}
+
+async function sharesIn(directory: string): Promise<Set<string>> {
+  return new Set((await readIfThere(directory))?.filter((name) => shareFile.test(name)));
+}
+
+async function readIfThere(directory: string): Promise<string[] | undefined> {
+  try {
+    return await readdir(directory);
+  } catch (error) {
+    if (isMissing(error)) return undefined;
+    throw error;
+  }
+}
+
+function associatedData({ key, epoch, party, proposal }: ShareBinding): Buffer {
+  return Buffer.from(["thsm/v1 key share", key, epoch, party, proposal].join("\0"), "utf8");
+}

@@ -1,0 +1,247 @@
+/**
+ * @module This node's part when a key is dealt anew. It shows on its own console what is wished, takes its operator's word
+ * from there and from nowhere else, and gives its share away only when enough holders have approved the very same, on
+ * record. What it sends is sealed to the process that deals, and no stream keeps it.
+ */
+import type { NatsConnection } from "nats";
+import { describeError } from "../../errors.js";
+import type { Cluster } from "../../identity/cluster.js";
+import { custodianFingerprint } from "../../identity/custodian.js";
+import { identityFingerprint, NodeConsole, type ShownRedeal } from "../../identity/console.js";
+import type { IdentityKey } from "../../identity/identity-key.js";
+import type { DealingRecord } from "../../keys/dealing.js";
+import type { KeyRecord } from "../../keys/key-life.js";
+import {
+  askedHolders,
+  baseOf,
+  clientsIn,
+  custodyIn,
+  holderNames,
+  isExpired,
+  longestWishMs,
+  type RedealRecord,
+} from "../../keys/redeal-life.js";
+import type { Logger } from "../../log.js";
+import { messageHeaders, signMessage, type SignedMessage } from "../../streams/envelope.js";
+import { sealShare } from "../../streams/sealing.js";
+import { formatSubject } from "../../streams/subjects.js";
+import type { HistoryGuard } from "../storage/history-guard.js";
+import type { KeyDirectory } from "./key-directory.js";
+import type { KeyStore } from "./key-store.js";
+import { KeyVoice } from "./event-publisher.js";
+import type { NodeOutbox } from "../storage/outbox.js";
+
+export interface RedealsOptions {
+  readonly node: string;
+  readonly key: IdentityKey;
+  readonly cluster: Cluster;
+  readonly connection: Pick<NatsConnection, "publish">;
+  readonly directory: KeyDirectory;
+  readonly store: KeyStore;
+  readonly outbox: NodeOutbox;
+  readonly guard: Pick<HistoryGuard, "sure" | "require">;
+  readonly dataDir: string;
+  readonly log: Logger;
+  readonly now: () => number;
+}
+
+type Step = Parameters<KeyVoice["take"]>[0];
+
+export class Redeals {
+  readonly #options: RedealsOptions;
+  readonly #console: NodeConsole;
+  readonly #voice: KeyVoice;
+  /** Keys with a wish that is not over, or was not when this looked last. */
+  readonly #keys = new Set<string>();
+  /** Said, and perhaps not yet on the stream: `hash step`. */
+  readonly #taken = new Set<string>();
+  /** By wish: this node's sealed share, which is sent until it has served. */
+  readonly #sealed = new Map<string, SignedMessage>();
+  #isBusy = false;
+  /** The console has what there was at the last look. */
+  #isShown = false;
+  #trouble = "";
+
+  private constructor(options: RedealsOptions, console: NodeConsole) {
+    this.#options = options;
+    this.#console = console;
+    this.#voice = new KeyVoice(options);
+  }
+
+  static async open(options: RedealsOptions): Promise<Redeals> {
+    const redeals = new Redeals(options, await NodeConsole.open(options.dataDir));
+    for (const record of options.directory.records) redeals.consider(record);
+    return redeals;
+  }
+
+  /** To be called whenever something was said of dealing a key anew. */
+  consider({ keyId, redeals }: KeyRecord): void {
+    if (redeals.length === 0) return;
+    this.#keys.add(keyId);
+    this.#isShown = false;
+  }
+
+  /** To be called every second. Never rejects. */
+  async tick(): Promise<void> {
+    if (this.#isBusy) return;
+    this.#isBusy = true;
+    try {
+      await this.#look();
+      this.#trouble = "";
+    } catch (error) {
+      const text = describeError(error);
+      if (text !== this.#trouble)
+        this.#options.log.error(
+          { event: "cannot-deal-anew-now", error: text },
+          "cannot process redeal requests; retrying",
+        );
+      this.#trouble = text;
+    } finally {
+      this.#isBusy = false;
+    }
+  }
+
+  async #look(): Promise<void> {
+    const { node, key, directory } = this.#options;
+    // What was said about nothing stays until there is something again.
+    if (this.#keys.size === 0 && this.#isShown) return;
+    const verdicts = await this.#console.verdicts();
+    const shown: ShownRedeal[] = [];
+    for (const keyId of this.#keys) {
+      const record = directory.find(keyId)?.record;
+      const open = record?.redeals.filter((redeal) => !this.#isOver(record, redeal)) ?? [];
+      if (record === undefined || open.length === 0) this.#keys.delete(keyId);
+      else for (const redeal of open) shown.push(...(await this.#step(record, redeal, verdicts)));
+    }
+    const hashes = new Set(shown.map(({ hash }) => hash));
+    for (const hash of verdicts.keys()) if (!hashes.has(hash)) await this.#console.forget(hash);
+    for (const hash of this.#sealed.keys()) if (!hashes.has(hash)) this.#sealed.delete(hash);
+    const fingerprint = identityFingerprint(key.publicKey.text);
+    await this.#console.show({ node, fingerprint, redeals: shown });
+    this.#isShown = true;
+  }
+
+  #isOver({ state }: KeyRecord, redeal: RedealRecord): boolean {
+    return redeal.end !== undefined || state !== "active" || isExpired(redeal, this.#options.now());
+  }
+
+  /** Does what is next. Returns what the operator is to see of it: nothing on a node that has no share to give. */
+  async #step(
+    record: KeyRecord,
+    redeal: RedealRecord,
+    verdicts: ReadonlyMap<string, string>,
+  ): Promise<ShownRedeal[]> {
+    const { node, log } = this.#options;
+    const { hash, wish, backup, approved, released, needed, dealing } = redeal;
+    const base = baseOf(record, wish);
+    const isHolder = askedHolders(record, wish).includes(node);
+    if (!isHolder && !wish.parties.includes(node)) return [];
+    const obstacle = this.#obstacleTo(record, redeal);
+    if (obstacle !== undefined) {
+      if (!this.#taken.has(`${hash} obstacle`))
+        log.error({ event: "no-re-deal", key: wish.key, obstacle }, "redeal request refused");
+      this.#taken.add(`${hash} obstacle`);
+      return [];
+    }
+    await this.#take("redeal-seen", wish.key, hash);
+    if (!isHolder) return [];
+    // Custodians are asked, and no holder.
+    if (backup !== undefined) return [this.#shownOf(record, redeal, base)];
+    const verdict = verdicts.get(hash);
+    if (verdict === "reject") await this.#take("redeal-vetoed", wish.key, hash);
+    if (verdict === "approve") {
+      await this.#take("redeal-approved", wish.key, hash);
+      // By the record alone, which all others see too.
+      const isApproved = approved.has(node) && approved.size >= needed;
+      if (isApproved) await this.#take("redeal-released", wish.key, hash);
+      if (released.has(node) && dealing === undefined) await this.#send(base, redeal);
+    }
+    return [this.#shownOf(record, redeal, base)];
+  }
+
+  /** What stands in cluster.toml on this very machine decides who is who. */
+  #obstacleTo({ proposal }: KeyRecord, { wish }: RedealRecord): string | undefined {
+    const { cluster, now } = this.#options;
+    if (!cluster.mayUse(wish.client, proposal.token)) {
+      return `client ${wish.client} may not use token ${proposal.token}`;
+    }
+    if (Date.parse(wish.expires) > now() + longestWishMs) {
+      return `the request expires too far in the future (${wish.expires})`;
+    }
+    const other = wish.parties.find((name, index) => {
+      const member = cluster.find("node", name);
+      return member?.identity.text !== wish.identities[index] || member?.retired === true;
+    });
+    return other === undefined
+      ? undefined
+      : `${other} is retired, missing or has a different identity in this node's cluster.toml: compare cluster.toml on all machines`;
+  }
+
+  async #take(step: Step, keyId: string, hash: string): Promise<void> {
+    const name = `${hash} ${step}`;
+    if (this.#taken.has(name) || this.#options.directory.hasTaken(step, hash)) return;
+    await this.#voice.take(step, keyId, hash);
+    this.#taken.add(name);
+  }
+
+  async #send(base: DealingRecord, redeal: RedealRecord): Promise<void> {
+    const { connection, guard } = this.#options;
+    await guard.sure();
+    guard.require();
+    const message = this.#sealed.get(redeal.hash) ?? (await this.#seal(base, redeal));
+    this.#sealed.set(redeal.hash, message);
+    connection.publish(message.subject, message.payload, { headers: messageHeaders(message) });
+  }
+
+  async #seal({ epoch }: DealingRecord, { hash, wish }: RedealRecord): Promise<SignedMessage> {
+    const { node, key, directory, store } = this.#options;
+    const entry = directory.find(wish.key, epoch);
+    if (entry === undefined) throw new TypeError(`no dealing ${epoch} of ${wish.key}`);
+    const { client, sealingKey } = wish;
+    const { party } = entry;
+    const to = { key: wish.key, epoch, client, node, party, proposal: hash, sealingKey };
+    const share = await store.load(entry.binding);
+    try {
+      const sealed = await sealShare(to, share);
+      return signMessage(key, "", formatSubject({ kind: "beat", node }), sealed);
+    } finally {
+      share.fill(0);
+    }
+  }
+
+  #shownOf(
+    { label, proposal, dealing: present }: KeyRecord,
+    { hash, wish, backup, needed, approved }: RedealRecord,
+    base: DealingRecord,
+  ): ShownRedeal {
+    const clients = clientsIn(wish);
+    const guard = backup ?? custodyIn(wish).guard;
+    const { key, client, reason, expires, threshold, parties, identities, lost = [] } = wish;
+    return {
+      hash,
+      key,
+      label,
+      token: proposal.token,
+      client,
+      reason,
+      expires,
+      // A request may start from an earlier dealing. The administrator must see which present holders it removes.
+      threshold: present.threshold,
+      nextThreshold: threshold,
+      holders: [...new Set([...holderNames(base), ...holderNames(present)])],
+      next: parties,
+      fingerprints: identities.map(identityFingerprint),
+      lost,
+      needed,
+      approved: [...approved],
+      ...(guard === undefined
+        ? {}
+        : {
+            custodians: guard.custodians.map((one) => `${one.name}, ${custodianFingerprint(one)}`),
+            opening: guard.opening,
+          }),
+      ...(clients === undefined ? {} : { clients }),
+      ...(backup === undefined ? {} : { isRestore: true }),
+    };
+  }
+}

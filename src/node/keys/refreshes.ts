@@ -1,0 +1,467 @@
+/**
+ * @module This node's part when a key's holders refresh their shares: it says a one-time key, deals if it is asked to,
+ * sends each other holder its piece of that, and makes its own next share of the pieces that come. All but that share is
+ * in memory only: a node that has started anew says another one-time key, and the attempt is over.
+ */
+import { createHash } from "node:crypto";
+import type { Msg, NatsConnection } from "nats";
+import { describeError, HsmError, PieceError, reasonOf } from "../../errors.js";
+import type { Cluster } from "../../identity/cluster.js";
+import { fromBase64url, toBase64url } from "../../util/encoding.js";
+import type { IdentityKey } from "../../identity/identity-key.js";
+import { followsFrom } from "../../keys/group-key.js";
+import { expiryOf, type KeyRecord } from "../../keys/key-life.js";
+import { isExpired } from "../../keys/redeal-life.js";
+import { openRefreshes, refreshCount, type RefreshRecord } from "../../keys/refresh-life.js";
+import type { Logger } from "../../log.js";
+import { schemeOf, type Refresh } from "../../scheme/index.js";
+import type { SealedShare } from "../../streams/deals.js";
+import {
+  assembleMessage,
+  messageHeaders,
+  signatureOf,
+  signMessage,
+  type SignedMessage,
+} from "../../streams/envelope.js";
+import { readPiece, verifySender } from "../../streams/open.js";
+import { createSealingKey, sealShare, type SealingKey } from "../../streams/sealing.js";
+import { formatSubject, piecesTo } from "../../streams/subjects.js";
+import type { HistoryGuard } from "../storage/history-guard.js";
+import type { IgnoredMessages } from "../monitoring/ignored.js";
+import type { KeyDirectory, KeyEntry } from "./key-directory.js";
+import type { KeyStore } from "./key-store.js";
+import { KeyVoice } from "./event-publisher.js";
+import type { NodeOutbox } from "../storage/outbox.js";
+
+/** How far ahead an attempt may expire. */
+const longestMs = 600_000;
+/** When nobody finishes an attempt, its holders end it one after the other, until one has. */
+const turnMs = 1000;
+/** A share that nobody uses is gone so long after its dealing has expired. */
+const leftMs = 60_000;
+const longestReason = 400;
+/** How long dealers' pieces are waited for, from when the next dealing is on record: they are repeated every second. */
+const piecesMs = 8000;
+
+export interface RefreshesOptions {
+  readonly node: string;
+  readonly key: IdentityKey;
+  readonly cluster: Cluster;
+  readonly connection: Pick<NatsConnection, "publish" | "subscribe">;
+  readonly directory: KeyDirectory;
+  readonly store: KeyStore;
+  readonly outbox: NodeOutbox;
+  readonly guard: Pick<HistoryGuard, "sure" | "require" | "breach">;
+  readonly ignored: IgnoredMessages;
+  readonly log: Logger;
+  readonly now: () => number;
+  /** This node may be able to make its share of this dealing now. */
+  readonly onNews: (entry: KeyEntry) => void;
+}
+
+/** What this node has in memory of an attempt. */
+interface Part {
+  readonly keyId: string;
+  /** The one-time key that it has said. */
+  readonly said: string;
+  /** Undefined once the new share is made, or the attempt is over. */
+  sealingKey: SealingKey | undefined;
+  /** By dealer: what it has sealed to this node. */
+  readonly pieces: Map<number, SealedShare>;
+  /** By receiver: what this node has sealed to others. Undefined until it deals. */
+  sealed: ReadonlyMap<number, SignedMessage> | undefined;
+  /** Since when pieces are due, by the clock that nobody sets: the next dealing follows from what was dealt. */
+  dueMs: number | undefined;
+}
+
+export class Refreshes {
+  readonly #options: RefreshesOptions;
+  readonly #voice: KeyVoice;
+  /** By the hash of the attempt. */
+  readonly #parts = new Map<string, Part>();
+  /** Attempts in which this node takes no part, or none any more. */
+  readonly #declined = new Set<string>();
+  /** Steps are taken one after the other. */
+  #last = Promise.resolve();
+
+  constructor(options: RefreshesOptions) {
+    this.#options = options;
+    this.#voice = new KeyVoice(options);
+    options.connection.subscribe(piecesTo(options.node), {
+      callback: (error, received) => {
+        if (error === null) this.#receive(received);
+      },
+    });
+    for (const record of options.directory.records) this.consider(record);
+  }
+
+  /** To be called whenever something was said of refreshing a key's shares. */
+  consider({ keyId, refreshes }: Pick<KeyRecord, "keyId" | "refreshes">): void {
+    if (openRefreshes({ refreshes }).length === 0 && this.#parts.size === 0) return;
+    this.#last = this.#last
+      .then(() => this.#look(keyId))
+      .catch((error: unknown) => {
+        const text = describeError(error);
+        this.#options.log.error(
+          { event: "cannot-refresh-a-key-share-now", key: keyId, error: text },
+          "cannot process a refresh",
+        );
+      });
+  }
+
+  /** To be called every second: core NATS may have lost a piece, and who waits for one gives up some time. */
+  tick(): void {
+    const { directory, onNews } = this.#options;
+    for (const [hash, part] of this.#parts) {
+      const record = directory.find(part.keyId)?.record;
+      const refresh = record?.refreshes.find((one) => one.hash === hash);
+      if (record?.state !== "active" || refresh?.end !== undefined || refresh === undefined) {
+        this.#parts.delete(hash);
+        continue;
+      }
+      if (this.#overdueMs(refresh) >= 0) {
+        forget(part);
+        this.consider(record);
+        continue;
+      }
+      const entry = this.#nextOf(record, refresh);
+      this.#send(part, entry);
+      if (entry !== undefined && part.sealingKey !== undefined) onNews(entry);
+    }
+  }
+
+  /**
+   * This node's share of a dealing that its holders have made, which the caller erases; undefined as long as pieces are
+   * missing.
+   * @throws HsmError the reason to reject it: a PieceError names dealers
+   */
+  async renew(entry: KeyEntry): Promise<Uint8Array | undefined> {
+    const { store, guard } = this.#options;
+    const { keyId, dealing, refreshes, proposal } = entry.record;
+    const refresh = refreshes.find((one) => one.dealing === dealing.hash);
+    const part = this.#parts.get(refresh?.hash ?? "");
+    const sealingKey = part?.sealingKey;
+    if (refresh === undefined || part === undefined || sealingKey === undefined) return undefined;
+    await guard.sure();
+    guard.require();
+    const base = this.#baseOf(keyId, refresh);
+    const math = base && refreshOf(base);
+    if (base === undefined || math === undefined) return undefined;
+    const dealers = refresh.wish.dealers;
+    const dealt = dealers.map((party) => refresh.dealt.get(party) ?? []);
+    const commitments = dealt.map(bytesOf);
+    if (part.dueMs === undefined && !followsFrom(proposal, math.next(base.key(), commitments))) {
+      const text = "the new dealing does not match the dealers' commitments";
+      throw new HsmError("ERR_INVALID_MESSAGE", text);
+    }
+    part.dueMs ??= performance.now();
+    const sealed = dealers.map((party) => part.pieces.get(party));
+    const isLate = performance.now() - part.dueMs >= piecesMs;
+    if (sealed.includes(undefined) && !isLate) return undefined;
+    const opened: (Uint8Array | undefined)[] = [];
+    const present = await store.load(base.binding);
+    try {
+      for (const [i, piece] of sealed.entries()) {
+        opened.push(await openPiece(sealingKey, piece, dealt[i] ?? []));
+      }
+      const missing = dealers.filter((_, i) => opened[i] === undefined);
+      // The right one may come still.
+      for (const dealer of missing) part.pieces.delete(dealer);
+      if (missing.length > 0) {
+        if (!isLate) return undefined;
+        throw new PieceError(`received no sub-share from ${namesOf(base, missing)}`, { missing });
+      }
+      const pieces = opened.map((piece) => piece ?? new Uint8Array());
+      const renewed = await rightShare(entry, () => math.renew(base.key(), present, pieces));
+      if (renewed !== undefined) return renewed;
+      const wrong: number[] = [];
+      for (const [i, dealer] of dealers.entries()) {
+        const [piece, own] = [pieces[i] ?? new Uint8Array(), commitments[i] ?? []];
+        if (!(await math.isPiece(base.key(), entry.party, own, piece))) wrong.push(dealer);
+      }
+      if (wrong.length > 0) {
+        throw new PieceError(`received an invalid sub-share from ${namesOf(base, wrong)}`, {
+          wrong,
+        });
+      }
+      if ((await rightShare(base, () => present)) === undefined) {
+        throw new HsmError("ERR_INVALID_KEY_SHARE", "this node's current share is damaged");
+      }
+      const text =
+        "this node's share is intact, but adding the sub-shares does not give a valid share of the new dealing";
+      throw new HsmError("ERR_INVALID_MESSAGE", text);
+    } finally {
+      present.fill(0);
+      for (const piece of opened) piece?.fill(0);
+    }
+  }
+
+  /** The new share is made: forgets what it was made of. */
+  forget({ record }: KeyEntry): void {
+    const refresh = record.refreshes.find((one) => one.dealing === record.dealing.hash);
+    const part = this.#parts.get(refresh?.hash ?? "");
+    // What it has sealed to others is for them to open.
+    if (part !== undefined) forget(part, part.sealed);
+  }
+
+  async #look(keyId: string): Promise<void> {
+    const record = this.#options.directory.find(keyId)?.record;
+    if (record?.state !== "active") return;
+    for (const refresh of openRefreshes(record)) {
+      if (this.#overdueMs(refresh) >= 0) await this.#end(record, refresh);
+      else await this.#step(record, refresh);
+    }
+  }
+
+  /**
+   * To this node it is over, and its client may be gone. One of the holders says so: they wait for each other. But nobody
+   * must take this node's place meanwhile.
+   */
+  async #end({ keyId }: KeyRecord, refresh: RefreshRecord): Promise<void> {
+    const { hash, ready, wish } = refresh;
+    const party = this.#baseOf(keyId, refresh)?.party ?? 0;
+    const announced = ready.get(party);
+    const isOthers = announced !== undefined && announced !== this.#parts.get(hash)?.said;
+    const isItsTurn = party > 0 && this.#overdueMs(refresh) >= party * turnMs;
+    if (isOthers || isItsTurn) {
+      await this.#refuse(
+        keyId,
+        hash,
+        `the refresh expired at ${wish.expires}, by this node's clock`,
+      );
+    }
+  }
+
+  async #refuse(keyId: string, hash: string, reason: string): Promise<void> {
+    if (this.#declined.has(hash)) return;
+    this.#declined.add(hash);
+    this.#options.log.error(
+      { event: "no-part-in-a-refresh", key: keyId, reason },
+      "refresh refused",
+    );
+    const said = { reason: reason.slice(0, longestReason) };
+    await this.#voice.take("refresh-refused", keyId, hash, said);
+  }
+
+  async #step(record: KeyRecord, refresh: RefreshRecord): Promise<void> {
+    const { store } = this.#options;
+    const { hash, ready, wish } = refresh;
+    const { keyId } = record;
+    const base = this.#baseOf(keyId, refresh);
+    if (base === undefined || base.party === 0 || this.#declined.has(hash)) return;
+    const next = this.#nextOf(record, refresh);
+    const part = this.#parts.get(hash);
+    if (part === undefined) {
+      // An earlier life has made its share, and needs nothing else.
+      if (next !== undefined && store.has(next.binding)) return;
+      await this.#begin(record, refresh, base);
+      return;
+    }
+    // Another one is an earlier life's, or a copy's. What this one says is on its way, and ends the attempt.
+    if (ready.get(base.party) !== part.said || part.sealingKey === undefined) return;
+    const isDealer = wish.dealers.includes(base.party);
+    if (
+      isDealer &&
+      part.sealed === undefined &&
+      ready.size === base.record.dealing.parties.length
+    ) {
+      try {
+        await this.#deal(base, refresh, part);
+      } catch (error) {
+        await this.#refuse(keyId, hash, `this node cannot deal sub-shares: ${reasonOf(error)}`);
+      }
+    }
+  }
+
+  async #begin(record: KeyRecord, refresh: RefreshRecord, base: KeyEntry): Promise<void> {
+    const { guard } = this.#options;
+    const { hash } = refresh;
+    const { keyId } = record;
+    await guard.sure();
+    const reason = guard.breach?.message ?? this.#obstacleTo(record, refresh, base);
+    if (reason !== undefined) {
+      await this.#refuse(keyId, hash, reason);
+      return;
+    }
+    const sealingKey = await createSealingKey();
+    const { publicKey: said } = sealingKey;
+    const nothing = { pieces: new Map(), sealed: undefined, dueMs: undefined };
+    this.#parts.set(hash, { keyId, said, sealingKey, ...nothing });
+    await this.#voice.take("refresh-ready", keyId, hash, { sealingKey: said });
+  }
+
+  /** What stands in cluster.toml on this very machine decides who is who. */
+  #obstacleTo(record: KeyRecord, { wish }: RefreshRecord, base: KeyEntry): string | undefined {
+    const { cluster, node, now, store } = this.#options;
+    const { proposal } = base.record;
+    if (!cluster.mayUse(wish.client, proposal.token)) {
+      return `client ${wish.client} may not use token ${proposal.token}`;
+    }
+    if (Date.parse(wish.expires) > now() + longestMs)
+      return `the refresh expires too far in the future (${wish.expires})`;
+    const most = refreshOf(base)?.most;
+    if (most === undefined) return `shares of ${proposal.algorithm} keys cannot be refreshed`;
+    if (refreshCount(record) >= most)
+      return "the key has reached its maximum number of refreshes: run thsm key redeal";
+    const isApproved = record.redeals.some(
+      (one) => one.end === undefined && !isExpired(one, now()) && one.approved.has(node),
+    );
+    if (isApproved) return "this node's administrator has approved a redeal of the key";
+    // Its share may go with those of before: whoever has the node later must not find it.
+    const isLeft = record.others.some(
+      ({ state, epoch, hash: one, proposal: its }) =>
+        state === "proposed" &&
+        now() > expiryOf(its) + leftMs &&
+        store.has({ key: record.keyId, epoch, proposal: one }),
+    );
+    if (isLeft) return "THSM_KEY does not show how an earlier attempt ended: restart this node";
+    return store.has(base.binding) ? undefined : "this node holds no share of the key";
+  }
+
+  /** Draws a polynomial and seals what each party gets of it. When that is said, nothing else is left of it. */
+  async #deal(base: KeyEntry, refresh: RefreshRecord, part: Part): Promise<void> {
+    const { node, key } = this.#options;
+    const { keyId, dealing } = base.record;
+    const { hash, wish, ready } = refresh;
+    const contribution = await refreshOf(base)?.contribute(base.key());
+    if (contribution === undefined) return;
+    const sealed = new Map<number, SignedMessage>();
+    const commitments = contribution.commitments.map(toBase64url);
+    try {
+      for (const [party, sealingKey] of ready) {
+        const about = { key: keyId, epoch: dealing.epoch, client: wish.client, proposal: hash };
+        const piece = contribution.pieceOf(party);
+        const marked = Buffer.concat([markOf(commitments), piece]);
+        piece.fill(0);
+        const body = await sealShare({ ...about, node, party, sealingKey }, marked);
+        marked.fill(0);
+        if (party === base.party) part.pieces.set(party, body);
+        const to = dealing.parties[party - 1] ?? "";
+        sealed.set(party, signMessage(key, "", formatSubject({ kind: "piece", node, to }), body));
+      }
+    } finally {
+      contribution.erase();
+    }
+    sealed.delete(base.party);
+    part.sealed = sealed;
+    await this.#voice.take("refresh-dealt", keyId, hash, { commitments });
+    this.#send(part, undefined);
+  }
+
+  /** To all who have not made their shares yet. */
+  #send({ sealed = new Map() }: Part, next: KeyEntry | undefined): void {
+    const { connection } = this.#options;
+    for (const [party, message] of sealed) {
+      if (next?.record.dealing.accepted.has(party) === true) continue;
+      connection.publish(message.subject, message.payload, { headers: messageHeaders(message) });
+    }
+  }
+
+  #receive({ subject, data, headers }: Msg): void {
+    const { cluster, directory, ignored, onNews } = this.#options;
+    try {
+      const message = assembleMessage("", subject, data, signatureOf(headers));
+      const piece = readPiece(message);
+      const part = this.#parts.get(piece.proposal);
+      // Repeated, or of an attempt that is over or not known yet: it comes again.
+      if (part?.sealingKey?.publicKey !== piece.sealingKey) return;
+      const record = directory.find(part.keyId)?.record;
+      const refresh = record?.refreshes.find(({ hash }) => hash === piece.proposal);
+      const base = refresh && this.#baseOf(part.keyId, refresh);
+      const dealer = (base?.record.dealing.parties.indexOf(piece.node) ?? -1) + 1;
+      const isMeant =
+        piece.key === part.keyId &&
+        piece.epoch === base?.record.dealing.epoch &&
+        piece.party === base.party &&
+        refresh?.wish.dealers.includes(dealer) === true;
+      if (!isMeant || part.pieces.has(dealer)) return;
+      verifySender(cluster, message, piece, "node");
+      part.pieces.set(dealer, piece);
+      const next = record && refresh && this.#nextOf(record, refresh);
+      if (next !== undefined) onNews(next);
+    } catch (error) {
+      ignored.count(error instanceof HsmError ? error.code : "ERR_INTERNAL", describeError(error));
+    }
+  }
+
+  /** Below 0 as long as it has not expired. */
+  #overdueMs({ wish }: RefreshRecord): number {
+    return this.#options.now() - Date.parse(wish.expires);
+  }
+
+  /** This node's part in the dealing whose shares are refreshed. */
+  #baseOf(keyId: string, { wish }: RefreshRecord): KeyEntry | undefined {
+    const present = this.#options.directory.find(keyId);
+    return present?.record.dealing.hash === wish.proposal ? present : undefined;
+  }
+
+  /** And in the one that comes of it, once that is on record. */
+  #nextOf({ keyId, others }: KeyRecord, { dealing }: RefreshRecord): KeyEntry | undefined {
+    const next = others.find(({ hash }) => hash === dealing);
+    return next === undefined ? undefined : this.#options.directory.find(keyId, next.epoch);
+  }
+}
+
+/** Secrets that served an attempt; of what it has sealed nothing is left but `sealed`. */
+function forget(part: Part, sealed?: Part["sealed"]): void {
+  part.sealingKey = undefined;
+  part.pieces.clear();
+  part.sealed = sealed;
+}
+
+function refreshOf({ record }: KeyEntry): Refresh | undefined {
+  return schemeOf(record.proposal)?.refresh;
+}
+
+/** The share that was made, if it fits the public record: one look at it proves all pieces right. */
+async function rightShare(
+  entry: KeyEntry,
+  make: () => Uint8Array | Promise<Uint8Array>,
+): Promise<Uint8Array | undefined> {
+  let share: Uint8Array | undefined;
+  try {
+    share = await make();
+    if (await entry.key().isShareOf(entry.party, share)) return share;
+  } catch (error) {
+    if (!(error instanceof HsmError)) throw error;
+  }
+  share?.fill(0);
+  return undefined;
+}
+
+/**
+ * The piece in clear, which the caller erases; nothing for one that does not open: that is no piece either. Undefined when
+ * it belongs to other commitments: its dealer was started anew, and this is what it has dealt before.
+ */
+async function openPiece(
+  sealingKey: SealingKey,
+  sealed: SealedShare | undefined,
+  commitments: readonly string[],
+): Promise<Uint8Array | undefined> {
+  if (sealed === undefined) return undefined;
+  let marked: Uint8Array;
+  try {
+    marked = await sealingKey.open(sealed);
+  } catch (error) {
+    if (error instanceof HsmError) return new Uint8Array();
+    throw error;
+  }
+  const mark = markOf(commitments);
+  const isOfThese = mark.equals(marked.subarray(0, mark.length));
+  const piece = isOfThese ? Uint8Array.from(marked.subarray(mark.length)) : undefined;
+  marked.fill(0);
+  return piece;
+}
+
+/** What a piece begins with: which commitments it goes with. */
+function markOf(commitments: readonly string[]): Buffer {
+  return createHash("sha256").update(commitments.join()).digest();
+}
+
+function bytesOf(commitments: readonly string[] = []): Uint8Array[] {
+  return commitments.map((one) => fromBase64url(one, "commitment"));
+}
+
+function namesOf({ record }: KeyEntry, parties: readonly number[]): string {
+  return parties.map((party) => record.dealing.parties[party - 1]).join(", ");
+}

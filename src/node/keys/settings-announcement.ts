@@ -1,0 +1,34 @@
+/** @module A node publishes its tokens and its deletion delay on THSM_KEY whenever they differ from what it last published. */
+import type { Cluster } from "../../identity/cluster.js";
+import { membersOf } from "../../keys/token-members.js";
+import { chainStart } from "../../streams/envelope.js";
+import { settingsKey } from "../../streams/erasures.js";
+import type { KeyDirectory } from "./key-directory.js";
+import { KeyVoice, type KeyVoiceOptions } from "./event-publisher.js";
+
+/** THSM_KEY takes 64 KiB. A longer message would block all later key events of this node. */
+const longestMembers = 60_000;
+
+export interface SettingsAnnouncementOptions extends KeyVoiceOptions {
+  readonly cluster: Cluster;
+  readonly directory: KeyDirectory;
+  readonly destroyDelaySeconds: number;
+}
+
+/** Call this only while the history is intact: a stream that is being replaced must receive nothing new. */
+export async function announceSettings(options: SettingsAnnouncementOptions): Promise<void> {
+  const { cluster, directory, destroyDelaySeconds, log } = options;
+  const members = membersOf(cluster);
+  const last = directory.ownSettings;
+  const isSame = last?.members.join() === members.join();
+  if (isSame && last.destroyDelaySeconds === destroyDelaySeconds) return;
+  if (JSON.stringify(members).length > longestMembers) {
+    log.error(
+      { event: "too-many-token-members-to-announce", members: members.length },
+      "cannot publish this node's settings: the tokens in cluster.toml have too many clients",
+    );
+    return;
+  }
+  const settings = { members, destroyDelaySeconds };
+  await new KeyVoice(options).take("node-settings", settingsKey, chainStart, settings);
+}

@@ -1,0 +1,174 @@
+/**
+ * @module What this node takes from a dealer: proposals that it can serve, and shares sealed to its
+ * one-time keys that fit the public record.
+ */
+import { HsmError } from "../../errors.js";
+import type { Cluster } from "../../identity/cluster.js";
+import type { SealedShare } from "../../streams/deals.js";
+import { expiryOf } from "../../keys/key-life.js";
+import { createSealingKey, type SealingKey } from "../../streams/sealing.js";
+import type { KeyDirectory, KeyEntry } from "./key-directory.js";
+import type { KeyStore } from "./key-store.js";
+
+/** Keys that are not dead, at most, those of one token half of them: nobody must fill the node's disk and memory. */
+const maxKeys = 20_000;
+
+export const takenKeyId: HsmError = new HsmError(
+  "ERR_CONFLICT",
+  "this node holds a share of another key with this id: run thsm cluster recover, or generate a new key",
+);
+
+export interface ShareIntakeOptions {
+  readonly cluster: Cluster;
+  readonly store: Pick<KeyStore, "keys" | "hasShareOf">;
+  readonly directory: Pick<KeyDirectory, "find">;
+  readonly clockToleranceMs: number;
+  /** How far ahead a proposal may expire. */
+  readonly dealLifetimeMs: number;
+  readonly now: () => number;
+}
+
+export class ShareIntake {
+  readonly #options: ShareIntakeOptions;
+  /** One-time keys by the hash of the dealing's proposal: in memory only. */
+  readonly #sealingKeys = new Map<string, SealingKey>();
+
+  constructor(options: ShareIntakeOptions) {
+    this.#options = options;
+  }
+
+  isPrepared({ record }: KeyEntry): boolean {
+    return this.#sealingKeys.has(record.dealing.hash);
+  }
+
+  /** Whether it is sealed to the one-time key that waits for it. */
+  isAwaited({ proposal, sealingKey }: SealedShare): boolean {
+    return this.#sealingKeys.get(proposal)?.publicKey === sealingKey;
+  }
+
+  /** Whether the dealing is over by this node's clock, and by any other that is set right. */
+  isOver({ record }: KeyEntry): boolean {
+    const { now, clockToleranceMs } = this.#options;
+    return now() > expiryOf(record.proposal) + clockToleranceMs;
+  }
+
+  /** A new one-time key for the dealing: its public half, base64url. */
+  async prepare(entry: KeyEntry): Promise<string> {
+    const sealingKey = await createSealingKey();
+    this.#sealingKeys.set(entry.record.dealing.hash, sealingKey);
+    return sealingKey.publicKey;
+  }
+
+  forget({ record }: KeyEntry): void {
+    this.#sealingKeys.delete(record.dealing.hash);
+  }
+
+  /** @throws HsmError the reason to reject a proposal before anything is dealt */
+  requireAcceptable(entry: KeyEntry): void {
+    const { now, clockToleranceMs, dealLifetimeMs } = this.#options;
+    const { proposal, dealing } = entry.record;
+    const ahead = Math.max(Date.parse(proposal.time), expiryOf(proposal) - dealLifetimeMs) - now();
+    if (ahead > clockToleranceMs) {
+      throw new HsmError(
+        "ERR_EXPIRED",
+        `the proposal (created ${proposal.time}, expires ${proposal.expires ?? "later"}) is ${ahead} ms ` +
+          "ahead of this node's clock: check the clocks of the client and the node",
+      );
+    }
+    if (dealing.hash === entry.record.hash && dealing.epoch !== 0) {
+      throw new HsmError("ERR_UNSUPPORTED_MECHANISM", `a new key must have epoch 0`);
+    }
+    // After the loss of the NATS store, a client derives the same id again. The recovery can keep only one of the two keys.
+    if (dealing.epoch === 0 && this.#options.store.hasShareOf(entry.record.keyId)) throw takenKeyId;
+    this.#requireSamePoint(entry);
+    this.#requireRoom(proposal.token);
+    if (!entry.key().isSound()) {
+      throw new HsmError(
+        "ERR_INVALID_MESSAGE",
+        "group key: the verification keys are inconsistent, or the modulus is prime",
+      );
+    }
+  }
+
+  /** An elliptic key's public key stands among the numbers that each dealing has of its own. */
+  #requireSamePoint(entry: KeyEntry): void {
+    const present = this.#options.directory.find(entry.record.keyId) ?? entry;
+    const [before, now] = [present, entry].map((one) => Buffer.from(one.key().point ?? []));
+    if (before === undefined || now?.equals(before) !== true) {
+      throw new HsmError("ERR_CONFLICT", "the new dealing has a different public key");
+    }
+  }
+
+  #requireRoom(token: string): void {
+    const { store, directory } = this.#options;
+    const own = store.keys.filter((key) => directory.find(key)?.record.proposal.token === token);
+    // As in `FairRoom`: each token may have as many as are left free.
+    if (own.length < maxKeys - store.keys.length) return;
+    const text = `this node holds ${store.keys.length} key shares, and token ${token} has reached its quota`;
+    throw new HsmError("ERR_REFUSED_BY_POLICY", text);
+  }
+
+  /**
+   * @throws HsmError `ERR_UNKNOWN_SENDER`, `ERR_CONFLICT` unless the share is sealed by the proposer
+   * for this node's part in this very dealing
+   */
+  requireFor({ record, party }: KeyEntry, sealed: SealedShare): void {
+    const { proposal, dealing } = record;
+    if (sealed.client !== proposal.client) {
+      throw new HsmError(
+        "ERR_UNKNOWN_SENDER",
+        `${sealed.client} is not the dealer of key ${sealed.key}`,
+      );
+    }
+    const isOurs =
+      sealed.proposal === dealing.hash &&
+      sealed.epoch === dealing.epoch &&
+      sealed.party === party &&
+      party !== 0;
+    if (!isOurs)
+      throw new HsmError(
+        "ERR_CONFLICT",
+        `the share belongs to another dealing of key ${sealed.key}`,
+      );
+  }
+
+  /**
+   * The one-time key of a sealed share, which serves once.
+   * @throws HsmError `ERR_CONFLICT` for a key from before this process: it has asked for another one
+   */
+  takeSealingKey({ proposal, sealingKey }: SealedShare): SealingKey {
+    const oneTime = this.#sealingKeys.get(proposal);
+    if (oneTime?.publicKey !== sealingKey) {
+      throw new HsmError(
+        "ERR_CONFLICT",
+        "the share is sealed to a one-time key that this node no longer has",
+      );
+    }
+    this.#sealingKeys.delete(proposal);
+    return oneTime;
+  }
+}
+
+/**
+ * The share in clear, which the caller erases.
+ * @throws HsmError `ERR_INVALID_KEY_SHARE` unless it opens and is this party's share of the key
+ */
+export async function openShare(
+  entry: KeyEntry,
+  oneTime: SealingKey,
+  sealed: SealedShare,
+): Promise<Uint8Array> {
+  const plain = await oneTime.open(sealed);
+  try {
+    if (!(await entry.key().isShareOf(entry.party, plain))) {
+      throw new HsmError(
+        "ERR_INVALID_KEY_SHARE",
+        "the share does not match the key's public record",
+      );
+    }
+    return plain;
+  } catch (error) {
+    plain.fill(0);
+    throw error;
+  }
+}

@@ -1,0 +1,32 @@
+/** @module What a node says while it waits for room on its disk: that it is there, and what it lacks. */
+import { randomBytes } from "node:crypto";
+import { setTimeout as delay } from "node:timers/promises";
+import { describeError } from "../../errors.js";
+import { toBase64url } from "../../util/encoding.js";
+import type { IdentityKey } from "../../identity/identity-key.js";
+import { softwareVersion } from "../../package.js";
+import { connectUnlessStopped, type BrokerOptions } from "../broker.js";
+import { beatMs, Pulse } from "./heartbeats.js";
+
+/** Until `signal` says so. Does not throw: the node waits as well unheard. */
+export async function beatWithoutRoom(
+  options: BrokerOptions & { readonly key: IdentityKey },
+): Promise<void> {
+  const { config, key, log, signal } = options;
+  try {
+    const connection = await connectUnlessStopped(options);
+    const boot = toBase64url(randomBytes(16));
+    const pulse = new Pulse({ node: config.name, boot, key, connection, now: Date.now });
+    while (!signal.aborted) {
+      pulse.beat({ queued: 0, activeKeys: 0, software: softwareVersion, lacks: "room" });
+      await delay(beatMs, undefined, { signal }).catch(() => undefined);
+    }
+    await connection.close();
+  } catch (error) {
+    if (!signal.aborted)
+      log.warn(
+        { event: "cannot-say-what-it-waits-for", error: describeError(error) },
+        "cannot send heartbeats while the disk is full",
+      );
+  }
+}

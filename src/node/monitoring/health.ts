@@ -1,0 +1,117 @@
+/** @module This node's report on itself: the shares that it can use, its faults, and a digest of its cluster.toml. */
+import type { Cluster } from "../../identity/cluster.js";
+import type { Logger } from "../../log.js";
+import { mostGrants, type NodeHealthReport, type ShareCause } from "../../streams/beats.js";
+import { clusterDigest, grantsOf } from "../../streams/cluster-digest.js";
+import { formatFault, isClusterFault, mostFaults, type Fault } from "../../streams/faults.js";
+import { streamNames } from "../../streams/subjects.js";
+import type { Denials } from "./denials.js";
+import type { KeyLog } from "../keys/key-log.js";
+import type { LaneFailure, NodeOutbox } from "../storage/outbox.js";
+import type { PathWatch } from "./path-watch.js";
+import { shareGapsOf, unusableShares, type ShareGapParts } from "../keys/share-gaps.js";
+import type { ShareWatch } from "../keys/share-watch.js";
+
+/** How often the node checks itself. */
+export const checkMs = 5000;
+/** With up to this many keys, each check covers all share files. */
+const sharesPerCheck = 1000;
+/** Any client can ask for a check, so their rate is limited. */
+const leastPauseMs = 500;
+
+export interface HealthParts extends ShareGapParts {
+  readonly cluster: Cluster;
+  readonly maxRequestLifetimeMs: number;
+  readonly shares: ShareWatch;
+  readonly path: PathWatch;
+  readonly denials: Denials;
+  readonly outbox: Pick<NodeOutbox, "failures">;
+  readonly keyLog: Pick<KeyLog, "writeFailure">;
+  readonly log: Logger;
+}
+
+export class Health {
+  readonly #parts: HealthParts;
+  readonly #settings: Pick<NodeHealthReport, "cluster" | "grants" | "lifetimeMs">;
+  #logged: ReadonlySet<string> = new Set();
+  #checkedMs = -Infinity;
+
+  constructor(parts: HealthParts) {
+    this.#parts = parts;
+    const grants = grantsOf(parts.cluster);
+    this.#settings = {
+      cluster: clusterDigest(parts.cluster),
+      ...(grants.length > mostGrants ? {} : { grants }),
+      lifetimeMs: parts.maxRequestLifetimeMs,
+    };
+  }
+
+  get report(): NodeHealthReport {
+    const { lag } = this.#parts.path;
+    return {
+      ...this.#settings,
+      ...(lag === undefined ? {} : { lag }),
+      ...shareGapsOf(this.#parts),
+      faults: this.faults.slice(0, mostFaults).map(formatFault),
+    };
+  }
+
+  get unusableShares(): ReadonlyMap<string, ShareCause> {
+    return unusableShares(this.#parts);
+  }
+
+  get serversAway(): number | undefined {
+    return this.#parts.path.serversAway;
+  }
+
+  get faults(): Fault[] {
+    const { path, denials, outbox, shares, keyLog } = this.#parts;
+    const files = [shares.secretFault, keyLog.writeFailure].filter((text) => text !== undefined);
+    return [
+      ...denials.faults.filter(({ stops }) => stops !== "rounds" || this.#hasRounds),
+      ...path.faults,
+      ...outbox.failures.flatMap(faultsOfLane),
+      ...files.map((text): Fault => ({ code: "node-files", stops: "nothing", text })),
+    ];
+  }
+
+  /** Resolves with false at once if a check has just started. Never rejects. */
+  async check(): Promise<boolean> {
+    const { shares, path, denials } = this.#parts;
+    if (performance.now() - this.#checkedMs < leastPauseMs) return false;
+    this.#checkedMs = performance.now();
+    await Promise.all([denials.probe(this.#hasRounds), shares.check(sharesPerCheck), path.check()]);
+    this.#logNews();
+    return true;
+  }
+
+  get #hasRounds(): boolean {
+    return this.#parts.shares.held.some(({ dealing }) => dealing.proposal.algorithm !== "rsa");
+  }
+
+  #logNews(): void {
+    // The outbox logs its own failures.
+    const own = this.faults.filter((one) => !isClusterFault(one) && one.code !== "cannot-publish");
+    for (const { code, stops, text } of own.filter((one) => !this.#logged.has(one.text))) {
+      this.#parts.log.error(
+        { event: "self-check-failed", code, stops, error: text },
+        "the node's check of itself has found a fault",
+      );
+    }
+    this.#logged = new Set(own.map(({ text }) => text));
+  }
+}
+
+function faultsOfLane({ stream, error, isBlocked }: LaneFailure): Fault[] {
+  const stops = isBlocked && stream === streamNames.shares ? "signing" : "nothing";
+  const own: Fault = {
+    code: "cannot-publish",
+    stops,
+    text: `it cannot publish to ${stream}: ${error}`,
+  };
+  // Only the text tells a stream's refusal from a server's full disk, which has the same error code.
+  const isFull = error.startsWith(`${stream} is full`);
+  if (!isFull && !error.startsWith(`${stream} refused`)) return [own];
+  const code = isFull ? "stream-full" : "stream-misconfigured";
+  return [own, { code, stops: "signing", text: error }];
+}

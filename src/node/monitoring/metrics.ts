@@ -1,0 +1,144 @@
+/** @module What a node tells monitoring: each figure with its name and a sentence. docs/metrics.md is made from this. */
+import { labelled, type Metric } from "../../metrics/open-metrics.js";
+import { shareCauses } from "../../streams/beats.js";
+import { faultCodes } from "../../streams/faults.js";
+import { lastsMs } from "../../streams/room.js";
+import type { NodeFigures } from "./snapshot.js";
+
+/** `figures`: undefined until the node serves. `ends`: of its certificates, in milliseconds since 1970. */
+export function nodeMetrics(
+  name: string,
+  figures: NodeFigures | undefined,
+  ends: Readonly<Record<string, number>>,
+): Metric[] {
+  const serving: Metric = {
+    name: "thsm_node_serving",
+    type: "gauge",
+    help: "1 if the node has caught up with the streams and answers requests, otherwise 0.",
+    samples: [{ labels: { node: name }, value: figures === undefined ? 0 : 1 }],
+  };
+  const certificates: Metric = {
+    name: "thsm_certificate_end_timestamp_seconds",
+    type: "gauge",
+    help: "Expiry time of a certificate for the NATS connection, in seconds since 1970.",
+    samples: labelled(
+      "certificate",
+      Object.entries(ends).map(([what, ms]) => [what, ms / 1000]),
+    ),
+  };
+  return [serving, ...(figures === undefined ? [] : metricsOf(figures)), certificates];
+}
+
+function metricsOf(figures: NodeFigures): Metric[] {
+  const { streams, stages, health } = figures;
+  const causes = [...health.unusableShares.values()];
+  const faults = health.faults.map(({ code }) => code);
+  return [
+    {
+      name: "thsm_node_connected",
+      type: "gauge",
+      help: "1 if the node is connected to a NATS server.",
+      samples: Number(figures.isConnected),
+    },
+    {
+      name: "thsm_node_halted",
+      type: "gauge",
+      help: "1 if the node refuses to sign because the audit log was altered.",
+      samples: Number(figures.halted !== undefined),
+    },
+    {
+      name: "thsm_node_signature_shares",
+      type: "counter",
+      help: "Signature shares computed since the node started.",
+      samples: figures.signed,
+    },
+    {
+      name: "thsm_node_queued_inputs",
+      type: "gauge",
+      help: "Inputs that are waiting for a signing thread.",
+      samples: figures.queued,
+    },
+    {
+      name: "thsm_node_stage_duration_seconds",
+      type: "histogram",
+      help: "Duration of each stage of a response: signing (including the wait for a thread), writing the journal, and publishing.",
+      samples: labelled("stage", Object.entries(stages)),
+    },
+    {
+      name: "thsm_node_answers",
+      type: "counter",
+      help: "Responses to requests, by kind or, for refusals, by error code.",
+      samples: labelled("answer", figures.answers),
+    },
+    {
+      name: "thsm_node_ignored_messages",
+      type: "counter",
+      help: "Messages that the node ignored, by error code.",
+      samples: labelled("reason", figures.ignored),
+    },
+    {
+      name: "thsm_node_unpublished_messages",
+      type: "gauge",
+      help: "Messages in the node's journal that NATS has not stored yet.",
+      samples: figures.unpublished,
+    },
+    {
+      name: "thsm_node_keys",
+      type: "gauge",
+      help: "Active keys of which the node holds a share, by epoch.",
+      samples: labelled("epoch", figures.epochs),
+    },
+    {
+      name: "thsm_node_unusable_shares",
+      type: "gauge",
+      help: "Shares of active keys that the node should hold but cannot use, by cause.",
+      samples: labelled("cause", countsOf(shareCauses, causes)),
+    },
+    {
+      name: "thsm_node_faults",
+      type: "gauge",
+      help: "Faults that the node's check of itself has found, by the code of the warning in 'thsm status'.",
+      samples: labelled("code", countsOf(faultCodes, faults)),
+    },
+    {
+      name: "thsm_node_nats_servers_away",
+      type: "gauge",
+      help: "NATS servers that should replicate THSM_REQ but do not, according to its leader.",
+      samples: health.serversAway,
+    },
+    {
+      name: "thsm_node_kept_shares",
+      type: "gauge",
+      help: "Shares that the node keeps but does not sign with, by cause, as listed by 'thsm node erase'.",
+      samples: labelled("cause", figures.keptShares),
+    },
+    {
+      name: "thsm_stream_size_bytes",
+      type: "gauge",
+      help: "Size of the stream, in bytes.",
+      samples: [...streams].map(([stream, { bytes }]) => ({ labels: { stream }, value: bytes })),
+    },
+    {
+      name: "thsm_stream_limit_bytes",
+      type: "gauge",
+      help: "Size limit of the stream, in bytes. A full stream can stop signing.",
+      samples: [...streams].flatMap(([stream, { maxBytes: value }]) =>
+        value > 0 ? [{ labels: { stream }, value }] : [],
+      ),
+    },
+    {
+      name: "thsm_stream_room_seconds",
+      type: "gauge",
+      help: "Estimated time until the stream is full, at its average growth rate since its oldest message.",
+      samples: [...streams].map(([stream, room]) => {
+        const ms = lastsMs(room, Date.now());
+        return { labels: { stream }, value: ms === undefined ? undefined : ms / 1000 };
+      }),
+    },
+  ];
+}
+
+/** Includes zeros, so that each series exists before its first fault. */
+function countsOf(kinds: readonly string[], found: readonly string[]): [string, number][] {
+  return kinds.map((kind) => [kind, found.filter((one) => one === kind).length]);
+}

@@ -1,0 +1,208 @@
+/**
+ * @module Checks the path of a request through this node: the stream, its consumer, the signing threads and the journal.
+ * A node can send heartbeats while any of them is broken. It only reports: no finding changes what the node does.
+ */
+import {
+  jetstreamManager,
+  JetStreamApiCodes,
+  JetStreamApiError,
+  type ConsumerInfo,
+  type StreamInfo,
+} from "@nats-io/jetstream";
+import { PermissionViolationError, type NatsConnection } from "nats";
+import { streamFaultsOf, type Fault } from "../../streams/faults.js";
+import { nodeConsumer } from "../../streams/settings.js";
+import { allRequests, streamNames, type StreamName } from "../../streams/subjects.js";
+
+const answerMs = 3000;
+/** A stage is stalled if work has waited for this long while nothing was finished. */
+const stalledMs = 8000;
+/** A leader hears from each replica every second. */
+const silentNanos = 5e9;
+/** NATS logs each refused question, so the node rarely repeats one. */
+const askAgainMs = 3_600_000;
+const recreate = "(docs/troubleshooting.md, “Recreate a node's consumer”)";
+
+/** Whether work is waiting, and a number that changes whenever some is finished. */
+export interface Progress {
+  readonly isWaiting: boolean;
+  readonly done: number;
+}
+
+export interface PathWatchOptions {
+  readonly node: string;
+  readonly connection: NatsConnection;
+  /** The newest request that has reached the node, and whether it may read requests without its consumer. */
+  readonly requests: { readonly newest: number; readonly mayRead: boolean };
+  readonly threads: () => Progress;
+  readonly journal: () => Progress;
+  /** Default: `performance.now`. */
+  readonly monotonic?: () => number;
+}
+
+/** `absent`: NATS answered that there is none. Undefined: it did not answer, which proves nothing. */
+type Answer<T> = T | "absent" | undefined;
+
+export class PathWatch {
+  faults: readonly Fault[] = [];
+  /** Requests that the consumer has not delivered, or that the node has not acknowledged. */
+  lag: number | undefined;
+  /** How many NATS servers do not replicate THSM_REQ. Undefined while the stream's leader does not answer. */
+  serversAway: number | undefined;
+  readonly #options: PathWatchOptions;
+  readonly #waiting = new Map<string, { readonly done: number; readonly sinceMs: number }>();
+  /** Until when the node does not ask about a stream. An older server.conf permits only THSM_REQ and THSM_KEY. */
+  readonly #deniedUntilMs = new Map<StreamName, number>();
+  #checking: Promise<void> | undefined;
+
+  constructor(options: PathWatchOptions) {
+    this.#options = options;
+  }
+
+  /** Joins a check that is under way. Never rejects. */
+  check(): Promise<void> {
+    return (this.#checking ??= this.#check().finally(() => (this.#checking = undefined)));
+  }
+
+  async #check(): Promise<void> {
+    const { connection, node } = this.#options;
+    const manager = jetstreamManager(connection, { checkAPI: false, timeout: answerMs });
+    const stream = async (name: StreamName): Promise<Answer<StreamInfo>> => {
+      if (performance.now() < (this.#deniedUntilMs.get(name) ?? 0)) return undefined;
+      const question = manager.then(({ streams }) => streams.info(name));
+      question.catch((error: unknown) => {
+        if (error instanceof Error && error.cause instanceof PermissionViolationError)
+          this.#deniedUntilMs.set(name, performance.now() + askAgainMs);
+      });
+      return await answerOf(question);
+    };
+    const consumer = (name: StreamName): Promise<Answer<ConsumerInfo>> =>
+      answerOf(manager.then(({ consumers }) => consumers.info(name, nodeConsumer(node))));
+    const [requests, keys, shares, audit, reader, deals] = await Promise.all([
+      stream(streamNames.requests),
+      stream(streamNames.keys),
+      stream(streamNames.shares),
+      stream(streamNames.audit),
+      consumer(streamNames.requests),
+      consumer(streamNames.deals),
+    ]);
+    try {
+      this.judge({ requests, keys, shares, audit, reader, deals });
+    } catch {
+      // A malformed answer proves nothing, and must not end the node.
+      this.judge({ requests: undefined, keys: undefined, reader: undefined, deals: undefined });
+    }
+  }
+
+  /** Derives the faults from what NATS has answered. */
+  judge(answers: PathAnswers): void {
+    const { requests, keys, shares, audit, reader } = answers;
+    const away = typeof requests === "object" ? silentReplicas(requests) : undefined;
+    this.serversAway = away?.length;
+    this.lag = typeof reader === "object" ? reader.num_pending + reader.num_ack_pending : undefined;
+    this.faults = [
+      ...faultsOfStream(streamNames.requests, requests),
+      ...faultsOfStream(streamNames.keys, keys),
+      ...faultsOfStream(streamNames.shares, shares),
+      ...faultsOfStream(streamNames.audit, audit),
+      ...(away ?? []).map((server): Fault => {
+        const text = `NATS server ${server} does not replicate the streams: check that it is running, that its disk has room, and that it reaches the other servers`;
+        return { code: "server-away", stops: "nothing", text };
+      }),
+      ...this.#missingConsumers(answers),
+      ...this.#stalls(answers).map((text): Fault => {
+        return { code: "node-stalled", stops: "signing", text };
+      }),
+    ];
+  }
+
+  #missingConsumers({ requests, reader, deals }: PathAnswers): Fault[] {
+    if (requests === "absent") return [];
+    const { mayRead } = this.#options.requests;
+    return [
+      ...(reader === "absent"
+        ? [missingConsumer(streamNames.requests, mayRead ? "nothing" : "signing")]
+        : []),
+      ...(deals === "absent" ? [missingConsumer(streamNames.deals, "nothing")] : []),
+    ];
+  }
+
+  #stalls({ requests, reader }: PathAnswers): string[] {
+    const { requests: received, threads, journal } = this.#options;
+    const state = typeof requests === "object" ? requests.state : undefined;
+    const consumer = typeof reader === "object" ? reader : undefined;
+    const { filter_subject: filter = allRequests, max_ack_pending: limit = 0 } =
+      consumer?.config ?? {};
+    const deliveries = {
+      isWaiting: state !== undefined && state.messages > 0 && state.last_seq > received.newest,
+      done: received.newest,
+    };
+    const acknowledgements = {
+      isWaiting: consumer !== undefined && limit > 0 && consumer.num_ack_pending >= limit,
+      done: consumer?.delivered.stream_seq ?? 0,
+    };
+    const stalls = {
+      "its consumer on THSM_REQ is paused: run nats consumer resume": consumer?.paused === true,
+      [`its consumer on THSM_REQ has the filter ${filter} ${recreate}`]: filter !== allRequests,
+      "its consumer on THSM_REQ delivers nothing, because too many requests are unacknowledged: check its $JS.ACK permissions in server.conf":
+        this.#isStalled("acknowledgements", acknowledgements),
+      [`requests in THSM_REQ do not reach it ${recreate}`]: this.#isStalled(
+        "deliveries",
+        deliveries,
+      ),
+      "its signing threads do not finish their work: restart the node": this.#isStalled(
+        "threads",
+        threads(),
+      ),
+      "writes to its journal do not finish: check its disk": this.#isStalled("journal", journal()),
+    };
+    // The first one explains the others.
+    return Object.keys(stalls)
+      .filter((text) => stalls[text])
+      .slice(0, 1);
+  }
+
+  #isStalled(stage: string, { isWaiting, done }: Progress): boolean {
+    const now = this.#options.monotonic?.() ?? performance.now();
+    const before = this.#waiting.get(stage);
+    if (isWaiting && before?.done === done) return now - before.sinceMs >= stalledMs;
+    if (isWaiting) this.#waiting.set(stage, { done, sinceMs: now });
+    else this.#waiting.delete(stage);
+    return false;
+  }
+}
+
+export interface PathAnswers {
+  readonly requests: Answer<StreamInfo>;
+  readonly keys: Answer<StreamInfo>;
+  readonly shares?: Answer<StreamInfo>;
+  readonly audit?: Answer<StreamInfo>;
+  /** The node's consumers on THSM_REQ and THSM_DEAL. */
+  readonly reader: Answer<ConsumerInfo>;
+  readonly deals: Answer<ConsumerInfo>;
+}
+
+async function answerOf<T>(question: Promise<T>): Promise<Answer<T>> {
+  const absent: number[] = [JetStreamApiCodes.StreamNotFound, JetStreamApiCodes.ConsumerNotFound];
+  try {
+    return await question;
+  } catch (error) {
+    return error instanceof JetStreamApiError && absent.includes(error.code) ? "absent" : undefined;
+  }
+}
+
+function faultsOfStream(stream: StreamName, info: Answer<StreamInfo>): Fault[] {
+  if (info !== "absent") return info === undefined ? [] : streamFaultsOf(info);
+  return [{ code: "stream-missing", stops: "signing", text: `${stream} does not exist` }];
+}
+
+function silentReplicas({ cluster }: StreamInfo): string[] {
+  return (cluster?.replicas ?? [])
+    .filter(({ offline, current, active }) => offline || (!current && active > silentNanos))
+    .map(({ name }) => name);
+}
+
+function missingConsumer(stream: StreamName, stops: Fault["stops"]): Fault {
+  const text = `its consumer on ${stream} does not exist: run thsm provision`;
+  return { code: "consumer-missing", stops, text };
+}

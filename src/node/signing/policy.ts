@@ -1,0 +1,84 @@
+/**
+ * @module What this node agrees to sign. Pure: a request, the key as its events tell, the cluster and
+ * the clock in; the reason of a refusal out.
+ */
+import { HsmError } from "../../errors.js";
+import type { Cluster } from "../../identity/cluster.js";
+import { policyObstacle, zoneObstacle } from "../../keys/policy.js";
+import type { SignRequest } from "../../streams/requests.js";
+import type { KeyEntry } from "../keys/key-directory.js";
+
+export interface Clock {
+  readonly now: number;
+  /** When the server stored the request, by its own clock. */
+  readonly storedAt: number;
+  readonly maxRequestLifetimeMs: number;
+}
+
+/**
+ * Whether the request may be answered now.
+ * @throws HsmError `ERR_EXPIRED`, also for one that expires too far ahead
+ */
+export function requireTimely({ expires }: SignRequest, clock: Clock): void {
+  const { now, storedAt, maxRequestLifetimeMs } = clock;
+  const left = Date.parse(expires) - now;
+  // Written so that a date that does not exist fails too.
+  if (left > 0 && left <= maxRequestLifetimeMs) return;
+  throw new HsmError(
+    "ERR_EXPIRED",
+    `the request expires at ${expires}, ${describe(left)} by this node's clock (allowed: up to ${seconds(maxRequestLifetimeMs)} ` +
+      `in the future); ${suspect(Date.parse(expires) - storedAt, storedAt - now, clock)}`,
+  );
+}
+
+/** The server's clock is the third: a guess for people, and nothing is decided by it. */
+function suspect(leftWhenStored: number, drift: number, clock: Clock): string {
+  if (leftWhenStored > 0 && leftWhenStored <= clock.maxRequestLifetimeMs) {
+    return (
+      `it was valid when the NATS server stored it (${describe(drift)}), so delivery was slow ` +
+      "or this node's clock is wrong"
+    );
+  }
+  return `it was already invalid when the NATS server stored it (${describe(drift)}), so the client's clock is wrong`;
+}
+
+/**
+ * Whether this client may have this signed with this key.
+ * @throws HsmError `ERR_UNKNOWN_KEY`, `ERR_KEY_NOT_ACTIVE`, `ERR_REFUSED_BY_POLICY`
+ */
+export function requireAllowed(request: SignRequest, key: KeyEntry, cluster: Cluster): void {
+  const { proposal, dealing } = key.record;
+  if (!cluster.mayUse(request.client, proposal.token)) {
+    throw new HsmError("ERR_UNKNOWN_KEY", `${request.client} has no key ${request.key}`);
+  }
+  if (request.epoch !== dealing.epoch) {
+    throw new HsmError("ERR_UNKNOWN_KEY", `key ${request.key} has no epoch ${request.epoch}`);
+  }
+  requireState(key, request.kind === "test" ? ["proposed", "active"] : ["active"]);
+  const obstacle = policyObstacle(request, key.record) ?? zoneObstacle(request, proposal);
+  if (obstacle !== undefined) throw new HsmError("ERR_REFUSED_BY_POLICY", obstacle);
+  // A redeal may have removed the client, and one node can keep the earlier shares from being erased.
+  const { clients } = key.life.record.proposal;
+  if (request.kind !== "test" && clients?.includes(request.client) === false) {
+    throw new HsmError(
+      "ERR_REFUSED_BY_POLICY",
+      `client ${request.client} is not allowed to use this key`,
+    );
+  }
+}
+
+/** @throws HsmError `ERR_KEY_NOT_ACTIVE` */
+export function requireState(key: KeyEntry, states: readonly string[]): void {
+  if (!states.includes(key.state)) {
+    throw new HsmError("ERR_KEY_NOT_ACTIVE", `key ${key.record.keyId} is ${key.state}`);
+  }
+}
+
+function describe(ms: number): string {
+  if (Number.isNaN(ms)) return "not a valid date";
+  return `${seconds(Math.abs(ms))} in the ${ms < 0 ? "past" : "future"}`;
+}
+
+function seconds(ms: number): string {
+  return `${Math.round(ms / 100) / 10} s`;
+}

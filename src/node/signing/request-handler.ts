@@ -1,0 +1,404 @@
+/**
+ * @module From a stored request to its one answer: who asks, for what, with which key; shares or a
+ * refusal with its reason; journal, stream, acknowledgement, in that order.
+ */
+import { describeError, HsmError, RoundError } from "../../errors.js";
+import type { Cluster } from "../../identity/cluster.js";
+import { toBase64url } from "../../util/encoding.js";
+import { encodedInputs } from "../../keys/inputs.js";
+import type { Logger } from "../../log.js";
+import { Counts } from "../../metrics/measures.js";
+import type { Delivery } from "../../streams/consume.js";
+import type { StoredMessage } from "../../streams/envelope.js";
+import { formatVersion } from "../../streams/fields.js";
+import { readRequest, verifySender } from "../../streams/open.js";
+import type { SignRequest } from "../../streams/requests.js";
+import type { ShareMessage } from "../../streams/shares.js";
+import { answerSubject, streamNames } from "../../streams/subjects.js";
+import { parseJson } from "../../validation/validate.js";
+import { requestName, type GivenAnswer, type Answers } from "./answers.js";
+import type { Checkpoints } from "../storage/checkpoints.js";
+import type { HistoryGuard } from "../storage/history-guard.js";
+import { FairRoom } from "./fair-quota.js";
+import type { IgnoredMessages } from "../monitoring/ignored.js";
+import { readEntry } from "../storage/journal-segments.js";
+import type { KeyDirectory, KeyEntry } from "../keys/key-directory.js";
+import type { KeyStore } from "../keys/key-store.js";
+import type { NodeOutbox, Said } from "../storage/outbox.js";
+import { requireAllowed, requireTimely } from "./policy.js";
+import type { RateLimits } from "./rate-limits.js";
+import { signTogether, type SignedTogether } from "./round-signing.js";
+import type { Rounds } from "./rounds.js";
+import type { SigningKeys } from "./signing-keys.js";
+import type { PoolKey, ShareJob, SigningPool } from "./signing-pool.js";
+
+const retryMs = 1000;
+const longestReason = 400;
+/**
+ * Requests whose acknowledgement waits for their answer. The server delivers no more while `max_ack_pending` of them are
+ * open: this is less, so that others' come through.
+ */
+const maxOpen = 1000;
+
+export interface RequestHandlerOptions {
+  readonly node: string;
+  readonly cluster: Cluster;
+  readonly directory: KeyDirectory;
+  readonly store: KeyStore;
+  readonly keys: SigningKeys;
+  readonly pool: SigningPool;
+  readonly rounds: Rounds;
+  readonly rates: RateLimits;
+  readonly answers: Answers;
+  readonly outbox: NodeOutbox;
+  readonly ignored: IgnoredMessages;
+  readonly log: Logger;
+  readonly maxRequestLifetimeMs: number;
+  readonly clockToleranceMs: number;
+  readonly guard: Pick<HistoryGuard, "glance" | "see" | "sure" | "require" | "breach">;
+  /** Requests up to this one were stored before the start. By number: the server's clock is another one. */
+  readonly requestsBefore: number;
+  readonly checkpoints: Pick<Checkpoints, "requireSigned">;
+  /** Reads THSM_KEY to its end. */
+  readonly catchUp: () => Promise<void>;
+  readonly now: () => number;
+}
+
+/** What an answer says, apart from whom it answers. */
+type Content = Pick<
+  ShareMessage,
+  "kind" | "shares" | "heard" | "proofs" | "code" | "reason" | "missing"
+>;
+
+export class RequestHandler {
+  /** What requests were answered with: their kind, of refusals the code. */
+  readonly answers: Counts = new Counts();
+  readonly #options: RequestHandlerOptions;
+  readonly #inWork = new Set<Promise<void>>();
+  readonly #open = new FairRoom(maxOpen);
+
+  constructor(options: RequestHandlerOptions) {
+    this.#options = options;
+  }
+
+  /** Takes a request; many are handled side by side. */
+  handle(delivery: Delivery): void {
+    const work = this.#handle(delivery).catch((error: unknown) => {
+      const { log } = this.#options;
+      log.warn(
+        { event: "cannot-answer-now", seq: delivery.message.seq, error: describeError(error) },
+        "cannot answer a request; retrying",
+      );
+      delivery.retry(retryMs);
+    });
+    this.#inWork.add(work);
+    void work.then(() => this.#inWork.delete(work));
+  }
+
+  /** Resolves when everything taken is answered and on its stream. */
+  async idle(): Promise<void> {
+    while (this.#inWork.size > 0) await Promise.all(this.#inWork);
+  }
+
+  async #handle(delivery: Delivery): Promise<void> {
+    const { answers, guard, ignored } = this.#options;
+    const { message } = delivery;
+    guard.glance(message, this.#isSigned);
+    let request: SignRequest;
+    try {
+      const plain = parseJson(message.payload);
+      if (this.#isOthers(plain)) {
+        delivery.ack();
+        return;
+      }
+      request = readRequest(message, plain);
+    } catch (error) {
+      ignored.count("ERR_INVALID_MESSAGE", describeError(error));
+      delivery.ack();
+      return;
+    }
+    const before = answers.get(requestName(request));
+    if (before !== undefined) {
+      await this.#repeat(before, delivery);
+      return;
+    }
+    const owner = this.#ownerOf(request);
+    const isOpen = this.#open.take(owner, 1);
+    // What is beyond its token's part is not delivered again after a crash. Its client asks another node then.
+    if (!isOpen) delivery.ack();
+    try {
+      await this.#answerOnce(message, request);
+    } finally {
+      if (isOpen) this.#open.give(owner, 1);
+    }
+    if (isOpen) delivery.ack();
+  }
+
+  async #answerOnce(message: StoredMessage, request: SignRequest): Promise<void> {
+    const { answers } = this.#options;
+    const name = requestName(request);
+    const answer = this.#answer(message, request);
+    const said = answer.then((one) => one?.entry);
+    // Who waits for it hears of a failure; so does this delivery, below.
+    said.catch(() => undefined);
+    const { until, isFar } = this.#lifeOf(request);
+    const remember = (what: GivenAnswer["said"]): void => {
+      const one = { request: message.hash, until, said: what };
+      if (isFar) answers.setFar(name, one);
+      else answers.set(name, one);
+    };
+    remember(said);
+    try {
+      const given = await answer;
+      await given?.stored;
+      if (given === undefined) answers.delete(name);
+      else remember(given.entry.place);
+    } catch (error) {
+      answers.delete(name);
+      throw error;
+    }
+  }
+
+  /** The key's token: its requests share what this node has to give. */
+  #ownerOf({ key, client }: SignRequest): string {
+    return this.#options.directory.find(key)?.record.proposal.token ?? `client ${client}`;
+  }
+
+  readonly #isSigned = (message: StoredMessage): boolean =>
+    obstacle(() => verifySender(this.#options.cluster, message, readRequest(message), "client")) ===
+    undefined;
+
+  /** Many requests ask other parties. Those cost neither a validation nor a signature check. */
+  #isOthers(plain: unknown): boolean {
+    if (typeof plain !== "object" || plain === null || !("key" in plain) || !("parties" in plain)) {
+      return false;
+    }
+    const epoch = "epoch" in plain && typeof plain.epoch === "number" ? plain.epoch : undefined;
+    const key =
+      typeof plain.key === "string" ? this.#options.directory.find(plain.key, epoch) : undefined;
+    return key !== undefined && Array.isArray(plain.parties) && !plain.parties.includes(key.party);
+  }
+
+  /** The same request again: the same bytes again, never a second answer. */
+  async #repeat(given: GivenAnswer, delivery: Delivery): Promise<void> {
+    const { ignored, outbox } = this.#options;
+    const { message } = delivery;
+    if (given.request !== message.hash) {
+      ignored.count(
+        "ERR_CONFLICT",
+        `the request on ${message.subject} reuses the id of another request`,
+      );
+    } else {
+      const entry = "path" in given.said ? await readEntry(given.said) : await given.said;
+      if (entry !== undefined) await outbox.publish(entry);
+    }
+    delivery.ack();
+  }
+
+  /** Undefined when the request is not worth an answer. */
+  async #answer(message: StoredMessage, request: SignRequest): Promise<Said | undefined> {
+    const { cluster, directory, catchUp, guard, ignored, outbox, node } = this.#options;
+    try {
+      verifySender(cluster, message, request, "client");
+    } catch (error) {
+      const isOurs = error instanceof HsmError;
+      ignored.count(isOurs ? error.code : "ERR_INTERNAL", describeError(error));
+      return undefined;
+    }
+    const seen = guard.see(message);
+    if (seen === "copy") {
+      // Its first copy had its answer, or none. Another one would be a second answer.
+      ignored.count("ERR_CONFLICT", `request ${message.seq} is a duplicate of an earlier one`);
+      return undefined;
+    }
+    let key = directory.find(request.key, request.epoch);
+    // In a history that is broken there is nothing to catch up with.
+    const isLate = key === undefined || key.state === "proposed";
+    if (isLate && guard.breach === undefined) {
+      // Its events may be on the stream and not yet here.
+      await catchUp();
+      key = directory.find(request.key, request.epoch);
+    }
+    // Who asks for an epoch that there is not is told so.
+    key ??= directory.find(request.key);
+    if (key === undefined || !key.isAuthorised) {
+      ignored.count("ERR_UNKNOWN_KEY", `request for unknown key ${request.key}`);
+      return undefined;
+    }
+    if (!request.parties.includes(key.party)) return undefined;
+    const isNew = seen === "new" && message.seq > this.#options.requestsBefore;
+    if (!isNew && this.#isOver(message, request)) {
+      // It expired while this node or the broker was away: nobody waits to hear why, and it may have had its answer.
+      ignored.count("ERR_EXPIRED", `the request expired at ${request.expires}`);
+      return undefined;
+    }
+    key.askedMs = performance.now();
+    const content = await this.#decide(message, request, key, isNew);
+    this.answers.add(content.code ?? content.kind);
+    const { client, session, rid } = request;
+    const body: Omit<ShareMessage, "n" | "prev"> = {
+      version: formatVersion,
+      node,
+      party: key.party,
+      client,
+      session,
+      rid,
+      key: request.key,
+      epoch: request.epoch,
+      ...content,
+      request: message.hash,
+      reqSeq: message.seq,
+      time: new Date(this.#options.now()).toISOString(),
+    };
+    return await outbox.say(streamNames.shares, answerSubject(message.subject, node), body);
+  }
+
+  async #decide(
+    message: StoredMessage,
+    request: SignRequest,
+    key: KeyEntry,
+    isNew: boolean,
+  ): Promise<Content> {
+    const { cluster, store, rates, guard, checkpoints, now, log } = this.#options;
+    const { maxRequestLifetimeMs } = this.#options;
+    const storedAt = Date.parse(message.time);
+    const check = (): void => {
+      guard.require();
+      requireTimely(request, { now: now(), storedAt, maxRequestLifetimeMs });
+      requireAllowed(request, key, cluster);
+      if (request.encoding === "checkpoint") checkpoints.requireSigned(request.inputs);
+      if (!store.has(key.binding)) {
+        throw new HsmError("ERR_KEY_NOT_ACTIVE", "this node holds no share of the key");
+      }
+    };
+    try {
+      await guard.sure();
+      check();
+      // A key signs its test once, before anybody may use it.
+      if (request.kind !== "test") await rates.take(key, request.inputs.length);
+      const threshold = key.key();
+      if (threshold.needsRound && !isNew) {
+        // This node may have spoken about it. What it would need to sign was in its memory only.
+        throw new RoundError(
+          [],
+          "this node may already have started a round for this request: send a new request",
+        );
+      }
+      const encodedMessages = encodedInputs(request, threshold);
+      const isProven =
+        threshold.verifyProof !== undefined &&
+        (request.kind === "explain" || key.record.proposal.proofs === "always");
+      const proof = { keyId: request.key, epoch: request.epoch };
+      const signed = await this.#sign(message, request, key, {
+        owner: this.#ownerOf(request),
+        key: await this.#poolKey(key),
+        encodedMessages,
+        attempt: { request: message.hash, parties: request.parties },
+        ...(isProven ? { proof } : {}),
+        obstacle: () => obstacle(check),
+      });
+      // The key may have died, the request expired, and history broken, while the threads worked.
+      await guard.sure();
+      check();
+      return {
+        kind: request.kind === "explain" ? "explanation" : "shares",
+        shares: signed.shares.map((share) => toBase64url(share)),
+        ...(threshold.wordsOf === undefined ? {} : { heard: [...signed.heard] }),
+        ...(isProven ? { proofs: signed.proofs.map((one) => toBase64url(one)) } : {}),
+      };
+    } catch (error) {
+      if (error instanceof HsmError) {
+        const { code, message: text } = error;
+        // The share in memory is not the one that was dealt: it is of no use any more, and its disk may be next.
+        if (code === "ERR_INVALID_KEY_SHARE")
+          log.error(
+            { event: "stopped", key: request.key, error: text },
+            "key share is faulty: the node has stopped signing with this key",
+          );
+        const missing = error instanceof RoundError ? error.parties : [];
+        return {
+          kind: "refusal",
+          code,
+          reason: text.slice(0, longestReason),
+          ...(missing.length === 0 ? {} : { missing: [...missing] }),
+        };
+      }
+      log.error(
+        { event: "signing-failed", key: request.key, error: describeError(error) },
+        "signing failed",
+      );
+      return {
+        kind: "refusal",
+        code: "ERR_INTERNAL",
+        reason: "signing failed; see the node's log",
+      };
+    }
+  }
+
+  /** Shares of a request that was let in; for some keys after a round with the other parties. */
+  async #sign(
+    { hash }: StoredMessage,
+    { kind, parties, expires }: SignRequest,
+    key: KeyEntry,
+    job: ShareJob,
+  ): Promise<SignedTogether> {
+    const { pool, rounds, now } = this.#options;
+    if (!key.key().needsRound) return { ...(await pool.sign(job)), heard: [] };
+    if (kind === "explain") {
+      const text =
+        "this key has no share proofs, because its signature shares can be verified directly";
+      throw new HsmError("ERR_UNSUPPORTED_MECHANISM", text);
+    }
+    const dealt = key.record.dealing.parties;
+    const asked = parties.toSorted((one, other) => one - other);
+    const nodes = new Map(asked.map((party) => [party, dealt[party - 1] ?? ""]));
+    const { anyQuorum, threshold } = key.key();
+    const enough = anyQuorum ? threshold : nodes.size;
+    const call = { request: hash, nodes, enough, leftMs: Date.parse(expires) - now() };
+    return await signTogether({ pool, rounds }, job, call);
+  }
+
+  async #poolKey(key: KeyEntry): Promise<PoolKey> {
+    try {
+      return await this.#options.keys.get(key);
+    } catch (cause) {
+      if (cause instanceof HsmError && cause.code === "ERR_KEY_NOT_ACTIVE") throw cause;
+      const { log } = this.#options;
+      log.error(
+        { event: "cannot-load-key-share", key: key.record.keyId, error: describeError(cause) },
+        "cannot load key share",
+      );
+      // The sentence of the cause names files of this machine.
+      throw new HsmError("ERR_INTERNAL", "this node cannot read its key share", { cause });
+    }
+  }
+
+  /**
+   * Whether a request that comes again has expired, or was refused because it expired too far ahead: an answer that is
+   * forgotten must not be followed by another one.
+   */
+  #isOver(message: StoredMessage, { expires }: SignRequest): boolean {
+    const { now, maxRequestLifetimeMs, clockToleranceMs } = this.#options;
+    const longest = Date.parse(message.time) + maxRequestLifetimeMs + clockToleranceMs;
+    return !(Date.parse(expires) > now()) || longest < now();
+  }
+
+  /** Until when its answer is remembered. */
+  #lifeOf(request: SignRequest): { until: number; isFar: boolean } {
+    const { now, maxRequestLifetimeMs, clockToleranceMs } = this.#options;
+    const expires = Date.parse(request.expires);
+    // A date that does not exist is never over.
+    const until = Number.isNaN(expires) ? Infinity : expires + clockToleranceMs;
+    return { until, isFar: until > now() + maxRequestLifetimeMs + clockToleranceMs };
+  }
+}
+
+function obstacle(check: () => void): HsmError | undefined {
+  try {
+    check();
+    return undefined;
+  } catch (error) {
+    if (error instanceof HsmError) return error;
+    throw error;
+  }
+}

@@ -1,0 +1,290 @@
+/**
+ * @module What this node and others tell each other before they sign together: words about a stored request, over core
+ * NATS. Whoever misses some asks all who take part, and each repeats what it has heard, so that nobody can speak to some
+ * and be silent to others. All is in memory only, and bounded.
+ */
+import type { Msg, NatsConnection } from "nats";
+import { describeError, HsmError, RoundError } from "../../errors.js";
+import type { Cluster } from "../../identity/cluster.js";
+import { toBase64url } from "../../util/encoding.js";
+import type { IdentityKey } from "../../identity/identity-key.js";
+import { mostPatienceMs, Patience, waitLimitMs } from "../../util/adaptive-timeout.js";
+import { messageHeaders, type SignedMessage } from "../../streams/envelope.js";
+import { verifySender } from "../../streams/open.js";
+import { readWords, signWords, type SignedWords } from "../../streams/rounds.js";
+import { formatSubject, parseSubject, wordsTo } from "../../streams/subjects.js";
+import { FairRoom } from "./fair-quota.js";
+import type { IgnoredMessages } from "../monitoring/ignored.js";
+
+/** In how many parts a node waits; at the end of each but the last it asks for what is missing. */
+const parts = 3;
+/** For words that arrive before their request has been read here. One sender gets at most half of it. */
+const maxBytes = 32 << 20;
+/** How long words are kept at most, for requests that have not come yet and for whoever still asks. */
+const keptMs = 30_000;
+/** After a node was late, the next round of the same nodes waits this multiple of that node's response time. */
+const lateFactor = 3;
+/** Per round and asker, so that one node cannot use up the questions of the others. */
+const mostQuestions = 10;
+
+export interface RoundsOptions {
+  readonly node: string;
+  /** Names this process. */
+  readonly boot: string;
+  readonly key: IdentityKey;
+  readonly cluster: Cluster;
+  readonly connection: Pick<NatsConnection, "publish" | "subscribe">;
+  readonly ignored: IgnoredMessages;
+}
+
+export interface RoundCall {
+  /** Hash of the stored request. */
+  readonly request: string;
+  /** Whom it asks: party → node, in the order of the parties. */
+  readonly nodes: ReadonlyMap<number, string>;
+  /** This node's, one an input. */
+  readonly words: readonly Uint8Array[];
+  /** With the words of so many nodes it goes on, when the others are late. */
+  readonly enough: number;
+  /** How long the request lives. */
+  readonly leftMs: number;
+}
+
+/** All that is known here about one request. Times are of the clock that nobody sets. */
+interface RoundState {
+  readonly words: Map<string, SignedWords>;
+  /** Sender → the room that its early words take. */
+  readonly charged: Map<string, number>;
+  /** The nodes that the request asks, once this node has opened the round. */
+  parties: ReadonlySet<string> | undefined;
+  /** When this node has said its own: it does so once. */
+  openedMs: number | undefined;
+  isFailed: boolean;
+  /** What is kept is forgotten then; that this node has spoken, only with the request. */
+  keptUntilMs: number;
+  untilMs: number;
+  readonly questions: Map<string, number>;
+  /** Set while `exchange` waits. */
+  onWords: (() => void) | undefined;
+}
+
+export class Rounds {
+  readonly #options: RoundsOptions;
+  readonly #rounds = new Map<string, RoundState>();
+  readonly #room = new FairRoom(maxBytes);
+  readonly #patience = new Patience();
+  /** The newest round that failed because a node was late: its nodes, and how long that node took. */
+  #late = { nodes: "", tookMs: 0, untilMs: 0 };
+
+  constructor(options: RoundsOptions) {
+    this.#options = options;
+    options.connection.subscribe(wordsTo(options.node), {
+      callback: (error, received) => {
+        if (error === null) this.#receive(received);
+      },
+    });
+  }
+
+  /**
+   * Says this node's words about a request, and resolves with everybody's, in the order of the parties; undefined for
+   * one who was late and is not needed.
+   * @throws RoundError that names who said nothing in time, or when this process has spoken about the request before
+   */
+  async exchange({
+    request,
+    nodes,
+    words,
+    enough,
+    leftMs,
+  }: RoundCall): Promise<(SignedWords | undefined)[]> {
+    const { node, boot, key } = this.#options;
+    const round = this.#roundOf(request);
+    if (round.openedMs !== undefined) {
+      throw new RoundError(
+        [],
+        "this node has already started a round for this request: send a new request",
+      );
+    }
+    const openedMs = performance.now();
+    const keptUntilMs = openedMs + keptMs;
+    Object.assign(round, {
+      parties: new Set(nodes.values()),
+      openedMs,
+      keptUntilMs,
+      untilMs: Math.max(keptUntilMs, openedMs + leftMs),
+    });
+    const own = signWords(key, { node, boot, request, words: words.map(toBase64url) });
+    round.words.set(node, own);
+    const others = [...nodes.values()].filter((name) => name !== node);
+    const tell = (how: "say" | "ask"): void => {
+      for (const to of others) this.#tell(to, own.message, how);
+    };
+    const wordsOf = (name: string): SignedWords | undefined => {
+      const one = round.words.get(name);
+      return one?.body.words.length === words.length ? one : undefined;
+    };
+    const said = (): SignedWords[] => [...nodes.values()].flatMap((name) => wordsOf(name) ?? []);
+    const waitMs = Math.min(this.waitMs(nodes.values(), leftMs), leftMs);
+    tell("say");
+    for (let part = 1; said().length < nodes.size; part++) {
+      if (part > 1 && said().length >= enough) break;
+      if (part > parts) {
+        round.isFailed = true;
+        throw absence(nodes, said(), waitMs);
+      }
+      if (part > 1) tell("ask");
+      await news(round, () => said().length === nodes.size, waitMs / parts);
+    }
+    this.#patience.learn(performance.now() - openedMs);
+    // All have begun to wait, so their questions end soon: a busy node would hold tens of megabytes for nobody.
+    if (said().length === nodes.size) round.keptUntilMs = performance.now() + mostPatienceMs;
+    return [...nodes.values()].map(wordsOf);
+  }
+
+  /**
+   * How long a round waits for these nodes. A client asks the same nodes again only if it has no others, and only a few
+   * times. The adaptive timeout rises too slowly for that when a machine gets busy.
+   */
+  waitMs(nodes: Iterable<string>, leftMs: number): number {
+    const late = this.#late;
+    const isAgain = performance.now() < late.untilMs && late.nodes === [...nodes].join();
+    const wantedMs = Math.max(this.#patience.ms, isAgain ? lateFactor * late.tookMs : 0);
+    return Math.min(wantedMs, waitLimitMs(leftMs));
+  }
+
+  /** To be called now and then. */
+  forgetExpired(): void {
+    const now = performance.now();
+    for (const [request, round] of this.#rounds) {
+      // After a long pause of this process, a round that is still in flight needs its messages, above all this node's.
+      if (round.onWords !== undefined) continue;
+      if (round.keptUntilMs < now) {
+        for (const [sender, size] of round.charged) this.#room.give(sender, size);
+        round.charged.clear();
+        round.words.clear();
+      }
+      if (Math.max(round.keptUntilMs, round.untilMs) < now) this.#rounds.delete(request);
+    }
+  }
+
+  #receive(received: Msg): void {
+    const { ignored, cluster } = this.#options;
+    try {
+      const subject = parseSubject(received.subject);
+      if (subject.kind !== "round") return;
+      const words = readWords(received);
+      const { node, request } = words.body;
+      const isNews = node !== this.#options.node && !this.#rounds.get(request)?.words.has(node);
+      if (isNews) {
+        verifySender(cluster, words.message, words.body, "node");
+        this.#take(words, subject.node);
+      }
+      if (subject.how === "ask") this.#answer(subject.node, request);
+    } catch (error) {
+      const code = error instanceof HsmError ? error.code : "ERR_INTERNAL";
+      ignored.count(code, describeError(error));
+    }
+  }
+
+  /**
+   * The first words of a node about a request count. Words never expire, so anybody can replay them: they are taken from
+   * another `sender` than their author only for a round that this node has opened. Such a round needs no room, because
+   * the requests that this node works on are limited already.
+   * @throws HsmError for words that are dropped
+   */
+  #take(words: SignedWords, sender: string): void {
+    const { body, message } = words;
+    const { parties } = this.#rounds.get(body.request) ?? {};
+    const isEarly = parties === undefined;
+    if (isEarly ? sender !== body.node : !parties.has(body.node)) {
+      const text = `${sender} sent a round message of ${body.node} that this node does not expect`;
+      throw new HsmError("ERR_INVALID_MESSAGE", text);
+    }
+    if (isEarly && !this.#room.take(sender, sizeOf(message))) {
+      const text = `${sender} sent too many round messages for requests that this node has not received`;
+      throw new HsmError("ERR_RATE_LIMITED", text);
+    }
+    const round = this.#roundOf(body.request);
+    if (isEarly) round.charged.set(sender, sizeOf(message));
+    round.words.set(body.node, words);
+    // Who comes too late shows how long to wait the next time.
+    if (round.isFailed) {
+      const now = performance.now();
+      const tookMs = now - (round.openedMs ?? 0);
+      this.#patience.learn(tookMs);
+      this.#late = { nodes: [...(parties ?? [])].join(), tookMs, untilMs: now + keptMs };
+    }
+    round.onWords?.();
+  }
+
+  /** Repeats all that is known to one who misses something of it. */
+  #answer(to: string, request: string): void {
+    const round = this.#rounds.get(request);
+    if (round === undefined || to === this.#options.node) return;
+    const questions = (round.questions.get(to) ?? 0) + 1;
+    round.questions.set(to, questions);
+    if (questions > mostQuestions) return;
+    for (const [node, { message }] of round.words) {
+      if (node !== to && round.parties?.has(node) !== false) this.#tell(to, message, "say");
+    }
+  }
+
+  #tell(to: string, message: SignedMessage, how: "say" | "ask"): void {
+    const { node, connection } = this.#options;
+    const subject = formatSubject({ kind: "round", node, to, how });
+    connection.publish(subject, message.payload, { headers: messageHeaders(message) });
+  }
+
+  #roundOf(request: string): RoundState {
+    let round = this.#rounds.get(request);
+    if (round === undefined) {
+      round = {
+        words: new Map(),
+        charged: new Map(),
+        parties: undefined,
+        openedMs: undefined,
+        isFailed: false,
+        keptUntilMs: performance.now() + keptMs,
+        untilMs: 0,
+        questions: new Map(),
+        onWords: undefined,
+      };
+      this.#rounds.set(request, round);
+    }
+    return round;
+  }
+}
+
+/** In memory, with all that is kept beside the words: most are short. */
+function sizeOf({ payload }: SignedMessage): number {
+  return payload.length + 1000;
+}
+
+/** Resolves when words have come that make it whole, and after that time at the latest. */
+function news(round: RoundState, isWhole: () => boolean, waitMs: number): Promise<void> {
+  return new Promise((resolve) => {
+    const end = (): void => {
+      clearTimeout(timer);
+      round.onWords = undefined;
+      resolve();
+    };
+    const timer = setTimeout(end, waitMs);
+    round.onWords = () => {
+      if (isWhole()) end();
+    };
+  });
+}
+
+function absence(
+  nodes: ReadonlyMap<number, string>,
+  said: readonly SignedWords[],
+  waitMs: number,
+): RoundError {
+  const spoken = new Set(said.map(({ body }) => body.node));
+  const missing = [...nodes].filter(([, node]) => !spoken.has(node));
+  const names = missing.map(([, node]) => node).join(", ");
+  return new RoundError(
+    missing.map(([party]) => party),
+    `this node received no round message from ${names} within ${Math.round(waitMs)} ms`,
+  );
+}

@@ -1,0 +1,118 @@
+/**
+ * @module What one thread signs with. Keeps a signer for each key it has met lately, because making one costs
+ * as much as a signature; the secret comes from memory that all threads share.
+ */
+import { HsmError, RoundError, type HsmErrorCode } from "../../errors.js";
+import {
+  openKey,
+  type Attempt,
+  type ProofContext,
+  type PublicRecord,
+  type Round,
+  type RoundOpening,
+  type Signer,
+} from "../../scheme/index.js";
+
+/** Everything a thread needs to sign with a key. */
+export interface KeyMaterial {
+  readonly record: PublicRecord;
+  /** What the dealer sealed to this party. Secret; zeros once the key is erased. */
+  readonly share: SharedArrayBuffer;
+}
+
+export type WorkerTask =
+  | {
+      /** "open": to begin rounds; nothing is signed yet. */
+      readonly type: "sign" | "open";
+      readonly handle: number;
+      /** Left out for a key that the thread knows already. */
+      readonly material?: KeyMaterial;
+      readonly encodedMessages: readonly Uint8Array[];
+      /** The number of the first of them among the request's inputs. */
+      readonly first: number;
+      readonly attempt: Attempt;
+      readonly rounds: readonly Round[];
+      /** Prove each share too. */
+      readonly proof?: ProofContext;
+    }
+  | { readonly type: "forget"; readonly handle: number };
+
+/** What was made of some inputs, one of each: of those kinds that were asked for. */
+export interface Signed {
+  readonly shares: readonly Uint8Array[];
+  readonly proofs: readonly Uint8Array[];
+  readonly openings: readonly RoundOpening[];
+}
+
+/** An HsmError on its way between threads, where errors lose their class. */
+export interface SigningFault {
+  readonly code: HsmErrorCode;
+  readonly message: string;
+  /** Of a RoundError. */
+  readonly parties?: readonly number[];
+}
+
+/**
+ * The least recently used one goes, so with more keys that sign in turns each signature costs two. So many of the largest
+ * kind fit into a thread's heap (signing-pool.ts).
+ */
+const maxSigners = 1024;
+
+export class Signers {
+  readonly #known = new Map<number, Promise<Signer>>();
+
+  /** Undefined for a key that this thread does not know (any more): send its material. */
+  async run(task: WorkerTask): Promise<Signed | SigningFault | undefined> {
+    if (task.type === "forget") {
+      await this.#forget(task.handle);
+      return undefined;
+    }
+    try {
+      const signer = await this.#signerFor(task.handle, task.material);
+      if (signer === undefined) return undefined;
+      const { type, encodedMessages, first, attempt, rounds, proof } = task;
+      const nothing: Signed = { shares: [], proofs: [], openings: [] };
+      if (type === "open") {
+        return { ...nothing, openings: signer.open?.(encodedMessages, attempt, first) ?? [] };
+      }
+      const shares = signer.sign(encodedMessages, attempt, rounds, first);
+      if (proof === undefined) return { ...nothing, shares };
+      const proofs = encodedMessages.flatMap(
+        (message) => signer.prove?.(message, proof, attempt) ?? [],
+      );
+      return { ...nothing, shares, proofs };
+    } catch (error) {
+      if (!(error instanceof HsmError)) throw error;
+      const { code, message } = error;
+      return { code, message, ...(error instanceof RoundError ? { parties: error.parties } : {}) };
+    }
+  }
+
+  #signerFor(handle: number, material: KeyMaterial | undefined): Promise<Signer> | undefined {
+    const present = this.#known.get(handle);
+    if (present !== undefined) {
+      this.#known.delete(handle);
+      this.#known.set(handle, present);
+      return present;
+    }
+    if (material === undefined) return undefined;
+    const signer = makeSigner(material);
+    this.#known.set(handle, signer);
+    // One that cannot be made is not kept.
+    signer.catch(() => this.#known.delete(handle));
+    const [oldest] = this.#known.keys();
+    if (this.#known.size > maxSigners && oldest !== undefined) void this.#forget(oldest);
+    return signer;
+  }
+
+  /** Resolves when the secret is overwritten. */
+  async #forget(handle: number): Promise<void> {
+    const signer = this.#known.get(handle);
+    this.#known.delete(handle);
+    (await signer?.catch(() => undefined))?.erase();
+  }
+}
+
+async function makeSigner({ record, share }: KeyMaterial): Promise<Signer> {
+  return await openKey(record).signer(new Uint8Array(share));
+}

@@ -1,0 +1,74 @@
+/** @module The keys that are ready to sign: loaded from disk when first used, gone when erased. */
+import { HsmError } from "../../errors.js";
+import type { KeyEntry } from "../keys/key-directory.js";
+import type { KeyStore } from "../keys/key-store.js";
+import type { PoolKey, SigningPool } from "./signing-pool.js";
+
+export class SigningKeys {
+  readonly #store: KeyStore;
+  readonly #pool: SigningPool;
+  /** By dealing: the hash of its proposal. */
+  readonly #loaded = new Map<string, Promise<PoolKey>>();
+  /** Those of `#loaded` that have finished loading. */
+  readonly #ready = new WeakMap<Promise<PoolKey>, PoolKey>();
+  /** Hashes are never used again. A request that was let in before its key died may still ask for it. */
+  readonly #erased = new Set<string>();
+
+  constructor(store: KeyStore, pool: SigningPool) {
+    this.#store = store;
+    this.#pool = pool;
+  }
+
+  /** @throws HsmError `ERR_KEY_NOT_ACTIVE` for a destroyed key and from `erase` on, and what `KeyStore.load` throws */
+  async get(entry: KeyEntry): Promise<PoolKey> {
+    const { keyId, dealing, state } = entry.record;
+    const { hash } = dealing;
+    if (this.#erased.has(hash)) throw new HsmError("ERR_KEY_NOT_ACTIVE", `key ${keyId} is erased`);
+    if (state === "destroyed")
+      throw new HsmError("ERR_KEY_NOT_ACTIVE", `key ${keyId} is destroyed`);
+    let loaded = this.#loaded.get(hash);
+    if (loaded === undefined) {
+      const loading = (loaded = this.#load(entry));
+      this.#loaded.set(hash, loaded);
+      // A file that cannot be read now may be readable later.
+      loading.then(
+        (key) => this.#ready.set(loading, key),
+        () => this.#loaded.delete(hash),
+      );
+    }
+    return await loaded;
+  }
+
+  isLoaded(entry: KeyEntry): boolean {
+    return this.#inMemory(entry) !== undefined;
+  }
+
+  isStopped(entry: KeyEntry): boolean {
+    const key = this.#inMemory(entry);
+    return key !== undefined && this.#pool.isStopped(key);
+  }
+
+  #inMemory({ dealing: { hash } }: KeyEntry): PoolKey | undefined {
+    const loaded = this.#loaded.get(hash);
+    return loaded && this.#ready.get(loaded);
+  }
+
+  /** As `unload`, for good. */
+  async erase(entry: KeyEntry): Promise<void> {
+    this.#erased.add(entry.dealing.hash);
+    await this.unload(entry);
+  }
+
+  /** Resolves when neither memory nor a thread holds the share. A revived key is loaded again. */
+  async unload({ dealing: { hash } }: KeyEntry): Promise<void> {
+    const loading = this.#loaded.get(hash);
+    this.#loaded.delete(hash);
+    const loaded = await loading?.catch(() => undefined);
+    if (loaded !== undefined) await this.#pool.eraseKey(loaded);
+  }
+
+  async #load(entry: KeyEntry): Promise<PoolKey> {
+    const key = entry.key();
+    return this.#pool.addKey(key, await this.#store.load(entry.binding));
+  }
+}

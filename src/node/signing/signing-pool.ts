@@ -1,0 +1,324 @@
+/**
+ * @module Signature shares by threads. One pool of one thread each, so that a key can be erased
+ * from every thread for certain and a thread is told each key once. Owners take turns in small portions, and so do the
+ * requests of each: one signature does not wait for somebody else's thousands. A cheap one that comes
+ * alone is made by the main thread.
+ */
+import { fileURLToPath } from "node:url";
+import { HsmError, RoundError } from "../../errors.js";
+import { Histogram } from "../../metrics/measures.js";
+import type {
+  Attempt,
+  ProofContext,
+  Round,
+  RoundOpening,
+  ThresholdKey,
+} from "../../scheme/index.js";
+import { ThreadPool } from "../../util/thread-pool.js";
+import { FairRoom } from "./fair-quota.js";
+import {
+  Signers,
+  type KeyMaterial,
+  type Signed,
+  type SigningFault,
+  type WorkerTask,
+} from "./signers.js";
+
+/** Portions that a thread has at once: one in work and one so that it never waits for us. */
+const portionsPerThread = 2;
+/**
+ * A portion costs about as much as eight shares of an RSA key of 2048 bits. Handing a portion over wakes two threads:
+ * with one share each, that was a fifth of the throughput.
+ */
+const portionPrice = 8;
+/** One share up to this price keeps the main thread for milliseconds at most; the way to another thread is a good part of it. */
+const alonePrice = 1;
+
+/** A key that the pool can sign with. */
+export interface PoolKey {
+  readonly handle: number;
+  readonly price: ThresholdKey["price"];
+  readonly material: KeyMaterial;
+}
+
+export interface ShareJob {
+  /** Whose turn it is: the key's token. */
+  readonly owner: string;
+  readonly key: PoolKey;
+  readonly encodedMessages: readonly Uint8Array[];
+  readonly attempt: Attempt;
+  /** One an input, if the key needs them. */
+  readonly rounds?: readonly Round[];
+  readonly proof?: ProofContext;
+  /** Asked before every portion: why the result would be of no use any more. */
+  readonly obstacle: () => HsmError | undefined;
+}
+
+interface QueuedJob extends ShareJob {
+  readonly type: "sign" | "open";
+  /** Most inputs that a thread gets at once. */
+  readonly portion: number;
+  readonly isCheap: boolean;
+  readonly results: Signed[];
+  next: number;
+  inWork: number;
+  readonly resolve: (signed: Signed) => void;
+  readonly reject: (error: unknown) => void;
+}
+
+interface Thread {
+  readonly pool: Pick<Signers, "run">;
+  readonly handles: Set<number>;
+  inWork: number;
+}
+
+export class SigningPool {
+  /** How long a request takes here, waiting for a thread included. */
+  readonly signing: Histogram = new Histogram();
+  readonly #threads: readonly (Thread & { readonly pool: { destroy(): Promise<void> } })[];
+  readonly #main: Thread = { pool: new Signers(), handles: new Set(), inWork: 0 };
+  /** The main thread rests as long as it has signed: who comes sooner is one of several callers, and they want all cores. */
+  #restsUntilMs = 0;
+  /** Inputs that wait for a thread. */
+  readonly #waiting: FairRoom;
+  /** By owner; the next one is first. */
+  readonly #queues = new Map<string, QueuedJob[]>();
+  /**
+   * Keys with which a thread has found a fault. No thread signs with them until the node restarts: one wrong P-256
+   * answer can reveal the key, and the machine has shown that it makes them.
+   */
+  readonly #faults = new WeakMap<KeyMaterial, HsmError>();
+  #signed = 0;
+  #portions = 0;
+  #handles = 0;
+
+  /** `maxWaiting`: inputs that may wait for a thread, those of one owner half of them. */
+  constructor(threads: number, maxWaiting = 8192) {
+    this.#waiting = new FairRoom(maxWaiting);
+    const filename = fileURLToPath(new URL("signing-worker.js", import.meta.url));
+    this.#threads = Array.from({ length: threads }, () => ({
+      pool: new ThreadPool<WorkerTask, Signed | SigningFault | undefined>({
+        filename,
+        name: "runTask",
+        minThreads: 1,
+        maxThreads: 1,
+        concurrentTasksPerWorker: portionsPerThread,
+        // A thread has little to keep; what it drops should not pile up.
+        resourceLimits: { maxOldGenerationSizeMb: 64, maxYoungGenerationSizeMb: 4 },
+      }),
+      handles: new Set<number>(),
+      inWork: 0,
+    }));
+  }
+
+  /** Inputs that wait for a thread. */
+  get waiting(): number {
+    return this.#waiting.total;
+  }
+
+  /** Whether the threads have work, and how many portions they have finished. */
+  get progress(): { isWaiting: boolean; done: number } {
+    return { isWaiting: this.#threads.some(({ inWork }) => inWork > 0), done: this.#portions };
+  }
+
+  /** Shares made so far. */
+  get signed(): number {
+    return this.#signed;
+  }
+
+  /** Takes over a serialized key share: the bytes are moved into shared memory and overwritten. */
+  addKey({ price, record }: ThresholdKey, share: Uint8Array): PoolKey {
+    const shared = new SharedArrayBuffer(share.length);
+    new Uint8Array(shared).set(share);
+    share.fill(0);
+    return {
+      handle: ++this.#handles,
+      price,
+      material: { record, share: shared },
+    };
+  }
+
+  /** Whether a thread has found a fault in the share, so that none signs with it any more. */
+  isStopped({ material }: PoolKey): boolean {
+    return this.#faults.has(material);
+  }
+
+  /** Overwrites the share. Resolves when no thread holds anything of it. */
+  async eraseKey({ handle, material }: PoolKey): Promise<void> {
+    new Uint8Array(material.share).fill(0);
+    for (const thread of [this.#main, ...this.#threads]) {
+      if (thread.handles.delete(handle)) await thread.pool.run({ type: "forget", handle });
+    }
+  }
+
+  /**
+   * A share for each encoded message, and proofs when asked for.
+   * @throws HsmError `ERR_DEADLINE` when too much of the owner's waits already, the obstacle, or what signing throws
+   */
+  sign(job: ShareJob): Promise<Signed> {
+    return this.signing.during(this.#run("sign", job));
+  }
+
+  /** Begins a round for each encoded message. @throws as `sign` */
+  async open(job: Omit<ShareJob, "rounds" | "proof">): Promise<readonly RoundOpening[]> {
+    return (await this.#run("open", job)).openings;
+  }
+
+  #run(type: QueuedJob["type"], job: ShareJob): Promise<Signed> {
+    const count = job.encodedMessages.length;
+    if (!this.#waiting.take(job.owner, count)) {
+      return Promise.reject(
+        new HsmError(
+          "ERR_DEADLINE",
+          `this node is overloaded (${this.waiting} inputs are queued): use another node`,
+        ),
+      );
+    }
+    const { share, proven } = job.key.price;
+    const price = job.proof === undefined ? share : proven;
+    const portion = Math.max(1, Math.floor(portionPrice / price));
+    return new Promise((resolve, reject) => {
+      const isCheap = count === 1 && price <= alonePrice;
+      this.#enqueue({
+        ...job,
+        type,
+        portion,
+        isCheap,
+        results: [],
+        next: 0,
+        inWork: 0,
+        resolve,
+        reject,
+      });
+      this.#dispatch();
+    });
+  }
+
+  async close(): Promise<void> {
+    for (const handle of this.#main.handles) await this.#main.pool.run({ type: "forget", handle });
+    await Promise.all(this.#threads.map(({ pool }) => pool.destroy()));
+  }
+
+  /** Behind everything else of its owner. */
+  #enqueue(job: QueuedJob): void {
+    const queue = this.#queues.get(job.owner);
+    if (queue === undefined) this.#queues.set(job.owner, [job]);
+    else queue.push(job);
+  }
+
+  /** The job whose turn it is; its owner's next turn comes after everybody else's. */
+  #dequeue(): QueuedJob | undefined {
+    const [next] = this.#queues;
+    if (next === undefined) return undefined;
+    const [owner, queue] = next;
+    const job = queue.shift();
+    this.#queues.delete(owner);
+    if (queue.length > 0) this.#queues.set(owner, queue);
+    return job;
+  }
+
+  #dispatch(): void {
+    for (;;) {
+      const thread = this.#threads.reduce((a, b) => (b.inWork < a.inWork ? b : a));
+      if (thread.inWork >= portionsPerThread) return;
+      const job = this.#dequeue();
+      if (job === undefined) return;
+      const obstacle = this.#faults.get(job.key.material) ?? job.obstacle();
+      if (obstacle !== undefined) {
+        this.#drop(job, obstacle);
+        continue;
+      }
+      const from = job.next;
+      job.next += this.#portionOf(job);
+      job.inWork++;
+      this.#waiting.give(job.owner, job.next - from);
+      if (job.next < job.encodedMessages.length) this.#enqueue(job);
+      if (job.isCheap && this.#isAtRest) void this.#workAlone(job);
+      else void this.#work(thread, job, from, job.next);
+    }
+  }
+
+  get #isAtRest(): boolean {
+    return (
+      this.#threads.every(({ inWork }) => inWork === 0) && performance.now() >= this.#restsUntilMs
+    );
+  }
+
+  async #workAlone(job: QueuedJob): Promise<void> {
+    const beganMs = performance.now();
+    this.#restsUntilMs = Infinity;
+    await this.#work(this.#main, job, 0, 1);
+    this.#restsUntilMs = 2 * performance.now() - beganMs;
+  }
+
+  /** How many of the next inputs one thread gets: threads with nothing to do share a small request. */
+  #portionOf({ encodedMessages, next, portion }: QueuedJob): number {
+    const left = encodedMessages.length - next;
+    const idle = this.#threads.filter(({ inWork }) => inWork === 0).length;
+    return Math.min(portion, Math.ceil(left / Math.max(1, idle)));
+  }
+
+  async #work(thread: Thread, job: QueuedJob, from: number, to: number): Promise<void> {
+    const { type, key, proof, attempt, rounds = [] } = job;
+    const task = {
+      type,
+      handle: key.handle,
+      encodedMessages: job.encodedMessages.slice(from, to),
+      first: from,
+      attempt,
+      rounds: rounds.slice(from, to),
+      ...(proof === undefined ? {} : { proof }),
+    } as const;
+    thread.inWork++;
+    try {
+      const material = thread.handles.has(key.handle) ? {} : { material: key.material };
+      thread.handles.add(key.handle);
+      // A thread that was replaced after a crash, or has met many keys since, has forgotten.
+      const signed =
+        (await thread.pool.run({ ...task, ...material })) ??
+        (await thread.pool.run({ ...task, material: key.material }));
+      if (signed === undefined)
+        throw new HsmError("ERR_INTERNAL", "a signing thread returned no result");
+      if ("code" in signed) {
+        const error = errorOf(signed);
+        if (error.code === "ERR_INVALID_KEY_SHARE") this.#faults.set(key.material, error);
+        throw error;
+      }
+      // Another thread may have found a fault while this one worked.
+      const fault = this.#faults.get(key.material);
+      if (fault !== undefined) throw fault;
+      job.results[from] = signed;
+      this.#signed += signed.shares.length;
+    } catch (error) {
+      this.#drop(job, error);
+    } finally {
+      this.#portions++;
+      thread.inWork--;
+      job.inWork--;
+      this.#dispatch();
+    }
+    if (job.inWork === 0 && job.next === job.encodedMessages.length) {
+      // In the order of the inputs; portions that began elsewhere leave holes.
+      const parts = job.results.filter((part) => part !== undefined);
+      job.resolve({
+        shares: parts.flatMap(({ shares }) => shares),
+        proofs: parts.flatMap(({ proofs }) => proofs),
+        openings: parts.flatMap(({ openings }) => openings),
+      });
+    }
+  }
+
+  #drop(job: QueuedJob, error: unknown): void {
+    const queue = this.#queues.get(job.owner) ?? [];
+    const at = queue.indexOf(job);
+    if (at >= 0) queue.splice(at, 1);
+    if (queue.length === 0) this.#queues.delete(job.owner);
+    this.#waiting.give(job.owner, job.encodedMessages.length - job.next);
+    job.next = job.encodedMessages.length;
+    job.reject(error);
+  }
+}
+
+function errorOf({ code, message, parties }: SigningFault): HsmError {
+  return parties === undefined ? new HsmError(code, message) : new RoundError(parties, message);
+}

@@ -1,0 +1,96 @@
+/**
+ * @module Requests that are stored and that nobody delivers. A node's consumer has a leader of its own among the NATS
+ * servers: while they elect another one, for up to ten seconds, it is silent though the stream takes requests. The node
+ * reads them from the stream then. With the consumer they come again, and get the answer that they had.
+ */
+import { setTimeout as delay } from "node:timers/promises";
+import { describeError, HsmError } from "../../errors.js";
+import type { Logger } from "../../log.js";
+import type { Delivery } from "../../streams/consume.js";
+import type { StreamReader } from "../../streams/read.js";
+import { allRequests, streamNames } from "../../streams/subjects.js";
+
+const lookMs = 100;
+/** Far fewer than a consumer delivers ahead of their acknowledgement. */
+const maxOpen = 256;
+
+export interface UndeliveredOptions {
+  readonly reader: Pick<StreamReader, "nextEntry">;
+  readonly log: Logger;
+  /** Those up to this number are the consumer's alone. */
+  readonly after: number;
+  readonly handle: (delivery: Delivery) => void;
+  readonly signal: AbortSignal;
+}
+
+export class UndeliveredRequests {
+  readonly #options: UndeliveredOptions;
+  #next: number;
+  #open = 0;
+  #isSilent = false;
+  #isReading = false;
+  /** False under a server.conf of 0.1.0, which lets no node read this stream. */
+  #mayRead = true;
+
+  constructor(options: UndeliveredOptions) {
+    this.#options = options;
+    this.#next = options.after + 1;
+  }
+
+  /** The number of the newest request that has reached the node, or that was stored before its start. */
+  get newest(): number {
+    return this.#next - 1;
+  }
+
+  get mayRead(): boolean {
+    return this.#mayRead;
+  }
+
+  /** To be told of everything that the consumer brings. */
+  delivered(seq: number): void {
+    this.#next = Math.max(this.#next, seq + 1);
+    this.#isSilent = false;
+  }
+
+  /** To be told whether somebody speaks for the consumer. */
+  silent(isSilent: boolean): void {
+    this.#isSilent = isSilent;
+    if (isSilent && this.#mayRead && !this.#isReading) void this.#read();
+  }
+
+  async #read(): Promise<void> {
+    const { signal, log } = this.#options;
+    this.#isReading = true;
+    while (this.#isSilent && this.#mayRead && !signal.aborted) {
+      let isNews = false;
+      try {
+        isNews = this.#open < maxOpen && (await this.#take());
+      } catch (error) {
+        // While nobody answers, the next look asks again.
+        if (!(error instanceof HsmError) || error.code !== "ERR_BROKER_UNREACHABLE") {
+          this.#mayRead = false;
+          log.info(
+            { event: "requests-come-by-the-consumer-alone", error: describeError(error) },
+            "cannot read THSM_REQ directly; receiving requests only through the consumer",
+          );
+        }
+      }
+      if (!isNews) await delay(lookMs, undefined, { ref: false });
+    }
+    this.#isReading = false;
+  }
+
+  /** The next request; false when there is none. */
+  async #take(): Promise<boolean> {
+    const { reader, handle } = this.#options;
+    const entry = await reader.nextEntry(streamNames.requests, allRequests, this.#next);
+    // The consumer may have brought it meanwhile.
+    if (entry === undefined || entry.seq < this.#next) return entry !== undefined;
+    this.#next = entry.seq + 1;
+    if (!("message" in entry)) return true;
+    this.#open += 1;
+    const done = (): void => void (this.#open -= 1);
+    handle({ message: entry.message, ack: done, retry: done });
+    return true;
+  }
+}

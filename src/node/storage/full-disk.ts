@@ -1,0 +1,83 @@
+/**
+ * @module A node whose disk is full says nothing, since it says nothing that is not in its journal first. It waits
+ * for room, and then starts anew from its files: only they tell what of the last writes came to the disk.
+ */
+import { open, rm } from "node:fs/promises";
+import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import { describeError } from "../../errors.js";
+import type { Logger } from "../../log.js";
+
+export interface FullDiskOptions {
+  /** Where there must be room. */
+  readonly directory: string;
+  readonly log: Logger;
+  /** Ends the wait. */
+  readonly signal: AbortSignal;
+  /** Done until there is room, or `signal` ends that, too. Must not throw. */
+  readonly meanwhile?: (signal: AbortSignal) => Promise<void>;
+  readonly lookMs?: number;
+}
+
+const defaultLookMs = 5000;
+/** With less, the next messages would fill it again. */
+const room = 1 << 20;
+
+/** What `action` comes to. As long as it fails for want of room on the disk it is tried again when there is some. */
+export async function outlastFullDisk<T>(
+  options: FullDiskOptions,
+  action: () => Promise<T>,
+): Promise<T | undefined> {
+  const { directory, log, signal } = options;
+  while (!signal.aborted) {
+    try {
+      return await action();
+    } catch (error) {
+      if (!isForWantOfRoom(error)) throw error;
+      log.error(
+        { event: "disk-full", directory, error: describeError(error) },
+        "disk full: signing nothing until there is room",
+      );
+      const over = new AbortController();
+      const meanwhile = options.meanwhile?.(AbortSignal.any([signal, over.signal]));
+      await waitForRoom(options);
+      over.abort();
+      await meanwhile;
+      if (!signal.aborted)
+        log.info({ event: "the-disk-has-room-again", directory }, "the disk has free space again");
+    }
+  }
+  return undefined;
+}
+
+function isForWantOfRoom(error: unknown): boolean {
+  if (!(error instanceof Error)) return false;
+  const isCode = "code" in error && (error.code === "ENOSPC" || error.code === "EDQUOT");
+  return isCode || isForWantOfRoom(error.cause);
+}
+
+async function waitForRoom({ directory, signal, lookMs }: FullDiskOptions): Promise<void> {
+  do {
+    await delay(lookMs ?? defaultLookMs, undefined, { signal }).catch(() => undefined);
+  } while (!signal.aborted && !(await hasRoom(directory)));
+}
+
+/** By writing: free blocks may be root's, or beyond a quota. */
+async function hasRoom(directory: string): Promise<boolean> {
+  const path = join(directory, ".room");
+  try {
+    const file = await open(path, "w", 0o600);
+    try {
+      await file.writeFile(Buffer.alloc(room));
+      await file.sync();
+    } finally {
+      await file.close();
+    }
+    return true;
+  } catch (error) {
+    if (isForWantOfRoom(error)) return false;
+    throw error;
+  } finally {
+    await rm(path, { force: true });
+  }
+}

@@ -1,0 +1,137 @@
+/**
+ * @module The journal's files: `<first n>.ndjson`, one line a message. Every message carries its
+ * number n and the hash of the one before, so the lines prove each other; the hash of a message
+ * covers its bytes, its subject and its signature.
+ */
+import { open, readdir } from "node:fs/promises";
+import { join } from "node:path";
+import { HsmError } from "../../errors.js";
+import { assembleMessage, chainStart, type SignedMessage } from "../../streams/envelope.js";
+import { streamNames, type StreamName } from "../../streams/subjects.js";
+
+/** One message that this node has spoken. */
+export interface JournalEntry {
+  readonly n: number;
+  readonly prev: string;
+  /** The node's own clock, RFC 3339. */
+  readonly time: string;
+  readonly message: SignedMessage;
+}
+
+/** Where a line stands, so that it can be read again. */
+export interface Place {
+  readonly path: string;
+  readonly offset: number;
+  readonly length: number;
+}
+
+/** An entry that is on disk. */
+export interface WrittenEntry extends JournalEntry {
+  readonly place: Place;
+}
+
+export interface Segment {
+  readonly first: number;
+  readonly path: string;
+}
+
+const segmentName = /^(\d{15})\.ndjson$/;
+
+export function segmentPath(directory: string, first: number): string {
+  return join(directory, `${String(first).padStart(15, "0")}.ndjson`);
+}
+
+/** Oldest first; none when there is no such directory yet. */
+export async function listSegments(directory: string): Promise<Segment[]> {
+  return (await namesIn(directory))
+    .filter((name) => segmentName.test(name))
+    .toSorted()
+    .map((name) => ({ first: Number.parseInt(name, 10), path: join(directory, name) }));
+}
+
+async function namesIn(directory: string): Promise<string[]> {
+  try {
+    return await readdir(directory);
+  } catch (error) {
+    if (error instanceof Error && "code" in error && error.code === "ENOENT") return [];
+    throw error;
+  }
+}
+
+export function formatLine({ stream, subject, payload, signature }: SignedMessage): string {
+  const text = Buffer.from(payload).toString("utf8");
+  return `${JSON.stringify({ stream, subject, payload: text, signature })}\n`;
+}
+
+/** How the lines of a stream's messages begin. */
+export function beginningOf(stream: StreamName): string {
+  return JSON.stringify({ stream }).slice(0, -1);
+}
+
+/** @throws HsmError `ERR_JOURNAL` */
+export function parseLine(line: string, where: string): JournalEntry {
+  try {
+    const { stream, subject, payload, signature } = strings(JSON.parse(line));
+    const known = Object.values(streamNames).find((name) => name === stream);
+    if (known === undefined) throw new Error("unknown stream");
+    const body: unknown = JSON.parse(payload);
+    if (!isChained(body)) throw new Error("the message has no position in the hash chain");
+    const message = assembleMessage(known, subject, Buffer.from(payload, "utf8"), signature);
+    return { n: body.n, prev: body.prev, time: body.time, message };
+  } catch (cause) {
+    throw damaged(where, "a line cannot be parsed", cause);
+  }
+}
+
+/** Whether `entry` comes right after `last`, or begins the chain when there is none. */
+export function continues(entry: JournalEntry, last: JournalEntry | undefined): boolean {
+  return entry.n === (last?.n ?? 0) + 1 && entry.prev === (last?.message.hash ?? chainStart);
+}
+
+/** The entry at a place that was told before. @throws HsmError `ERR_JOURNAL` */
+export async function readEntry({ path, offset, length }: Place): Promise<JournalEntry> {
+  const file = await open(path, "r");
+  try {
+    const { buffer } = await file.read(Buffer.alloc(length), 0, length, offset);
+    return parseLine(buffer.toString("utf8"), path);
+  } finally {
+    await file.close();
+  }
+}
+
+export function damaged(where: string, what: string, cause?: unknown): HsmError {
+  return new HsmError(
+    "ERR_JOURNAL",
+    `${where}: ${what}; the node refuses to run, because it could contradict its earlier messages. Restore the ` +
+      "most recent state of the data directory, or retire the node and replace it with one that has a new name",
+    { cause },
+  );
+}
+
+function strings(value: unknown): Record<"stream" | "subject" | "payload" | "signature", string> {
+  const fields = new Map<string, unknown>(Object.entries(Object(value)));
+  const text = (name: string): string => {
+    const field = fields.get(name);
+    if (typeof field !== "string") throw new Error(`${name} is missing`);
+    return field;
+  };
+  return {
+    stream: text("stream"),
+    subject: text("subject"),
+    payload: text("payload"),
+    signature: text("signature"),
+  };
+}
+
+function isChained(body: unknown): body is { n: number; prev: string; time: string } {
+  return (
+    typeof body === "object" &&
+    body !== null &&
+    "n" in body &&
+    Number.isSafeInteger(body.n) &&
+    "prev" in body &&
+    typeof body.prev === "string" &&
+    "time" in body &&
+    typeof body.time === "string"
+  );
+}

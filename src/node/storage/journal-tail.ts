@@ -1,0 +1,159 @@
+/**
+ * @module The journal from its end backwards, a stretch at a time: a reader pays for how far back it goes, and for the
+ * stretches that it looks into, however long the files are.
+ */
+import { open } from "node:fs/promises";
+import type { StreamName } from "../../streams/subjects.js";
+import {
+  beginningOf,
+  continues,
+  damaged,
+  listSegments,
+  parseLine,
+  type WrittenEntry,
+} from "./journal-segments.js";
+
+const newline = 10;
+const stretchBytes = 256 << 10;
+/** As it stands in a line, whose payload is JSON within JSON. */
+const timeField = Buffer.from(String.raw`\"time\":\"`);
+
+/** Where the journal ends for a reader: its writer may be further. */
+export interface JournalEnd {
+  readonly path: string;
+  readonly size: number;
+}
+
+/** Whole lines of a file, and where they begin. */
+interface Lines {
+  readonly path: string;
+  readonly offset: number;
+  readonly bytes: Buffer;
+}
+
+/** Lines that follow each other, of which the first and the last are read. Good until the next stretch is asked for. */
+export class Stretch {
+  readonly first: WrittenEntry;
+  readonly last: WrittenEntry;
+  readonly #lines: Lines;
+  readonly #keyId: string;
+
+  constructor(lines: Lines, keyId: string) {
+    this.#lines = lines;
+    this.#keyId = keyId;
+    this.first = this.#entryAt(0);
+    this.last = this.#entryAt(lines.bytes.subarray(0, -1).lastIndexOf(newline) + 1);
+  }
+
+  has(stream: StreamName): boolean {
+    return this.#lines.bytes.includes(beginningOf(stream));
+  }
+
+  /** Whether a line may be of this time, RFC 3339, or a later one. Its ends do not tell: a clock may have been set. */
+  hasSince(time: string): boolean {
+    if (this.last.time >= time) return true;
+    const { bytes } = this.#lines;
+    for (let at = bytes.indexOf(timeField); at >= 0; at = bytes.indexOf(timeField, at)) {
+      at += timeField.length;
+      if (bytes.toString("latin1", at, at + time.length) >= time) return true;
+    }
+    return false;
+  }
+
+  /** Newest first. @throws HsmError `ERR_JOURNAL` unless each continues the one before */
+  entries(): WrittenEntry[] {
+    const { path, bytes } = this.#lines;
+    const entries = [this.first];
+    for (let from = this.first.place.length + 1; from < bytes.length;) {
+      const entry = this.#entryAt(from);
+      if (!continues(entry, entries.at(-1))) {
+        throw damaged(path, `the hash chain is broken at message ${entry.n}`);
+      }
+      entries.push(entry);
+      from += entry.place.length + 1;
+    }
+    return entries.toReversed();
+  }
+
+  #entryAt(from: number): WrittenEntry {
+    const { path, offset, bytes } = this.#lines;
+    const to = bytes.indexOf(newline, from);
+    const entry = parseLine(bytes.toString("utf8", from, to), path);
+    // The one part of a line that no hash covers.
+    if (!entry.message.signature.startsWith(`ed25519 ${this.#keyId} `)) {
+      throw damaged(path, `message ${entry.n} is not signed by this node's identity`);
+    }
+    return { ...entry, place: { path, offset: offset + from, length: to - from } };
+  }
+}
+
+/**
+ * The journal of the identity `keyId`, newest first. Each stretch is continued by the one that came before it, and each
+ * file begins with the number of its name.
+ * @throws HsmError `ERR_JOURNAL`
+ */
+export async function* stretchesBefore(
+  directory: string,
+  keyId: string,
+  end: JournalEnd,
+): AsyncGenerator<Stretch> {
+  const segments = (await listSegments(directory)).filter(({ path }) => path <= end.path);
+  const [oldest] = segments;
+  if (oldest !== undefined && oldest.first !== 1) {
+    throw damaged(directory, `messages 1 to ${oldest.first - 1} are missing`);
+  }
+  let next: Sequel | undefined;
+  for (const { path, first: named } of segments.toReversed()) {
+    for await (const lines of linesBefore(path, path === end.path ? end.size : undefined)) {
+      const stretch = new Stretch(lines, keyId);
+      const { first, last } = stretch;
+      if (next !== undefined) requireSequel(next, last);
+      const isBeginning = first.n === named && (named > 1 || continues(first, undefined));
+      if (lines.offset === 0 && !isBeginning) {
+        throw damaged(path, `the hash chain is broken at message ${first.n}`);
+      }
+      next = { path, n: first.n, prev: first.prev };
+      yield stretch;
+    }
+    // Only the newest file may be empty: a crash may have come between making it and its first line.
+    next ??= { path, n: named };
+    if (next.path !== path) throw damaged(path, "the file is empty");
+  }
+}
+
+/** How what was read last begins. Of an empty file only the number is known. */
+interface Sequel {
+  readonly path: string;
+  readonly n: number;
+  readonly prev?: string;
+}
+
+function requireSequel({ path, n, prev }: Sequel, last: WrittenEntry): void {
+  if (n !== last.n + 1 || (prev !== undefined && prev !== last.message.hash)) {
+    throw damaged(path, `the hash chain is broken after message ${last.n}`);
+  }
+}
+
+/** A file's lines before its byte `size`, or its end, in pieces that share their memory. */
+async function* linesBefore(path: string, size: number | undefined): AsyncGenerator<Lines> {
+  const file = await open(path, "r");
+  try {
+    let room = Buffer.allocUnsafeSlow(stretchBytes);
+    for (let end = size ?? (await file.stat()).size; end > 0;) {
+      const from = Math.max(0, end - room.length);
+      const { bytesRead } = await file.read(room, 0, end - from, from);
+      const read = room.subarray(0, bytesRead);
+      if (read[end - from - 1] !== newline) throw damaged(path, "the last line is incomplete");
+      const begin = from === 0 ? 0 : read.indexOf(newline) + 1;
+      if (begin === read.length) {
+        // One line is longer than all of it.
+        room = Buffer.allocUnsafeSlow(2 * room.length);
+        continue;
+      }
+      end = from + begin;
+      yield { path, offset: end, bytes: read.subarray(begin) };
+    }
+  } finally {
+    await file.close();
+  }
+}

@@ -1,0 +1,226 @@
+/**
+ * @module Everything that this node says, in the order in which it says it, on its own disk before
+ * anybody hears of it. No broker can lose, reorder or deny what a node said; and a node that has
+ * crashed continues its chain instead of starting a second one.
+ */
+import { mkdir, readFile } from "node:fs/promises";
+import type { HsmError } from "../../errors.js";
+import type { Cluster } from "../../identity/cluster.js";
+import type { IdentityKey } from "../../identity/identity-key.js";
+import { syncDirectory } from "../../identity/secret-file.js";
+import type { Logger } from "../../log.js";
+import { chainStart, signMessage, verifyMessage } from "../../streams/envelope.js";
+import { streamNames, type StreamName } from "../../streams/subjects.js";
+import { GroupCommit } from "./group-commit.js";
+import {
+  damaged,
+  formatLine,
+  listSegments,
+  segmentPath,
+  type JournalEntry,
+  type WrittenEntry,
+} from "./journal-segments.js";
+import { stretchesBefore, type JournalEnd } from "./journal-tail.js";
+import { cutUnfinished, endOfLines, SegmentFile } from "./segment-file.js";
+
+const defaultSegmentBytes = 16 << 20;
+
+export interface JournalOptions {
+  readonly directory: string;
+  readonly key: IdentityKey;
+  readonly cluster: Cluster;
+  readonly log: Logger;
+  /** A new file is begun when the last has this size. */
+  readonly segmentBytes?: number;
+  /** Called once when the disk fails. Nothing can be said any more: the process must end. */
+  readonly onFailure: (error: HsmError) => void;
+}
+
+export interface Wanted {
+  /** The number from which on a stream's messages are wanted; Infinity for none. */
+  readonly from: (stream: StreamName | "") => number;
+  /** Numbers that are wanted whatever their stream is. */
+  readonly also?: readonly number[];
+  /** Nothing before this time, RFC 3339. */
+  readonly since?: string;
+}
+
+interface Spoken {
+  readonly entry: JournalEntry;
+  readonly line: Buffer;
+}
+
+/** The writing end, continuing after `last`. */
+export class Journal {
+  readonly #options: JournalOptions;
+  #segment: SegmentFile | undefined;
+  /** The last message spoken, on disk or on its way. */
+  #last: JournalEntry | undefined;
+  readonly #commits: GroupCommit<Spoken, WrittenEntry>;
+
+  private constructor(
+    options: JournalOptions,
+    last: JournalEntry | undefined,
+    segment: SegmentFile | undefined,
+  ) {
+    this.#options = options;
+    this.#last = last;
+    this.#segment = segment;
+    this.#commits = new GroupCommit({
+      what: "the journal",
+      gatherMs: 0,
+      write: (batch) => this.#write(batch),
+      onFailure: options.onFailure,
+    });
+  }
+
+  /**
+   * Opens the journal where it ended. A torn last line is cut; the two newest stretches must hold together.
+   * @throws HsmError `ERR_JOURNAL`
+   */
+  static async open(options: JournalOptions): Promise<Journal> {
+    const { directory, log } = options;
+    await mkdir(directory, { recursive: true, mode: 0o700 });
+    const newest = (await listSegments(directory)).at(-1);
+    if (newest === undefined) return new Journal(options, undefined, undefined);
+    const cut = await cutUnfinished(newest.path);
+    if (cut > 0)
+      log.warn(
+        { event: "unfinished-last-line-cut-off", bytes: cut, path: newest.path },
+        "removed an incomplete last line from the journal",
+      );
+    const segment = await SegmentFile.open(newest.path);
+    try {
+      return new Journal(options, await lastOf(options, segment), segment);
+    } catch (error) {
+      await segment.close();
+      throw error;
+    }
+  }
+
+  /** The last message spoken; undefined before the first. */
+  get last(): JournalEntry | undefined {
+    return this.#last;
+  }
+
+  /**
+   * Signs `body` as the next message of the chain, with its number and the hash of the one before,
+   * and resolves once it is on disk. One write serves all that is spoken while the last one ran.
+   * @throws HsmError `ERR_JOURNAL` when the disk does not take it: then nothing was said
+   */
+  speak(stream: StreamName, subject: string, body: { time: string }): Promise<WrittenEntry> {
+    const { failure } = this.#commits;
+    if (failure !== undefined) return Promise.reject(failure);
+    const n = (this.#last?.n ?? 0) + 1;
+    const prev = this.#last?.message.hash ?? chainStart;
+    const message = signMessage(this.#options.key, stream, subject, { ...body, n, prev });
+    const entry = { n, prev, time: body.time, message };
+    this.#last = entry;
+    return this.#commits.add({ entry, line: Buffer.from(formatLine(message)) });
+  }
+
+  /**
+   * What is wanted of all that is on disk, newest first.
+   * @throws HsmError `ERR_JOURNAL`
+   */
+  async *read({ from, also = [], since = "" }: Wanted): AsyncGenerator<WrittenEntry> {
+    if (this.#segment === undefined) return;
+    const { directory, key } = this.#options;
+    const { path, size } = this.#segment;
+    const streams = Object.values(streamNames);
+    const earliest = Math.min(...streams.map((stream) => from(stream)), ...also);
+    const isWanted = ({ n, time, message }: JournalEntry): boolean =>
+      time >= since && (n >= from(message.stream) || also.includes(n));
+    for await (const stretch of stretchesBefore(directory, key.publicKey.keyId, { path, size })) {
+      const { first, last } = stretch;
+      const hasSome =
+        also.some((n) => n >= first.n && n <= last.n) ||
+        streams.some((stream) => last.n >= from(stream) && stretch.has(stream));
+      if (hasSome && stretch.hasSince(since)) yield* stretch.entries().filter(isWanted);
+      // One old line ends nothing, for the clock may have been behind for a while.
+      const isOldFile = first.place.offset === 0 && first.time < since;
+      if (first.n <= earliest || isOldFile) return;
+    }
+  }
+
+  /** Resolves when everything spoken is on disk and the file is closed. */
+  async close(): Promise<void> {
+    await this.#commits.close();
+    await this.#segment?.close();
+  }
+
+  async #write(batch: readonly Spoken[]): Promise<WrittenEntry[]> {
+    const segment = await this.#segmentFor(batch[0]?.entry.n ?? 0);
+    let next = await segment.append(Buffer.concat(batch.map(({ line }) => line)));
+    return batch.map(({ entry, line }) => {
+      const offset = next;
+      next += line.length;
+      // Without its newline.
+      return { ...entry, place: { path: segment.path, offset, length: line.length - 1 } };
+    });
+  }
+
+  async #segmentFor(n: number): Promise<SegmentFile> {
+    const { directory, segmentBytes = defaultSegmentBytes } = this.#options;
+    if (this.#segment === undefined || this.#segment.size >= segmentBytes) {
+      await this.#segment?.close();
+      this.#segment = await SegmentFile.create(segmentPath(directory, n));
+      await syncDirectory(directory);
+    }
+    return this.#segment;
+  }
+}
+
+/** Oldest first. @throws HsmError `ERR_JOURNAL` */
+export async function allOf(journal: Journal, wanted: Wanted): Promise<WrittenEntry[]> {
+  const entries: WrittenEntry[] = [];
+  for await (const entry of journal.read(wanted)) entries.push(entry);
+  return entries.toReversed();
+}
+
+/**
+ * Reads every message of the journal and checks the chain and each signature.
+ * @returns how many messages there are
+ * @throws HsmError `ERR_JOURNAL`
+ */
+export async function verifyJournal(
+  directory: string,
+  key: IdentityKey,
+  cluster: Cluster,
+): Promise<number> {
+  const path = (await listSegments(directory)).at(-1)?.path;
+  if (path === undefined) return 0;
+  // Its node may be running, or have been killed.
+  const size = endOfLines(await readFile(path));
+  let count = 0;
+  for await (const stretch of stretchesBefore(directory, key.publicKey.keyId, { path, size })) {
+    for (const entry of stretch.entries()) requireSigned(cluster, entry);
+    count = Math.max(count, stretch.last.n);
+  }
+  return count;
+}
+
+async function lastOf(
+  { directory, key, cluster }: JournalOptions,
+  end: JournalEnd,
+): Promise<JournalEntry | undefined> {
+  let last: WrittenEntry | undefined;
+  let stretches = 0;
+  for await (const stretch of stretchesBefore(directory, key.publicKey.keyId, end)) {
+    const [newest] = stretch.entries();
+    last ??= newest;
+    // The newest may be a single line, in a file of its own.
+    if (++stretches === 2) break;
+  }
+  if (last !== undefined) requireSigned(cluster, last);
+  return last;
+}
+
+/** The signature too, of the last line because no later one covers it. */
+function requireSigned(cluster: Cluster, { n, message, place }: WrittenEntry): void {
+  try {
+    verifyMessage(cluster, message);
+  } catch (cause) {
+    throw damaged(place.path, `message ${n} has an invalid signature`, cause);
+  }
+}

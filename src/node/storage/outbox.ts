@@ -1,0 +1,231 @@
+/**
+ * @module From the journal to the streams: everything that was journaled is published, in that order
+ * and for as long as it takes. A file remembers lazily up to where; what lies behind it is published
+ * again after a crash, with identical bytes, which the streams' duplicate detection and every reader
+ * take as one message.
+ */
+import { setMaxListeners } from "node:events";
+import { readFile, rename, writeFile } from "node:fs/promises";
+import { setTimeout as delay } from "node:timers/promises";
+import { describeError, HsmError, reasonOf } from "../../errors.js";
+import type { Logger } from "../../log.js";
+import { Histogram } from "../../metrics/measures.js";
+import type { Publisher } from "../../streams/publish.js";
+import type { StreamName } from "../../streams/subjects.js";
+import type { Journal } from "./journal.js";
+import type { JournalEntry, WrittenEntry } from "./journal-segments.js";
+
+const tryMs = 10_000;
+const firstRetryMs = 250;
+const lastRetryMs = 10_000;
+const markerMs = 1000;
+/** Of each stream: more in flight gains nothing and makes the broker's buffers grow. */
+const maxInFlight = 512;
+
+/** A message that is on this node's disk, and will be on its stream. */
+export interface Said {
+  readonly entry: WrittenEntry;
+  /** Resolves when the stream has it. Rejects only when the outbox is closed. */
+  readonly stored: Promise<void>;
+}
+
+interface Item {
+  readonly entry: JournalEntry;
+  readonly resolve: () => void;
+  readonly reject: (error: Error) => void;
+}
+
+/** What goes to one stream: shares do not wait for room in THSM_AUDIT. */
+interface Lane {
+  readonly queue: Item[];
+  inFlight: number;
+  /** Why the last attempt failed. Undefined after a success. */
+  error: string | undefined;
+}
+
+export interface LaneFailure {
+  readonly stream: string;
+  readonly error: string;
+  /** So many messages are unacknowledged that new ones are not even sent, and no client receives them. */
+  readonly isBlocked: boolean;
+}
+
+export interface NodeOutboxOptions {
+  readonly journal: Journal;
+  readonly publisher: Pick<Publisher, "publish">;
+  readonly markerPath: string;
+  /** Everything up to this number is published, as `readMarker` told. */
+  readonly published: number;
+  readonly log: Logger;
+  /** Must resolve before the node confirms a dealing. If it rejects, the node says nothing. */
+  readonly beforeConfirming?: () => Promise<void>;
+}
+
+/** Up to which number everything had been published, some time before the last stop. */
+export async function readMarker(path: string): Promise<number> {
+  const text = await readFile(path, "utf8").catch(() => "0");
+  // A damaged marker only means that more is published again.
+  return /^\d{1,15}$/.test(text) ? Number(text) : 0;
+}
+
+export class NodeOutbox {
+  /** How long a message takes to the disk, and from there to its stream. */
+  readonly writing: Histogram = new Histogram();
+  readonly publishing: Histogram = new Histogram();
+  readonly #options: NodeOutboxOptions;
+  readonly #lanes = new Map<string, Lane>();
+  readonly #closing = new AbortController();
+  readonly #timer: NodeJS.Timeout;
+  /** Published, with unpublished ones before them. */
+  readonly #ahead = new Set<number>();
+  #published: number;
+  #marked: number;
+  #unwritten = 0;
+
+  constructor(options: NodeOutboxOptions) {
+    this.#options = options;
+    this.#published = options.published;
+    this.#marked = options.published;
+    this.#timer = setInterval(() => void this.#mark(), markerMs);
+    this.#timer.unref();
+    // Each message that waits for room listens.
+    setMaxListeners(0, this.#closing.signal);
+  }
+
+  /** Everything up to this number is on its stream. */
+  get published(): number {
+    return this.#published;
+  }
+
+  /** A stream has taken nothing since the last time that it was waited for in vain. */
+  get isStuck(): boolean {
+    return this.failures.length > 0;
+  }
+
+  get failures(): LaneFailure[] {
+    return [...this.#lanes].flatMap(([stream, { error, inFlight }]) =>
+      error === undefined ? [] : [{ stream, error, isBlocked: inFlight >= maxInFlight }],
+    );
+  }
+
+  /** Whether messages are waiting for the journal's disk, and how many it has taken. */
+  get progress(): { isWaiting: boolean; done: number } {
+    return { isWaiting: this.#unwritten > 0, done: this.#options.journal.last?.n ?? 0 };
+  }
+
+  /**
+   * Says something: resolves when it is in the journal, from where it is published.
+   * @throws HsmError `ERR_JOURNAL`
+   */
+  async say(
+    stream: StreamName,
+    subject: string,
+    body: { time: string; type?: string },
+  ): Promise<Said> {
+    if (body.type?.endsWith("-confirmed") === true) await this.#options.beforeConfirming?.();
+    const written = this.writing.during(this.#options.journal.speak(stream, subject, body));
+    this.#unwritten++;
+    const entry = await written.finally(() => this.#unwritten--);
+    return { entry, stored: this.publish(entry) };
+  }
+
+  /** Publishes what the journal has, for the first time or again. */
+  publish(entry: JournalEntry): Promise<void> {
+    const { stream } = entry.message;
+    const lane = this.#lanes.get(stream) ?? { queue: [], inFlight: 0, error: undefined };
+    this.#lanes.set(stream, lane);
+    const stored = this.publishing.during(
+      new Promise<void>((resolve, reject) => {
+        lane.queue.push({ entry, resolve, reject });
+      }),
+    );
+    // Whoever does not wait for it need not hear that the process is ending.
+    stored.catch(() => undefined);
+    this.#pump(lane);
+    return stored;
+  }
+
+  /** Gives up what is not yet published: it is in the journal, and the next start goes on. */
+  async close(): Promise<void> {
+    clearInterval(this.#timer);
+    this.#closing.abort();
+    for (const { queue } of this.#lanes.values()) {
+      for (const { reject } of queue.splice(0)) reject(closed());
+    }
+    await this.#mark();
+  }
+
+  #pump(lane: Lane): void {
+    while (lane.inFlight < maxInFlight && !this.#closing.signal.aborted) {
+      const item = lane.queue.shift();
+      if (item === undefined) return;
+      lane.inFlight++;
+      void this.#deliver(lane, item).finally(() => {
+        lane.inFlight--;
+        this.#pump(lane);
+      });
+    }
+  }
+
+  async #deliver(lane: Lane, { entry, resolve, reject }: Item): Promise<void> {
+    const { publisher, log } = this.#options;
+    const { signal } = this.#closing;
+    for (let retryMs = firstRetryMs; !signal.aborted; retryMs = nextRetry(retryMs)) {
+      try {
+        await publisher.publish(entry.message, { timeoutMs: tryMs, signal });
+        if (lane.error !== undefined)
+          log.info({ event: "publishing-works-again", n: entry.n }, "publishing works again");
+        lane.error = undefined;
+        this.#advance(entry.n);
+        resolve();
+        return;
+      } catch (error) {
+        if (signal.aborted) break;
+        if (lane.error === undefined) {
+          const { stream } = entry.message;
+          log.warn(
+            { event: "cannot-publish", stream, n: entry.n, error: describeError(error) },
+            "cannot publish; retrying",
+          );
+        }
+        lane.error = reasonOf(error);
+        // The publisher itself has waited for the stream, and is to be there when it is back.
+        if (error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE") {
+          retryMs = firstRetryMs;
+        }
+        await delay(retryMs, undefined, { signal }).catch(() => undefined);
+      }
+    }
+    reject(closed());
+  }
+
+  #advance(n: number): void {
+    if (n > this.#published) this.#ahead.add(n);
+    while (this.#ahead.delete(this.#published + 1)) this.#published++;
+  }
+
+  /** Not synced: an older marker only means that more is published again. */
+  async #mark(): Promise<void> {
+    const { markerPath, log } = this.#options;
+    const published = this.#published;
+    if (published === this.#marked) return;
+    this.#marked = published;
+    try {
+      await writeFile(`${markerPath}.tmp`, String(published), { mode: 0o600 });
+      await rename(`${markerPath}.tmp`, markerPath);
+    } catch (error) {
+      log.warn(
+        { event: "cannot-write-the-marker-of-what-is-published", error: describeError(error) },
+        "cannot save the number of the last published journal message",
+      );
+    }
+  }
+}
+
+function nextRetry(ms: number): number {
+  return Math.min(2 * ms, lastRetryMs);
+}
+
+function closed(): HsmError {
+  return new HsmError("ERR_ABORTED", "the node is stopping");
+}

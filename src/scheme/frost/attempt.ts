@@ -1,0 +1,119 @@
+/**
+ * @module What everybody computes of an attempt in FROST(Ed25519, SHA-512) (RFC 9591, sections 4 and 6.1): from public
+ * numbers alone. A party's word is its commitment to two nonces: D_i ‖ E_i, the hiding and the binding one.
+ */
+import { createHash } from "node:crypto";
+import { HsmError } from "../../errors.js";
+import { bytesToNumber, concatBytes, numberToBytes } from "../math/bytes.js";
+import { elementLength, groupOrder } from "./edwards.js";
+import { inverse } from "../math/inverse.js";
+import { interpolation } from "../math/polynomial.js";
+
+export const wordLength: number = 2 * elementLength;
+const context = "FROST-ED25519-SHA512-v1";
+
+/** The public numbers of a key, in the bytes that travel. */
+export interface FrostGroup {
+  readonly publicKey: Uint8Array;
+  /** Y_i = x_i·B; party i is at index i-1. */
+  readonly verificationKeys: readonly Uint8Array[];
+  readonly threshold: number;
+  readonly parties: number;
+}
+
+/** ρ_i for each party of the attempt, in its order (section 4.4). */
+export function bindingFactors(
+  { publicKey }: Pick<FrostGroup, "publicKey">,
+  message: Uint8Array,
+  parties: readonly number[],
+  words: readonly Uint8Array[],
+): bigint[] {
+  const list = parties.flatMap((party, i) => [identifier(party), words[i] ?? new Uint8Array()]);
+  const prefix = [publicKey, hash("msg", message), hash("com", ...list)];
+  return parties.map((party) => numberOf(hash("rho", ...prefix, identifier(party))));
+}
+
+/** c, the challenge of RFC 8032 (section 4.6). */
+export function challenge(
+  { publicKey }: Pick<FrostGroup, "publicKey">,
+  commitment: Uint8Array,
+  message: Uint8Array,
+): bigint {
+  const digest = createHash("sha512").update(commitment).update(publicKey).update(message);
+  return numberOf(digest.digest());
+}
+
+/** SHA-512 for one of the protocol's purposes: H1, H3, H4 and H5 before any reduction. */
+export function hash(
+  purpose: "rho" | "nonce" | "msg" | "com",
+  ...parts: readonly Uint8Array[]
+): Uint8Array {
+  const digest = createHash("sha512").update(context + purpose);
+  for (const part of parts) digest.update(part);
+  return digest.digest();
+}
+
+const maxCoefficients = 4096;
+const coefficients = new Map<string, bigint>();
+
+/** λ_i: the party's weight when these parties interpolate at 0 (section 4.2). */
+export function weight(parties: readonly number[], party: number): bigint {
+  const name = `${parties.join()} ${party}`;
+  let found = coefficients.get(name);
+  if (found === undefined) {
+    const { denominator, coefficients: all } = interpolation(parties, 0);
+    const coefficient = all[parties.indexOf(party)] ?? 0n;
+    found = (coefficient * (inverse(denominator, groupOrder) ?? 0n)) % groupOrder;
+    if (found < 0n) found += groupOrder;
+    if (coefficients.size >= maxCoefficients) coefficients.clear();
+    coefficients.set(name, found);
+  }
+  return found;
+}
+
+/**
+ * Whoever is asked signs, and nobody else: distinct parties of the key, as many as it takes, ascending.
+ * @throws HsmError `ERR_INVALID_ARGUMENT`
+ */
+export function signersOf(
+  { threshold, parties }: Pick<FrostGroup, "threshold" | "parties">,
+  asked: readonly number[],
+): readonly number[] {
+  const signers = [...new Set(asked)].toSorted((one, other) => one - other);
+  const areThere = signers.every(
+    (party) => Number.isInteger(party) && party > 0 && party <= parties,
+  );
+  if (areThere && signers.length === asked.length && signers.length >= threshold) return signers;
+  const text = `expected ${threshold} or more of ${parties} parties, each once, got ${asked.join()}`;
+  throw new HsmError("ERR_INVALID_ARGUMENT", text);
+}
+
+/** Little-endian. Public numbers only: a bigint shows by its time what it is. */
+export function numberOf(bytes: Uint8Array): bigint {
+  return bytesToNumber(bytes.toReversed()) % groupOrder;
+}
+
+export function scalarOf(number: bigint): Uint8Array {
+  return numberToBytes(number, elementLength).toReversed();
+}
+
+function identifier(party: number): Uint8Array {
+  return scalarOf(BigInt(party));
+}
+
+export function hidingOf(word: Uint8Array): Uint8Array {
+  return word.subarray(0, elementLength);
+}
+
+export function bindingOf(word: Uint8Array): Uint8Array {
+  return word.subarray(elementLength);
+}
+
+/** A signature share: R ‖ z_i, and the words of all parties that they rest on, so that it can be judged by itself. */
+export function shareBytes(
+  commitment: Uint8Array,
+  response: Uint8Array,
+  words: readonly Uint8Array[],
+): Uint8Array {
+  return concatBytes([commitment, response, ...words]);
+}

@@ -1,0 +1,84 @@
+/**
+ * @module Whose share of an input is wrong: each share is judged by the words that it rests on (RFC 9591, section 5.4). A
+ * word that is no commitment makes it wrong, too, for no honest party signs with such a one.
+ */
+import { basePoint, groupOrder, type Points } from "./edwards.js";
+import {
+  bindingFactors,
+  bindingOf,
+  challenge,
+  hidingOf,
+  scalarOf,
+  weight,
+  type FrostGroup,
+} from "./attempt.js";
+import type { PartyShare } from "../scheme.js";
+import { pointsNow } from "./sodium.js";
+
+/** A party's answer to one input, in range. */
+export interface FrostShare extends PartyShare {
+  /** R, as this party has computed it. */
+  readonly commitment: Uint8Array;
+  /** z_i */
+  readonly response: bigint;
+  readonly signers: readonly number[];
+  readonly words: readonly Uint8Array[];
+}
+
+/** What follows from some words: D_j + ρ_j·E_j of each party, and R, their sum. */
+interface View {
+  readonly parts: readonly Uint8Array[];
+  readonly commitment: Uint8Array;
+}
+
+export function wrongShares(
+  group: FrostGroup,
+  message: Uint8Array,
+  shares: readonly FrostShare[],
+  points: Points = pointsNow(),
+): FrostShare[] {
+  // Unless somebody lies about that, all have heard the same.
+  const views = new Map<string, View | undefined>();
+  return shares.filter((share) => {
+    const name = Buffer.concat(share.words).toString("base64url");
+    if (!views.has(name)) views.set(name, viewOf(points, group, message, share));
+    const view = views.get(name);
+    return view === undefined || !isRight(points, group, message, share, view);
+  });
+}
+
+/** Undefined when one of the words is no commitment. */
+function viewOf(
+  points: Points,
+  group: FrostGroup,
+  message: Uint8Array,
+  { signers, words }: FrostShare,
+): View | undefined {
+  const factors = bindingFactors(group, message, signers, words);
+  const parts = words.flatMap((word, i) => {
+    const hiding = hidingOf(word);
+    const rest = points.multiply(scalarOf(factors[i] ?? 0n), bindingOf(word));
+    return rest !== undefined && points.isGenerator(hiding) ? [points.add(hiding, rest)] : [];
+  });
+  const [first, ...others] = parts;
+  if (first === undefined || parts.length < words.length) return undefined;
+  return { parts, commitment: others.reduce((sum, one) => points.add(sum, one), first) };
+}
+
+/** z_i·B = D_i + ρ_i·E_i + λ_i·c·Y_i */
+function isRight(
+  points: Points,
+  group: FrostGroup,
+  message: Uint8Array,
+  { index, commitment, response, signers }: FrostShare,
+  view: View,
+): boolean {
+  const [own, key] = [view.parts[signers.indexOf(index)], group.verificationKeys[index - 1]];
+  if (own === undefined || key === undefined) return false;
+  if (Buffer.compare(commitment, view.commitment) !== 0) return false;
+  const factor = (challenge(group, commitment, message) * weight(signers, index)) % groupOrder;
+  const given = points.multiply(scalarOf(response), basePoint);
+  const rest = points.multiply(scalarOf(factor), key);
+  if (given === undefined || rest === undefined) return false;
+  return Buffer.compare(given, points.add(own, rest)) === 0;
+}

@@ -1,0 +1,128 @@
+/**
+ * @module New shares of an Ed25519 key without its dealer: x_i' = x_i + Σ g_j(i) with random polynomials g_j that are 0 at
+ * 0, modulo L (Herzberg et al., "Proactive secret sharing", CRYPTO '95). Secrets are computed with by libsodium, and
+ * overwritten.
+ */
+import { randomBytes } from "node:crypto";
+import { HsmError } from "../../errors.js";
+import { elementLength, type Points } from "./edwards.js";
+import { scalarOf } from "./attempt.js";
+import { isReduced } from "./signer.js";
+import type { Contribution } from "../scheme.js";
+import { pointsNow, type Curve } from "./sodium.js";
+import type { RandomSource } from "../types.js";
+
+/** A dealer's polynomial: k-1 coefficients, and B times each. */
+export function contributeFrost(
+  curve: Curve,
+  threshold: number,
+  random: RandomSource = randomBytes,
+): Contribution {
+  const coefficients = Array.from({ length: threshold - 1 }, () => {
+    const bytes = random(2 * elementLength);
+    const coefficient = curve.reduce(bytes);
+    bytes.fill(0);
+    return coefficient;
+  });
+  return {
+    commitments: coefficients.map((coefficient) => curve.multiplyBase(coefficient)),
+    pieceOf(party) {
+      const at = scalarOf(BigInt(party));
+      const zero = new Uint8Array(elementLength);
+      // Horner's rule; the constant is 0.
+      return [zero, ...coefficients].reduceRight((sum, coefficient) => {
+        const next = curve.multiplyAdd(at, sum, coefficient);
+        sum.fill(0);
+        return next;
+      }, new Uint8Array(elementLength));
+    },
+    erase() {
+      for (const coefficient of coefficients) coefficient.fill(0);
+    },
+  };
+}
+
+/**
+ * Each Y_i' = Y_i + Σ g_j(i)·B, in bytes.
+ * @throws HsmError `ERR_INVALID_MESSAGE` for commitments that are none, or that leave a party without a share
+ */
+export function refreshedPoints(
+  verificationKeys: readonly Uint8Array[],
+  threshold: number,
+  commitments: readonly (readonly Uint8Array[])[],
+  points: Points = pointsNow(),
+): Uint8Array[] {
+  const areRight = commitments.every(
+    (one) => one.length === threshold - 1 && one.every((point) => points.isGenerator(point)),
+  );
+  if (!areRight) throw outOfRange("commitments are out of range");
+  const sums = Array.from({ length: threshold - 1 }, (_, i) =>
+    commitments.flatMap((one) => one[i] ?? []).reduce((sum, one) => points.add(sum, one)),
+  );
+  return verificationKeys.map((key, i) => {
+    const change = pointAt(points, sums, i + 1);
+    const point = change === undefined ? change : points.add(key, change);
+    // Who deals last has seen what the others add to a point, and can take all of it back.
+    if (point !== undefined && points.isGenerator(point)) return point;
+    throw outOfRange(`party ${i + 1} would have no share`);
+  });
+}
+
+/** Σ i^t·C_t over t = 1, 2, …, by Horner's rule; undefined for what comes to nothing. */
+function pointAt(
+  points: Points,
+  commitments: readonly Uint8Array[],
+  party: number,
+): Uint8Array | undefined {
+  const at = scalarOf(BigInt(party));
+  let sum: Uint8Array | undefined;
+  for (const one of commitments.toReversed()) {
+    sum = points.multiply(at, sum === undefined ? one : points.add(sum, one));
+    if (sum === undefined) return undefined;
+  }
+  return sum;
+}
+
+function outOfRange(what: string): HsmError {
+  return new HsmError("ERR_INVALID_MESSAGE", what);
+}
+
+/** The sum of the scalars. @throws HsmError `ERR_INVALID_KEY_SHARE` for a piece that is none */
+export function addPieces(
+  curve: Curve,
+  scalar: Uint8Array,
+  pieces: readonly Uint8Array[],
+): Uint8Array {
+  const one = scalarOf(1n);
+  return pieces.reduce((sum, piece) => {
+    if (!isReduced(curve, piece)) {
+      sum.fill(0);
+      throw new HsmError("ERR_INVALID_KEY_SHARE", "a sub-share is out of range");
+    }
+    const next = curve.multiplyAdd(one, piece, sum);
+    sum.fill(0);
+    return next;
+  }, scalar);
+}
+
+/** Whether a party's piece is what its dealer has committed to. */
+export function isFrostPiece(
+  curve: Curve,
+  { parties, threshold }: { readonly parties: number; readonly threshold: number },
+  party: number,
+  commitments: readonly Uint8Array[],
+  piece: Uint8Array,
+): boolean {
+  const isThere = Number.isInteger(party) && party >= 1 && party <= parties;
+  // libsodium's base multiplication ignores bit 255 of the piece, but its scalar addition does not.
+  if (!isThere || !isReduced(curve, piece) || commitments.length !== threshold - 1) {
+    return false;
+  }
+  try {
+    const expected = pointAt(curve, commitments, party);
+    return expected !== undefined && Buffer.from(curve.multiplyBase(piece)).equals(expected);
+  } catch {
+    // 0, no scalar, or no points.
+    return false;
+  }
+}

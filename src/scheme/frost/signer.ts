@@ -1,0 +1,205 @@
+/**
+ * @module One party at work in FROST (RFC 9591, sections 5.1 and 5.2). It commits to two random nonces for each input of
+ * a request, and signs once with them. Whoever got three shares that rest on one pair of nonces could compute the party's
+ * secret: so they are overwritten before anything is computed with them, and there are no others for the same word.
+ */
+import { HsmError, RoundError } from "../../errors.js";
+import { hedgedRandom } from "../../util/hedged-random.js";
+import { concatBytes } from "../math/bytes.js";
+import { elementLength, groupOrder } from "./edwards.js";
+import {
+  bindingFactors,
+  bindingOf,
+  challenge,
+  hash,
+  hidingOf,
+  scalarOf,
+  shareBytes,
+  signersOf,
+  weight,
+  wordLength,
+  type FrostGroup,
+} from "./attempt.js";
+import type { Attempt, Round, RoundOpening, Signer } from "../scheme.js";
+import type { Curve } from "./sodium.js";
+import type { RandomSource } from "../types.js";
+
+/** d ‖ e ‖ the word that stands for them. */
+const secretLength = 2 * elementLength + wordLength;
+
+/** The neutral element: y = 1. */
+const neutral = Buffer.alloc(elementLength);
+neutral[0] = 1;
+
+export class FrostSigner implements Signer {
+  readonly #curve: Curve;
+  readonly #group: FrostGroup;
+  readonly #party: number;
+  /** x_i */
+  readonly #secret: Uint8Array;
+  readonly #random: RandomSource | undefined;
+
+  /** Takes over `secret`, and overwrites it in `erase`. `random` is for test vectors. */
+  constructor(
+    curve: Curve,
+    group: FrostGroup,
+    party: number,
+    secret: Uint8Array,
+    random?: RandomSource,
+  ) {
+    this.#curve = curve;
+    this.#group = group;
+    this.#party = party;
+    this.#secret = secret;
+    this.#random = random;
+  }
+
+  open(messages: readonly Uint8Array[], attempt: Attempt): RoundOpening[] {
+    this.#signersOf(attempt);
+    const room = new Uint8Array(new SharedArrayBuffer(messages.length * secretLength));
+    return messages.map((message, i) => {
+      const secret = room.subarray(i * secretLength, (i + 1) * secretLength);
+      // Section 4.1 asks for 32 fresh random bytes. These also differ between the copies of a memory snapshot.
+      const random = this.#random ?? hedgedRandom(Buffer.from(attempt.request), message);
+      const nonces = [0, elementLength].map((at) => secret.subarray(at, at + elementLength));
+      for (const nonce of nonces) this.#drawNonce(nonce, random);
+      const word = concatBytes(nonces.map((nonce) => this.#curve.multiplyBase(nonce)));
+      secret.set(word, 2 * elementLength);
+      return { word, secret };
+    });
+  }
+
+  /**
+   * @throws RoundError when the nonces are gone, or a party's word is none; HsmError `ERR_INVALID_KEY_SHARE` when this
+   * party's secret is not what it was
+   */
+  sign(messages: readonly Uint8Array[], attempt: Attempt, rounds: readonly Round[]): Uint8Array[] {
+    const taken = rounds.map(({ secret }) => take(secret));
+    try {
+      const signers = this.#signersOf(attempt);
+      const shares = messages.map((message, i) => {
+        const [own, words] = [taken[i], rounds[i]?.words];
+        if (own === undefined || words === undefined) throw gone();
+        return this.#share(message, signers, own, words);
+      });
+      // Last, so that this is the very secret that they were made with. A bit that has turned could be told from them.
+      if (isSecretOf(this.#curve, this.#group, this.#party, this.#secret)) return shares;
+      throw new HsmError(
+        "ERR_INVALID_KEY_SHARE",
+        "this node's key share no longer matches the key's public record",
+      );
+    } finally {
+      for (const own of taken) own.fill(0);
+    }
+  }
+
+  erase(): void {
+    this.#secret.fill(0);
+  }
+
+  #signersOf({ parties }: Attempt): readonly number[] {
+    const signers = signersOf(this.#group, parties);
+    if (signers.includes(this.#party)) return signers;
+    throw new HsmError(
+      "ERR_INVALID_ARGUMENT",
+      `party ${this.#party} is not among the requested signers`,
+    );
+  }
+
+  /** Section 4.1: random, and hashed with the secret, should the random numbers be worth nothing. */
+  #drawNonce(into: Uint8Array, source: RandomSource): void {
+    const random = source(elementLength);
+    const digest = hash("nonce", random, this.#secret);
+    const nonce = this.#curve.reduce(digest);
+    into.set(nonce);
+    for (const used of [random, digest, nonce]) used.fill(0);
+  }
+
+  /** z_i = d + ρ_i·e + λ_i·c·x_i, where R and c are computed here, of what the parties said. */
+  #share(
+    message: Uint8Array,
+    signers: readonly number[],
+    own: Uint8Array,
+    words: readonly Uint8Array[],
+  ): Uint8Array {
+    const [hiding, binding, word] = [
+      own.subarray(0, elementLength),
+      own.subarray(elementLength, 2 * elementLength),
+      own.subarray(2 * elementLength),
+    ];
+    const at = signers.indexOf(this.#party);
+    if (words.length !== signers.length || !Buffer.from(word).equals(words[at] ?? neutral)) {
+      throw new HsmError(
+        "ERR_INTERNAL",
+        "the round's commitments do not match the signers or this node's own commitment",
+      );
+    }
+    const factors = bindingFactors(this.#group, message, signers, words);
+    const curve = this.#curve;
+    const nonce = curve.multiplyAdd(scalarOf(factors[at] ?? 0n), binding, hiding);
+    try {
+      const commitment = words.reduce(
+        (sum, one, i) =>
+          i === at ? sum : curve.add(sum, this.#part(one, factors[i] ?? 0n, signers[i] ?? 0)),
+        curve.multiplyBase(nonce),
+      );
+      if (neutral.equals(commitment))
+        throw new RoundError([], "the nonce commitments sum to the identity element");
+      const factor = challenge(this.#group, commitment, message) * weight(signers, this.#party);
+      const response = curve.multiplyAdd(scalarOf(factor % groupOrder), this.#secret, nonce);
+      return shareBytes(commitment, response, words);
+    } finally {
+      nonce.fill(0);
+    }
+  }
+
+  /** D_j + ρ_j·E_j of another party. @throws RoundError for points that no honest one sends */
+  #part(word: Uint8Array, factor: bigint, party: number): Uint8Array {
+    const hiding = hidingOf(word);
+    const isWhole = word.length === wordLength && this.#curve.isGenerator(hiding);
+    const rest = isWhole ? this.#curve.multiply(scalarOf(factor), bindingOf(word)) : undefined;
+    if (rest !== undefined) return this.#curve.add(hiding, rest);
+    throw new RoundError([party], `party ${party} sent an invalid commitment`);
+  }
+}
+
+/** Whether x_i·B = Y_i. */
+export function isSecretOf(
+  curve: Curve,
+  { verificationKeys }: Pick<FrostGroup, "verificationKeys">,
+  party: number,
+  secret: Uint8Array,
+): boolean {
+  const expected = verificationKeys[party - 1] ?? new Uint8Array();
+  // libsodium multiplies by no 0.
+  const isThere = secret.some((byte) => byte !== 0) && isReduced(curve, secret);
+  return isThere && Buffer.from(curve.multiplyBase(secret)).equals(expected);
+}
+
+/** Else it may fit its point, and make wrong shares: with L added, or the highest bit set. */
+export function isReduced(curve: Curve, scalar: Uint8Array): boolean {
+  if (scalar.length !== elementLength) return false;
+  const long = new Uint8Array(2 * elementLength);
+  long.set(scalar);
+  const rest = curve.reduce(long);
+  long.fill(0);
+  // Not by `Buffer.from`, which would copy the secret into Node's shared pool.
+  const difference = rest.reduce((bits, byte, i) => bits | (byte ^ (scalar[i] ?? 0)), 0);
+  rest.fill(0);
+  return difference === 0;
+}
+
+/** The nonces, which nobody finds there again. @throws RoundError when they were taken before */
+function take(secret: Uint8Array): Uint8Array {
+  const own = Uint8Array.from(secret);
+  secret.fill(0);
+  if (own.length !== secretLength || own.every((byte) => byte === 0)) throw gone();
+  return own;
+}
+
+function gone(): RoundError {
+  return new RoundError(
+    [],
+    "the nonces for this request are no longer available: send a new request",
+  );
+}

@@ -1,0 +1,124 @@
+/**
+ * @module The curve of Ed25519 for secrets: libsodium, constant in time. Its WebAssembly has all that is needed and runs
+ * everywhere; its machine code computes with points in a third of the time, and is taken where it can be loaded.
+ */
+import { sodiumFunction } from "../../native/libsodium.js";
+import { elementLength, publicPoints, type Points } from "./edwards.js";
+
+export interface Curve extends Points {
+  /** k·B. */
+  multiplyBase(scalar: Uint8Array): Uint8Array;
+  /** a·b + c mod L. */
+  multiplyAdd(a: Uint8Array, b: Uint8Array, c: Uint8Array): Uint8Array;
+  /** 64 bytes mod L. */
+  reduce(bytes: Uint8Array): Uint8Array;
+}
+
+/** Writes a result into `out`, and returns 0 or nothing; a question's answer is what it returns. */
+type Primitive = (out: Uint8Array, ...inputs: readonly Uint8Array[]) => unknown;
+type Finder<T> = (name: string) => T;
+
+let loading: Promise<Curve> | undefined;
+let loaded: Points | undefined;
+
+/** Takes a tenth of a second and some memory, once in each thread that needs it. */
+export function loadCurve(): Promise<Curve> {
+  loading ??= openCurve(sodiumFunction);
+  return loading;
+}
+
+/** For public numbers, at once. Slow only where there is no machine code, and until the WebAssembly is loaded. */
+export function pointsNow(): Points {
+  loaded ??= pointsOf(sodiumFunction);
+  if (loaded !== undefined) return loaded;
+  loadCurve().then(
+    (curve) => (loaded = curve),
+    () => undefined,
+  );
+  return publicPoints;
+}
+
+/** `native`: machine code for what it has. Both kinds compute the same. */
+export async function openCurve(native: Finder<Primitive | undefined>): Promise<Curve> {
+  const everywhere = await webAssembly();
+  const pick = (name: string): Primitive => native(name) ?? everywhere(name);
+  const points = pointsOf(pick);
+  if (points === undefined) throw new Error("libsodium has no Ed25519");
+  const base = pick("crypto_scalarmult_ed25519_base_noclamp");
+  const multiplyScalars = everywhere("crypto_core_ed25519_scalar_mul");
+  const addScalars = everywhere("crypto_core_ed25519_scalar_add");
+  const reduce = everywhere("crypto_core_ed25519_scalar_reduce");
+  return {
+    ...points,
+    multiplyBase: (scalar) => made(base, scalar),
+    multiplyAdd(a, b, c) {
+      const product = made(multiplyScalars, a, b);
+      const sum = made(addScalars, product, c);
+      product.fill(0);
+      return sum;
+    },
+    reduce(bytes) {
+      if (bytes.length !== 2 * elementLength) throw new RangeError("expected 64 bytes");
+      const out = new Uint8Array(elementLength);
+      reduce(out, bytes);
+      return out;
+    },
+  };
+}
+
+/** Undefined where something is missing. */
+function pointsOf(find: Finder<Primitive | undefined>): Points | undefined {
+  const multiply = find("crypto_scalarmult_ed25519_noclamp");
+  const add = find("crypto_core_ed25519_add");
+  const isValid = find("crypto_core_ed25519_is_valid_point");
+  if (!multiply || !add || !isValid) return undefined;
+  return {
+    multiply(scalar, point) {
+      const out = new Uint8Array(elementLength);
+      const isWhole = areElements([scalar, point]);
+      return isWhole && multiply(out, scalar, point) === 0 ? out : undefined;
+    },
+    add: (one, other) => made(add, one, other),
+    isGenerator: (point) => areElements([point]) && Boolean(isValid(point)),
+  };
+}
+
+function made(primitive: Primitive, ...inputs: readonly Uint8Array[]): Uint8Array {
+  const out = new Uint8Array(elementLength);
+  const isMade = areElements(inputs) && (primitive(out, ...inputs) ?? 0) === 0;
+  if (!isMade) throw new RangeError("invalid point or scalar");
+  return out;
+}
+
+/** libsodium reads 32 bytes, whatever there are. */
+function areElements(all: readonly Uint8Array[]): boolean {
+  return all.every(({ length }) => length === elementLength);
+}
+
+/** Copies arguments into the module's memory, and overwrites them there. */
+async function webAssembly(): Promise<(name: string) => Primitive> {
+  const { default: instantiate } = await import("libsodium-sumo");
+  const sodium = await instantiate();
+  const find = (name: string): ((...places: readonly number[]) => number) => {
+    const found = sodium[`_${name}`];
+    if (found === undefined) throw new Error(`libsodium has no ${name}`);
+    return found;
+  };
+  const room = find("malloc")(8 * elementLength);
+  return (name) => {
+    const run = find(name);
+    return (out, ...inputs) => {
+      let end = room;
+      const places = [out, ...inputs].map((bytes) => {
+        const place = end;
+        sodium.HEAPU8.set(bytes, place);
+        end += bytes.length;
+        return place;
+      });
+      const status = run(...places);
+      out.set(sodium.HEAPU8.subarray(room, room + out.length));
+      sodium.HEAPU8.fill(0, room, end);
+      return status;
+    };
+  };
+}

@@ -1,0 +1,113 @@
+/**
+ * @module The three ways to base^exponent mod N, and whether they work here. `modexp.ts` picks one.
+ *
+ * Ours needs AVX-512 IFMA. OpenSSL's constant-time Montgomery exponentiation Node reaches as a Diffie-Hellman computation
+ * over the "prime" N. `bigint-mod-arith` judges both, and does the work where neither can (FIPS builds of OpenSSL): 10 times
+ * slower, and *not* in constant time.
+ */
+import { modPow } from "bigint-mod-arith";
+import { createDiffieHellman } from "node:crypto";
+import { loadIfma } from "../../native/ifma.js";
+import { bytesToNumber, numberToBytes } from "./bytes.js";
+
+export type Arithmetic = "ifma" | "openssl" | "bigint";
+
+/** For one odd N. */
+export interface Engine {
+  /** At least 1, also longer than N. What was there before is overwritten, but for a `bigint`. */
+  setExponent(exponent: bigint): void;
+  /** 0 <= base < N. */
+  power(base: bigint): bigint;
+}
+
+export const engines: Readonly<Record<Arithmetic, (modulus: bigint) => Engine>> = {
+  ifma: ifmaEngine,
+  openssl: opensslEngine,
+  bigint: bigintEngine,
+};
+
+const wordBytes = 8;
+
+export function lengthOf(value: bigint): number {
+  return Math.ceil(value.toString(16).length / 2);
+}
+
+function ifmaEngine(modulus: bigint): Engine {
+  const ifma = loadIfma();
+  const length = lengthOf(modulus);
+  const bits = ifma?.montgomeryBits(length) ?? 0;
+  const n = numberToBytes(modulus, length);
+  const rSquared = numberToBytes((1n << BigInt(2 * bits)) % modulus, length);
+  let exponent: Uint8Array = Uint8Array.of(1);
+  return {
+    setExponent(next) {
+      // Its length shows in the time. Of one that may be secret only the number of words does, as with OpenSSL.
+      const bytes = lengthOf(next);
+      const shown = bytes <= wordBytes ? bytes : wordBytes * Math.ceil(bytes / wordBytes);
+      const before = exponent;
+      exponent = numberToBytes(next, shown);
+      before.fill(0);
+    },
+    power(base) {
+      const number = numberToBytes(base, length);
+      if (ifma?.power(n, rSquared, exponent, number) !== true) {
+        throw new RangeError(`IFMA takes no such modulus here: ${length} bytes, or an even one`);
+      }
+      const result = bytesToNumber(number);
+      // A blinding factor's power is a secret.
+      number.fill(0);
+      return result;
+    },
+  };
+}
+
+/** Its making tests N for primality, about the time of one exponentiation. */
+function opensslEngine(modulus: bigint): Engine {
+  const length = lengthOf(modulus);
+  const dh = createDiffieHellman(numberToBytes(modulus, length), Uint8Array.of(2));
+  return {
+    setExponent(exponent) {
+      const bytes = numberToBytes(exponent, lengthOf(exponent));
+      dh.setPrivateKey(bytes);
+      bytes.fill(0);
+    },
+    power(base) {
+      // As a key agreement, OpenSSL refuses the bases 0, 1 and N-1 and the results 1 and N-1. They are legal here,
+      // and `factorsBy` meets those results half of the time.
+      try {
+        const result = bytesToNumber(dh.computeSecret(numberToBytes(base, length)));
+        // Node.js 22 and early releases of 24 report a refused result as an empty buffer.
+        if (result !== 0n) return result;
+      } catch {
+        // Other releases throw.
+      }
+      return modPow(base, bytesToNumber(dh.getPrivateKey()), modulus);
+    },
+  };
+}
+
+function bigintEngine(modulus: bigint): Engine {
+  let exponent = 1n;
+  return {
+    setExponent(next) {
+      exponent = next;
+    },
+    power: (base) => modPow(base, exponent, modulus),
+  };
+}
+
+/** Whether such an engine can be made for this N, and agrees with `bigint-mod-arith` about one power. */
+export function isRight(
+  make: (modulus: bigint) => Engine,
+  modulus: bigint,
+  exponent: bigint,
+): boolean {
+  const base = modulus / 3n;
+  try {
+    const engine = make(modulus);
+    engine.setExponent(exponent);
+    return engine.power(base) === modPow(base, exponent, modulus);
+  } catch {
+    return false;
+  }
+}

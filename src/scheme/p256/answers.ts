@@ -1,0 +1,166 @@
+/**
+ * @module From the parties' answers to a signature, and who of them lied.
+ *
+ * A right signature does not prove the answers right, not even of one liar alone: who sees the others' answers first can
+ * add e to his w_i and s·e to his v_i, and s stays. But a polynomial of degree 2t that is not the right one meets it in 2t
+ * parties at most, and has t liars on it: where 3t+1 answers are on one polynomial, whoever is off it is proven wrong. And
+ * where 3t+1 have answered at all, 2t+1 of them are honest, so that every honest party is in a quorum that makes the
+ * signature: who is in none is proven wrong, too. With fewer answers he is a suspect.
+ */
+import { InvalidSignatureShareError } from "../../errors.js";
+import { bytesToNumber, concatBytes, modulo, numberToBytes } from "../math/bytes.js";
+import { numberOfMessage, verifyNumbers } from "./ecdsa.js";
+import { inverses } from "../math/inverse.js";
+import type { P256Group } from "./group.js";
+import { curveOrder, numberLength } from "./points.js";
+import { interpolation } from "../math/polynomial.js";
+import { subsets } from "../rsa/quorum.js";
+import type { Judgement, PartyShare } from "../scheme.js";
+
+/** One party's answer to one message, in range and not yet proven right. */
+export interface P256Answer extends PartyShare {
+  /** The signature's first half. */
+  readonly r: bigint;
+  /** w_i */
+  readonly denominator: bigint;
+  /** v_i */
+  readonly numerator: bigint;
+}
+
+/** `r ‖ w_i ‖ v_i`. @throws HsmError `ERR_INVALID_SIGNATURE_SHARE`, with the party as culprit */
+export function parseP256Answer(
+  { parties }: P256Group,
+  index: number,
+  bytes: Uint8Array,
+): P256Answer {
+  if (!Number.isInteger(index) || index < 1 || index > parties) {
+    throw new InvalidSignatureShareError([], `party ${index} is not in 1…${parties}`);
+  }
+  const [r = 0n, denominator = 0n, numerator = 0n] = [0, 1, 2].map((i) =>
+    bytesToNumber(bytes.subarray(i * numberLength, (i + 1) * numberLength)),
+  );
+  const isInRange = [r, denominator, numerator].every((number) => number < curveOrder);
+  if (bytes.length === 3 * numberLength && isInRange && r !== 0n) {
+    return { index, r, denominator, numerator };
+  }
+  throw new InvalidSignatureShareError([index], `signature share of party ${index} is malformed`);
+}
+
+/** The signature that each message's 2t+1 answers make, undefined where they make none. Checked. */
+export function combineP256(
+  group: P256Group,
+  messages: readonly Uint8Array[],
+  answers: readonly (readonly P256Answer[])[],
+): (Uint8Array | undefined)[] {
+  const weights = new Map<string, readonly bigint[]>();
+  const weightsOf = (parties: readonly number[]): readonly bigint[] => {
+    const known = weights.get(String(parties));
+    if (known !== undefined) return known;
+    // Both halves of the fraction lack the same denominator.
+    const { coefficients } = interpolation(parties, 0);
+    weights.set(String(parties), coefficients);
+    return coefficients;
+  };
+  const fractions = answers.map((some) => {
+    const [r] = some.map((one) => one.r);
+    const isWhole = some.length >= group.threshold && some.every((one) => one.r === r);
+    if (r === undefined || !isWhole) return { r: 0n, numerator: 0n, denominator: 0n };
+    const coefficients = weightsOf(some.map(({ index }) => index));
+    const sum = (of: "numerator" | "denominator"): bigint =>
+      some.reduce((total, one, i) => total + one[of] * (coefficients[i] ?? 0n), 0n);
+    return {
+      r,
+      numerator: modulo(sum("numerator"), curveOrder),
+      denominator: modulo(sum("denominator"), curveOrder),
+    };
+  });
+  const inverted = inverses(
+    fractions.map(({ denominator }) => denominator),
+    curveOrder,
+  );
+  const signed = fractions.map(({ r, numerator }, i) => ({
+    number: numberOfMessage(messages[i] ?? new Uint8Array()),
+    signature: concatBytes(
+      [r, (numerator * (inverted[i] ?? 0n)) % curveOrder].map((half) =>
+        numberToBytes(half, numberLength),
+      ),
+    ),
+  }));
+  const isRight = verifyNumbers(group.publicKey, signed);
+  return signed.map(({ signature }, i) => (isRight[i] === true ? signature : undefined));
+}
+
+/**
+ * Of many answers to one message those that make the signature, and who is to blame for the others. The first quorum that
+ * makes it is the result's. Undefined when it takes more answers to tell anything.
+ */
+export function judgeP256(
+  group: P256Group,
+  message: Uint8Array,
+  answers: readonly P256Answer[],
+): Judgement | undefined {
+  const { threshold, maxStolen } = group;
+  const first = new Map(answers.toReversed().map((one) => [one.index, one]));
+  const all = [...first.values()].toReversed();
+  // One honest party at least is among more than t, and R is the same for all of those.
+  const { r } =
+    all.find((one) => all.filter((other) => other.r === one.r).length > maxStolen) ?? {};
+  if (r === undefined) return undefined;
+  const agreed = all.filter((one) => one.r === r);
+  const culprits = partiesOf(all.filter((one) => one.r !== r));
+
+  const right = rightAnswers(group, agreed);
+  let found: { readonly signature: Uint8Array; readonly quorum: number[] } | undefined;
+  const cleared = new Set<P256Answer>();
+  for (const quorum of subsets(agreed, threshold)) {
+    if (quorum.every((one) => cleared.has(one))) continue;
+    const [signature] = combineP256(group, [message], [quorum]);
+    if (signature === undefined) continue;
+    found ??= { signature, quorum: partiesOf(quorum) };
+    if (right !== undefined) break;
+    // Each of them could take the place of anybody in the quorum.
+    for (const one of agreed) if (isOnPolynomials(quorum, one)) cleared.add(one);
+  }
+  if (found === undefined) {
+    const nothing = { signature: undefined, quorum: [], suspects: [] };
+    return culprits.length === 0 ? undefined : { ...nothing, culprits };
+  }
+  const off = partiesOf(agreed.filter((one) => !(right ?? [...cleared]).includes(one)));
+  return all.length > 3 * maxStolen
+    ? { ...found, culprits: ascending([...culprits, ...off]), suspects: [] }
+    : { ...found, culprits, suspects: off };
+}
+
+/**
+ * The answers on one polynomial, where those are so many that it is the right one. A liar who kept s is found by that,
+ * though every quorum with him makes the signature.
+ */
+function rightAnswers(
+  { threshold, maxStolen }: P256Group,
+  answers: readonly P256Answer[],
+): readonly P256Answer[] | undefined {
+  if (answers.length <= 3 * maxStolen) return undefined;
+  for (const quorum of subsets(answers, threshold)) {
+    const on = answers.filter((one) => isOnPolynomials(quorum, one));
+    if (on.length > 3 * maxStolen) return on;
+  }
+  return undefined;
+}
+
+function isOnPolynomials(quorum: readonly P256Answer[], answer: P256Answer): boolean {
+  if (quorum.includes(answer)) return true;
+  const parties = quorum.map(({ index }) => index);
+  const { denominator, coefficients } = interpolation(parties, answer.index);
+  return (["numerator", "denominator"] as const).every((half) => {
+    const expected = quorum.reduce((sum, one, i) => sum + one[half] * (coefficients[i] ?? 0n), 0n);
+    return (expected - denominator * answer[half]) % curveOrder === 0n;
+  });
+}
+
+function partiesOf(answers: readonly P256Answer[]): number[] {
+  return ascending(answers.map(({ index }) => index));
+}
+
+function ascending(parties: readonly number[]): number[] {
+  return parties.toSorted((one, other) => one - other);
+}

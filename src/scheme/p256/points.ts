@@ -1,0 +1,146 @@
+/**
+ * @module The curve P-256 (SP 800-186, section 3.2.1.3): multiples of its base point by OpenSSL, which takes the same time
+ * for every number, and small sums of public points in `bigint`, whose time depends on them.
+ */
+import { createECDH } from "node:crypto";
+import { bytesToNumber, concatBytes, modulo, numberToBytes } from "../math/bytes.js";
+import { inverses } from "../math/inverse.js";
+
+/** q: how many points there are. Secrets, digests and signatures are numbers modulo q. */
+export const curveOrder = 0xffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551n;
+/** Bytes of a number modulo q, and of a coordinate. */
+export const numberLength = 32;
+/** Bytes of a point: x ‖ y. */
+export const pointLength = 64;
+
+/** p: what coordinates are modulo. */
+const fieldPrime = 0xffffffff00000001000000000000000000000000ffffffffffffffffffffffffn;
+/** y² = x³ − 3x + b */
+const constantB = 0x5ac635d8aa3a93e7b3ebbd55769886bc651d06b0cc53b0f63bce3c3e27d2604bn;
+
+/** A point other than that at infinity. */
+export interface Point {
+  readonly x: bigint;
+  readonly y: bigint;
+}
+
+/** x/z², y/z³; z = 0 is the point at infinity. Numbers may be negative. */
+interface Jacobian {
+  readonly x: bigint;
+  readonly y: bigint;
+  readonly z: bigint;
+}
+
+const openssl = createECDH("prime256v1");
+const harmless = numberToBytes(1n, numberLength);
+/** Says that both coordinates follow. */
+const uncompressed = Uint8Array.of(4);
+
+/**
+ * The base point times each number, in bytes. The numbers may be secret.
+ * @throws Error for one that is not in 1 … q−1
+ */
+export function multiplesOfBase(factors: readonly bigint[]): Uint8Array[] {
+  try {
+    return factors.map((factor) => {
+      const bytes = numberToBytes(factor, numberLength);
+      openssl.setPrivateKey(bytes);
+      bytes.fill(0);
+      return Uint8Array.from(openssl.getPublicKey().subarray(uncompressed.length));
+    });
+  } finally {
+    // OpenSSL keeps the last one.
+    openssl.setPrivateKey(harmless);
+  }
+}
+
+/** The x of a public point times a number in 1 … q−1. */
+export function multipleX(factor: bigint, { x, y }: Point): bigint {
+  openssl.setPrivateKey(numberToBytes(factor, numberLength));
+  const coordinates = [x, y].map((one) => numberToBytes(one, numberLength));
+  return bytesToNumber(openssl.computeSecret(concatBytes([uncompressed, ...coordinates])));
+}
+
+/** The point in the bytes, undefined for what is none. */
+export function parsePoint(bytes: Uint8Array): Point | undefined {
+  if (bytes.length !== pointLength) return undefined;
+  const x = bytesToNumber(bytes.subarray(0, numberLength));
+  const y = bytesToNumber(bytes.subarray(numberLength));
+  if (x >= fieldPrime || y >= fieldPrime) return undefined;
+  return isOnCurve({ x, y }) ? { x, y } : undefined;
+}
+
+/** False for nearly every point of which a bit was changed. */
+export function isOnCurve({ x, y }: Point): boolean {
+  return (y * y - (x * x - 3n) * x - constantB) % fieldPrime === 0n;
+}
+
+/** A public point, and how often it counts: an integer below 2^31, negative ones too. */
+export interface Term {
+  readonly factor: number;
+  readonly point: Point;
+}
+
+/** Each list's sum, undefined for the point at infinity. All together cost one inversion. */
+export function sumsOf(lists: readonly (readonly Term[])[]): (Point | undefined)[] {
+  const found = lists.map(sumOf);
+  const zs = found.map(({ z }) => (z === 0n ? 1n : modulo(z, fieldPrime)));
+  const inverted = inverses(zs, fieldPrime);
+  return found.map(({ x, y, z }, i) => {
+    if (z === 0n) return undefined;
+    const inverse = inverted[i] ?? 1n;
+    const square = (inverse * inverse) % fieldPrime;
+    return {
+      x: modulo(x * square, fieldPrime),
+      y: modulo(((y * square) % fieldPrime) * inverse, fieldPrime),
+    };
+  });
+}
+
+/** Straus' method: one doubling a bit for all terms together. */
+function sumOf(terms: readonly Term[]): Jacobian {
+  const positive = terms.map(({ factor, point: { x, y } }) =>
+    factor < 0 ? { factor: -factor, point: { x, y: -y } } : { factor, point: { x, y } },
+  );
+  const longest = Math.max(0, ...positive.map(({ factor }) => factor));
+  let sum: Jacobian = { x: 1n, y: 1n, z: 0n };
+  for (let bit = 31 - Math.clz32(longest); bit >= 0; bit--) {
+    sum = double(sum);
+    for (const { factor, point } of positive) {
+      if (((factor >>> bit) & 1) === 1) sum = add(sum, point);
+    }
+  }
+  return sum;
+}
+
+/** Twice the point. None has y = 0, for their number is a prime. */
+function double({ x, y, z }: Jacobian): Jacobian {
+  if (z === 0n) return { x, y, z };
+  const zz = (z * z) % fieldPrime;
+  const yy = (y * y) % fieldPrime;
+  const s = (4n * x * yy) % fieldPrime;
+  const m = (3n * (x - zz) * (x + zz)) % fieldPrime;
+  const x3 = (m * m - 2n * s) % fieldPrime;
+  return {
+    x: x3,
+    y: (m * (s - x3) - 8n * yy * yy) % fieldPrime,
+    z: (2n * y * z) % fieldPrime,
+  };
+}
+
+function add(sum: Jacobian, { x, y }: Point): Jacobian {
+  if (sum.z === 0n) return { x, y, z: 1n };
+  const zz = (sum.z * sum.z) % fieldPrime;
+  const h = (x * zz - sum.x) % fieldPrime;
+  const r = (((y * zz) % fieldPrime) * sum.z - sum.y) % fieldPrime;
+  if (h === 0n) return r === 0n ? double(sum) : { x: 1n, y: 1n, z: 0n };
+  const hh = (h * h) % fieldPrime;
+  const hhh = (h * hh) % fieldPrime;
+  const v = (sum.x * hh) % fieldPrime;
+  const x3 = (r * r - hhh - 2n * v) % fieldPrime;
+  return {
+    x: x3,
+    y: (r * (v - x3) - sum.y * hhh) % fieldPrime,
+    z: (sum.z * h) % fieldPrime,
+  };
+}

@@ -1,0 +1,37 @@
+/** @module The primes of a modulus, for who knows the private exponent. */
+import { Exponentiator } from "../math/modexp.js";
+import { greatestCommonDivisor } from "../math/polynomial.js";
+
+/** Each base fails with probability 1/2 at most. */
+const maxBases = 128n;
+
+/**
+ * p and q by a multiple of λ(N), above 0 (Miller, "Riemann's hypothesis and tests for primality", 1976): one of the roots
+ * of 1 on the way to a unit's power is not ±1. Undefined when it is no such multiple.
+ */
+export function factorsBy(
+  modulus: bigint,
+  multiple: bigint,
+): { readonly p: bigint; readonly q: bigint } | undefined {
+  if (multiple <= 0n) return undefined;
+  let [odd, twos] = [multiple, 0];
+  for (; odd % 2n === 0n; odd /= 2n) twos++;
+  const exponentiator = new Exponentiator(modulus).setExponent(odd);
+  try {
+    for (let base = 2n; base < 2n + maxBases; base++) {
+      let root = exponentiator.power(base);
+      for (let squarings = 0; squarings < twos && root !== 1n; squarings++) {
+        const square = (root * root) % modulus;
+        if (square === 1n && root !== modulus - 1n) {
+          const p = greatestCommonDivisor(modulus, root - 1n);
+          return { p, q: modulus / p };
+        }
+        root = square;
+      }
+      if (root !== 1n) return undefined;
+    }
+    return undefined;
+  } finally {
+    exponentiator.erase();
+  }
+}

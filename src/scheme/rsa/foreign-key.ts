@@ -1,0 +1,86 @@
+/** @module Whether an RSA key that somebody else has made is one, and one that n parties can sign with. */
+import { checkPrimeSync } from "node:crypto";
+import { HsmError, type HsmErrorCode } from "../../errors.js";
+import { bitLength } from "../math/bytes.js";
+import { isExponent, isModulusSize } from "./group-key.js";
+import { isCoprime } from "../math/inverse.js";
+import { exponentOfGroup } from "./integer-dealer.js";
+import { maxModulusBits, minModulusBits, type RsaPrivateKey } from "../types.js";
+
+export interface DealableOptions {
+  readonly parties: number;
+  /** What is shorter is refused, whoever has made it. */
+  readonly leastBits: number;
+}
+
+const millerRabinRounds = 64;
+/** Modulo each of these the modulus of a "ROCA" key is a power of 65537, as not all numbers are. */
+const rocaPrimes = [11, 13, 17, 19, 37, 53, 61, 71, 73, 79, 97, 103, 107, 109, 127, 151, 157];
+
+/**
+ * @throws HsmError `ERR_INVALID_ARGUMENT` for numbers that are no key or a weak one, `ERR_UNSUPPORTED_MECHANISM` for a
+ * size or exponent that these parties cannot sign with
+ */
+export function requireDealable(key: RsaPrivateKey, { parties, leastBits }: DealableOptions): void {
+  const { p, q, publicExponent: e } = key;
+  const modulus = p * q;
+  const bits = bitLength(modulus);
+  if (!isModulusSize(bits)) {
+    const range = `${minModulusBits} to ${maxModulusBits} bits`;
+    throw unfit(`its modulus has ${bits} bits; supported sizes are ${range}`);
+  }
+  if (bits < leastBits) {
+    throw unfit(
+      `its modulus has ${bits} bits, fewer than ${leastBits}: use --allow-short, or roll the key over`,
+    );
+  }
+  if (e < 3n || e % 2n === 0n) throw wrong("its public exponent is invalid");
+  if (!isExponent(e, parties)) {
+    throw unfit(`with public exponent ${e}, ${mostPartiesOf(e)}, but the cluster has ${parties}`);
+  }
+  const isKey = [p, q].every((one) => checkPrimeSync(one, { checks: millerRabinRounds }));
+  if (!isKey) throw wrong("one of its factors is not prime");
+  if (!isCoprime(e, exponentOfGroup(key)))
+    throw wrong("its public exponent is not valid for its primes");
+  // Fermat's method factors moduli of close primes (FIPS 186-5, A.1.3; also refuses p = q).
+  const distance = p > q ? p - q : q - p;
+  if (distance >> BigInt(Math.floor(bits / 2) - 100) === 0n) throw weak("its primes are too close");
+  if (isRoca(modulus)) throw weak("it has the ROCA vulnerability (CVE-2017-15361)");
+}
+
+/** Nemec et al., "The return of Coppersmith's attack", CCS 2017. One good key in 2^27 looks so, too. */
+function isRoca(modulus: bigint): boolean {
+  return rocaPrimes.every((prime) => {
+    const rest = Number(modulus % BigInt(prime));
+    let power = 1;
+    for (let exponent = 0; exponent < prime; exponent++) {
+      if (power === rest) return true;
+      power = (power * 65537) % prime;
+    }
+    return false;
+  });
+}
+
+function mostPartiesOf(exponent: bigint): string {
+  let most = 1;
+  while (isExponent(exponent, most + 1)) most++;
+  return most < 2 ? "no cluster can sign" : `at most ${most} nodes can sign`;
+}
+
+function weak(what: string): HsmError {
+  return wrong(
+    `${what}, so the private key can be computed from the public key: roll the key over`,
+  );
+}
+
+function wrong(what: string): HsmError {
+  return fault("ERR_INVALID_ARGUMENT", what);
+}
+
+function unfit(what: string): HsmError {
+  return fault("ERR_UNSUPPORTED_MECHANISM", what);
+}
+
+function fault(code: HsmErrorCode, what: string): HsmError {
+  return new HsmError(code, `this key cannot be imported: ${what}`);
+}

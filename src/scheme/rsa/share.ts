@@ -1,0 +1,80 @@
+/**
+ * @module Signature shares (Shoup 2000, section 3, "Generating a signature share"):
+ * x_i = x^{2Δs_i} mod N, in canonical form.
+ *
+ * Divergence from the paper, which takes x_i in Z_N*: combining and proving use x_i² only, so -x_i would
+ * pass as well, and a node could give two answers. Our share is the smaller of x_i and N-x_i, an
+ * element of the group of signed quadratic residues (Hofheinz and Kiltz, CRYPTO 2009); the larger one
+ * is refused. A share is a function of key, party and message, and nothing is lost: -1 is no square modulo N when p and
+ * q are 3 modulo 4, and with other primes x_i² is what counts.
+ */
+import { HsmError, InvalidSignatureShareError } from "../../errors.js";
+import { bytesToNumber } from "../math/bytes.js";
+import { isParty } from "./group-key.js";
+import { areWhole } from "../math/inverse.js";
+import { provesByOthers } from "./sharing.js";
+import type { GroupKey, RsaPublicKey, SignatureShare } from "../types.js";
+
+/**
+ * x, the number that is signed: 0 or ±1 modulo neither factor of N. Only who dealt the key can find another one,
+ * and it would make honest parties look guilty: their right shares of it are 0 or ±1 there, too, so they are no
+ * shares, or have no proof.
+ * @throws HsmError `ERR_INVALID_ARGUMENT`
+ */
+export function messageRepresentative(key: RsaPublicKey, encodedMessage: Uint8Array): bigint {
+  const [x = 0n] = messageRepresentatives(key, [encodedMessage]);
+  return x;
+}
+
+/** `messageRepresentative` of each, at the price of one: none is taken when one is not. */
+export function messageRepresentatives(
+  key: RsaPublicKey,
+  encodedMessages: readonly Uint8Array[],
+): bigint[] {
+  const all = encodedMessages.map((message) => numberInRange(key, message));
+  if (!areWhole(all, key.modulus)) {
+    const text = "encoded message is 0 or ±1 modulo a factor of the modulus";
+    throw new HsmError("ERR_INVALID_ARGUMENT", text);
+  }
+  return all;
+}
+
+/**
+ * x with 1 < x < N-1 only, which is cheaper. Enough for whoever makes or verifies a signature, and not for who
+ * signs or blames.
+ * @throws HsmError `ERR_INVALID_ARGUMENT`
+ */
+export function numberInRange(key: RsaPublicKey, encodedMessage: Uint8Array): bigint {
+  const x = encodedMessage.length === key.modulusLength ? bytesToNumber(encodedMessage) : 0n;
+  if (x <= 1n || x >= key.modulus - 1n) {
+    throw new HsmError("ERR_INVALID_ARGUMENT", "encoded message is out of range for the modulus");
+  }
+  return x;
+}
+
+/** The smaller of ±x_i. */
+export function smallerOf(group: GroupKey, value: bigint): bigint {
+  return 2n * value < group.modulus ? value : group.modulus - value;
+}
+
+/**
+ * Party `index`'s share in `bytes`: exactly as long as N, 1 < x_i <= (N-1)/2. 1 is one, too, where somebody may know
+ * the primes: he finds messages whose right share that is. `index` must be the party of the authenticated sender. Whether the share is right, `findQuorum` or `verifyShareProof` tells; with one
+ * that is not coprime to N, which takes a factor of N to find, both say no.
+ * @throws HsmError `ERR_INVALID_SIGNATURE_SHARE`, with the party as culprit when there is such a party.
+ */
+export function parseSignatureShare(
+  group: GroupKey,
+  index: number,
+  bytes: Uint8Array,
+): SignatureShare {
+  if (!isParty(group, index)) {
+    throw new InvalidSignatureShareError([], `party ${index} is not in 1…${group.parties}`);
+  }
+  const value = bytes.length === group.modulusLength ? bytesToNumber(bytes) : 0n;
+  const least = provesByOthers(group) ? 2n : 1n;
+  if (value < least || value !== smallerOf(group, value)) {
+    throw new InvalidSignatureShareError([index], `signature share of party ${index} is malformed`);
+  }
+  return { index, value };
+}

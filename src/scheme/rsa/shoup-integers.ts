@@ -1,0 +1,71 @@
+/**
+ * @module Keys that were made elsewhere, of whatever primes, with Shoup's RSA signatures. All but the dealing is as in
+ * `shoup.ts`; where it is not, `sharing.ts` says how.
+ */
+import { HsmError } from "../../errors.js";
+import { bitLength, bytesToNumber, concatBytes, numberToBytes } from "../math/bytes.js";
+import { dealOverIntegers } from "./integer-dealer.js";
+import { isExponent } from "./group-key.js";
+import { parseKeyShare } from "./key-share.js";
+import { interpolation } from "../math/polynomial.js";
+import { factorsBy } from "./factors.js";
+import { multiplierOf } from "./sharing.js";
+import { openShoupKey, rsaKeyOf, schemeNameOf, sealable, shoup, type RsaScheme } from "./shoup.js";
+import type { RsaPrivateKey } from "../types.js";
+
+export const shoupIntegers: RsaScheme = {
+  ...schemeNameOf("integers"),
+  test: shoup.test,
+  open: (record) => openShoupKey(record, "integers"),
+  prepare() {
+    const text = "keys of this scheme can only be imported, not generated";
+    return Promise.reject(new HsmError("ERR_UNSUPPORTED_MECHANISM", text));
+  },
+  recover(key, secrets) {
+    const group = rsaKeyOf(key);
+    const shares = secrets.map((secret) => parseKeyShare(secret, group));
+    try {
+      const { modulus, publicExponent } = group;
+      const { denominator, coefficients } = interpolation(
+        shares.map(({ index }) => index),
+        0,
+      );
+      const sum = shares.reduce((all, { secret }, i) => all + (coefficients[i] ?? 0n) * secret, 0n);
+      const privateExponent = sum / (denominator * multiplierOf(group));
+      const factors = factorsBy(modulus, publicExponent * privateExponent - 1n);
+      if (factors !== undefined) return privateKeyBytes({ ...factors, publicExponent });
+      throw new HsmError("ERR_INVALID_KEY_SHARE", "the shares do not reconstruct the key");
+    } finally {
+      for (const share of shares) share.erase();
+    }
+  },
+  refresh: shoup.refresh,
+  canDeal: (key, parties) => isExponent(rsaKeyOf(key).publicExponent, parties),
+  deal(whole, parties, threshold) {
+    return sealable(dealOverIntegers({ ...privateKeyOf(whole), parties, threshold }));
+  },
+};
+
+const exponentLength = 8;
+
+/** What `deal` takes: e in 8 bytes, then both primes, each in half of the rest. Secret. */
+export function privateKeyBytes({ p, q, publicExponent }: RsaPrivateKey): Uint8Array {
+  const length = Math.ceil(Math.max(bitLength(p), bitLength(q)) / 8);
+  const parts = [
+    numberToBytes(publicExponent, exponentLength),
+    numberToBytes(p, length),
+    numberToBytes(q, length),
+  ];
+  const bytes = concatBytes(parts);
+  for (const part of parts) part.fill(0);
+  return bytes;
+}
+
+function privateKeyOf(whole: Uint8Array): RsaPrivateKey {
+  const middle = (exponentLength + whole.length) / 2;
+  return {
+    publicExponent: bytesToNumber(whole.subarray(0, exponentLength)),
+    p: bytesToNumber(whole.subarray(exponentLength, middle)),
+    q: bytesToNumber(whole.subarray(middle)),
+  };
+}

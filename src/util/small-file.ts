@@ -1,0 +1,74 @@
+/** @module Reads a file that must fit in memory, up to a limit, and decodes text as editors save it. */
+import { open, type FileHandle } from "node:fs/promises";
+import { HsmError } from "../errors.js";
+
+/** Bookmarks are the longest: 400,000 numbers at most. */
+const defaultMaxBytes = 16 << 20;
+const firstBufferBytes = 16 << 10;
+
+/**
+ * Also reads a pipe or a device, which may be endless.
+ * @throws HsmError `ERR_INVALID_ARGUMENT` for a file that is too long, and what `node:fs` throws
+ */
+export async function readSmallFile(
+  path: string,
+  maxBytes: number = defaultMaxBytes,
+): Promise<Buffer> {
+  const file = await open(path, "r");
+  try {
+    return await readOpenFile(file, path, maxBytes);
+  } finally {
+    await file.close();
+  }
+}
+
+/**
+ * `readSmallFile` for a file that is already open. The result is the only copy in memory, so the caller can erase a secret.
+ * @throws as `readSmallFile`
+ */
+export async function readOpenFile(
+  file: FileHandle,
+  path: string,
+  maxBytes: number = defaultMaxBytes,
+): Promise<Buffer> {
+  let buffer = Buffer.alloc(Math.min(firstBufferBytes, maxBytes + 1));
+  let length = 0;
+  try {
+    for (;;) {
+      const { bytesRead } = await file.read(buffer, length, buffer.length - length, null);
+      if (bytesRead === 0) return buffer.subarray(0, length);
+      length += bytesRead;
+      if (length > maxBytes) {
+        const text = `${path} is longer than ${maxBytes} bytes, the limit for this kind of file: check that it is the right file`;
+        throw new HsmError("ERR_INVALID_ARGUMENT", text);
+      }
+      if (length < buffer.length) continue;
+      const larger = Buffer.alloc(Math.min(4 * length, maxBytes + 1));
+      buffer.copy(larger);
+      buffer.fill(0);
+      buffer = larger;
+    }
+  } catch (error) {
+    buffer.fill(0);
+    throw error;
+  }
+}
+
+/** UTF-16 is recognised by its byte order mark, or by the zero bytes of its first two characters. */
+export function encodingOf(bytes: Uint8Array): "utf-8" | "utf-16le" | "utf-16be" {
+  const [a, b, c, d] = bytes;
+  if ((a === 0xff && b === 0xfe) || (a && b === 0 && c && d === 0)) return "utf-16le";
+  if ((a === 0xfe && b === 0xff) || (a === 0 && b && c === 0 && d)) return "utf-16be";
+  return "utf-8";
+}
+
+/** UTF-8 or UTF-16 text without its byte order mark. CR LF and CR become LF. */
+export function decodeText(bytes: Uint8Array): string {
+  return new TextDecoder(encodingOf(bytes)).decode(bytes).replaceAll(/\r\n?/g, "\n");
+}
+
+/** `decodeText` for a file that thsm wrote, without the blanks and empty lines that editors and mail programs add. */
+export function normalizedText(bytes: Uint8Array): string {
+  const lines = decodeText(bytes).trim().split("\n");
+  return `${lines.map((line) => line.trimEnd()).join("\n")}\n`;
+}

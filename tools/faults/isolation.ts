@@ -1,0 +1,41 @@
+/**
+ * @module A program with network, mounts and process ids of its own: all that it makes of them, and every process that it
+ * starts, is gone when it ends, however that happens. Users other than root get this where the kernel lets them be root
+ * in a user namespace.
+ */
+import { spawn, type ChildProcess } from "node:child_process";
+import { run } from "../../test/support/run.js";
+
+const own = ["--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "--net"];
+// The shell stays the first process, which has to bury those that lost their parents; Node.js does not.
+const first = ["sh", "-c", '"$0" "$@"; exit $?'];
+/** What the network needs; each step fails where something is missing or forbidden. */
+const probe =
+  "mount -t tmpfs tmpfs /run && mkdir /run/netns && ip netns add probe && ip link add probe type bridge && " +
+  "nft 'add table bridge probe; add chain bridge probe c { type filter hook forward priority 0; }'";
+
+function unshare(...command: string[]): string[] {
+  const asRoot = process.getuid?.() === 0 ? [] : ["--user", "--map-root-user"];
+  return [...asRoot, ...own, ...first, ...command];
+}
+
+/** Why no program can have them here; undefined when it can. */
+export async function whyNotIsolated(): Promise<string | undefined> {
+  try {
+    const { code, text } = await run("unshare", unshare("sh", "-c", probe), { timeoutMs: 20_000 });
+    return code === 0 ? undefined : text.trim().split("\n").at(-1);
+  } catch (error) {
+    return String(error);
+  }
+}
+
+/** Runs a module of Node.js so, or as it is. Its standard input ends with this process: it has to end then, too. */
+export function start(
+  isIsolated: boolean,
+  parameters: readonly string[],
+  env: NodeJS.ProcessEnv,
+): ChildProcess {
+  const command = [process.execPath, "--enable-source-maps", ...parameters];
+  const [program = "", ...rest] = isIsolated ? ["unshare", ...unshare(...command)] : command;
+  return spawn(program, rest, { env, stdio: ["pipe", "inherit", "inherit"] });
+}

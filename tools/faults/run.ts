@@ -1,0 +1,154 @@
+/** @module The run itself, in a process that `main.ts` made for it: fault after fault, then a look at the history. */
+import { appendFile, mkdir, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { compile } from "../../test/support/compile.js";
+import { Chance } from "../../test/support/random.js";
+import { FaultCluster } from "./cluster.js";
+import { World } from "./hits.js";
+import { nodeNames, serverNames } from "./hosts.js";
+import { loopback, ownNetwork } from "./network.js";
+import { describe, judgeAll, type Course, type Outcome } from "./outcome.js";
+import { examine, type Findings } from "./record.js";
+import { schedule, smallSchedule, tell, type Fault } from "./schedule.js";
+
+export interface RunPlan {
+  /** An empty directory. */
+  readonly dir: string;
+  readonly isIsolated: boolean;
+  readonly natsServer: string;
+  readonly modulusBits: number;
+  readonly faults: readonly string[];
+  readonly isSmall: boolean;
+}
+
+/** What a run leaves in `result.json`. */
+export interface RunResult {
+  readonly outcomes: readonly Outcome[];
+  readonly findings: Findings;
+}
+
+const restMs = 1000;
+/** When `thsm status` is asked: what is away is missed by then, and is away for some seconds more. */
+const askMs = 4000;
+const begun = Date.now();
+
+const plan = JSON.parse(process.argv[2] ?? "") as RunPlan;
+// Whoever started this run is gone: so is everything that it started.
+process.stdin.on("end", () => process.exit(1)).resume();
+process.on("SIGINT", () => undefined);
+const isKept = await run();
+process.exit(isKept ? 0 : 3);
+
+function say(text: string): void {
+  const seconds = ((Date.now() - begun) / 1000).toFixed(0).padStart(4);
+  process.stdout.write(`${seconds} s  ${text}\n`);
+}
+
+async function run(): Promise<boolean> {
+  const { dir, isIsolated, natsServer, modulusBits } = plan;
+  const delayProgram = join(dir, "delay");
+  if (isIsolated) await compile("tools/faults/delay.c", delayProgram);
+  const network = isIsolated ? await ownNetwork(delayProgram) : loopback();
+  say("starting three servers, five nodes, the PKCS#11 daemon, and two programs that sign");
+  const cluster = await FaultCluster.start({ dir, network, natsServer, modulusBits });
+  const world = new World(cluster, new Chance("faults"));
+  await mkdir(join(dir, "status"));
+  const courses: Course[] = [];
+  const all = plan.isSmall ? smallSchedule : schedule;
+  for (const fault of all.filter(({ name }) => plan.faults.includes(name))) {
+    courses.push(await suffer(world, fault));
+    const outcome = judgeAll(courses, await cluster.calls()).at(-1);
+    if (outcome !== undefined) say(describe(outcome));
+  }
+  say("ending the programs, verifying the history");
+  await cluster.endLoads();
+  const calls = await cluster.calls();
+  const outcomes = judgeAll(courses, calls);
+  const findings = await examine(cluster, calls, await cluster.publicKey());
+  await writeFile(
+    join(dir, "result.json"),
+    JSON.stringify({ outcomes, findings } satisfies RunResult),
+  );
+  return report(
+    outcomes,
+    findings,
+    calls.filter(({ signature }) => signature !== undefined).length,
+  );
+}
+
+async function suffer(world: World, fault: Fault): Promise<Course> {
+  const { cluster } = world;
+  const exits = cluster.exits;
+  const { seconds = 0 } = fault;
+  say(`${fault.name}: ${tell(fault)}`);
+  const begin = Date.now();
+  const { away, note = "", heal, outages } = await fault.hit(world);
+  const isToAsk = seconds >= 2 * (askMs / 1000);
+  const asked = isToAsk ? askStatus(cluster, fault, away) : Promise.resolve([]);
+  await sleep(begin + seconds * 1000 - Date.now());
+  if (fault.lastsUntilSigning === true && !(await cluster.signsAgain(Date.now()))) {
+    throw new Error(`${fault.name}: not every caller signs while the fault lasts`);
+  }
+  await heal();
+  const healed = Date.now();
+  await cluster.healthy();
+  const isSigning = await cluster.signsAgain(Date.now());
+  await sleep(restMs);
+  const unnamed = await asked;
+  const hit = [away.join(" "), note, isSigning ? "" : "NOT EVERYBODY SIGNS again"];
+  const said = hit.filter((one) => one !== "").join("; ");
+  const whole = fault.promised.isOutage === true ? [{ from: begin, to: healed }] : [];
+  return {
+    fault,
+    begin,
+    healed,
+    outages: outages ?? whole,
+    exits: cluster.exits - exits,
+    unnamed,
+    note: said,
+  };
+}
+
+/**
+ * Asks `thsm status` while something is wrong. Returns the servers and nodes that its first line does not name though the
+ * client cannot reach them; in an outage nobody can tell how the nodes are.
+ */
+async function askStatus(
+  cluster: FaultCluster,
+  { name, promised }: Fault,
+  away: readonly string[],
+): Promise<string[]> {
+  await sleep(askMs);
+  const begin = Date.now();
+  const { code, text } = await cluster.thsm("status", "--as", cluster.auditorConfig);
+  const took = ((Date.now() - begin) / 1000).toFixed(1);
+  await appendFile(join(plan.dir, "status", name), `exit ${code} after ${took} s\n${text}`);
+  const [first = ""] = text.split("\n");
+  const names = promised.isOutage === true ? serverNames : [...serverNames, ...nodeNames];
+  return away
+    .filter((host) => names.includes(host))
+    .filter((host) => !first.includes(host) && !first.includes(cluster.network.address(host)));
+}
+
+function report(outcomes: readonly Outcome[], findings: Findings, signatures: number): boolean {
+  const broken = outcomes.filter((one) => !one.isKept);
+  const { audit, blames, wrong, withoutRequest, withoutShares, withoutResult } = findings;
+  const wrongs: readonly (readonly [readonly string[], string])[] = [
+    [audit, "findings of thsm audit verify"],
+    [blames, "times an honest node was called suspect or culprit"],
+    [wrong, "WRONG signatures"],
+    [withoutRequest, "signatures without a stored request"],
+    [withoutShares, "signatures without stored shares"],
+    [withoutResult, "signatures without a result on record"],
+  ];
+  say(
+    `${signatures} signatures; ${outcomes.length - broken.length} of ${outcomes.length} promises kept`,
+  );
+  for (const [found, what] of wrongs) {
+    if (found.length === 0) continue;
+    say(`${found.length} ${what}:`);
+    for (const one of found.slice(0, 12)) process.stdout.write(`        ${one.slice(0, 200)}\n`);
+  }
+  return broken.length === 0 && wrongs.every(([found]) => found.length === 0);
+}
