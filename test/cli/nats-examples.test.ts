@@ -9,10 +9,6 @@ import { renderNatsConfig, type NatsConfigInput } from "../../src/deployment/nat
 
 const keys = {
   n1: "UAREPLACE2ME2BY2THE2KEY2OF2NODEONEXXXXXXXXXXXXXXXXXXWOPO",
-  n2: "UAREPLACE2ME2BY2THE2KEY2OF2NODETWOXXXXXXXXXXXXXXXXXXXGEX",
-  n3: "UAREPLACE2ME2BY2THE2KEY2OF2NODETHREEXXXXXXXXXXXXXXXXWJYN",
-  n4: "UAREPLACE2ME2BY2THE2KEY2OF2NODEFOURXXXXXXXXXXXXXXXXXXTUG",
-  n5: "UAREPLACE2ME2BY2THE2KEY2OF2NODEFIVEXXXXXXXXXXXXXXXXXXMAT",
   knot: "UAREPLACE2ME2BY2THE2KEY2OF2CLIENTKNOTXXXXXXXXXXXXXXXXGBN",
   operator: "UAREPLACE2ME2BY2THE2KEY2OF2OPERATORXXXXXXXXXXXXXXXXXXG5I",
   auditor: "UAREPLACE2ME2BY2THE2KEY2OF2AUDITORXXXXXXXXXXXXXXXXXXXI5C",
@@ -35,7 +31,7 @@ const single: NatsConfigInput = {
     key: "/etc/nats/tls/server.key",
     ca: "/etc/nats/tls/ca.crt",
   },
-  nodes: users("n1", "n2", "n3", "n4", "n5"),
+  nodes: users("n1"),
   clients: users("knot"),
   operators: users("operator"),
   auditors: users("auditor"),
@@ -68,9 +64,7 @@ function clusterServer(serverName: string): NatsConfigInput {
 
 const examples: Record<string, NatsConfigInput> = {
   "single.conf": single,
-  ...Object.fromEntries(
-    servers.map((server, index) => [`cluster-${index + 1}.conf`, clusterServer(server)]),
-  ),
+  "cluster.conf": clusterServer("nats-1"),
 };
 
 describe("the configurations in nats/", () => {

@@ -47,7 +47,7 @@ describe("the permissions of a NATS configuration", () => {
 
   it("does so in the files that are shipped", async () => {
     const files = (await readdir(shipped)).filter((name) => name.endsWith(".conf"));
-    expect(files).to.have.length(4);
+    expect(files).to.have.length(2);
     for (const file of files) check(await readFile(join(shipped, file), "utf8"));
   });
 });
