@@ -1,4 +1,9 @@
-/** @module The package's public API: the faces of the client and the audit, and the errors that their calls end in. */
-export * from "./client/index.js";
-export * from "./audit/index.js";
-export { HsmError, InvalidSignatureShareError, QuorumError, type HsmErrorCode } from "./errors.js";
+/**
+ * @module The package's main entry point. Only what `api/` lists is public: our own programs import the internal
+ * `client/index.ts` and `audit/index.ts`, so that their needs do not become promises.
+ */
+export * from "./api/client.js";
+// Releases up to 0.2.0 had no other entry point for these.
+export * from "./api/admin.js";
+export * from "./api/audit.js";
+export * from "./api/deprecated.js";

@@ -3,6 +3,8 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { expect } from "chai";
 import * as api from "threshold-hsm";
+import * as admin from "threshold-hsm/admin";
+import * as audit from "threshold-hsm/audit";
 import * as scheme from "threshold-hsm/scheme";
 import { succeed } from "./support/run.js";
 
@@ -19,6 +21,14 @@ describe("the package", function () {
 
   it("offers the client and its errors to programs", () => {
     expect(api).to.include.keys("connect", "HsmError", "QuorumError", "verifyHistory");
+  });
+
+  it("offers the audit and the administration separately, and no new internal name", () => {
+    expect(audit)
+      .to.include.keys("openHistory", "verifyHistory")
+      .and.not.have.any.keys("connect", "hourMs");
+    expect(admin).to.include.keys("clusterStatus", "rotate").and.not.have.any.keys("oneLine");
+    expect(api).to.include.keys("WrongPinError", "hourMs").and.not.have.any.keys("recoverKeys");
   });
 
   it("offers the mathematics alone", () => {

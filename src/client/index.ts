@@ -1,6 +1,5 @@
 /**
- * @module The client's public face. Programs, the command line and the PKCS#11 daemon see this
- * and nothing behind it.
+ * @module What the command line, the PKCS#11 daemon and `api/` may import from the client.
  */
 import { stat } from "node:fs/promises";
 import { readCustodian } from "../custodians/key-file.js";

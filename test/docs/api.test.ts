@@ -16,7 +16,7 @@ const generated = /^(<!-- (declarations|signatures|other names):?(.*) -->)\n[^]*
 
 /** The purposes of the names that the page does not show in full, by source file. The first match counts. */
 const purposes: readonly (readonly [files: RegExp, purpose: string])[] = [
-  [/^client\/(status|standing)/, "Cluster status"],
+  [/^client\/status/, "Cluster status"],
   [/^evidence\//, "Evidence of misbehaviour"],
   [/^(checkpoint|audit\/checkpoints)\//, "Checkpoints and their proofs"],
   [/^audit\/checks\//, "Verifying the audit log"],
@@ -25,6 +25,7 @@ const purposes: readonly (readonly [files: RegExp, purpose: string])[] = [
   [/^(keys|scheme)\//, "Keys and digests"],
   [/^(client|identity)\//, "Configuration and identity"],
   [/^errors/, "Errors"],
+  [/^api\/deprecated/, "Deprecated"],
   [/^/, "Utilities"],
 ];
 

@@ -1,0 +1,27 @@
+/** @module What an application needs to sign and to manage its keys. */
+export type * from "../client/api.js";
+export {
+  canGenerate,
+  connect,
+  type ConnectOptions,
+  defaultPolicy,
+  defaultPolicyOf,
+  dnskeyOf,
+  encodings,
+  encryptTo,
+  hashes,
+  keyAlgorithms,
+  type PublicKey,
+  publicKeyObject,
+  type PublicNumbers,
+  type RsaNumbers,
+  type SigningFigures,
+  verifySignature,
+} from "../client/index.js";
+export {
+  HsmError,
+  InvalidSignatureShareError,
+  QuorumError,
+  WrongPinError,
+  type HsmErrorCode,
+} from "../errors.js";
