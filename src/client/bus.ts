@@ -1,4 +1,4 @@
-/** @module What a connected client shares among its sessions, dealings and audits. */
+/** @module The NATS connection of a client, and the services that its sessions and key operations share. */
 import { setTimeout as delay } from "node:timers/promises";
 import type { NatsConnection } from "nats";
 import type { Cluster } from "../identity/cluster.js";
@@ -25,7 +25,7 @@ export interface Bus {
   readonly cluster: Cluster;
   readonly connection: NatsConnection;
   readonly publisher: Publisher;
-  /** For what must get to its stream, whatever happens. */
+  /** For messages that must reach their stream despite outages and crashes. */
   readonly outbox: ClientOutbox;
   readonly leftBehind: LeftBehind;
   readonly reader: StreamReader;
@@ -41,10 +41,10 @@ export interface Bus {
   close(): Promise<void>;
 }
 
-/** How long a closing client looks whether the last shares are on record. */
+/** How long a closing client waits for each of its final checks and publications. */
 const settleMs = 2000;
 
-/** Connects, however long that takes, unless the signal fires. `onFailure` is told why each attempt failed. */
+/** Connects to NATS, retrying until the signal fires. `onFailure` receives the reason for each failed attempt. */
 export async function openBus(
   config: ReadyClientConfig,
   cluster: Cluster,

@@ -1,10 +1,10 @@
-/** @module Holds back what nodes of earlier releases would take for a malformed message. */
+/** @module Holds back messages that nodes of earlier releases would reject as malformed. */
 import { setTimeout as delay } from "node:timers/promises";
 import { HsmError } from "../errors.js";
 import type { Skill } from "../streams/beats.js";
 import type { NodeHealth } from "./signing/node-health.js";
 
-/** Nodes announce their skills every five seconds. */
+/** Nodes announce their capabilities every five seconds. */
 const longestWaitMs = 15_000;
 const againMs = 100;
 /** Nodes of release 0.2.0 and earlier ignore a request with a longer salt, or with an empty input. */
@@ -25,7 +25,8 @@ export function needOf(data: Uint8Array, salt: Uint8Array | undefined): Need | u
 }
 
 /**
- * Waits until `count` of the nodes have announced the skill. Requiring it of all would let a single node stop the work.
+ * Waits until `count` of the nodes have announced the capability. Requiring it of all nodes would let a single
+ * node block the operation.
  * @throws HsmError `ERR_UNSUPPORTED_MECHANISM`, `ERR_ABORTED`
  */
 export async function requireSkill(

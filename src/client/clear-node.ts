@@ -1,4 +1,4 @@
-/** @module An operator's word that a node may be trusted again. */
+/** @module Records an operator's decision that a node may be trusted again. */
 import { HsmError } from "../errors.js";
 import { formatVersion } from "../streams/fields.js";
 import { withOperator } from "../members/operator.js";

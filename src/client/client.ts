@@ -1,4 +1,4 @@
-/** @module The client: connects in the background, and gives every call a deadline. */
+/** @module The implementation of `HsmClient`. It connects in the background and gives every call a deadline. */
 import { setMaxListeners } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
 import { readCustodian } from "../custodians/key-file.js";
@@ -64,7 +64,7 @@ import { within } from "./deadline.js";
 const keygenMs = 1_200_000;
 const connectMs = 10_000;
 const retryMs = 500;
-/** How long a closing client takes to abandon the key that it is dealing. */
+/** How long `close` waits for key operations in progress to be cancelled. */
 const abandonMs = 3000;
 
 export class Client implements HsmClient {
@@ -74,7 +74,7 @@ export class Client implements HsmClient {
   readonly #cluster: Cluster;
   readonly #identity: IdentityLock;
   readonly #log: Logger;
-  /** Settles once NATS is there and the key directory is replayed. */
+  /** Settles once the client is connected to NATS and has replayed THSM_KEY. */
   readonly #opening: Promise<Bus>;
   #bus: Bus | undefined;
   /** Why the client is not ready yet. */
@@ -83,7 +83,7 @@ export class Client implements HsmClient {
   #overdue: OverdueKeys | undefined;
   #ending: EndingKeys | undefined;
   #following: Following | undefined;
-  /** Re-deals and refreshes under way in this process. */
+  /** Redeals and refreshes in progress in this process. */
   readonly #redealing = new Set<Promise<unknown>>();
   readonly #closing = new AbortController();
   readonly #sessions = new Set<Session>();
@@ -106,7 +106,7 @@ export class Client implements HsmClient {
       openSession: (bus, token) => this.#session(bus, token, "key generation"),
     });
     this.#opening = this.#open();
-    // Calls see the failure; nobody else need.
+    // The failure is reported to the calls that await this promise.
     this.#opening.catch(() => undefined);
   }
 
@@ -204,7 +204,7 @@ export class Client implements HsmClient {
 
   async importKey(asked: ImportKeyOptions): Promise<ImportedKey> {
     const options = await this.#guarded(asked);
-    // Nobody searches for primes.
+    // An import has no prime search.
     const onProgress = (so: KeygenProgress): void => {
       if (so.step !== "primes") options.onProgress?.(so);
     };
@@ -212,7 +212,7 @@ export class Client implements HsmClient {
       await bus.keys.catchUp();
       const make: ImportContext["make"] = async (dealer, algorithm, policy) => {
         const wish = { ...options, algorithm, policy, isImported: true, onProgress };
-        // Which wishes there are depends on the kind of key, which only the file tells.
+        // The valid options depend on the key's algorithm, which is known only after the file is read.
         this.#requireWish(wish);
         return await this.#maker.findOrMake(bus, wish, deadlineMs, dealer);
       };
@@ -223,7 +223,7 @@ export class Client implements HsmClient {
     });
   }
 
-  /** With the custodians that this client's configuration gives to every key, but for a program's session keys. */
+  /** Adds the custodians of client.toml, unless the options name a backup or request a session key. */
   async #guarded<T extends Pick<GenerateKeyOptions, "backup" | "bond">>(wish: T): Promise<T> {
     const {
       custodians: files,
@@ -250,7 +250,7 @@ export class Client implements HsmClient {
     const late = (): HsmError =>
       new HsmError("ERR_DEADLINE", `key generation timed out after ${timeoutMs} ms`);
     return await within(run(bus, deadlineMs), {
-      // A generation ends by its own deadline, and abandons its key then.
+      // Key generation enforces the deadline itself, and needs extra time to abandon the key.
       deadlineMs: deadlineMs + connectMs,
       signal,
       late,
@@ -303,7 +303,7 @@ export class Client implements HsmClient {
       this.#closing.signal,
       ...(signal === undefined ? [] : [signal]),
     ]);
-    // Everything that is asked of the dealing process listens to it.
+    // Every pending request to the dealer process listens to this signal.
     setMaxListeners(0, either);
     const running = run(context, either);
     track(this.#redealing, running);
@@ -437,7 +437,7 @@ export class Client implements HsmClient {
     return object;
   }
 
-  /** Unlocked, and with all in view that is on record. */
+  /** Requires the identity to be unlocked, and catches up with THSM_KEY. */
   async #current(options: CallOptions): Promise<Bus> {
     const bus = await this.#ready(options);
     this.#identity.require();
@@ -453,7 +453,7 @@ export class Client implements HsmClient {
     await Promise.all([...this.#sessions].map((session) => session.close()));
     this.#closing.abort();
     this.#dealers.close();
-    // A key under way is abandoned first, and a re-deal ended.
+    // Let key generations and redeals record their cancellation before the connection closes.
     const ended = Promise.all([this.#maker.ended(), Promise.allSettled(this.#redealing)]);
     await Promise.race([ended, delay(abandonMs, undefined, { ref: false })]);
     this.#overdue?.close();
@@ -506,7 +506,7 @@ export class Client implements HsmClient {
           await bus.close();
           throw error;
         }
-        // The streams may be created, or their leader elected, after we connected.
+        // The streams may not exist yet, or may still be electing a leader.
         this.#obstacle = () => reasonOf(error);
         if (isFirst)
           this.#log.warn(
@@ -529,7 +529,7 @@ export class Client implements HsmClient {
     return bus;
   }
 
-  /** With a deadline of its own, a call waits for the first connection as long as a signature may take. */
+  /** Waits for the first connection. A longer `timeoutMs` extends the wait at most to the signing timeout. */
   async #ready({ signal, timeoutMs = connectMs }: CallOptions): Promise<Bus> {
     if (this.#closing.signal.aborted) throw new HsmError("ERR_ABORTED", "the client is closed");
     return await within(this.#opening, {
@@ -543,7 +543,7 @@ export class Client implements HsmClient {
     return new HsmError("ERR_BROKER_UNREACHABLE", this.#whyUnread(bus));
   }
 
-  /** Why the keys are not read to their end. */
+  /** Explains why THSM_KEY could not be read to its end. */
   #whyUnread({ connection, keys }: Bus): string {
     const obstacle = obstacleOf(connection);
     if (obstacle !== undefined) return obstacle;
@@ -570,7 +570,7 @@ export class Client implements HsmClient {
   }
 }
 
-/** Files with a PIN end in a line break, and some programs pass it on (GnuTLS' pin-source). */
+/** PIN files end in a line break, which some programs pass on, such as GnuTLS with pin-source. */
 function withoutLineBreak(pin: string): string {
   return pin.replace(/\r?\n$/, "");
 }

@@ -1,11 +1,11 @@
-/** @module What a node's clock says less ours, in words: the way of the message counts as well. */
+/** @module Compares the nodes' clocks with this host's. An offset includes the transit time of the message. */
 
 export function compareClocks(node: string, differenceMs: number): string {
   const seconds = Math.round(differenceMs / 1000);
   return `the clock of ${node} is ${Math.abs(seconds)} s ${seconds < 0 ? "behind" : "ahead of"} this host's`;
 }
 
-/** Far below what nodes allow, and far above what a busy host takes to hear a beat. */
+/** Far below the offset that nodes tolerate, and far above the delay of a heartbeat on a busy host. */
 export const clockAlarmMs = 5000;
 
 /** The nodes' offset from this host's clock, if several were heard and all agree that it is off. */

@@ -1,6 +1,6 @@
 /**
- * @module The cluster's own word on its history: a checkpoint under an RSA signature to which k nodes gave a
- * share, each only to a checkpoint that it had made itself. Fewer than k nodes cannot forge one.
+ * @module Signs an audit log checkpoint with the cluster's threshold RSA key. A node contributes only to a
+ * checkpoint that it has computed itself, so fewer than k nodes cannot forge one.
  */
 import {
   checkpointDigest,

@@ -1,4 +1,4 @@
-/** @module client.toml: what a client needs to speak for itself. Secrets only by file path. */
+/** @module The settings in client.toml. The file contains no secrets, only their paths. */
 import { dirname, resolve } from "node:path";
 import { HsmError } from "../errors.js";
 import { maxCustodians } from "../identity/custodian.js";
@@ -125,7 +125,7 @@ export class ClientConfig extends LoginSettings {
   readonly logLevel: LogLevel = "info";
 }
 
-/** With what else follows from the file. */
+/** The settings with their derived defaults filled in. */
 export interface ReadyClientConfig extends ClientConfig {
   readonly outboxDirectory: string;
 }

@@ -1,14 +1,14 @@
-/** @module A wait with an end: for work that knows neither deadline nor AbortSignal. */
+/** @module Adds a deadline and cancellation to promises that have neither. */
 import { HsmError } from "../errors.js";
 
 export interface Limits {
   readonly deadlineMs: number;
   readonly signal?: AbortSignal | undefined;
-  /** What the caller is told when the deadline comes first. */
+  /** Creates the error for an expired deadline. */
   readonly late: () => HsmError;
 }
 
-/** As much of it as a timer can wait. */
+/** Clamps a duration to the range that `setTimeout` supports. */
 export function timerMs(ms: number): number {
   return Math.min(2 ** 31 - 1, Math.max(0, ms));
 }
@@ -18,8 +18,9 @@ export function gaveUp(): HsmError {
 }
 
 /**
- * The result of `work`, unless the limits come first; it goes on then, unheard.
- * @throws HsmError `ERR_ABORTED`, or what `late` gives
+ * Returns the result of `work`, unless the deadline or the signal comes first. In that case `work` continues,
+ * and its result is ignored.
+ * @throws HsmError `ERR_ABORTED`, or the error from `late`
  */
 export function within<T>(work: Promise<T>, { deadlineMs, signal, late }: Limits): Promise<T> {
   return new Promise((resolve, reject) => {
@@ -45,7 +46,7 @@ export function within<T>(work: Promise<T>, { deadlineMs, signal, late }: Limits
   });
 }
 
-/** Resolves when all have settled, or the time is over. No timer is left to keep a command from ending. */
+/** Resolves when all promises have settled, or after `timeMs`. Leaves no timer that would delay the exit. */
 export async function atMost(timeMs: number, promises: Iterable<Promise<unknown>>): Promise<void> {
   let timer;
   const late = new Promise<void>((resolve) => {

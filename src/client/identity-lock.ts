@@ -1,6 +1,6 @@
 /**
- * @module The client's identity key in memory: there only between unlock and lock. The file is read
- * anew each time, because the command line may have changed the PIN meanwhile.
+ * @module Holds the client's identity key in memory between unlock and lock. Each unlock reads the file again,
+ * because another process may have changed the PIN.
  */
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
@@ -9,7 +9,7 @@ import { readIdentityFile, type IdentityFile } from "../identity/identity-file.j
 import type { IdentityKey } from "../identity/identity-key.js";
 import { PinAttempts, type PinState } from "../identity/pin-attempts.js";
 
-/** Programs log in and out in quick succession: one collection, which holds up everything, is enough for all. */
+/** Garbage collection blocks the process, so one collection serves a whole burst of logins and logouts. */
 const restMs = 1000;
 
 export interface IdentityLockOptions {
@@ -21,10 +21,10 @@ export interface IdentityLockOptions {
 
 export class IdentityLock {
   readonly #path: string;
-  /** As it was at the start; its key is this client's for good. */
+  /** The file as read at startup. Its key remains this process's identity, even if the file is replaced. */
   readonly #file: IdentityFile;
   readonly #attempts: PinAttempts;
-  /** The last recovery code that is tried. */
+  /** The tail of the queue of recovery code checks. */
   #trying: Promise<unknown> = Promise.resolve();
   #key: IdentityKey | undefined;
   #collecting: NodeJS.Timeout | undefined;
@@ -37,15 +37,11 @@ export class IdentityLock {
     if (!file.pinProtected) this.#key = file.openUnprotected();
   }
 
-  /**
-   * A file without PIN is open from the start.
-   * @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE`
-   */
+  /** An identity without a PIN starts unlocked. @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` */
   static async of(options: IdentityLockOptions): Promise<IdentityLock> {
     return new IdentityLock(options, await readIdentityFile(options.identityFile));
   }
 
-  /** Names the key. */
   get keyId(): string {
     return this.#file.publicKey.keyId;
   }
@@ -58,13 +54,18 @@ export class IdentityLock {
     return this.#attempts.state();
   }
 
-  /** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` when no PIN would do */
+  /**
+   * @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` if no login can succeed
+   */
   async requireLogins(): Promise<void> {
     await this.#read();
     await this.#attempts.requireCounting();
   }
 
-  /** Not tried once `signal` has fired. @throws HsmError `ERR_PIN_LOCKED`, `ERR_ABORTED`; WrongPinError */
+  /**
+   * The PIN is not tried if `signal` has already fired.
+   * @throws HsmError `ERR_PIN_LOCKED`, `ERR_ABORTED`; WrongPinError
+   */
   async open(pin: string | Uint8Array, signal?: AbortSignal): Promise<Uint8Array> {
     return await this.#attempts.count(async (tried) => {
       const { key, ticket } = await (await this.#read()).open(pin, tried);
@@ -73,7 +74,10 @@ export class IdentityLock {
     }, signal);
   }
 
-  /** Also while the PIN is locked: who has the ticket knew the PIN. @throws HsmError `ERR_WRONG_PIN` */
+  /**
+   * Works even while the PIN is locked, because a ticket proves knowledge of the PIN.
+   * @throws HsmError `ERR_WRONG_PIN`
+   */
   async openWithTicket(ticket: Uint8Array): Promise<void> {
     this.#key = (await this.#read()).openWithTicket(ticket);
   }
@@ -87,9 +91,9 @@ export class IdentityLock {
   }
 
   /**
-   * Nobody guesses 150 random bits, so wrong ones are not counted. One at a time, as each costs what a PIN does, and
-   * in a line of their own: a PIN does not wait behind all that somebody tries.
-   * @throws HsmError `ERR_WRONG_PIN`, `ERR_INVALID_ARGUMENT` for an identity without one
+   * Wrong codes are not counted, because 150 random bits cannot be guessed. Checks run one at a time, as each
+   * is as expensive as a PIN check. They have their own queue, so that a flood of them cannot delay a login.
+   * @throws HsmError `ERR_WRONG_PIN`; `ERR_INVALID_ARGUMENT` if the identity has no recovery code
    */
   async checkRecoveryCode(recoveryCode: string): Promise<void> {
     const trying = this.#trying.then(async () =>
@@ -107,7 +111,7 @@ export class IdentityLock {
     );
   }
 
-  /** Forgets the wrong PINs. For who may write the file, and could as well remove it. */
+  /** Resets the count of wrong PINs. Needs no secret: anyone who can write the file could also delete it. */
   async forgiveWrongPins(): Promise<void> {
     await this.#attempts.reset(() => Promise.resolve());
   }
@@ -115,7 +119,7 @@ export class IdentityLock {
   close(): void {
     if (!this.#file.pinProtected || this.#key === undefined) return;
     this.#key = undefined;
-    // OpenSSL erases the key when V8 lets go of it, which an idle process would not do for hours.
+    // OpenSSL erases the key when V8 collects it, which could take hours in an idle process.
     clearTimeout(this.#collecting);
     this.#collecting = setTimeout(collectGarbage, restMs).unref();
   }

@@ -1,6 +1,6 @@
 /**
- * @module One picture of a client: what its calls came to, and how the nodes are doing as it sees them. How many nodes
- * may fail is worked out as for `thsm status`.
+ * @module A client's metrics: the outcomes of its calls, and its view of the nodes. Margins are computed as in
+ * `thsm status`.
  */
 import type { HsmErrorCode } from "../errors.js";
 import type { Histogram } from "../metrics/measures.js";
@@ -58,7 +58,7 @@ export interface SigningFigures {
 }
 
 export interface BlamedNode extends NodeSeen {
-  /** It is not asked while others are there: proven guilty, or suspected by this client. */
+  /** The node is proven to have misbehaved, and is used only if there is no quorum without it. */
   readonly isCulprit: boolean;
   readonly isAvoided: boolean;
 }

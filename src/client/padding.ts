@@ -1,6 +1,6 @@
 /**
- * @module Encrypting to a public key, and what is left of a decryption once the nodes have done their
- * part: taking the padding off (scheme/ does it in constant time).
+ * @module RSA encryption with a public key, and the removal of padding after a threshold decryption. The
+ * constant-time decoders are in scheme/.
  */
 import { constants, publicEncrypt, randomBytes } from "node:crypto";
 import { HsmError } from "../errors.js";
@@ -56,7 +56,7 @@ function pad(key: PublicKey, padding: Padding, message: Uint8Array): Uint8Array 
   }
 }
 
-/** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_UNSUPPORTED_MECHANISM` for what no ciphertext could have. */
+/** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_UNSUPPORTED_MECHANISM` if the key cannot use this padding */
 export function requirePadding({ modulusBits }: { modulusBits: number }, padding: Padding): void {
   if (padding.padding !== "oaep") return;
   const { hash, maskHash, label } = oaepOf(padding);
@@ -80,7 +80,7 @@ function oaepOf({ hash, maskHash, label }: Padding): OaepOptions {
 }
 
 /**
- * The message in a decrypted block, which is erased.
+ * Extracts the message from a decrypted block. A padded block is erased.
  * @throws HsmError `ERR_DECRYPT_FAILED`
  */
 export function unpad(block: Uint8Array, input: DecryptInput, identity: IdentityKey): Uint8Array {
@@ -95,8 +95,8 @@ export function unpad(block: Uint8Array, input: DecryptInput, identity: Identity
 }
 
 /**
- * Stays the same as long as this client's identity, and nobody else can make it: Ed25519 signatures
- * are deterministic, and this one is never published. Messages begin otherwise (`thsm/v1` and a zero).
+ * The secret for implicit rejection. Ed25519 signatures are deterministic, so it is stable for an identity. It
+ * is never published. Its prefix differs from that of signed messages (`thsm/v1` and a zero byte).
  */
 function rejectionSecret(identity: IdentityKey, keyId: string): Uint8Array {
   return identity.sign(Buffer.from(`thsm/v1 implicit rejection\0${keyId}`, "utf8"));

@@ -1,6 +1,6 @@
 /**
- * @module A session: one application's connection to one token. Holds each call to its deadline, and
- * hands what is to be signed to the session's lanes.
+ * @module A session: one application's connection to one token. It enforces the deadline of each call, and
+ * passes the inputs to its lanes.
  */
 import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
@@ -23,7 +23,7 @@ import { SessionRecord } from "./signing/session-record.js";
 import type { Outcome } from "./signing/work.js";
 
 const closeMs = 2000;
-/** A beat of every node that lives comes within this time after a lost connection is back. */
+/** After a reconnect, every live node's heartbeat arrives within this time. */
 const heardMs = 3000;
 const againMs = 250;
 
@@ -72,7 +72,6 @@ export class Session implements SigningSession {
     });
   }
 
-  /** Within the caller's deadline. */
   #call(keyId: string, options: CallOptions, taskFor: TaskFor): Promise<Uint8Array> {
     const { timeoutMs, signal } = options;
     const call = new Call(this.#calls, timeoutMs ?? this.#context.timeoutMs, signal);
@@ -80,7 +79,9 @@ export class Session implements SigningSession {
     return call.result;
   }
 
-  /** Gives a call its turn with others of its kind. Ends with that: nothing of it is kept while the call waits. */
+  /**
+   * Puts the call into its lane. Returns without awaiting the result, so a waiting call retains no async frame.
+   */
   async #enqueue(call: Call, keyId: string, taskFor: TaskFor): Promise<void> {
     this.#requireOpen();
     this.#context.bus.identity.require();
@@ -100,14 +101,17 @@ export class Session implements SigningSession {
     this.#lanes.add(record, key, task.input, item);
   }
 
-  /** One for all who are late alike: under overload they are thousands a second, and its stack would only show a timer. */
+  /**
+   * Reuses one error: under overload thousands of calls expire per second, and the stack would show only a
+   * timer.
+   */
   #late(timeoutMs: number): HsmError {
     const text = `no signature within ${timeoutMs} ms`;
     if (this.#lateness?.message !== text) this.#lateness = new HsmError("ERR_DEADLINE", text);
     return this.#lateness;
   }
 
-  /** Of a key that this client does not know yet, it learns when NATS answers. */
+  /** Retries while NATS is unreachable, because the key may exist although this client has not seen it yet. */
   async #activeRecord(keyId: string, deadlineMs: number): Promise<KeyRecord> {
     for (;;) {
       try {
@@ -121,7 +125,7 @@ export class Session implements SigningSession {
     }
   }
 
-  /** Whether so few of the key's nodes were heard of lately that they are no quorum. */
+  /** Whether fewer than k of the key's nodes have sent a heartbeat recently. */
   #isOutage({ dealing }: KeyRecord): boolean {
     const { connection, health } = this.#context.bus;
     if (connectedForMs(connection) < heardMs) return false;
@@ -129,7 +133,7 @@ export class Session implements SigningSession {
     return present.length < dealing.threshold;
   }
 
-  /** The dealer's proof that a proposed key signs. */
+  /** Makes the test signature that shows that a proposed dealing works. */
   async test(record: KeyRecord, digest: Uint8Array, deadlineMs: number): Promise<Outcome> {
     const key = this.#context.bus.keys.key(record);
     const { encoding, hash } = testOf(record.proposal);
@@ -149,7 +153,7 @@ export class Session implements SigningSession {
     return this.#closing;
   }
 
-  /** Runs first, then their results, so that the closing is the session's last word. */
+  /** Ends the runs first, so that their results precede the session's closing event. */
   async #close(): Promise<void> {
     const patienceMs = isConnected(this.#context.bus.connection) ? closeMs : 0;
     await this.#lanes.close(patienceMs);
@@ -164,7 +168,7 @@ export class Session implements SigningSession {
   }
 }
 
-/** Nodes refuse a request as a whole: an input that is none would take others' wishes with it. */
+/** Nodes refuse a request as a whole, so an invalid input would fail the other calls in its batch. */
 function requireAllowed({ encoding, data }: Task["input"], { proposal }: KeyRecord): void {
   if (data.length === 0 && encoding !== "eddsa") {
     throw new HsmError("ERR_INVALID_ARGUMENT", "expected at least one byte to sign");

@@ -1,4 +1,4 @@
-/** @module What a client does with the certificates and data on its tokens. */
+/** @module Stores, renames and removes the certificates and data objects of a token. */
 import { createHash, randomBytes } from "node:crypto";
 import { HsmError } from "../errors.js";
 import { fromBase64url, fromHex, toBase64url, toHex } from "../util/encoding.js";
@@ -72,7 +72,7 @@ function describe(description: CertificateDescription): Record<string, unknown> 
   return { ...plain, ...Object.fromEntries(texts) };
 }
 
-/** Stores an object, or finds the one that the same wish has stored before. */
+/** Stores an object, or returns the one that an earlier call with the same `operationId` stored. */
 export async function storeObject(
   bus: Bus,
   client: string,
@@ -110,7 +110,7 @@ export async function storeObject(
     }
     await publish(bus, token, client, body, options);
   }
-  // Whoever asks again may have seen the first half only.
+  // An earlier call may have been interrupted between the object and its description.
   if (Object.keys(said).length > 0 && known?.description === undefined) {
     await publish(bus, token, client, description, options);
   }

@@ -1,4 +1,4 @@
-/** @module Verifying an ordinary signature by its public key: no node, no bus. */
+/** @module Verifies a signature locally with the public key. */
 import { constants, publicEncrypt, verify } from "node:crypto";
 import { HsmError } from "../errors.js";
 import { publicKeyObject } from "../keys/public-key.js";
@@ -47,7 +47,7 @@ function verifyMessage(point: Uint8Array, message: Uint8Array, signature: Uint8A
   }
 }
 
-/** y^e mod N; undefined for what is no number below N of its length. */
+/** Computes y^e mod N. Undefined unless the signature is as long as N and less than N. */
 function open(key: PublicKey, signature: Uint8Array): Buffer | undefined {
   if (signature.length !== key.modulus.length) return undefined;
   const { modulus, publicExponent } = key;

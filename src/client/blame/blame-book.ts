@@ -1,7 +1,7 @@
 /**
- * @module Whom this client avoids, and why: what it saw itself, and what others proved on the stream. Says on
- * the stream what it found. Culprits and suspects stay avoided until an operator clears them, also by a
- * client that starts later.
+ * @module Tracks the nodes that this client avoids, from its own observations and from other clients' proofs,
+ * and publishes its own reports to THSM_AUDIT. Culprits and lasting suspicions survive restarts until an
+ * operator clears them.
  */
 import type { NatsConnection, Subscription } from "nats";
 import { describeError, HsmError } from "../../errors.js";
@@ -24,7 +24,7 @@ import type { Named } from "../../evidence/named.js";
 import type { IdentityLock } from "../identity-lock.js";
 import { Ledger, ledgerSubjects, readLedger } from "../../evidence/ledger.js";
 
-/** What a client has to say of a node. */
+/** A client's accusation of a node. */
 export interface Charge {
   readonly node: string;
   readonly verdict: BlameVerdict;
@@ -49,22 +49,25 @@ export interface BlameBookOptions {
   readonly identity: Pick<IdentityLock, "require">;
   readonly log: Logger;
   readonly onChange: (node: string, isAvoided: boolean) => void;
-  /** How long a suspicion of silence stands at least. Default 60 s. */
+  /** The minimum duration of a transient suspicion. Default 60 s. */
   readonly silenceMs?: number;
   /** Default 60 s. */
   readonly pollMs?: number;
 }
 
-/** Below the limit of THSM_AUDIT, with room for the other fields. */
+/** The message size limit of THSM_AUDIT, less space for the other fields. */
 const maxCarriedBytes = 100_000;
-/** For bells that were lost, so many subjects in turn: if each client read all, the work of NATS would grow by their square. */
+/**
+ * Polling makes up for lost notifications. Each poll reads only some subjects: if every client read all of
+ * them, the load on NATS would grow quadratically with the number of clients.
+ */
 const pollMs = 60_000;
 const subjectsPerPoll = 64;
 const bellMs = 200;
 const recordMs = 600_000;
-/** A node that comes and goes is no news every second. */
+/** Keeps a flapping node from causing a report every second. */
 const leastSilenceMs = 60_000;
-/** Charges that a result may still name. */
+/** How many recent charges are kept for results to refer to. */
 const mostRecent = 256;
 
 /** Suspicions that the ranking of nodes already reflects, and that end when the node works again. */
@@ -77,13 +80,13 @@ export class BlameBook {
   readonly #ledger: Ledger;
   /** Charges of this process that are not on the stream yet. */
   readonly #pending = new Map<string, Charge>();
-  /** Charges, said or not because they were no news. */
+  /** Recent charges, including duplicates that were not published. */
   readonly #recent: Recent[] = [];
   readonly #inquiries = new Map<string, Promise<unknown>>();
   readonly #subscriptions: Subscription[];
   readonly #timer: NodeJS.Timeout;
   readonly #publishing = new Set<Promise<unknown>>();
-  /** The one that is polled next is first. */
+  /** In polling order. */
   readonly #subjects: string[];
   readonly #rung = new Set<string>();
   #bell: NodeJS.Timeout | undefined;
@@ -93,7 +96,7 @@ export class BlameBook {
     this.#ledger = new Ledger(options.cluster);
     this.#subjects = ledgerSubjects(options.cluster);
     const rungFor = new Map(this.#subjects.map((subject) => [storedSubject(subject), subject]));
-    // Only a bell: what counts is read from the stream, which vouches for the order.
+    // A notification only triggers a read. The stream is authoritative, because it defines the order.
     this.#subscriptions = [allBlames, allClears].map((filter) =>
       options.connection.subscribe(storedSubject(filter), {
         callback: (error, bell) => {
@@ -106,7 +109,7 @@ export class BlameBook {
     this.#timer.unref();
   }
 
-  /** Learns what the stream says now. @throws HsmError `ERR_BROKER_UNREACHABLE` */
+  /** Reads the current reports from the stream. @throws HsmError `ERR_BROKER_UNREACHABLE` */
   async load(subjects: readonly string[] = this.#subjects): Promise<void> {
     const { cluster, reader, log } = this.#options;
     const junk = await readLedger(this.#ledger, subjects, reader);
@@ -122,12 +125,12 @@ export class BlameBook {
     return this.#inquiries.has(node) || this.#verdictOn(node) !== undefined;
   }
 
-  /** The inquiry about a node that is under way. */
+  /** The inquiry in progress about a node, if any. */
   inquiryInto(node: string): Promise<unknown> | undefined {
     return this.#inquiries.get(node);
   }
 
-  /** Avoids the nodes while it is found out what they did. */
+  /** Avoids the nodes until the inquiry has finished. */
   async during<T>(nodes: readonly string[], inquiry: Promise<T>): Promise<T> {
     for (const node of nodes) this.#inquiries.set(node, inquiry);
     for (const node of nodes) this.#tell(node);
@@ -150,12 +153,12 @@ export class BlameBook {
     );
   }
 
-  /** Whom this client has charged over these requests, for their result to name. */
+  /** The nodes that this client has charged for these requests, as fields of the `result` event. */
   namedOver(rids: readonly string[]): Named {
     return named(this.#recent.filter(({ rid }) => rid !== undefined && rids.includes(rid)));
   }
 
-  /** Avoids the node from now on, and says why on the stream, once. */
+  /** Records the charge, and publishes it unless it repeats a known one. */
   charge(charge: Charge): void {
     const { log } = this.#options;
     const { node, verdict, code, evidence, rid, text } = charge;
@@ -171,8 +174,8 @@ export class BlameBook {
   }
 
   /**
-   * Takes back a suspicion of this client that has turned out wrong. False while it cannot: the suspicion
-   * is not on the stream yet. What others say, or this client of something else, stands.
+   * Withdraws this client's suspicion with this code. Other reports about the node remain. Returns false if the
+   * caller must retry, because the suspicion is not stored yet.
    */
   withdraw(charge: Charge): boolean {
     const { node, code } = charge;
@@ -193,7 +196,7 @@ export class BlameBook {
     return true;
   }
 
-  /** The node works again: this client withdraws a transient suspicion of it. All else stands. */
+  /** Called when a node answers in time. Withdraws only a transient suspicion by this client. */
   answered(node: string): void {
     const { silenceMs = leastSilenceMs } = this.#options;
     if (this.#publishing.size > 0) return;
@@ -204,7 +207,7 @@ export class BlameBook {
     this.withdraw({ node, verdict: "suspect", code: body.code, text, evidence: [], messages: [] });
   }
 
-  /** What was charged is on the stream. */
+  /** Resolves when the pending publications have finished. */
   async idle(): Promise<void> {
     await Promise.all(this.#publishing);
   }
@@ -255,7 +258,7 @@ export class BlameBook {
   #isNews({ node, verdict, code, maxHostile }: Charge): boolean {
     if (verdict === "culprit" || maxHostile !== undefined) return !this.isCulprit(node, maxHostile);
     if (this.#verdictOn(node) !== undefined) return false;
-    // The ledger keeps one word of a client on a node. A transient suspicion must not replace another word.
+    // The ledger keeps one report per client and node. A transient suspicion must not replace another report.
     const said = this.#pending.get(node) ?? this.#ownWordOn(node);
     return said === undefined || (said.code !== code && !transientCodes.has(code));
   }
@@ -271,7 +274,7 @@ export class BlameBook {
       return pending.verdict;
     }
     const { client } = this.#options;
-    // What another client cannot prove is its own affair.
+    // Another client's report counts only if it is proven.
     return this.#ledger
       .of(node)
       .find(
@@ -290,7 +293,7 @@ export class BlameBook {
     this.#ring(next);
   }
 
-  /** Several at once are read once. */
+  /** Schedules a read. Subjects that are notified in quick succession are read together. */
   #ring(subjects: readonly string[]): void {
     for (const subject of subjects) this.#rung.add(subject);
     this.#bell ??= setTimeout(() => {

@@ -1,4 +1,7 @@
-/** @module The nodes' chains, as far as this client sees them: neighbours that do not fit convict their node. */
+/**
+ * @module Checks the hash chains of the answers that this client receives. Two inconsistent answers with equal
+ * or adjacent numbers prove that their node misbehaved.
+ */
 import type { SignedMessage } from "../../streams/envelope.js";
 import { chainVerdict } from "../../evidence/evidence.js";
 import type { Answer } from "../signing/collector.js";
@@ -11,7 +14,7 @@ interface Seen {
   readonly message: SignedMessage;
 }
 
-/** Messages that are remembered of each node. */
+/** How many messages are kept per node. */
 const memory = 32;
 
 export class ChainWatch {

@@ -1,6 +1,6 @@
 /**
- * @module Who sent the wrong share? What the answers prove is charged at once; where they do not tell, all who
- * answered are asked for share proofs. The signature does not wait for this.
+ * @module Identifies the node that sent an invalid share. It charges at once what the answers prove, and
+ * otherwise asks all nodes that answered for share proofs. Signing does not wait for the inquiry.
  */
 import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
@@ -17,20 +17,20 @@ import { judgeWords } from "../../evidence/round-messages.js";
 import { readRequest } from "../../streams/open.js";
 import type { BlameBook } from "./blame-book.js";
 
-/** A signing in which some share was wrong. */
+/** A signing run in which at least one share was invalid. */
 export interface Trouble {
   readonly record: KeyRecord;
-  /** The fields that an explanation is asked for with: what was to be signed. */
+  /** The request fields that describe the inputs. The request for share proofs repeats them. */
   readonly terms: Readonly<Record<string, unknown>>;
   /** The first attempt's request id. */
   readonly rid: string;
   readonly session: string;
   readonly requests: readonly SignedMessage[];
-  /** One of each party that answered with shares. */
+  /** The answers that contain shares. */
   readonly answers: readonly Answer[];
-  /** Parties whose shares are proven wrong, with what was wrong. */
+  /** Parties whose shares are proven invalid, with the reason. */
   readonly accused: readonly { readonly party: number; readonly reason: string }[];
-  /** Parties of whom one at least has lied. */
+  /** Parties of which at least one sent an invalid share. */
   readonly suspects: readonly number[];
 }
 
@@ -47,12 +47,12 @@ export interface InquiryContext {
 }
 
 const explainMs = 4000;
-/** Who was asked and did not answer with the others is waited for so long. */
+/** How long to wait for the remaining answers to a request. */
 const hearMs = 1000;
 const tickMs = 50;
 const searchMs = 1000;
 
-/** Charges who did it, or may have. */
+/** Charges the nodes that sent, or may have sent, an invalid share. */
 export async function inquire(trouble: Trouble, context: InquiryContext): Promise<void> {
   const inquiry = new Inquiry(trouble, context);
   await inquiry.run();
@@ -62,10 +62,10 @@ class Inquiry {
   readonly #trouble: Trouble;
   readonly #context: InquiryContext;
   #explainRequest: SignedMessage | undefined;
-  /** The stream stored that request so late that an honest node may have had no time to answer. */
+  /** The request for share proofs was stored so late that an honest node may have had no time to answer. */
   #isAskedLate = false;
   readonly #explanations = new Map<number, Answer>();
-  /** Answers that came when the signatures were there already. */
+  /** Answers that arrived after the signatures were combined. */
   readonly #late: Answer[] = [];
 
   constructor(trouble: Trouble, context: InquiryContext) {
@@ -79,7 +79,7 @@ class Inquiry {
     const wrong = accused.map(({ party }) => this.#nodeOf(party));
     await book.during(wrong, this.#chargeAll());
     const asked = suspects.map((party) => this.#nodeOf(party));
-    // Another signing's inquiry may have the answer sooner.
+    // An inquiry about another run may settle the question sooner.
     await Promise.allSettled(asked.flatMap((node) => book.inquiryInto(node) ?? []));
     const open = suspects.filter((party) => !this.#isKnownLiar(party));
     if (open.length > 0) {
@@ -88,7 +88,7 @@ class Inquiry {
     }
   }
 
-  /** A culprit already: its share is one more that does not fit. */
+  /** Whether the party is already a culprit for this key. A known culprit is also charged with this share. */
   #isKnownLiar(party: number): boolean {
     const { book, keys } = this.#context;
     const node = this.#nodeOf(party);
@@ -116,15 +116,16 @@ class Inquiry {
     const others = answered.filter((one) => !open.includes(one));
     let isClear = unclear.length < open.length;
     if (!isClear) {
-      // Those in doubt have proven themselves, so it is one whom nobody doubted.
+      // Nothing was proven against the suspects, so check the parties that were not suspected.
       for (const party of others) isClear = (await this.#tryProve(party)) || isClear;
     }
-    // When nobody explained anything, the streams may stand still: it says nothing of those in doubt.
+    // If no node sent a proof, the streams may be stalled, so silence is no evidence.
     if (this.#explanations.size === 0 || this.#isAskedLate) return;
     const silent = unclear.filter((party) => !this.#explanations.has(party));
     for (const party of silent) this.#suspect(party);
     if (isClear || silent.length > 0 || key.provesByOthers !== false) return;
-    // Who knows the primes can prove a wrong share. Who proves nothing is suspected before him.
+    // Anyone who knows an imported key's primes can forge a proof for an invalid share. Parties that sent no
+    // proof are suspected first.
     const mute = others.filter((party) => !this.#explanations.has(party));
     for (const party of mute) this.#suspect(party);
     if (mute.length > 0) return;
@@ -134,7 +135,7 @@ class Inquiry {
     }
   }
 
-  /** With keys whose shares have no proofs nobody can explain more than the answers show. */
+  /** For schemes without share proofs, the answers and their round messages are the only evidence. */
   async #lookAtWords(open: readonly number[]): Promise<void> {
     const { cluster, keys } = this.#context;
     const { record, requests } = this.#trouble;
@@ -164,7 +165,7 @@ class Inquiry {
     }
   }
 
-  /** Waits for the answers of all whom a request has asked: the more there are, the more they tell. */
+  /** Waits for the remaining answers to a request, because more answers allow more conclusions. */
   async #hearOut(message: SignedMessage): Promise<void> {
     const { collector, signal } = this.#context;
     const { rid, parties } = readRequest(message);
@@ -188,12 +189,14 @@ class Inquiry {
     collector.forget(message, take);
   }
 
-  /** All that came over it with shares. */
+  /** All answers with shares, including late ones. */
   get #answers(): readonly Answer[] {
     return [...this.#trouble.answers, ...this.#late];
   }
 
-  /** Asks all who answered. False when nobody will answer: the request did not get through. */
+  /**
+   * Requests share proofs from all parties that answered. Returns false if the request could not be published.
+   */
   async #explain(): Promise<boolean> {
     const { terms, rid: of, answers } = this.#trouble;
     const { collector, publish, signal } = this.#context;
@@ -233,21 +236,21 @@ class Inquiry {
       bound === this.#explainRequest?.hash &&
       parties.includes(party) &&
       this.#nodeOf(party) === node;
-    // A refusal proves nothing: it is no explanation.
+    // A refusal does not count as a share proof.
     if (isOurs && shares !== undefined && !this.#explanations.has(party)) {
       this.#explanations.set(party, answer);
     }
   }
 
-  /** Those whom the arithmetic of the quorum has proven wrong. */
+  /** Charges the parties whose shares were proven invalid during combination. */
   async #chargeAll(): Promise<void> {
     for (const { party, reason } of this.#trouble.accused) {
-      // Unless the key's record cannot be read, it proves the same; what was seen is said in any case.
+      // The proof fails if the key's record cannot be read. The party is then reported as a suspect.
       if (!(await this.#tryProve(party))) this.#suspect(party, reason);
     }
   }
 
-  /** Charges the party with the least that proves its guilt. */
+  /** Charges the party with the smallest set of messages that proves misbehaviour. Returns false if none does. */
   async #tryProve(party: number): Promise<boolean> {
     const { cluster, keys, book } = this.#context;
     const { record, requests, rid } = this.#trouble;
@@ -294,7 +297,7 @@ class Inquiry {
     this.#charge(party, "suspect", code, reason ?? text);
   }
 
-  /** By the party's own share. */
+  /** Charges the party, with its own answers as evidence. */
   #charge(party: number, verdict: "culprit" | "suspect", code: string, text: string): void {
     const { record, rid } = this.#trouble;
     const answers = this.#answers;
@@ -317,7 +320,7 @@ class Inquiry {
   }
 }
 
-/** The record, the answers without repeats, and the requests that they are bound to. */
+/** Assembles evidence: the key's record, the distinct answers, and the requests to which they are bound. */
 function withRequests(
   charter: readonly SignedMessage[],
   requests: readonly (SignedMessage | undefined)[],

@@ -1,7 +1,6 @@
 /**
- * @module Are the shares that were combined on record? A node can send a right share to its client alone, past
- * the stream, and the audit would miss it. The client looks a moment later, off the way of the signature: for
- * every share while there are few, and for some of them, which nobody can foresee, when there are many.
+ * @module Checks in the background that the shares used in signatures reach THSM_SHARE. A node could send a
+ * valid share to the client alone, and so hide it from the audit. Under load, a random sample is checked.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { HsmError } from "../../errors.js";
@@ -19,45 +18,48 @@ import { StoredShares, type UsedShare } from "./stored-shares.js";
 /** A share that was used. */
 interface Used extends UsedShare {
   readonly hash: string;
-  /** Others have been on its subject before, or come there when nobody looks for this one. */
+  /** The subject is a reusable slot, so it may hold an earlier or a later answer. */
   readonly isAtSeat: boolean;
 }
 
-/** One that is looked for. */
+/** A share that is being checked. */
 interface Due extends Used {
   lookAtMs: number;
   tries: number;
-  /** Since when it is known that the stream has stored a newer share. */
+  /** When a newer share was first seen on the stream. */
   overtakenMs?: number;
-  /** When the stream stored the earlier answer of the node that is at its seat. */
+  /** When the stream stored the node's earlier answer that currently occupies the slot. */
   earlierMs?: number;
   isMissing: boolean;
-  /** Its request's, which nobody takes again while it is looked for. */
+  /** The request's slot, which is not reused during the check. */
   readonly seat?: Seat | undefined;
-  /** What its node is charged with when it is missing; absent for one that another's absence made suspect. */
+  /** The charge if the share is missing. Absent if it is checked only because another share was missing. */
   readonly charge?: (seconds: number) => Charge;
 }
 
 const firstLookMs = 1000;
 const sweepMs = 250;
-/** A client that signs little sees too few newer shares. It waits this long after the first one, far longer than an outage may last. */
+/**
+ * A client that signs rarely sees too few newer shares to decide. It waits this long after the first newer one,
+ * which is far longer than a tolerated outage.
+ */
 const quietMs = 300_000;
-/** How long is looked for it. */
+/** The check of a share ends after this time. */
 const giveUpMs = 600_000;
 const mostAtOnce = 32;
-/** How many shares are looked for on average. A node that does it often is seen within a second. */
+/** The average sampling rate. A node that hides many shares is sampled within a second. */
 const looksPerSecond = 16;
 const secondMs = 1000;
-/** Missing shares that are still looked for after their nodes were charged. */
+/** How many missing shares are still watched after their nodes were charged. */
 const mostMissing = 64;
 /**
- * How often a share and a newer one are asked for before a node is charged. Each time any server answers, and one that lags
- * behind the others knows neither.
+ * How often a share and a newer one are read before a node is charged. Any replica may answer a read, and a
+ * lagging replica has neither.
  */
 const confirmations = 12;
-/** Shares that were not looked for and are remembered, of each node: one that is missing makes them suspect. */
+/** How many unsampled shares are kept per node. They are checked if one of the node's shares is missing. */
 const mostSpared = 256;
-/** Subjects of which it is remembered what was there. */
+/** For how many subjects the last sequence number is kept. */
 const mostBefore = 4096;
 
 export class StoredCheck {
@@ -69,15 +71,15 @@ export class StoredCheck {
   readonly #due = new Set<Due>();
   readonly #timer: NodeJS.Timeout;
   #looking: Promise<void> | undefined;
-  /** Shares that were used in this second, and in the one before. */
+  /** The number of shares used in this second and in the previous one. */
   #used = { count: 0, before: 0, untilMs: 0 };
   readonly #spared = new Map<string, Used[]>();
-  /** By node: what it was charged with here. */
+  /** The charge that this check has made against each node. */
   readonly #charges = new Map<string, Charge>();
   readonly #stored = new StoredShares();
-  /** By subject, the number of what was there when it was looked at last. */
+  /** Subject → the sequence number of its last message at the previous read. */
   readonly #before = new Map<string, number>();
-  /** Nodes of whom a share is missing that is not looked for any more. */
+  /** Nodes with a missing share that is no longer watched. Their charge is not withdrawn. */
   readonly #owing = new Set<string>();
 
   constructor(
@@ -96,7 +98,7 @@ export class StoredCheck {
     this.#timer.unref();
   }
 
-  /** A share that was used, the request that it answers, and whose seat it has if not its own subject. */
+  /** Registers a share that was used. `seat` is the slot of its request, if it has one. */
   watch({ body, hash, message }: Answer, request: SignedMessage, seat?: Seat): void {
     const { node, rid, key, party, n, time } = body;
     const { subject } = message;
@@ -141,7 +143,10 @@ export class StoredCheck {
     return Math.random() * this.#used.before >= looksPerSecond;
   }
 
-  /** Checks each undecided share once more, within the timeout. Closing the client does not shorten a node's grace period. */
+  /**
+   * Checks each undecided share one last time, within the timeout. Closing the client does not shorten a node's
+   * grace period.
+   */
   async settle(patienceMs: number): Promise<void> {
     const open = [...this.#due].filter(({ isMissing }) => !isMissing);
     if (open.length === 0 || patienceMs <= 0 || this.#reader.isClosed) return;
@@ -190,14 +195,15 @@ export class StoredCheck {
         this.#end(due);
         return;
       }
-      // The next one has come to a seat that was not held for it: nobody can look behind it here.
+      // If the slot was not reserved, a later answer may cover the share. A client can read only the last
+      // message.
       const isReserved = !isAtSeat || due.seat !== undefined;
       if (isAtSeat && "message" in entry && this.#isEarlierAnswer(entry.message, due)) {
         due.earlierMs = Date.parse(entry.message.time);
         return;
       }
       if (wasThere && isReserved) return;
-      // Anybody may have put it there: it says nothing about the node. The audit looks behind it.
+      // Anyone may have published this message, so it is no evidence against the node. The audit reads past it.
       if (isReserved)
         this.#log.warn(
           { event: "something-hides-a-share-on-its-stream", node, subject },
@@ -205,7 +211,7 @@ export class StoredCheck {
         );
       this.#drop(due);
     } catch {
-      // The broker does not answer: nothing was seen.
+      // NATS did not answer, so the try does not count.
       due.tries -= 1;
     }
   }
@@ -222,7 +228,10 @@ export class StoredCheck {
     }
   }
 
-  /** Whether this was the newest on the subject before: an answer to who had the seat then, not what is looked for. */
+  /**
+   * Whether the subject's last message is unchanged since the previous read. It then answers an earlier
+   * request.
+   */
   #wasThere(subject: string, seq: number): boolean {
     const wasThere = this.#before.get(subject) === seq;
     this.#before.delete(subject);
@@ -232,13 +241,16 @@ export class StoredCheck {
     return wasThere;
   }
 
-  /** Looks for it no more. */
+  /** Stops watching a share that was not found. */
   #drop(due: Due): void {
     if (due.isMissing) this.#owing.add(due.node);
     this.#end(due);
   }
 
-  /** With the last share that is looked for, its node's charge is taken back. It stays while that cannot be said. */
+  /**
+   * Ends a check. When a node's last check ends, its charge is withdrawn. The check stays open while the
+   * withdrawal is not yet possible.
+   */
   #end(due: Due): void {
     const { node, seat } = due;
     const charge = this.#charges.get(node);
@@ -254,7 +266,7 @@ export class StoredCheck {
   async #judge(due: Due): Promise<void> {
     const now = this.#now();
     const ageMs = now - due.seenMs;
-    // A stream that takes no shares at all, because it is full or has no leader, is no node's fault.
+    // If the stream stores no shares at all, because it is full or has no leader, the node is not at fault.
     const newest = this.#stored.newerThan(due).at(-1);
     if (newest !== undefined && due.tries >= 2 && !due.isMissing) {
       due.overtakenMs ??= now;
@@ -265,14 +277,14 @@ export class StoredCheck {
     if (ageMs > giveUpMs) this.#drop(due);
   }
 
-  /** After an outage a node's tries arrive in any order: an earlier answer that was stored late may be on top of the share. */
+  /** After an outage, a node's retries arrive in any order. An earlier answer may then cover the share. */
   #mayBeHidden(due: Due): boolean {
     return due.earlierMs !== undefined && this.#stored.wasSignedBy(due, due.earlierMs);
   }
 
-  /** Whether all servers that may answer have newer shares, and none has this one. */
+  /** Whether repeated reads all find the newer share, but not this one. */
   async #isAbsent({ subject }: Due, newer: UsedShare): Promise<boolean> {
-    // What was there before is an answer to who had the seat then.
+    // A message that was already on the subject answers an earlier request in the same slot.
     const wanted = [subject, newer.subject].map((one) => this.#before.get(one) ?? 0);
     const lastOn = async (one: string): Promise<number> =>
       (await this.#reader.lastEntry(streamNames.shares, one))?.seq ?? 0;
@@ -284,7 +296,7 @@ export class StoredCheck {
       }
       return true;
     } catch {
-      // The broker does not answer: nothing was seen.
+      // NATS did not answer, which proves nothing.
       return false;
     }
   }
@@ -298,7 +310,7 @@ export class StoredCheck {
       this.#book.charge(charge);
     }
     if ([...this.#due].filter((one) => one.isMissing).length > mostMissing) this.#drop(due);
-    // What nobody looked for may be missing too: the node is believed again only when that is there.
+    // Unsampled shares may be missing too. The charge is withdrawn only when they are all found.
     for (const used of this.#spared.get(node) ?? []) this.#lookLater(used);
     this.#spared.delete(node);
   }

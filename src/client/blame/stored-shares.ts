@@ -1,13 +1,14 @@
 /**
- * @module What the shares that were found on the stream say about one that was not. Elapsed time says little: followers
- * answer reads while the stream has no leader, or the node no link. So the seconds in which newer shares were stored count.
+ * @module Decides whether a share is overdue, from the shares that were found on the stream. Elapsed time is no
+ * measure, because followers answer reads even without a leader, and the node may be disconnected. Only seconds
+ * in which newer shares were stored count.
  */
 
 /** A share that the client used. */
 export interface UsedShare {
   readonly node: string;
   readonly subject: string;
-  /** Its number in the chain of its node. */
+  /** Its number in its node's hash chain. */
   readonly n: number;
   /** By the node's clock. */
   readonly signedMs: number;
@@ -27,7 +28,7 @@ const ownSeconds = 5;
 const mostPauseSeconds = 10;
 /** The same for shares of any node: a node takes at most half a minute to notice that its own link is dead. */
 const anySeconds = 55;
-/** Seconds that are remembered of each node. */
+/** How many seconds are kept per node. */
 const mostSeconds = 64;
 
 export class StoredShares {

@@ -1,14 +1,14 @@
-/** @module Which files beside a key file have the same private key: editors' backups, other formats, a forgotten copy. */
+/** @module Searches the directory of a key file for other copies of the private key, in any supported format. */
 import { constants } from "node:fs";
 import { open, readdir, realpath } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { parseKeyFile, type KeyInFile } from "./key-file.js";
 
 const mostBytes = 65_536;
-/** A name server of ten thousand zones has them all in one directory. */
+/** Limits the search, because a name server may keep the keys of ten thousand zones in one directory. */
 const patienceMs = 3000;
 
-/** The file itself first. Those that cannot be read or opened are not looked at, and nothing further away. */
+/** Returns the file itself first. Skips subdirectories, and files that cannot be read or decrypted. */
 export async function copiesOf(
   file: string,
   isSame: (key: KeyInFile) => boolean,
@@ -28,7 +28,7 @@ export async function copiesOf(
       const found = parseKeyFile(bytes, passphrase);
       if (found !== undefined && isSame(found)) copies.push(path);
     } catch {
-      // No private key, or none of ours.
+      // The file contains no supported private key.
     } finally {
       bytes.fill(0);
     }
@@ -37,7 +37,7 @@ export async function copiesOf(
 }
 
 async function readSmall(path: string): Promise<Buffer | undefined> {
-  // A pipe would wait for its writer.
+  // Without O_NONBLOCK, opening a FIFO would wait for a writer.
   const file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
   try {
     const stats = await file.stat();

@@ -1,4 +1,7 @@
-/** @module Which DNSKEY an imported key has, by what lies beside its file and by the file's name: it must stay the same. */
+/**
+ * @module Determines the DNSKEY record of an imported key from its .key file or its file name, so that the
+ * import does not change the record.
+ */
 import { basename } from "node:path";
 import { algorithmName } from "../../dns/names.js";
 import { keyTagOf } from "../../dns/dnskey.js";
@@ -9,18 +12,17 @@ import { decodeText, readSmallFile } from "../../util/small-file.js";
 import type { DnskeyInfo } from "../api.js";
 import type { ForeignKey } from "./read-key.js";
 
-/** A ZSK's, a KSK's, and those of revoked ones. */
+/** The flags of a ZSK and a KSK. `allFlags` adds their revoked forms. */
 const usualFlags = [256, 257] as const;
 const allFlags = [...usualFlags, 384, 385] as const;
 const usualAlgorithms = { rsa: 8, p256: 13, ed25519: 15 } as const;
 const maxPublicFileBytes = 1 << 20;
-/** As dnssec-keygen names files. */
+/** The file names that dnssec-keygen creates. */
 const bindName = /^K(.+)\+(\d{3})\+(\d{5})\.private$/;
 
 /**
- * One that is certain, or those that it may be. `wanted`: the tag that it must have.
- * @throws HsmError `ERR_INVALID_ARGUMENT` when the key is not that of the `.key` file beside it, of its own file's name, or
- * of the wanted tag
+ * Returns the key's DNSKEY, or all candidates if it is not certain. `wanted` is a required key tag.
+ * @throws HsmError `ERR_INVALID_ARGUMENT` if the key does not match its `.key` file, its file name or `wanted`
  */
 export async function dnskeysOf(
   file: string,
@@ -39,7 +41,7 @@ export async function dnskeysOf(
   return named === undefined ? usualKeys(key) : [named];
 }
 
-/** Of the file with the public half; undefined where there is none. */
+/** Reads the DNSKEY from the .key file. Undefined if there is no such file. */
 async function publishedIn(
   publicFile: string,
   file: string,

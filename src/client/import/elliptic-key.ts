@@ -1,4 +1,4 @@
-/** @module Private keys on Ed25519 and P-256 that were made elsewhere. Runs in the dealing process alone. */
+/** @module Imported Ed25519 and P-256 private keys. Runs only in the dealer process. */
 import {
   createECDH,
   createHash,
@@ -12,30 +12,30 @@ import type { KeyAlgorithm } from "../../scheme/index.js";
 /** Secret. */
 export interface EllipticKey {
   readonly kind: Exclude<KeyAlgorithm, "rsa">;
-  /** 32 bytes: RFC 8032's seed, or a number, big-endian. */
+  /** 32 bytes: the seed of RFC 8032, or a big-endian scalar. */
   readonly secret: Uint8Array;
-  /** As a DNSKEY record has it: 32 bytes, or x ‖ y. */
+  /** In DNSKEY format: 32 bytes, or x ‖ y. */
   readonly publicKey: Uint8Array;
 }
 
 const secretLength = 32;
-/** Before a seed in PKCS #8 (RFC 8410). */
+/** The PKCS #8 prefix of an Ed25519 seed (RFC 8410). */
 const seedHead = Buffer.from("302e020100300506032b657004220420", "hex");
 
-/** Which kind OpenSSL's key is; undefined for RSA, for others, and for one on another curve. */
+/** Undefined unless the key is an Ed25519 or P-256 key. */
 export function ellipticKindOf(key: KeyObject): EllipticKey["kind"] | undefined {
   const { asymmetricKeyType: type, asymmetricKeyDetails: details } = key;
   if (type === "ed25519") return type;
   return type === "ec" && details?.namedCurve === "prime256v1" ? "p256" : undefined;
 }
 
-/** Undefined unless its halves go together, which OpenSSL does not look at. */
+/** Undefined unless the private and public keys match, which OpenSSL does not check. */
 export function ellipticKeyOf(kind: EllipticKey["kind"], key: KeyObject): EllipticKey | undefined {
   let jwk: JsonWebKey;
   try {
     jwk = key.export({ format: "jwk" });
   } catch {
-    // The public key of the number 0 has no coordinates.
+    // The scalar 0 gives the point at infinity, which has no coordinates.
     return undefined;
   }
   const { d, x = "", y = "" } = jwk;
@@ -44,7 +44,7 @@ export function ellipticKeyOf(kind: EllipticKey["kind"], key: KeyObject): Ellipt
   return found !== undefined && publicKey.equals(found.publicKey) ? found : undefined;
 }
 
-/** Of a secret in base64 or base64url; undefined for one that no key has. */
+/** Builds the key from a secret in base64 or base64url. Undefined if the secret is invalid. */
 export function ellipticKeyIn(kind: EllipticKey["kind"], text = ""): EllipticKey | undefined {
   const bytes = Buffer.from(text, "base64");
   try {
@@ -70,10 +70,10 @@ export function ellipticKeyFrom(
   return publicKey === undefined ? undefined : { kind, secret, publicKey };
 }
 
-/** The private key as its scheme deals it. Secret. */
+/** The secret scalar, encoded as its scheme's dealer expects it. */
 export function wholeOf({ kind, secret }: EllipticKey): Uint8Array {
   if (kind === "p256") return Uint8Array.from(secret);
-  // RFC 8032, section 5.1.5: the number that a seed stands for. Little-endian.
+  // Derives the little-endian scalar from the seed (RFC 8032, section 5.1.5).
   const digest = createHash("sha512").update(secret).digest();
   const whole = Uint8Array.from(digest.subarray(0, secretLength));
   digest.fill(0);
@@ -93,7 +93,7 @@ function ed25519KeyOf(seed: Uint8Array): Uint8Array {
   return Uint8Array.from(Buffer.from(x, "base64url"));
 }
 
-/** Undefined for a number that is not in 1 … q−1. */
+/** Undefined if the scalar is not in 1 … q−1. */
 function pointOf(secret: Uint8Array): Uint8Array | undefined {
   const curve = createECDH("prime256v1");
   try {

@@ -1,6 +1,6 @@
 /**
- * @module Takes a key in that was made elsewhere: its dealing process reads the file, and what is public of it is checked
- * here before anybody hears of the key. Then all goes as with a new one.
+ * @module Imports a key. The dealer process reads the file, and this module checks the public key before
+ * anything is published. The rest works like key generation.
  */
 import { open } from "node:fs/promises";
 import { resolve } from "node:path";
@@ -24,7 +24,7 @@ export interface ImportContext {
   readonly parties: number;
   /** Rejects unless enough nodes can take an RSA key of this unusual size. */
   readonly requireSize: (modulusBits: number, signal: AbortSignal) => Promise<void>;
-  /** Deals the key that the process has, and ends in an active one. */
+  /** Deals the key that the dealer process holds, and activates it. */
   readonly make: (
     dealer: ForeignDealer,
     algorithm: KeyAlgorithm,
@@ -32,10 +32,10 @@ export interface ImportContext {
   ) => Promise<KeyInfo>;
 }
 
-/** RFC 8624 has validators take shorter ones, and nobody make them. */
+/** Validators accept shorter keys (RFC 8624), but they should no longer be generated. */
 const usualBits = 2048;
 
-/** @throws HsmError what is wrong with the file, its key or the wish; `ERR_CONFLICT` for a key that the token has */
+/** @throws HsmError for an invalid file, key or option; `ERR_CONFLICT` if the token already has the key */
 export async function importKey(
   { bus, parties, requireSize, make }: ImportContext,
   options: ImportKeyOptions,
@@ -67,9 +67,9 @@ export async function importKey(
 }
 
 interface Source {
-  /** A descriptor, or the bytes themselves. */
+  /** A file descriptor, or the file's content. */
   readonly input: number | Uint8Array;
-  /** Absent for what is no file. */
+  /** Absent unless the source is a regular file. */
   readonly path?: string;
   readonly close: () => Promise<void>;
 }
@@ -91,7 +91,7 @@ async function openSource({ file: path, content }: ImportKeyOptions): Promise<So
   throw new HsmError("ERR_INVALID_ARGUMENT", `${path} is a directory: specify a key file`);
 }
 
-/** Asks for the passphrase when the file has one. */
+/** Asks for the passphrase if the file is encrypted. */
 async function readKey(
   dealer: ForeignDealer,
   wish: KeyFileWish,
@@ -117,7 +117,7 @@ async function readKey(
   throw new HsmError("ERR_WRONG_PIN", `wrong passphrase for ${file}, or the file is damaged`);
 }
 
-/** @throws HsmError `ERR_CONFLICT`: two keys of one number would be one key with twice as many shares to steal */
+/** @throws HsmError `ERR_CONFLICT` if the token has the key: a second sharing would double the shares at risk */
 function requireNew(bus: Bus, token: string, { publicKey }: ForeignKey): void {
   for (const { keyId, label, state, proposal, isAuthorised } of bus.keys.all()) {
     if (proposal.token !== token || dnskeyNameOf(proposal) !== publicKey) continue;

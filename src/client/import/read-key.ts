@@ -1,4 +1,4 @@
-/** @module The dealing process takes in a key that was made elsewhere: reads its file, and says what is public of it. */
+/** @module Loads a key file in the dealer process, and extracts the public part of the key. */
 import { createReadStream } from "node:fs";
 import { rsaKeyData } from "../../dns/dnskey.js";
 import { HsmError } from "../../errors.js";
@@ -18,31 +18,30 @@ import { wholeOf } from "./elliptic-key.js";
 import { parseKeyFile, type KeyInFile } from "./key-file.js";
 
 export interface KeyFileWish extends DealableOptions {
-  /** Where its copies are looked for; absent for what is no file, like a pipe. */
+  /** The file's path, for the search for copies. Absent unless it is a regular file. */
   readonly path?: string;
   /** In UTF-8. */
   readonly passphrase?: Uint8Array;
 }
 
-/** What everybody may know of a key that was made elsewhere. */
+/** The public part of an imported key. */
 export interface ForeignKey {
   readonly kind: KeyAlgorithm;
-  /** As a DNSKEY record has it. */
+  /** The public key in DNSKEY format. */
   readonly dnskey: Uint8Array;
   /** Only for RSA. */
   readonly modulusBits?: number;
-  /** As `ZoneKey` names it. */
+  /** In the format of `ZoneKey.publicKey`. */
   readonly publicKey: string;
-  /** DNSSEC's number, where the file has one. */
+  /** The DNSSEC algorithm number, if the file states it. */
   readonly algorithm?: number;
-  /** Files in which the private key was seen, links resolved: the given one first. */
+  /** The files that contain the private key, starting with the given one. Symbolic links are resolved. */
   readonly copies: readonly string[];
 }
 
-/** Larger ones are no key files. */
 const mostBytes = 1 << 20;
 
-/** All that a descriptor gives. Secret. @throws HsmError `ERR_INVALID_ARGUMENT` */
+/** Reads a descriptor to its end. The result is secret. @throws HsmError `ERR_INVALID_ARGUMENT` */
 export async function readAll(descriptor: number): Promise<Uint8Array> {
   const chunks: Buffer[] = [];
   let length = 0;
@@ -64,12 +63,12 @@ export async function readAll(descriptor: number): Promise<Uint8Array> {
 
 export interface ReadKey {
   readonly key: ForeignKey;
-  /** Once: the private key is overwritten then. */
+  /** Can be called only once, because it erases the private key. */
   readonly deal: (parties: number, threshold: number) => Promise<Dealt>;
 }
 
 /**
- * Undefined: the file is encrypted, and there is no passphrase.
+ * Undefined if the file is encrypted and there is no passphrase.
  * @throws HsmError as `parseKeyFile` and `requireDealable`
  */
 export async function readKey(bytes: Uint8Array, wish: KeyFileWish): Promise<ReadKey | undefined> {

@@ -1,8 +1,7 @@
 /**
- * @module The dealing process: it deals, then it exits and its memory is gone. It finds the primes of a new key, reads a
- * key file, or puts a key together out of k old shares or a backup's parts, seals each new share to its party's one-time
- * key, and the whole key to custodians if it has any. Its parent ends it when the key is active or abandoned, or by dying.
- * It keeps its parent's priority: at a lower one it would hold a whole key, and keep nodes waiting, while its host is busy.
+ * @module The dealer process. It generates, imports or reconstructs a key, and encrypts each share to its
+ * party's one-time key, and any backup to the custodians. It exits when the dealing ends or its parent dies. It
+ * keeps its parent's priority, because on a busy host a lower one would prolong the life of the whole key.
  */
 import { concealProcess } from "../../process/conceal.js";
 import { readBackup, sealBackup } from "../../custodians/backup.js";
@@ -16,18 +15,18 @@ import { readAll, readKey, type ForeignKey, type KeyFileWish } from "../import/r
 import { GatheredKey } from "../redeal/gathered-key.js";
 import { keyFileDescriptor, type FromDealer, type ToDealer } from "./dealer-protocol.js";
 
-/** A key that is there, or searched for, and waits to be dealt. */
+/** Deals the key that has been loaded, or that is being generated. */
 let prepared: Promise<(parties: number, threshold: number) => Dealt | Promise<Dealt>> | undefined;
 let dealt: Dealt | undefined;
-/** What the key file has: read once, for a pipe gives it once. */
+/** The content of the key file. It is cached, because a pipe can be read only once. */
 let keyFile: Promise<Uint8Array> | undefined;
-/** Keys that are put together. */
+/** Keys that are being reconstructed, by key ID. */
 const gathered = new Map<string, GatheredKey>();
 
 concealProcess();
-// process.exit would wait for a prime to be found.
+// process.exit would wait for the prime search to finish.
 process.on("disconnect", () => process.kill(process.pid, "SIGKILL"));
-// Ctrl-C reaches the whole group; the parent decides what becomes of the key.
+// Ctrl-C reaches the whole process group. The parent decides what happens to the key.
 process.on("SIGINT", () => undefined);
 process.on("message", (wish: ToDealer) => {
   handle(wish).catch((error: unknown) => {
@@ -126,7 +125,7 @@ async function handle(message: ToDealer): Promise<void> {
   }
 }
 
-/** Takes the key in the file, unless it lacks a passphrase. @throws HsmError as `readKey` */
+/** Loads the key file. Returns no key if a passphrase is needed. @throws HsmError as `readKey` */
 async function adopt(wish: KeyFileWish): Promise<{ key?: ForeignKey }> {
   keyFile ??= readAll(keyFileDescriptor);
   const bytes = await keyFile;
@@ -143,7 +142,7 @@ function gatheredFor(key: string): GatheredKey {
   return one;
 }
 
-/** What is wrong with a share or part: that must not end what else is under way. */
+/** Returns the error text instead of throwing: one invalid share or part must not fail other pending requests. */
 async function faultOf(take: () => Promise<void>): Promise<string | undefined> {
   try {
     await take();
@@ -153,7 +152,7 @@ async function faultOf(take: () => Promise<void>): Promise<string | undefined> {
   }
 }
 
-/** Seals the key that is dealt to its custodians, out of the shares that were dealt: so they are known to make it. */
+/** Encrypts the key for its custodians. It is reconstructed from the new shares, which also checks them. */
 async function backUp({
   subject,
   guard,

@@ -1,4 +1,4 @@
-/** @module The parent's side of a new key's dealing child: it searches for primes, and deals a key out of them. */
+/** @module Controls the dealer process that generates and deals a new key. */
 import type { PublicRecord, SchemeName } from "../../scheme/index.js";
 import { DealingProcess } from "./dealing-process.js";
 
@@ -9,7 +9,7 @@ export class Dealer extends DealingProcess {
   #onReady: (() => void) | undefined;
   #onPrime: ((found: number) => void) | undefined;
 
-  /** Begins at once with what takes long. `size`: of an RSA key, 1024 to 4096 bits; others have one size. */
+  /** Starts generating at once. `size` is the RSA modulus size, 1024 to 4096 bits. Other algorithms ignore it. */
   constructor(size: number, { algorithm, scheme }: SchemeName = rsa) {
     super();
     this.onMessage((message) => {
@@ -21,19 +21,19 @@ export class Dealer extends DealingProcess {
     this.tell({ op: "prepare", algorithm, scheme, size });
   }
 
-  /** Whether a prime is still missing, and processors are busy with it. */
+  /** Whether the prime search is still running. */
   get isSearching(): boolean {
     return this.isAlive && this.#primesFound < 2;
   }
 
-  /** Calls back when both primes are there; never when it has ended before. */
+  /** Sets the callback for when both primes are found. It is not called if the process exits first. */
   onReady(callback: () => void): void {
     this.#onReady = callback;
   }
 
   /**
-   * The public record, once the primes are found.
-   * @throws HsmError `ERR_INTERNAL`, `ERR_ABORTED`, `ERR_KEY_ABANDONED` when the child has ended
+   * Deals the key once it is generated, and returns its public record.
+   * @throws HsmError `ERR_INTERNAL`; `ERR_ABORTED`; `ERR_KEY_ABANDONED` if the child has exited
    */
   async deal(
     parties: number,

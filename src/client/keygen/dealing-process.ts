@@ -1,4 +1,4 @@
-/** @module A dealing child as its parent sees it: starts it, asks it, ends it. */
+/** @module The parent's handle on a dealer process: starts it, sends it requests, and kills it. */
 import { fork, type ChildProcess } from "node:child_process";
 import { join } from "node:path";
 import { Writable } from "node:stream";
@@ -10,7 +10,7 @@ import type { SealedShare } from "../../streams/deals.js";
 import type { Addressee } from "../../streams/sealing.js";
 import type { FromDealer, ToDealer } from "./dealer-protocol.js";
 
-/** The program in one file, for the library too: file by file, its start takes ten times as long. */
+/** The library also uses the bundled program, which starts ten times as fast as the separate modules. */
 const childFile = join(packageFolder, "dist/programs/dealer-child.js");
 
 export class DealingProcess {
@@ -21,7 +21,7 @@ export class DealingProcess {
     const descriptors = files.map((file) => (typeof file === "number" ? file : "pipe"));
     this.#child = fork(childFile, [], {
       serialization: "advanced",
-      // The child needs nothing else of our environment, and has nothing to say but over the pipe.
+      // The child needs no other environment variable, and communicates only over IPC.
       env: { THSM_ARITHMETIC: process.env["THSM_ARITHMETIC"] },
       execArgv: [],
       stdio: ["ignore", "ignore", "ignore", "ipc", ...descriptors],
@@ -33,7 +33,7 @@ export class DealingProcess {
         pipe.on("error", () => undefined).end(file);
     }
     this.#child.setMaxListeners(0);
-    // A child that cannot be started or spoken to: whoever waits for it is told by #answer.
+    // If the child cannot be started or reached, #answer reports that to the pending requests.
     this.#child.on("error", () => this.#child.kill("SIGKILL"));
   }
 
@@ -43,9 +43,9 @@ export class DealingProcess {
   }
 
   /**
-   * A party's share, sealed.
-   * @throws HsmError `ERR_INVALID_MESSAGE` when its one-time key is none, `ERR_ABORTED`,
-   * `ERR_KEY_ABANDONED` when the child has ended
+   * Returns a party's encrypted share.
+   * @throws HsmError `ERR_INVALID_MESSAGE` if the party's one-time key is invalid; `ERR_ABORTED`;
+   * `ERR_KEY_ABANDONED` if the child has exited
    */
   async seal(to: Addressee, signal: AbortSignal): Promise<SealedShare> {
     const { sealingKey } = to;
@@ -58,7 +58,7 @@ export class DealingProcess {
   }
 
   /**
-   * The key that it has dealt, sealed to custodians: a file's bytes, nothing secret.
+   * Returns the backup file of the dealt key, encrypted for the custodians.
    * @throws HsmError `ERR_UNSUPPORTED_MECHANISM`, `ERR_ABORTED`, `ERR_KEY_ABANDONED`
    */
   async backUp(
@@ -71,7 +71,7 @@ export class DealingProcess {
     );
   }
 
-  /** Ends the child, and with it every copy of the private key. */
+  /** Kills the child, which destroys its copies of the private key. */
   end(): void {
     this.#child.kill("SIGKILL");
   }
@@ -81,11 +81,11 @@ export class DealingProcess {
   }
 
   protected tell(message: ToDealer): void {
-    // A failure is an "error" event.
+    // A failure to send is reported as an "error" event.
     if (this.#child.connected) this.#child.send(message);
   }
 
-  /** Resolves with what `pick` finds in the child's words from now on. */
+  /** Sends the message, and resolves with the first value that `pick` extracts from the child's replies. */
   protected async ask<T>(
     message: ToDealer,
     signal: AbortSignal,

@@ -1,4 +1,7 @@
-/** @module The dealer's wait for its nodes: seals to every `ready` as it comes, until enough accepted. */
+/**
+ * @module Distributes the shares of a dealing: answers each node's `ready` with its encrypted share, until
+ * enough nodes have accepted.
+ */
 import { HsmError } from "../../errors.js";
 import { recordInDealing, type DealingRecord, type KeyRecord } from "../../keys/key-life.js";
 import { oneLine } from "../../util/one-line.js";
@@ -20,7 +23,7 @@ export interface EnrollmentContext {
   readonly dealer: Pick<Dealer, "seal">;
   /** How many parties must accept. */
   readonly minimum: number;
-  /** How long they have for it. */
+  /** How long the parties have to accept. */
   readonly enrollmentMs: number;
 }
 
@@ -72,7 +75,7 @@ export async function sealAndAwait(
   }
 }
 
-/** @throws HsmError `ERR_KEY_ABANDONED`: somebody else may end a dealing, another process of this client */
+/** @throws HsmError `ERR_KEY_ABANDONED` if the dealing has ended, which another process may have caused */
 export function requireProposed(record: KeyRecord | undefined): void {
   if (record === undefined || record.state === "proposed") return;
   throw new HsmError(
@@ -96,7 +99,7 @@ async function seal(
   try {
     sealed = await dealer.seal(to, signal);
   } catch (error) {
-    // One node's nonsense is its own: without a share it will not accept, and that is all.
+    // An invalid one-time key affects only its own node, which gets no share.
     if (!(error instanceof HsmError) || error.code !== "ERR_INVALID_MESSAGE") throw error;
     bus.log.error(
       { event: "cannot-seal-to-a-node", key: keyId, node, error: error.message },
@@ -123,12 +126,12 @@ function isNews(
   );
 }
 
-/** With the party: the keys are public, and one that says another's must not take its share away. */
+/** Includes the party, so that a node that copies another's one-time key cannot suppress that node's share. */
 function nameOf({ party, sealingKey }: Pick<KeyReady, "party" | "sealingKey">): string {
   return `${party} ${sealingKey}`;
 }
 
-/** Every party has accepted or declined, or enough have accepted and the others are no longer heard of. */
+/** Whether every party has accepted or declined, or enough have accepted and the others are down. */
 function isComplete(
   { dealing: { accepted, rejected, parties } }: KeyRecord,
   { minimum, bus }: EnrollmentContext,
@@ -187,7 +190,7 @@ function absence(
   ];
   const cure =
     causes.length === 0 ? "start them" : `${causes.join(". ")}. Repair or start those nodes`;
-  // A key that is dealt anew goes to all of them, or to none.
+  // A redeal needs all of its nodes, so minimumAccepted does not apply.
   const way = kind === "proposed" ? `, or set minimumAccepted in client.toml below ${minimum}` : "";
   return new HsmError(
     "ERR_KEY_ABANDONED",

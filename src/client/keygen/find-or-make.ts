@@ -1,6 +1,6 @@
 /**
- * @module Finds the key of an operation, or makes it: whoever asks again, from this process or after it has died, gets
- * the same key.
+ * @module Makes key generation idempotent. A repeated call with the same operation ID returns the same key,
+ * even from another process.
  */
 import { randomBytes } from "node:crypto";
 import type { Cluster } from "../../identity/cluster.js";
@@ -29,9 +29,9 @@ export interface MakerContext {
   readonly config: Pick<ClientConfig, "name" | "threshold" | "minimumAccepted" | "enrollmentMs">;
   readonly cluster: Cluster;
   readonly dealers: PreparedDealers;
-  /** Ends what is under way: the client closes. */
+  /** Fires when the client closes. */
   readonly closing: AbortSignal;
-  /** Abandons keys whose dealers are gone. */
+  /** Abandons expired proposals. */
   readonly sweep: () => Promise<void>;
   readonly openSession: (bus: Bus, token: string) => Session;
 }
@@ -44,7 +44,7 @@ interface TimedWish {
 export class KeyMaker {
   readonly #context: MakerContext;
   readonly #client: string;
-  /** Key generations under way in this process, by key id. */
+  /** Key generations in progress in this process, by key ID. */
   readonly #generating = new Map<string, Promise<KeyInfo>>();
 
   constructor(context: MakerContext) {
@@ -56,14 +56,14 @@ export class KeyMaker {
     return this.#generating.has(keyId);
   }
 
-  /** Settles when nothing is under way any more of what is now. */
+  /** Resolves when the generations now in progress have ended. */
   async ended(): Promise<void> {
     await Promise.allSettled(this.#generating.values());
   }
 
   /**
-   * The key of an operation: the one that it has made before, or a new one. `dealer`: has a key already, and is the
-   * caller's to end.
+   * Returns the key that this operation has already created, or creates it. If `dealer` is given, it already
+   * holds a key, and the caller must end it.
    */
   async findOrMake(
     bus: Bus,
@@ -97,8 +97,8 @@ export class KeyMaker {
   }
 
   /**
-   * A process of this client has died over it: whoever asks again by the operation's random name has
-   * seen it go. Should it live after all, the stream's order decides whose word counts.
+   * Abandons the proposal of an earlier process. The caller knows the random operation ID, so it has presumably
+   * seen that process die. If the process is still alive, the order of THSM_KEY decides.
    */
   async #takeOver(bus: Bus, record: KeyRecord): Promise<void> {
     const reason = "the dealer process died, and the key was requested again";
@@ -111,7 +111,7 @@ export class KeyMaker {
     if (algorithm === "rsa" && !modulusSizes.includes(modulusBits)) {
       await this.requireSize(bus, modulusBits, this.signalOf(wish.options, wish.deadlineMs));
     }
-    // Only primes are worth preparing.
+    // Only RSA keys take long enough to be worth preparing.
     const dealer =
       algorithm === "rsa"
         ? this.#context.dealers.take(modulusBits)
@@ -152,7 +152,7 @@ export class KeyMaker {
     await requireSkill(bus.health, need, { nodes, count }, { signal });
   }
 
-  /** Fires when the caller gives up, at his deadline, and when the client closes. */
+  /** Fires when the caller cancels, at the deadline, and when the client closes. */
   signalOf({ signal }: CallOptions, deadlineMs: number): AbortSignal {
     const limits = [
       AbortSignal.timeout(Math.max(1, Math.ceil(deadlineMs - Date.now()))),
@@ -162,7 +162,7 @@ export class KeyMaker {
   }
 
   /**
-   * What a new key of this client is like, where nobody says otherwise.
+   * The threshold and enrollment settings for a new key, from client.toml or by default.
    * @throws HsmError `ERR_UNSUPPORTED_MECHANISM`
    */
   terms(options: Pick<GenerateKeyOptions, "algorithm">): ProposalTerms {
@@ -174,7 +174,7 @@ export class KeyMaker {
     return {
       client: this.#client,
       threshold,
-      // A number that fits the configured threshold may be too low for a scheme that has another.
+      // If the scheme has changed the threshold, the configured minimum may be below it.
       minimum: threshold === wished ? minimum : Math.max(threshold, minimum),
       enrollmentMs: config.enrollmentMs,
     };

@@ -1,6 +1,6 @@
 /**
- * @module The backup of a key that is being dealt: first it is on record, then its file is written, and only then may the
- * dealing become active. So an active one has its file, and there is no file that nobody knows of.
+ * @module Backs up a key during its dealing. The backup is recorded, then its file is written, and only then is
+ * the dealing activated. So every active dealing has its file, and every file is recorded.
  */
 import { access, constants, mkdir, readFile, rm } from "node:fs/promises";
 import { join, resolve } from "node:path";
@@ -22,12 +22,15 @@ export interface BackupContext {
   readonly dealer: Pick<DealingProcess, "backUp">;
 }
 
-/** Who opens it, and how many together. */
+/** The custodians and their threshold, which defaults to a majority. */
 export function guardIn({ custodians, opening }: BackupWish): Guard {
   return { custodians, opening: opening ?? majorityOf(custodians.length) };
 }
 
-/** Before anybody takes pains. @throws HsmError `ERR_INVALID_ARGUMENT` for custodians or a place that will not do */
+/**
+ * Checks the backup options before any expensive work starts.
+ * @throws HsmError `ERR_INVALID_ARGUMENT` for invalid custodians or an unwritable directory
+ */
 export async function requireBackup(wish: BackupWish): Promise<void> {
   const { directory } = wish;
   const guard = guardIn(wish);
@@ -49,8 +52,8 @@ function backedUp(hash: string, guard: Guard): Decision {
 }
 
 /**
- * Writes the backup of a dealing that is on record, and returns its path.
- * @throws HsmError `ERR_CONFLICT`, `ERR_INVALID_ARGUMENT` when the file cannot be written; what the dealing process throws
+ * Records and writes the backup of a proposed dealing, and returns its path.
+ * @throws HsmError `ERR_CONFLICT`; `ERR_INVALID_ARGUMENT` if the file cannot be written; errors of the dealer
  */
 export async function backUp(
   { bus, client, dealer }: BackupContext,
@@ -82,7 +85,7 @@ export async function backUp(
   }
 }
 
-/** Of a key that was never used. */
+/** Removes the backup of a dealing that was never activated. */
 export async function removeBackup(path: string | undefined): Promise<void> {
   if (path !== undefined) await rm(path, { force: true });
 }

@@ -1,4 +1,4 @@
-/** @module What a client decides about a key, as signed events on THSM_KEY. */
+/** @module Publishes a client's decisions about a key as signed events on THSM_KEY. */
 import { describeError } from "../../errors.js";
 import { signMessage } from "../../streams/envelope.js";
 import { reasonAfter } from "../../streams/erasures.js";
@@ -12,13 +12,13 @@ import type { PublishLimits } from "../../streams/publish.js";
 import { keySubject, streamNames, type StreamName } from "../../streams/subjects.js";
 import type { Bus } from "../bus.js";
 
-/** A key, and the message that is decided on: its first proposal, or what was said of dealing it anew. */
+/** A key, and the hash of the message that a decision refers to: a proposal, or a redeal or refresh request. */
 export type DecidedKey = Pick<KeyRecord, "keyId" | "hash"> & Partial<Pick<KeyRecord, "keptAt">>;
 
 type Decided<T> = T extends unknown
   ? Omit<T, "version" | "key" | "client" | "proposal" | "time">
   : never;
-/** What a client may say of a key that was proposed. */
+/** The events that a client can publish about an existing key, without their common fields. */
 export type Decision = Decided<
   Exclude<
     KeyEvent,
@@ -26,7 +26,7 @@ export type Decision = Decided<
   >
 >;
 
-/** Publishes; resolves with the message's hash when it is stored. */
+/** Signs and publishes a message. Returns its hash once it is stored. */
 export async function publishSigned(
   bus: Bus,
   stream: StreamName,
@@ -39,7 +39,7 @@ export async function publishSigned(
   return message.hash;
 }
 
-/** Resolves when the decision is stored; whether it counts, the stream's order tells. */
+/** Resolves when the decision is stored. The order of the stream determines whether it takes effect. */
 export async function decide(
   bus: Bus,
   client: string,
@@ -81,7 +81,7 @@ export async function abandon(
   try {
     await decide(bus, client, key, { type: "abandoned", reason: reason.slice(0, 400) });
   } catch (error) {
-    // Nodes erase by themselves, and any client of the token abandons it, once it has expired.
+    // Once the proposal expires, nodes erase their shares anyway, and any client of the token abandons it.
     bus.log.error(
       { event: "cannot-abandon-the-key", key: key.keyId, error: describeError(error) },
       "cannot record that the key was abandoned; its proposal will expire",

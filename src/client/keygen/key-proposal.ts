@@ -1,4 +1,4 @@
-/** @module What a client wishes of a new key, as the public record that it proposes. */
+/** @module Validates the options for a new key, and builds its `proposed` event. */
 import { createHash, randomBytes } from "node:crypto";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
@@ -32,7 +32,7 @@ export const defaultPolicy: KeyPolicy = {
   proofs: "on-failure",
 };
 
-/** Every policy names a hash: Ed25519 has its own. */
+/** Every policy must name a hash, so that of Ed25519 names the built-in SHA-512. */
 const defaults: Readonly<Record<KeyAlgorithm, KeyPolicy>> = {
   rsa: defaultPolicy,
   ed25519: { ...defaultPolicy, encodings: encodingsOf.ed25519, hashes: ["sha512"] },
@@ -49,19 +49,19 @@ export function canGenerate(algorithm: KeyAlgorithm): boolean {
   return schemeOfNew(algorithm) !== undefined;
 }
 
-/** @throws HsmError `ERR_UNSUPPORTED_MECHANISM` for a kind of keys that this version does not make */
+/** @throws HsmError `ERR_UNSUPPORTED_MECHANISM` if this version cannot generate keys of the algorithm */
 export function schemeFor({ algorithm = "rsa" }: Pick<GenerateKeyOptions, "algorithm">): Scheme {
   const scheme = schemeOfNew(algorithm);
   if (scheme !== undefined) return scheme;
   throw new HsmError("ERR_UNSUPPORTED_MECHANISM", `this version cannot generate ${algorithm} keys`);
 }
 
-/** A key to be made, or one that was made elsewhere. */
+/** The options for a generated or imported key. */
 export interface KeyWish extends GenerateKeyOptions {
   readonly isImported?: boolean;
 }
 
-/** What of a proposal does not depend on the single key. */
+/** The fields of a proposal that come from the client's configuration. */
 export interface ProposalTerms {
   readonly client: string;
   readonly threshold: number;
@@ -70,20 +70,20 @@ export interface ProposalTerms {
   readonly enrollmentMs: number;
 }
 
-/** From the proposal to the activation at most: half as long again for the test signature. */
+/** The lifetime of a proposal: the enrollment time, plus half of it for the test signature. */
 export function dealingMs({ enrollmentMs }: Pick<ProposalTerms, "enrollmentMs">): number {
   return enrollmentMs * 1.5;
 }
 
 /**
- * How many nodes must take their share of a new key when the configuration does not say: one may be away, or a dead
- * node would stop every rollover, as long as the key can then lose another.
+ * The default of `minimumAccepted`. One node may be down, so that a dead node does not block every rollover,
+ * provided that the key still tolerates the loss of another.
  */
 export function defaultMinimum(parties: number, threshold: number): number {
   return Math.max(parties - 1, Math.min(parties, threshold + 1));
 }
 
-/** The key's id follows from who wishes it and how often he tried. */
+/** Derives the key ID from the client, the operation and the attempt, so that a retry finds the same key. */
 export function keyIdOf(client: string, operationId: Uint8Array, attempt: number): string {
   return createHash("sha256")
     .update(`thsm/v1 key\0${client}\0${toHex(operationId)}\0${attempt}`)
@@ -92,9 +92,9 @@ export function keyIdOf(client: string, operationId: Uint8Array, attempt: number
 }
 
 /**
- * Refuses a wish that no node would accept, before anybody searches for primes.
- * @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_UNSUPPORTED_MECHANISM`, `ERR_INVALID_CONFIG` for a
- * threshold that the cluster cannot have
+ * Rejects options that no node would accept, before the prime search starts.
+ * @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_UNSUPPORTED_MECHANISM`, `ERR_INVALID_CONFIG` for a threshold
+ * that the cluster cannot have
  */
 export function checkWish(
   terms: ProposalTerms,
@@ -141,7 +141,7 @@ export function checkWish(
       `the policy lists client ${outsider}, which may not use token ${options.token}`,
     );
   }
-  // The numbers of the key are not there yet; any will do for the shape of the rest.
+  // The key does not exist yet. Placeholder numbers suffice to validate the other fields.
   const one = Uint8Array.of(1);
   const numbers =
     algorithm === "rsa"
@@ -155,7 +155,7 @@ export function checkWish(
   requireShape(words, terms.client, nobody);
 }
 
-/** The body of the `proposed` event, as of now. */
+/** The body of the `proposed` event, dated now. */
 export function proposalOf(
   terms: ProposalTerms,
   keyId: string,
@@ -180,14 +180,14 @@ export function proposalOf(
     algorithm: record.algorithm,
     scheme: record.scheme,
     ...proposedNumbers(record),
-    // Of an RSA key its scheme says so.
+    // An imported RSA key is identified by its scheme instead.
     ...(options.isImported === true && record.algorithm !== "rsa" ? { imported: true } : {}),
     threshold: record.threshold,
     parties,
     minimum: terms.minimum,
     encodings: policy.encodings,
     hashes: policy.hashes,
-    // A request of more signatures than there ever are would never be answered.
+    // A request with more inputs than the rate limit allows could never be answered.
     maxInputs: Math.min(policy.maxInputs, rate?.signatures ?? policy.maxInputs),
     proofs: policy.proofs,
     clients,

@@ -1,7 +1,6 @@
 /**
- * @module Key generation: the dealer's run. Propose the public record, seal each party's share to
- * the one-time key it answers with, wait until all accepted, prove by a test signature that the
- * key signs, activate. Whatever goes wrong on the way, the key is abandoned and nodes erase.
+ * @module Deals a new key: proposes its public record, distributes the shares, makes a test signature and
+ * activates the key. On any failure the key is abandoned, and the nodes erase their shares.
  */
 import { describeError, HsmError, reasonOf } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
@@ -26,10 +25,7 @@ export interface KeygenContext extends ProposalTerms {
   readonly openSession: () => Session;
 }
 
-/**
- * Runs to an active key.
- * @throws HsmError `ERR_KEY_ABANDONED` with the reason as cause; nothing is left of the key then
- */
+/** Returns the record of the activated key. @throws HsmError `ERR_KEY_ABANDONED`, with the reason as its cause */
 export async function dealKeyOut(
   context: KeygenContext,
   keyId: string,
@@ -71,18 +67,18 @@ export async function dealKeyOut(
     return active;
   } catch (cause) {
     await abandon(bus, client, key, describeError(cause));
-    // The activation may have been stored although we heard nothing of it: the stream decides.
+    // The activation may have been stored without an acknowledgement, so check the stream.
     await bus.keys.catchUp().catch(() => undefined);
     const record = bus.keys.record(keyId);
     if (record?.state === "active") return record;
-    // Where we cannot know, a file too many does no harm.
+    // If the outcome is unknown, keep the backup: a superfluous file does no harm.
     if (record?.state === "abandoned") await removeBackup(backup);
     const reason = reasonOf(cause);
     throw new HsmError("ERR_KEY_ABANDONED", `no key was created: ${reason}`, { cause });
   }
 }
 
-/** Has the parties of a dealing, whose proposal has this hash, sign its test digest. Returns where that is on record. */
+/** Has the parties of a dealing sign its test digest. Returns the session and ID of the recorded request. */
 export async function testKey(
   { bus, openSession }: Pick<KeygenContext, "bus" | "openSession">,
   { keyId, hash }: DecidedKey,

@@ -1,6 +1,6 @@
 /**
- * @module Proposals whose dealer died: once they have expired, any client of their token abandons
- * them, so that none stays proposed for ever.
+ * @module Abandons expired proposals, whose dealer has presumably died. Every client of the token does this, so
+ * that no key stays proposed indefinitely.
  */
 import type { KeyRecord } from "../../keys/key-life.js";
 import { expiryOf } from "../../keys/key-life.js";
@@ -8,7 +8,7 @@ import type { Bus } from "../bus.js";
 import { abandon } from "./key-decisions.js";
 
 const sweepMs = 1000;
-/** A decision that was not stored is tried again after so long. */
+/** The delay before a failed publication is retried. */
 const againMs = 10_000;
 const goneText = "the proposal expired before the key was activated";
 
@@ -16,13 +16,13 @@ export interface OverdueOptions {
   readonly bus: Bus;
   readonly client: string;
   readonly tokens: readonly string[];
-  /** Whether this very process is dealing the key: it ends that by itself. */
+  /** Whether this process is dealing the key, and will therefore abandon it itself. */
   readonly isOurs: (keyId: string) => boolean;
 }
 
 export class OverdueKeys {
   readonly #options: OverdueOptions;
-  /** Proposals of others → since when this process has seen them, by a clock that nobody sets. */
+  /** Key ID → when this process first saw another client's proposal expired, by the monotonic clock. */
   readonly #seenMs = new Map<string, number>();
   readonly #triedMs = new Map<string, number>();
   readonly #timer: NodeJS.Timeout;
@@ -33,7 +33,7 @@ export class OverdueKeys {
     this.#timer.unref();
   }
 
-  /** Abandons what is overdue, as far as the identity is unlocked. Never rejects. */
+  /** Abandons overdue proposals if the identity is unlocked. Never rejects. */
   async sweep(): Promise<void> {
     const { bus, client } = this.#options;
     const now = performance.now();
@@ -59,7 +59,7 @@ export class OverdueKeys {
     }
     if (Date.now() < expiryOf(proposal)) return false;
     if (proposal.client === client) return true;
-    // Our clock may be ahead of the dealer's: give it the time that it asked for.
+    // Our clock may be ahead of the dealer's, so wait for the proposal's whole lifetime.
     const sinceMs = this.#seenMs.get(keyId) ?? now;
     this.#seenMs.set(keyId, sinceMs);
     return now - sinceMs >= expiryOf(proposal) - Date.parse(proposal.time);

@@ -1,22 +1,22 @@
 /**
- * @module Dealing processes that look for safe primes before anybody wants a key. They cost
- * whoever signs on the same machine a quarter of his signatures, so they search while nobody signs. Nothing is lost by
- * starting over: a search for primes has no memory. What they found is the next key, whole: it is kept for who makes
- * several keys in a row, and not until the next rollover.
+ * @module Dealer processes that search for safe primes before a key is requested. A search lowers this host's
+ * signing rate by a quarter, so it runs while the client is idle. Restarting it loses nothing, as it is
+ * memoryless. The primes are a whole private key, so they are kept only long enough to serve a series of key
+ * generations.
  */
 import { Dealer } from "./dealer.js";
 
-/** How long nobody may have signed. */
+/** A search starts after this long without a signature. */
 const defaultQuietMs = 3000;
-/** Who signs all day rolls keys too, and a program that makes one waits for it. */
+/** A client that is never idle also needs keys, so after this long the search runs regardless. */
 const defaultPatienceMs = 600_000;
-/** How long primes wait for a key. */
+/** How long unused primes are kept. */
 const defaultKeepMs = 600_000;
 
 interface Wish {
-  /** From then on it is searched, whoever signs. */
+  /** From this time on, signing no longer interrupts the search. */
   readonly overdueMs: number;
-  /** Absent while it waits for quiet. */
+  /** Absent while the search waits for the client to become idle. */
   dealer?: Dealer | undefined;
 }
 
@@ -39,7 +39,7 @@ export class PreparedDealers {
     this.#patienceMs = patienceMs;
   }
 
-  /** `modulusBits`: 1024, 2048, 3072 or 4096. Does nothing for one that is prepared already. */
+  /** `modulusBits` is 1024, 2048, 3072 or 4096. Does nothing if that size is already being prepared. */
   prepare(modulusBits: number): void {
     const known = this.#wishes.get(modulusBits);
     if (known !== undefined && known.dealer?.isAlive !== false) return;
@@ -47,7 +47,7 @@ export class PreparedDealers {
     this.#search();
   }
 
-  /** Somebody signs now: searches end, to be taken up later. */
+  /** Called when the client signs. Stops the searches that are not overdue, which restart later. */
   signing(): void {
     this.#signedMs = performance.now();
     for (const wish of this.#wishes.values()) {
@@ -58,7 +58,7 @@ export class PreparedDealers {
     }
   }
 
-  /** A dealer for a key that is wanted now. The caller ends it. */
+  /** Returns a prepared dealer, or a new one. The caller must end it. */
   take(modulusBits: number): Dealer {
     const prepared = this.#wishes.get(modulusBits)?.dealer;
     this.#wishes.delete(modulusBits);
@@ -82,7 +82,7 @@ export class PreparedDealers {
     return dealer;
   }
 
-  /** Starts what may start, and looks again when the next may. */
+  /** Starts the searches that are due, and sets a timer for the next one. */
   #search(): void {
     clearTimeout(this.#timer);
     const now = performance.now();

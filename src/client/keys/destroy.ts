@@ -1,6 +1,6 @@
 /**
- * @module The end of a key: `destroyed` takes effect when it is stored. Each node then erases its share, or reports
- * how long it keeps it.
+ * @module Destroys keys. A `destroyed` event takes effect when it is stored. Each node then erases its share,
+ * or reports how long it keeps it.
  */
 import { describeError, HsmError } from "../../errors.js";
 import { retentionOf, revived } from "../../keys/destruction.js";
@@ -16,12 +16,12 @@ const receiptsMs = 5000;
 const publishMs = 15_000;
 /** A destruction does not count if another decision on the key overtakes it. */
 const mostRaces = 5;
-/** What a timer can wait at most. */
+/** The longest delay that a timer supports. */
 const longestMs = 2 ** 31 - 1;
 
 /**
- * Publishes the destruction (once) and waits a while for receipts; absent nodes erase later.
- * Ends in a result once the destruction is on record, even when the caller gives up meanwhile.
+ * Publishes the destruction, and waits up to `waitMs` for receipts. Nodes that are down erase later. Once the
+ * destruction is recorded, it returns a result even if the caller cancels.
  * @throws HsmError `ERR_KEY_NOT_ACTIVE` for a key that is being dealt; what publishing throws
  */
 export async function destroyKey(
@@ -53,7 +53,7 @@ export async function destroyKey(
     const either = signal === undefined ? limit : AbortSignal.any([limit, signal]);
     await bus.keys.until(keyId, isOver, either);
   } catch (error) {
-    // Receipts may come later; the destruction itself is on record.
+    // The destruction is recorded, and the receipts may still arrive.
     bus.log.info(
       { event: "not-every-node-has-erased-yet", key: keyId, reason: describeError(error) },
       "key destroyed, but some nodes have not yet reported erasing their shares",

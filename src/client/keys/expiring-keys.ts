@@ -1,6 +1,6 @@
 /**
- * @module Keys that end at a time that is on record: session keys whose program or daemon has died, and keys that
- * programs have destroyed and other clients may still have needed. Any client of the token destroys them then.
+ * @module Destroys session keys whose lease has expired, and keys whose scheduled deletion is due. Every client
+ * of the token does this.
  */
 import { describeError } from "../../errors.js";
 import type { KeyRecord } from "../../keys/key-life.js";
@@ -8,7 +8,7 @@ import type { Bus } from "../bus.js";
 import { decideDestruction } from "../keygen/key-decisions.js";
 
 const sweepMs = 1000;
-/** A decision that was not stored is tried again after so long. */
+/** The delay before a failed publication is retried. */
 const againMs = 10_000;
 
 /** The `reason` of a destruction that carries out a scheduled deletion. */
@@ -34,7 +34,7 @@ export class EndingKeys {
     clearInterval(this.#timer);
   }
 
-  /** As far as the identity is unlocked. Never rejects. */
+  /** Does nothing while the identity is locked. Never rejects. */
   async #sweep(): Promise<void> {
     const { identity, keys, log } = this.#bus;
     if (!identity.isOpen) return;
@@ -58,7 +58,7 @@ export class EndingKeys {
     }
   }
 
-  /** By the clocks of the nodes: one host whose clock is ahead must not cost anybody a key. */
+  /** The nodes' clocks must agree, so that one host with a fast clock cannot destroy a key early. */
   #isDue({ keyId, state, ends, proposal, dealing }: KeyRecord): boolean {
     if (ends === undefined || state !== "active") {
       this.#triedMs.delete(keyId);

@@ -1,6 +1,5 @@
 /**
- * @module What a client does when another one deals a key of its tokens anew, or has its shares refreshed: says that it
- * will follow, and ends a re-deal that nobody has finished in time.
+ * @module Acknowledges other clients' redeals and refreshes of this client's keys, and cancels expired redeals.
  */
 import { describeError } from "../../errors.js";
 import type { KeyRecord, RedealRecord } from "../../keys/key-life.js";
@@ -16,7 +15,7 @@ export class Following {
   readonly #client: string;
   readonly #tokens: readonly string[];
   readonly #timer: NodeJS.Timeout;
-  /** What was said, or tried in vain: `hash type`. */
+  /** The decisions that were published or attempted, as `hash type`. */
   readonly #said = new Set<string>();
 
   constructor(bus: Bus, client: string, tokens: readonly string[]) {
@@ -39,7 +38,7 @@ export class Following {
         const decision = this.#answerTo(record, redeal);
         if (decision !== undefined) await this.#say(record, redeal.hash, decision);
       }
-      // Said once, it holds for all later ones.
+      // One acknowledgement covers all later refreshes of the key.
       const [refresh] = record.followers.has(this.#client) ? [] : openRefreshes(record);
       if (refresh !== undefined) await this.#say(record, refresh.hash, { type: "refresh-known" });
     }

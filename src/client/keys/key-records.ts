@@ -1,4 +1,4 @@
-/** @module The keys of this client's tokens: the replay of THSM_KEY, kept up to date. */
+/** @module The client's view of the keys: replays THSM_KEY and follows new events. */
 import { once, EventEmitter } from "node:events";
 import type { NatsConnection } from "nats";
 import { HsmError } from "../../errors.js";
@@ -33,11 +33,11 @@ export class KeyRecords {
   readonly #cluster: Cluster;
   readonly #lives: KeyLives;
   readonly #follower: StreamFollower;
-  /** By dealing: the hash of its proposal. */
+  /** By the hash of the dealing's proposal. */
   readonly #keys = new Map<string, ThresholdKey>();
   readonly #infos = new WeakMap<KeyRecord, KeyInfo>();
   readonly #changes = new EventEmitter();
-  /** Where the stream has what a party's guilt stands on: `dealing` and `dealing party`. */
+  /** The sequence numbers of proposals (`dealing`) and acceptances (`dealing party`), for use as evidence. */
   readonly #places = new Map<string, number>();
   readonly #reader: StreamReader;
   readonly #log: Logger;
@@ -100,7 +100,7 @@ export class KeyRecords {
     return event !== undefined;
   }
 
-  /** Grows with every event; equal numbers mean an unchanged directory. */
+  /** Increases with every event. */
   get revision(): number {
     return this.#revision;
   }
@@ -147,14 +147,14 @@ export class KeyRecords {
       .filter((node) => (this.#lives.settingsOf(node)?.destroyDelaySeconds ?? 0) === 0);
   }
 
-  /** The same as the parties of one dealing see it, by its hash. */
+  /** The record with the dealing of this hash as its current one. */
   recordIn(keyId: string, hash: string): KeyRecord | undefined {
     const record = this.record(keyId);
     return record && recordInDealing(record, hash);
   }
 
   /**
-   * The record of an active key of this token; reads the stream once more before it says no.
+   * Returns the record of an active key of this token. Catches up with the stream before it fails.
    * @throws HsmError `ERR_UNKNOWN_KEY`, `ERR_KEY_NOT_ACTIVE`
    */
   async activeRecord(keyId: string, token: string): Promise<KeyRecord> {
@@ -170,7 +170,7 @@ export class KeyRecords {
   }
 
   /**
-   * The messages that a party's duty stands on: the key as proposed, and as it accepted it.
+   * The dealing's proposal and the party's acceptance, which evidence against the party must include.
    * @throws HsmError `ERR_BROKER_UNREACHABLE`
    */
   async charter({ hash }: DealingRecord, party: number): Promise<SignedMessage[]> {
@@ -179,7 +179,7 @@ export class KeyRecords {
     return entries.flatMap((one) => (one !== undefined && "message" in one ? [one.message] : []));
   }
 
-  /** Active keys of a token, in order of proposal: those that this version can describe. */
+  /** A token's active keys, in order of proposal, without those of an unsupported algorithm. */
   active(token: string): KeyInfo[] {
     const infos: KeyInfo[] = [];
     for (const record of this.#lives.all()) {
@@ -192,7 +192,7 @@ export class KeyRecords {
     return infos;
   }
 
-  /** DER of the SubjectPublicKeyInfo, base64url; undefined for a key of a kind that this version does not know. */
+  /** The DER-encoded SubjectPublicKeyInfo in base64url. Undefined for an unsupported type of key. */
   publicKey(record: KeyRecord): string | undefined {
     try {
       return toBase64url(publicKeyDer(publicNumbersOf(this.key(record))));
@@ -202,8 +202,8 @@ export class KeyRecords {
   }
 
   /**
-   * The keys that have this backup on record, the last one first. Anybody can say its hash of a key of his own, so their
-   * public keys have to be the backup's.
+   * The keys for which this backup is recorded, newest first. Any client can record the hash for a key of its
+   * own, so the public key must match too.
    */
   withBackup(hash: string, publicKey: string): KeyRecord[] {
     return [...this.#lives.all()]
@@ -296,7 +296,7 @@ export class KeyRecords {
   }
 
   /**
-   * Resolves when `test` returns something for the record, looking again after every event.
+   * Calls `test` now and after every event, and resolves with its first defined result.
    * @throws HsmError `ERR_DEADLINE`, `ERR_ABORTED`; whatever `test` throws
    */
   async until<T>(

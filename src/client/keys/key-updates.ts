@@ -1,6 +1,6 @@
 /**
- * @module What clients may change about an active key: the names of its halves, whether it has a public one, and who
- * needs it for how long. What nodes do with the key is none of it.
+ * @module Builds and publishes changes to a key's metadata: the names of its two objects, the removal of the
+ * public object, and its lifetime. None of them changes what the nodes may sign.
  */
 import { toHex } from "../../util/encoding.js";
 import { formatVersion } from "../../streams/fields.js";
@@ -11,7 +11,7 @@ import type { CallOptions, KeyBond, KeyHalf, Names } from "../api.js";
 import type { Bus } from "../bus.js";
 import { decide, type DecidedKey, type Decision } from "../keygen/key-decisions.js";
 
-/** What is said of a new key before it is active, so that nobody ever sees it without. */
+/** The decisions to publish before a key is activated, so that no application sees the key without them. */
 export function firstWords(names: Names | undefined, bond: KeyBond | undefined): Decision[] {
   const own = textsOf(names ?? {});
   return [
@@ -25,7 +25,7 @@ export function boundBy({ owner, ends }: KeyBond): Decision {
 }
 
 /**
- * Publishes each, in its turn, and waits until they are in view.
+ * Publishes the decisions in order, and waits until this client has read them back.
  * @throws HsmError `ERR_INVALID_ARGUMENT` before anything is published
  */
 export async function decideAll(
@@ -54,8 +54,9 @@ export function requireShape(
 }
 
 /**
- * `relabelled` is what every version knows, and speaks of both halves until the public one has names of its own. So those
- * are said first where only the private half changes: whatever is lost on the way, no half gets a name that is not its own.
+ * `relabelled` is understood by every release, and renames both objects unless the public one has its own
+ * names. So if only the private object is renamed, the public one's names are pinned first. An interruption
+ * then never leaves an object with a wrong name.
  */
 export function relabelling(
   { label, id, publicNames }: KeyRecord,

@@ -1,10 +1,12 @@
-/** @module What is left of a key's older shares once newer ones sign, and the wait until nothing is. */
+/** @module Finds the old shares that remain after a redeal or refresh, and waits for their erasure. */
 import { nodesWithShare, unconfirmedNodes, type DealingRecord } from "../../keys/dealing.js";
 import { mayBeStolen } from "../../keys/group-key.js";
 import type { OpenReceipts } from "../api.js";
 import type { Bus } from "../bus.js";
 
-/** They come as soon as all holders have confirmed, and nobody asks for the old shares any more. */
+/**
+ * Nodes erase as soon as all holders have confirmed their new shares and the old ones are no longer requested.
+ */
 const longestMs = 20_000;
 
 export function openReceipts(bus: Pick<Bus, "keys">, keyId: string): OpenReceipts {
@@ -25,7 +27,7 @@ function lostWithShare(dealing: DealingRecord): string[] {
   return nodesWithShare({ ...dealing, lost: [] }).filter((node) => dealing.lost.includes(node));
 }
 
-/** The results with what is still out when it has come, or does not come soon. */
+/** Waits until the old shares are erased or the time is up, and adds the open receipts to each result. */
 export async function awaitReceipts<
   T extends { readonly keyId: string; readonly failure?: string },
 >(

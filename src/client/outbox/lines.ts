@@ -1,15 +1,15 @@
-/** @module The lines of an outbox's file. What is in them is public: each is, or was, on its way to a stream. */
+/** @module The line format of the outbox file. It contains no secrets, only data that is meant for a stream. */
 import { HsmError } from "../../errors.js";
 import { carry, unpack } from "../../streams/carried.js";
 import type { SignedMessage } from "../../streams/envelope.js";
 
-/** Where an open session has got to. */
+/** The state of an open session. */
 export interface SessionHead {
   /** Its newest event. */
   readonly event: SignedMessage;
-  /** Numbers that its requests have taken. */
+  /** The highest request number used. */
   readonly requests: number;
-  /** Results of signatures that were given out, and that are not said yet: it is found out who lied. */
+  /** Results of returned signatures whose publication waits for an inquiry. */
   readonly unsaid: readonly Unsaid[];
 }
 
@@ -20,7 +20,7 @@ export interface Unsaid {
 
 export type Line =
   | { readonly message: SignedMessage }
-  /** The message was on its way, is on no stream, and must not get there. */
+  /** The hash of a message that was not stored, and must not be published any more. */
   | { readonly forgotten: string }
   | { readonly head: SessionHead };
 
@@ -36,7 +36,7 @@ export function headLine({ event, requests, unsaid }: SessionHead): string {
   return `${JSON.stringify({ ...carry(event), requests, unsaid })}\n`;
 }
 
-/** @throws HsmError `ERR_INVALID_MESSAGE`: the machine, or the disk, stopped in the middle of it */
+/** @throws HsmError `ERR_INVALID_MESSAGE`, for example for a line that a crash has truncated */
 export function parseLine(text: string): Line {
   let fields;
   try {

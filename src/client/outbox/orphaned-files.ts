@@ -1,6 +1,6 @@
 /**
- * @module What this client's dead processes have left: messages that are on their way still, and sessions without an
- * end. The next process publishes the same bytes, and closes the sessions when its identity key is there.
+ * @module Recovers the outbox files of this client's dead processes. It republishes their pending messages
+ * unchanged, and closes their open sessions once the identity is unlocked.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { describeError, HsmError } from "../../errors.js";
@@ -21,7 +21,7 @@ const againMs = 5000;
 
 export interface LeftBehindOptions {
   readonly directory: string;
-  /** As the outbox's. */
+  /** As in `ClientOutboxOptions`. */
   readonly name: string;
   readonly client: string;
   readonly cluster: Cluster;
@@ -31,7 +31,7 @@ export interface LeftBehindOptions {
   readonly log: Logger;
 }
 
-/** What is known of a session that one file speaks of. */
+/** The state of a session, as recovered from the files. */
 interface Session {
   newest: { readonly event: SignedMessage; readonly n: number; readonly isEnd: boolean };
   requests: number;
@@ -40,7 +40,7 @@ interface Session {
 
 export class LeftBehind {
   readonly #options: LeftBehindOptions;
-  /** Sessions without an end, by their ids. */
+  /** Sessions that still have to be closed, by ID. */
   readonly #open = new Map<string, SessionHead>();
   #taking: Promise<void> | undefined;
   #isTaking = false;
@@ -51,7 +51,7 @@ export class LeftBehind {
     this.#options = options;
   }
 
-  /** Takes over what dead processes have left. What cannot be read now is left for later. */
+  /** Starts the recovery. Files that cannot be read now are left for a later process. */
   takeOver(): void {
     this.#isTaking = true;
     this.#taking = this.#takeOver();
@@ -61,7 +61,7 @@ export class LeftBehind {
     const { directory, name, log } = this.#options;
     try {
       const files = await ProcessFile.takeOver(directory, name);
-      // Together: who took one over before may have died over it, and said in its own what it came to.
+      // Read all files together: a process that died during a recovery recorded its progress in its own file.
       const texts = await Promise.all(files.map((file) => file.read()));
       await this.#adopt(texts.join("\n"));
       for (const file of files) {
@@ -83,7 +83,7 @@ export class LeftBehind {
     this.#open.set(session, head);
   }
 
-  /** Closes what is open, as soon as that can be. To be called when the identity is unlocked. */
+  /** Starts closing the open sessions, if possible. Call it whenever the identity is unlocked. */
   closeSessions(): void {
     if (this.#isTaking || this.#open.size === 0 || !this.#options.identity.isOpen) return;
     this.#closing ??= this.#closeAll().finally(() => {
@@ -91,7 +91,7 @@ export class LeftBehind {
     });
   }
 
-  /** Resolves when all that was left is said, as far as it can be. */
+  /** Resolves when the recovery in progress has finished. */
   async idle(): Promise<void> {
     await this.#taking;
     await this.#closing;
@@ -114,7 +114,7 @@ export class LeftBehind {
         const session = this.#see(sessions, line.head.event);
         if (session !== undefined) {
           session.requests = Math.max(session.requests, line.head.requests);
-          // The last such line counts, without what was said behind it.
+          // The last head counts. #see removes the results that were published after it.
           session.unsaid = line.head.unsaid;
         }
       } else if ("message" in line && !forgotten.has(line.message.hash)) {
@@ -129,7 +129,8 @@ export class LeftBehind {
         "recovering the unpublished messages and open sessions of an earlier process",
       );
     }
-    // Once a request is published again, it is the newest there, and not the session's last.
+    // Read the last request number first: a republished request becomes the newest message, but may be an old
+    // one.
     const isToAsk = [...messages.values()].some(({ stream }) => stream === streamNames.requests);
     const inheriting = open.map(async ([id, { newest, requests, unsaid }]) => {
       const stored = isToAsk ? await this.#patiently(() => this.#requestsOf(id)).catch(() => 0) : 0;
@@ -144,7 +145,7 @@ export class LeftBehind {
     await Promise.all(saying);
   }
 
-  /** None for a line that was torn when the machine stopped, or is signed by an identity that this client had before. */
+  /** Skips a line that a crash has truncated, or that was signed with a former identity of this client. */
   #parse(text: string): Line[] {
     if (text === "") return [];
     const { cluster, client, log } = this.#options;
@@ -168,7 +169,7 @@ export class LeftBehind {
     }
   }
 
-  /** Notes what a message says of its session. */
+  /** Updates the state of the message's session. */
   #see(sessions: Map<string, Session>, message: SignedMessage): Session | undefined {
     const subject = parseSubject(message.subject);
     if (subject.kind === "request") {
@@ -188,7 +189,7 @@ export class LeftBehind {
     return session;
   }
 
-  /** Somebody may have answered what this client said of a node: it is not said again. */
+  /** Whether the stream has a report that is at least as new. The node may have been cleared since. */
   async #isOutdated(message: SignedMessage): Promise<boolean> {
     if (parseSubject(message.subject).kind !== "blame") return false;
     const there = await this.#newestAt(message.subject).catch(() => undefined);
@@ -231,7 +232,7 @@ export class LeftBehind {
     return readRequest(last.message).seq;
   }
 
-  /** Nothing can be published either while NATS does not answer. */
+  /** Retries while NATS is unreachable. Nothing could be published in that time anyway. */
   async #patiently<T>(ask: () => Promise<T>): Promise<T> {
     const { reader } = this.#options;
     for (;;) {
@@ -245,7 +246,7 @@ export class LeftBehind {
     }
   }
 
-  /** The file may be older than the session: a machine that lost its power, a backup. The streams know better then. */
+  /** After a power loss or a restore, the file may be outdated. The streams then take precedence. */
   async #close(session: string, head: SessionHead): Promise<void> {
     const { cluster, client, identity, outbox } = this.#options;
     let newest = newestOf(head.event, readAuditEvent(head.event));

@@ -1,23 +1,23 @@
 /**
- * @module What a client has said and its streams may not have yet, on its own disk, one line a message: it outlasts
- * the process. Where the disk does not take it, it is kept in memory alone, and on disk again as soon as it can be.
+ * @module Persists a client's pending messages, one per line, so that they survive the process. While the disk
+ * fails, they are kept only in memory, and the write is retried.
  */
 import { ProcessFile } from "../../identity/process-file.js";
 import { describeError } from "../../errors.js";
 import type { Logger } from "../../log.js";
 
-/** Lines that are not needed any more are let go when the file has so many bytes, and four times what is needed. */
+/** The file is compacted when it exceeds both this size and four times the size of the needed lines. */
 const leastBytes = 256 << 10;
 const retryMs = 1000;
-/** At the latest so long after a line was added: the next process publishes again what is in the file. */
+/** The file is also compacted this long after an addition, because the next process republishes all of it. */
 const tidyMs = 2000;
 
 export interface OutboxFileOptions {
   readonly directory: string;
-  /** What the files of this client are called. */
+  /** The name prefix of this client's outbox files. */
   readonly name: string;
   readonly log: Logger;
-  /** All lines that are needed now. */
+  /** Returns all lines that are still needed. */
   readonly needed: () => string;
 }
 
@@ -32,7 +32,7 @@ export class OutboxFile {
   #writing: Promise<void> | undefined;
   #file: ProcessFile | undefined;
   #mostBytes = 0;
-  /** When the disk refused last; what is in the file then is not known. */
+  /** When the last write failed. The file's content is unknown after a failure. */
   #failedMs: number | undefined;
   #tidying: NodeJS.Timeout | undefined;
 
@@ -40,7 +40,9 @@ export class OutboxFile {
     this.#options = options;
   }
 
-  /** Resolves when the line is written, or cannot be. One write serves all that is added while the last one runs. */
+  /**
+   * Resolves when the line is written, or the write has failed. Lines added during a write share the next one.
+   */
   add(line: string): Promise<void> {
     this.#tidying ??= setTimeout(() => this.#tidy(), tidyMs).unref();
     return new Promise((resolve) => {
@@ -49,7 +51,7 @@ export class OutboxFile {
     });
   }
 
-  /** What is needed stays for the next process. */
+  /** Leaves the lines that are still needed for the next process. */
   async close(): Promise<void> {
     clearTimeout(this.#tidying);
     await this.#writing;
@@ -67,12 +69,12 @@ export class OutboxFile {
 
   #tidy(): void {
     this.#tidying = undefined;
-    // What is being written tidies by itself when the file grows.
+    // A write in progress compacts the file itself if it grows too large.
     this.#writing ??= this.#write("tidy");
   }
 
   async #write(isToTidy?: "tidy"): Promise<void> {
-    // What is said in this turn is written together.
+    // Collect the lines that are added in the same tick.
     await Promise.resolve();
     if (isToTidy !== undefined) await this.#put("");
     while (this.#added.length > 0) {

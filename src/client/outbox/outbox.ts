@@ -1,6 +1,6 @@
 /**
- * @module From a client to its streams: everything that it has said is published for as long as that takes, through
- * outages, and by the next process if need be. Every reader takes identical bytes that are stored twice as one message.
+ * @module Publishes a client's messages reliably: retries through outages, and leaves the rest to the next
+ * process. Duplicates are harmless, because every reader treats identical bytes as one message.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { describeError, HsmError } from "../../errors.js";
@@ -20,23 +20,22 @@ import { OutboxFile } from "./outbox-file.js";
 /** More in flight gains nothing. */
 const mostInFlight = 256;
 const restMs = 1000;
-/** A message that is refused so often, for whatever but a lack of room, will always be. */
+/** A message is dropped after this many refusals. A full stream and an outage do not count. */
 const mostRefusals = 10;
-/** What waits at most: some 30,000 results. */
+/** The capacity of the outbox: about 30,000 results. */
 const defaultMostBytes = 32 << 20;
-/** A disk that takes longer is not waited for. */
+/** The longest wait for a disk write. */
 const diskMs = 100;
 
 export interface ClientOutboxOptions {
   readonly publisher: Pick<Publisher, "publish">;
   readonly directory: string;
-  /** What this client's files there are called. */
+  /** The name prefix of this client's outbox files. */
   readonly name: string;
   readonly log: Logger;
   readonly mostBytes?: number;
 }
 
-/** A message on its way. */
 interface Sent {
   readonly message: SignedMessage;
   readonly resolve: (stored: Stored) => void;
@@ -44,13 +43,13 @@ interface Sent {
   refusals: number;
 }
 
-/** What waits for one stream, in order. */
+/** The queue for one stream. */
 interface Lane {
   readonly queue: Sent[];
   inFlight: number;
-  /** Why it has no room; one message at a time tries whether it has again. */
+  /** The error while the stream is full. Only one message at a time is then tried. */
   refusal: unknown;
-  /** Who wants to hear of a refusal. */
+  /** Called when the stream is found to be full. */
   readonly watchers: ((error: unknown) => void)[];
 }
 
@@ -59,7 +58,7 @@ export class ClientOutbox {
   readonly #file: OutboxFile;
   /** Messages that are not known to be stored. */
   readonly #open = new Set<SignedMessage>();
-  /** Of each open session its newest event: who closes it continues from there. */
+  /** The state of each open session, from which the next process can close it. */
   readonly #heads = new Map<string, SessionHead>();
   readonly #lanes = new Map<string, Lane>();
   readonly #closing = new AbortController();
@@ -77,28 +76,28 @@ export class ClientOutbox {
     return this.#open.size;
   }
 
-  /** So much waits that what can be left out should be. */
+  /** Whether the outbox is over its capacity, so that callers should drop optional messages. */
   get isFull(): boolean {
     return this.#bytes > (this.#options.mostBytes ?? defaultMostBytes);
   }
 
-  /** Resolves once the message outlasts this process, as far as the disk takes it soon. It is published then. */
+  /** Publishes in the background. Resolves once the message is on disk, or after `diskMs`. */
   async say(message: SignedMessage): Promise<void> {
     const kept = this.#keep(message);
     this.#deliver(message).catch((error: unknown) => this.#lost(message, error));
     await atMost(diskMs, [kept]);
   }
 
-  /** Resolves once the stream has the message, however long that takes. @throws HsmError when it is always refused */
+  /** Resolves once the message is stored, without a timeout. @throws HsmError if NATS refuses it repeatedly */
   async publish(message: SignedMessage): Promise<Stored> {
     void this.#keep(message);
     return await this.#deliver(message);
   }
 
   /**
-   * Publishes what may be given up: resolves once it is stored. `taken` is called when it is, or may be, with what settles
-   * once it is for certain.
-   * @throws HsmError as the publisher; unless `taken` was called, the message is forgotten, and on no stream
+   * Publishes within `limits`, and resolves once the message is stored. If it is or may be stored, `taken`
+   * receives a promise of its certain delivery. Otherwise the message is on no stream, and is discarded.
+   * @throws HsmError as `Publisher.publish`
    */
   async ask(
     message: SignedMessage,
@@ -118,14 +117,14 @@ export class ClientOutbox {
         taken(delivered);
       } else {
         this.#settle(message);
-        // Its number is free for another request only when no later process can publish this one.
+        // Its number may be reused only once no later process can publish this request.
         await this.#file.add(forgottenLine(message));
       }
       throw error;
     }
   }
 
-  /** Rejects when the stream has no room. */
+  /** Rejects when the stream is full. */
   refusal(stream: StreamName): Promise<never> {
     const lane = this.#lane(stream);
     return new Promise((_, reject) => {
@@ -134,30 +133,33 @@ export class ClientOutbox {
     });
   }
 
-  /** The session is open: should this process die, the next one closes it. Its head may go on changing. */
+  /**
+   * Registers an open session, which the next process closes after a crash. The caller may keep updating
+   * `head`.
+   */
   hold(session: string, head: SessionHead): void {
     this.#heads.set(session, head);
   }
 
-  /** As `hold`, for what stands in no event of this process. Resolves once it outlasts it. */
+  /** Like `hold`, but also writes the head to disk, for state that no event of this process contains. */
   async note(session: string, head: SessionHead): Promise<void> {
     this.hold(session, head);
     await atMost(diskMs, [this.#file.add(headLine(head))]);
   }
 
-  /** The session's end is said. */
+  /** Unregisters a session whose closing event is in the outbox. */
   release(session: string): void {
     this.#heads.delete(session);
   }
 
-  /** Resolves when all is stored, or the time is over. */
+  /** Resolves when all messages are stored, or after `timeMs`. */
   async drain(timeMs: number): Promise<void> {
     if (this.#open.size === 0) return;
     const idle = new Promise<void>((resolve) => this.#idle.push(resolve));
     await Promise.race([idle, delay(timeMs, undefined, { ref: false })]);
   }
 
-  /** What is not stored stays on disk, and the next process goes on. */
+  /** Messages that are not stored stay on disk for the next process. */
   async close(): Promise<void> {
     const { log } = this.#options;
     this.#closing.abort();
@@ -260,7 +262,7 @@ export class ClientOutbox {
       }
       lane.refusal = error;
       for (const tell of lane.watchers.splice(0)) tell(error);
-      // The chain's order is kept for it.
+      // Requeue at the front, to keep the order of the chain.
       lane.queue.unshift(sent);
       return;
     }

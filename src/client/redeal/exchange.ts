@@ -1,6 +1,6 @@
 /**
- * @module How custodians are asked for their parts of backups: a request is written to a directory, and their answers are
- * looked for there. People carry the files; no custodian speaks to NATS.
+ * @module Exchanges files with the custodians: writes a restore request to a directory, and polls it for their
+ * answers. People carry the files, so custodians need no access to NATS.
  */
 import { mkdir, readdir, rm, stat } from "node:fs/promises";
 import { join, resolve } from "node:path";
@@ -19,16 +19,16 @@ import type { Bus } from "../bus.js";
 import type { OpenedBackup } from "./plan.js";
 import type { Redealer } from "./redealer.js";
 
-/** A wish that custodians are asked for. */
+/** The request to restore one key. */
 export interface AskedWish {
   readonly key: string;
   readonly message: SignedMessage;
   readonly backup: OpenedBackup;
 }
 
-/** A part that was found right. */
+/** A backup part that has been verified. */
 export interface TakenPart {
-  /** Hash of the wish that it is given for. */
+  /** The hash of the request that it answers. */
   readonly wish: string;
   /** The custodian's name, public keys, and signature. */
   readonly name: string;
@@ -43,9 +43,9 @@ export class Exchange {
   readonly #directory: string;
   readonly #redealer: Redealer;
   readonly #asked = new Map<string, AskedWish>();
-  /** Files that were looked at, as they were then: somebody may still be copying one. */
+  /** The path, size and time of each file that was read. A file that was still being copied is read again. */
   readonly #seen = new Set<string>();
-  /** By wish and custodian. */
+  /** The accepted parts, as `request custodian`. */
   readonly #taken = new Set<string>();
   #request: string | undefined;
   #lookedMs = -Infinity;
@@ -78,7 +78,7 @@ export class Exchange {
     this.#options.onRequest?.({ file, content, fingerprint });
   }
 
-  /** Right parts that have come since the last call. */
+  /** Returns the valid parts that have arrived since the last call. */
   async look(signal: AbortSignal): Promise<TakenPart[]> {
     if (performance.now() < this.#lookedMs + lookMs) return [];
     this.#lookedMs = performance.now();
@@ -96,7 +96,7 @@ export class Exchange {
     return taken;
   }
 
-  /** It may be a stick that is on its way to a custodian. */
+  /** Tolerates a missing directory, which may be on a USB stick that is with a custodian. */
   async #list(): Promise<string[]> {
     try {
       const names = await readdir(this.#directory);
@@ -113,7 +113,7 @@ export class Exchange {
     }
   }
 
-  /** Nobody shall answer what nobody waits for. */
+  /** Removes the request, so that no custodian answers it in vain. */
   async end(): Promise<void> {
     if (this.#request !== undefined) await rm(this.#request, { force: true });
     this.#request = undefined;
@@ -127,7 +127,7 @@ export class Exchange {
       this.#seen.add(state);
       return readAnswer(await readSavedFile(path, "answer"));
     } catch {
-      // Neither its name nor what is wrong with it: both may be written for who reads them on the operator's screen.
+      // Show neither the file's name nor the error: an attacker could craft both to mislead the operator.
       this.#refuse("a file that is damaged or is not an answer");
       return undefined;
     }
@@ -168,7 +168,7 @@ export class Exchange {
   }
 }
 
-/** Who has to be started before custodians' parts are used up; undefined when enough nodes are there. */
+/** Names the nodes to start before the custodians' parts are used. Undefined if enough nodes are up. */
 export function absenceOf(
   { health }: Pick<Bus, "health">,
   nodes: readonly string[],

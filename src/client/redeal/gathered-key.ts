@@ -1,6 +1,6 @@
 /**
- * @module In the dealing process: a key that is being put together, out of its holders' shares or out of custodians' parts
- * of a backup. All of it is secret but for the one-time key's public half.
+ * @module Reconstructs a key from its holders' shares, or from custodians' parts of a backup. Runs only in the
+ * dealer process. Everything here is secret except the public one-time key.
  */
 import { answerInfo, type GivenPart } from "../../custodians/restore-request.js";
 import { openBackup, requirePart, type Backup } from "../../custodians/backup.js";
@@ -9,17 +9,17 @@ import { openKey, schemeOf, type PublicRecord, type Scheme } from "../../scheme/
 import type { SealedShare } from "../../streams/deals.js";
 import { createSealingKey, sealShare, type SealingKey } from "../../streams/sealing.js";
 
-/** The whole private key, as this scheme deals it. Whoever has it erases it. */
+/** The whole private key, in its scheme's encoding. The receiver must erase it. */
 export interface WholeKey {
   readonly scheme: Scheme;
   readonly whole: Uint8Array;
-  /** Of a backup's key, the DER of its public half: what is dealt must have the same. */
+  /** For a key from a backup: the public key (DER, base64url) that the new dealing must match. */
   readonly publicKey?: string;
 }
 
 export class GatheredKey {
   readonly #oneTime: SealingKey;
-  /** By party, or by custodian from 1 on. */
+  /** By party number, or by custodian number starting at 1. */
   readonly #secrets = new Map<number, Uint8Array>();
   #from: { readonly record: PublicRecord } | { readonly backup: Backup } | undefined;
 
@@ -31,12 +31,12 @@ export class GatheredKey {
     return new GatheredKey(await createSealingKey());
   }
 
-  /** Shares and parts are sealed to it: base64url. */
+  /** The public key, in base64url, to which shares and parts are encrypted. */
   get sealingKey(): string {
     return this.#oneTime.publicKey;
   }
 
-  /** The same share for another one-time key. @throws HsmError `ERR_INVALID_KEY_SHARE` */
+  /** Re-encrypts a share to another one-time key. @throws HsmError `ERR_INVALID_KEY_SHARE` */
   async pass(sealed: SealedShare, sealingKey: string): Promise<SealedShare> {
     const { enc: _enc, ciphertext: _ciphertext, ...to } = sealed;
     const secret = await this.#oneTime.open(sealed);
@@ -47,7 +47,7 @@ export class GatheredKey {
     }
   }
 
-  /** @throws HsmError `ERR_INVALID_KEY_SHARE` for what is not that party's share */
+  /** @throws HsmError `ERR_INVALID_KEY_SHARE` unless it is that party's share */
   async takeShare(sealed: SealedShare, record: PublicRecord): Promise<void> {
     const secret = await this.#oneTime.open(sealed);
     if (!(await openKey(record).isShareOf(sealed.party, secret))) {
@@ -61,7 +61,7 @@ export class GatheredKey {
     this.#from = { record };
   }
 
-  /** @throws HsmError `ERR_INVALID_KEY_SHARE` for what is not that custodian's part of the backup */
+  /** @throws HsmError `ERR_INVALID_KEY_SHARE` unless it is that custodian's part of the backup */
   async takePart(custodian: string, given: GivenPart, backup: Backup): Promise<void> {
     const index = backup.custodianKeys.indexOf(custodian);
     const part = await this.#oneTime.openSealed(given, answerInfo(given.wish, custodian));
@@ -75,7 +75,7 @@ export class GatheredKey {
     this.#from = { backup };
   }
 
-  /** Puts it together, and erases what it was made of. @throws HsmError */
+  /** Reconstructs the key, and erases the shares or parts. @throws HsmError */
   async join(): Promise<WholeKey> {
     const from = this.#from;
     try {
@@ -94,7 +94,7 @@ export class GatheredKey {
       const chosen = [...this.#secrets.values()].slice(0, record.threshold);
       return { scheme, whole: await scheme.recover(openKey(record), chosen) };
     } finally {
-      // This process may go on with other keys.
+      // The process may live on for other keys.
       for (const secret of this.#secrets.values()) secret.fill(0);
       this.#secrets.clear();
     }

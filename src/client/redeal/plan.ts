@@ -1,4 +1,4 @@
-/** @module What is wished of keys that are dealt anew: whether it can be done, and the messages that say so. */
+/** @module Validates a redeal request, and builds the events of the redeal. */
 import { backupHash, type Backup } from "../../custodians/backup.js";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
@@ -20,32 +20,32 @@ import { validated } from "../../validation/validate.js";
 import type { RedealOptions, RedealWish } from "../api.js";
 import { dealingMs } from "../keygen/key-proposal.js";
 
-/** One key, and what is to become of it. */
+/** The planned redeal of one key. */
 export interface Plan {
   readonly nodes: readonly string[];
-  /** How many of them sign then. */
+  /** The new threshold. */
   readonly threshold: number;
   readonly record: KeyRecord;
-  /** Present holders that are gone with their shares. */
+  /** Current holders that are permanently gone. */
   readonly lost: readonly string[];
-  /** Present holders that can give their shares, and how many it takes. */
+  /** Current holders that can release their shares. `needed` of them must approve. */
   readonly able: readonly string[];
   readonly needed: number;
   readonly clients?: readonly string[];
-  /** Who shall be able to open the key without them. */
+  /** The custodians of a new backup. */
   readonly guard?: Guard;
-  /** What the key comes out of, in place of shares. */
+  /** For a restore: the backup that is used instead of shares. */
   readonly backup?: OpenedBackup;
 }
 
-/** A backup's file, and what it says in clear. */
+/** A backup file, with its parsed public fields. */
 export interface OpenedBackup {
   readonly path: string;
   readonly bytes: Uint8Array;
   readonly file: Backup;
 }
 
-/** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_UNSUPPORTED_MECHANISM` for what no node would approve */
+/** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_UNSUPPORTED_MECHANISM` if no node would approve the request */
 export function planOf(
   cluster: Cluster,
   present: KeyRecord,
@@ -135,7 +135,7 @@ export function planOf(
   return { ...plan, needed, ...(guard === undefined ? {} : { guard }) };
 }
 
-/** The body of `redeal-proposed`, or of `redeal-wished` where custodians have a part in it, as of now. */
+/** The body of `redeal-proposed`, or of `redeal-wished` if it involves custodians or changes the clients. */
 export function wishBody(
   cluster: Cluster,
   client: string,
@@ -172,7 +172,7 @@ export function wishBody(
   return validated(RedealWished, { ...body, ...custody }, "ERR_INVALID_ARGUMENT");
 }
 
-/** The body of `redealt`: the key as it is, with the numbers of its new shares. */
+/** The body of `redealt`: the key's current proposal, with the public numbers of the new shares. */
 export function redealtBody(
   client: string,
   { nodes, threshold, clients }: Plan,
@@ -185,7 +185,7 @@ export function redealtBody(
   const { ...before } = record.proposal;
   const body = {
     ...before,
-    // What only refreshed shares have.
+    // Only a refreshed dealing has these fields.
     verificationRoot: undefined,
     refresh: undefined,
     ...proposedNumbers(dealt),
@@ -196,7 +196,7 @@ export function redealtBody(
     client,
     threshold,
     parties: nodes,
-    // All of them: what came before is erased.
+    // All nodes must accept, because the old shares will be erased.
     minimum: nodes.length,
     time: new Date(now).toISOString(),
     expires: new Date(now + dealingMs({ enrollmentMs })).toISOString(),

@@ -1,7 +1,7 @@
 /**
- * @module A run that deals keys anew: say what is wished, see that all who must follow do, wait until holders have
- * approved on their own consoles and given their shares, or custodians their parts of a backup, and deal one key after
- * the other, as a new one. Whatever goes wrong on the way, a key signs with the shares that it had.
+ * @module Redeals keys. It publishes the requests, waits for all members to acknowledge them, collects the
+ * holders' shares or the custodians' parts, and deals one key at a time. After any failure, the old shares stay
+ * in use.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { describeError, HsmError } from "../../errors.js";
@@ -42,22 +42,22 @@ export interface RedealContext {
 }
 
 const approvalMs = 3_600_000;
-/** Not to be tried in vain: custodians would have to be asked again. */
+/** Generous, because after a timeout the custodians would have to answer again. */
 const restoreEnrollmentMs = 60_000;
-/** Who runs and follows says so within a second or two. */
+/** A running member acknowledges a request within a second or two. */
 const followMs = 20_000;
 const lookMs = 100;
 
-/** A wish that was said, and what has come for it. */
+/** A published request, and the responses so far. */
 interface Said extends Plan {
   readonly message: SignedMessage;
   readonly hash: string;
   readonly sealingKey: string;
-  /** What holders give, unless custodians are asked. */
+  /** The shares that holders have released. Unused in a restore. */
   readonly shares: GivenShares;
-  /** Custodians whose parts are right. */
+  /** The custodians whose parts are valid. */
   readonly taken: Set<string>;
-  /** How many it takes. */
+  /** How many shares or parts are needed. */
   readonly enough: number;
 }
 
@@ -103,13 +103,13 @@ class Run {
   readonly #options: RunOptions;
   readonly #signal: AbortSignal;
   readonly #redealer = new Redealer();
-  /** By the hash that names the wish. */
+  /** By the hash of the request. */
   readonly #open = new Map<string, Said>();
   readonly #told = new Map<string, string>();
   readonly #listening: { unsubscribe(): void };
-  /** With custodians. */
+  /** Defined only for a restore. */
   readonly #exchange: Exchange | undefined;
-  /** Right ones that are not on record yet. */
+  /** Valid parts that are not recorded yet. */
   readonly #parts: TakenPart[] = [];
   readonly #remarks = new Set<string>();
   readonly #fingerprints = new Set<string>();
@@ -145,13 +145,13 @@ class Run {
       this.#open.delete(next.hash);
       results.push(this.#resultOf(next, reason));
     }
-    // With it the keys are gone that it has put together.
+    // Ending the process destroys the keys that it has reconstructed.
     this.#redealer.end();
     if (isRehearsal) return results.map((one) => ({ ...one, isRehearsed: true }));
     return await awaitReceipts(bus, results, () => this.#pause());
   }
 
-  /** Ends what is not over, so that no node gives anything for it any more. */
+  /** Cancels the open requests, so that no node releases a share for them any more. */
   async giveUp(reason: string): Promise<void> {
     for (const { shares } of this.#open.values()) shares.end();
     for (const said of this.#open.values()) await this.#end(said, reason);
@@ -168,7 +168,7 @@ class Run {
     const { bus, cluster, client } = this.#context;
     const { keyId, redeals } = plan.record;
     for (const { hash, wish, end } of redeals) {
-      // Whoever asks again has seen the process go that asked before.
+      // Cancel this client's earlier request, whose process has presumably died.
       if (end !== undefined || wish.client !== client) continue;
       await this.#end({ record: plan.record, hash }, "a newer request replaced it");
     }
@@ -193,8 +193,9 @@ class Run {
   }
 
   /**
-   * Who does not know epochs, or has a cluster.toml without the new nodes, would be left behind.
-   * @throws HsmError `ERR_CONFLICT` naming them
+   * Waits for the nodes and clients to acknowledge the requests. A member that does not support epochs, or
+   * whose cluster.toml lacks the new nodes, could not use the new shares.
+   * @throws HsmError `ERR_CONFLICT`, naming the members that did not respond
    */
   async #requireFollowers(): Promise<void> {
     const { cluster, client } = this.#context;
@@ -220,7 +221,7 @@ class Run {
     );
   }
 
-  /** The next wish for which k shares are there, or one that is over, with the reason. */
+  /** Waits for a request that has enough shares or parts, or for one that has failed, with the reason. */
   async #next(endsMs: number): Promise<[Said, string | undefined]> {
     const { isRehearsal = false } = this.#options;
     for (;;) {
@@ -229,7 +230,7 @@ class Run {
       for (const said of this.#open.values()) {
         const { shares, taken, enough, needed, backup } = said;
         const redeal = this.#redealOf(said.record.keyId, said.hash);
-        // Whatever becomes of the key's shares meanwhile, its backup opens it, or does not.
+        // A rehearsal tests only the backup, so it continues even if the request has ended.
         if (redeal?.end !== undefined && !isRehearsal) return [said, redeal.end];
         if (backup === undefined) {
           this.#tell(said, "approved", [...(redeal?.approved ?? [])], needed);
@@ -288,7 +289,7 @@ class Run {
     }
   }
 
-  /** Why custodians' parts that are there do not serve yet. */
+  /** Names the nodes that must be started before the custodians' parts are used. */
   #absenceOf({ nodes }: Said): string | undefined {
     const { isRehearsal = false, onRemark } = this.#options;
     const text = isRehearsal ? undefined : absenceOf(this.#context.bus, nodes);
@@ -297,7 +298,7 @@ class Run {
     return text;
   }
 
-  /** Custodians' parts, if they are asked. That each was given is on record before it serves. */
+  /** Collects the custodians' parts. Each approval is recorded before its part counts. */
   async #takeParts(): Promise<void> {
     const { bus, client } = this.#context;
     this.#parts.push(...((await this.#exchange?.look(this.#signal)) ?? []));
@@ -311,7 +312,7 @@ class Run {
         try {
           await decide(bus, client, decided, { type: "redeal-vouched", custodian, signature });
         } catch (error) {
-          // People have taken pains for it: NATS will be back.
+          // Keep the part and retry later, so that the custodian need not answer again.
           if (error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE") return;
           throw error;
         }
@@ -333,7 +334,7 @@ class Run {
     if (isMeant) said.shares.add(share);
   }
 
-  /** Puts a key together and deals it, and tells nobody a share. Returns what went wrong. */
+  /** Reconstructs and deals a key without distributing any share. Returns the reason if that fails. */
   async #rehearse(said: Said): Promise<string | undefined> {
     const { record, nodes, threshold } = said;
     let fault: string | undefined;
@@ -347,7 +348,7 @@ class Run {
     return fault;
   }
 
-  /** Deals a key whose shares are there. Returns why it was not dealt; undefined when it was. */
+  /** Deals a key that has enough shares or parts. Returns the reason for a failure, or undefined. */
   async #deal(said: Said): Promise<string | undefined> {
     const { bus, client, openSession } = this.#context;
     const enrollmentMs =
@@ -398,9 +399,9 @@ class Run {
     } catch (cause) {
       const reason = this.#redealOf(keyId, said.hash)?.end ?? describeError(cause);
       await this.#end(said, reason);
-      // The activation may have been stored although we heard nothing of it: the stream decides.
+      // The activation may have been stored without an acknowledgement, so check the stream.
       if (isDone()) return undefined;
-      // Where we cannot know, a file too many does no harm.
+      // If the outcome is unknown, keep the backup: a superfluous file does no harm.
       const dealt = bus.keys.recordIn(keyId, hash);
       if (dealt?.dealing.state === "abandoned") await removeBackup(file);
       if (signal.aborted) throw cause;
@@ -417,7 +418,7 @@ class Run {
       await decide(bus, client, wish, { type: "redeal-ended", reason: reason.slice(0, 400) });
       await bus.keys.catchUp();
     } catch (error) {
-      // It ends by itself when it expires.
+      // The request will expire anyway.
       bus.log.error(
         { event: "cannot-end-a-re-deal", key: record.keyId, error: describeError(error) },
         "cannot cancel a redeal; its request will expire",

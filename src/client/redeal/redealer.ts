@@ -1,6 +1,6 @@
 /**
- * @module The parent's side of a process that deals keys anew. While their holders are asked, one process has the one-time
- * keys for all of them, and nothing else.
+ * @module Controls a dealer process that reconstructs and redeals keys. While approvals are pending, one such
+ * process holds only the one-time keys of all requests.
  */
 import { HsmError } from "../../errors.js";
 import type { PublicRecord } from "../../scheme/index.js";
@@ -10,7 +10,10 @@ import type { ToDealer } from "../keygen/dealer-protocol.js";
 import { DealingProcess } from "../keygen/dealing-process.js";
 
 export class Redealer extends DealingProcess {
-  /** A one-time key for the shares of this key: base64url. @throws HsmError as `DealingProcess.seal` */
+  /**
+   * Creates the one-time key for a key's shares, and returns its public half in base64url.
+   * @throws HsmError as `DealingProcess.seal`
+   */
   listen(key: string, signal: AbortSignal): Promise<string> {
     return this.ask({ op: "listen", key }, signal, (message) =>
       message.op === "listening" && message.key === key ? message.sealingKey : undefined,
@@ -18,7 +21,7 @@ export class Redealer extends DealingProcess {
   }
 
   /**
-   * A holder's share, sealed to another such process, which the key is put together in. This one keeps nothing of it.
+   * Re-encrypts a holder's share for the process that reconstructs the key. This process keeps no copy.
    * @throws HsmError `ERR_INVALID_KEY_SHARE`
    */
   async pass(sealed: SealedShare, sealingKey: string, signal: AbortSignal): Promise<SealedShare> {
@@ -31,12 +34,12 @@ export class Redealer extends DealingProcess {
     throw new HsmError("ERR_INVALID_KEY_SHARE", passed.fault ?? "");
   }
 
-  /** Takes a holder's share. @throws HsmError `ERR_INVALID_KEY_SHARE` when it is not that party's */
+  /** Adds a holder's share. @throws HsmError `ERR_INVALID_KEY_SHARE` if the share is invalid */
   async take(sealed: SealedShare, record: PublicRecord, signal: AbortSignal): Promise<void> {
     await this.#taken({ op: "take", sealed, record }, sealed.key, String(sealed.party), signal);
   }
 
-  /** Takes a custodian's part of a backup. @throws HsmError `ERR_INVALID_KEY_SHARE` when it is not his */
+  /** Adds a custodian's part of a backup. @throws HsmError `ERR_INVALID_KEY_SHARE` if the part is invalid */
   async takePart(
     key: string,
     custodian: string,
@@ -48,7 +51,7 @@ export class Redealer extends DealingProcess {
     await this.#taken(message, key, custodian, signal);
   }
 
-  /** Puts the key together and deals it: its new public record. */
+  /** Reconstructs and deals the key. Returns the new public record. */
   async deal(
     key: string,
     parties: number,

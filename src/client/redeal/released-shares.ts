@@ -1,7 +1,7 @@
 /**
- * @module The shares that holders give for one key, and the process that puts it together. Operators may take their time
- * for other keys, so it knows this one alone and ends with it. The process that waits for all keys passes on what was
- * sealed to it, and keeps nothing.
+ * @module Collects the shares that holders release for one key. Each key is reconstructed in its own
+ * short-lived process, because approvals for other keys may take long. The long-lived process only re-encrypts
+ * the shares.
  */
 import { describeError, HsmError } from "../../errors.js";
 import type { Logger } from "../../log.js";
@@ -11,9 +11,9 @@ import { Redealer } from "./redealer.js";
 
 export interface GivenSharesOptions {
   readonly key: string;
-  /** Of the dealing that the shares are of. */
+  /** The public record of the dealing to which the shares belong. */
   readonly record: PublicRecord;
-  /** To whose one-time key they are sealed. */
+  /** The process to whose one-time key the shares are encrypted. */
   readonly listener: Redealer;
   readonly log: Logger;
   readonly signal: AbortSignal;
@@ -21,7 +21,7 @@ export interface GivenSharesOptions {
 
 export class GivenShares {
   readonly #options: GivenSharesOptions;
-  /** By node: the first one that it gave. */
+  /** The first share from each node. */
   readonly #given = new Map<string, SealedShare>();
   readonly #wrong = new Set<string>();
   #dealer: Redealer | undefined;
@@ -30,12 +30,12 @@ export class GivenShares {
     this.#options = options;
   }
 
-  /** Nodes repeat theirs until the key is dealt. */
+  /** Nodes resend their shares until the key is dealt. */
   add(share: SealedShare): void {
     if (!this.#given.has(share.node)) this.#given.set(share.node, share);
   }
 
-  /** Who has given k right ones; empty as long as there are fewer. */
+  /** Returns k nodes whose shares are valid, or an empty list while there are fewer. */
   async quorum(): Promise<string[]> {
     const { record } = this.#options;
     const nodes = (): string[] => [...this.#given.keys()].filter((node) => !this.#wrong.has(node));
@@ -44,18 +44,18 @@ export class GivenShares {
     return this.#dealer === undefined ? [] : nodes().slice(0, record.threshold);
   }
 
-  /** With the key's shares in it. @throws HsmError `ERR_KEY_ABANDONED` when `quorum` has found none */
+  /** The process that holds the shares. @throws HsmError `ERR_KEY_ABANDONED` until `quorum` has succeeded */
   get dealer(): Redealer {
     if (this.#dealer !== undefined) return this.#dealer;
     throw new HsmError("ERR_KEY_ABANDONED", "too few valid shares were received");
   }
 
-  /** Ends the process, and with it every copy of the key. */
+  /** Kills the process, which destroys its copies of the key. */
   end(): void {
     this.#dealer?.end();
   }
 
-  /** Undefined when one of the shares is wrong: then there may be too few. */
+  /** Starts a dealer process with k valid shares. Undefined if too few are valid. */
   async #open(): Promise<Redealer | undefined> {
     const { key, record, listener, log, signal } = this.#options;
     const dealer = new Redealer();

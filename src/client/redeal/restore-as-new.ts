@@ -1,6 +1,6 @@
 /**
- * @module Keys of which the cluster has nothing any more become new ones with the same public half, out of backups. They were
- * destroyed, or the streams are lost.
+ * @module Restores backups as new keys with the same public key, after the keys were destroyed or the streams
+ * were lost.
  */
 import { dirname } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
@@ -24,25 +24,30 @@ import type { RedealContext } from "./redeal.js";
 import { Redealer } from "./redealer.js";
 
 export interface RestoreContext extends RedealContext {
-  /** Refuses what no node would accept, and says how many nodes will sign, and have to take a share. @throws HsmError */
+  /**
+   * Validates the options, and returns how many nodes must sign and how many must accept a share.
+   * @throws HsmError
+   */
   readonly check: (options: KeyWish) => Pick<ProposalTerms, "threshold" | "minimum">;
-  /** Where the client keeps backups. */
   readonly backupDirectory: string | undefined;
-  /** Deals a new key that the process has, and ends in an active one. */
+  /** Deals the key that the dealer process holds, and activates it. */
   readonly make: (options: KeyWish, dealer: KeygenContext["dealer"]) => Promise<KeyInfo>;
 }
 
 const answerMs = 3_600_000;
 const lookMs = 100;
 
-/** Has custodians open backups, and makes new keys of them, one after the other. @throws HsmError as `HsmClient.restoreKeys` */
+/**
+ * Collects the custodians' parts, and creates a new key from each backup in turn.
+ * @throws HsmError as `HsmClient.restoreKeys`
+ */
 export async function bringBack(
   context: RestoreContext,
   backups: readonly OpenedBackup[],
   options: RestoreOptions,
   signal: AbortSignal,
 ): Promise<RedealResult[]> {
-  // Before anybody troubles his custodians.
+  // Validate everything before the custodians are asked.
   for (const backup of backups) {
     requireNew(context.bus, backup);
     requireDefaultSharing(context, backup, options);
@@ -69,7 +74,7 @@ export async function bringBack(
   }
 }
 
-/** @throws HsmError `ERR_CONFLICT`: two keys of one number would be one key with twice as many shares to steal */
+/** @throws HsmError `ERR_CONFLICT` if the key is active: a second sharing would double the shares at risk */
 function requireNew({ keys }: Bus, { file }: OpenedBackup): void {
   const known = [...keys.all()].find(
     (record) =>
@@ -101,7 +106,9 @@ function requireDefaultSharing(
   );
 }
 
-/** It is on no stream, for no key there is dealt by it. Custodians see the same all the same. */
+/**
+ * The request for the custodians. It has the usual format but is not published, as it redeals no recorded key.
+ */
 function wishFor(
   context: RestoreContext,
   backup: OpenedBackup,
@@ -130,7 +137,7 @@ function wishFor(
   return signMessage(bus.identity.require(), streamNames.keys, keySubject(key), wish);
 }
 
-/** Until enough parts of all of them are there, and the nodes that shall have the keys. @throws HsmError `ERR_DEADLINE` */
+/** Waits until every backup has enough parts, and enough nodes are up. @throws HsmError `ERR_DEADLINE` */
 async function awaitParts(
   context: RestoreContext,
   exchange: Exchange,
@@ -171,7 +178,7 @@ async function awaitParts(
   }
 }
 
-/** Deals a key whose parts are there, as a new one; for a rehearsal to nobody. */
+/** Deals a reconstructed key as a new key. A rehearsal distributes no shares. */
 async function makeAgain(
   context: RestoreContext,
   redealer: Redealer,
@@ -185,7 +192,7 @@ async function makeAgain(
   const so = { keyId: key, formerly: key, epoch: 0, nodes: parties, pending: [], unconfirmed: [] };
   const { threshold } = check(wish);
   try {
-    // Days have passed.
+    // Check again, because the custodians may have taken days to answer.
     requireNew(bus, backup);
     if (options.isRehearsal === true) {
       await redealer.deal(key, parties.length, threshold, signal);
@@ -194,18 +201,18 @@ async function makeAgain(
     const made = await make(wish, {
       deal: (count, many, either) => redealer.deal(key, count, many, either),
       seal: (to, either) => redealer.seal(to, either),
-      // It has one: the file that it comes out of.
+      // The file that is being restored also serves as the new key's backup.
       backUp: () => Promise.resolve(backup.bytes),
     });
     return { ...so, keyId: made.keyId, threshold: made.threshold, nodes: made.parties };
   } catch (cause) {
     if (signal.aborted) throw cause;
-    // The other keys' parts are there, too.
+    // Continue with the other keys, whose parts have already been collected.
     return { ...so, threshold, failure: reasonOf(cause) };
   }
 }
 
-/** The key as it was when the backup was made, but for what is said otherwise. */
+/** The key's settings from the backup, with the token and clients overridden by the options. */
 function wishOf(
   { backupDirectory }: Pick<RestoreContext, "backupDirectory">,
   { path, file }: OpenedBackup,

@@ -1,6 +1,6 @@
 /**
- * @module Keys come out of backups, with their custodians' parts in place of their holders' shares. A key that is there,
- * with too few shares, is dealt anew; of one that is not there `bring-back.ts` makes a new one.
+ * @module Restores keys from backups, with custodians' parts instead of holders' shares. An active key is
+ * redealt. Any other key is restored as a new key by `restore-as-new.ts`.
  */
 import { backupHash, readBackup } from "../../custodians/backup.js";
 import { readSavedFile } from "../../custodians/saved-file.js";
@@ -24,7 +24,7 @@ export async function restoreKeys(
   const isAnew = asNew || revived.length > 0;
   const chosen = (await openAll(context, options)).filter(({ backup: { path }, record }) => {
     const { state = "not recorded" } = record ?? {};
-    // What was destroyed on purpose does not come back because its backup lay with others.
+    // A destroyed key is restored only if its file is named explicitly, not because it shares a directory.
     const isWanted =
       state === "active" ? !isAnew : revived.includes(path) || (asNew && record === undefined);
     if (!isWanted) onRemark?.(`${path}: skipped, because its key is ${state}`);
@@ -63,7 +63,10 @@ interface Found {
   readonly record: KeyRecord | undefined;
 }
 
-/** One backup of each key, with what is on record. A bad file is left out: others may do. @throws HsmError for bad ones alone */
+/**
+ * Returns one backup per key, with the key's record. Invalid files are skipped.
+ * @throws HsmError if all files are invalid
+ */
 async function openAll(
   context: RestoreContext,
   { backups: paths, onRemark }: RestoreOptions,
@@ -119,8 +122,8 @@ function keyOf(
 }
 
 /**
- * The newest, of those that went with shares that signed. Without a record nobody knows which one is right.
- * @throws HsmError `ERR_INVALID_ARGUMENT` naming them
+ * Selects each key's newest backup among those of completed dealings.
+ * @throws HsmError `ERR_INVALID_ARGUMENT` if a key has several backups, and no record to choose by
  */
 function bestOfEach(found: readonly Found[], onRemark: RestoreOptions["onRemark"]): Found[] {
   const byKey = new Map<string, Found[]>();

@@ -1,16 +1,16 @@
 /**
- * @module Who deals when shares are refreshed, after others have complained. When a node says that another one's piece was
- * wrong, or did not come, one of both lies, or the network keeps them apart: nothing shows which.
+ * @module Chooses the dealers of a refresh after complaints. A complaint about an invalid or missing sub-share
+ * proves nothing: the dealer, the complainer or the network may be at fault.
  */
 import type { DealingRecord } from "../../keys/dealing.js";
 
 export class Quarrels {
-  /** Party → how little it is to be tried again. */
+  /** Party → penalty points. Parties with fewer points are preferred as dealers. */
   readonly #counts = new Map<number, number>();
-  /** Party → those with whom it disagrees about a piece that came. No network does that. */
+  /** Party → its opponents in complaints about invalid sub-shares, which the network cannot cause. */
   readonly #disputes = new Map<number, Set<number>>();
 
-  /** It did not do its part. */
+  /** Penalises a party that failed to do its part. */
   distrust(party: number, points = 2): void {
     this.#counts.set(party, (this.#counts.get(party) ?? 0) + points);
   }
@@ -18,7 +18,7 @@ export class Quarrels {
   hear({ complaints }: DealingRecord): void {
     for (const [party, { missing, wrong }] of complaints) {
       for (const dealer of [...missing, ...wrong]) {
-        // One of both may lie. If that is the dealer, the other one can deal.
+        // Either may be at fault. The dealer gets the larger penalty, so that the complainer deals first.
         this.distrust(party, 1);
         this.distrust(dealer);
       }
@@ -29,7 +29,7 @@ export class Quarrels {
     }
   }
 
-  /** k parties, those with the fewest quarrels. */
+  /** The k parties with the fewest penalty points. */
   dealersOf({ parties, threshold }: DealingRecord): number[] {
     const countOf = (party: number): number => this.#counts.get(party) ?? 0;
     return parties
@@ -39,7 +39,7 @@ export class Quarrels {
       .toSorted((one, other) => one - other);
   }
 
-  /** Who disagrees with k others, one of whom is honest, has lied: only then there is a name to tell. */
+  /** A party that is in dispute with k others has misbehaved, because at least one of them is honest. */
   misbehavingAmong({ parties, threshold }: DealingRecord): string[] {
     return parties.filter((_, i) => (this.#disputes.get(i + 1)?.size ?? 0) >= threshold);
   }

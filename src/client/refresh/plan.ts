@@ -1,4 +1,7 @@
-/** @module Whether a key's holders can refresh its shares, and the public record that follows when they have dealt. */
+/**
+ * @module Checks whether a key can be refreshed, and computes the next public record from the dealers'
+ * commitments.
+ */
 import { HsmError, reasonOf } from "../../errors.js";
 import { fromBase64url } from "../../util/encoding.js";
 import { proposedNumbers } from "../../keys/group-key.js";
@@ -7,14 +10,14 @@ import { isExpired, nextEpoch } from "../../keys/redeal-life.js";
 import { refreshCount } from "../../keys/refresh-life.js";
 import { schemeOf, type Refresh, type ThresholdKey } from "../../scheme/index.js";
 
-/** Why its holders cannot refresh a key's shares, however often they try. */
+/** Why the key cannot be refreshed now, even with retries. Undefined if it can. */
 export function obstacleTo(record: KeyRecord): string | undefined {
   const { proposal, dealing, redeals } = record;
   const refresh = schemeOf(proposal)?.refresh;
   const { parties, holders, threshold } = dealing;
   const isPossible = refresh !== undefined && threshold > 1 && refreshCount(record) < refresh.most;
   if (!isPossible) return "its shares cannot be refreshed: use thsm key redeal to replace them";
-  // Its operators are asked for the shares that there are. A wish that no holder has seen is nobody's.
+  // A pending redeal needs the current shares. A request that fewer than k nodes have seen does not count.
   const isWished = redeals.some(
     (one) =>
       one.end === undefined &&
@@ -28,7 +31,7 @@ export function obstacleTo(record: KeyRecord): string | undefined {
     : `a refresh needs all of the key's nodes, but ${lacking.join(", ")} has no share: use thsm key redeal instead`;
 }
 
-/** No next dealing follows from what these parties have committed to: others have to deal. */
+/** The commitments of these dealers yield no valid dealing, so other parties must deal. */
 export class WrongCommitments extends HsmError {
   readonly dealers: readonly number[];
 
@@ -43,7 +46,10 @@ export class WrongCommitments extends HsmError {
   }
 }
 
-/** The next dealing's public record, but for who says it, and when. @throws HsmError WrongCommitments */
+/**
+ * The body of `refreshed`, to which the caller adds the client and the times.
+ * @throws HsmError WrongCommitments
+ */
 export function nextRecord(
   record: KeyRecord,
   key: ThresholdKey,
@@ -62,10 +68,10 @@ export function nextRecord(
     ...proposedNumbers(numbersOf(refresh, key, record.dealing, dealt)),
     type: "refreshed",
     refresh: hash,
-    // Of a dealing that came about another way.
+    // Only a redealt dealing has this field.
     redeal: undefined,
     epoch: nextEpoch(record),
-    // All of them: what came before is erased.
+    // All nodes must accept, because the old shares will be erased.
     minimum: record.dealing.parties.length,
   };
 }
@@ -91,7 +97,8 @@ function numbersOf(
         return true;
       }
     });
-    // Together they come to nothing: that takes one who has seen what the others said, and a broker can show that early.
+    // If only the combination is invalid, a dealer chose its commitments after seeing the others', which a NATS
+    // server can reveal early.
     throw new WrongCommitments(base, wrong.length > 0 ? wrong : dealers, cause);
   }
 }

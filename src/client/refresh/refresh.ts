@@ -1,7 +1,6 @@
 /**
- * @module A run that has keys' holders refresh their shares. This client says what is wished, puts the next public record
- * together from what the dealers have committed to, and learns no secret. Whatever goes wrong on the way, a key signs
- * with the shares that it had.
+ * @module Coordinates a refresh. The client publishes the request and computes the next public record from the
+ * dealers' commitments, but learns no secret. After any failure, the old shares stay in use.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { describeError, HsmError } from "../../errors.js";
@@ -26,20 +25,20 @@ export interface RefreshContext {
   readonly openSession: (token: string) => Session;
 }
 
-/** How often a key is tried, each time with dealers of whom nobody has complained as far as there are enough. */
+/** Attempts per key. Each prefers the dealers with the fewest complaints. */
 const mostAttempts = 3;
-/** And with how many epochs an attempt. */
+/** How many epoch numbers one attempt tries. */
 const mostEpochs = 5;
-/** Who runs and knows how says so within a second. */
+/** A running member that supports refresh responds within a second. */
 const readyMs = 15_000;
 const dealMs = 15_000;
-/** More than nodes wait for the pieces of each other. */
+/** Longer than nodes wait for each other's sub-shares. */
 const acceptMs = 15_000;
 const testMs = 15_000;
 const attemptMs = readyMs + dealMs + acceptMs + testMs;
 const lookMs = 100;
 
-/** Why an attempt came to nothing, and whether another one may do better. */
+/** Why an attempt failed, and whether a retry may succeed. */
 interface Failure {
   readonly reason: string;
   readonly isPassing: boolean;
@@ -83,7 +82,7 @@ class Run {
     this.#signal = signal;
   }
 
-  /** Returns why the shares are those of before; undefined when they are not. */
+  /** Returns the reason for a failure, or undefined on success. */
   async run(): Promise<string | undefined> {
     const { bus } = this.#context;
     for (let attempt = 1; ; attempt++) {
@@ -104,7 +103,10 @@ class Run {
     }
   }
 
-  /** Nodes that are not heard, and do not come soon. An attempt in vain would stay on record: a timer's must not fill it. */
+  /**
+   * Returns the nodes that are still down after a short wait. Failed attempts stay in THSM_KEY, so a scheduled
+   * refresh must not start one that cannot succeed.
+   */
   async #gone({ parties }: DealingRecord): Promise<string[]> {
     const { bus } = this.#context;
     const endsMs = performance.now() + readyMs;
@@ -142,7 +144,7 @@ class Run {
       failure = { reason: describeError(cause), isPassing };
     }
     if (failure !== undefined) await this.#end(hash, failure.reason);
-    // The activation may have been stored although we heard nothing of it: the stream decides.
+    // The activation may have been stored without an acknowledgement, so check the stream.
     return this.#isDone(hash) ? undefined : failure;
   }
 
@@ -194,7 +196,7 @@ class Run {
     return { reason, isPassing: true };
   }
 
-  /** Says what follows from the dealers' commitments: the next dealing's public record. Returns its hash. */
+  /** Publishes the next dealing's public record, and returns its hash. */
   async #record(hash: string): Promise<string> {
     const { bus, client } = this.#context;
     for (let attempt = 1; ; attempt++) {
@@ -212,7 +214,7 @@ class Run {
       const next = await publishSigned(bus, streamNames.keys, keySubject(this.#keyId), body);
       await bus.keys.catchUp();
       const isNoted = bus.keys.recordIn(this.#keyId, next) !== undefined;
-      // Another dealing may have had its epoch a moment before.
+      // Retry if another dealing has just taken the epoch number.
       if (isNoted || this.#refreshOf(hash)?.end !== undefined || attempt === mostEpochs)
         return next;
     }
@@ -256,7 +258,7 @@ class Run {
     }
   }
 
-  /** Clients of the token that would go on asking for the old shares, as far as is known. */
+  /** The token's clients that have not acknowledged a refresh, and might keep requesting the old shares. */
   #strangers(): string[] {
     const { bus, cluster, client } = this.#context;
     const { without = [] } = this.#options;
@@ -266,7 +268,7 @@ class Run {
     return others.filter((one) => !followers.has(one));
   }
 
-  /** The attempt when `isDone` says so, or when it has ended, or is late. */
+  /** Returns the attempt's record once `isDone` holds, the attempt has ended, or the time is up. */
   async #until(
     hash: string,
     limitMs: number,
@@ -292,7 +294,7 @@ class Run {
       await decide(bus, client, attempt, { type: "refresh-ended", reason: reason.slice(0, 400) });
       await bus.keys.catchUp();
     } catch (error) {
-      // It ends by itself when it expires.
+      // The request will expire anyway.
       bus.log.error(
         { event: "cannot-end-a-refresh", key: this.#keyId, error: describeError(error) },
         "cannot cancel a refresh; its request will expire",

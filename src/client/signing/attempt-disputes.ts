@@ -16,7 +16,7 @@ export function disputesOfRefusal(
   missing: readonly number[],
 ): Dispute[] {
   const accused = parties.filter((other) => other !== party && missing.includes(other));
-  // Where any quorum will do, an honest node names all others when their words do not fit together.
+  // If any quorum can sign, an honest node accuses all others when their round messages are inconsistent.
   if (key.anyQuorum || accused.length === 0) return [nodesOf(record, [party, ...accused])];
   return accused.map((other) => nodesOf(record, [party, other]));
 }

@@ -1,23 +1,23 @@
 /**
- * @module What all sessions of a client have under way for one key: no more than the nodes sign in a second. More would
- * only wait there, look late, and be asked of further nodes, which are as busy. It waits here instead, where it costs
- * nothing when its time runs out, and sessions take turns.
+ * @module Limits a client's inputs in flight for one key to what the nodes sign in a second. More would queue
+ * on the nodes, appear late, and be sent to further nodes that are just as busy. The excess waits here, where a
+ * timeout costs nothing, and sessions take turns.
  */
 
-/** Far longer than the way to any node and back, so that distance limits nobody. */
+/** Far longer than any round trip, so that latency does not limit throughput. */
 const worthMs = 1000;
 
 export class Backlog {
   readonly #least: number;
   readonly #now: () => number;
-  /** Who waits, the next one first. Nobody does while there is room. */
+  /** The waiters, in order. Empty while there is capacity. */
   readonly #turns = new Set<() => void>();
-  /** Requests that were signed lately, the oldest first, and their inputs together. */
+  /** Recently signed requests, oldest first. `#signed` is the sum of their inputs. */
   readonly #lately: { readonly atMs: number; readonly inputs: number }[] = [];
   #signed = 0;
   #underWay = 0;
 
-  /** `least`: so many inputs may be under way, however slow the nodes are. */
+  /** `least` inputs may always be in flight, however slow the nodes are. */
   constructor(least: number, now: () => number = () => performance.now()) {
     this.#least = least;
     this.#now = now;
@@ -31,7 +31,7 @@ export class Backlog {
     return this.#underWay < Math.max(this.#least, this.#signed);
   }
 
-  /** For who has found no room: `turn` is called once there is, and may begin one request. */
+  /** Calls `turn` once there is capacity. It may then start one request. */
   wait(turn: () => void): void {
     this.#turns.add(turn);
   }
@@ -40,7 +40,7 @@ export class Backlog {
     return this.#turns.has(turn);
   }
 
-  /** Counts a request with so many inputs for as long as it takes. */
+  /** Counts the inputs as in flight until the request settles. */
   async during<T>(inputs: number, request: Promise<T>): Promise<T> {
     this.#underWay += inputs;
     try {

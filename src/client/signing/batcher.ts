@@ -1,9 +1,8 @@
 /**
- * @module Concurrent wishes for one key become few requests: a request goes out at once while few
- * are under way, and what waits meanwhile goes out together. Messaging is paid per request, the
- * exponentiations per input. So few callers share two requests, and when there are more callers than requests may be
- * under way, each request waits a moment until it carries its share of them: callers come back for more one after another.
- * Where that has proved faster (`grouping.ts`), callers wait for each other and fill as few requests as they can.
+ * @module Batches concurrent calls for one key, because messaging costs per request and exponentiation per
+ * input. A few callers share two requests, which are sent at once. With more callers, each request waits
+ * briefly for its portion of them, because they return one after another. If `grouping.ts` has measured that it
+ * is faster, callers wait for each other and fill as few requests as possible.
  */
 import { HsmError } from "../../errors.js";
 import { atMost } from "../deadline.js";
@@ -17,43 +16,46 @@ export interface Item {
   readonly deadlineMs: number;
   readonly resolve: (signature: Uint8Array) => void;
   readonly reject: (error: Error) => void;
-  /** Set when nobody waits for the item any more: leave it out. */
+  /** An item whose call is over is skipped. */
   readonly call: { readonly isOver: boolean };
 }
 
 const fewestInputs = 4;
-/** About so many requests say what the next one will take. */
+/** The approximate number of requests in the moving average of their duration. */
 const remembered = 8;
-/** Who has less time left than so many requests take may well be late. */
+/** A call with less time left than this many mean request durations is likely to time out. */
 const timeFactor = 3;
-/** Who goes together waits for a request under way so many times what one takes: it may be stuck. */
+/** Grouped callers wait at most this many mean durations for a request in flight, which may be stuck. */
 const joinFactor = 2;
 const mostJoinMs = 250;
-/** And so many times as long as others for those who have just been answered. */
+/** Callers that were just answered are expected back within this multiple of `gatherMs`. */
 const returnFactor = 3;
 
 export interface BatcherOptions {
-  /** Most requests under way at once. */
+  /** The maximum number of requests in flight. */
   readonly window: number;
-  /** Most inputs in a request. */
+  /** The maximum number of inputs per request. */
   readonly batch: number;
   /**
-   * A third request is worth its messages when each carries so many, by default 4. Two may always be: while one is
-   * computed, the other is published or combined.
+   * The inputs per request that justify a third request in flight. Default 4. Two requests are always allowed,
+   * so that one is computed while the other is published or combined.
    */
   readonly fewest?: number;
-  /** Most bytes of all its inputs together; one alone may have more. */
+  /** The maximum total size of a request's inputs. A single input may exceed it. */
   readonly batchBytes: number;
-  /** How long a request waits for its share of the callers, when requests take `meanMs`. */
+  /** How long a request waits for its portion of the callers, given the mean request duration. */
   readonly gatherMs: (meanMs: number) => number;
-  /** What it shares with other batchers of its key. */
+  /** Shared with the other batchers of the key. */
   readonly backlog?: Backlog;
   readonly grouping?: Pick<Grouping, "isTogether" | "count" | "learn">;
-  /** Throws when one of the items cannot be signed. Asked when their turn has come: who is never served costs nothing. */
+  /** Throws if an item cannot be signed. Called just before sending, so that expired items cost nothing. */
   readonly require?: (items: readonly Item[]) => void;
-  /** Signs the items together; one signature an item. */
+  /** Signs the items in one request, and returns one signature per item. */
   readonly sign: (items: readonly Item[]) => Promise<readonly Uint8Array[]>;
-  /** What else their signatures wait for. That is none of the nodes' work, and keeps no other session waiting. */
+  /**
+   * Awaited before the signatures are returned. It does not count towards the backlog, so it delays no other
+   * session.
+   */
   readonly release?: (items: readonly Item[]) => Promise<void>;
 }
 
@@ -63,9 +65,9 @@ export class Batcher {
   readonly #grouping: NonNullable<BatcherOptions["grouping"]>;
   #waiting: Item[] = [];
   #underWay = 0;
-  /** Inputs of the requests under way. */
+  /** The number of inputs in flight. */
   #inputs = 0;
-  /** What a request takes, exponentially weighted. */
+  /** The exponentially weighted mean duration of a request. */
   #meanMs = 0;
   #requests = 0;
   /** How many callers there were when the last request ended, and until when they are expected back. */
@@ -94,14 +96,14 @@ export class Batcher {
     this.#schedule();
   }
 
-  /** Gives all items so long. Those that have had no turn by then fail. */
+  /** Waits up to the timeout for all items. Those that have not been sent by then fail. */
   async close(patienceMs: number): Promise<void> {
     if (this.isIdle) return;
     await atMost(patienceMs, [new Promise<void>((resolve) => (this.#onIdle = resolve))]);
     fail(this.#waiting.splice(0), new HsmError("ERR_ABORTED", "the session was closed"));
   }
 
-  /** Waits for the end of this turn of the event loop, so that what arrives together goes together. */
+  /** Defers sending to the end of this event loop turn, so that simultaneous calls share a request. */
   #schedule(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
@@ -111,7 +113,7 @@ export class Batcher {
     });
   }
 
-  /** With `isLate`, what waits has waited long enough. No more than `most` requests go out. */
+  /** Sends at most `most` requests. With `isLate`, it does not wait for more items. */
   #send(isLate = false, most = Infinity): void {
     if (this.#underWay >= this.#options.window || this.#backlog.isWaiting(this.#turn)) return;
     this.#waiting = this.#waiting.filter(({ call }) => !call.isOver);
@@ -134,7 +136,10 @@ export class Batcher {
     if (this.isIdle) this.#onIdle?.();
   }
 
-  /** How many requests may be under way, how many inputs the next one wants, and how long it waits for them. */
+  /**
+   * How many requests may be in flight, how many inputs the next one should have, and how long it waits for
+   * them.
+   */
   #plan(): { requests: number; wanted: number; waitMs: number } {
     const { window, batch, fewest = fewestInputs, gatherMs } = this.#options;
     const requests = Math.min(window, Math.max(2, Math.ceil(this.#callers / fewest)));
@@ -155,7 +160,7 @@ export class Batcher {
     this.#schedule();
   };
 
-  /** Nodes refuse a request as a whole: an input that has no signature fails here, and alone. */
+  /** Nodes refuse a request as a whole, so an unsignable input is failed here, without the others. */
   #signable(items: readonly Item[]): readonly Item[] {
     try {
       this.#options.require?.(items);
@@ -168,8 +173,8 @@ export class Batcher {
   }
 
   /**
-   * Who is next: whoever has waited longest and can still be served in time. With more callers than that, each would else
-   * have its turn just when its time is over, and nobody a signature. When all are late, who came last has the best chance.
+   * The index of the oldest item that can still be served in time. Under overload, strict FIFO would reach each
+   * item just as it expires, and none would succeed. If all are late, the newest have the best chance.
    */
   #first(wanted: number): number {
     const servedMs = Date.now() + timeFactor * this.#meanMs;
@@ -177,7 +182,7 @@ export class Batcher {
     return first < 0 ? Math.max(0, this.#waiting.length - wanted) : first;
   }
 
-  /** How many go together from this one on, at most `wanted`. */
+  /** How many items from `from` on fit into one request, at most `wanted`. */
   #fitting(from: number, wanted: number): number {
     const next = this.#waiting.slice(from, from + wanted);
     let bytes = 0;
@@ -212,7 +217,7 @@ export class Batcher {
       this.#meanMs += (endedMs - startedMs - this.#meanMs) / Math.min(++this.#requests, remembered);
       const untilMs = endedMs + returnFactor * this.#options.gatherMs(this.#meanMs);
       this.#expected = { callers: this.#callers, untilMs };
-      // Who waits for this request waits no longer.
+      // Release the callers that were waiting for this request.
       if (this.#grouping.isTogether) this.#endGathering();
       this.#grouping.learn(items.length, this.#callers);
       this.#underWay -= 1;

@@ -1,19 +1,19 @@
-/** @module A call's input while it waits in a lane, and the way of its outcome back to the call. */
+/** @module A call's input while it waits in a lane. It passes the outcome back to the call. */
 import type { ThresholdKey } from "../../scheme/index.js";
 import type { Item } from "./batcher.js";
 import type { Call } from "./call.js";
 import type { Wish } from "./lanes.js";
 import type { Outage } from "./outage.js";
 
-/** What the nodes are to do for a call. */
+/** The operation that a call needs from the nodes. */
 export interface Task {
   readonly input: Wish;
   readonly salt: Uint8Array | undefined;
-  /** Makes the caller's result of theirs, where that is not the same. */
+  /** Converts the nodes' result into the caller's, for example by unblinding it. */
   readonly finish?: (theirs: Uint8Array) => Uint8Array;
 }
 
-/** Methods, not closures, for the reason that `Call` gives. */
+/** Uses methods instead of closures to save allocations, as `Call` does. */
 export class CallItem implements Item {
   readonly call: Call;
   readonly data: Uint8Array;
@@ -23,7 +23,7 @@ export class CallItem implements Item {
   readonly #outage: Outage;
   readonly #startMs: number;
 
-  /** `startMs` is the outage's. @throws HsmError for an input that the key cannot sign */
+  /** `startMs` comes from `Outage.begin`. @throws HsmError for an input that the key cannot sign */
   constructor(
     call: Call,
     key: ThresholdKey,
@@ -35,7 +35,7 @@ export class CallItem implements Item {
     this.data = input.data;
     this.salt = salt;
     this.encoded = key.encode({ ...input, ...(salt === undefined ? {} : { salt }) });
-    // A caller's own block may well be out of range: he hears so without waiting for his turn.
+    // A raw block may well be out of range. Report that at once, instead of after the wait in the lane.
     if (input.encoding === "raw") key.requireSignable(this.encoded);
     this.#finish = finish;
     this.#outage = outage;
@@ -48,7 +48,7 @@ export class CallItem implements Item {
 
   resolve(signature: Uint8Array): void {
     this.#outage.over();
-    // No plaintext is made for nobody.
+    // Do not compute a plaintext that no caller will receive.
     if (this.call.isOver) return;
     try {
       this.call.succeed(this.#finish?.(signature) ?? signature);

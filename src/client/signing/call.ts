@@ -1,19 +1,21 @@
 /**
- * @module One caller's wait for a signature or a plaintext: it ends once, by its result, its deadline or its signal.
- * Under overload tens of thousands wait, and the collector's work for them is taken from signing. So a call is one object
- * with one promise, where `within` and `await` would make dozens.
+ * @module One sign or decrypt call, which ends with its result, its deadline or its signal. Under overload,
+ * tens of thousands wait and garbage collection slows signing. So a call is one object with one promise, where
+ * `within` and `await` would allocate dozens.
  */
 import type { HsmError } from "../../errors.js";
 import { gaveUp, timerMs } from "../deadline.js";
 import type { CallMeasures } from "./calls.js";
 
-/** A run ends by its own deadline and says who was silent; this is for calls that wait behind it. */
+/**
+ * Lets the run time out first, because its error names the silent nodes. This timer is for calls still queued.
+ */
 const graceMs = 150;
 
 /** What the calls of a session share. */
 export interface CallContext {
   readonly measures: CallMeasures;
-  /** What a caller is told when the deadline comes first. */
+  /** Creates the error for an expired deadline. */
   readonly late: (timeoutMs: number) => HsmError;
 }
 
@@ -43,7 +45,6 @@ export class Call {
     if (signal?.aborted === true) this.fail(gaveUp());
   }
 
-  /** Nobody waits any more. */
   get isOver(): boolean {
     return this.#isOver;
   }
@@ -70,7 +71,7 @@ export class Call {
     return () => signal.removeEventListener("abort", abort);
   }
 
-  /** False when it has ended before. */
+  /** Returns false if the call has already ended. */
   #end(): boolean {
     if (this.#isOver) return false;
     this.#isOver = true;

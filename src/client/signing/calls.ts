@@ -1,13 +1,13 @@
-/** @module What became of the calls of all sessions, and where their time went. */
+/** @module Measures the outcomes and durations of the calls of all sessions. */
 import { HsmError, type HsmErrorCode } from "../../errors.js";
 import { Counts, Histogram } from "../../metrics/measures.js";
 
 export class CallMeasures {
-  /** From a call to its signature or plaintext: waiting for its turn, the nodes, the record. */
+  /** The whole call: queueing, signing by the nodes, and recording the result. */
   readonly whole: Histogram = new Histogram();
-  /** From a request to k shares that fit, and the request on its stream. */
+  /** From sending a request until it is stored and k valid shares have arrived. */
   readonly nodes: Histogram = new Histogram();
-  /** Until the result outlasts this process. */
+  /** The time to write the result to the outbox. */
   readonly record: Histogram = new Histogram();
   readonly failures: Counts<HsmErrorCode> = new Counts();
   #underWay = 0;

@@ -1,6 +1,6 @@
 /**
- * @module Share messages as they come: subscribed for each session, verified, handed to whoever waits for the
- * request. What a lost connection missed is fetched from the stream, where every share rests.
+ * @module Receives and verifies the nodes' answers, and passes each to the waiters for its request. Answers
+ * that were missed during a disconnect can be fetched from THSM_SHARE.
  */
 import type { Msg, NatsConnection } from "nats";
 import { describeError, HsmError } from "../../errors.js";
@@ -27,14 +27,17 @@ export class Collector {
   readonly #connection: NatsConnection;
   readonly #reader: StreamReader;
   readonly #log: Logger;
-  /** Request subject → waiter → request id. The id is needed because a seat's previous request may be answered late. */
+  /**
+   * Request subject → waiter → request id. The id is needed because a slot's previous request may be answered
+   * late.
+   */
   readonly #expected = new Map<string, Map<Waiter, string>>();
-  /** Nodes that may answer yet what nobody waits for, by the same, and who waits for the end of that. */
+  /** Request subject → the nodes that may still send a late answer, and the callback for when all have. */
   readonly #owing = new Map<string, { readonly nodes: Set<string>; readonly end: () => void }>();
-  /** Refused messages by error code: what junk reached us. */
+  /** The number of rejected messages, by error code. */
   readonly refused: Map<string, number> = new Map<string, number>();
 
-  /** Sees every authentic answer first. */
+  /** Called for every authentic answer, before the waiters. */
   onAnswer: (answer: Answer) => void = () => undefined;
 
   constructor(
@@ -51,7 +54,10 @@ export class Collector {
     this.#log = log;
   }
 
-  /** Hears answers to the session until the result is called. Those to another process of this client wake nobody here. */
+  /**
+   * Subscribes to one session's answers, so other processes' answers cost nothing. Returns the unsubscribe
+   * function.
+   */
   listen(session: string): () => void {
     if (this.#connection.isClosed()) return () => undefined;
     const subscription = this.#connection.subscribe(sharesTo(this.#client, session), {
@@ -80,7 +86,7 @@ export class Collector {
     if (message !== undefined) this.#accept(message, subject);
   }
 
-  /** Resolves when each of these nodes has said something to the request, or the time is over. */
+  /** Resolves when each of these nodes has answered the request, or at `untilMs`. */
   async silence(
     { subject }: SignedMessage,
     nodes: Iterable<string>,
@@ -107,7 +113,7 @@ export class Collector {
   #receive(received: Msg): void {
     const asked = answeredSubject(received.subject);
     this.#hearLate(asked, received.subject);
-    // It is late: the quorum is complete. It costs no verification.
+    // Skip the verification of a late answer, which is no longer needed.
     if (!this.#expected.has(asked)) return;
     try {
       const message = assembleMessage(

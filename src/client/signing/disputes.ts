@@ -1,6 +1,6 @@
 /**
- * @module Failures that prove nothing. When a node says that another did not speak to it, either may be at fault, so the
- * client records the set of both and treats all its members alike.
+ * @module Tracks failures that prove nothing. If a node reports that a peer sent it no message, either may be
+ * at fault, so the client records the pair and treats both alike.
  */
 
 /** Nodes of which at least one is at fault. */

@@ -1,35 +1,37 @@
 /**
- * @module Whether callers wait for each other and fill few requests, or go apart in several. Where client, NATS and nodes
- * share processors, each further request takes from the others; where they do not, or calls come one by one, waiting is
- * lost time. No client knows which it is, and it changes: so the other way is tried now and then, and the one stays in
- * which calls take less time.
+ * @module Decides whether callers wait for each other to fill few requests (together), or use several (apart).
+ * If client, NATS and nodes share processors, extra requests slow the others. Otherwise, waiting wastes time.
+ * The client cannot know which applies, so it periodically tries the other mode and keeps the faster one.
  */
 
-/** So many requests are looked at together. */
+/** The number of requests in one measurement period. */
 const spell = 12;
-/** Spells between two trials, at most. Going together for a trial holds up more calls than going apart does. */
+/**
+ * The most periods between trials, by preferred mode. A trial of "together" delays more calls than one of
+ * "apart".
+ */
 const longestPause = { together: 64, apart: 512 };
 const pauseFactor = 8;
-/** Of the logarithm of a ratio of times: one trial that met a hiccup does not outweigh those before it. */
+/** Caps a trial's log ratio of call times, so that one outlier does not outweigh the earlier trials. */
 const mostLead = 0.3;
-/** In doubt callers go apart: none waits for another's request then. */
+/** In doubt, prefer "apart", where no caller waits for another's request. */
 const leastLead = 0.05;
 
 export class Grouping {
   readonly #now: () => number;
   #prefersTogether = false;
   #isTrial = false;
-  /** By how much going together was faster, the last trial counting half. */
+  /** The advantage of "together", as a moving average in which the last trial has half the weight. */
   #lead = 0;
   #pause = 1;
   #spellsToTrial = 1;
-  /** What a call took in the spell before a trial. */
+  /** The mean call time in the period before a trial. */
   #usualMs = 0;
-  /** Of this spell: the time of all calls together is the sum of how many there were at each moment. */
+  /** Totals of this period. `ms` is the number of open calls, integrated over time. */
   #spent = { ms: 0, calls: 0, requests: 0 };
   #sinceRequestMs = 0;
   #countedAtMs = 0;
-  /** The request before left no call open. */
+  /** The previous request left no call open. */
   #wasLast = true;
 
   constructor(now: () => number = () => performance.now()) {
@@ -40,19 +42,20 @@ export class Grouping {
     return this.#prefersTogether !== this.#isTrial;
   }
 
-  /** To be told before their number changes: so many calls were open since the last time. */
+  /** Call this before the number of open calls changes, with the number until now. */
   count(callers: number): void {
     const now = this.#now();
     this.#sinceRequestMs += callers * (now - this.#countedAtMs);
     this.#countedAtMs = now;
   }
 
-  /** A request has ended that had `served` of the `callers`. */
+  /** Called when a request has ended that served `served` of the `callers`. */
   learn(served: number, callers: number): void {
     this.count(callers);
     const sinceMs = this.#sinceRequestMs;
     this.#sinceRequestMs = 0;
-    // For one alone the two ways are the same. The last of several counts: its time is in the request before.
+    // A lone caller is the same in both modes. The last of several counts, as its wait is in the previous
+    // request.
     const isAlone = callers === 1 && this.#wasLast;
     this.#wasLast = callers === served;
     if (isAlone) return;
@@ -76,7 +79,7 @@ export class Grouping {
     this.#prefersTogether = this.#lead > leastLead;
     this.#isTrial = false;
     const longest = longestPause[this.#prefersTogether ? "together" : "apart"];
-    // A trial that spoke for its way is soon repeated.
+    // Repeat a successful trial soon.
     this.#pause = gain > leastLead ? 1 : Math.min(longest, pauseFactor * this.#pause);
     this.#spellsToTrial = this.#pause;
   }

@@ -1,6 +1,6 @@
 /**
- * @module A session's lanes: inputs of one kind for one key wait for each other and share requests. Each request is a
- * run, whose result or failure goes on record; when a node is suspected, an inquiry follows it.
+ * @module A session's lanes, each of which batches inputs of one kind for one key. Each batch is signed in a
+ * run, whose result or failure is recorded. An inquiry follows if a share was invalid.
  */
 import { setMaxListeners } from "node:events";
 import { describeError, HsmError, reasonOf } from "../../errors.js";
@@ -18,18 +18,18 @@ import { track, type PublishedRequest, type SessionRecord } from "./session-reco
 import { SigningRun } from "./signing-run.js";
 import type { Outcome, RunContext, Work } from "./work.js";
 
-/** Of the inputs that go together: a message that all streams take, and evidence over it that can be shown. */
+/** Keeps a request within the message size limit of every stream, and its evidence small enough to publish. */
 const batchBytes = 12 * 1024;
 /**
- * Where nodes speak to each other first a request costs more messages, and a signature little: so many times as many.
- * With more of them evidence would be too long to be carried.
+ * In schemes with a round, requests cost more messages and signatures are cheap, so batches are larger by this
+ * factor. With still larger batches, the evidence would not fit into a report.
  */
 const roundFactor = 2;
 const fewestOfRound = 32;
-/** Time enough for threads that were answered together to call again; little beside what a signature takes. */
+/** Long enough for threads that were answered together to call again, and short compared with a signature. */
 const mostGatherMs = 10;
 
-/** How far behind a node's clock may be, for which a request has not expired then. */
+/** How far a node's clock may be behind. Such a node still answers for this long after the deadline. */
 const clocksMs = 10_000;
 
 export type Wish = Pick<SigningInput, "encoding" | "hash" | "data">;
@@ -55,16 +55,16 @@ export class Lanes {
     this.#context = context;
     this.#session = session;
     this.#record = record;
-    // Every run under way listens to it.
+    // Every run in progress listens to this signal.
     setMaxListeners(0, this.#ending.signal);
   }
 
-  /** Gives an input its turn with others of its kind. */
+  /** Queues an input in the lane for its kind. */
   add(record: KeyRecord, key: ThresholdKey, input: Wish, item: Item): void {
     this.#batcher(record, key, input, needOf(input.data, item.salt)).add(item);
   }
 
-  /** Lets calls and runs end by themselves for so long, and then ends them. */
+  /** Waits up to the timeout for calls and runs to finish, and then cancels them. */
   async close(patienceMs: number): Promise<void> {
     const served = [...this.#batchers.values()].map((one) => one.close(patienceMs));
     await Promise.all([...served, atMost(patienceMs, this.#runs)]);
@@ -77,7 +77,7 @@ export class Lanes {
     const lane = `${record.dealing.hash} ${input.encoding} ${input.hash ?? ""} ${need?.skill ?? ""}`;
     const known = this.#batchers.get(lane);
     if (known !== undefined) return known;
-    // A lane is made again when it is needed: keys come and go.
+    // Drop idle lanes, because keys come and go. A lane is recreated on demand.
     for (const [name, one] of this.#batchers) if (one.isIdle) this.#batchers.delete(name);
     const { bus, window, batch } = this.#context;
     const most = key.needsRound ? roundFactor * batch : batch;
@@ -101,7 +101,7 @@ export class Lanes {
     return batcher;
   }
 
-  /** When the key is dealt anew meanwhile, its new nodes are asked: those of before may have erased their shares. */
+  /** Retries with the new dealing if the key was redealt or refreshed meanwhile: the old shares may be erased. */
   async #sign(
     record: KeyRecord,
     key: ThresholdKey,
@@ -123,7 +123,7 @@ export class Lanes {
     }
   }
 
-  /** Has the nodes sign, and puts on record what came of it. */
+  /** Has the nodes sign, and records the outcome. */
   async run(
     kind: RequestKind,
     record: KeyRecord,
@@ -148,7 +148,7 @@ export class Lanes {
       encoded: items.map(({ encoded }) => encoded),
       deadlineMs,
     };
-    /** All requests over it, those for an explanation included, and their ids. */
+    /** All requests of this run, including those for share proofs, and their IDs. */
     const asked: PublishedRequest[] = [];
     const rids: string[] = [];
     const publish: RunContext["publish"] = (fields, untilMs) => {
@@ -190,7 +190,7 @@ export class Lanes {
       };
       const { trouble } = run;
       const full = (): object => ({ ...result, ...bus.book.namedOver(rids) });
-      // No signature is given out whose result does not outlast this process.
+      // Write the result to the outbox before any signature is returned.
       if (trouble === undefined) {
         this.#leave(run, asked, deadlineMs);
         await bus.calls.record.during(this.#record.say(full()));
@@ -207,7 +207,7 @@ export class Lanes {
       const code = error instanceof HsmError ? error.code : "ERR_INTERNAL";
       const reason = reasonOf(error).slice(0, 400);
       const failed = { type: "failure", rid: run.rid, key: record.keyId, code, reason };
-      // What is on no stream has not failed on record either.
+      // Record the failure only if the request is, or may be, on its stream.
       const told = asked[0]?.isTaken.then((isTaken) => isTaken && this.#record.sayLater(failed));
       if (told !== undefined) track(this.#runs, told);
       const { trouble } = run;
@@ -218,7 +218,7 @@ export class Lanes {
     }
   }
 
-  /** Nobody looks for answers to these requests any more. Their seats are free when no node can give one. */
+  /** Releases the requests' slots, each of which becomes free when no node can answer on it any more. */
   #leave(run: SigningRun, asked: readonly PublishedRequest[], deadlineMs: number): void {
     const { collector } = this.#context.bus;
     for (const { message, leave } of asked) {
@@ -226,7 +226,7 @@ export class Lanes {
     }
   }
 
-  /** Finds out who lied while nobody waits, and has it told. */
+  /** Runs an inquiry in the background, and then calls the callback. */
   #inquire(trouble: Trouble, publish: RunContext["publish"], tell?: () => void): void {
     const { bus } = this.#context;
     const inquiry = inquire(trouble, {

@@ -1,6 +1,6 @@
 /**
- * @module How the nodes are doing, as this client sees it: heartbeats, answer times, work under
- * way. Decides whom to ask; never decides what is right.
+ * @module The client's view of the nodes: heartbeats, response times and requests in flight. It affects only
+ * which nodes are asked, never which shares are accepted.
  */
 import type { NatsConnection, Subscription } from "nats";
 import type { Cluster } from "../../identity/cluster.js";
@@ -11,71 +11,74 @@ import { listenForBeats } from "../../streams/heartbeats.js";
 import type { AnswerKind } from "../../streams/shares.js";
 import { Disputes, type Dispute } from "./disputes.js";
 
-/** A node beats every second. Its silence is counted in half seconds that this process was there to listen. */
+/** Nodes send a heartbeat every second. Silence is counted in ticks during which this process was running. */
 const listenMs = 500;
 const silentAfter = 7;
-/** Who lives is heard so soon after the first node that was: until then its silence says nothing. */
+/** Every live node is heard within this many ticks of the first heartbeat. Until then, silence means nothing. */
 const firstBeats = 3;
-/** A node announces its skills every five seconds, so all have done that this long after the first heartbeat. */
+/**
+ * Nodes announce their capabilities every five seconds, so all are known this many ticks after the first
+ * heartbeat.
+ */
 const skillsKnownAfter = 12;
-/** Ten seconds later its absence is no hiccup: nobody waits long for it again. */
+/** After ten more seconds of silence, a node counts as down, and operations stop waiting for it. */
 const goneAfter = silentAfter + 20;
 /**
- * After this time half of what an answer time says is forgotten. Who is not asked gives no newer one: without
- * forgetting, a node that was slow once, while it started say, would not be asked again for as long as others are there.
+ * The half-life of a measured response time. Without decay, a node that was slow once, for example at startup,
+ * would never be asked again, and so never be measured again.
  */
 const halfLifeMs = 2000;
-/** The weight of an answer time that comes soon after others. */
+/** The weight of a new response time that closely follows the previous one. */
 const newestWeight = 1 / 8;
 
 const missesToTell = 3;
 /**
- * Nor is a node told of before it was silent for so long: when NATS loses a server, a new leader of the node's consumer
- * and the node's next question to it take up to 15 s, in which others are served.
+ * A node is reported only after this much silence. When a NATS server fails, electing a new leader for the
+ * node's consumer and the node's next pull take up to 15 s, during which other nodes are served.
  */
 const silenceToTellMs = 20_000;
 /** Storing a request takes this long only during an outage. */
 const outageMs = 3000;
 const firstRestMs = 1000;
 const mostRestMs = 60_000;
-/** Until it is told of, a silent node is tried so often at least. */
+/** The longest backoff for a silent node that has not been reported yet. */
 const restBeforeToldMs = 5000;
 
 interface NodeState {
-  /** Half seconds since its newest beat. */
+  /** Ticks since its last heartbeat. */
   silence: number;
-  /** What the newest beat said. */
+  /** From the last heartbeat. */
   boot: string;
   beat: number;
   time: string;
-  /** Exponentially weighted mean of answer times, and when it was that (of the monotonic clock). */
+  /** The exponentially weighted mean response time, and the monotonic time of its last update. */
   meanMs: number;
   learntMs: number;
   /** Inputs asked and not yet answered. */
   outstanding: number;
-  /** Times in a row that it was waited for in vain, and until when (of the monotonic clock) it is not asked for that. */
+  /** Consecutive timeouts, and the monotonic time at which the resulting backoff ends. */
   misses: number;
   restsUntilMs: number;
-  /** Since when it lives and leaves what it is asked without an answer, and whether somebody has heard of that. */
+  /** Since when the node has been alive without answering, and whether that has been reported. */
   silentSinceMs: number;
   isTold: boolean;
-  /** What its newest beat said of its clock, less ours, and of whether it signs. */
+  /** From the last heartbeat: the node's clock minus ours, and whether it has halted. */
   clockMs: number | undefined;
   isHalted: boolean;
-  /** The newest that it said of what it can do. */
+  /** Its last announcement of capabilities. */
   skills: NodeSkills | undefined;
   readonly answers: Counts<AnswerKind | "silence">;
 }
 
-/** A node as this client sees it, for who watches. */
+/** A node as this client sees it, for metrics. */
 export interface NodeSeen {
   readonly node: string;
   readonly isAlive: boolean;
-  /** It is there, and signs nothing. */
+  /** The node is running, but refuses to sign. */
   readonly isHalted: boolean;
-  /** Its clock less ours, the way of its heartbeat included. */
+  /** The node's clock minus this host's, including the transit time of its heartbeat. */
   readonly clockMs: number | undefined;
-  /** What it answered, and how often it was waited for in vain while others answered. */
+  /** The number of its answers by kind. `silence` counts timeouts while other nodes answered. */
   readonly answers: ReadonlyMap<AnswerKind | "silence", number>;
 }
 
@@ -88,7 +91,7 @@ export class NodeHealth {
   readonly #timer: NodeJS.Timeout;
   readonly #now: () => number;
   #heardAny = false;
-  /** Half seconds since the first heartbeat. */
+  /** Ticks since the first heartbeat. */
   #listened = 0;
 
   constructor(
@@ -117,7 +120,7 @@ export class NodeHealth {
         answers: new Counts(),
       });
     }
-    // After this process was stopped or busy, one tick has passed, whatever the clock says.
+    // If this process was suspended or busy, only one tick passes, however long that took.
     this.#timer = setInterval(() => {
       for (const state of this.#states.values()) state.silence += 1;
       if (this.#heardAny) this.#listened += 1;
@@ -131,7 +134,7 @@ export class NodeHealth {
     );
   }
 
-  /** Node names, best first: alive, honest so far, quick, and not busy with our own requests. */
+  /** Sorts nodes, best first: not avoided, alive, undisputed, fast, and not busy with our own requests. */
   rank(nodes: readonly string[]): string[] {
     const { recent } = this.disputes;
     const scores = new Map(nodes.map((node) => [node, this.#score(node, recent)]));
@@ -140,11 +143,11 @@ export class NodeHealth {
 
   isAlive(node: string): boolean {
     const { silence = silentAfter } = this.#states.get(node) ?? {};
-    // Before the first beat of anybody, silence says nothing.
+    // Before the first heartbeat of any node, silence means nothing.
     return !this.#heardAny || silence < silentAfter;
   }
 
-  /** Alive, and neither avoided nor resting. */
+  /** Whether the node is alive, not avoided, and not in backoff. */
   isReady(node: string): boolean {
     return !this.#avoided.has(node) && this.#isAvailable(node);
   }
@@ -154,16 +157,16 @@ export class NodeHealth {
     return !this.isAlive(node) || this.#states.get(node)?.isHalted === true;
   }
 
-  /** Whether all nodes that live have said so. One of an earlier version says nothing. */
+  /** Whether all live nodes have announced the capability. Nodes of earlier releases announce none. */
   haveAll(skill: Skill): boolean {
     const there = [...this.#states.values()].filter(isHeard);
     return there.length > 0 && there.every((state) => hasSkill(state, skill));
   }
 
   /**
-   * Whether `count` of these nodes are alive and have announced the skill, or no live node lacks it. The first condition
-   * counts only after all nodes have had time to announce, so that a hostile node cannot make itself indispensable by
-   * announcing first.
+   * Whether `count` of these nodes are alive and have announced the capability, or no live node lacks it. The
+   * first condition counts only after all nodes have had time to announce, so that a hostile node cannot make
+   * itself indispensable by announcing first.
    */
   haveEnough(skill: Skill, nodes: readonly string[], count: number): boolean {
     if (this.haveAll(skill)) return true;
@@ -172,7 +175,7 @@ export class NodeHealth {
     return this.#listened >= skillsKnownAfter && skilled.length >= count;
   }
 
-  /** Whether the node sends heartbeats, but has not announced the skill. */
+  /** Whether the node sends heartbeats, but has not announced the capability. */
   lacks(node: string, skill: Skill): boolean {
     const state = this.#states.get(node);
     return state !== undefined && isHeard(state) && !hasSkill(state, skill);
@@ -188,7 +191,7 @@ export class NodeHealth {
     }));
   }
 
-  /** Nothing was heard of the node for so long that waiting for it is of no use. */
+  /** Whether the node has been silent for so long that waiting for it is pointless. */
   isGone(node: string): boolean {
     return (this.#states.get(node)?.silence ?? goneAfter) >= goneAfter;
   }
@@ -201,18 +204,18 @@ export class NodeHealth {
     return agreeing.length >= threshold && Date.now() >= Date.parse(time);
   }
 
-  /** It was not waited for in vain since its last answer, and no dispute is held against it. */
+  /** Whether the node has had no timeout since its last answer, and is not reported for a dispute. */
   isInTime(node: string): boolean {
     return this.#states.get(node)?.misses === 0 && !this.disputes.isReported(node);
   }
 
-  /** From now on the node is asked last, or like any other again. */
+  /** An avoided node is ranked last. */
   avoid(node: string, isAvoided: boolean): void {
     if (isAvoided) this.#avoided.add(node);
     else this.#avoided.delete(node);
   }
 
-  /** Takes note of what it has answered, in time or not. */
+  /** Counts an answer, whether or not it was in time. */
   said(node: string, kind: AnswerKind): void {
     this.#states.get(node)?.answers.add(kind);
   }
@@ -221,7 +224,7 @@ export class NodeHealth {
     const state = this.#states.get(node);
     if (state === undefined) return;
     state.outstanding += inputs;
-    // One request at a time tries whether it has recovered.
+    // Extend the backoff, so that only one request at a time probes for recovery.
     if (state.misses > 0) state.restsUntilMs = this.#now() + restMs(state);
   }
 
@@ -234,7 +237,10 @@ export class NodeHealth {
     state.isTold = false;
   }
 
-  /** An answer that became part of a signature took so long. Only such answers set the patience. */
+  /**
+   * Records the response time of an answer that became part of a signature. Only these set the adaptive
+   * timeout.
+   */
   contributed(elapsedMs: number): void {
     this.#patience.learn(elapsedMs);
   }
@@ -252,17 +258,16 @@ export class NodeHealth {
   }
 
   /**
-   * Nobody waits for the node's answer any more. That it took so long counts when others were served meanwhile:
-   * `othersMs` ago one answered what was asked no earlier; undefined when nobody did, for then the link, the streams or
-   * this process may have stood still. True when the node lives, and was waited for in vain so often in a row and for so
-   * long that somebody should hear of it.
+   * Called when a run stops waiting for the node. `othersMs` is the time since another node answered a request
+   * that was sent no earlier. If it is undefined, the timeout does not count, because the network, the streams
+   * or this process may have stalled. Returns true if the node is alive and should now be reported as silent.
    */
   gaveUp(node: string, inputs: number, waitedMs: number, othersMs: number | undefined): boolean {
     const state = this.#release(node, inputs);
     if (state === undefined || othersMs === undefined) return false;
     const now = this.#now();
     this.overdue(node, waitedMs);
-    // After a pause of everything answers come one behind the other.
+    // After a general stall, the answers arrive in quick succession, and the last is not at fault.
     if (waitedMs < this.patienceMs || othersMs < this.patienceMs / 2) return false;
     if (state.misses === 0) state.silentSinceMs = Math.max(state.silentSinceMs, now - waitedMs);
     state.misses += 1;
@@ -274,12 +279,12 @@ export class NodeHealth {
     return true;
   }
 
-  /** How long to wait for an answer before others are asked. */
+  /** The adaptive timeout: how long to wait for an answer before other nodes are asked. */
   get patienceMs(): number {
     return this.#patience.ms;
   }
 
-  /** The patience for a request that was sent when its run had so much time left. */
+  /** The adaptive timeout for a request that was sent `leftMs` before its run's deadline. */
   patienceWithin(leftMs: number): number {
     return Math.min(this.patienceMs, waitLimitMs(leftMs));
   }
@@ -299,10 +304,10 @@ export class NodeHealth {
     const isReady = this.#isAvailable(node);
     const disputed = disputes.filter((nodes) => nodes.includes(node)).length;
     const burden = (isReady ? 0 : 1e9) + (this.#avoided.has(node) ? 1e12 : 0) + 1e6 * disputed;
-    // A little chance spreads equal nodes.
+    // Jitter spreads the load over equal nodes.
     const spread = 1 + Math.random() / 4;
-    // Who has rested is tried, however long it was waited for: else nobody would ever learn that it is well again,
-    // or that it is not.
+    // Try a node after its backoff, however slow it was. Otherwise the client would never learn whether it has
+    // recovered.
     const meanMs = state.misses > 0 && isReady ? 0 : state.meanMs * freshness(state, this.#now());
     return burden + meanMs * (1 + state.outstanding) * spread;
   }
@@ -321,13 +326,13 @@ export class NodeHealth {
   #beat({ node, boot, beat, time, halted, lacks }: Heartbeat): void {
     const state = this.#states.get(node);
     if (state === undefined || lacks !== undefined) return;
-    // A replayed old beat, of this boot or an earlier one, must not make a dead node look alive.
+    // A replayed heartbeat, of this boot or an earlier one, must not make a dead node look alive.
     if (state.boot === boot ? beat <= state.beat : time <= state.time) return;
     if (!this.#heardAny) {
       this.#heardAny = true;
       for (const other of this.#states.values()) other.silence = silentAfter - firstBeats;
     }
-    // What it did not answer while it was away, or before it started again, is no silence of a node that lives.
+    // Requests that the node missed while it was down or restarting do not count as silence.
     if (state.boot !== boot || state.silence >= silentAfter) state.silentSinceMs = this.#now();
     const clockMs = Date.parse(time) - Date.now();
     Object.assign(state, { boot, beat, time, silence: 0, clockMs, isHalted: halted !== undefined });
@@ -342,18 +347,18 @@ function hasSkill({ boot, skills }: NodeState, skill: Skill): boolean {
   return skills?.boot === boot && skills.skills.includes(skill);
 }
 
-/** One answer time more. It weighs the more, the older the others are. */
+/** Adds a response time to the mean. The older the previous ones are, the more weight it gets. */
 function learn(state: NodeState, ms: number, now: number): void {
   state.meanMs += (ms - state.meanMs) * (1 - freshness(state, now) * (1 - newestWeight));
   state.learntMs = now;
 }
 
-/** From 1, of an answer just now, down to 0. */
+/** Decays from 1 towards 0 with the age of the last measurement. */
 function freshness({ learntMs }: NodeState, now: number): number {
   return 2 ** ((learntMs - now) / halfLifeMs);
 }
 
-/** A node that did not answer rests the longer the more often that was so. */
+/** The exponential backoff after timeouts. */
 function restMs({ misses, isTold }: NodeState): number {
   const mostMs = isTold ? mostRestMs : restBeforeToldMs;
   return Math.min(mostMs, firstRestMs * 2 ** Math.min(misses, 10));

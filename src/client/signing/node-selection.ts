@@ -1,6 +1,6 @@
 /**
- * @module Whom to ask next. The rule for culprits: one is asked only when those who are not cannot give a
- * quorum any more. Who refused, lied, or beats no more cannot; who is merely late still can.
+ * @module Chooses the nodes for the next attempt. A culprit is asked only if the other nodes cannot form a
+ * quorum. Nodes that refused, sent an invalid share or are down do not count for that, but late nodes do.
  */
 import { maxQuorumsTried, subsets } from "../../scheme/index.js";
 import { findCover, type Dispute } from "./disputes.js";
@@ -8,11 +8,11 @@ import { findCover, type Dispute } from "./disputes.js";
 export interface Choice {
   /** Nodes that may be asked, best first. */
   readonly open: readonly string[];
-  /** How many more are wanted now, those who are late not counted. */
+  /** How many more nodes to ask now. Late nodes are not expected to answer. */
   readonly wanted: number;
   /** How many shares are missing for a quorum. */
   readonly missing: number;
-  /** How many of those asked before may still give one. */
+  /** How many of the nodes already asked may still send a share. */
   readonly hopeful: number;
   readonly isCulprit: (node: string) => boolean;
 }
@@ -29,30 +29,31 @@ export interface NewStart {
   /** Live nodes that may still be waiting for a peer in an earlier attempt. If they are honest, they will be open soon. */
   readonly busy: readonly string[];
   readonly threshold: number;
-  /** Who was asked together before, as often as that was so. */
+  /** The nodes of each earlier attempt. */
   readonly tried: readonly (readonly string[])[];
   /** The disputes of this run, and those that the client has seen lately in any run. */
   readonly disputes: readonly Dispute[];
   readonly recent: readonly Dispute[];
   readonly isCulprit: (node: string) => boolean;
   readonly isAlive: (node: string) => boolean;
-  /** Alive, and neither suspected nor resting. */
+  /** Whether the node is alive, not avoided, and not in backoff. */
   readonly isReady: (node: string) => boolean;
-  /** Will any `threshold` of the answers do? Then all are asked once an attempt has failed: so many find out who fails it. */
+  /**
+   * Whether any `threshold` answers combine. If so, all nodes are asked after a failure, to identify its cause.
+   */
   readonly anyQuorum: boolean;
 }
 
-/** What kept nodes from signing together may pass, and is not tried for ever. */
+/** How often the same set of nodes is tried, since a failure may be transient. */
 const mostTries = 3;
 
 /**
- * For keys whose attempts do not mix: as many as it takes, with culprits only if it takes them. None when the run should
- * wait, or when all were tried often enough.
- *
- * The members of a dispute are not asked together while another quorum exists. This bounds the attempts that f hostile
- * nodes can waste at f·(n−k+1): each failure excludes a hostile node or puts it in a new dispute, and a node that is in
- * dispute with n−k+1 others fits in no quorum. ROAST (Ruffing et al., CCS 2022) wastes only f, because its coordinator
- * relays the commitments and so sees who withholds them. Here the nodes exchange them directly.
+ * Chooses a whole quorum, for keys whose attempts cannot be combined. It includes culprits only if necessary.
+ * Returns no nodes if the run should wait, or if every quorum has been tried often enough. The members of a
+ * dispute are not asked together while another quorum exists. This bounds the attempts that f hostile nodes can
+ * waste at f·(n−k+1): each failure excludes a hostile node or puts it in a new dispute, and a node that is in
+ * dispute with n−k+1 others fits in no quorum. ROAST (Ruffing et al., CCS 2022) wastes only f, because its
+ * coordinator relays the commitments and so sees who withholds them. Here the nodes exchange them directly.
  */
 export function anotherQuorum(start: NewStart): readonly string[] {
   const { open, busy, threshold, tried, disputes, recent, isCulprit, isAlive, isReady } = start;

@@ -1,16 +1,16 @@
 /**
- * @module A long outage: calls wait for its end until their own deadlines, and when that was in vain for minutes, one
- * in a while still does and the others fail as it did. A program with thousands of signatures to make is not held up
- * for hours, and can end when it is told to.
+ * @module A circuit breaker. After two minutes of failures, only an occasional call waits for its deadline, and
+ * the others fail at once with the same error. A program with thousands of inputs is then not blocked for
+ * hours.
  */
 import { HsmError, type HsmErrorCode } from "../../errors.js";
 
-/** For how long all calls wait, from the first that did so in vain. */
+/** The breaker opens this long after the start of the first failed call. */
 const patienceMs = 120_000;
 const betweenTriesMs = 10_000;
-/** Who asks again after such a pause is no program that works through a list. */
+/** A pause this long resets the breaker, because the caller is not working through a list. */
 const pauseMs = 60_000;
-/** What an outage does to a call. Other errors are the call's own. */
+/** The errors that an outage causes. Other errors are specific to their call. */
 const inVain: ReadonlySet<HsmErrorCode> = new Set([
   "ERR_QUORUM_NOT_REACHED",
   "ERR_BROKER_UNREACHABLE",
@@ -33,8 +33,8 @@ export class Outage {
   }
 
   /**
-   * Before each attempt; `over` or `failed` follows. Returns its time.
-   * @throws in a long outage what another attempt did a moment ago
+   * Call this before each attempt, and `over` or `failed` after it. Returns the start time.
+   * @throws the most recent error while the breaker is open
    */
   begin(): number {
     const startMs = this.#now();

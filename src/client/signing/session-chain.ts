@@ -1,10 +1,10 @@
-/** @module The chain of a session's events: each has a number, and names the one before by its hash. */
+/** @module The hash chain of a session's events. Each event has a number and the hash of its predecessor. */
 import type { IdentityKey } from "../../identity/identity-key.js";
 import { sessionEventVersion } from "../../streams/audit-events.js";
 import { chainStart, signMessage, type SignedMessage } from "../../streams/envelope.js";
 import { formatSubject, streamNames } from "../../streams/subjects.js";
 
-/** Where a chain ends. */
+/** The last event of a chain. */
 interface Newest {
   readonly n: number;
   readonly hash: string;
@@ -15,14 +15,14 @@ export class SessionChain {
   readonly #session: string;
   #newest: Newest;
 
-  /** `newest`: of a session that another process has begun. */
+  /** Pass `newest` to continue a session that another process has opened. */
   constructor(client: string, session: string, newest: Newest = { n: 0, hash: chainStart }) {
     this.#client = client;
     this.#session = session;
     this.#newest = newest;
   }
 
-  /** The next event. */
+  /** Appends an event to the chain, and returns it signed. */
   sign(key: IdentityKey, event: object): SignedMessage {
     const [client, session] = [this.#client, this.#session];
     const subject = formatSubject({ kind: "client-audit", client, session });

@@ -1,6 +1,5 @@
 /**
- * @module What a session puts on record: its opening, its numbered requests, what came of them, and its
- * closing, in this order.
+ * @module Writes a session's audit trail: its opening, its numbered requests, their outcomes, and its closing.
  */
 import { describeError, HsmError } from "../../errors.js";
 import { signMessage, type SignedMessage } from "../../streams/envelope.js";
@@ -15,17 +14,17 @@ import type { RequestFields } from "./work.js";
 
 export interface PublishedRequest {
   readonly message: SignedMessage;
-  /** Undefined when its subject is its own. */
+  /** Undefined if the request has a subject of its own instead of a slot. */
   readonly seat: Seat | undefined;
-  /** Who asks has no use for its seat any more: it is free when `silence` resolves, which begins once it is stored. */
+  /** Releases the slot. `silence` is called once the request is stored, and the slot is free when it resolves. */
   readonly leave: (silence: () => Promise<void>) => void;
   /** Settles once the stream has it, or the deadline has passed. */
   readonly stored: Promise<unknown>;
-  /** Whether it is on its stream, or may get there yet: it is brought there then. */
+  /** Whether the request is or may be stored. If so, the outbox makes sure that it is. */
   readonly isTaken: Promise<boolean>;
 }
 
-/** A request that is on no stream: its number is free. */
+/** A request that was not stored, so that its number can be reused. */
 interface Unstored {
   readonly seq: number;
   readonly message: SignedMessage;
@@ -33,11 +32,11 @@ interface Unstored {
 }
 
 interface Publication extends Pick<PublishedRequest, "stored" | "isTaken"> {
-  /** Settles when a request that is taken is on its stream for certain. */
+  /** Settles when a request that may have been stored is certainly stored. */
   readonly delivered: () => Promise<unknown>;
 }
 
-/** What a publication takes at most to end when it is told to. */
+/** The longest time that a publication takes to end after it is cancelled. */
 const decideMs = 1000;
 
 export class SessionRecord {
@@ -45,16 +44,16 @@ export class SessionRecord {
   readonly #client: string;
   readonly #session: string;
   readonly #chain: SessionChain;
-  /** Requests whose storage is not decided. */
+  /** Publications whose outcome is not known yet. */
   readonly #undecided = new Set<Promise<unknown>>();
   readonly #ending = new AbortController();
   readonly #opening: Promise<unknown>;
   #isOpened = false;
-  /** The highest number that a request has taken. */
+  /** The highest request number used. */
   #requests = 0;
   readonly #free: Unstored[] = [];
   readonly #seats = new Seats();
-  /** Ids of requests that are not decided, and whether another one names them. */
+  /** ID of each undecided request → whether a later request refers to it. */
   readonly #named = new Map<string, boolean>();
   /** What the next process needs to close the session, should this one die. */
   readonly #head: { event: SignedMessage; requests: number; unsaid: readonly Unsaid[] };
@@ -79,7 +78,7 @@ export class SessionRecord {
     this.#isOpened = true;
   }
 
-  /** Resolves when the opening is on record. @throws HsmError `ERR_STREAM_FULL`, `ERR_BROKER_UNREACHABLE` */
+  /** Resolves when the opening event is stored. @throws HsmError `ERR_STREAM_FULL`, `ERR_BROKER_UNREACHABLE` */
   async openedBy(deadlineMs: number): Promise<void> {
     if (this.#isOpened) return;
     const opened = Promise.race([this.#opening, this.#bus.outbox.refusal(streamNames.audit)]);
@@ -96,7 +95,7 @@ export class SessionRecord {
     const seq = this.#free.at(-1)?.seq ?? this.#requests + 1;
     const message = signMessage(bus.identity.require(), streamNames.requests, subject, {
       version: formatVersion,
-      // First what a reader looks for.
+      // The order of the fields puts those first that a human reader looks for.
       kind,
       client,
       session,
@@ -104,7 +103,7 @@ export class SessionRecord {
       rid,
       ...rest,
     });
-    // Only a request that is really sent takes a number.
+    // Use up the number only after signing has succeeded.
     if (this.#free.pop() === undefined) this.#requests = seq;
     const publication = this.#publish({ seq, message, fields }, deadlineMs);
     const { stored, isTaken } = publication;
@@ -132,7 +131,7 @@ export class SessionRecord {
     const decided = stored.then(
       () => true,
       () => {
-        // What names it makes sense only with it.
+        // A later request refers to this one, so it must be stored after all.
         if (this.#named.get(fields.rid) === true && !isTaken) {
           taken(outbox.say(message));
         }
@@ -146,13 +145,13 @@ export class SessionRecord {
   }
 
   /**
-   * Puts an event on record. Resolves once it outlasts this process; it is published then, however long that takes.
+   * Records an event. Resolves once it is in the outbox, which publishes it in the background.
    * @throws HsmError `ERR_NOT_LOGGED_IN`
    */
   async say(event: object): Promise<void> {
     const { outbox, identity, log } = this.#bus;
     if (outbox.isFull) {
-      // It has no number yet, so the chain lacks nothing.
+      // The event has no number yet, so dropping it leaves no gap in the chain.
       log.error(
         { event: "too-much-waits-for-thsm-audit", session: this.#session },
         "too much waits for THSM_AUDIT: event left out",
@@ -165,15 +164,15 @@ export class SessionRecord {
   }
 
   /**
-   * Resolves once a result outlasts this process that `sayLater` will say, with more in it: should this process die
-   * before, the next one says it as it is.
+   * Saves a preliminary result in the outbox. The complete result follows after the inquiry. If this process
+   * dies first, the next one publishes the preliminary result.
    */
   async foresee(result: Unsaid): Promise<void> {
     this.#head.unsaid = [...this.#head.unsaid, result];
     await this.#bus.outbox.note(this.#session, this.#head);
   }
 
-  /** `say`, for what nobody waits for. `foreseen`: of which it is the last word. */
+  /** Records an event without waiting. The event replaces the preliminary result, if one is given. */
   sayLater(event: object, foreseen?: Unsaid): void {
     if (foreseen !== undefined) {
       this.#head.unsaid = this.#head.unsaid.filter((one) => one !== foreseen);
@@ -184,7 +183,7 @@ export class SessionRecord {
     });
   }
 
-  /** The session's last word, after all others. Resolves when it is stored, or has waited so long for that. */
+  /** Publishes the session's last event. Resolves when it is stored, or after the timeout. */
   async close(patienceMs: number): Promise<void> {
     const { identity, leftBehind, outbox, log } = this.#bus;
     await atMost(patienceMs, this.#undecided);
@@ -209,7 +208,10 @@ export class SessionRecord {
     await atMost(patienceMs, [stored]);
   }
 
-  /** A number that is free at the end of all is none; one between others needs its request after all. */
+  /**
+   * Drops unused numbers at the end. An unused number in the middle is a gap, so its request is published after
+   * all.
+   */
   #fillGaps(): void {
     const free = this.#free.splice(0).toSorted((a, b) => b.seq - a.seq);
     for (const { seq, message, fields } of free) {
@@ -247,7 +249,7 @@ function unacknowledged(stream: string): HsmError {
   return new HsmError("ERR_BROKER_UNREACHABLE", `no acknowledgement from ${stream} in time`);
 }
 
-/** Keeps a promise in a set until it settles. Its failure is somebody else's to see. */
+/** Keeps a promise in a set until it settles. The caller remains responsible for its rejection. */
 export function track(set: Set<Promise<unknown>>, promise: Promise<unknown>): void {
   set.add(promise);
   const leave = (): void => void set.delete(promise);

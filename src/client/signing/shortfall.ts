@@ -1,4 +1,4 @@
-/** @module Why there is no quorum: every node's part in it, in one error that an operator can act on. */
+/** @module Builds the error for a run without a quorum, which lists what each node did. */
 import { HsmError, QuorumError } from "../../errors.js";
 
 /** A node's signed refusal. */
@@ -9,20 +9,20 @@ export interface Refusal {
 
 export interface Shortfall {
   readonly threshold: number;
-  /** Parties that hold a share of the key, and all that the key was dealt to. */
+  /** How many parties hold a share, and (`parties`) how many the key was dealt to. */
   readonly holders: number;
   readonly parties: number;
   /** Parties whose shares count. */
   readonly contributors: number;
   readonly refusals: ReadonlyMap<string, Refusal>;
-  /** By node: whose share was wrong, who said nothing, whom nobody asked. */
+  /** The nodes that sent an invalid share, did not answer, or were not asked. */
   readonly wrong: readonly string[];
   readonly silent: readonly string[];
   readonly notAsked: readonly string[];
   readonly waitedMs: number;
 }
 
-/** The nodes' own reason when so many refused that no quorum is left without them, else who did what. */
+/** Uses the nodes' own error if the refusals alone rule out a quorum, and a `QuorumError` otherwise. */
 export function shortfallError(shortfall: Shortfall): HsmError {
   const { threshold, holders, refusals } = shortfall;
   const given = [...refusals.values()];
@@ -50,10 +50,10 @@ export function quorumError(shortfall: Shortfall): QuorumError {
   );
 }
 
-/** Refusals whose reason names what to look at. */
+/** Refusals whose reason helps with diagnosis, and is therefore quoted. */
 const toldCodes: ReadonlySet<string> = new Set(["ERR_EXPIRED", "ERR_ROUND_FAILED"]);
 
-/** Refusals that say something to the application. */
+/** Refusal codes that are passed on to the application. */
 const refusalCodes = [
   "ERR_REFUSED_BY_POLICY",
   "ERR_RATE_LIMITED",

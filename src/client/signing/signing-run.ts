@@ -1,8 +1,8 @@
 /**
- * @module One request until its signatures: ask the k parties that should be fastest, and when one
- * is late, refuses or lies, ask others by a second request. Nothing is asked twice of a node that
- * may still answer: its durable consumer keeps the request for it. No unproven statement of a node is believed: it becomes a
- * dispute, which costs the accuser as much as the accused.
+ * @module Obtains the signatures for one batch. It asks the k parties that should be fastest, and asks others
+ * if one is late, refuses or sends an invalid share. A node that may still answer is not asked again, because
+ * its durable consumer keeps the request. A node's unproven accusation becomes a dispute, which counts equally
+ * against both sides.
  */
 import { randomBytes } from "node:crypto";
 import { HsmError } from "../../errors.js";
@@ -33,14 +33,14 @@ interface SentAttempt {
   readonly rid: string;
   readonly message: SignedMessage;
   readonly parties: readonly number[];
-  /** Those of them that have said nothing to it. */
+  /** The parties that have not answered yet. */
   readonly silent: Set<number>;
   readonly atMs: number;
-  /** Since when the nodes can have heard, as far as is known: what the stream took is none of their time. */
+  /** When the request was stored, or sent if that is not known yet. Response times are measured from here. */
   heardMs: number;
-  /** One for all attempts, if their answers go together. */
+  /** Shared by all attempts if their answers can be combined. */
   readonly tracker: QuorumTracker;
-  /** When it is replaced, because it expires before the run does. */
+  /** When the request must be replaced, if it expires before the run's deadline. */
   readonly renewAtMs: number;
 }
 
@@ -69,12 +69,12 @@ export class SigningRun {
   readonly #tookMs = new Map<Answer, number>();
   /** When each attempt had its first answer, by its request id. */
   readonly #servedMs = new Map<string, number>();
-  /** Each party's first answer with shares, to each attempt if their answers do not go together. */
+  /** Each party's first answer with shares: one per attempt if attempts cannot be combined. */
   readonly #answers: Answer[] = [];
   /** The attempt that made the signatures. */
   #won: SentAttempt | undefined;
   readonly #startedMs = Date.now();
-  /** When the deadline is by the clock that nobody sets. */
+  /** The deadline by the monotonic clock. */
   readonly #endsMs: number;
   readonly #done: Promise<Combined>;
   #finish!: (combined: Combined) => void;
@@ -82,7 +82,7 @@ export class SigningRun {
   #isDone = false;
   #onAllAnswered: (() => void) | undefined;
   #unstored: Promise<unknown>[] = [];
-  /** A request of this run is acknowledged. */
+  /** NATS has acknowledged at least one request of this run. */
   #isRecorded = false;
   readonly #unacknowledged = new Set<SentAttempt>();
   #timer: NodeJS.Timeout | undefined;
@@ -122,7 +122,7 @@ export class SigningRun {
       } else this.#ask(threshold);
       this.#timer = setInterval(() => this.#tick(), tickMs);
       const combined = await this.#done;
-      // The signature counts only when its requests are on record.
+      // Return signatures only after their requests are stored.
       await Promise.all(this.#unstored);
       ({ quorum } = combined);
       for (const [answer] of this.contributions(quorum)) {
@@ -141,7 +141,7 @@ export class SigningRun {
     }
   }
 
-  /** The answers of a quorum, each with its request: what the signatures rest on. */
+  /** The answers from which the signatures were combined, each with its request. */
   contributions(quorum: readonly number[]): [Answer, SignedMessage][] {
     return quorum.flatMap((party) => {
       const answer = this.#answers.find(
@@ -152,14 +152,17 @@ export class SigningRun {
     });
   }
 
-  /** Nodes that may answer this request yet: all that it has asked when it is not of this run. */
+  /**
+   * The nodes that may still answer this request. For a request that this run did not send, all of the key's
+   * nodes.
+   */
   owing(request: SignedMessage): string[] {
     const asked = this.#attempts.find(({ message }) => message === request);
     if (asked === undefined) return [...this.#work.record.dealing.parties];
     return [...asked.silent].map((party) => this.#nodeOf(party));
   }
 
-  /** What went wrong with the shares, once the run has ended; undefined when nothing did. */
+  /** The evidence for an inquiry, once the run has ended. Undefined if no share was invalid. */
   get trouble(): Trouble | undefined {
     const accusations = this.#accusations();
     const suspects = [...new Set(this.#trackers().flatMap((tracker) => tracker.suspects))];
@@ -274,7 +277,7 @@ export class SigningRun {
     );
   }
 
-  /** What is to be signed, as every request of the run says it. */
+  /** The fields that describe the inputs, which are the same in every request of the run. */
   #terms(): Readonly<Record<string, unknown>> {
     const { record, encoding, hash, inputs, salts } = this.#work;
     return {
@@ -358,12 +361,12 @@ export class SigningRun {
   #addDisputes(disputes: readonly Dispute[], attempt: SentAttempt): void {
     for (const nodes of disputes) {
       this.#disputes.set(nodes, attempt);
-      // Where attempts mix, a refusal wastes nobody's work, and other runs need not avoid the node.
+      // If attempts can be combined, a refusal wastes no work, so other runs need not avoid the node.
       if (!this.#work.key.mixesAttempts) this.#context.health.disputes.add(nodes);
     }
   }
 
-  /** After an answer to this attempt. */
+  /** Called after each answer. Finishes the run, fails it, or asks more parties. */
   #advance(attempt: SentAttempt): void {
     let combined;
     try {
@@ -392,7 +395,9 @@ export class SigningRun {
     if (this.#waitingFor.size === 0) this.#failWrongly();
   }
 
-  /** One of those whose answers do not go together lies. Until it is known who, they are asked together no more. */
+  /**
+   * If an attempt's shares do not combine, records a dispute, so that its parties are not asked together again.
+   */
   #learnFrom(attempt: SentAttempt): void {
     const { tracker, parties, message } = attempt;
     if (this.#work.key.mixesAttempts || tracker.suspects.length < parties.length) return;
@@ -440,7 +445,9 @@ export class SigningRun {
     return [...new Set(this.#attempts.map(({ tracker }) => tracker))];
   }
 
-  /** Holders that may be asked: who has refused, was proven wrong, or still owes an answer is none. */
+  /**
+   * The holders that may be asked. Excludes those that refused, sent an invalid share, or still owe an answer.
+   */
   #open(): number[] {
     const wrong = this.#accusations().map(({ party }) => party);
     const { mixesAttempts } = this.#work.key;
@@ -474,7 +481,7 @@ export class SigningRun {
     return this.#context.book.isCulprit(node, mayBeStolen(this.#work.key));
   }
 
-  /** How many more parties to ask while answers of those who are `coming` are expected. */
+  /** How many more parties to ask, given that the parties in `coming` are expected to answer. */
   #missing(coming: readonly number[]): number {
     const { mixesAttempts, threshold } = this.#work.key;
     if (!mixesAttempts) {
@@ -482,13 +489,14 @@ export class SigningRun {
       const silent = parties.filter(
         (party) => tracker?.hasAnswered(party) !== true && coming.includes(party),
       );
-      // An attempt is over when too few can answer rightly, or all have and do not agree.
+      // An attempt has failed if too few valid answers are still possible, or if all have arrived and do not
+      // combine.
       const possible = (tracker?.contributors ?? 0) + silent.length;
       return silent.length > 0 && possible >= threshold ? 0 : threshold;
     }
     const short = threshold - this.#contributors;
     if (short > 0) return Math.max(0, short - coming.length);
-    // k answers came and do not combine: one more party decides who lies.
+    // k answers do not combine, so one more is needed to identify the invalid share.
     return coming.length === 0 ? 1 : 0;
   }
 
@@ -496,7 +504,8 @@ export class SigningRun {
     const now = Date.now();
     if (this.#isDone) return;
     if (performance.now() >= this.#endsMs) {
-      // Without any acknowledgement no node can have heard: the publication tells that, at this deadline too.
+      // If no request was acknowledged, the publication fails at the same deadline with the more accurate
+      // error.
       if (this.#isRecorded) this.#fail(quorumError(this.#shortfall));
       return;
     }
@@ -515,7 +524,10 @@ export class SigningRun {
     return isDead || waitedMs > health.patienceWithin(this.#work.deadlineMs - atMs);
   }
 
-  /** Parties asked that are still worth waiting for before a culprit is: until half of the time is over. */
+  /**
+   * How many pending parties are worth waiting for before a culprit is asked. That wait ends at half the
+   * timeout.
+   */
   #hopeful(): number {
     const { health } = this.#context;
     const now = Date.now();
@@ -531,7 +543,7 @@ export class SigningRun {
     this.#nextSearchMs = now + searchMs;
     const { collector } = this.#context;
     for (const [party, { message }] of this.#waitingFor) {
-      // An unreachable broker is the deadline's business.
+      // If NATS is unreachable, the deadline ends the run.
       collector.fetch(this.#nodeOf(party), message).catch(() => undefined);
     }
   }
@@ -608,14 +620,14 @@ export class SigningRun {
     }
   }
 
-  /** How long ago somebody answered what was asked at `atMs` or later; undefined when nobody did. */
+  /** The time since the first answer to a request sent at or after `atMs`. Undefined if there was none. */
   #othersMs(atMs: number, now: number): number | undefined {
     const later = this.#attempts.filter((attempt) => attempt.atMs >= atMs);
     const served = later.flatMap(({ rid }) => this.#servedMs.get(rid) ?? []);
     return served.length === 0 ? undefined : now - Math.min(...served);
   }
 
-  /** By a request that it left without an answer: provable to nobody, for the answer may have been lost on its way. */
+  /** Reports the node only as a suspect, because its answer may have been lost in transit. */
   #chargeSilent(party: number, asked: SentAttempt): void {
     const node = this.#nodeOf(party);
     this.#context.book.charge({
@@ -635,7 +647,10 @@ export class SigningRun {
     this.#fail(error instanceof Error ? error : new Error(String(error)));
   }
 
-  /** Signed by the node, and about something else: seen, but provable to nobody. */
+  /**
+   * Reports a signed answer that does not match its request. Third parties cannot verify that, so it is a
+   * suspicion.
+   */
   #suspect({ body, hash, message }: Answer, request: SignedMessage | undefined): void {
     this.#context.book.charge({
       node: body.node,

@@ -1,10 +1,9 @@
 /**
- * @module Where a session's requests are on their stream, and the answers on theirs. A server has memory for each subject
- * that there ever was, so a seat is taken again when nobody looks for an answer on it any more: there are as many as
- * requests at one time, and some whose shares are looked for.
+ * @module Reusable subject slots for a session's requests and their answers. A NATS server uses memory for
+ * every subject, so a slot is reused once no answer on it is awaited or being checked.
  */
 
-/** Where more seem to be taken, requests have subjects of their own again. */
+/** Beyond this many slots, each request gets a subject of its own. */
 const mostSeats = 1000;
 
 export class Seats {
@@ -18,7 +17,7 @@ export class Seats {
   }
 }
 
-/** Taken until all have left who hold it: at first who took it. Who never leaves it costs a subject, and nothing else. */
+/** A reference-counted slot, initially held by its taker. A leaked slot costs only one subject. */
 export class Seat {
   readonly number: number;
   readonly #free: () => void;

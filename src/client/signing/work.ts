@@ -1,4 +1,4 @@
-/** @module What a signing run is given, and what comes of it. */
+/** @module The input, context and outcome of a signing run. */
 import type { Cluster } from "../../identity/cluster.js";
 import type { Logger } from "../../log.js";
 import type { Combined, ThresholdKey } from "../../scheme/index.js";
@@ -17,13 +17,13 @@ export interface Work {
   readonly encoding: string;
   readonly hash: string | undefined;
   readonly inputs: readonly Uint8Array[];
-  /** For PSS, one an input. */
+  /** For PSS: one per input. */
   readonly salts: readonly Uint8Array[] | undefined;
   readonly encoded: readonly Uint8Array[];
   readonly deadlineMs: number;
 }
 
-/** A request but for what its session adds. */
+/** The fields of a request, without those that the session adds. */
 export interface RequestFields extends Readonly<Record<string, unknown>> {
   readonly kind: RequestKind;
   readonly rid: string;
@@ -39,10 +39,10 @@ export interface RunContext {
   readonly collector: Collector;
   readonly health: NodeHealth;
   readonly log: Logger;
-  /** Ends the run: its session is closed. */
+  /** Fires when the session closes. */
   readonly signal: AbortSignal;
   readonly book: BlameBook;
-  /** Publishes a request with the session's next number, or throws; `stored` once it is on record. */
+  /** Publishes a request with the session's next number, or throws. `stored` resolves once it is stored. */
   readonly publish: (
     fields: RequestFields,
     deadlineMs: number,
@@ -50,7 +50,7 @@ export interface RunContext {
 }
 
 export interface Outcome extends Combined {
-  /** The first attempt's request id: names the run in its result. */
+  /** The ID of the first request, which identifies the run in its `result` event. */
   readonly rid: string;
   readonly elapsedMs: number;
 }

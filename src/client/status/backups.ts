@@ -1,13 +1,13 @@
-/** @module What `thsm status` says of custodians: who can open which keys, and what is coming out of a backup just now. */
+/** @module What `thsm status` reports on backups: the custodians of each key, and restores in progress. */
 import { custodianText } from "../../identity/custodian.js";
 import { presentBackup } from "../../keys/backups.js";
 import type { KeyRecord } from "../../keys/key-life.js";
 import { isExpired } from "../../keys/redeal-life.js";
 
-/** People who can open keys together, without the nodes. */
+/** A set of custodians, `opening` of whom can restore keys without the nodes. */
 export interface KeyGuard {
   readonly opening: number;
-  /** Names with the beginnings of their fingerprints: a custodian's next key is another one. */
+  /** Their names with fingerprint prefixes, which distinguish a custodian's successive keys. */
   readonly custodians: readonly string[];
   /** Labels of the active keys. */
   readonly keys: readonly string[];
@@ -15,9 +15,8 @@ export interface KeyGuard {
 
 export interface KeyCustody {
   readonly guards: readonly KeyGuard[];
-  /** What somebody should know of. */
   readonly warnings: readonly string[];
-  /** Labels of active keys without a backup, where others have one. */
+  /** The labels of active keys without a backup. Empty if no key has a backup. */
   readonly without: readonly string[];
 }
 

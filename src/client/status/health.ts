@@ -1,40 +1,40 @@
 /**
- * @module Whether signing works right now, and what is missing for the next fault: the first line of
- * `thsm status`, out of what could be found out. Pure.
+ * @module Computes the first line of `thsm status`: whether signing works, and how many more failures it
+ * tolerates. Pure.
  */
 import { addressOf, type Greeting } from "../../streams/greetings.js";
 import type { DealingRecord } from "../../keys/key-life.js";
 import { streamNames } from "../../streams/subjects.js";
 import { majorityOf } from "../../util/threshold.js";
 
-/** Of those that there are: how many work, and how many of these are not needed. */
+/** How many nodes or servers exist, how many work, and how many of those are spare. */
 export interface Reserve {
   readonly total: number;
-  /** Absent while nobody can say, like the next two. */
+  /** How many work. Absent if unknown, like `needed` and `spare`. */
   readonly present?: number;
   readonly needed?: number;
-  /** How many more may fail until nothing is signed. Below 0: so many are missing. */
+  /** How many more may fail before signing stops. A negative value is the number that are missing. */
   readonly spare?: number;
   readonly away: readonly string[];
 }
 
 export interface NodeReserve extends Reserve {
-  /** They are there and do not sign: by themselves, or because no client asks a proven liar. */
+  /** Nodes that are running but do not sign, because they refuse or are culprits. */
   readonly refusing: readonly string[];
-  /** They wait for room on their disk. */
+  /** Nodes whose disk is full. */
   readonly full: readonly string[];
-  /** They read requests that came while they were away, and new ones only after those. */
+  /** Nodes that must read a backlog of old requests before they answer new ones. */
   readonly behind: readonly string[];
 }
 
 export interface ServerReserve extends Reserve {
-  /** They lack a part of a stream, and catch up. */
+  /** Servers that are still catching up with a stream. */
   readonly behind: readonly string[];
-  /** They run, but store nothing: JetStream ends itself when the disk is full. */
+  /** Servers that run but store nothing, because JetStream shuts down when the disk is full. */
   readonly stopped: readonly string[];
-  /** Streams without a leader: they take nothing. */
+  /** Streams that have no leader, and so accept no messages. */
   readonly leaderless: readonly string[];
-  /** Streams that were never made, or deleted. */
+  /** Streams that were never created, or were deleted. */
   readonly missing: readonly string[];
   /** Streams that have reached their limit. */
   readonly full: readonly string[];
@@ -43,9 +43,9 @@ export interface ServerReserve extends Reserve {
 }
 
 export interface Standing {
-  /** `partly`: with some keys; `unknown`: who asks cannot see it. */
+  /** `partly`: only some keys can sign. `unknown`: NATS did not admit the asking member. */
   readonly signing: "works" | "partly" | "fails" | "unknown";
-  /** One line for whoever was woken. */
+  /** A one-line summary for the person on call. */
   readonly summary: string;
   readonly nodes: NodeReserve;
   readonly servers: ServerReserve;
@@ -59,12 +59,12 @@ export interface KeyNeeds {
   readonly holders: readonly string[];
 }
 
-/** Another copy of a stream, as its leader sees it. */
+/** A replica of a stream, as its leader sees it. */
 export interface Replica {
   readonly name: string;
   readonly current: boolean;
   readonly offline: boolean;
-  /** Since the leader heard of it. */
+  /** The time since the leader last heard from it. */
   readonly silentMs: number;
 }
 
@@ -72,9 +72,9 @@ export interface StreamCopies {
   readonly stream: string;
   /** There is no such stream. */
   readonly isMissing: boolean;
-  /** Whether one server answers for all. */
+  /** Whether the stream has a leader, or is on a standalone server that answers. */
   readonly isLed: boolean;
-  /** Absent for a server that stands alone, and while the copies have no leader. */
+  /** Absent on a standalone server, and while there is no leader. */
   readonly leader?: string | undefined;
   readonly replicas: readonly Replica[];
   readonly isFull: boolean;
@@ -86,22 +86,22 @@ export interface NodeFacts {
   readonly node: string;
   readonly alive: boolean;
   readonly refuses: boolean;
-  /** It waits for room on its disk. */
+  /** The node's disk is full. */
   readonly isFull?: boolean;
-  /** Requests that it has not taken yet; undefined for who may not ask. */
+  /** The number of requests that it has not read yet, if known. */
   readonly lag?: number | undefined;
 }
 
 export interface Facts {
   readonly nodes: readonly NodeFacts[];
   readonly greetings: readonly Greeting[];
-  /** Whether NATS let the asking member in. Without that, nodes, keys and streams say nothing. */
+  /** Whether NATS admitted the asking member. If not, `nodes`, `keys` and `streams` are meaningless. */
   readonly isConnected: boolean;
   /** Undefined when the key directory cannot be read. */
   readonly keys?: readonly KeyNeeds[] | undefined;
-  /** Undefined for who may not ask. */
+  /** Undefined if the asking member may not inspect the streams. */
   readonly streams?: readonly StreamCopies[] | undefined;
-  /** A node says that a stream takes nothing from it. */
+  /** A node reports that a stream does not accept its messages. */
   readonly isUnheard?: boolean;
   /**
    * Every working node would report it if too many of its answers were waiting for THSM_SHARE. Until then, clients
@@ -112,9 +112,9 @@ export interface Facts {
   readonly isExcluded?: boolean;
 }
 
-/** A leader hears of each copy every second. */
+/** A leader hears from each replica every second. */
 const silenceMs = 5000;
-/** A node reads some thousand requests a second, and clients have far fewer under way: with more, calls time out. */
+/** A node reads a few thousand requests per second. With a larger backlog than this, calls time out. */
 const mostLag = 20_000;
 /** A client returns a signature only after it has stored the request and the result. */
 const vital: readonly string[] = [streamNames.requests, streamNames.audit];
@@ -145,7 +145,7 @@ function signingOf(facts: Facts, servers: ServerReserve): Standing["signing"] {
     leaderless.includes(streamNames.shares) ||
     vital.some((one) => refusing.has(one) || leaderless.includes(one)) ||
     (refusing.has(streamNames.shares) && facts.areBacklogsKnown !== true);
-  // One that is behind still votes. A leader that has just lost the others does not know yet.
+  // A lagging server still votes. A leader may not have noticed yet that it has lost its majority.
   const { total, away, stopped } = servers;
   const isMinority = total - away.length - stopped.length < majorityOf(total);
   if (isBlocked || isMinority || keys === undefined) return "fails";
@@ -167,7 +167,7 @@ export function needsOf({ threshold, parties, holders }: Dealt): KeyNeeds {
   return { threshold, holders: holders.flatMap((party) => parties[party - 1] ?? []) };
 }
 
-/** How many more nodes than it needs each key has. */
+/** For each key, the number of usable holders beyond its threshold. */
 function margins({
   keys = [],
   nodes,
@@ -215,7 +215,8 @@ function serversOf({ greetings, streams = [], isUnheard = false }: Facts): Serve
     const own = watched.filter((one) => one.name === name);
     const isOffline = copies.some((one) => one.name === name && one.offline);
     const isSilent = own.some(({ current, silentMs }) => !current && silentMs > silenceMs);
-    // cluster.toml need not name each server: one that it does not name is there until its leader misses it.
+    // cluster.toml need not list every server. An unlisted one counts as up unless there is a sign that it is
+    // down.
     if (!greetings.some((one) => one.name === name)) {
       if (absent.length > 0 || isSilent || isOffline) away.push(name);
     } else if (isSilent) {
@@ -224,7 +225,7 @@ function serversOf({ greetings, streams = [], isUnheard = false }: Facts): Serve
       behind.push(name);
     }
   }
-  // Without a leader nobody tells names.
+  // Without a leader the server names are unknown, so use their addresses.
   if (names.length === 0) away.push(...absent.map(({ server }) => addressOf(server)));
   const all =
     names.length === 0 ? greetings.map(({ server }) => addressOf(server)) : [...new Set(names)];
@@ -232,7 +233,7 @@ function serversOf({ greetings, streams = [], isUnheard = false }: Facts): Serve
   const missing = streams.filter(({ isMissing }) => isMissing).map(({ stream }) => stream);
   const misconfigured = streams.filter((one) => one.isMisconfigured).map(({ stream }) => stream);
   const isExplained = away.length + full.length + missing.length + misconfigured.length > 0;
-  // One that stands alone has no leader to miss it. What was stored before it still tells.
+  // A standalone server has no leader to notice that it stores nothing, and still serves what it stored before.
   if (isUnheard && all.length === 1 && !isExplained) stopped.push(...all);
   const total = all.length;
   const present = total - away.length - behind.length - stopped.length;

@@ -1,4 +1,4 @@
-/** @module What `thsm status` hears of the nodes, and for how long it listens. */
+/** @module Listens to the nodes' heartbeats for `thsm status`. */
 import { setTimeout as delay } from "node:timers/promises";
 import type { OpenMember } from "../../members/member.js";
 import type { Heartbeat } from "../../streams/beats.js";
@@ -7,29 +7,32 @@ import { rollCall } from "../../streams/subjects.js";
 import type { NodeStatus } from "./status.js";
 import { atMost } from "../deadline.js";
 
-/** A node beats every second. */
+/** Nodes send a heartbeat every second. */
 const listenMs = 2500;
 const togetherMs = 500;
-/** How much later than all nodes a copy of one may answer a roll call. */
+/** How long to wait for a duplicate of a node, after all nodes have answered a status probe. */
 const copyMs = 100;
-/** Without a roll call: in this time each process beats, whoever else has called. */
+/** Without a probe of our own, every process sends a heartbeat within this time. */
 const everybodyMs = 1100;
 
 export interface Heard {
-  /** The first and the newest beat of the node's newest boot. */
+  /** The first and the last heartbeat of the node's latest boot. */
   readonly first: Heartbeat;
   readonly body: Heartbeat;
   readonly atMs: number;
-  /** All of its boots, and whether one beat again after a newer one: a node that starts anew never does. */
+  /**
+   * All boots that were heard. `isTwice`: an earlier boot was heard after a later one, which a restart cannot
+   * cause.
+   */
   readonly boots: ReadonlySet<string>;
   readonly isTwice: boolean;
-  /** Said beside other beats, or in place of them. */
+  /** Sent in an extra heartbeat, in addition to the regular ones or instead of them. */
   readonly lacks: Heartbeat["lacks"];
 }
 
 interface Beats {
   readonly heard: Map<string, Heard>;
-  /** Resolves when each node has beaten twice; after all the time when one has not, or in two boots. */
+  /** Resolves when each node has sent two heartbeats. Waits the full time if one has not, or has two boots. */
   readonly settled: Promise<void>;
 }
 
@@ -40,7 +43,7 @@ export function listen(
   const heard = new Map<string, Heard>();
   const isSettled = ({ name }: { readonly name: string }): boolean => {
     const { first, body, boots } = heard.get(name) ?? {};
-    // What a node lacks it says beside its beat.
+    // An extra heartbeat with `lacks` accompanies the regular one, and must not count as the second.
     const apartMs = Date.parse(body?.time ?? "") - Date.parse(first?.time ?? "");
     return boots?.size === 1 && apartMs > togetherMs;
   };
@@ -63,7 +66,7 @@ export function listen(
 function hear(body: Heartbeat, before: Heard | undefined): Heard {
   const { first = body, boots = new Set<string>(), isTwice = false } = before ?? {};
   const isSameBoot = first.boot === body.boot;
-  // Repeated for a roll call.
+  // The node has repeated an earlier heartbeat in response to a status probe.
   if (before !== undefined && isSameBoot && body.beat < before.body.beat) {
     return body.beat < first.beat ? { ...before, first: body } : before;
   }
@@ -98,7 +101,7 @@ export function saidBy({ first, body, atMs, isTwice, lacks }: Heard): Partial<No
   };
 }
 
-/** By the node's own clock. Undefined for one beat alone, and for nodes that do not count. */
+/** By the node's own clock. Undefined if there is only one heartbeat, or the node reports no count. */
 export function sharesPerSecond(
   { signed: before, time: from }: Heartbeat,
   { signed, time }: Heartbeat,

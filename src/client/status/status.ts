@@ -1,6 +1,6 @@
 /**
- * @module The state of a cluster, as far as the asking member may see it: whether it signs, who is alive, who is
- * blamed, what room the streams have. Reads only, and has an answer also while everything is away.
+ * @module Collects the state of a cluster, as far as the asking member may see it. It only reads, and gives a
+ * verdict even if everything is down.
  */
 import { HsmError } from "../../errors.js";
 import type { Role } from "../../identity/cluster.js";
@@ -42,32 +42,35 @@ import { findingsOf, notesOf } from "./warnings.js";
 
 export interface NodeStatus {
   readonly node: string;
-  /** Whether a heartbeat was heard while this looked. */
+  /** Whether a heartbeat was received during the check. */
   readonly alive: boolean;
   readonly boot?: string;
-  /** Beats since it started: about seconds. */
+  /** The number of heartbeats since the node started, which is roughly its uptime in seconds. */
   readonly beat?: number;
-  /** Inputs that wait in the node. */
+  /** The number of inputs queued in the node. */
   readonly queued?: number;
   readonly activeKeys?: number;
-  /** Version of its software. */
+  /** The node's software version. */
   readonly software?: string;
-  /** Signature shares made since it started, and a second while this looked. */
+  /** The number of signature shares since the node started. `sharesPerSecond` is the rate during the check. */
   readonly signed?: number;
   readonly sharesPerSecond?: number;
-  /** Two processes beat in its name. */
+  /** Two processes send heartbeats as this node. */
   readonly isTwice?: true;
   /** Why it refuses to sign anything. */
   readonly halted?: string;
-  /** What it waits for: room on its disk, or a stream that takes what it says. */
+  /** `room`: its disk is full. `streams`: a stream does not accept its messages. */
   readonly lacks?: "room" | "streams";
-  /** What the node's clock says less ours, the way of the message included. */
+  /** The node's clock minus this host's, including the transit time of the heartbeat. */
   readonly clockMs?: number;
   /** A digest of the members and tokens in its cluster.toml. Absent for releases up to 0.2.0. */
   readonly clusterDigest?: string;
   /** Requests in the stream that it has not processed yet. A client gets this figure from the node. */
   readonly lag?: number;
-  /** How long its newest answer to this client, or an auditor to any, took from stream to stream. */
+  /**
+   * The time between the storage of a request and of the node's latest answer. A client sees only its own
+   * requests.
+   */
   readonly latencyMs?: number;
 }
 
@@ -78,19 +81,19 @@ export interface BlameStatus {
   readonly text: string;
   readonly time: string;
   readonly by: string;
-  /** Hashes of the messages that show it. */
+  /** The hashes of the messages that are the evidence. */
   readonly evidence: readonly string[];
-  /** Entry of THSM_AUDIT that carries them. */
+  /** The sequence number of the report in THSM_AUDIT. */
   readonly seq: number;
 }
 
-/** Of a key that was dealt anew. */
+/** The shares of an earlier epoch that remain after a redeal or refresh. */
 export interface OlderShares {
   readonly keyId: string;
   readonly label: string;
   readonly epoch: number;
   readonly nodes: readonly string[];
-  /** Nodes for whom these wait: they have not confirmed their newest shares. */
+  /** The nodes that have not confirmed their new shares. The erasure waits for them. */
   readonly unconfirmed: readonly string[];
   /** Those of `nodes` that keep the share on purpose, for their deletion delay or until `thsm node erase`. */
   readonly keeping?: readonly string[];
@@ -101,15 +104,15 @@ export interface StreamStatus {
   readonly messages: number;
   readonly bytes: number;
   readonly maxBytes: number;
-  /** Until it is full if it goes on growing as so far; absent while nobody can say. */
+  /** The time until the stream is full at its average growth rate. Absent if unknown. */
   readonly lastsMs?: number;
-  /** NATS servers that should have a copy and are away. */
+  /** The NATS servers that should have a replica, but are down or unreachable. */
   readonly away?: readonly string[];
 }
 
 export interface ClusterStatus {
   readonly version: 1;
-  /** Whether signing works, and what is missing for the next fault. */
+  /** Whether signing works, and how many more failures it tolerates. */
   readonly standing: Standing;
   readonly time: string;
   readonly seenBy: string;
@@ -117,37 +120,37 @@ export interface ClusterStatus {
   readonly server: string;
   readonly nodes: readonly NodeStatus[];
   readonly blames: readonly BlameStatus[];
-  /** State → how many keys. */
+  /** The number of keys in each state. */
   readonly keys: Readonly<Record<KeyState, number>>;
   /** One entry for each active key. */
   readonly margins: readonly KeyMargin[];
   /** A digest of the members and tokens in this host's cluster.toml, to compare with each node's. */
   readonly clusterDigest: string;
-  /** Shares of earlier dealings that are still there: who has k of one of them has the key. */
+  /** Remaining shares of earlier dealings. Any k shares of one dealing reveal the key. */
   readonly olderShares: readonly OlderShares[];
-  /** Who can open keys without the nodes. */
+  /** The custodians who can restore keys without the nodes. */
   readonly backups: readonly KeyGuard[];
   /** Absent for a client, which may not see them. */
   readonly streams?: readonly StreamStatus[];
-  /** What somebody should look at. */
+  /** Problems that need attention. */
   readonly warnings: readonly string[];
   /** The same warnings in the same order, with their codes. Never empty unless every key can sign. */
   readonly findings: readonly StatusFinding[];
-  /** What is good to know, and no reason for an alarm. */
+  /** Information that is no reason for an alarm. */
   readonly notes: readonly string[];
 }
 
 export interface StatusOptions {
   /**
-   * Asks the nodes to beat now, which saves two seconds; auditors cannot. The copy of a node that answers much later than
-   * all nodes is not noticed then.
+   * Probes the nodes for immediate heartbeats, which saves two seconds, but may miss a slow duplicate of a
+   * node. Has no effect for auditors.
    */
   readonly isQuick?: boolean;
 }
 
 const greetMs = 3000;
 
-/** No server lets the asking member in. What shows all the same is in `standing`. */
+/** No NATS server admits the asking member. `standing` has what could be determined without a connection. */
 export class UnseenStatusError extends HsmError {
   readonly standing: Standing;
 
@@ -173,7 +176,7 @@ export async function clusterStatus(
       cause,
     );
   };
-  // Connecting to one that is frozen would take longer than anybody waits.
+  // Do not try to connect: a frozen server would make that take too long.
   if (servers.length === 0) throw unseen(nobodyThere(greeted));
   let member;
   try {
@@ -378,7 +381,7 @@ function isCulprit(node: string, blames: readonly BlameStatus[] = []): boolean {
   return blames.some((one) => one.node === node && one.verdict === "culprit");
 }
 
-/** What NATS does not answer is missing, and the rest is told all the same. */
+/** Returns undefined if NATS does not answer, so that the rest of the status is still reported. */
 async function unlessAway<T>(answer: Promise<T>): Promise<T | undefined> {
   try {
     return await answer;
@@ -416,7 +419,7 @@ async function nodesOf(
   );
 }
 
-/** Certificates that end soon: the member's own, and those of the servers, where no process of ours looks. */
+/** Warns of certificates that expire soon: the member's own, and the servers', which nothing else monitors. */
 async function endingsOf({ cluster, tls }: OpenMember): Promise<string[]> {
   if (tls === undefined) return [];
   return (await Promise.all([endingFiles(tls), endingServers(cluster.servers, tls)])).flat();
@@ -449,14 +452,14 @@ interface Lives {
 }
 
 async function keysOf({ cluster }: OpenMember, reader: StreamReader): Promise<Lives> {
-  // A node's one-time key concerns who deals to it, and no rule: these are two in five of a key's events.
+  // Skip `ready` events. They matter only to the dealer, and make up two in five of a key's events.
   const lives = new KeyLives(cluster, { needs: (type) => type !== "ready" });
   const last = await reader.lastSeq(streamNames.keys, allKeys);
   for await (const entry of reader.replay(streamNames.keys, 1, last)) {
     try {
       if ("message" in entry) lives.apply(entry.message);
     } catch (error) {
-      // What is against the rules changes no key; the audit tells of it.
+      // An invalid event changes no key. The audit reports it.
       if (!(error instanceof HsmError)) throw error;
     }
   }
@@ -480,7 +483,7 @@ async function keysOf({ cluster }: OpenMember, reader: StreamReader): Promise<Li
   return { counts, records, deletions, older, custody: custodyOf(records, Date.now()) };
 }
 
-/** By the server's own times of both messages: no clock but its is asked. */
+/** Uses the server's timestamps of both messages, so the members' clocks do not matter. */
 async function latencyOf(
   { name, role }: OpenMember,
   reader: StreamReader,
@@ -493,7 +496,7 @@ async function latencyOf(
     if (answer === undefined) return undefined;
     const asked = answeredSubject(answer.subject);
     const request = await reader.last(streamNames.requests, asked);
-    // The next one may have come to its seat.
+    // A later request may have reused the slot.
     if (request === undefined || request.hash !== readShare(answer).request) return undefined;
     return Date.parse(answer.time) - Date.parse(request.time);
   } catch (error) {

@@ -156,7 +156,7 @@ function mostCommon(faults: readonly Fault[]): Fault[] {
     );
 }
 
-/** The same for one fault, whoever reports it. */
+/** Identifies a fault independently of the node that reports it. */
 function nameOf({ code, stops, text }: Fault): string {
   return [code, stops, code === "server-away" ? text : streamOf({ text })].join(" ");
 }

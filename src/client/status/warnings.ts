@@ -1,4 +1,4 @@
-/** @module What `thsm status` says beside the figures: what somebody should look at, and what is good to know. */
+/** @module Derives the warnings and notes of `thsm status` from the collected state. */
 import { addressOf, type Greeting } from "../../streams/greetings.js";
 import { knownHoles } from "../../streams/server-versions.js";
 import { streamNames } from "../../streams/subjects.js";
@@ -156,7 +156,7 @@ function missingText(missing: readonly string[]): string {
   return `missing streams: ${missing.join(", ")}. ${cure}`;
 }
 
-/** An old server is a note, no warning: who has to live with one still wants to be alarmed by the rest. */
+/** An old server is only a note: a permanent warning would mask other alarms for those who cannot upgrade it. */
 export function notesOf({
   nodes,
   server,
