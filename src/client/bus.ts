@@ -18,7 +18,7 @@ import type { ReadyClientConfig } from "./config.js";
 import type { IdentityLock } from "./identity-lock.js";
 import { KeyRecords } from "./keys/key-records.js";
 import { NodeHealth } from "./signing/node-health.js";
-import { LeftBehind } from "./outbox/orphaned-files.js";
+import { OrphanedFiles } from "./outbox/orphaned-files.js";
 import { ClientOutbox } from "./outbox/outbox.js";
 
 export interface Bus {
@@ -27,7 +27,7 @@ export interface Bus {
   readonly publisher: Publisher;
   /** For messages that must reach their stream despite outages and crashes. */
   readonly outbox: ClientOutbox;
-  readonly leftBehind: LeftBehind;
+  readonly leftBehind: OrphanedFiles;
   readonly reader: StreamReader;
   readonly keys: KeyRecords;
   readonly collector: Collector;
@@ -67,7 +67,7 @@ export async function openBus(
   const { outboxDirectory: directory, name: client } = config;
   const name = `outbox.${client}.${await machineTag()}`;
   const outbox = new ClientOutbox({ publisher, directory, name, log });
-  const leftBehind = new LeftBehind({
+  const leftBehind = new OrphanedFiles({
     directory,
     name,
     client,
@@ -94,7 +94,7 @@ export async function openBus(
   const chains = new ChainWatch((charge) => book.charge(charge));
   collector.onAnswer = (answer) => {
     chains.see(answer);
-    health.said(answer.body.node, answer.body.kind);
+    health.countAnswer(answer.body.node, answer.body.kind);
     if (health.isInTime(answer.body.node)) book.answered(answer.body.node);
   };
   return {
@@ -115,8 +115,8 @@ export async function openBus(
     log,
     async close() {
       await storedCheck.settle(isConnected(connection) ? settleMs : 0);
-      const words = Promise.all([book.idle(), leftBehind.idle()]);
-      await Promise.race([words, delay(settleMs, undefined, { ref: false })]);
+      const publications = Promise.all([book.idle(), leftBehind.idle()]);
+      await Promise.race([publications, delay(settleMs, undefined, { ref: false })]);
       leftBehind.stop();
       await outbox.drain(isConnected(connection) ? settleMs : 0);
       await outbox.close();

@@ -6,7 +6,7 @@ import type { NodeHealth } from "./signing/node-health.js";
 
 /** Nodes announce their capabilities every five seconds. */
 const longestWaitMs = 15_000;
-const againMs = 100;
+const pollMs = 100;
 /** Nodes of release 0.2.0 and earlier ignore a request with a longer salt, or with an empty input. */
 const longestShortSalt = 64;
 
@@ -29,18 +29,18 @@ export function needOf(data: Uint8Array, salt: Uint8Array | undefined): Need | u
  * node block the operation.
  * @throws HsmError `ERR_UNSUPPORTED_MECHANISM`, `ERR_ABORTED`
  */
-export async function requireSkill(
+export async function requireCapability(
   health: Pick<NodeHealth, "haveEnough">,
   need: Need,
   { nodes, count }: { nodes: readonly string[]; count: number },
   { signal, deadlineMs = Infinity }: { signal?: AbortSignal | undefined; deadlineMs?: number },
 ): Promise<void> {
   // Ends before the caller's deadline, whose error would hide this cause.
-  const untilMs = Math.min(Date.now() + longestWaitMs, deadlineMs - 2 * againMs);
+  const untilMs = Math.min(Date.now() + longestWaitMs, deadlineMs - 2 * pollMs);
   while (!health.haveEnough(need.skill, nodes, count)) {
     if (signal?.aborted === true) throw new HsmError("ERR_ABORTED", "the call was cancelled");
     if (Date.now() >= untilMs) throw unmetNeed(need, count);
-    await delay(againMs);
+    await delay(pollMs);
   }
 }
 

@@ -38,8 +38,8 @@ import type { ObjectStored } from "../streams/objects.js";
 import { openBus, type Bus } from "./bus.js";
 import type { ReadyClientConfig } from "./config.js";
 import { destroyKey, resultOf } from "./keys/destroy.js";
-import { signingFigures, type ClientFigures } from "./metrics.js";
-import { EndingKeys } from "./keys/expiring-keys.js";
+import { signingMetrics, type ClientFigures } from "./metrics.js";
+import { ExpiringKeys } from "./keys/expiring-keys.js";
 import { Following } from "./keys/following.js";
 import type { IdentityLock } from "./identity-lock.js";
 import { importKey, type ImportContext } from "./import/import-key.js";
@@ -47,7 +47,7 @@ import { boundBy, decideAll, relabelling } from "./keys/key-updates.js";
 import { KeyMaker } from "./keygen/find-or-make.js";
 import type { Decision } from "./keygen/key-decisions.js";
 import { requireBackup } from "./keygen/key-backup.js";
-import { checkWish } from "./keygen/key-proposal.js";
+import { checkKeyOptions } from "./keygen/key-proposal.js";
 import { OverdueKeys } from "./keygen/overdue-keys.js";
 import { PreparedDealers } from "./keygen/prepared-dealers.js";
 import { redealKeys, type RedealContext } from "./redeal/redeal.js";
@@ -78,10 +78,10 @@ export class Client implements HsmClient {
   readonly #opening: Promise<Bus>;
   #bus: Bus | undefined;
   /** Why the client is not ready yet. */
-  #obstacle: () => string = () =>
+  #notReadyReason: () => string = () =>
     `this client is still connecting to NATS at ${this.#cluster.servers.join(", ")}: try again`;
   #overdue: OverdueKeys | undefined;
-  #ending: EndingKeys | undefined;
+  #expiring: ExpiringKeys | undefined;
   #following: Following | undefined;
   /** Redeals and refreshes in progress in this process. */
   readonly #redealing = new Set<Promise<unknown>>();
@@ -121,7 +121,7 @@ export class Client implements HsmClient {
       software: softwareVersion,
       isConnected: this.connected,
       certificateEnds: tls === undefined ? {} : await endsOf(tls),
-      signing: this.#bus === undefined ? undefined : signingFigures(this.#bus),
+      signing: this.#bus === undefined ? undefined : signingMetrics(this.#bus),
     };
   }
 
@@ -194,27 +194,27 @@ export class Client implements HsmClient {
     this.#dealers.prepare(modulusBits);
   }
 
-  async generateKey(asked: GenerateKeyOptions): Promise<KeyInfo> {
-    const options = await this.#guarded(asked);
-    this.#requireWish(options);
+  async generateKey(given: GenerateKeyOptions): Promise<KeyInfo> {
+    const options = await this.#withDefaultBackup(given);
+    this.#requireValidOptions(options);
     return await this.#make(options, (bus, deadlineMs) =>
       this.#maker.findOrMake(bus, options, deadlineMs),
     );
   }
 
-  async importKey(asked: ImportKeyOptions): Promise<ImportedKey> {
-    const options = await this.#guarded(asked);
+  async importKey(given: ImportKeyOptions): Promise<ImportedKey> {
+    const options = await this.#withDefaultBackup(given);
     // An import has no prime search.
-    const onProgress = (so: KeygenProgress): void => {
-      if (so.step !== "primes") options.onProgress?.(so);
+    const onProgress = (progress: KeygenProgress): void => {
+      if (progress.step !== "primes") options.onProgress?.(progress);
     };
     return await this.#make(options, async (bus, deadlineMs) => {
       await bus.keys.catchUp();
       const make: ImportContext["make"] = async (dealer, algorithm, policy) => {
-        const wish = { ...options, algorithm, policy, isImported: true, onProgress };
+        const keyOptions = { ...options, algorithm, policy, isImported: true, onProgress };
         // The valid options depend on the key's algorithm, which is known only after the file is read.
-        this.#requireWish(wish);
-        return await this.#maker.findOrMake(bus, wish, deadlineMs, dealer);
+        this.#requireValidOptions(keyOptions);
+        return await this.#maker.findOrMake(bus, keyOptions, deadlineMs, dealer);
       };
       const requireSize: ImportContext["requireSize"] = (bits, signal) =>
         this.#maker.requireSize(bus, bits, signal);
@@ -224,17 +224,19 @@ export class Client implements HsmClient {
   }
 
   /** Adds the custodians of client.toml, unless the options name a backup or request a session key. */
-  async #guarded<T extends Pick<GenerateKeyOptions, "backup" | "bond">>(wish: T): Promise<T> {
+  async #withDefaultBackup<T extends Pick<GenerateKeyOptions, "backup" | "bond">>(
+    keyOptions: T,
+  ): Promise<T> {
     const {
       custodians: files,
       custodianThreshold: opening,
       backupDirectory: directory,
     } = this.#config;
-    const isGuarded = wish.backup !== undefined || wish.bond !== undefined;
-    if (isGuarded || files === undefined || directory === undefined) return wish;
+    const isExempt = keyOptions.backup !== undefined || keyOptions.bond !== undefined;
+    if (isExempt || files === undefined || directory === undefined) return keyOptions;
     const custodians = await Promise.all(files.map(readCustodian));
     const backup = { custodians, directory, ...(opening === undefined ? {} : { opening }) };
-    return { ...wish, backup };
+    return { ...keyOptions, backup };
   }
 
   async #make<T>(
@@ -274,15 +276,15 @@ export class Client implements HsmClient {
     return {
       ...context,
       backupDirectory: this.#config.backupDirectory,
-      check: (wish) => {
-        this.#requireToken(wish.token);
-        const terms = this.#maker.terms(wish);
-        checkWish(terms, this.#cluster, wish);
+      check: (keyOptions) => {
+        this.#requireToken(keyOptions.token);
+        const terms = this.#maker.terms(keyOptions);
+        checkKeyOptions(terms, this.#cluster, keyOptions);
         return terms;
       },
-      make: (wish, dealer) =>
-        this.#make({ ...wish, signal }, (bus, deadlineMs) =>
-          this.#maker.findOrMake(bus, { ...wish, signal }, deadlineMs, dealer),
+      make: (keyOptions, dealer) =>
+        this.#make({ ...keyOptions, signal }, (bus, deadlineMs) =>
+          this.#maker.findOrMake(bus, { ...keyOptions, signal }, deadlineMs, dealer),
         ),
     };
   }
@@ -299,13 +301,13 @@ export class Client implements HsmClient {
       enrollmentMs: this.#config.enrollmentMs,
       openSession: (token: string) => this.#session(bus, token, "re-deal"),
     };
-    const either = AbortSignal.any([
+    const combined = AbortSignal.any([
       this.#closing.signal,
       ...(signal === undefined ? [] : [signal]),
     ]);
     // Every pending request to the dealer process listens to this signal.
-    setMaxListeners(0, either);
-    const running = run(context, either);
+    setMaxListeners(0, combined);
+    const running = run(context, combined);
     track(this.#redealing, running);
     return await running;
   }
@@ -320,11 +322,11 @@ export class Client implements HsmClient {
       client: this.name,
       openSession: (token: string) => this.#session(bus, token, "refresh"),
     };
-    const either = AbortSignal.any([
+    const combined = AbortSignal.any([
       this.#closing.signal,
       ...(signal === undefined ? [] : [signal]),
     ]);
-    const running = refreshKeys(context, options, either);
+    const running = refreshKeys(context, options, combined);
     track(this.#redealing, running);
     return await running;
   }
@@ -342,21 +344,21 @@ export class Client implements HsmClient {
   }
 
   relabelKey(keyId: string, names: Names, options: RelabelOptions = {}): Promise<void> {
-    return this.#careFor(keyId, (key) => relabelling(key, names, options.half), options);
+    return this.#updateKey(keyId, (key) => relabelling(key, names, options.half), options);
   }
 
   removePublicHalf(keyId: string, options: CallOptions = {}): Promise<void> {
-    return this.#careFor(keyId, () => [{ type: "public-removed" }], options);
+    return this.#updateKey(keyId, () => [{ type: "public-removed" }], options);
   }
 
   letKeyGo(keyId: string, ends: Date, options: CallOptions = {}): Promise<void> {
-    return this.#careFor(keyId, () => [{ type: "let-go", ends: ends.toISOString() }], options);
+    return this.#updateKey(keyId, () => [{ type: "let-go", ends: ends.toISOString() }], options);
   }
 
   async keepKey(keyId: string, options: CallOptions = {}): Promise<void> {
     const bus = await this.#current(options);
     if (this.#record(bus, keyId).state !== "destroyed") {
-      await this.#careFor(keyId, () => [{ type: "kept" }], options);
+      await this.#updateKey(keyId, () => [{ type: "kept" }], options);
     }
     // Another client may have destroyed the key just before `kept` was stored.
     const record = this.#record(bus, keyId);
@@ -384,10 +386,10 @@ export class Client implements HsmClient {
   }
 
   extendKey(keyId: string, bond: KeyBond, options: CallOptions = {}): Promise<void> {
-    return this.#careFor(keyId, () => [boundBy(bond)], options);
+    return this.#updateKey(keyId, () => [boundBy(bond)], options);
   }
 
-  async #careFor(
+  async #updateKey(
     keyId: string,
     decisions: (record: KeyRecord) => Decision[],
     options: CallOptions,
@@ -457,7 +459,7 @@ export class Client implements HsmClient {
     const ended = Promise.all([this.#maker.ended(), Promise.allSettled(this.#redealing)]);
     await Promise.race([ended, delay(abandonMs, undefined, { ref: false })]);
     this.#overdue?.close();
-    this.#ending?.close();
+    this.#expiring?.close();
     this.#following?.close();
     await this.#opening.then(
       (bus) => bus.close(),
@@ -486,7 +488,7 @@ export class Client implements HsmClient {
 
   async #open(): Promise<Bus> {
     const { signal } = this.#closing;
-    const onFailure = (reason: string): void => void (this.#obstacle = () => reason);
+    const onFailure = (reason: string): void => void (this.#notReadyReason = () => reason);
     const bus = await openBus(
       this.#config,
       this.#cluster,
@@ -495,11 +497,11 @@ export class Client implements HsmClient {
       signal,
       onFailure,
     );
-    this.#obstacle = () => this.#whyUnread(bus);
+    this.#notReadyReason = () => this.#whyUnread(bus);
     for (let isFirst = true; ; isFirst = false) {
       try {
-        const learning = Promise.all([bus.keys.catchUp(), bus.book.load()]);
-        await within(learning, { deadlineMs: Infinity, signal, late: () => this.#unread(bus) });
+        const loading = Promise.all([bus.keys.catchUp(), bus.book.load()]);
+        await within(loading, { deadlineMs: Infinity, signal, late: () => this.#unread(bus) });
         break;
       } catch (error) {
         if (signal.aborted) {
@@ -507,7 +509,7 @@ export class Client implements HsmClient {
           throw error;
         }
         // The streams may not exist yet, or may still be electing a leader.
-        this.#obstacle = () => reasonOf(error);
+        this.#notReadyReason = () => reasonOf(error);
         if (isFirst)
           this.#log.warn(
             { event: "cannot-read-the-keys-yet", error: describeError(error) },
@@ -522,7 +524,7 @@ export class Client implements HsmClient {
       tokens: this.tokens,
       isOurs: (keyId) => this.#maker.isMaking(keyId),
     });
-    this.#ending = new EndingKeys(bus, this.name, this.tokens);
+    this.#expiring = new ExpiringKeys(bus, this.name, this.tokens);
     this.#following = new Following(bus, this.name, this.tokens);
     this.#bus = bus;
     bus.leftBehind.takeOver();
@@ -535,7 +537,7 @@ export class Client implements HsmClient {
     return await within(this.#opening, {
       deadlineMs: Date.now() + Math.min(timeoutMs, Math.max(connectMs, this.#config.timeoutMs)),
       signal,
-      late: () => new HsmError("ERR_BROKER_UNREACHABLE", this.#obstacle()),
+      late: () => new HsmError("ERR_BROKER_UNREACHABLE", this.#notReadyReason()),
     });
   }
 
@@ -545,8 +547,8 @@ export class Client implements HsmClient {
 
   /** Explains why THSM_KEY could not be read to its end. */
   #whyUnread({ connection, keys }: Bus): string {
-    const obstacle = obstacleOf(connection);
-    if (obstacle !== undefined) return obstacle;
+    const reason = obstacleOf(connection);
+    if (reason !== undefined) return reason;
     if (!isConnected(connection))
       return `NATS does not answer at ${this.#cluster.servers.join(", ")}`;
     if (this.#bus === undefined && keys.applied > 0) {
@@ -555,9 +557,9 @@ export class Client implements HsmClient {
     return "this client is connected to NATS, but could not read THSM_KEY in time: try again, or run thsm doctor";
   }
 
-  #requireWish(options: GenerateKeyOptions): void {
+  #requireValidOptions(options: GenerateKeyOptions): void {
     this.#requireToken(options.token);
-    checkWish(this.#maker.terms(options), this.#cluster, options);
+    checkKeyOptions(this.#maker.terms(options), this.#cluster, options);
   }
 
   #requireToken(token: string): void {

@@ -13,7 +13,7 @@ export function timerMs(ms: number): number {
   return Math.min(2 ** 31 - 1, Math.max(0, ms));
 }
 
-export function gaveUp(): HsmError {
+export function cancelledError(): HsmError {
   return new HsmError("ERR_ABORTED", "the caller cancelled the call");
 }
 
@@ -24,23 +24,23 @@ export function gaveUp(): HsmError {
  */
 export function within<T>(work: Promise<T>, { deadlineMs, signal, late }: Limits): Promise<T> {
   return new Promise((resolve, reject) => {
-    const leave = (): void => {
+    const cleanUp = (): void => {
       clearTimeout(timer);
       signal?.removeEventListener("abort", abort);
     };
     const abort = (): void => {
-      leave();
-      reject(gaveUp());
+      cleanUp();
+      reject(cancelledError());
     };
     const timer = setTimeout(
       () => {
-        leave();
+        cleanUp();
         reject(late());
       },
       timerMs(deadlineMs - Date.now()),
     );
     work.then(resolve, reject);
-    work.then(leave, leave);
+    work.then(cleanUp, cleanUp);
     if (signal?.aborted === true) abort();
     else signal?.addEventListener("abort", abort, { once: true });
   });

@@ -10,7 +10,7 @@ import type { IdentityKey } from "../identity/identity-key.js";
 import { PinAttempts, type PinState } from "../identity/pin-attempts.js";
 
 /** Garbage collection blocks the process, so one collection serves a whole burst of logins and logouts. */
-const restMs = 1000;
+const collectionDelayMs = 1000;
 
 export interface IdentityLockOptions {
   readonly identityFile: string;
@@ -25,7 +25,7 @@ export class IdentityLock {
   readonly #file: IdentityFile;
   readonly #attempts: PinAttempts;
   /** The tail of the queue of recovery code checks. */
-  #trying: Promise<unknown> = Promise.resolve();
+  #recoveryQueue: Promise<unknown> = Promise.resolve();
   #key: IdentityKey | undefined;
   #collecting: NodeJS.Timeout | undefined;
 
@@ -96,10 +96,10 @@ export class IdentityLock {
    * @throws HsmError `ERR_WRONG_PIN`; `ERR_INVALID_ARGUMENT` if the identity has no recovery code
    */
   async checkRecoveryCode(recoveryCode: string): Promise<void> {
-    const trying = this.#trying.then(async () =>
+    const trying = this.#recoveryQueue.then(async () =>
       (await this.#read()).checkRecoveryCode(recoveryCode),
     );
-    this.#trying = trying.catch(() => undefined);
+    this.#recoveryQueue = trying.catch(() => undefined);
     await trying;
   }
 
@@ -121,7 +121,7 @@ export class IdentityLock {
     this.#key = undefined;
     // OpenSSL erases the key when V8 collects it, which could take hours in an idle process.
     clearTimeout(this.#collecting);
-    this.#collecting = setTimeout(collectGarbage, restMs).unref();
+    this.#collecting = setTimeout(collectGarbage, collectionDelayMs).unref();
   }
 
   /** @throws HsmError `ERR_NOT_LOGGED_IN` */

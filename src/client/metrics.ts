@@ -63,7 +63,7 @@ export interface BlamedNode extends NodeSeen {
   readonly isAvoided: boolean;
 }
 
-export function signingFigures(bus: Bus): SigningFigures {
+export function signingMetrics(bus: Bus): SigningFigures {
   const { cluster, connection, calls, health, book, keys, collector, outbox } = bus;
   const nodes = health.seen().map((one) => ({
     ...one,

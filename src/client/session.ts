@@ -18,14 +18,14 @@ import { CallItem, type Task } from "./signing/call-item.js";
 import { Lanes, type LanesContext } from "./signing/lanes.js";
 import { Outage } from "./signing/outage.js";
 import { requirePadding, unpad } from "./padding.js";
-import { needOf, requireSkill } from "./capabilities.js";
+import { needOf, requireCapability } from "./capabilities.js";
 import { SessionRecord } from "./signing/session-record.js";
 import type { Outcome } from "./signing/work.js";
 
 const closeMs = 2000;
 /** After a reconnect, every live node's heartbeat arrives within this time. */
-const heardMs = 3000;
-const againMs = 250;
+const heartbeatGraceMs = 3000;
+const retryMs = 250;
 
 type TaskFor = (key: ThresholdKey) => Task;
 
@@ -46,14 +46,17 @@ export class Session implements SigningSession {
   readonly #outage = new Outage();
   readonly #stopListening: () => void;
   #closing: Promise<void> | undefined;
-  #lateness: HsmError | undefined;
+  #deadlineError: HsmError | undefined;
 
   constructor(context: SessionContext, token: string, application: string) {
     this.#context = context;
     this.token = token;
     this.#record = new SessionRecord(context.bus, context.client, this.id, token, application);
     this.#lanes = new Lanes(context, this.id, this.#record);
-    this.#calls = { measures: context.bus.calls, late: (timeoutMs) => this.#late(timeoutMs) };
+    this.#calls = {
+      measures: context.bus.calls,
+      late: (timeoutMs) => this.#timeoutError(timeoutMs),
+    };
     this.#stopListening = context.bus.collector.listen(this.id);
   }
 
@@ -95,7 +98,9 @@ export class Session implements SigningSession {
     const need = needOf(task.input.data, task.salt);
     if (need !== undefined) {
       const quorum = { nodes: holderNames(record.dealing), count: record.dealing.threshold };
-      await requireSkill(this.#context.bus.health, need, quorum, { deadlineMs: call.deadlineMs });
+      await requireCapability(this.#context.bus.health, need, quorum, {
+        deadlineMs: call.deadlineMs,
+      });
       this.#requireOpen();
     }
     this.#lanes.add(record, key, task.input, item);
@@ -105,10 +110,11 @@ export class Session implements SigningSession {
    * Reuses one error: under overload thousands of calls expire per second, and the stack would show only a
    * timer.
    */
-  #late(timeoutMs: number): HsmError {
+  #timeoutError(timeoutMs: number): HsmError {
     const text = `no signature within ${timeoutMs} ms`;
-    if (this.#lateness?.message !== text) this.#lateness = new HsmError("ERR_DEADLINE", text);
-    return this.#lateness;
+    if (this.#deadlineError?.message !== text)
+      this.#deadlineError = new HsmError("ERR_DEADLINE", text);
+    return this.#deadlineError;
   }
 
   /** Retries while NATS is unreachable, because the key may exist although this client has not seen it yet. */
@@ -117,10 +123,10 @@ export class Session implements SigningSession {
       try {
         return await this.#context.bus.keys.activeRecord(keyId, this.token);
       } catch (error) {
-        const isAway = error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE";
-        if (!isAway || Date.now() + againMs >= deadlineMs || this.#closing !== undefined)
+        const isUnreachable = error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE";
+        if (!isUnreachable || Date.now() + retryMs >= deadlineMs || this.#closing !== undefined)
           throw error;
-        await delay(againMs);
+        await delay(retryMs);
       }
     }
   }
@@ -128,7 +134,7 @@ export class Session implements SigningSession {
   /** Whether fewer than k of the key's nodes have sent a heartbeat recently. */
   #isOutage({ dealing }: KeyRecord): boolean {
     const { connection, health } = this.#context.bus;
-    if (connectedForMs(connection) < heardMs) return false;
+    if (connectedForMs(connection) < heartbeatGraceMs) return false;
     const present = dealing.parties.filter((node) => !health.isGone(node));
     return present.length < dealing.threshold;
   }
@@ -155,10 +161,10 @@ export class Session implements SigningSession {
 
   /** Ends the runs first, so that their results precede the session's closing event. */
   async #close(): Promise<void> {
-    const patienceMs = isConnected(this.#context.bus.connection) ? closeMs : 0;
-    await this.#lanes.close(patienceMs);
+    const waitMs = isConnected(this.#context.bus.connection) ? closeMs : 0;
+    await this.#lanes.close(waitMs);
     this.#stopListening();
-    await this.#record.close(patienceMs);
+    await this.#record.close(waitMs);
     this.#context.onClosed?.();
   }
 

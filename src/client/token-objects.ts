@@ -51,8 +51,8 @@ function descriptionOf(event: ObjectDescribed): CertificateDescription {
     return [[name, name === "url" ? Buffer.from(value).toString("utf8") : value] as const];
   });
   const plain = { keyHashMechanism, category, javaDomain, startDate, endDate };
-  const said = Object.entries(plain).filter(([, value]) => value !== undefined);
-  return Object.fromEntries([...bytes, ...said]);
+  const attributes = Object.entries(plain).filter(([, value]) => value !== undefined);
+  return Object.fromEntries([...bytes, ...attributes]);
 }
 
 function describe(description: CertificateDescription): Record<string, unknown> {
@@ -98,8 +98,8 @@ export async function storeObject(
   validated(ObjectStored, body, code);
   await bus.keys.catchUp();
   const known = bus.keys.objects.get(object);
-  const said = describe(options.description ?? {});
-  const description = { ...head(client, token, object, "object-described"), ...said };
+  const attributes = describe(options.description ?? {});
+  const description = { ...head(client, token, object, "object-described"), ...attributes };
   validated(ObjectDescribed, description, code);
   if (known === undefined) {
     if (bus.keys.objects.of(token).length >= maxObjects) {
@@ -111,7 +111,7 @@ export async function storeObject(
     await publish(bus, token, client, body, options);
   }
   // An earlier call may have been interrupted between the object and its description.
-  if (Object.keys(said).length > 0 && known?.description === undefined) {
+  if (Object.keys(attributes).length > 0 && known?.description === undefined) {
     await publish(bus, token, client, description, options);
   }
   const stored = bus.keys.objects.get(object);

@@ -6,7 +6,7 @@ import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { standingOf } from "../../src/client/status/health.js";
+import { healthOf } from "../../src/client/status/health.js";
 import { localFindings, lockoutOf, withLocalFaults } from "../../src/cli/status/local.js";
 import { commonOffsetMs } from "../../src/client/clocks.js";
 import { createWholeCluster } from "../../src/deployment/whole-cluster.js";
@@ -147,7 +147,7 @@ describe("the clock of the host that asks for a status", () => {
 
 describe("the first line of thsm status on a name server", () => {
   it("does not say that signing works while the host has a fault", () => {
-    const healthy = standingOf({
+    const healthy = healthOf({
       nodes: ["n1", "n2", "n3"].map((node) => ({ node, alive: true, refuses: false })),
       greetings: [{ server: "nats://host:4222", name: "s1" }],
       isConnected: true,

@@ -2,7 +2,7 @@
 import { expect } from "chai";
 import { formatStatus } from "../../src/cli/status/text.js";
 import type { ClusterStatus } from "../../src/client/index.js";
-import { standingOf } from "../../src/client/status/health.js";
+import { healthOf } from "../../src/client/status/health.js";
 
 const alive = { alive: true, boot: "abcdefgh", software: "0.2.0", activeKeys: 2, lag: 0 };
 const nodes = [
@@ -12,7 +12,7 @@ const nodes = [
 ];
 const status: ClusterStatus = {
   version: 1,
-  standing: standingOf({
+  standing: healthOf({
     nodes: nodes.map((one) => ({ node: one.node, alive: one.alive, refuses: false })),
     greetings: [{ server: "nats://host:4222", name: "s1" }],
     isConnected: true,

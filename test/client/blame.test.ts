@@ -243,11 +243,15 @@ describe("a lying node among five", function () {
 
   it("is a suspect when it lives and does not answer, by the request that it left", async () => {
     patienceMs = 250;
-    const gaveUp = Reflect.get(NodeHealth.prototype, "gaveUp");
+    const stoppedWaiting = Reflect.get(NodeHealth.prototype, "stoppedWaiting");
     // Told at the first time, and not at the third in a row, between which it rests for seconds.
-    replace.value(NodeHealth.prototype, "gaveUp", function (this: NodeHealth, node, ...rest) {
-      return gaveUp.call(this, node, ...rest) || node === "n3";
-    });
+    replace.value(
+      NodeHealth.prototype,
+      "stoppedWaiting",
+      function (this: NodeHealth, node, ...rest) {
+        return stoppedWaiting.call(this, node, ...rest) || node === "n3";
+      },
+    );
     const { verdict, body } = await charged("silent");
     expect({ verdict, code: body.code }).to.deep.equal({ verdict: "suspect", code: "silent" });
     const [request] = messagesOf(body);

@@ -1,6 +1,6 @@
 /** @module Which process ever has a key that is dealt anew: one that has no other key, and ends with it. */
 import { expect } from "chai";
-import { GivenShares } from "../../src/client/redeal/released-shares.js";
+import { ReleasedShares } from "../../src/client/redeal/released-shares.js";
 import { Redealer } from "../../src/client/redeal/redealer.js";
 import { silentLogger } from "../../src/log.js";
 import { serializeKeyShare } from "../../src/scheme/index.js";
@@ -18,13 +18,13 @@ describe("shares that holders give for one key", function () {
   this.timeout(60_000);
   const { signal } = new AbortController();
   let listener: Redealer;
-  let shares: GivenShares;
+  let shares: ReleasedShares;
   let sealingKey: string;
 
   before(async () => {
     listener = new Redealer();
     sealingKey = await listener.listen(key, signal);
-    shares = new GivenShares({ key, record, listener, log: silentLogger, signal });
+    shares = new ReleasedShares({ key, record, listener, log: silentLogger, signal });
   });
   after(() => {
     shares.end();

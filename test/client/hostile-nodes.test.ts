@@ -153,7 +153,7 @@ describe("hostile nodes among five", function () {
           prefer(pair);
           const { requests, run } = await clock.run(nodes.sign());
           expect(requests.length, what).to.be.at.most(mostAttempts[kind]);
-          for (const { party } of run.trouble?.accused ?? []) named.add(`n${party}`);
+          for (const { party } of run.incident?.accused ?? []) named.add(`n${party}`);
           // A dispute between two nodes is reported of both.
           for (const { node, code } of nodes.charges) if (code !== "disputed") named.add(node);
           disputes.push(...nodes.health.disputes.recent);

@@ -2,7 +2,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { expect } from "chai";
 import type { Charge } from "../../src/client/blame/blame-book.js";
-import { inquire, type InquiryContext, type Trouble } from "../../src/client/blame/inquiry.js";
+import { inquire, type InquiryContext, type Incident } from "../../src/client/blame/inquiry.js";
 import type { Answer } from "../../src/client/signing/collector.js";
 import { signMessage } from "../../src/streams/envelope.js";
 import { memoryCluster } from "../node/memory-cluster.js";
@@ -31,7 +31,7 @@ describe("an inquiry that only one of two nodes answers", () => {
       answers: [answerOf("n1", 1), answerOf("n2", 2)],
       accused: [],
       suspects: [1, 2],
-    } as unknown as Trouble;
+    } as unknown as Incident;
     const context = {
       cluster,
       keys: {

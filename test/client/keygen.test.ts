@@ -14,7 +14,7 @@ import { destroyKey } from "../../src/client/keys/destroy.js";
 import { sealAndAwait } from "../../src/client/keygen/enrollment.js";
 import { IdentityLock } from "../../src/client/identity-lock.js";
 import { defaultMinimum } from "../../src/client/keygen/key-proposal.js";
-import { dealKeyOut, type KeygenContext } from "../../src/client/keygen/keygen.js";
+import { dealAndActivate, type KeygenContext } from "../../src/client/keygen/keygen.js";
 import { Session } from "../../src/client/session.js";
 import { custodianOf } from "../../src/custodians/custodian-key.js";
 import { HsmError } from "../../src/errors.js";
@@ -103,7 +103,7 @@ describe("generating and destroying a key", () => {
     keyId = randomBytes(16).toString("hex"),
     options: Partial<GenerateKeyOptions> = {},
   ) =>
-    dealKeyOut(
+    dealAndActivate(
       context(more),
       keyId,
       { token: "zones", label: "test", onProgress, ...options },

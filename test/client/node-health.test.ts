@@ -48,7 +48,7 @@ describe("a node that does not answer", () => {
     for (let time = 1; time <= times; time++) {
       health.asked(node, 1);
       nowMs += waitedMs;
-      if (health.gaveUp(node, 1, waitedMs, othersMs)) return time;
+      if (health.stoppedWaiting(node, 1, waitedMs, othersMs)) return time;
     }
     return undefined;
   }
@@ -137,7 +137,7 @@ describe("a client's view of its nodes", () => {
     expect(health.rank(names).at(-1)).to.equal("n1");
     for (let i = 0; i < 20; i++) {
       health.asked("n2", 1);
-      health.gaveUp("n2", 1, 2000, 2000);
+      health.stoppedWaiting("n2", 1, 2000, 2000);
       health.asked("n3", 1);
       health.answered("n3", 1, 20);
       health.contributed(20);
@@ -232,7 +232,7 @@ describe("a client's view of its nodes", () => {
       health.contributed(20);
     }
     health.asked("n2", 1);
-    health.gaveUp("n2", 1, 2000, 2000);
+    health.stoppedWaiting("n2", 1, 2000, 2000);
     const first = (): string | undefined => health.rank(["n2", "n3"])[0];
     expect(first()).to.equal("n3");
     await soon("it is tried", () => first() === "n2");

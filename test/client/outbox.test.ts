@@ -3,7 +3,7 @@ import { expect } from "chai";
 import { appendFileSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { LeftBehind } from "../../src/client/outbox/orphaned-files.js";
+import { OrphanedFiles } from "../../src/client/outbox/orphaned-files.js";
 import { ClientOutbox } from "../../src/client/outbox/outbox.js";
 import { SessionChain } from "../../src/client/signing/session-chain.js";
 import type { HsmError } from "../../src/errors.js";
@@ -57,7 +57,7 @@ describe("a client's outbox", () => {
   }
 
   /** A process that takes over what others left; their files are free once they are closed. */
-  async function next(): Promise<LeftBehind> {
+  async function next(): Promise<OrphanedFiles> {
     const reader = {
       isClosed: false,
       lastEntry: async (_: string, subject: string) => {
@@ -71,7 +71,7 @@ describe("a client's outbox", () => {
     };
     const identity = { isOpen: true, require: () => key };
     const options = { directory, name, client: "knot", cluster, reader, identity };
-    const left = new LeftBehind({ ...options, outbox: outbox(), log: silentLogger });
+    const left = new OrphanedFiles({ ...options, outbox: outbox(), log: silentLogger });
     left.takeOver();
     await left.idle();
     return left;
@@ -89,8 +89,8 @@ describe("a client's outbox", () => {
     const result = { type: "result", rid: history.id(), key: history.key, epoch: 0 } as const;
     const whole = { ...result, quorum: [1, 2], signatures: ["AA"], elapsedMs: 1 };
     await first.note(session, { event, requests: 2, unsaid: [whole] });
-    await first.say(event);
-    await first.say(chain.sign(key, { ...failed, rid: history.id() }));
+    await first.enqueue(event);
+    await first.enqueue(chain.sign(key, { ...failed, rid: history.id() }));
     await first.close();
     const [file = ""] = readdirSync(directory);
     // The machine stopped in the middle of a line.
@@ -118,7 +118,7 @@ describe("a client's outbox", () => {
     const event = new SessionChain("knot", session).sign(key, opened);
     const first = outbox();
     await first.note(session, { event, requests: 1, unsaid: [] });
-    await first.say(sign(1));
+    await first.enqueue(sign(1));
     await first.close();
     // The file of a machine that lost its power lacks the end.
     stored.push(event, sign(7));
@@ -139,7 +139,7 @@ describe("a client's outbox", () => {
     const event = new SessionChain("knot", session).sign(key, opened);
     const first = outbox();
     first.hold(session, { event, requests: 0, unsaid: [] });
-    await first.say(event);
+    await first.enqueue(event);
     isSilent = false;
     await next();
     expect(stored).to.deep.equal([]);
@@ -182,7 +182,7 @@ describe("a client's outbox", () => {
       chain.sign(key, { ...failed, rid: history.id() }),
     );
     const refused = failure(one.refusal("THSM_AUDIT"), "ERR_STREAM_FULL");
-    for (const event of events) await one.say(event);
+    for (const event of events) await one.enqueue(event);
     await refused;
     expect(one.isFull).to.equal(true);
     refusal = undefined;
@@ -193,7 +193,7 @@ describe("a client's outbox", () => {
 
   it("goes on in memory where it cannot write", async () => {
     const one = outbox({ directory: join(directory, "none") });
-    await one.say(new SessionChain("knot", history.id()).sign(key, opened));
+    await one.enqueue(new SessionChain("knot", history.id()).sign(key, opened));
     await one.drain(10_000);
     expect(types()).to.deep.equal(["session-opened"]);
   });

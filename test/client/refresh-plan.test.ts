@@ -1,7 +1,7 @@
 /** @module Which keys are not refreshed, who deals after a failure, and who is named for it. */
 import { expect } from "chai";
-import { nextRecord, obstacleTo, WrongCommitments } from "../../src/client/refresh/plan.js";
-import { Quarrels } from "../../src/client/refresh/complaints.js";
+import { nextRecord, whyNotRefreshable, WrongCommitments } from "../../src/client/refresh/plan.js";
+import { Complaints } from "../../src/client/refresh/complaints.js";
 import { toBase64url } from "../../src/util/encoding.js";
 import type { Complaint } from "../../src/keys/dealing.js";
 import { thresholdKeyOf } from "../../src/keys/group-key.js";
@@ -44,9 +44,9 @@ describe("a plan to refresh a key", () => {
     const seen = nodes.map((node) =>
       say(node, { ...bodyOf("redeal-seen"), node, proposal: wish.hash, time: timeFromNow(0) }),
     );
-    expect(obstacleTo(recordAfter())).to.equal(undefined);
-    expect(obstacleTo(recordAfter(wish, ...seen.slice(0, 1)))).to.equal(undefined);
-    expect(obstacleTo(recordAfter(wish, ...seen.slice(0, 2)))).to.equal(
+    expect(whyNotRefreshable(recordAfter())).to.equal(undefined);
+    expect(whyNotRefreshable(recordAfter(wish, ...seen.slice(0, 1)))).to.equal(undefined);
+    expect(whyNotRefreshable(recordAfter(wish, ...seen.slice(0, 2)))).to.equal(
       "a redeal of the key is in progress",
     );
   });
@@ -86,13 +86,13 @@ describe("a plan to refresh a key", () => {
 describe("quarrels over pieces", () => {
   const base = recordAfter().dealing;
   const heard = (
-    quarrels: Quarrels,
+    quarrels: Complaints,
     party: number,
     { missing = [], wrong = [] }: Partial<Complaint>,
   ): void => quarrels.hear({ ...base, complaints: new Map([[party, { missing, wrong }]]) });
 
   it("keep both sides from dealing as far as there are others, and first of all who dealt", () => {
-    const quarrels = new Quarrels();
+    const quarrels = new Complaints();
     expect(quarrels.dealersOf(base)).to.deep.equal([1, 2]);
     heard(quarrels, 3, { wrong: [1] });
     expect(quarrels.dealersOf(base)).to.deep.equal([2, 3]);
@@ -102,7 +102,7 @@ describe("quarrels over pieces", () => {
   });
 
   it("name a node only when it disagrees with k others, and never for what did not come", () => {
-    const quarrels = new Quarrels();
+    const quarrels = new Complaints();
     heard(quarrels, 3, { wrong: [1] });
     heard(quarrels, 3, { wrong: [1] });
     heard(quarrels, 1, { missing: [2] });

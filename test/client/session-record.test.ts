@@ -87,7 +87,7 @@ describe("a session's record", () => {
           reason: "late",
         };
         asked.stored.catch(() => undefined);
-        void asked.isTaken.then((isTaken) => isTaken && record.sayLater(failed));
+        void asked.isTaken.then((isTaken) => isTaken && record.appendInBackground(failed));
         await new Promise((resolve) => setTimeout(resolve, next(4)));
       }
       await record.close(30_000);
@@ -129,7 +129,7 @@ describe("a session's record", () => {
     };
     for (let i = 0; i < 5; i++) {
       const refused = ask();
-      expect(refused.seat?.number).to.equal(0);
+      expect(refused.slot?.number).to.equal(0);
       refused.leave(() => new Promise(() => undefined));
       expect(await refused.isTaken).to.equal(false);
       await turn();
@@ -140,13 +140,13 @@ describe("a session's record", () => {
     doubtful.leave(() => new Promise((resolve) => (silent = resolve)));
     expect(await doubtful.isTaken).to.equal(true);
     await turn();
-    expect(ask().seat?.number, "taken").to.equal(1);
+    expect(ask().slot?.number, "taken").to.equal(1);
     isThere = true;
     await outbox.drain(10_000);
     await turn();
     silent();
     await turn();
-    expect(ask().seat?.number, "free").to.equal(0);
+    expect(ask().slot?.number, "free").to.equal(0);
     await record.close(30_000);
     await outbox.close();
   });

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { requireSkill } from "../../src/client/capabilities.js";
+import { requireCapability } from "../../src/client/capabilities.js";
 import { HsmError } from "../../src/errors.js";
 
 describe("a request that earlier releases would take for malformed", () => {
@@ -8,13 +8,13 @@ describe("a request that earlier releases would take for malformed", () => {
 
   it("waits until every running node has announced the skill", async () => {
     let asked = 0;
-    await requireSkill({ haveEnough: () => ++asked > 1 }, need, quorum, {});
+    await requireCapability({ haveEnough: () => ++asked > 1 }, need, quorum, {});
     expect(asked).to.equal(2);
   });
 
   it("is refused with advice if a node does not announce it", async () => {
     const limits = { deadlineMs: Date.now() };
-    const waiting = requireSkill({ haveEnough: () => false }, need, quorum, limits);
+    const waiting = requireCapability({ haveEnough: () => false }, need, quorum, limits);
     const error: unknown = await waiting.catch((caught: unknown) => caught);
     expect(error).to.be.instanceOf(HsmError).and.include({ code: "ERR_UNSUPPORTED_MECHANISM" });
     expect(String(error)).to.contain("upgrade all nodes");

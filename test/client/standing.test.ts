@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { standingOf, type Facts, type StreamCopies } from "../../src/client/status/health.js";
+import { healthOf, type Facts, type StreamCopies } from "../../src/client/status/health.js";
 
 const node = (name: string, changes: object = {}): Facts["nodes"][number] =>
   Object.assign({ node: name, alive: true, refuses: false }, changes);
@@ -168,6 +168,6 @@ describe("the standing of a cluster", () => {
     ],
   ];
   for (const [what, facts, summary] of cases) {
-    it(what, () => expect(standingOf({ ...well, ...facts }).summary).to.equal(summary));
+    it(what, () => expect(healthOf({ ...well, ...facts }).summary).to.equal(summary));
   }
 });

@@ -1,7 +1,7 @@
 /** @module For how long `thsm status` listens, and what it makes of beats that come again. */
 import { expect } from "chai";
 import type { Msg, NatsConnection, Subscription } from "nats";
-import { listen, saidBy } from "../../src/client/status/heartbeats.js";
+import { listen, statusFromHeartbeats } from "../../src/client/status/heartbeats.js";
 import { messageHeaders, signMessage } from "../../src/streams/envelope.js";
 import { formatSubject, rollCall } from "../../src/streams/subjects.js";
 import { HistoryBuilder } from "../audit/history.js";
@@ -40,7 +40,7 @@ describe("listening for a status", () => {
       beat,
       answer: (node: string, boot = "a") => [4, 5.5].forEach((at) => beat(node, at, boot)),
       endsSoon: () => clock.advance(200).then(hasEnded),
-      said: () => saidBy(heard.get(one) ?? expect.fail("not heard")),
+      said: () => statusFromHeartbeats(heard.get(one) ?? expect.fail("not heard")),
     };
   }
 

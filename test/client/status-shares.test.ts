@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { isOutOfOrder, type MarginView } from "../../src/client/status/margins.js";
-import { standingOf } from "../../src/client/status/health.js";
+import { healthOf } from "../../src/client/status/health.js";
 import { deletionNotesOf } from "../../src/client/status/deletions.js";
 import { exclusionOf, findingsOfMembers } from "../../src/client/status/members.js";
 import { sharesOf, unfinishedWork } from "../../src/client/status/shares.js";
@@ -45,7 +45,7 @@ describe("thsm status, by the nodes' reports on their shares", () => {
     const causes = gaps.missing?.map(() => "missing") ?? [];
     const { needs, findings } = sharesOf(records, viewOf(nodes, { causes, ...gaps }));
     const warnings = findings.map(({ text }) => text);
-    const { summary } = standingOf({
+    const { summary } = healthOf({
       nodes: parties.map((party) => ({ node: `n${party}`, alive: true, refuses: false })),
       greetings: [{ server: "nats://host:4222", name: "s1" }],
       isConnected: true,

@@ -2,7 +2,7 @@ import { expect } from "chai";
 import type { Charge } from "../../src/client/blame/blame-book.js";
 import { StoredCheck } from "../../src/client/blame/stored-check.js";
 import type { Answer } from "../../src/client/signing/collector.js";
-import { Seats, type Seat } from "../../src/client/signing/slots.js";
+import { Slots, type Slot } from "../../src/client/signing/slots.js";
 import { silentLogger } from "../../src/log.js";
 import { assembleMessage, signMessage, type StoredMessage } from "../../src/streams/envelope.js";
 import { examples } from "../streams/examples.js";
@@ -63,7 +63,7 @@ describe("the look for shares that were used", () => {
     ({ ...examples["shares"]?.body, node, n, time: timeOf(signedMs) }) as Answer["body"];
 
   /** A share of a node that answers who has the seat now. */
-  function useAt(seat: Seat, node: string, afterMs = secondMs): StoredMessage {
+  function useAt(seat: Slot, node: string, afterMs = secondMs): StoredMessage {
     const body = bodyOf(node);
     const subject = `thsm.v1.share.${node}.alice.session.${seat.number}`;
     const message = assembleMessage("THSM_SHARE", subject, Buffer.from(`${count}`), signature);
@@ -162,8 +162,8 @@ describe("the look for shares that were used", () => {
   });
 
   it("finds what is missing also behind an older answer at the same seat, which is taken until then", async () => {
-    const seats = new Seats();
-    const take = (): Seat => {
+    const seats = new Slots();
+    const take = (): Slot => {
       const seat = seats.take();
       if (seat === undefined) throw new Error("no seat");
       return seat;
@@ -206,7 +206,7 @@ describe("the look for shares that were used", () => {
     it(what, async () => {
       store([{ ...answer(signer, n).message, seq: ++count, time: timeOf(nowMs - secondMs) }]);
       const used = answer("n3", 7);
-      check.watch(used, used.message, new Seats().take());
+      check.watch(used, used.message, new Slots().take());
       count = 10;
       await serve("n3", 20);
       expect(said).to.deep.equal(expected);
@@ -214,7 +214,7 @@ describe("the look for shares that were used", () => {
   }
 
   it("suspects nobody for good for a share that was spared, and whose seat another has had since", async () => {
-    const seats = new Seats();
+    const seats = new Slots();
     const useNext = (afterMs: number): StoredMessage => {
       const seat = seats.take();
       if (seat === undefined) throw new Error("no seat");
@@ -312,7 +312,7 @@ describe("the look for shares that were used", () => {
         const earlier = answer("n3", 1, nowMs + aheadMs);
         nowMs += secondMs;
         const used = answer("n3", 2, nowMs + aheadMs);
-        check.watch(used, used.message, new Seats().take());
+        check.watch(used, used.message, new Slots().take());
         count = 2;
         // The stream has stored `used`, and then the node's next try of `earlier`.
         store([{ ...earlier.message, seq: ++count, time: timeOf(nowMs + 500) }]);

@@ -1,9 +1,9 @@
 import { expect } from "chai";
 import {
   anotherQuorum,
-  whomToAsk,
+  selectNodes,
   type Choice,
-  type NewStart,
+  type QuorumChoice,
 } from "../../src/client/signing/node-selection.js";
 import { Chance } from "../support/random.js";
 
@@ -12,7 +12,7 @@ const namesIn = (text: string): string[] => text.match(/\w+/g) ?? [];
 describe("whom to ask next", () => {
   const isCulprit = (node: string): boolean => node.startsWith("bad");
   const choose = (open: string, choice: Partial<Choice>): string[] =>
-    whomToAsk({ wanted: 1, missing: 1, hopeful: 0, isCulprit, ...choice, open: namesIn(open) });
+    selectNodes({ wanted: 1, missing: 1, hopeful: 0, isCulprit, ...choice, open: namesIn(open) });
 
   const cases: [what: string, open: string, choice: Partial<Choice>, expected: string][] = [
     ["the best come first", "a b c d", { wanted: 3, missing: 3 }, "a b c"],
@@ -43,7 +43,7 @@ describe("whom to ask together", () => {
     open: string,
     tried: readonly string[],
     anyQuorum: boolean,
-    more: Partial<NewStart> = {},
+    more: Partial<QuorumChoice> = {},
   ): readonly string[] =>
     anotherQuorum({
       open: namesIn(open),
@@ -87,7 +87,7 @@ describe("whom to ask together", () => {
   }
 
   const ab = [["a", "b"]];
-  const disputed: [what: string, open: string, more: Partial<NewStart>, expected: string][] = [
+  const disputed: [what: string, open: string, more: Partial<QuorumChoice>, expected: string][] = [
     ["separates the accuser from the accused", "a b c d", { disputes: ab }, "a c d"],
     ["separates them in later runs too", "a b c d", { recent: ab }, "a c d"],
     ["prefers an earlier run's dispute to a dead node", "a b c dead", { recent: ab }, "a b c"],

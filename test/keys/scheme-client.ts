@@ -4,7 +4,7 @@ import type { KeyPolicy } from "../../src/client/api.js";
 import { openBus, type Bus } from "../../src/client/bus.js";
 import { readClientConfig } from "../../src/client/config.js";
 import { IdentityLock } from "../../src/client/identity-lock.js";
-import { dealKeyOut, type KeygenContext } from "../../src/client/keygen/keygen.js";
+import { dealAndActivate, type KeygenContext } from "../../src/client/keygen/keygen.js";
 import { Session } from "../../src/client/session.js";
 import type { KeyRecord } from "../../src/keys/key-life.js";
 import { silentLogger } from "../../src/log.js";
@@ -54,7 +54,7 @@ export class SchemeClient {
   ): Promise<KeyRecord> {
     const terms = { client: "alice", threshold, minimum, enrollmentMs: 60_000 };
     const policy = { encodings, hashes, ...more } as object;
-    return await dealKeyOut(
+    return await dealAndActivate(
       {
         ...terms,
         bus: this.bus,

@@ -1,7 +1,7 @@
 /** @module Every metric that our programs have, with an example of each label. */
 import { auditMetrics, statusMetrics } from "../../src/cli/status/metrics-file.js";
 import type { KeyMargin, StreamStatus } from "../../src/client/index.js";
-import { standingOf } from "../../src/client/status/health.js";
+import { healthOf } from "../../src/client/status/health.js";
 import { Histogram } from "../../src/metrics/measures.js";
 import { nodeMetrics } from "../../src/node/monitoring/metrics.js";
 import type { Metric } from "../../src/metrics/open-metrics.js";
@@ -84,7 +84,7 @@ export const programs: Readonly<Record<string, readonly Metric[]>> = {
     },
   ),
   "thsm status": statusMetrics({
-    standing: standingOf({ nodes: [], greetings: [], isConnected: true }),
+    standing: healthOf({ nodes: [], greetings: [], isConnected: true }),
     nodes: [{ node: "n1", alive: true, lag: 0 }],
     streams: [stream],
     margins,

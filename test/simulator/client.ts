@@ -1,6 +1,6 @@
 /** @module A client's process: the product's key records, decisions and sweepers on a simulated link. */
 import type { Bus } from "../../src/client/bus.js";
-import { EndingKeys } from "../../src/client/keys/expiring-keys.js";
+import { ExpiringKeys } from "../../src/client/keys/expiring-keys.js";
 import { KeyRecords } from "../../src/client/keys/key-records.js";
 import { OverdueKeys } from "../../src/client/keygen/overdue-keys.js";
 import type { Cluster } from "../../src/identity/cluster.js";
@@ -36,7 +36,7 @@ export class SimulatedClient {
     } as unknown as Bus;
     const tokens = cluster.tokensOf(name).map((one) => one.name);
     this.#sweepers = [
-      new EndingKeys(this.bus, name, tokens),
+      new ExpiringKeys(this.bus, name, tokens),
       new OverdueKeys({ bus: this.bus, client: name, tokens, isOurs: () => false }),
     ];
   }

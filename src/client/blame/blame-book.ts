@@ -63,12 +63,12 @@ const maxCarriedBytes = 100_000;
  */
 const pollMs = 60_000;
 const subjectsPerPoll = 64;
-const bellMs = 200;
+const readDelayMs = 200;
 const recordMs = 600_000;
 /** Keeps a flapping node from causing a report every second. */
-const leastSilenceMs = 60_000;
+const minSilenceMs = 60_000;
 /** How many recent charges are kept for results to refer to. */
-const mostRecent = 256;
+const maxRecent = 256;
 
 /** Suspicions that the ranking of nodes already reflects, and that end when the node works again. */
 const transientCodes: ReadonlySet<string> = new Set(["silent", "refuses", "disputed"]);
@@ -88,20 +88,20 @@ export class BlameBook {
   readonly #publishing = new Set<Promise<unknown>>();
   /** In polling order. */
   readonly #subjects: string[];
-  readonly #rung = new Set<string>();
-  #bell: NodeJS.Timeout | undefined;
+  readonly #toRead = new Set<string>();
+  #readTimer: NodeJS.Timeout | undefined;
 
   constructor(options: BlameBookOptions) {
     this.#options = options;
     this.#ledger = new Ledger(options.cluster);
     this.#subjects = ledgerSubjects(options.cluster);
-    const rungFor = new Map(this.#subjects.map((subject) => [storedSubject(subject), subject]));
+    const subjectOf = new Map(this.#subjects.map((subject) => [storedSubject(subject), subject]));
     // A notification only triggers a read. The stream is authoritative, because it defines the order.
     this.#subscriptions = [allBlames, allClears].map((filter) =>
       options.connection.subscribe(storedSubject(filter), {
-        callback: (error, bell) => {
-          const subject = error === null ? rungFor.get(bell.subject) : undefined;
-          if (subject !== undefined) this.#ring([subject]);
+        callback: (error, notification) => {
+          const subject = error === null ? subjectOf.get(notification.subject) : undefined;
+          if (subject !== undefined) this.#scheduleRead([subject]);
         },
       }),
     );
@@ -118,7 +118,7 @@ export class BlameBook {
         { event: "somebody-hides-what-was-said-of-a-node", subject },
         "an invalid message hides the recorded reports about a node",
       );
-    for (const { name } of cluster.nodes) this.#tell(name);
+    for (const { name } of cluster.nodes) this.#notify(name);
   }
 
   isAvoided(node: string): boolean {
@@ -133,12 +133,12 @@ export class BlameBook {
   /** Avoids the nodes until the inquiry has finished. */
   async during<T>(nodes: readonly string[], inquiry: Promise<T>): Promise<T> {
     for (const node of nodes) this.#inquiries.set(node, inquiry);
-    for (const node of nodes) this.#tell(node);
+    for (const node of nodes) this.#notify(node);
     try {
       return await inquiry;
     } finally {
       for (const node of nodes) this.#inquiries.delete(node);
-      for (const node of nodes) this.#tell(node);
+      for (const node of nodes) this.#notify(node);
     }
   }
 
@@ -163,14 +163,14 @@ export class BlameBook {
     const { log } = this.#options;
     const { node, verdict, code, evidence, rid, text } = charge;
     this.#recent.push({ node, verdict, evidence, rid });
-    if (this.#recent.length > mostRecent) this.#recent.shift();
-    if (!this.#isNews(charge)) return;
+    if (this.#recent.length > maxRecent) this.#recent.shift();
+    if (!this.#isNew(charge)) return;
     const facts = { node, rid, code, evidence: evidence[0], reason: text };
     if (verdict === "culprit") log.error({ event: "culprit", ...facts }, "culprit");
     else log.error({ event: "suspect", ...facts }, "suspect");
     this.#pending.set(node, charge);
-    this.#tell(node);
-    this.#say(charge);
+    this.#notify(node);
+    this.#report(charge);
   }
 
   /**
@@ -181,26 +181,26 @@ export class BlameBook {
     const { node, code } = charge;
     if (this.#pending.has(node)) return false;
     const { client, log } = this.#options;
-    const stands = this.#ledger
+    const isRecorded = this.#ledger
       .of(node)
       .some(
         ({ verdict, body }) =>
           verdict === "suspect" && body.client === client && body.code === code,
       );
-    if (!stands) return true;
+    if (!isRecorded) return true;
     log.warn(
       { event: "suspicion-withdrawn", node, code, reason: charge.text },
       "suspicion withdrawn",
     );
-    this.#say({ ...charge, verdict: "withdrawn" });
+    this.#report({ ...charge, verdict: "withdrawn" });
     return true;
   }
 
   /** Called when a node answers in time. Withdraws only a transient suspicion by this client. */
   answered(node: string): void {
-    const { silenceMs = leastSilenceMs } = this.#options;
+    const { silenceMs = minSilenceMs } = this.#options;
     if (this.#publishing.size > 0) return;
-    const body = this.#ownWordOn(node);
+    const body = this.#ownReportOn(node);
     if (body === undefined || !transientCodes.has(body.code)) return;
     if (Date.now() - Date.parse(body.time) < silenceMs) return;
     const text = `node ${node} answers in time again`;
@@ -214,11 +214,11 @@ export class BlameBook {
 
   close(): void {
     clearInterval(this.#timer);
-    clearTimeout(this.#bell);
+    clearTimeout(this.#readTimer);
     for (const one of this.#subscriptions) one.unsubscribe();
   }
 
-  #say(charge: Charge): void {
+  #report(charge: Charge): void {
     const { log, client } = this.#options;
     const { node } = charge;
     try {
@@ -246,7 +246,7 @@ export class BlameBook {
       const { seq } = await publisher.publish(message, { timeoutMs: recordMs });
       this.#ledger.apply({ ...message, seq, time: "" }, true);
       this.#pending.delete(node);
-      this.#tell(node);
+      this.#notify(node);
     } catch (error) {
       log.warn(
         { event: "blame-not-recorded", node, error: describeError(error) },
@@ -255,15 +255,15 @@ export class BlameBook {
     }
   }
 
-  #isNews({ node, verdict, code, maxHostile }: Charge): boolean {
+  #isNew({ node, verdict, code, maxHostile }: Charge): boolean {
     if (verdict === "culprit" || maxHostile !== undefined) return !this.isCulprit(node, maxHostile);
     if (this.#verdictOn(node) !== undefined) return false;
     // The ledger keeps one report per client and node. A transient suspicion must not replace another report.
-    const said = this.#pending.get(node) ?? this.#ownWordOn(node);
-    return said === undefined || (said.code !== code && !transientCodes.has(code));
+    const previous = this.#pending.get(node) ?? this.#ownReportOn(node);
+    return previous === undefined || (previous.code !== code && !transientCodes.has(code));
   }
 
-  #ownWordOn(node: string): Misbehaviour | undefined {
+  #ownReportOn(node: string): Misbehaviour | undefined {
     return this.#ledger.of(node).find(({ body }) => body.client === this.#options.client)?.body;
   }
 
@@ -283,24 +283,24 @@ export class BlameBook {
       )?.verdict;
   }
 
-  #tell(node: string): void {
+  #notify(node: string): void {
     this.#options.onChange(node, this.isAvoided(node));
   }
 
   #poll(): void {
     const next = this.#subjects.splice(0, subjectsPerPoll);
     this.#subjects.push(...next);
-    this.#ring(next);
+    this.#scheduleRead(next);
   }
 
   /** Schedules a read. Subjects that are notified in quick succession are read together. */
-  #ring(subjects: readonly string[]): void {
-    for (const subject of subjects) this.#rung.add(subject);
-    this.#bell ??= setTimeout(() => {
-      this.#bell = undefined;
-      const rung = [...this.#rung];
-      this.#rung.clear();
-      this.load(rung).catch((error: unknown) => {
+  #scheduleRead(subjects: readonly string[]): void {
+    for (const subject of subjects) this.#toRead.add(subject);
+    this.#readTimer ??= setTimeout(() => {
+      this.#readTimer = undefined;
+      const toRead = [...this.#toRead];
+      this.#toRead.clear();
+      this.load(toRead).catch((error: unknown) => {
         const closed = error instanceof HsmError && this.#options.connection.isClosed();
         if (!closed)
           this.#options.log.warn(
@@ -308,8 +308,8 @@ export class BlameBook {
             "cannot read the reports about misbehaving nodes",
           );
       });
-    }, bellMs);
-    this.#bell.unref();
+    }, readDelayMs);
+    this.#readTimer.unref();
   }
 }
 

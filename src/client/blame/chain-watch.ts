@@ -7,7 +7,7 @@ import { chainVerdict } from "../../evidence/evidence.js";
 import type { Answer } from "../signing/collector.js";
 import type { Charge } from "./blame-book.js";
 
-interface Seen {
+interface ChainLink {
   readonly n: number;
   readonly prev: string;
   readonly hash: string;
@@ -15,10 +15,10 @@ interface Seen {
 }
 
 /** How many messages are kept per node. */
-const memory = 32;
+const maxKept = 32;
 
 export class ChainWatch {
-  readonly #seen = new Map<string, Map<number, Seen>>();
+  readonly #seen = new Map<string, Map<number, ChainLink>>();
   readonly #charge: (charge: Charge) => void;
 
   constructor(charge: (charge: Charge) => void) {
@@ -28,13 +28,13 @@ export class ChainWatch {
   see({ body: { node, n, prev, rid, key, party }, hash, message }: Answer): void {
     let seen = this.#seen.get(node);
     if (seen === undefined) this.#seen.set(node, (seen = new Map()));
-    const link: Seen = { n, prev, hash, message };
+    const link: ChainLink = { n, prev, hash, message };
     const links = [n - 1, n, n + 1].flatMap((number) => seen.get(number) ?? []);
     const verdict = chainVerdict([...links, link], node);
     if (verdict === undefined) {
       seen.set(n, link);
       const [oldest] = seen.keys();
-      if (seen.size > memory && oldest !== undefined) seen.delete(oldest);
+      if (seen.size > maxKept && oldest !== undefined) seen.delete(oldest);
       return;
     }
     const { guilt: code, text, shown: evidence } = verdict;

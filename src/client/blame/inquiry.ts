@@ -18,7 +18,7 @@ import { readRequest } from "../../streams/open.js";
 import type { BlameBook } from "./blame-book.js";
 
 /** A signing run in which at least one share was invalid. */
-export interface Trouble {
+export interface Incident {
   readonly record: KeyRecord;
   /** The request fields that describe the inputs. The request for share proofs repeats them. */
   readonly terms: Readonly<Record<string, unknown>>;
@@ -46,42 +46,42 @@ export interface InquiryContext {
   readonly signal: AbortSignal;
 }
 
-const explainMs = 4000;
+const proofTimeoutMs = 4000;
 /** How long to wait for the remaining answers to a request. */
-const hearMs = 1000;
+const remainingAnswersMs = 1000;
 const tickMs = 50;
 const searchMs = 1000;
 
 /** Charges the nodes that sent, or may have sent, an invalid share. */
-export async function inquire(trouble: Trouble, context: InquiryContext): Promise<void> {
-  const inquiry = new Inquiry(trouble, context);
+export async function inquire(incident: Incident, context: InquiryContext): Promise<void> {
+  const inquiry = new Inquiry(incident, context);
   await inquiry.run();
 }
 
 class Inquiry {
-  readonly #trouble: Trouble;
+  readonly #incident: Incident;
   readonly #context: InquiryContext;
-  #explainRequest: SignedMessage | undefined;
+  #proofRequest: SignedMessage | undefined;
   /** The request for share proofs was stored so late that an honest node may have had no time to answer. */
   #isAskedLate = false;
-  readonly #explanations = new Map<number, Answer>();
+  readonly #proofs = new Map<number, Answer>();
   /** Answers that arrived after the signatures were combined. */
   readonly #late: Answer[] = [];
 
-  constructor(trouble: Trouble, context: InquiryContext) {
-    this.#trouble = trouble;
+  constructor(incident: Incident, context: InquiryContext) {
+    this.#incident = incident;
     this.#context = context;
   }
 
   async run(): Promise<void> {
-    const { accused, suspects } = this.#trouble;
+    const { accused, suspects } = this.#incident;
     const { book } = this.#context;
     const wrong = accused.map(({ party }) => this.#nodeOf(party));
     await book.during(wrong, this.#chargeAll());
     const asked = suspects.map((party) => this.#nodeOf(party));
     // An inquiry about another run may settle the question sooner.
     await Promise.allSettled(asked.flatMap((node) => book.inquiryInto(node) ?? []));
-    const open = suspects.filter((party) => !this.#isKnownLiar(party));
+    const open = suspects.filter((party) => !this.#isKnownCulprit(party));
     if (open.length > 0) {
       const nodes = open.map((party) => this.#nodeOf(party));
       await book.during(nodes, this.#ask(open));
@@ -89,7 +89,7 @@ class Inquiry {
   }
 
   /** Whether the party is already a culprit for this key. A known culprit is also charged with this share. */
-  #isKnownLiar(party: number): boolean {
+  #isKnownCulprit(party: number): boolean {
     const { book, keys } = this.#context;
     const node = this.#nodeOf(party);
     if (book.isCulprit(node)) {
@@ -100,19 +100,19 @@ class Inquiry {
         "a known culprit sent another share that does not combine with the others",
       );
     }
-    return book.isCulprit(node, mayBeStolen(keys.key(this.#trouble.record)));
+    return book.isCulprit(node, mayBeStolen(keys.key(this.#incident.record)));
   }
 
   async #ask(open: readonly number[]): Promise<void> {
-    const key = this.#context.keys.key(this.#trouble.record);
+    const key = this.#context.keys.key(this.#incident.record);
     if (key.verifyProof === undefined) {
-      await this.#lookAtWords(open);
+      await this.#judgeWithoutProofs(open);
       return;
     }
-    if (!(await this.#explain())) return;
+    if (!(await this.#requestProofs())) return;
     const unclear: number[] = [];
     for (const party of open) if (!(await this.#tryProve(party))) unclear.push(party);
-    const answered = this.#trouble.answers.map(({ body }) => body.party);
+    const answered = this.#incident.answers.map(({ body }) => body.party);
     const others = answered.filter((one) => !open.includes(one));
     let isClear = unclear.length < open.length;
     if (!isClear) {
@@ -120,13 +120,13 @@ class Inquiry {
       for (const party of others) isClear = (await this.#tryProve(party)) || isClear;
     }
     // If no node sent a proof, the streams may be stalled, so silence is no evidence.
-    if (this.#explanations.size === 0 || this.#isAskedLate) return;
-    const silent = unclear.filter((party) => !this.#explanations.has(party));
+    if (this.#proofs.size === 0 || this.#isAskedLate) return;
+    const silent = unclear.filter((party) => !this.#proofs.has(party));
     for (const party of silent) this.#suspect(party);
     if (isClear || silent.length > 0 || key.provesByOthers !== false) return;
     // Anyone who knows an imported key's primes can forge a proof for an invalid share. Parties that sent no
     // proof are suspected first.
-    const mute = others.filter((party) => !this.#explanations.has(party));
+    const mute = others.filter((party) => !this.#proofs.has(party));
     for (const party of mute) this.#suspect(party);
     if (mute.length > 0) return;
     for (const party of unclear) {
@@ -136,11 +136,11 @@ class Inquiry {
   }
 
   /** For schemes without share proofs, the answers and their round messages are the only evidence. */
-  async #lookAtWords(open: readonly number[]): Promise<void> {
+  async #judgeWithoutProofs(open: readonly number[]): Promise<void> {
     const { cluster, keys } = this.#context;
-    const { record, requests } = this.#trouble;
+    const { record, requests } = this.#incident;
     const key = keys.key(record);
-    if (key.anyQuorum) for (const message of requests) await this.#hearOut(message);
+    if (key.anyQuorum) for (const message of requests) await this.#awaitRemainingAnswers(message);
     let isClear = false;
     for (const party of open) isClear = (await this.#tryProve(party)) || isClear;
     if (isClear) return;
@@ -166,7 +166,7 @@ class Inquiry {
   }
 
   /** Waits for the remaining answers to a request, because more answers allow more conclusions. */
-  async #hearOut(message: SignedMessage): Promise<void> {
+  async #awaitRemainingAnswers(message: SignedMessage): Promise<void> {
     const { collector, signal } = this.#context;
     const { rid, parties } = readRequest(message);
     const missing = (): number[] =>
@@ -174,7 +174,7 @@ class Inquiry {
         (party) =>
           !this.#answers.some(({ body }) => body.request === message.hash && body.party === party),
       );
-    const untilMs = Date.now() + hearMs;
+    const untilMs = Date.now() + remainingAnswersMs;
     const take = (answer: Answer): void => {
       if (answer.body.request === message.hash && missing().includes(answer.body.party)) {
         this.#late.push(answer);
@@ -191,34 +191,34 @@ class Inquiry {
 
   /** All answers with shares, including late ones. */
   get #answers(): readonly Answer[] {
-    return [...this.#trouble.answers, ...this.#late];
+    return [...this.#incident.answers, ...this.#late];
   }
 
   /**
    * Requests share proofs from all parties that answered. Returns false if the request could not be published.
    */
-  async #explain(): Promise<boolean> {
-    const { terms, rid: of, answers } = this.#trouble;
+  async #requestProofs(): Promise<boolean> {
+    const { terms, rid: of, answers } = this.#incident;
     const { collector, publish, signal } = this.#context;
     const rid = toBase64url(randomBytes(16));
     const parties = answers.map(({ body }) => body.party).toSorted((a, b) => a - b);
-    const untilMs = Date.now() + explainMs;
+    const untilMs = Date.now() + proofTimeoutMs;
     const expires = new Date(untilMs).toISOString();
     const take = (answer: Answer): void => this.#take(answer, parties);
     try {
       const fields = { ...terms, kind: "explain", rid, parties, expires, attempt: 1, of } as const;
       const { message, stored } = publish(fields, untilMs);
-      this.#explainRequest = message;
+      this.#proofRequest = message;
       collector.expect(message, rid, take);
       await stored;
-      this.#isAskedLate = untilMs - Date.now() < explainMs / 2;
+      this.#isAskedLate = untilMs - Date.now() < proofTimeoutMs / 2;
       let searchAtMs = Date.now() + searchMs;
-      while (this.#explanations.size < parties.length && Date.now() < untilMs && !signal.aborted) {
+      while (this.#proofs.size < parties.length && Date.now() < untilMs && !signal.aborted) {
         await delay(tickMs);
         if (Date.now() < searchAtMs) continue;
         searchAtMs = Date.now() + searchMs;
         for (const party of parties) {
-          if (this.#explanations.has(party)) continue;
+          if (this.#proofs.has(party)) continue;
           collector.fetch(this.#nodeOf(party), message).catch(() => undefined);
         }
       }
@@ -226,25 +226,23 @@ class Inquiry {
     } catch {
       return false;
     } finally {
-      if (this.#explainRequest !== undefined) collector.forget(this.#explainRequest, take);
+      if (this.#proofRequest !== undefined) collector.forget(this.#proofRequest, take);
     }
   }
 
   #take(answer: Answer, parties: readonly number[]): void {
     const { party, node, request: bound, shares } = answer.body;
     const isOurs =
-      bound === this.#explainRequest?.hash &&
-      parties.includes(party) &&
-      this.#nodeOf(party) === node;
+      bound === this.#proofRequest?.hash && parties.includes(party) && this.#nodeOf(party) === node;
     // A refusal does not count as a share proof.
-    if (isOurs && shares !== undefined && !this.#explanations.has(party)) {
-      this.#explanations.set(party, answer);
+    if (isOurs && shares !== undefined && !this.#proofs.has(party)) {
+      this.#proofs.set(party, answer);
     }
   }
 
   /** Charges the parties whose shares were proven invalid during combination. */
   async #chargeAll(): Promise<void> {
-    for (const { party, reason } of this.#trouble.accused) {
+    for (const { party, reason } of this.#incident.accused) {
       // The proof fails if the key's record cannot be read. The party is then reported as a suspect.
       if (!(await this.#tryProve(party))) this.#suspect(party, reason);
     }
@@ -253,22 +251,22 @@ class Inquiry {
   /** Charges the party with the smallest set of messages that proves misbehaviour. Returns false if none does. */
   async #tryProve(party: number): Promise<boolean> {
     const { cluster, keys, book } = this.#context;
-    const { record, requests, rid } = this.#trouble;
+    const { record, requests, rid } = this.#incident;
     const answers = this.#answers;
     const node = this.#nodeOf(party);
     const charter = await keys.charter(record.dealing, party).catch(() => []);
-    const explanation = this.#explanations.get(party);
+    const proof = this.#proofs.get(party);
     const own = answers.filter(({ body }) => body.party === party);
-    const mine = [...own, ...(explanation === undefined ? [] : [explanation])];
-    const explained = [...this.#explanations.values()];
+    const mine = [...own, ...(proof === undefined ? [] : [proof])];
+    const proofs = [...this.#proofs.values()];
     const attempts = requests.map(({ hash }) =>
       answers.filter(({ body }) => body.request === hash),
     );
     const sets = keys.key(record).mixesAttempts
-      ? [own, [...mine, ...answers], [...mine, ...answers, ...explained]]
+      ? [own, [...mine, ...answers], [...mine, ...answers, ...proofs]]
       : [...own.map((one) => [one]), ...attempts];
     for (const used of sets) {
-      const messages = withRequests(charter, [...requests, this.#explainRequest], used);
+      const messages = withRequests(charter, [...requests, this.#proofRequest], used);
       const { guilt, text, shown, maxHostile } = weigh(cluster, node, messages);
       if (guilt === undefined) continue;
       book.charge({
@@ -291,15 +289,15 @@ class Inquiry {
 
   #suspect(party: number, reason?: string): void {
     const node = this.#nodeOf(party);
-    const seconds = explainMs / 1000;
-    const text = `node ${node} sent a share for request ${this.#trouble.rid} that does not combine with the others, and sent no share proof within ${seconds} s`;
+    const seconds = proofTimeoutMs / 1000;
+    const text = `node ${node} sent a share for request ${this.#incident.rid} that does not combine with the others, and sent no share proof within ${seconds} s`;
     const code = reason === undefined ? "no-explanation" : "suspect-share";
     this.#charge(party, "suspect", code, reason ?? text);
   }
 
   /** Charges the party, with its own answers as evidence. */
   #charge(party: number, verdict: "culprit" | "suspect", code: string, text: string): void {
-    const { record, rid } = this.#trouble;
+    const { record, rid } = this.#incident;
     const answers = this.#answers;
     const own = answers.filter(({ body }) => body.party === party);
     this.#context.book.charge({
@@ -316,7 +314,7 @@ class Inquiry {
   }
 
   #nodeOf(party: number): string {
-    return this.#trouble.record.dealing.parties[party - 1] ?? "";
+    return this.#incident.record.dealing.parties[party - 1] ?? "";
   }
 }
 

@@ -11,20 +11,20 @@ import { readShare, verifySender } from "../../streams/open.js";
 import type { StreamReader } from "../../streams/read.js";
 import { streamNames } from "../../streams/subjects.js";
 import type { Answer } from "../signing/collector.js";
-import type { Seat } from "../signing/slots.js";
+import type { Slot } from "../signing/slots.js";
 import type { BlameBook, Charge } from "./blame-book.js";
 import { StoredShares, type UsedShare } from "./stored-shares.js";
 
 /** A share that was used. */
-interface Used extends UsedShare {
+interface WatchedShare extends UsedShare {
   readonly hash: string;
   /** The subject is a reusable slot, so it may hold an earlier or a later answer. */
-  readonly isAtSeat: boolean;
+  readonly isInSlot: boolean;
 }
 
 /** A share that is being checked. */
-interface Due extends Used {
-  lookAtMs: number;
+interface PendingCheck extends WatchedShare {
+  checkAtMs: number;
   tries: number;
   /** When a newer share was first seen on the stream. */
   overtakenMs?: number;
@@ -32,12 +32,12 @@ interface Due extends Used {
   earlierMs?: number;
   isMissing: boolean;
   /** The request's slot, which is not reused during the check. */
-  readonly seat?: Seat | undefined;
+  readonly slot?: Slot | undefined;
   /** The charge if the share is missing. Absent if it is checked only because another share was missing. */
   readonly charge?: (seconds: number) => Charge;
 }
 
-const firstLookMs = 1000;
+const firstCheckMs = 1000;
 const sweepMs = 250;
 /**
  * A client that signs rarely sees too few newer shares to decide. It waits this long after the first newer one,
@@ -46,21 +46,21 @@ const sweepMs = 250;
 const quietMs = 300_000;
 /** The check of a share ends after this time. */
 const giveUpMs = 600_000;
-const mostAtOnce = 32;
+const maxConcurrent = 32;
 /** The average sampling rate. A node that hides many shares is sampled within a second. */
-const looksPerSecond = 16;
+const checksPerSecond = 16;
 const secondMs = 1000;
 /** How many missing shares are still watched after their nodes were charged. */
-const mostMissing = 64;
+const maxMissing = 64;
 /**
  * How often a share and a newer one are read before a node is charged. Any replica may answer a read, and a
  * lagging replica has neither.
  */
 const confirmations = 12;
 /** How many unsampled shares are kept per node. They are checked if one of the node's shares is missing. */
-const mostSpared = 256;
+const maxUnsampled = 256;
 /** For how many subjects the last sequence number is kept. */
-const mostBefore = 4096;
+const maxSubjects = 4096;
 
 export class StoredCheck {
   readonly #cluster: Cluster;
@@ -68,19 +68,19 @@ export class StoredCheck {
   readonly #book: Pick<BlameBook, "charge" | "withdraw">;
   readonly #log: Logger;
   readonly #now: () => number;
-  readonly #due = new Set<Due>();
+  readonly #due = new Set<PendingCheck>();
   readonly #timer: NodeJS.Timeout;
-  #looking: Promise<void> | undefined;
+  #checking: Promise<void> | undefined;
   /** The number of shares used in this second and in the previous one. */
   #used = { count: 0, before: 0, untilMs: 0 };
-  readonly #spared = new Map<string, Used[]>();
+  readonly #unsampled = new Map<string, WatchedShare[]>();
   /** The charge that this check has made against each node. */
   readonly #charges = new Map<string, Charge>();
   readonly #stored = new StoredShares();
   /** Subject → the sequence number of its last message at the previous read. */
-  readonly #before = new Map<string, number>();
+  readonly #lastSeq = new Map<string, number>();
   /** Nodes with a missing share that is no longer watched. Their charge is not withdrawn. */
-  readonly #owing = new Set<string>();
+  readonly #unresolved = new Set<string>();
 
   constructor(
     cluster: Cluster,
@@ -98,13 +98,13 @@ export class StoredCheck {
     this.#timer.unref();
   }
 
-  /** Registers a share that was used. `seat` is the slot of its request, if it has one. */
-  watch({ body, hash, message }: Answer, request: SignedMessage, seat?: Seat): void {
+  /** Registers a share that was used. `slot` is the slot of its request, if it has one. */
+  watch({ body, hash, message }: Answer, request: SignedMessage, slot?: Slot): void {
     const { node, rid, key, party, n, time } = body;
     const { subject } = message;
     const times = { signedMs: Date.parse(time), seenMs: this.#now() };
-    const used = { node, subject, hash, n, ...times, isAtSeat: seat !== undefined };
-    if (this.#isSpared(used.seenMs)) {
+    const used = { node, subject, hash, n, ...times, isInSlot: slot !== undefined };
+    if (this.#isUnsampled(used.seenMs)) {
       this.#remember(used);
       return;
     }
@@ -119,43 +119,43 @@ export class StoredCheck {
       key,
       party,
     });
-    seat?.hold();
-    this.#lookLater({ ...used, seat, charge });
+    slot?.hold();
+    this.#schedule({ ...used, slot, charge });
   }
 
-  #lookLater(used: Pick<Due, keyof Used | "seat" | "charge">): void {
-    this.#due.add({ ...used, lookAtMs: used.seenMs + firstLookMs, tries: 0, isMissing: false });
+  #schedule(used: Pick<PendingCheck, keyof WatchedShare | "slot" | "charge">): void {
+    this.#due.add({ ...used, checkAtMs: used.seenMs + firstCheckMs, tries: 0, isMissing: false });
   }
 
-  #remember(used: Used): void {
-    const spared = this.#spared.get(used.node) ?? [];
-    this.#spared.set(used.node, spared);
-    spared.push(used);
-    if (spared.length > mostSpared) spared.shift();
+  #remember(used: WatchedShare): void {
+    const unsampled = this.#unsampled.get(used.node) ?? [];
+    this.#unsampled.set(used.node, unsampled);
+    unsampled.push(used);
+    if (unsampled.length > maxUnsampled) unsampled.shift();
   }
 
-  #isSpared(now: number): boolean {
+  #isUnsampled(now: number): boolean {
     if (now >= this.#used.untilMs) {
       const isNext = now < this.#used.untilMs + secondMs;
       this.#used = { count: 0, before: isNext ? this.#used.count : 0, untilMs: now + secondMs };
     }
     this.#used.count += 1;
-    return Math.random() * this.#used.before >= looksPerSecond;
+    return Math.random() * this.#used.before >= checksPerSecond;
   }
 
   /**
    * Checks each undecided share one last time, within the timeout. Closing the client does not shorten a node's
    * grace period.
    */
-  async settle(patienceMs: number): Promise<void> {
+  async settle(timeoutMs: number): Promise<void> {
     const open = [...this.#due].filter(({ isMissing }) => !isMissing);
-    if (open.length === 0 || patienceMs <= 0 || this.#reader.isClosed) return;
-    const lookAtOpen = async (): Promise<void> => {
-      await this.#looking;
-      for (const due of open) due.lookAtMs = 0;
-      await this.#look();
+    if (open.length === 0 || timeoutMs <= 0 || this.#reader.isClosed) return;
+    const checkOpen = async (): Promise<void> => {
+      await this.#checking;
+      for (const due of open) due.checkAtMs = 0;
+      await this.#check();
     };
-    await Promise.race([lookAtOpen(), delay(patienceMs, undefined, { ref: false })]);
+    await Promise.race([checkOpen(), delay(timeoutMs, undefined, { ref: false })]);
   }
 
   close(): void {
@@ -163,29 +163,29 @@ export class StoredCheck {
   }
 
   #sweep(): void {
-    if (this.#due.size > 0) void this.#look();
+    if (this.#due.size > 0) void this.#check();
   }
 
-  #look(): Promise<void> {
-    this.#looking ??= this.#lookAtDue().finally(() => {
-      this.#looking = undefined;
+  #check(): Promise<void> {
+    this.#checking ??= this.#checkDue().finally(() => {
+      this.#checking = undefined;
     });
-    return this.#looking;
+    return this.#checking;
   }
 
-  async #lookAtDue(): Promise<void> {
+  async #checkDue(): Promise<void> {
     const now = this.#now();
-    const due = [...this.#due].filter(({ lookAtMs }) => lookAtMs <= now);
-    for (let i = 0; i < due.length; i += mostAtOnce) {
-      await Promise.all(due.slice(i, i + mostAtOnce).map((one) => this.#lookFor(one)));
+    const due = [...this.#due].filter(({ checkAtMs }) => checkAtMs <= now);
+    for (let i = 0; i < due.length; i += maxConcurrent) {
+      await Promise.all(due.slice(i, i + maxConcurrent).map((one) => this.#checkOne(one)));
     }
     await Promise.all(due.filter((one) => this.#due.has(one)).map((one) => this.#judge(one)));
   }
 
-  async #lookFor(due: Due): Promise<void> {
-    const { node, subject, hash, isAtSeat } = due;
+  async #checkOne(due: PendingCheck): Promise<void> {
+    const { node, subject, hash, isInSlot } = due;
     due.tries += 1;
-    due.lookAtMs = this.#now() + firstLookMs * 2 ** Math.min(due.tries, 6);
+    due.checkAtMs = this.#now() + firstCheckMs * 2 ** Math.min(due.tries, 6);
     try {
       const entry = await this.#reader.lastEntry(streamNames.shares, subject);
       if (entry === undefined) return;
@@ -197,8 +197,8 @@ export class StoredCheck {
       }
       // If the slot was not reserved, a later answer may cover the share. A client can read only the last
       // message.
-      const isReserved = !isAtSeat || due.seat !== undefined;
-      if (isAtSeat && "message" in entry && this.#isEarlierAnswer(entry.message, due)) {
+      const isReserved = !isInSlot || due.slot !== undefined;
+      if (isInSlot && "message" in entry && this.#isEarlierAnswer(entry.message, due)) {
         due.earlierMs = Date.parse(entry.message.time);
         return;
       }
@@ -217,7 +217,7 @@ export class StoredCheck {
   }
 
   /** Whether the node signed this message before the share. Then the share has not been stored after it. */
-  #isEarlierAnswer(message: SignedMessage, { n }: Used): boolean {
+  #isEarlierAnswer(message: SignedMessage, { n }: WatchedShare): boolean {
     try {
       const body = readShare(message);
       verifySender(this.#cluster, message, body, "node");
@@ -233,17 +233,17 @@ export class StoredCheck {
    * request.
    */
   #wasThere(subject: string, seq: number): boolean {
-    const wasThere = this.#before.get(subject) === seq;
-    this.#before.delete(subject);
-    this.#before.set(subject, seq);
-    const [oldest = subject] = this.#before.keys();
-    if (this.#before.size > mostBefore) this.#before.delete(oldest);
+    const wasThere = this.#lastSeq.get(subject) === seq;
+    this.#lastSeq.delete(subject);
+    this.#lastSeq.set(subject, seq);
+    const [oldest = subject] = this.#lastSeq.keys();
+    if (this.#lastSeq.size > maxSubjects) this.#lastSeq.delete(oldest);
     return wasThere;
   }
 
   /** Stops watching a share that was not found. */
-  #drop(due: Due): void {
-    if (due.isMissing) this.#owing.add(due.node);
+  #drop(due: PendingCheck): void {
+    if (due.isMissing) this.#unresolved.add(due.node);
     this.#end(due);
   }
 
@@ -251,19 +251,19 @@ export class StoredCheck {
    * Ends a check. When a node's last check ends, its charge is withdrawn. The check stays open while the
    * withdrawal is not yet possible.
    */
-  #end(due: Due): void {
-    const { node, seat } = due;
+  #end(due: PendingCheck): void {
+    const { node, slot } = due;
     const charge = this.#charges.get(node);
     const isLast = [...this.#due].every((one) => one === due || one.node !== node);
-    if (charge !== undefined && isLast && !this.#owing.has(node)) {
+    if (charge !== undefined && isLast && !this.#unresolved.has(node)) {
       const text = `the missing shares of node ${node} are now in the audit log`;
       if (!this.#book.withdraw({ ...charge, text, messages: [] })) return;
       this.#charges.delete(node);
     }
-    if (this.#due.delete(due)) seat?.leave();
+    if (this.#due.delete(due)) slot?.leave();
   }
 
-  async #judge(due: Due): Promise<void> {
+  async #judge(due: PendingCheck): Promise<void> {
     const now = this.#now();
     const ageMs = now - due.seenMs;
     // If the stream stores no shares at all, because it is full or has no leader, the node is not at fault.
@@ -278,14 +278,14 @@ export class StoredCheck {
   }
 
   /** After an outage, a node's retries arrive in any order. An earlier answer may then cover the share. */
-  #mayBeHidden(due: Due): boolean {
+  #mayBeHidden(due: PendingCheck): boolean {
     return due.earlierMs !== undefined && this.#stored.wasSignedBy(due, due.earlierMs);
   }
 
   /** Whether repeated reads all find the newer share, but not this one. */
-  async #isAbsent({ subject }: Due, newer: UsedShare): Promise<boolean> {
+  async #isAbsent({ subject }: PendingCheck, newer: UsedShare): Promise<boolean> {
     // A message that was already on the subject answers an earlier request in the same slot.
-    const wanted = [subject, newer.subject].map((one) => this.#before.get(one) ?? 0);
+    const wanted = [subject, newer.subject].map((one) => this.#lastSeq.get(one) ?? 0);
     const lastOn = async (one: string): Promise<number> =>
       (await this.#reader.lastEntry(streamNames.shares, one))?.seq ?? 0;
     try {
@@ -301,7 +301,7 @@ export class StoredCheck {
     }
   }
 
-  #miss(due: Due, ageMs: number): void {
+  #miss(due: PendingCheck, ageMs: number): void {
     const { node } = due;
     due.isMissing = true;
     if (due.charge !== undefined) {
@@ -309,9 +309,9 @@ export class StoredCheck {
       if (!this.#charges.has(node)) this.#charges.set(node, charge);
       this.#book.charge(charge);
     }
-    if ([...this.#due].filter((one) => one.isMissing).length > mostMissing) this.#drop(due);
+    if ([...this.#due].filter((one) => one.isMissing).length > maxMissing) this.#drop(due);
     // Unsampled shares may be missing too. The charge is withdrawn only when they are all found.
-    for (const used of this.#spared.get(node) ?? []) this.#lookLater(used);
-    this.#spared.delete(node);
+    for (const used of this.#unsampled.get(node) ?? []) this.#schedule(used);
+    this.#unsampled.delete(node);
   }
 }

@@ -25,11 +25,11 @@ const secondMs = 1000;
 /** A node republishes a share at least every 1.5 s, so it tries at least twice in this many seconds of a working stream. */
 const ownSeconds = 5;
 /** After an outage, a node's pause between tries equals the length of the outage, up to this limit. */
-const mostPauseSeconds = 10;
+const maxPauseSeconds = 10;
 /** The same for shares of any node: a node takes at most half a minute to notice that its own link is dead. */
 const anySeconds = 55;
 /** How many seconds are kept per node. */
-const mostSeconds = 64;
+const maxSeconds = 64;
 
 export class StoredShares {
   /** Node → second → its newest share that was stored in that second. */
@@ -42,7 +42,7 @@ export class StoredShares {
     const second = secondOf(share.storedMs);
     if (share.n >= (seconds.get(second)?.n ?? 0)) seconds.set(second, share);
     const [oldest = second] = seconds.keys();
-    if (seconds.size > mostSeconds) seconds.delete(oldest);
+    if (seconds.size > maxSeconds) seconds.delete(oldest);
   }
 
   /** In the order of storage. The client may use shares in another order than their nodes published them. */
@@ -63,7 +63,7 @@ export class StoredShares {
     const [first, enough, last] = [own[0], own[ownSeconds - 1], own.at(-1)];
     if (first === undefined || enough === undefined || last === undefined) return false;
     const idleSeconds = enough - Math.min(first, secondOf(share.seenMs) + 1) - (ownSeconds - 1);
-    return last >= enough + Math.min(mostPauseSeconds, idleSeconds);
+    return last >= enough + Math.min(maxPauseSeconds, idleSeconds);
   }
 
   /** Whether the share was already signed at a time of the stream's clock. */

@@ -4,9 +4,9 @@ import { open, readdir, realpath } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { parseKeyFile, type KeyInFile } from "./key-file.js";
 
-const mostBytes = 65_536;
+const maxBytes = 65_536;
 /** Limits the search, because a name server may keep the keys of ten thousand zones in one directory. */
-const patienceMs = 3000;
+const searchMs = 3000;
 
 /** Returns the file itself first. Skips subdirectories, and files that cannot be read or decrypted. */
 export async function copiesOf(
@@ -17,7 +17,7 @@ export async function copiesOf(
   const own = await realpath(file).catch(() => file);
   const directory = dirname(own);
   const copies = [own];
-  const untilMs = Date.now() + patienceMs;
+  const untilMs = Date.now() + searchMs;
   const names: string[] = await readdir(directory).catch(() => []);
   for (const name of names.toSorted((one, other) => one.localeCompare(other))) {
     const path = join(directory, name);
@@ -41,7 +41,7 @@ async function readSmall(path: string): Promise<Buffer | undefined> {
   const file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
   try {
     const stats = await file.stat();
-    return stats.isFile() && stats.size <= mostBytes ? await file.readFile() : undefined;
+    return stats.isFile() && stats.size <= maxBytes ? await file.readFile() : undefined;
   } finally {
     await file.close();
   }

@@ -1,9 +1,9 @@
 /** @module Controls the dealer process of an import. Only that process parses the key file and deals the key. */
 import type { PublicRecord } from "../../scheme/index.js";
 import { DealingProcess } from "../keygen/dealing-process.js";
-import type { ForeignKey, KeyFileWish } from "./read-key.js";
+import type { ForeignKey, KeyFileOptions } from "./read-key.js";
 
-export class ForeignDealer extends DealingProcess {
+export class ImportDealer extends DealingProcess {
   /** `file` is the file's content, or a descriptor that the child inherits and the caller closes. */
   constructor(file: number | Uint8Array) {
     super([file]);
@@ -13,11 +13,11 @@ export class ForeignDealer extends DealingProcess {
    * Returns the public part of the key. Undefined if a passphrase is needed: call again with it.
    * @throws HsmError for an unusable key; `ERR_ABORTED`; `ERR_KEY_ABANDONED` if the child has exited
    */
-  async read(wish: KeyFileWish, signal: AbortSignal): Promise<ForeignKey | undefined> {
-    const said = await this.ask({ op: "read", wish }, signal, (message) =>
+  async read(options: KeyFileOptions, signal: AbortSignal): Promise<ForeignKey | undefined> {
+    const reply = await this.ask({ op: "read", wish: options }, signal, (message) =>
       message.op === "read" ? message : undefined,
     );
-    return said.key;
+    return reply.key;
   }
 
   /** Deals the key that `read` has loaded, and returns its public record. @throws HsmError as `read` */

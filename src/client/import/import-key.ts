@@ -14,8 +14,8 @@ import type { DnskeyInfo, ImportedKey, ImportKeyOptions, KeyInfo } from "../api.
 import type { Bus } from "../bus.js";
 import { defaultPolicyOf } from "../keygen/key-proposal.js";
 import { dnskeysOf } from "./dnskeys.js";
-import { ForeignDealer } from "./foreign-dealer.js";
-import type { ForeignKey, KeyFileWish } from "./read-key.js";
+import { ImportDealer } from "./foreign-dealer.js";
+import type { ForeignKey, KeyFileOptions } from "./read-key.js";
 
 type Policy = NonNullable<ImportKeyOptions["policy"]>;
 
@@ -26,7 +26,7 @@ export interface ImportContext {
   readonly requireSize: (modulusBits: number, signal: AbortSignal) => Promise<void>;
   /** Deals the key that the dealer process holds, and activates it. */
   readonly make: (
-    dealer: ForeignDealer,
+    dealer: ImportDealer,
     algorithm: KeyAlgorithm,
     policy: Policy,
   ) => Promise<KeyInfo>;
@@ -42,7 +42,7 @@ export async function importKey(
   signal: AbortSignal,
 ): Promise<ImportedKey> {
   const source = await openSource(options);
-  const dealer = new ForeignDealer(source.input);
+  const dealer = new ImportDealer(source.input);
   try {
     // The child has a descriptor of its own.
     await source.close();
@@ -93,12 +93,12 @@ async function openSource({ file: path, content }: ImportKeyOptions): Promise<So
 
 /** Asks for the passphrase if the file is encrypted. */
 async function readKey(
-  dealer: ForeignDealer,
-  wish: KeyFileWish,
+  dealer: ImportDealer,
+  options: KeyFileOptions,
   { file, passphrase }: ImportKeyOptions,
   signal: AbortSignal,
 ): Promise<ForeignKey> {
-  const found = await dealer.read(wish, signal);
+  const found = await dealer.read(options, signal);
   if (found !== undefined) return found;
   if (passphrase === undefined) {
     throw new HsmError("ERR_INVALID_ARGUMENT", `${file} is encrypted: a passphrase is required`);
@@ -106,7 +106,7 @@ async function readKey(
   for (const candidate of [await passphrase()].flat()) {
     const secret = Buffer.from(candidate, "utf8");
     try {
-      const opened = await dealer.read({ ...wish, passphrase: secret }, signal);
+      const opened = await dealer.read({ ...options, passphrase: secret }, signal);
       if (opened !== undefined) return opened;
     } catch (error) {
       if (!(error instanceof HsmError) || error.code !== "ERR_WRONG_PIN") throw error;

@@ -17,7 +17,7 @@ import { copiesOf } from "./copies.js";
 import { wholeOf } from "./elliptic-key.js";
 import { parseKeyFile, type KeyInFile } from "./key-file.js";
 
-export interface KeyFileWish extends DealableOptions {
+export interface KeyFileOptions extends DealableOptions {
   /** The file's path, for the search for copies. Absent unless it is a regular file. */
   readonly path?: string;
   /** In UTF-8. */
@@ -39,7 +39,7 @@ export interface ForeignKey {
   readonly copies: readonly string[];
 }
 
-const mostBytes = 1 << 20;
+const maxBytes = 1 << 20;
 
 /** Reads a descriptor to its end. The result is secret. @throws HsmError `ERR_INVALID_ARGUMENT` */
 export async function readAll(descriptor: number): Promise<Uint8Array> {
@@ -49,7 +49,7 @@ export async function readAll(descriptor: number): Promise<Uint8Array> {
     for await (const chunk of createReadStream("", { fd: descriptor }) as AsyncIterable<Buffer>) {
       chunks.push(chunk);
       length += chunk.length;
-      if (length > mostBytes)
+      if (length > maxBytes)
         throw new HsmError(
           "ERR_INVALID_ARGUMENT",
           "the file is too large to be a key file: the limit is 1 MiB",
@@ -71,11 +71,14 @@ export interface ReadKey {
  * Undefined if the file is encrypted and there is no passphrase.
  * @throws HsmError as `parseKeyFile` and `requireDealable`
  */
-export async function readKey(bytes: Uint8Array, wish: KeyFileWish): Promise<ReadKey | undefined> {
-  const { path, passphrase } = wish;
+export async function readKey(
+  bytes: Uint8Array,
+  options: KeyFileOptions,
+): Promise<ReadKey | undefined> {
+  const { path, passphrase } = options;
   const found = parseKeyFile(bytes, passphrase);
   if (found === undefined) return undefined;
-  if (found.kind === "rsa") requireDealable(found, wish);
+  if (found.kind === "rsa") requireDealable(found, options);
   const { kind, algorithm } = found;
   const publicKey = publicKeyOf(found);
   const isSame = (other: KeyInFile): boolean => publicKeyOf(other) === publicKey;

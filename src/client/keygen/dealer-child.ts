@@ -11,7 +11,7 @@ import { publicNumbersOf } from "../../keys/group-key.js";
 import { publicKeyDer } from "../../keys/public-key.js";
 import { openKey, schemeOf, type Dealt } from "../../scheme/index.js";
 import { sealShare } from "../../streams/sealing.js";
-import { readAll, readKey, type ForeignKey, type KeyFileWish } from "../import/read-key.js";
+import { readAll, readKey, type ForeignKey, type KeyFileOptions } from "../import/read-key.js";
 import { GatheredKey } from "../redeal/gathered-key.js";
 import { keyFileDescriptor, type FromDealer, type ToDealer } from "./dealer-protocol.js";
 
@@ -28,10 +28,10 @@ concealProcess();
 process.on("disconnect", () => process.kill(process.pid, "SIGKILL"));
 // Ctrl-C reaches the whole process group. The parent decides what happens to the key.
 process.on("SIGINT", () => undefined);
-process.on("message", (wish: ToDealer) => {
-  handle(wish).catch((error: unknown) => {
+process.on("message", (request: ToDealer) => {
+  handle(request).catch((error: unknown) => {
     const { code, message } = asHsmError(error, "ERR_INTERNAL", describeError(error));
-    tell({ op: "failed", code, message });
+    reply({ op: "failed", code, message });
   });
 });
 
@@ -40,12 +40,12 @@ async function handle(message: ToDealer): Promise<void> {
     case "prepare": {
       const scheme = schemeOf(message);
       if (scheme === undefined) throw new Error(`unknown scheme ${message.scheme}`);
-      prepared = scheme.prepare(message.size, () => tell({ op: "part" }));
+      prepared = scheme.prepare(message.size, () => reply({ op: "part" }));
       await prepared;
       return;
     }
     case "read": {
-      tell({ op: "read", ...(await adopt(message.wish)) });
+      reply({ op: "read", ...(await loadKeyFile(message.wish)) });
       return;
     }
     case "deal": {
@@ -53,30 +53,30 @@ async function handle(message: ToDealer): Promise<void> {
       const deal = await prepared;
       prepared = undefined;
       dealt = await deal(message.parties, message.threshold);
-      tell({ op: "dealt", record: dealt.record });
+      reply({ op: "dealt", record: dealt.record });
       return;
     }
     case "seal": {
       if (dealt === undefined) throw new Error("the key has not been dealt yet");
       const plain = dealt.secretOf(message.to.party);
       try {
-        tell({ op: "sealed", sealed: await sealShare(message.to, plain) });
+        reply({ op: "sealed", sealed: await sealShare(message.to, plain) });
       } catch {
-        tell({ op: "unsealable", sealingKey: message.to.sealingKey });
+        reply({ op: "unsealable", sealingKey: message.to.sealingKey });
       } finally {
         plain.fill(0);
       }
       return;
     }
     case "back-up": {
-      tell({ op: "backed-up", file: await backUp(message) });
+      reply({ op: "backed-up", file: await backUp(message) });
       return;
     }
     case "listen": {
       const { key } = message;
       const one = await GatheredKey.open();
       gathered.set(key, one);
-      tell({ op: "listening", key, sealingKey: one.sealingKey });
+      reply({ op: "listening", key, sealingKey: one.sealingKey });
       return;
     }
     case "pass": {
@@ -84,16 +84,16 @@ async function handle(message: ToDealer): Promise<void> {
       const { key, party } = sealed;
       try {
         const passed = await gatheredFor(key).pass(sealed, sealingKey);
-        tell({ op: "passed", key, party, sealed: passed });
+        reply({ op: "passed", key, party, sealed: passed });
       } catch (error) {
-        tell({ op: "passed", key, party, fault: describeError(error) });
+        reply({ op: "passed", key, party, fault: describeError(error) });
       }
       return;
     }
     case "take": {
       const { key, party } = message.sealed;
       const fault = await faultOf(() => gatheredFor(key).takeShare(message.sealed, message.record));
-      tell({ op: "taken", key, by: String(party), fault });
+      reply({ op: "taken", key, by: String(party), fault });
       return;
     }
     case "take-part": {
@@ -101,7 +101,7 @@ async function handle(message: ToDealer): Promise<void> {
       const fault = await faultOf(() =>
         gatheredFor(key).takePart(custodian, given, readBackup(backup)),
       );
-      tell({ op: "taken", key, by: custodian, fault });
+      reply({ op: "taken", key, by: custodian, fault });
       return;
     }
     case "join": {
@@ -120,16 +120,16 @@ async function handle(message: ToDealer): Promise<void> {
           whole.fill(0);
         }
       });
-      tell({ op: "joined", key: message.key });
+      reply({ op: "joined", key: message.key });
     }
   }
 }
 
 /** Loads the key file. Returns no key if a passphrase is needed. @throws HsmError as `readKey` */
-async function adopt(wish: KeyFileWish): Promise<{ key?: ForeignKey }> {
+async function loadKeyFile(options: KeyFileOptions): Promise<{ key?: ForeignKey }> {
   keyFile ??= readAll(keyFileDescriptor);
   const bytes = await keyFile;
-  const found = await readKey(bytes, wish);
+  const found = await readKey(bytes, options);
   if (found === undefined) return {};
   bytes.fill(0);
   prepared = Promise.resolve(found.deal);
@@ -179,6 +179,6 @@ function publicKeyOf(record: Dealt["record"]): string {
   return toBase64url(publicKeyDer(publicNumbersOf(openKey(record))));
 }
 
-function tell(message: FromDealer): void {
+function reply(message: FromDealer): void {
   process.send?.(message);
 }

@@ -9,7 +9,7 @@ import type { Guard } from "../../keys/backups.js";
 import type { PublicRecord, SchemeName } from "../../scheme/index.js";
 import type { SealedShare } from "../../streams/deals.js";
 import type { Addressee } from "../../streams/sealing.js";
-import type { ForeignKey, KeyFileWish } from "../import/read-key.js";
+import type { ForeignKey, KeyFileOptions } from "../import/read-key.js";
 
 /** The descriptor on which the child reads the key file. */
 export const keyFileDescriptor = 4;
@@ -17,7 +17,7 @@ export const keyFileDescriptor = 4;
 export type ToDealer =
   | ({ readonly op: "prepare"; readonly size: number } & SchemeName)
   /** Reads the key file that the child was started with. */
-  | { readonly op: "read"; readonly wish: KeyFileWish }
+  | { readonly op: "read"; readonly wish: KeyFileOptions }
   | { readonly op: "deal"; readonly parties: number; readonly threshold: number }
   | { readonly op: "seal"; readonly to: Addressee }
   /** Encrypts the dealt key for custodians. */

@@ -18,7 +18,7 @@ export class Dealer extends DealingProcess {
       this.#onPrime?.(this.#primesFound);
       if (this.#primesFound === 2) this.#onReady?.();
     });
-    this.tell({ op: "prepare", algorithm, scheme, size });
+    this.send({ op: "prepare", algorithm, scheme, size });
   }
 
   /** Whether the prime search is still running. */

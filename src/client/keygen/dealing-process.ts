@@ -49,11 +49,11 @@ export class DealingProcess {
    */
   async seal(to: Addressee, signal: AbortSignal): Promise<SealedShare> {
     const { sealingKey } = to;
-    const said = await this.ask({ op: "seal", to }, signal, (message) => {
+    const reply = await this.ask({ op: "seal", to }, signal, (message) => {
       if (message.op === "sealed" && message.sealed.sealingKey === sealingKey) return message;
       return message.op === "unsealable" && message.sealingKey === sealingKey ? message : undefined;
     });
-    if (said.op === "sealed") return said.sealed;
+    if (reply.op === "sealed") return reply.sealed;
     throw new HsmError("ERR_INVALID_MESSAGE", `${to.node} sent an invalid one-time encryption key`);
   }
 
@@ -80,7 +80,7 @@ export class DealingProcess {
     this.#child.on("message", listener);
   }
 
-  protected tell(message: ToDealer): void {
+  protected send(message: ToDealer): void {
     // A failure to send is reported as an "error" event.
     if (this.#child.connected) this.#child.send(message);
   }
@@ -92,18 +92,18 @@ export class DealingProcess {
     pick: (message: FromDealer) => T | undefined,
   ): Promise<T> {
     const answer = this.#answer(signal, pick);
-    this.tell(message);
+    this.send(message);
     return await answer;
   }
 
   #answer<T>(signal: AbortSignal, pick: (message: FromDealer) => T | undefined): Promise<T> {
     return new Promise((resolve, reject) => {
-      const leave = (): void => {
+      const cleanUp = (): void => {
         this.#child.off("message", receive).off("exit", die).off("error", die);
         signal.removeEventListener("abort", abort);
       };
       const fail = (error: HsmError): void => {
-        leave();
+        cleanUp();
         reject(error);
       };
       const receive = (message: FromDealer): void => {
@@ -113,7 +113,7 @@ export class DealingProcess {
         }
         const picked = pick(message);
         if (picked === undefined) return;
-        leave();
+        cleanUp();
         resolve(picked);
       };
       const die = (): void => {

@@ -37,7 +37,7 @@ export async function sealAndAwait(
   context: EnrollmentContext,
   keyId: string,
   signal: AbortSignal,
-  tell: (progress: KeygenProgress) => void,
+  onProgress: (progress: KeygenProgress) => void,
 ): Promise<number[]> {
   const { bus, minimum, enrollmentMs, dealing } = context;
   const sealedTo = new Set<string>();
@@ -50,7 +50,7 @@ export async function sealAndAwait(
         keyId,
         (key) => {
           const one = key && recordInDealing(key, dealing);
-          return one !== undefined && isNews(one, sealedTo, context) ? one : undefined;
+          return one !== undefined && needsAction(one, sealedTo, context) ? one : undefined;
         },
         either,
       );
@@ -59,18 +59,18 @@ export async function sealAndAwait(
       if (!late.aborted || known === undefined) throw error;
       // A silent node counts as absent, even if it only lacks an upgrade. Otherwise one node could block every rollover.
       if (known.dealing.accepted.size >= minimum) return ascending(known.dealing.accepted);
-      throw absence(known, context);
+      throw timeoutError(known, context);
     }
     const { accepted, ready, parties } = record.dealing;
     const total = parties.length;
-    tell({ step: "ready", done: ready.size, total });
+    onProgress({ step: "ready", done: ready.size, total });
     for (const one of ready.values()) {
       const { party, sealingKey } = one;
       if (sealedTo.has(nameOf(one))) continue;
       sealedTo.add(nameOf(one));
       if (!accepted.has(party)) await seal(context, record, party, sealingKey, signal);
     }
-    tell({ step: "accepted", done: accepted.size, total });
+    onProgress({ step: "accepted", done: accepted.size, total });
     if (isComplete(record, context)) return ascending(accepted);
   }
 }
@@ -112,7 +112,7 @@ async function seal(
 }
 
 /** @throws HsmError `ERR_KEY_ABANDONED` when too many parties declined */
-function isNews(
+function needsAction(
   record: KeyRecord,
   sealedTo: ReadonlySet<string>,
   context: EnrollmentContext,
@@ -174,7 +174,7 @@ function ascending(parties: Iterable<number>): number[] {
   return [...parties].toSorted((a, b) => a - b);
 }
 
-function absence(
+function timeoutError(
   { dealing, proposal }: KeyRecord,
   { bus, minimum, enrollmentMs }: EnrollmentContext,
 ): HsmError {
@@ -188,13 +188,14 @@ function absence(
         (node) => causeOfSilence(node, bus) ?? (isFirstScheme(proposal) ? [] : oldRelease(node)),
       ),
   ];
-  const cure =
+  const remedy =
     causes.length === 0 ? "start them" : `${causes.join(". ")}. Repair or start those nodes`;
   // A redeal needs all of its nodes, so minimumAccepted does not apply.
-  const way = kind === "proposed" ? `, or set minimumAccepted in client.toml below ${minimum}` : "";
+  const alternative =
+    kind === "proposed" ? `, or set minimumAccepted in client.toml below ${minimum}` : "";
   return new HsmError(
     "ERR_KEY_ABANDONED",
-    `${missing.join(", ")} did not accept a share within ${enrollmentMs / 1000} s; ${cure}${way}`,
+    `${missing.join(", ")} did not accept a share within ${enrollmentMs / 1000} s; ${remedy}${alternative}`,
   );
 }
 

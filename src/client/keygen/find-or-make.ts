@@ -11,17 +11,17 @@ import type { CallOptions, GenerateKeyOptions, KeyInfo } from "../api.js";
 import type { Bus } from "../bus.js";
 import type { ClientConfig } from "../config.js";
 import type { Session } from "../session.js";
-import { requireSkill } from "../capabilities.js";
+import { requireCapability } from "../capabilities.js";
 import { Dealer } from "./dealer.js";
 import { decide } from "./key-decisions.js";
 import {
   defaultMinimum,
   keyIdOf,
   schemeFor,
-  type KeyWish,
+  type NewKeyOptions,
   type ProposalTerms,
 } from "./key-proposal.js";
-import { dealKeyOut, type KeygenContext } from "./keygen.js";
+import { dealAndActivate, type KeygenContext } from "./keygen.js";
 import type { PreparedDealers } from "./prepared-dealers.js";
 
 /** What making keys needs of its client. */
@@ -36,8 +36,8 @@ export interface MakerContext {
   readonly openSession: (bus: Bus, token: string) => Session;
 }
 
-interface TimedWish {
-  readonly options: KeyWish;
+interface KeyJob {
+  readonly options: NewKeyOptions;
   readonly deadlineMs: number;
 }
 
@@ -67,7 +67,7 @@ export class KeyMaker {
    */
   async findOrMake(
     bus: Bus,
-    options: KeyWish,
+    options: NewKeyOptions,
     deadlineMs: number,
     dealer?: KeygenContext["dealer"],
   ): Promise<KeyInfo> {
@@ -76,16 +76,16 @@ export class KeyMaker {
     const operationId = options.operationId ?? randomBytes(16);
     for (let attempt = 1; ; attempt++) {
       const keyId = keyIdOf(this.#client, operationId, attempt);
-      const underWay = this.#generating.get(keyId);
-      if (underWay !== undefined) return await underWay;
+      const running = this.#generating.get(keyId);
+      if (running !== undefined) return await running;
       const record = bus.keys.record(keyId);
       if (record?.state === "active") return bus.keys.info(record);
       if (record === undefined) {
-        const wish = { options, deadlineMs };
+        const job = { options, deadlineMs };
         const generation = (
           dealer === undefined
-            ? this.#generate(bus, keyId, wish)
-            : this.#deal(bus, keyId, wish, dealer)
+            ? this.#generate(bus, keyId, job)
+            : this.#deal(bus, keyId, job, dealer)
         ).finally(() => this.#generating.delete(keyId));
         this.#generating.set(keyId, generation);
         return await generation;
@@ -106,18 +106,18 @@ export class KeyMaker {
     await bus.keys.catchUp();
   }
 
-  async #generate(bus: Bus, keyId: string, wish: TimedWish): Promise<KeyInfo> {
-    const { algorithm = "rsa", modulusBits = 2048 } = wish.options;
+  async #generate(bus: Bus, keyId: string, job: KeyJob): Promise<KeyInfo> {
+    const { algorithm = "rsa", modulusBits = 2048 } = job.options;
     if (algorithm === "rsa" && !modulusSizes.includes(modulusBits)) {
-      await this.requireSize(bus, modulusBits, this.signalOf(wish.options, wish.deadlineMs));
+      await this.requireSize(bus, modulusBits, this.signalOf(job.options, job.deadlineMs));
     }
     // Only RSA keys take long enough to be worth preparing.
     const dealer =
       algorithm === "rsa"
         ? this.#context.dealers.take(modulusBits)
-        : new Dealer(0, schemeFor(wish.options));
+        : new Dealer(0, schemeFor(job.options));
     try {
-      return await this.#deal(bus, keyId, wish, dealer);
+      return await this.#deal(bus, keyId, job, dealer);
     } finally {
       dealer.end();
     }
@@ -126,7 +126,7 @@ export class KeyMaker {
   async #deal(
     bus: Bus,
     keyId: string,
-    { options, deadlineMs }: TimedWish,
+    { options, deadlineMs }: KeyJob,
     dealer: KeygenContext["dealer"],
   ): Promise<KeyInfo> {
     const context = {
@@ -137,19 +137,19 @@ export class KeyMaker {
       openSession: () => this.#context.openSession(bus, options.token),
     };
     const signal = this.signalOf(options, deadlineMs);
-    return bus.keys.info(await dealKeyOut(context, keyId, options, signal));
+    return bus.keys.info(await dealAndActivate(context, keyId, options, signal));
   }
 
   /**
    * Waits until as many nodes as must accept a new key can take an RSA key of an unusual size. Nodes of earlier releases
    * skip its proposal, and get no share.
-   * @throws HsmError what `requireSkill` throws
+   * @throws HsmError what `requireCapability` throws
    */
   async requireSize(bus: Bus, modulusBits: number, signal: AbortSignal): Promise<void> {
     const need = { skill: "any-modulus-size", what: `a modulus of ${modulusBits} bits` } as const;
     const nodes = this.#context.cluster.parties.map(({ name }) => name);
     const count = this.terms({ algorithm: "rsa" }).minimum;
-    await requireSkill(bus.health, need, { nodes, count }, { signal });
+    await requireCapability(bus.health, need, { nodes, count }, { signal });
   }
 
   /** Fires when the caller cancels, at the deadline, and when the client closes. */
@@ -168,14 +168,14 @@ export class KeyMaker {
   terms(options: Pick<GenerateKeyOptions, "algorithm">): ProposalTerms {
     const { cluster, config } = this.#context;
     const parties = cluster.parties.length;
-    const wished = config.threshold ?? majorityOf(parties);
-    const threshold = schemeFor(options).thresholdFor?.(wished) ?? wished;
+    const configured = config.threshold ?? majorityOf(parties);
+    const threshold = schemeFor(options).thresholdFor?.(configured) ?? configured;
     const minimum = config.minimumAccepted ?? defaultMinimum(parties, threshold);
     return {
       client: this.#client,
       threshold,
       // If the scheme has changed the threshold, the configured minimum may be below it.
-      minimum: threshold === wished ? minimum : Math.max(threshold, minimum),
+      minimum: threshold === configured ? minimum : Math.max(threshold, minimum),
       enrollmentMs: config.enrollmentMs,
     };
   }

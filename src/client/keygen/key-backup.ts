@@ -23,7 +23,7 @@ export interface BackupContext {
 }
 
 /** The custodians and their threshold, which defaults to a majority. */
-export function guardIn({ custodians, opening }: BackupWish): Guard {
+export function custodianSetOf({ custodians, opening }: BackupWish): Guard {
   return { custodians, opening: opening ?? majorityOf(custodians.length) };
 }
 
@@ -31,11 +31,11 @@ export function guardIn({ custodians, opening }: BackupWish): Guard {
  * Checks the backup options before any expensive work starts.
  * @throws HsmError `ERR_INVALID_ARGUMENT` for invalid custodians or an unwritable directory
  */
-export async function requireBackup(wish: BackupWish): Promise<void> {
-  const { directory } = wish;
-  const guard = guardIn(wish);
-  const nobody = { keyId: "0".repeat(32), hash: "0".repeat(64) };
-  requireShape([backedUp(nobody.hash, guard)], "nobody", nobody);
+export async function requireBackup(options: BackupWish): Promise<void> {
+  const { directory } = options;
+  const guard = custodianSetOf(options);
+  const placeholder = { keyId: "0".repeat(32), hash: "0".repeat(64) };
+  requireShape([backedUp(placeholder.hash, guard)], "nobody", placeholder);
   const fault = guardFault(guard);
   if (fault !== undefined) throw new HsmError("ERR_INVALID_ARGUMENT", fault);
   try {
@@ -58,10 +58,10 @@ function backedUp(hash: string, guard: Guard): Decision {
 export async function backUp(
   { bus, client, dealer }: BackupContext,
   record: KeyRecord,
-  wish: BackupWish,
+  options: BackupWish,
   signal: AbortSignal,
 ): Promise<string> {
-  const guard = guardIn(wish);
+  const guard = custodianSetOf(options);
   const { keyId, dealing } = record;
   const bytes = await dealer.backUp(subjectOf(record), guard, signal);
   const hash = backupHash(bytes);
@@ -73,7 +73,7 @@ export async function backUp(
       "the backup was not recorded, because the key was abandoned in the meantime",
     );
   }
-  const path = join(resolve(wish.directory), `${keyId}-${dealing.epoch}.backup`);
+  const path = join(resolve(options.directory), `${keyId}-${dealing.epoch}.backup`);
   try {
     await writeFileDurably(path, bytes, 0o644);
     if (backupHash(await readFile(path)) === hash) return path;

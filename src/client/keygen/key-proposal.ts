@@ -18,7 +18,7 @@ import {
 import { formatVersion, maxInputs } from "../../streams/fields.js";
 import { KeyProposed } from "../../streams/keys.js";
 import { validated } from "../../validation/validate.js";
-import { firstWords, requireShape } from "../keys/key-updates.js";
+import { initialDecisions, requireShape } from "../keys/key-updates.js";
 import { hashes, type GenerateKeyOptions, type KeyAlgorithm, type KeyPolicy } from "../api.js";
 
 /**
@@ -57,7 +57,7 @@ export function schemeFor({ algorithm = "rsa" }: Pick<GenerateKeyOptions, "algor
 }
 
 /** The options for a generated or imported key. */
-export interface KeyWish extends GenerateKeyOptions {
+export interface NewKeyOptions extends GenerateKeyOptions {
   readonly isImported?: boolean;
 }
 
@@ -96,7 +96,7 @@ export function keyIdOf(client: string, operationId: Uint8Array, attempt: number
  * @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_UNSUPPORTED_MECHANISM`, `ERR_INVALID_CONFIG` for a threshold
  * that the cluster cannot have
  */
-export function checkWish(
+export function checkKeyOptions(
   terms: ProposalTerms,
   cluster: Cluster,
   options: GenerateKeyOptions,
@@ -150,16 +150,16 @@ export function checkWish(
   const record = { algorithm, scheme, threshold, parties: n, numbers };
   const sketch = proposalOf(terms, "0".repeat(32), options, record, parties);
   validated(KeyProposed, sketch, "ERR_INVALID_ARGUMENT");
-  const words = firstWords(options.publicNames, options.bond);
-  const nobody = { keyId: "0".repeat(32), hash: "0".repeat(64) };
-  requireShape(words, terms.client, nobody);
+  const decisions = initialDecisions(options.publicNames, options.bond);
+  const placeholder = { keyId: "0".repeat(32), hash: "0".repeat(64) };
+  requireShape(decisions, terms.client, placeholder);
 }
 
 /** The body of the `proposed` event, dated now. */
 export function proposalOf(
   terms: ProposalTerms,
   keyId: string,
-  options: KeyWish,
+  options: NewKeyOptions,
   record: PublicRecord,
   parties: readonly string[],
 ): { readonly expires: string } {

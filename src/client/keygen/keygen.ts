@@ -12,10 +12,10 @@ import type { KeygenProgress } from "../api.js";
 import type { Bus } from "../bus.js";
 import type { Dealer } from "./dealer.js";
 import { requireProposed, sealAndAwait } from "./enrollment.js";
-import { decideAll, firstWords } from "../keys/key-updates.js";
+import { decideAll, initialDecisions } from "../keys/key-updates.js";
 import { backUp, removeBackup } from "./key-backup.js";
 import { abandon, decide, publishSigned, type DecidedKey } from "./key-decisions.js";
-import { proposalOf, type KeyWish, type ProposalTerms } from "./key-proposal.js";
+import { proposalOf, type NewKeyOptions, type ProposalTerms } from "./key-proposal.js";
 import type { Session } from "../session.js";
 
 export interface KeygenContext extends ProposalTerms {
@@ -26,24 +26,24 @@ export interface KeygenContext extends ProposalTerms {
 }
 
 /** Returns the record of the activated key. @throws HsmError `ERR_KEY_ABANDONED`, with the reason as its cause */
-export async function dealKeyOut(
+export async function dealAndActivate(
   context: KeygenContext,
   keyId: string,
-  options: KeyWish,
+  options: NewKeyOptions,
   signal: AbortSignal,
 ): Promise<KeyRecord> {
   const { bus, cluster, dealer, threshold, client } = context;
-  const tell = (progress: KeygenProgress): void => options.onProgress?.(progress);
+  const report = (progress: KeygenProgress): void => options.onProgress?.(progress);
   const parties = cluster.parties.map(({ name }) => name);
 
   const isUndestroyable = isMadeUndestroyable(bus, options);
 
-  const tellOfPrimes = (done: number): void => {
-    if ((options.algorithm ?? "rsa") === "rsa") tell({ step: "primes", done, total: 2 });
+  const reportPrimes = (done: number): void => {
+    if ((options.algorithm ?? "rsa") === "rsa") report({ step: "primes", done, total: 2 });
   };
-  tellOfPrimes(0);
-  const dealt = await dealer.deal(parties.length, threshold, signal, tellOfPrimes);
-  tell({ step: "propose" });
+  reportPrimes(0);
+  const dealt = await dealer.deal(parties.length, threshold, signal, reportPrimes);
+  report({ step: "propose" });
   const proposal = proposalOf(context, keyId, options, dealt, parties);
   const hash = await publishSigned(bus, streamNames.keys, keySubject(keyId), proposal);
   const key = { keyId, hash };
@@ -51,19 +51,19 @@ export async function dealKeyOut(
   try {
     await bus.keys.catchUp();
     const record = await bus.keys.until(keyId, (one) => one, signal);
-    const words = firstWords(options.publicNames, options.bond);
-    if (isUndestroyable) words.push({ type: "undestroyable" });
-    await decideAll(bus, client, record, words, { signal });
+    const decisions = initialDecisions(options.publicNames, options.bond);
+    if (isUndestroyable) decisions.push({ type: "undestroyable" });
+    await decideAll(bus, client, record, decisions, { signal });
     if (options.backup !== undefined) {
       backup = await backUp(context, record, options.backup, signal);
     }
-    const accepted = await sealAndAwait({ ...context, dealing: hash }, keyId, signal, tell);
-    tell({ step: "test" });
+    const accepted = await sealAndAwait({ ...context, dealing: hash }, keyId, signal, report);
+    report({ step: "test" });
     const test = await testKey(context, key, Date.parse(proposal.expires));
     await decide(bus, client, key, { type: "activated", accepted, ...test });
     await bus.keys.catchUp();
-    const active = await bus.keys.until(keyId, activeOrOver, signal);
-    tell({ step: "active" });
+    const active = await bus.keys.until(keyId, activeOrThrow, signal);
+    report({ step: "active" });
     return active;
   } catch (cause) {
     await abandon(bus, client, key, describeError(cause));
@@ -97,7 +97,7 @@ export async function testKey(
 }
 
 /** @throws HsmError `ERR_REFUSED_BY_POLICY`, `ERR_INVALID_ARGUMENT` */
-function isMadeUndestroyable(bus: Bus, { isUndestroyable = false, bond }: KeyWish): boolean {
+function isMadeUndestroyable(bus: Bus, { isUndestroyable = false, bond }: NewKeyOptions): boolean {
   const { nodesWithoutDelay: nodes } = bus.keys;
   if (isUndestroyable !== true) return isUndestroyable !== false && !bond && nodes.length === 0;
   if (bond) throw new HsmError("ERR_INVALID_ARGUMENT", "a session key cannot be undestroyable");
@@ -108,7 +108,7 @@ function isMadeUndestroyable(bus: Bus, { isUndestroyable = false, bond }: KeyWis
   );
 }
 
-function activeOrOver(record: KeyRecord | undefined): KeyRecord | undefined {
+function activeOrThrow(record: KeyRecord | undefined): KeyRecord | undefined {
   if (record?.state === "active") return record;
   requireProposed(record);
   return undefined;

@@ -9,8 +9,8 @@ import { abandon } from "./key-decisions.js";
 
 const sweepMs = 1000;
 /** The delay before a failed publication is retried. */
-const againMs = 10_000;
-const goneText = "the proposal expired before the key was activated";
+const retryMs = 10_000;
+const expiredReason = "the proposal expired before the key was activated";
 
 export interface OverdueOptions {
   readonly bus: Bus;
@@ -40,9 +40,9 @@ export class OverdueKeys {
     const overdue = [...bus.keys.all()].filter((record) => this.#isOverdue(record, now));
     if (!bus.identity.isOpen) return;
     for (const record of overdue) {
-      if (now < (this.#triedMs.get(record.keyId) ?? -Infinity) + againMs) continue;
+      if (now < (this.#triedMs.get(record.keyId) ?? -Infinity) + retryMs) continue;
       this.#triedMs.set(record.keyId, now);
-      await abandon(bus, client, record, goneText);
+      await abandon(bus, client, record, expiredReason);
     }
   }
 

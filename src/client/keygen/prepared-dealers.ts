@@ -9,11 +9,11 @@ import { Dealer } from "./dealer.js";
 /** A search starts after this long without a signature. */
 const defaultQuietMs = 3000;
 /** A client that is never idle also needs keys, so after this long the search runs regardless. */
-const defaultPatienceMs = 600_000;
+const defaultMaxDelayMs = 600_000;
 /** How long unused primes are kept. */
 const defaultKeepMs = 600_000;
 
-interface Wish {
+interface Search {
   /** From this time on, signing no longer interrupts the search. */
   readonly overdueMs: number;
   /** Absent while the search waits for the client to become idle. */
@@ -22,60 +22,60 @@ interface Wish {
 
 export class PreparedDealers {
   readonly #quietMs: number;
-  readonly #patienceMs: number;
+  readonly #maxDelayMs: number;
   readonly #keepMs: number;
   /** By modulus size. */
-  readonly #wishes = new Map<number, Wish>();
+  readonly #searches = new Map<number, Search>();
   #signedMs = -Infinity;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(
     quietMs: number = defaultQuietMs,
-    patienceMs: number = defaultPatienceMs,
+    maxDelayMs: number = defaultMaxDelayMs,
     keepMs: number = defaultKeepMs,
   ) {
     this.#keepMs = keepMs;
     this.#quietMs = quietMs;
-    this.#patienceMs = patienceMs;
+    this.#maxDelayMs = maxDelayMs;
   }
 
   /** `modulusBits` is 1024, 2048, 3072 or 4096. Does nothing if that size is already being prepared. */
   prepare(modulusBits: number): void {
-    const known = this.#wishes.get(modulusBits);
+    const known = this.#searches.get(modulusBits);
     if (known !== undefined && known.dealer?.isAlive !== false) return;
-    this.#wishes.set(modulusBits, { overdueMs: performance.now() + this.#patienceMs });
-    this.#search();
+    this.#searches.set(modulusBits, { overdueMs: performance.now() + this.#maxDelayMs });
+    this.#schedule();
   }
 
   /** Called when the client signs. Stops the searches that are not overdue, which restart later. */
   signing(): void {
     this.#signedMs = performance.now();
-    for (const wish of this.#wishes.values()) {
-      if (wish.dealer?.isSearching !== true || this.#signedMs >= wish.overdueMs) continue;
-      wish.dealer.end();
-      wish.dealer = undefined;
-      this.#search();
+    for (const search of this.#searches.values()) {
+      if (search.dealer?.isSearching !== true || this.#signedMs >= search.overdueMs) continue;
+      search.dealer.end();
+      search.dealer = undefined;
+      this.#schedule();
     }
   }
 
   /** Returns a prepared dealer, or a new one. The caller must end it. */
   take(modulusBits: number): Dealer {
-    const prepared = this.#wishes.get(modulusBits)?.dealer;
-    this.#wishes.delete(modulusBits);
+    const prepared = this.#searches.get(modulusBits)?.dealer;
+    this.#searches.delete(modulusBits);
     return prepared?.isAlive === true ? prepared : new Dealer(modulusBits);
   }
 
   close(): void {
     clearTimeout(this.#timer);
-    for (const { dealer } of this.#wishes.values()) dealer?.end();
-    this.#wishes.clear();
+    for (const { dealer } of this.#searches.values()) dealer?.end();
+    this.#searches.clear();
   }
 
   #start(modulusBits: number): Dealer {
     const dealer = new Dealer(modulusBits);
     const giveUp = (): void => {
-      if (this.#wishes.get(modulusBits)?.dealer !== dealer) return;
-      this.#wishes.delete(modulusBits);
+      if (this.#searches.get(modulusBits)?.dealer !== dealer) return;
+      this.#searches.delete(modulusBits);
       dealer.end();
     };
     dealer.onReady(() => setTimeout(giveUp, this.#keepMs).unref());
@@ -83,17 +83,17 @@ export class PreparedDealers {
   }
 
   /** Starts the searches that are due, and sets a timer for the next one. */
-  #search(): void {
+  #schedule(): void {
     clearTimeout(this.#timer);
     const now = performance.now();
     let nextMs = Infinity;
-    for (const [modulusBits, wish] of this.#wishes) {
-      if (wish.dealer !== undefined) continue;
-      const startMs = Math.min(this.#signedMs + this.#quietMs, wish.overdueMs);
-      if (startMs <= now) wish.dealer = this.#start(modulusBits);
+    for (const [modulusBits, search] of this.#searches) {
+      if (search.dealer !== undefined) continue;
+      const startMs = Math.min(this.#signedMs + this.#quietMs, search.overdueMs);
+      if (startMs <= now) search.dealer = this.#start(modulusBits);
       else nextMs = Math.min(nextMs, startMs);
     }
     if (nextMs === Infinity) return;
-    this.#timer = setTimeout(() => this.#search(), nextMs - now).unref();
+    this.#timer = setTimeout(() => this.#schedule(), nextMs - now).unref();
   }
 }

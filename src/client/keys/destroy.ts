@@ -15,7 +15,7 @@ import { within } from "../deadline.js";
 const receiptsMs = 5000;
 const publishMs = 15_000;
 /** A destruction does not count if another decision on the key overtakes it. */
-const mostRaces = 5;
+const maxRaces = 5;
 /** The longest delay that a timer supports. */
 const longestMs = 2 ** 31 - 1;
 
@@ -39,14 +39,15 @@ export async function destroyKey(
   await recordDestruction(bus, client, record, { reason: "on request", signal, deadlineMs });
   const limit = AbortSignal.timeout(Math.ceil(Math.min(waitMs, left(), longestMs)));
   const isAwaited = (node: string): boolean => bus.cluster.find("node", node)?.retired !== true;
-  let told = -1;
+  let reported = -1;
   const isOver = (one: KeyRecord | undefined): true | undefined => {
     if (one?.state !== "destroyed") return undefined;
     const result = resultOf(one);
     const answers = result.erased.length + result.scheduled.length;
-    if (answers > told) onProgress?.(result);
-    told = answers;
-    const isSilent = (node: string): boolean => result.scheduled.every((so) => so.node !== node);
+    if (answers > reported) onProgress?.(result);
+    reported = answers;
+    const isSilent = (node: string): boolean =>
+      result.scheduled.every((entry) => entry.node !== node);
     return result.pending.filter(isSilent).some(isAwaited) ? undefined : true;
   };
   try {
@@ -92,7 +93,7 @@ export async function recordDestruction(
     );
   for (let now = record, races = 0; now.state === "active"; races++) {
     if (owner !== undefined && now.owner !== owner) return false;
-    if (races === mostRaces || now.destructions.length > record.destructions.length) {
+    if (races === maxRaces || now.destructions.length > record.destructions.length) {
       const text = `key ${keyId} is still active: another client has revived it, or keeps changing its lifetime`;
       throw new HsmError("ERR_CONFLICT", text);
     }

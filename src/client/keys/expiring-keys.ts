@@ -9,13 +9,13 @@ import { decideDestruction } from "../keygen/key-decisions.js";
 
 const sweepMs = 1000;
 /** The delay before a failed publication is retried. */
-const againMs = 10_000;
+const retryMs = 10_000;
 
 /** The `reason` of a destruction that carries out a scheduled deletion. */
 export const deletionWasDue = "its scheduled deletion was due";
 export const leaseExpired = "the lease of the session key expired";
 
-export class EndingKeys {
+export class ExpiringKeys {
   readonly #bus: Bus;
   readonly #client: string;
   readonly #tokens: readonly string[];
@@ -66,6 +66,6 @@ export class EndingKeys {
     }
     if (!this.#tokens.includes(proposal.token) || !this.#bus.health.isPast(ends, dealing.threshold))
       return false;
-    return performance.now() >= (this.#triedMs.get(keyId) ?? -Infinity) + againMs;
+    return performance.now() >= (this.#triedMs.get(keyId) ?? -Infinity) + retryMs;
   }
 }

@@ -8,7 +8,7 @@ import { openRefreshes } from "../../keys/refresh-life.js";
 import type { Bus } from "../bus.js";
 import { decide, type Decision } from "../keygen/key-decisions.js";
 
-const lookMs = 1000;
+const pollMs = 1000;
 
 export class Following {
   readonly #bus: Bus;
@@ -16,13 +16,13 @@ export class Following {
   readonly #tokens: readonly string[];
   readonly #timer: NodeJS.Timeout;
   /** The decisions that were published or attempted, as `hash type`. */
-  readonly #said = new Set<string>();
+  readonly #published = new Set<string>();
 
   constructor(bus: Bus, client: string, tokens: readonly string[]) {
     this.#bus = bus;
     this.#client = client;
     this.#tokens = tokens;
-    this.#timer = setInterval(() => void this.#look(), lookMs);
+    this.#timer = setInterval(() => void this.#poll(), pollMs);
     this.#timer.unref();
   }
 
@@ -30,34 +30,35 @@ export class Following {
     clearInterval(this.#timer);
   }
 
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     if (!this.#bus.identity.isOpen) return;
     for (const record of this.#bus.keys.all()) {
       if (!this.#tokens.includes(record.proposal.token)) continue;
       for (const redeal of record.redeals) {
         const decision = this.#answerTo(record, redeal);
-        if (decision !== undefined) await this.#say(record, redeal.hash, decision);
+        if (decision !== undefined) await this.#publish(record, redeal.hash, decision);
       }
       // One acknowledgement covers all later refreshes of the key.
       const [refresh] = record.followers.has(this.#client) ? [] : openRefreshes(record);
-      if (refresh !== undefined) await this.#say(record, refresh.hash, { type: "refresh-known" });
+      if (refresh !== undefined)
+        await this.#publish(record, refresh.hash, { type: "refresh-known" });
     }
   }
 
   #answerTo(record: KeyRecord, redeal: RedealRecord): Decision | undefined {
-    const { wish, seen, end } = redeal;
+    const { wish: request, seen, end } = redeal;
     if (end !== undefined) return undefined;
     if (isOverdue(record, redeal, Date.now())) {
       return { type: "redeal-ended", reason: "the request expired before the redeal finished" };
     }
-    const isKnown = wish.client === this.#client || seen.has(this.#client);
+    const isKnown = request.client === this.#client || seen.has(this.#client);
     return isKnown ? undefined : { type: "redeal-known" };
   }
 
-  async #say({ keyId }: KeyRecord, hash: string, decision: Decision): Promise<void> {
+  async #publish({ keyId }: KeyRecord, hash: string, decision: Decision): Promise<void> {
     const name = `${hash} ${decision.type}`;
-    if (this.#said.has(name)) return;
-    this.#said.add(name);
+    if (this.#published.has(name)) return;
+    this.#published.add(name);
     try {
       await decide(this.#bus, this.#client, { keyId, hash }, decision);
     } catch (error) {

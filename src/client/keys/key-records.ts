@@ -38,7 +38,7 @@ export class KeyRecords {
   readonly #infos = new WeakMap<KeyRecord, KeyInfo>();
   readonly #changes = new EventEmitter();
   /** The sequence numbers of proposals (`dealing`) and acceptances (`dealing party`), for use as evidence. */
-  readonly #places = new Map<string, number>();
+  readonly #sequences = new Map<string, number>();
   readonly #reader: StreamReader;
   readonly #log: Logger;
   #revision = 0;
@@ -86,7 +86,7 @@ export class KeyRecords {
   #takeKeyEvent(message: StoredMessage): boolean {
     const event = this.#lives.apply(message)?.event;
     if (event !== undefined && isDealing(event)) {
-      this.#places.set(message.hash, message.seq);
+      this.#sequences.set(message.hash, message.seq);
       const { key, algorithm, scheme } = event;
       if (!isKnownScheme(event))
         this.#log.warn(
@@ -95,7 +95,7 @@ export class KeyRecords {
         );
     }
     if (event !== undefined && "party" in event && wordOf(event) === "accepted") {
-      this.#places.set(`${event.proposal} ${event.party}`, message.seq);
+      this.#sequences.set(`${event.proposal} ${event.party}`, message.seq);
     }
     return event !== undefined;
   }
@@ -174,8 +174,10 @@ export class KeyRecords {
    * @throws HsmError `ERR_BROKER_UNREACHABLE`
    */
   async charter({ hash }: DealingRecord, party: number): Promise<SignedMessage[]> {
-    const places = [hash, `${hash} ${party}`].flatMap((name) => this.#places.get(name) ?? []);
-    const entries = await Promise.all(places.map((seq) => this.#reader.at(streamNames.keys, seq)));
+    const sequences = [hash, `${hash} ${party}`].flatMap((name) => this.#sequences.get(name) ?? []);
+    const entries = await Promise.all(
+      sequences.map((seq) => this.#reader.at(streamNames.keys, seq)),
+    );
     return entries.flatMap((one) => (one !== undefined && "message" in one ? [one.message] : []));
   }
 
@@ -282,7 +284,7 @@ export class KeyRecords {
       }),
       ...(isFromElsewhere(proposal) ? { isImported: true } : {}),
       ...backupOf(record),
-      ...careOf(record),
+      ...metadataOf(record),
     };
     this.#infos.set(record, info);
     return info;
@@ -335,7 +337,7 @@ function backupOf(record: KeyRecord): Pick<KeyInfo, "backup"> {
   return { backup: { hash, opening, custodians, time } };
 }
 
-function careOf({
+function metadataOf({
   publicNames: { label, id },
   isPublicRemoved,
   isUndestroyable,

@@ -12,7 +12,7 @@ import type { Bus } from "../bus.js";
 import { decide, type DecidedKey, type Decision } from "../keygen/key-decisions.js";
 
 /** The decisions to publish before a key is activated, so that no application sees the key without them. */
-export function firstWords(names: Names | undefined, bond: KeyBond | undefined): Decision[] {
+export function initialDecisions(names: Names | undefined, bond: KeyBond | undefined): Decision[] {
   const own = textsOf(names ?? {});
   return [
     ...(Object.keys(own).length === 0 ? [] : [{ type: "public-relabelled", ...own } as const]),

@@ -10,10 +10,10 @@ export interface SessionHead {
   /** The highest request number used. */
   readonly requests: number;
   /** Results of returned signatures whose publication waits for an inquiry. */
-  readonly unsaid: readonly Unsaid[];
+  readonly unsaid: readonly PendingResult[];
 }
 
-export interface Unsaid {
+export interface PendingResult {
   readonly type: "result";
   readonly rid: string;
 }
@@ -61,7 +61,7 @@ export function parseLine(text: string): Line {
   return { head: { event: message, requests, unsaid: unsaid.filter(isUnsaid) } };
 }
 
-function isUnsaid(event: unknown): event is Unsaid {
+function isUnsaid(event: unknown): event is PendingResult {
   if (typeof event !== "object" || event === null) return false;
   return (
     "type" in event && event.type === "result" && "rid" in event && typeof event.rid === "string"

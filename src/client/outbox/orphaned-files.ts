@@ -14,12 +14,12 @@ import type { StreamReader } from "../../streams/read.js";
 import { formatSubject, parseSubject, streamNames } from "../../streams/subjects.js";
 import type { IdentityLock } from "../identity-lock.js";
 import { SessionChain } from "../signing/session-chain.js";
-import { parseLine, type Line, type SessionHead, type Unsaid } from "./lines.js";
+import { parseLine, type Line, type SessionHead, type PendingResult } from "./lines.js";
 import type { ClientOutbox } from "./outbox.js";
 
-const againMs = 5000;
+const retryMs = 5000;
 
-export interface LeftBehindOptions {
+export interface OrphanedFilesOptions {
   readonly directory: string;
   /** As in `ClientOutboxOptions`. */
   readonly name: string;
@@ -32,14 +32,14 @@ export interface LeftBehindOptions {
 }
 
 /** The state of a session, as recovered from the files. */
-interface Session {
+interface RecoveredSession {
   newest: { readonly event: SignedMessage; readonly n: number; readonly isEnd: boolean };
   requests: number;
-  unsaid: readonly Unsaid[];
+  unsaid: readonly PendingResult[];
 }
 
-export class LeftBehind {
-  readonly #options: LeftBehindOptions;
+export class OrphanedFiles {
+  readonly #options: OrphanedFilesOptions;
   /** Sessions that still have to be closed, by ID. */
   readonly #open = new Map<string, SessionHead>();
   #taking: Promise<void> | undefined;
@@ -47,7 +47,7 @@ export class LeftBehind {
   #closing: Promise<void> | undefined;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(options: LeftBehindOptions) {
+  constructor(options: OrphanedFilesOptions) {
     this.#options = options;
   }
 
@@ -104,7 +104,7 @@ export class LeftBehind {
   async #adopt(text: string): Promise<void> {
     const { outbox, client, log } = this.#options;
     const messages = new Map<string, SignedMessage>();
-    const sessions = new Map<string, Session>();
+    const sessions = new Map<string, RecoveredSession>();
     const lines = text.split("\n").flatMap((line) => this.#parse(line));
     const forgotten = new Set(
       lines.flatMap((line) => ("forgotten" in line ? [line.forgotten] : [])),
@@ -131,18 +131,22 @@ export class LeftBehind {
     }
     // Read the last request number first: a republished request becomes the newest message, but may be an old
     // one.
-    const isToAsk = [...messages.values()].some(({ stream }) => stream === streamNames.requests);
+    const hasRequests = [...messages.values()].some(
+      ({ stream }) => stream === streamNames.requests,
+    );
     const inheriting = open.map(async ([id, { newest, requests, unsaid }]) => {
-      const stored = isToAsk ? await this.#patiently(() => this.#requestsOf(id)).catch(() => 0) : 0;
+      const stored = hasRequests
+        ? await this.#retrying(() => this.#requestsOf(id)).catch(() => 0)
+        : 0;
       const head = { event: newest.event, requests: Math.max(requests, stored), unsaid };
       this.#open.set(id, head);
       await outbox.note(id, head);
     });
     await Promise.all(inheriting);
-    const saying = [...messages.values()].map(async (message) => {
-      if (!(await this.#isOutdated(message))) await outbox.say(message);
+    const publishing = [...messages.values()].map(async (message) => {
+      if (!(await this.#isOutdated(message))) await outbox.enqueue(message);
     });
-    await Promise.all(saying);
+    await Promise.all(publishing);
   }
 
   /** Skips a line that a crash has truncated, or that was signed with a former identity of this client. */
@@ -170,7 +174,10 @@ export class LeftBehind {
   }
 
   /** Updates the state of the message's session. */
-  #see(sessions: Map<string, Session>, message: SignedMessage): Session | undefined {
+  #see(
+    sessions: Map<string, RecoveredSession>,
+    message: SignedMessage,
+  ): RecoveredSession | undefined {
     const subject = parseSubject(message.subject);
     if (subject.kind === "request") {
       const session = sessionOf(sessions, subject.session, message);
@@ -192,8 +199,8 @@ export class LeftBehind {
   /** Whether the stream has a report that is at least as new. The node may have been cleared since. */
   async #isOutdated(message: SignedMessage): Promise<boolean> {
     if (parseSubject(message.subject).kind !== "blame") return false;
-    const there = await this.#newestAt(message.subject).catch(() => undefined);
-    const [mine, other] = [message, there].map((one) => one && readAuditEvent(one)?.time);
+    const latest = await this.#newestAt(message.subject).catch(() => undefined);
+    const [mine, other] = [message, latest].map((one) => one && readAuditEvent(one)?.time);
     return other !== undefined && (mine ?? "") <= other;
   }
 
@@ -215,7 +222,7 @@ export class LeftBehind {
           "cannot close a session of an earlier process; retrying",
         );
         clearTimeout(this.#timer);
-        this.#timer = setTimeout(() => this.closeSessions(), againMs);
+        this.#timer = setTimeout(() => this.closeSessions(), retryMs);
         this.#timer.unref();
         return;
       }
@@ -233,15 +240,15 @@ export class LeftBehind {
   }
 
   /** Retries while NATS is unreachable. Nothing could be published in that time anyway. */
-  async #patiently<T>(ask: () => Promise<T>): Promise<T> {
+  async #retrying<T>(ask: () => Promise<T>): Promise<T> {
     const { reader } = this.#options;
     for (;;) {
       try {
         return await ask();
       } catch (error) {
-        const isAway = error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE";
-        if (!isAway || reader.isClosed) throw error;
-        await delay(againMs, undefined, { ref: false });
+        const isUnreachable = error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE";
+        if (!isUnreachable || reader.isClosed) throw error;
+        await delay(retryMs, undefined, { ref: false });
       }
     }
   }
@@ -254,21 +261,25 @@ export class LeftBehind {
     const stored = await this.#newestAt(head.event.subject);
     if (stored !== undefined) {
       verifySender(cluster, stored, { client }, "client");
-      const there = newestOf(stored, readAuditEvent(stored));
-      if (there.n > newest.n) [newest, unsaid] = [there, []];
+      const latest = newestOf(stored, readAuditEvent(stored));
+      if (latest.n > newest.n) [newest, unsaid] = [latest, []];
     }
     const requests = Math.max(head.requests, await this.#requestsOf(session));
     if (!newest.isEnd) {
       const chain = new SessionChain(client, session, { n: newest.n, hash: newest.event.hash });
       const key = identity.require();
       const events = [...unsaid, { type: "session-closed", requests }];
-      await Promise.all(events.map((event) => outbox.say(chain.sign(key, event))));
+      await Promise.all(events.map((event) => outbox.enqueue(chain.sign(key, event))));
     }
     outbox.release(session);
   }
 }
 
-function sessionOf(sessions: Map<string, Session>, id: string, event: SignedMessage): Session {
+function sessionOf(
+  sessions: Map<string, RecoveredSession>,
+  id: string,
+  event: SignedMessage,
+): RecoveredSession {
   let session = sessions.get(id);
   if (session === undefined) {
     session = { newest: { event, n: 0, isEnd: false }, requests: 0, unsaid: [] };
@@ -277,7 +288,7 @@ function sessionOf(sessions: Map<string, Session>, id: string, event: SignedMess
   return session;
 }
 
-function newestOf(event: SignedMessage, body: AuditEvent | undefined): Session["newest"] {
+function newestOf(event: SignedMessage, body: AuditEvent | undefined): RecoveredSession["newest"] {
   if (body === undefined || !("session" in body)) {
     throw new HsmError("ERR_INVALID_MESSAGE", `${event.subject} does not contain a session event`);
   }

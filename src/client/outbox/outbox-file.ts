@@ -7,7 +7,7 @@ import { describeError } from "../../errors.js";
 import type { Logger } from "../../log.js";
 
 /** The file is compacted when it exceeds both this size and four times the size of the needed lines. */
-const leastBytes = 256 << 10;
+const minCompactBytes = 256 << 10;
 const retryMs = 1000;
 /** The file is also compacted this long after an addition, because the next process republishes all of it. */
 const tidyMs = 2000;
@@ -31,7 +31,7 @@ export class OutboxFile {
   #added: Added[] = [];
   #writing: Promise<void> | undefined;
   #file: ProcessFile | undefined;
-  #mostBytes = 0;
+  #maxBytes = 0;
   /** When the last write failed. The file's content is unknown after a failure. */
   #failedMs: number | undefined;
   #tidying: NodeJS.Timeout | undefined;
@@ -94,14 +94,14 @@ export class OutboxFile {
       this.#file !== undefined &&
       this.#failedMs === undefined &&
       text !== "" &&
-      this.#file.size + text.length <= this.#mostBytes;
+      this.#file.size + text.length <= this.#maxBytes;
     try {
       if (isToAppend) await this.#file?.append(text);
       else {
         const all = needed();
         if (this.#file !== undefined) await this.#file.replace(all);
         else if (all !== "") this.#file = await ProcessFile.create(directory, name, all);
-        this.#mostBytes = Math.max(leastBytes, 4 * all.length);
+        this.#maxBytes = Math.max(minCompactBytes, 4 * all.length);
       }
       if (this.#failedMs !== undefined)
         log.info(

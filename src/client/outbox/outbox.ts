@@ -18,12 +18,12 @@ import { forgottenLine, headLine, messageLine, type SessionHead } from "./lines.
 import { OutboxFile } from "./outbox-file.js";
 
 /** More in flight gains nothing. */
-const mostInFlight = 256;
-const restMs = 1000;
+const maxInFlight = 256;
+const retryMs = 1000;
 /** A message is dropped after this many refusals. A full stream and an outage do not count. */
-const mostRefusals = 10;
+const maxRefusals = 10;
 /** The capacity of the outbox: about 30,000 results. */
-const defaultMostBytes = 32 << 20;
+const defaultMaxBytes = 32 << 20;
 /** The longest wait for a disk write. */
 const diskMs = 100;
 
@@ -36,7 +36,7 @@ export interface ClientOutboxOptions {
   readonly mostBytes?: number;
 }
 
-interface Sent {
+interface Delivery {
   readonly message: SignedMessage;
   readonly resolve: (stored: Stored) => void;
   readonly reject: (error: unknown) => void;
@@ -44,8 +44,8 @@ interface Sent {
 }
 
 /** The queue for one stream. */
-interface Lane {
-  readonly queue: Sent[];
+interface StreamQueue {
+  readonly queue: Delivery[];
   inFlight: number;
   /** The error while the stream is full. Only one message at a time is then tried. */
   refusal: unknown;
@@ -60,7 +60,7 @@ export class ClientOutbox {
   readonly #open = new Set<SignedMessage>();
   /** The state of each open session, from which the next process can close it. */
   readonly #heads = new Map<string, SessionHead>();
-  readonly #lanes = new Map<string, Lane>();
+  readonly #lanes = new Map<string, StreamQueue>();
   readonly #closing = new AbortController();
   #bytes = 0;
   #idle: (() => void)[] = [];
@@ -78,11 +78,11 @@ export class ClientOutbox {
 
   /** Whether the outbox is over its capacity, so that callers should drop optional messages. */
   get isFull(): boolean {
-    return this.#bytes > (this.#options.mostBytes ?? defaultMostBytes);
+    return this.#bytes > (this.#options.mostBytes ?? defaultMaxBytes);
   }
 
   /** Publishes in the background. Resolves once the message is on disk, or after `diskMs`. */
-  async say(message: SignedMessage): Promise<void> {
+  async enqueue(message: SignedMessage): Promise<void> {
     const kept = this.#keep(message);
     this.#deliver(message).catch((error: unknown) => this.#lost(message, error));
     await atMost(diskMs, [kept]);
@@ -206,7 +206,7 @@ export class ClientOutbox {
     });
   }
 
-  #lane(stream: StreamName | ""): Lane {
+  #lane(stream: StreamName | ""): StreamQueue {
     let lane = this.#lanes.get(stream);
     if (lane === undefined) {
       lane = { queue: [], inFlight: 0, refusal: undefined, watchers: [] };
@@ -215,20 +215,20 @@ export class ClientOutbox {
     return lane;
   }
 
-  #pump(lane: Lane): void {
-    while (lane.inFlight < (lane.refusal === undefined ? mostInFlight : 1)) {
-      const sent = this.#closing.signal.aborted ? undefined : lane.queue.shift();
-      if (sent === undefined) return;
+  #pump(lane: StreamQueue): void {
+    while (lane.inFlight < (lane.refusal === undefined ? maxInFlight : 1)) {
+      const entry = this.#closing.signal.aborted ? undefined : lane.queue.shift();
+      if (entry === undefined) return;
       lane.inFlight++;
-      void this.#try(lane, sent).finally(() => {
+      void this.#try(lane, entry).finally(() => {
         lane.inFlight--;
         this.#pump(lane);
       });
     }
   }
 
-  async #try(lane: Lane, sent: Sent): Promise<void> {
-    const { message } = sent;
+  async #try(lane: StreamQueue, entry: Delivery): Promise<void> {
+    const { message } = entry;
     const { signal } = this.#closing;
     try {
       const stored = await this.#options.publisher.publish(message, {
@@ -238,19 +238,19 @@ export class ClientOutbox {
       lane.refusal = undefined;
       lane.watchers.length = 0;
       this.#settle(message);
-      sent.resolve(stored);
+      entry.resolve(stored);
     } catch (error) {
       if (signal.aborted) {
-        sent.reject(error);
+        entry.reject(error);
         return;
       }
-      this.#refused(lane, sent, error);
-      await delay(restMs, undefined, { signal, ref: false }).catch(() => undefined);
+      this.#refused(lane, entry, error);
+      await delay(retryMs, undefined, { signal, ref: false }).catch(() => undefined);
     }
   }
 
-  #refused(lane: Lane, sent: Sent, error: unknown): void {
-    const { stream } = sent.message;
+  #refused(lane: StreamQueue, entry: Delivery, error: unknown): void {
+    const { stream } = entry.message;
     const code = error instanceof HsmError ? error.code : "ERR_INTERNAL";
     if (code === "ERR_STREAM_FULL") {
       if (lane.refusal === undefined) {
@@ -261,16 +261,16 @@ export class ClientOutbox {
         );
       }
       lane.refusal = error;
-      for (const tell of lane.watchers.splice(0)) tell(error);
+      for (const notify of lane.watchers.splice(0)) notify(error);
       // Requeue at the front, to keep the order of the chain.
-      lane.queue.unshift(sent);
+      lane.queue.unshift(entry);
       return;
     }
-    if (code !== "ERR_BROKER_UNREACHABLE") sent.refusals += 1;
-    if (sent.refusals < mostRefusals) lane.queue.push(sent);
+    if (code !== "ERR_BROKER_UNREACHABLE") entry.refusals += 1;
+    if (entry.refusals < maxRefusals) lane.queue.push(entry);
     else {
-      this.#settle(sent.message);
-      sent.reject(error);
+      this.#settle(entry.message);
+      entry.reject(error);
     }
   }
 }

@@ -20,7 +20,7 @@ import type { OpenedBackup } from "./plan.js";
 import type { Redealer } from "./redealer.js";
 
 /** The request to restore one key. */
-export interface AskedWish {
+export interface CustodianRequest {
   readonly key: string;
   readonly message: SignedMessage;
   readonly backup: OpenedBackup;
@@ -29,27 +29,27 @@ export interface AskedWish {
 /** A backup part that has been verified. */
 export interface TakenPart {
   /** The hash of the request that it answers. */
-  readonly wish: string;
+  readonly requestHash: string;
   /** The custodian's name, public keys, and signature. */
   readonly name: string;
   readonly custodian: string;
   readonly signature: string;
 }
 
-const lookMs = 500;
+const pollMs = 500;
 
 export class Exchange {
   readonly #options: Pick<RestoreOptions, "onRequest" | "onRemark">;
   readonly #directory: string;
   readonly #redealer: Redealer;
-  readonly #asked = new Map<string, AskedWish>();
+  readonly #asked = new Map<string, CustodianRequest>();
   /** The path, size and time of each file that was read. A file that was still being copied is read again. */
   readonly #seen = new Set<string>();
   /** The accepted parts, as `request custodian`. */
   readonly #taken = new Set<string>();
   #request: string | undefined;
-  #lookedMs = -Infinity;
-  #isAway = false;
+  #polledMs = -Infinity;
+  #isUnreadable = false;
 
   constructor(
     { exchange, ...options }: Pick<RestoreOptions, "exchange" | "onRequest" | "onRemark">,
@@ -61,11 +61,11 @@ export class Exchange {
   }
 
   /** @throws HsmError `ERR_INVALID_ARGUMENT` when the request cannot be written */
-  async ask(wishes: readonly AskedWish[]): Promise<void> {
-    for (const one of wishes) this.#asked.set(one.message.hash, one);
-    const fingerprint = requestFingerprint(wishes.map(({ message }) => message.hash));
+  async ask(requests: readonly CustodianRequest[]): Promise<void> {
+    for (const one of requests) this.#asked.set(one.message.hash, one);
+    const fingerprint = requestFingerprint(requests.map(({ message }) => message.hash));
     const file = join(this.#directory, `restore-${fingerprint.slice(0, 4)}.request`);
-    const restores = wishes.map((one) => ({ ...one, backup: one.backup.bytes }));
+    const restores = requests.map((one) => ({ ...one, backup: one.backup.bytes }));
     const content = Buffer.from(requestText(restores), "utf8");
     try {
       await mkdir(this.#directory, { recursive: true });
@@ -80,8 +80,8 @@ export class Exchange {
 
   /** Returns the valid parts that have arrived since the last call. */
   async look(signal: AbortSignal): Promise<TakenPart[]> {
-    if (performance.now() < this.#lookedMs + lookMs) return [];
-    this.#lookedMs = performance.now();
+    if (performance.now() < this.#polledMs + pollMs) return [];
+    this.#polledMs = performance.now();
     if (!this.#redealer.isAlive) {
       const text =
         "the dealer process has exited, so the custodians' answers can no longer be decrypted: start the restore again";
@@ -100,15 +100,15 @@ export class Exchange {
   async #list(): Promise<string[]> {
     try {
       const names = await readdir(this.#directory);
-      this.#isAway = false;
+      this.#isUnreadable = false;
       return names;
     } catch {
-      if (!this.#isAway) {
+      if (!this.#isUnreadable) {
         this.#options.onRemark?.(
           `cannot read ${this.#directory}: make it available again and put the answers there`,
         );
       }
-      this.#isAway = true;
+      this.#isUnreadable = true;
       return [];
     }
   }
@@ -136,9 +136,9 @@ export class Exchange {
   async #take({ custodian, key, parts }: RestoreAnswer, signal: AbortSignal): Promise<TakenPart[]> {
     const taken: TakenPart[] = [];
     for (const given of parts) {
-      const { wish, signature } = given;
-      const asked = this.#asked.get(wish);
-      const name = `${wish} ${key}`;
+      const { wish: requestHash, signature } = given;
+      const asked = this.#asked.get(requestHash);
+      const name = `${requestHash} ${key}`;
       if (asked === undefined) {
         this.#refuse(`the answer of ${custodian}: it belongs to a different request`);
         break;
@@ -158,7 +158,12 @@ export class Exchange {
         continue;
       }
       this.#taken.add(name);
-      taken.push({ wish, name: file.custodians[index] ?? custodian, custodian: key, signature });
+      taken.push({
+        requestHash,
+        name: file.custodians[index] ?? custodian,
+        custodian: key,
+        signature,
+      });
     }
     return taken;
   }
@@ -174,8 +179,8 @@ export function absenceOf(
   nodes: readonly string[],
   minimum: number = nodes.length,
 ): string | undefined {
-  const away = nodes.filter((node) => !health.isAlive(node));
-  return nodes.length - away.length >= minimum
+  const down = nodes.filter((node) => !health.isAlive(node));
+  return nodes.length - down.length >= minimum
     ? undefined
-    : `waiting for ${away.join(", ")}: start the nodes that are down`;
+    : `waiting for ${down.join(", ")}: start the nodes that are down`;
 }

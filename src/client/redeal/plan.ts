@@ -49,10 +49,10 @@ export interface OpenedBackup {
 export function planOf(
   cluster: Cluster,
   present: KeyRecord,
-  wish: RedealWish,
+  request: RedealWish,
   { lost: named = [], guard, backup }: Pick<RedealOptions, "lost"> & Pick<Plan, "guard" | "backup">,
 ): Plan {
-  const { nodes, clients } = wish;
+  const { nodes, clients } = request;
   const isLost = (node: string): boolean =>
     named.includes(node) || cluster.find("node", node)?.retired === true;
   const gone = cluster.nodes.map(({ name }) => name).filter(isLost);
@@ -72,11 +72,11 @@ export function planOf(
   const unknown = nodes.find((node) => cluster.parties.every(({ name }) => name !== node));
   if (unknown !== undefined) refuse(`cluster.toml has no node ${unknown}, or it is retired`);
   if (new Set(nodes).size !== nodes.length) refuse("a node is listed twice");
-  const thresholdFor = (wished: number): number => scheme.thresholdFor?.(wished) ?? wished;
+  const thresholdFor = (requested: number): number => scheme.thresholdFor?.(requested) ?? requested;
   const usual = isValidThreshold(dealing.threshold, nodes.length)
     ? dealing.threshold
     : thresholdFor(majorityOf(nodes.length));
-  const { threshold = usual } = wish;
+  const { threshold = usual } = request;
   if (nodes.length < 2 || !isValidThreshold(threshold, nodes.length)) {
     refuse(
       `${threshold} of ${nodes.length}: a key needs at least 2 nodes, and its threshold must be a majority of them`,
@@ -136,7 +136,7 @@ export function planOf(
 }
 
 /** The body of `redeal-proposed`, or of `redeal-wished` if it involves custodians or changes the clients. */
-export function wishBody(
+export function requestBody(
   cluster: Cluster,
   client: string,
   { nodes, threshold, record, lost, guard, backup, clients }: Plan,

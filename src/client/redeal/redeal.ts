@@ -21,15 +21,15 @@ import type {
 } from "../api.js";
 import type { Bus } from "../bus.js";
 import { sealAndAwait } from "../keygen/enrollment.js";
-import { backUp, guardIn, removeBackup, requireBackup } from "../keygen/key-backup.js";
+import { backUp, custodianSetOf, removeBackup, requireBackup } from "../keygen/key-backup.js";
 import { decide, publishSigned } from "../keygen/key-decisions.js";
 import { testKey } from "../keygen/keygen.js";
 import { awaitReceipts, openReceipts } from "../keys/receipts.js";
 import type { Session } from "../session.js";
 import { absenceOf, Exchange, type TakenPart } from "./exchange.js";
 import { fingerprintsOf } from "./fingerprints.js";
-import { GivenShares } from "./released-shares.js";
-import { planOf, redealtBody, wishBody, type OpenedBackup, type Plan } from "./plan.js";
+import { ReleasedShares } from "./released-shares.js";
+import { planOf, redealtBody, requestBody, type OpenedBackup, type Plan } from "./plan.js";
 import { Redealer } from "./redealer.js";
 
 export interface RedealContext {
@@ -46,48 +46,48 @@ const approvalMs = 3_600_000;
 const restoreEnrollmentMs = 60_000;
 /** A running member acknowledges a request within a second or two. */
 const followMs = 20_000;
-const lookMs = 100;
+const pollMs = 100;
 
 /** A published request, and the responses so far. */
-interface Said extends Plan {
+interface PendingRedeal extends Plan {
   readonly message: SignedMessage;
   readonly hash: string;
   readonly sealingKey: string;
   /** The shares that holders have released. Unused in a restore. */
-  readonly shares: GivenShares;
+  readonly shares: ReleasedShares;
   /** The custodians whose parts are valid. */
   readonly taken: Set<string>;
   /** How many shares or parts are needed. */
   readonly enough: number;
 }
 
-export interface RestoreWish extends RedealWish {
+export interface KeyRestore extends RedealWish {
   readonly backup: OpenedBackup;
 }
 
-type RunOptions = Omit<RedealOptions, "wishes"> & Partial<Omit<RestoreOptions, "backups">>;
+type RedealRunOptions = Omit<RedealOptions, "wishes"> & Partial<Omit<RestoreOptions, "backups">>;
 
 /** @throws HsmError as `HsmClient.redealKeys` */
 export async function redealKeys(
   context: RedealContext,
-  options: RunOptions & { readonly wishes: readonly (RedealWish | RestoreWish)[] },
+  options: RedealRunOptions & { readonly wishes: readonly (RedealWish | KeyRestore)[] },
   signal: AbortSignal,
 ): Promise<RedealResult[]> {
   const { bus, cluster } = context;
-  const { wishes, lost = [], backup: backupWish, timeoutMs = approvalMs } = options;
+  const { wishes: requests, lost = [], backup: backupOptions, timeoutMs = approvalMs } = options;
   if (timeoutMs > longestWishMs) {
     const text = `a request can wait for approval for at most ${longestWishMs / 86_400_000} days: reduce --wait`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
-  if (backupWish !== undefined) await requireBackup(backupWish);
-  const guard = backupWish === undefined ? {} : { guard: guardIn(backupWish) };
-  const plans = wishes.map((wish) => {
-    const record = bus.keys.record(wish.keyId);
-    const own = "backup" in wish ? { backup: wish.backup } : guard;
-    if (record?.state === "active") return planOf(cluster, record, wish, { lost, ...own });
-    throw new HsmError("ERR_UNKNOWN_KEY", `there is no active key ${wish.keyId}`);
+  if (backupOptions !== undefined) await requireBackup(backupOptions);
+  const guard = backupOptions === undefined ? {} : { guard: custodianSetOf(backupOptions) };
+  const plans = requests.map((request) => {
+    const record = bus.keys.record(request.keyId);
+    const own = "backup" in request ? { backup: request.backup } : guard;
+    if (record?.state === "active") return planOf(cluster, record, request, { lost, ...own });
+    throw new HsmError("ERR_UNKNOWN_KEY", `there is no active key ${request.keyId}`);
   });
-  const run = new Run(context, options, signal);
+  const run = new RedealRun(context, options, signal);
   try {
     return await run.run(plans);
   } catch (cause) {
@@ -98,14 +98,14 @@ export async function redealKeys(
   }
 }
 
-class Run {
+class RedealRun {
   readonly #context: RedealContext;
-  readonly #options: RunOptions;
+  readonly #options: RedealRunOptions;
   readonly #signal: AbortSignal;
   readonly #redealer = new Redealer();
   /** By the hash of the request. */
-  readonly #open = new Map<string, Said>();
-  readonly #told = new Map<string, string>();
+  readonly #open = new Map<string, PendingRedeal>();
+  readonly #reported = new Map<string, string>();
   readonly #listening: { unsubscribe(): void };
   /** Defined only for a restore. */
   readonly #exchange: Exchange | undefined;
@@ -114,7 +114,7 @@ class Run {
   readonly #remarks = new Set<string>();
   readonly #fingerprints = new Set<string>();
 
-  constructor(context: RedealContext, options: RunOptions, signal: AbortSignal) {
+  constructor(context: RedealContext, options: RedealRunOptions, signal: AbortSignal) {
     this.#context = context;
     this.#options = options;
     this.#signal = signal;
@@ -129,9 +129,9 @@ class Run {
     const { bus } = this.#context;
     const { timeoutMs = approvalMs, isRehearsal = false } = this.#options;
     const endsMs = performance.now() + timeoutMs;
-    for (const plan of plans) await this.#wish(plan, timeoutMs);
+    for (const plan of plans) await this.#propose(plan, timeoutMs);
     await bus.keys.catchUp();
-    if (!isRehearsal) await this.#requireFollowers();
+    if (!isRehearsal) await this.#requireAcknowledgements();
     await this.#exchange?.ask(
       [...this.#open.values()].flatMap(({ record, message, backup }) =>
         backup === undefined ? [] : [{ key: record.keyId, message, backup }],
@@ -154,7 +154,7 @@ class Run {
   /** Cancels the open requests, so that no node releases a share for them any more. */
   async giveUp(reason: string): Promise<void> {
     for (const { shares } of this.#open.values()) shares.end();
-    for (const said of this.#open.values()) await this.#end(said, reason);
+    for (const pending of this.#open.values()) await this.#end(pending, reason);
     this.#open.clear();
   }
 
@@ -164,22 +164,22 @@ class Run {
     await this.#exchange?.end();
   }
 
-  async #wish(plan: Plan, timeoutMs: number): Promise<void> {
+  async #propose(plan: Plan, timeoutMs: number): Promise<void> {
     const { bus, cluster, client } = this.#context;
     const { keyId, redeals } = plan.record;
-    for (const { hash, wish, end } of redeals) {
+    for (const { hash, wish: request, end } of redeals) {
       // Cancel this client's earlier request, whose process has presumably died.
-      if (end !== undefined || wish.client !== client) continue;
+      if (end !== undefined || request.client !== client) continue;
       await this.#end({ record: plan.record, hash }, "a newer request replaced it");
     }
     const sealingKey = await this.#redealer.listen(keyId, this.#signal);
-    const body = wishBody(cluster, client, plan, sealingKey, this.#options.reason, timeoutMs);
+    const body = requestBody(cluster, client, plan, sealingKey, this.#options.reason, timeoutMs);
     const subject = keySubject(keyId);
     const message = signMessage(bus.identity.require(), streamNames.keys, subject, body);
     await bus.publisher.publish(message);
     const { hash } = message;
     const enough = plan.backup?.file.opening ?? plan.record.dealing.threshold;
-    const shares = new GivenShares({
+    const shares = new ReleasedShares({
       key: keyId,
       record: bus.keys.key(plan.record).record,
       listener: this.#redealer,
@@ -187,9 +187,9 @@ class Run {
       signal: this.#signal,
     });
     const taken = new Set<string>();
-    const said = { ...plan, message, hash, sealingKey, enough, shares, taken };
-    this.#open.set(hash, said);
-    this.#tell(said, "proposed", [], plan.backup === undefined ? plan.needed : enough);
+    const pending = { ...plan, message, hash, sealingKey, enough, shares, taken };
+    this.#open.set(hash, pending);
+    this.#report(pending, "proposed", [], plan.backup === undefined ? plan.needed : enough);
   }
 
   /**
@@ -197,7 +197,7 @@ class Run {
    * whose cluster.toml lacks the new nodes, could not use the new shares.
    * @throws HsmError `ERR_CONFLICT`, naming the members that did not respond
    */
-  async #requireFollowers(): Promise<void> {
+  async #requireAcknowledgements(): Promise<void> {
     const { cluster, client } = this.#context;
     const { without = [] } = this.#options;
     const missing = (): string[] => {
@@ -222,34 +222,34 @@ class Run {
   }
 
   /** Waits for a request that has enough shares or parts, or for one that has failed, with the reason. */
-  async #next(endsMs: number): Promise<[Said, string | undefined]> {
+  async #next(endsMs: number): Promise<[PendingRedeal, string | undefined]> {
     const { isRehearsal = false } = this.#options;
     for (;;) {
       await this.#takeParts();
       await this.#requireNoImpostor();
-      for (const said of this.#open.values()) {
-        const { shares, taken, enough, needed, backup } = said;
-        const redeal = this.#redealOf(said.record.keyId, said.hash);
+      for (const pending of this.#open.values()) {
+        const { shares, taken, enough, needed, backup } = pending;
+        const redeal = this.#redealOf(pending.record.keyId, pending.hash);
         // A rehearsal tests only the backup, so it continues even if the request has ended.
-        if (redeal?.end !== undefined && !isRehearsal) return [said, redeal.end];
+        if (redeal?.end !== undefined && !isRehearsal) return [pending, redeal.end];
         if (backup === undefined) {
-          this.#tell(said, "approved", [...(redeal?.approved ?? [])], needed);
+          this.#report(pending, "approved", [...(redeal?.approved ?? [])], needed);
         } else {
-          this.#tell(said, "vouched", [...taken], enough);
+          this.#report(pending, "vouched", [...taken], enough);
         }
         let missing =
           backup === undefined
             ? `${redeal?.approved.size ?? 0} of ${needed} holders approved in time`
             : `${taken.size} of ${enough} custodians answered in time`;
-        if (backup === undefined && (await shares.quorum()).length > 0) return [said, undefined];
+        if (backup === undefined && (await shares.quorum()).length > 0) return [pending, undefined];
         if (backup !== undefined && taken.size >= enough) {
-          const absence = this.#absenceOf(said);
-          if (absence === undefined) return [said, undefined];
+          const absence = this.#absenceOf(pending);
+          if (absence === undefined) return [pending, undefined];
           missing = absence;
         }
         if (performance.now() < endsMs) continue;
-        await this.#end(said, missing);
-        return [said, missing];
+        await this.#end(pending, missing);
+        return [pending, missing];
       }
       this.#showFingerprints();
       await this.#pause();
@@ -277,7 +277,7 @@ class Run {
     const { bus, client } = this.#context;
     for (const { record, hash } of this.#open.values()) {
       const open = (bus.keys.record(record.keyId)?.redeals ?? []).filter(
-        ({ wish, end }) => wish.client === client && end === undefined,
+        ({ wish: request, end }) => request.client === client && end === undefined,
       );
       const other = open.find((one) => one.hash !== hash);
       // The other process may have displaced this run's request with many of its own.
@@ -290,7 +290,7 @@ class Run {
   }
 
   /** Names the nodes that must be started before the custodians' parts are used. */
-  #absenceOf({ nodes }: Said): string | undefined {
+  #absenceOf({ nodes }: PendingRedeal): string | undefined {
     const { isRehearsal = false, onRemark } = this.#options;
     const text = isRehearsal ? undefined : absenceOf(this.#context.bus, nodes);
     if (text !== undefined && !this.#remarks.has(text)) onRemark?.(text);
@@ -305,10 +305,10 @@ class Run {
     for (;;) {
       const [part] = this.#parts;
       if (part === undefined) return;
-      const { wish, name, custodian, signature } = part;
-      const said = this.#open.get(wish);
-      if (said !== undefined) {
-        const decided = { keyId: said.record.keyId, hash: wish };
+      const { requestHash, name, custodian, signature } = part;
+      const pending = this.#open.get(requestHash);
+      if (pending !== undefined) {
+        const decided = { keyId: pending.record.keyId, hash: requestHash };
         try {
           await decide(bus, client, decided, { type: "redeal-vouched", custodian, signature });
         } catch (error) {
@@ -316,27 +316,27 @@ class Run {
           if (error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE") return;
           throw error;
         }
-        said.taken.add(name);
+        pending.taken.add(name);
       }
       this.#parts.shift();
     }
   }
 
   #take(share: SealedShare): void {
-    const said = this.#open.get(share.proposal);
-    if (said === undefined || said.backup !== undefined) return;
-    const { dealing } = said.record;
+    const pending = this.#open.get(share.proposal);
+    if (pending === undefined || pending.backup !== undefined) return;
+    const { dealing } = pending.record;
     const isMeant =
-      share.key === said.record.keyId &&
+      share.key === pending.record.keyId &&
       share.epoch === dealing.epoch &&
-      share.sealingKey === said.sealingKey &&
+      share.sealingKey === pending.sealingKey &&
       dealing.parties[share.party - 1] === share.node;
-    if (isMeant) said.shares.add(share);
+    if (isMeant) pending.shares.add(share);
   }
 
   /** Reconstructs and deals a key without distributing any share. Returns the reason if that fails. */
-  async #rehearse(said: Said): Promise<string | undefined> {
-    const { record, nodes, threshold } = said;
+  async #rehearse(pending: PendingRedeal): Promise<string | undefined> {
+    const { record, nodes, threshold } = pending;
     let fault: string | undefined;
     try {
       await this.#redealer.deal(record.keyId, nodes.length, threshold, this.#signal);
@@ -344,34 +344,34 @@ class Run {
       if (this.#signal.aborted) throw cause;
       fault = describeError(cause);
     }
-    await this.#end(said, fault ?? "it was a rehearsal: the backup opens the key");
+    await this.#end(pending, fault ?? "it was a rehearsal: the backup opens the key");
     return fault;
   }
 
   /** Deals a key that has enough shares or parts. Returns the reason for a failure, or undefined. */
-  async #deal(said: Said): Promise<string | undefined> {
+  async #deal(pending: PendingRedeal): Promise<string | undefined> {
     const { bus, client, openSession } = this.#context;
     const enrollmentMs =
-      said.backup === undefined ? this.#context.enrollmentMs : restoreEnrollmentMs;
-    const { keyId, proposal } = said.record;
-    const { nodes, threshold } = said;
+      pending.backup === undefined ? this.#context.enrollmentMs : restoreEnrollmentMs;
+    const { keyId, proposal } = pending.record;
+    const { nodes, threshold } = pending;
     const signal = this.#signal;
     let hash = "";
     let file: string | undefined;
     const isDone = (): boolean => bus.keys.record(keyId)?.dealing.hash === hash;
     try {
-      if (said.backup === undefined) {
-        this.#tell(said, "given", await said.shares.quorum(), said.enough);
+      if (pending.backup === undefined) {
+        this.#report(pending, "given", await pending.shares.quorum(), pending.enough);
       }
-      const dealer = said.backup === undefined ? said.shares.dealer : this.#redealer;
+      const dealer = pending.backup === undefined ? pending.shares.dealer : this.#redealer;
       const dealt = await dealer.deal(keyId, nodes.length, threshold, signal);
       await bus.keys.catchUp();
       // Its names may have changed while holders approved.
-      const record = bus.keys.record(keyId) ?? said.record;
-      const body = redealtBody(client, said, record, said.hash, dealt, enrollmentMs);
+      const record = bus.keys.record(keyId) ?? pending.record;
+      const body = redealtBody(client, pending, record, pending.hash, dealt, enrollmentMs);
       hash = await publishSigned(bus, streamNames.keys, keySubject(keyId), body);
       await bus.keys.catchUp();
-      this.#tell(said, "dealt", [], nodes.length);
+      this.#report(pending, "dealt", [], nodes.length);
       const dealtKey = bus.keys.recordIn(keyId, hash);
       if (this.#options.backup !== undefined && dealtKey !== undefined) {
         const making = { bus, client, dealer };
@@ -381,7 +381,7 @@ class Run {
       await sealAndAwait({ ...enrollment, dealing: hash }, keyId, signal, ({ step }) => {
         const accepted = bus.keys.recordIn(keyId, hash)?.dealing.accepted ?? new Set();
         const who = nodes.filter((_, index) => accepted.has(index + 1));
-        if (step === "accepted") this.#tell(said, "accepted", who, nodes.length);
+        if (step === "accepted") this.#report(pending, "accepted", who, nodes.length);
       });
       const next = { keyId, hash };
       const session = (): Session => openSession(proposal.token);
@@ -389,16 +389,16 @@ class Run {
       await decide(bus, client, next, { type: "redealt-activated", ...test });
       await bus.keys.catchUp();
       if (isDone()) {
-        this.#tell(said, "active", nodes, nodes.length);
+        this.#report(pending, "active", nodes, nodes.length);
         return undefined;
       }
       return (
-        this.#redealOf(keyId, said.hash)?.end ??
+        this.#redealOf(keyId, pending.hash)?.end ??
         "the activation of the new shares did not take effect"
       );
     } catch (cause) {
-      const reason = this.#redealOf(keyId, said.hash)?.end ?? describeError(cause);
-      await this.#end(said, reason);
+      const reason = this.#redealOf(keyId, pending.hash)?.end ?? describeError(cause);
+      await this.#end(pending, reason);
       // The activation may have been stored without an acknowledgement, so check the stream.
       if (isDone()) return undefined;
       // If the outcome is unknown, keep the backup: a superfluous file does no harm.
@@ -409,13 +409,16 @@ class Run {
     }
   }
 
-  async #end({ record, hash }: Pick<Said, "record" | "hash">, reason: string): Promise<void> {
+  async #end(
+    { record, hash }: Pick<PendingRedeal, "record" | "hash">,
+    reason: string,
+  ): Promise<void> {
     const { bus, client } = this.#context;
-    const wish = { keyId: record.keyId, hash };
+    const request = { keyId: record.keyId, hash };
     try {
       await bus.keys.catchUp();
       if (this.#redealOf(record.keyId, hash)?.end !== undefined) return;
-      await decide(bus, client, wish, { type: "redeal-ended", reason: reason.slice(0, 400) });
+      await decide(bus, client, request, { type: "redeal-ended", reason: reason.slice(0, 400) });
       await bus.keys.catchUp();
     } catch (error) {
       // The request will expire anyway.
@@ -426,32 +429,37 @@ class Run {
     }
   }
 
-  #resultOf({ record }: Said, failure: string | undefined): RedealResult {
+  #resultOf({ record }: PendingRedeal, failure: string | undefined): RedealResult {
     const { bus } = this.#context;
     const { keyId } = record;
     const { epoch, threshold, parties } = (bus.keys.record(keyId) ?? record).dealing;
-    const so = { keyId, epoch, threshold, nodes: parties, ...openReceipts(bus, keyId) };
-    return failure === undefined ? so : { ...so, failure };
+    const result = { keyId, epoch, threshold, nodes: parties, ...openReceipts(bus, keyId) };
+    return failure === undefined ? result : { ...result, failure };
   }
 
   #redealOf(keyId: string, hash: string): RedealRecord | undefined {
     return this.#context.bus.keys.record(keyId)?.redeals.find((one) => one.hash === hash);
   }
 
-  #tell(said: Said, step: RedealProgress["step"], nodes: readonly string[], total: number): void {
+  #report(
+    pending: PendingRedeal,
+    step: RedealProgress["step"],
+    nodes: readonly string[],
+    total: number,
+  ): void {
     if (nodes.length === 0 && ["approved", "vouched", "accepted"].includes(step)) return;
     const text = `${step} ${nodes.join()}`;
-    if (this.#told.get(said.hash) === text) return;
-    this.#told.set(said.hash, text);
-    const asked = said.backup?.file.custodians ?? said.able;
+    if (this.#reported.get(pending.hash) === text) return;
+    this.#reported.set(pending.hash, text);
+    const asked = pending.backup?.file.custodians ?? pending.able;
     const open = asked.filter((name) => !nodes.includes(name));
-    const { hash, record } = said;
+    const { hash, record } = pending;
     this.#options.onProgress?.({ keyId: record.keyId, hash, step, nodes, total, open });
   }
 
   async #pause(): Promise<void> {
     try {
-      await delay(lookMs, undefined, { signal: this.#signal });
+      await delay(pollMs, undefined, { signal: this.#signal });
     } catch (cause) {
       throw new HsmError("ERR_ABORTED", "the redeal was cancelled", { cause });
     }

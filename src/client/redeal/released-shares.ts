@@ -9,7 +9,7 @@ import type { PublicRecord } from "../../scheme/index.js";
 import type { SealedShare } from "../../streams/deals.js";
 import { Redealer } from "./redealer.js";
 
-export interface GivenSharesOptions {
+export interface ReleasedSharesOptions {
   readonly key: string;
   /** The public record of the dealing to which the shares belong. */
   readonly record: PublicRecord;
@@ -19,14 +19,14 @@ export interface GivenSharesOptions {
   readonly signal: AbortSignal;
 }
 
-export class GivenShares {
-  readonly #options: GivenSharesOptions;
+export class ReleasedShares {
+  readonly #options: ReleasedSharesOptions;
   /** The first share from each node. */
   readonly #given = new Map<string, SealedShare>();
   readonly #wrong = new Set<string>();
   #dealer: Redealer | undefined;
 
-  constructor(options: GivenSharesOptions) {
+  constructor(options: ReleasedSharesOptions) {
     this.#options = options;
   }
 

@@ -15,10 +15,10 @@ import { keySubject, streamNames } from "../../streams/subjects.js";
 import { validated } from "../../validation/validate.js";
 import { encodings, hashes, type KeyInfo, type RedealResult, type RestoreOptions } from "../api.js";
 import type { Bus } from "../bus.js";
-import type { KeyWish, ProposalTerms } from "../keygen/key-proposal.js";
+import type { NewKeyOptions, ProposalTerms } from "../keygen/key-proposal.js";
 import { requireBackup } from "../keygen/key-backup.js";
 import type { KeygenContext } from "../keygen/keygen.js";
-import { absenceOf, Exchange, type AskedWish } from "./exchange.js";
+import { absenceOf, Exchange, type CustodianRequest } from "./exchange.js";
 import type { OpenedBackup } from "./plan.js";
 import type { RedealContext } from "./redeal.js";
 import { Redealer } from "./redealer.js";
@@ -28,20 +28,20 @@ export interface RestoreContext extends RedealContext {
    * Validates the options, and returns how many nodes must sign and how many must accept a share.
    * @throws HsmError
    */
-  readonly check: (options: KeyWish) => Pick<ProposalTerms, "threshold" | "minimum">;
+  readonly check: (options: NewKeyOptions) => Pick<ProposalTerms, "threshold" | "minimum">;
   readonly backupDirectory: string | undefined;
   /** Deals the key that the dealer process holds, and activates it. */
-  readonly make: (options: KeyWish, dealer: KeygenContext["dealer"]) => Promise<KeyInfo>;
+  readonly make: (options: NewKeyOptions, dealer: KeygenContext["dealer"]) => Promise<KeyInfo>;
 }
 
 const answerMs = 3_600_000;
-const lookMs = 100;
+const pollMs = 100;
 
 /**
  * Collects the custodians' parts, and creates a new key from each backup in turn.
  * @throws HsmError as `HsmClient.restoreKeys`
  */
-export async function bringBack(
+export async function restoreAsNew(
   context: RestoreContext,
   backups: readonly OpenedBackup[],
   options: RestoreOptions,
@@ -51,22 +51,22 @@ export async function bringBack(
   for (const backup of backups) {
     requireNew(context.bus, backup);
     requireDefaultSharing(context, backup, options);
-    const { backup: copy } = wishOf(context, backup, options);
+    const { backup: copy } = keyOptionsOf(context, backup, options);
     if (copy !== undefined) await requireBackup(copy);
   }
   const redealer = new Redealer();
   const exchange = new Exchange(options, redealer);
   try {
-    const asked: AskedWish[] = [];
+    const asked: CustodianRequest[] = [];
     for (const backup of backups) {
       const { key } = backup.file;
       const sealingKey = await redealer.listen(key, signal);
-      asked.push({ key, message: wishFor(context, backup, options, sealingKey), backup });
+      asked.push({ key, message: signedRequest(context, backup, options, sealingKey), backup });
     }
     await exchange.ask(asked);
     await awaitParts(context, exchange, asked, options, signal);
     const results: RedealResult[] = [];
-    for (const one of asked) results.push(await makeAgain(context, redealer, one, options, signal));
+    for (const one of asked) results.push(await dealAsNew(context, redealer, one, options, signal));
     return results;
   } finally {
     redealer.end();
@@ -94,7 +94,7 @@ function requireDefaultSharing(
   options: RestoreOptions,
 ): void {
   const all = context.cluster.parties.map(({ name }) => name);
-  const { threshold: usual } = context.check(wishOf(context, backup, options));
+  const { threshold: usual } = context.check(keyOptionsOf(context, backup, options));
   const { nodes = all, lost = [], threshold = usual } = options;
   const isAll =
     nodes.toSorted().join() === all.toSorted().join() && !lost.some((node) => all.includes(node));
@@ -109,7 +109,7 @@ function requireDefaultSharing(
 /**
  * The request for the custodians. It has the usual format but is not published, as it redeals no recorded key.
  */
-function wishFor(
+function signedRequest(
   context: RestoreContext,
   backup: OpenedBackup,
   options: RestoreOptions,
@@ -124,7 +124,7 @@ function wishFor(
     key,
     client,
     proposal: "0".repeat(64),
-    threshold: check(wishOf(context, backup, options)).threshold,
+    threshold: check(keyOptionsOf(context, backup, options)).threshold,
     parties: cluster.parties.map(({ name }) => name),
     identities: cluster.parties.map(({ identity }) => identity.text),
     reason: options.reason,
@@ -133,91 +133,100 @@ function wishFor(
     time: new Date(now).toISOString(),
     expires: new Date(now + (options.timeoutMs ?? answerMs)).toISOString(),
   };
-  const wish = validated(RedealWished, body, "ERR_INVALID_ARGUMENT");
-  return signMessage(bus.identity.require(), streamNames.keys, keySubject(key), wish);
+  const request = validated(RedealWished, body, "ERR_INVALID_ARGUMENT");
+  return signMessage(bus.identity.require(), streamNames.keys, keySubject(key), request);
 }
 
 /** Waits until every backup has enough parts, and enough nodes are up. @throws HsmError `ERR_DEADLINE` */
 async function awaitParts(
   context: RestoreContext,
   exchange: Exchange,
-  asked: readonly AskedWish[],
+  asked: readonly CustodianRequest[],
   options: RestoreOptions,
   signal: AbortSignal,
 ): Promise<void> {
   const { timeoutMs = answerMs, isRehearsal = false, onProgress, onRemark } = options;
   const parties = context.cluster.parties.map(({ name }) => name);
-  const minima = asked.map(({ backup }) => context.check(wishOf(context, backup, options)).minimum);
+  const minima = asked.map(
+    ({ backup }) => context.check(keyOptionsOf(context, backup, options)).minimum,
+  );
   const given = new Map(asked.map(({ message }) => [message.hash, new Set<string>()]));
-  const isEnough = ({ message, backup }: AskedWish): boolean =>
+  const isEnough = ({ message, backup }: CustodianRequest): boolean =>
     (given.get(message.hash)?.size ?? 0) >= backup.file.opening;
   const endsMs = performance.now() + timeoutMs;
-  let told: string | undefined;
+  let reported: string | undefined;
   for (;;) {
-    for (const { wish, name } of await exchange.look(signal)) {
-      const one = asked.find(({ message }) => message.hash === wish);
-      const names = given.get(wish);
+    for (const { requestHash, name } of await exchange.look(signal)) {
+      const one = asked.find(({ message }) => message.hash === requestHash);
+      const names = given.get(requestHash);
       if (one === undefined || names === undefined) continue;
       names.add(name);
       const { custodians, opening } = one.backup.file;
       const open = custodians.filter((custodian) => !names.has(custodian));
-      const so = { keyId: one.key, hash: wish, step: "vouched", total: opening } as const;
-      onProgress?.({ ...so, nodes: [...names], open });
+      const base = { keyId: one.key, hash: requestHash, step: "vouched", total: opening } as const;
+      onProgress?.({ ...base, nodes: [...names], open });
     }
     let missing: string | undefined = "not enough custodians answered in time";
     if (asked.every(isEnough)) {
       missing = isRehearsal ? undefined : absenceOf(context.bus, parties, Math.max(...minima));
       if (missing === undefined) return;
-      if (missing !== told) onRemark?.(missing);
-      told = missing;
+      if (missing !== reported) onRemark?.(missing);
+      reported = missing;
     }
     if (performance.now() >= endsMs) throw new HsmError("ERR_DEADLINE", missing);
-    await delay(lookMs, undefined, { signal }).catch((cause: unknown) => {
+    await delay(pollMs, undefined, { signal }).catch((cause: unknown) => {
       throw new HsmError("ERR_ABORTED", "the restore was cancelled", { cause });
     });
   }
 }
 
 /** Deals a reconstructed key as a new key. A rehearsal distributes no shares. */
-async function makeAgain(
+async function dealAsNew(
   context: RestoreContext,
   redealer: Redealer,
-  { key, backup }: AskedWish,
+  { key, backup }: CustodianRequest,
   options: RestoreOptions,
   signal: AbortSignal,
 ): Promise<RedealResult> {
   const { make, check, cluster, bus } = context;
-  const wish = wishOf(context, backup, options);
+  const keyOptions = keyOptionsOf(context, backup, options);
   const parties = cluster.parties.map(({ name }) => name);
-  const so = { keyId: key, formerly: key, epoch: 0, nodes: parties, pending: [], unconfirmed: [] };
-  const { threshold } = check(wish);
+  const base = {
+    keyId: key,
+    formerly: key,
+    epoch: 0,
+    nodes: parties,
+    pending: [],
+    unconfirmed: [],
+  };
+  const { threshold } = check(keyOptions);
   try {
     // Check again, because the custodians may have taken days to answer.
     requireNew(bus, backup);
     if (options.isRehearsal === true) {
       await redealer.deal(key, parties.length, threshold, signal);
-      return { ...so, threshold, isRehearsed: true };
+      return { ...base, threshold, isRehearsed: true };
     }
-    const made = await make(wish, {
-      deal: (count, many, either) => redealer.deal(key, count, many, either),
-      seal: (to, either) => redealer.seal(to, either),
+    const made = await make(keyOptions, {
+      deal: (count, needed, dealSignal) => redealer.deal(key, count, needed, dealSignal),
+      seal: (to, dealSignal) => redealer.seal(to, dealSignal),
       // The file that is being restored also serves as the new key's backup.
       backUp: () => Promise.resolve(backup.bytes),
     });
-    return { ...so, keyId: made.keyId, threshold: made.threshold, nodes: made.parties };
+    return { ...base, keyId: made.keyId, threshold: made.threshold, nodes: made.parties };
   } catch (cause) {
     if (signal.aborted) throw cause;
     // Continue with the other keys, whose parts have already been collected.
-    return { ...so, threshold, failure: reasonOf(cause) };
+    return { ...base, threshold, failure: reasonOf(cause) };
   }
 }
 
 /** The key's settings from the backup, with the token and clients overridden by the options. */
-function wishOf(
+function keyOptionsOf(
   { backupDirectory }: Pick<RestoreContext, "backupDirectory">,
   { path, file }: OpenedBackup,
   { token = file.token, clients = file.clients }: Pick<RestoreOptions, "token" | "clients">,
-): KeyWish {
+): NewKeyOptions {
   const { label, id, algorithm, maxInputs, proofs, opening, zone, imported = false } = file;
   const { rateLimit, ratePeriodSeconds } = file;
   const kind = keyAlgorithms.find((one) => one === algorithm);

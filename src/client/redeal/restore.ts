@@ -9,7 +9,7 @@ import { guardText } from "../../identity/custodian.js";
 import { guardOf, isFinished, recordOfBackup } from "../../keys/backups.js";
 import type { KeyRecord } from "../../keys/key-life.js";
 import type { RedealResult, RestoreOptions } from "../api.js";
-import { bringBack, type RestoreContext } from "./restore-as-new.js";
+import { restoreAsNew, type RestoreContext } from "./restore-as-new.js";
 import type { OpenedBackup } from "./plan.js";
 import { redealKeys } from "./redeal.js";
 
@@ -21,24 +21,24 @@ export async function restoreKeys(
 ): Promise<RedealResult[]> {
   const { cluster } = context;
   const { asNew = false, revived = [], onRemark, threshold } = options;
-  const isAnew = asNew || revived.length > 0;
+  const isAsNew = asNew || revived.length > 0;
   const chosen = (await openAll(context, options)).filter(({ backup: { path }, record }) => {
     const { state = "not recorded" } = record ?? {};
     // A destroyed key is restored only if its file is named explicitly, not because it shares a directory.
     const isWanted =
-      state === "active" ? !isAnew : revived.includes(path) || (asNew && record === undefined);
+      state === "active" ? !isAsNew : revived.includes(path) || (asNew && record === undefined);
     if (!isWanted) onRemark?.(`${path}: skipped, because its key is ${state}`);
     return isWanted;
   });
   if (chosen.length === 0) {
-    const text = isAnew
+    const text = isAsNew
       ? "every key in these backups is active or was destroyed: to restore a destroyed key, specify its backup file instead of a directory"
       : "no key in these backups is active: use --as-new to restore one as a new key";
     throw new HsmError("ERR_UNKNOWN_KEY", text);
   }
-  if (isAnew) {
+  if (isAsNew) {
     const backups = chosen.map(({ backup }) => backup);
-    return await bringBack(context, backups, options, signal);
+    return await restoreAsNew(context, backups, options, signal);
   }
   const isMoved = chosen.some(
     ({ record }) => (options.token ?? record?.proposal.token) !== record?.proposal.token,
@@ -49,16 +49,16 @@ export async function restoreKeys(
   }
   const isLost = (node: string): boolean => options.lost?.includes(node) === true;
   const others = cluster.parties.map(({ name }) => name).filter((node) => !isLost(node));
-  const wishes = chosen.map(({ backup, record }) => ({
+  const requests = chosen.map(({ backup, record }) => ({
     keyId: record?.keyId ?? backup.file.key,
     nodes: options.nodes ?? others,
     backup,
     ...(threshold === undefined ? {} : { threshold }),
   }));
-  return await redealKeys(context, { ...options, wishes }, signal);
+  return await redealKeys(context, { ...options, wishes: requests }, signal);
 }
 
-interface Found {
+interface BackupWithRecord {
   readonly backup: OpenedBackup;
   readonly record: KeyRecord | undefined;
 }
@@ -70,9 +70,9 @@ interface Found {
 async function openAll(
   context: RestoreContext,
   { backups: paths, onRemark }: RestoreOptions,
-): Promise<Found[]> {
+): Promise<BackupWithRecord[]> {
   const { cluster, client } = context;
-  const found: Found[] = [];
+  const found: BackupWithRecord[] = [];
   let fault: unknown;
   for (const path of paths) {
     try {
@@ -125,8 +125,11 @@ function keyOf(
  * Selects each key's newest backup among those of completed dealings.
  * @throws HsmError `ERR_INVALID_ARGUMENT` if a key has several backups, and no record to choose by
  */
-function bestOfEach(found: readonly Found[], onRemark: RestoreOptions["onRemark"]): Found[] {
-  const byKey = new Map<string, Found[]>();
+function bestOfEach(
+  found: readonly BackupWithRecord[],
+  onRemark: RestoreOptions["onRemark"],
+): BackupWithRecord[] {
+  const byKey = new Map<string, BackupWithRecord[]>();
   for (const one of found) {
     const name = one.backup.file.publicKey;
     const hash = backupHash(one.backup.bytes);

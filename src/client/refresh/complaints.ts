@@ -4,15 +4,15 @@
  */
 import type { DealingRecord } from "../../keys/dealing.js";
 
-export class Quarrels {
+export class Complaints {
   /** Party → penalty points. Parties with fewer points are preferred as dealers. */
-  readonly #counts = new Map<number, number>();
+  readonly #penalties = new Map<number, number>();
   /** Party → its opponents in complaints about invalid sub-shares, which the network cannot cause. */
   readonly #disputes = new Map<number, Set<number>>();
 
   /** Penalises a party that failed to do its part. */
   distrust(party: number, points = 2): void {
-    this.#counts.set(party, (this.#counts.get(party) ?? 0) + points);
+    this.#penalties.set(party, (this.#penalties.get(party) ?? 0) + points);
   }
 
   hear({ complaints }: DealingRecord): void {
@@ -31,10 +31,10 @@ export class Quarrels {
 
   /** The k parties with the fewest penalty points. */
   dealersOf({ parties, threshold }: DealingRecord): number[] {
-    const countOf = (party: number): number => this.#counts.get(party) ?? 0;
+    const penaltyOf = (party: number): number => this.#penalties.get(party) ?? 0;
     return parties
       .map((_, i) => i + 1)
-      .toSorted((one, other) => countOf(one) - countOf(other) || one - other)
+      .toSorted((one, other) => penaltyOf(one) - penaltyOf(other) || one - other)
       .slice(0, threshold)
       .toSorted((one, other) => one - other);
   }

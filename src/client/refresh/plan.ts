@@ -11,20 +11,20 @@ import { refreshCount } from "../../keys/refresh-life.js";
 import { schemeOf, type Refresh, type ThresholdKey } from "../../scheme/index.js";
 
 /** Why the key cannot be refreshed now, even with retries. Undefined if it can. */
-export function obstacleTo(record: KeyRecord): string | undefined {
+export function whyNotRefreshable(record: KeyRecord): string | undefined {
   const { proposal, dealing, redeals } = record;
   const refresh = schemeOf(proposal)?.refresh;
   const { parties, holders, threshold } = dealing;
   const isPossible = refresh !== undefined && threshold > 1 && refreshCount(record) < refresh.most;
   if (!isPossible) return "its shares cannot be refreshed: use thsm key redeal to replace them";
   // A pending redeal needs the current shares. A request that fewer than k nodes have seen does not count.
-  const isWished = redeals.some(
+  const isRedealPending = redeals.some(
     (one) =>
       one.end === undefined &&
       !isExpired(one, Date.now()) &&
       parties.filter((node) => one.seen.has(node)).length >= threshold,
   );
-  if (isWished) return "a redeal of the key is in progress";
+  if (isRedealPending) return "a redeal of the key is in progress";
   const lacking = parties.filter((_, i) => !holders.includes(i + 1));
   return lacking.length === 0
     ? undefined

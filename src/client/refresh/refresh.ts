@@ -15,8 +15,8 @@ import { decide, publishSigned } from "../keygen/key-decisions.js";
 import { testKey } from "../keygen/keygen.js";
 import { awaitReceipts } from "../keys/receipts.js";
 import type { Session } from "../session.js";
-import { nextRecord, obstacleTo, WrongCommitments } from "./plan.js";
-import { Quarrels } from "./complaints.js";
+import { nextRecord, whyNotRefreshable, WrongCommitments } from "./plan.js";
+import { Complaints } from "./complaints.js";
 
 export interface RefreshContext {
   readonly bus: Bus;
@@ -26,9 +26,9 @@ export interface RefreshContext {
 }
 
 /** Attempts per key. Each prefers the dealers with the fewest complaints. */
-const mostAttempts = 3;
+const maxAttempts = 3;
 /** How many epoch numbers one attempt tries. */
-const mostEpochs = 5;
+const maxEpochs = 5;
 /** A running member that supports refresh responds within a second. */
 const readyMs = 15_000;
 const dealMs = 15_000;
@@ -36,12 +36,12 @@ const dealMs = 15_000;
 const acceptMs = 15_000;
 const testMs = 15_000;
 const attemptMs = readyMs + dealMs + acceptMs + testMs;
-const lookMs = 100;
+const pollMs = 100;
 
 /** Why an attempt failed, and whether a retry may succeed. */
 interface Failure {
   readonly reason: string;
-  readonly isPassing: boolean;
+  readonly isTransient: boolean;
 }
 
 /** @throws HsmError as `HsmClient.refreshKeys` */
@@ -54,21 +54,21 @@ export async function refreshKeys(
   for (const keyId of options.keyIds) activeRecord(bus, keyId);
   const results: Omit<RefreshResult, "pending" | "unconfirmed">[] = [];
   for (const keyId of options.keyIds) {
-    const obstacle = obstacleTo(activeRecord(bus, keyId));
-    const failure = obstacle ?? (await new Run(context, options, keyId, signal).run());
+    const blocker = whyNotRefreshable(activeRecord(bus, keyId));
+    const failure = blocker ?? (await new RefreshRun(context, options, keyId, signal).run());
     const { epoch } = bus.keys.record(keyId)?.dealing ?? { epoch: 0 };
     results.push({ keyId, epoch, ...(failure === undefined ? {} : { failure }) });
   }
   return await awaitReceipts(bus, results, () => pause(signal));
 }
 
-class Run {
+class RefreshRun {
   readonly #context: RefreshContext;
   readonly #options: RefreshOptions;
   readonly #keyId: string;
   readonly #signal: AbortSignal;
-  readonly #quarrels = new Quarrels();
-  #told = "";
+  readonly #complaints = new Complaints();
+  #reported = "";
 
   constructor(
     context: RefreshContext,
@@ -89,13 +89,13 @@ class Run {
       await bus.keys.catchUp();
       const { dealing, others } = activeRecord(bus, this.#keyId);
       const gone = await this.#gone(dealing);
-      if (gone.length > 0) return absence(gone);
+      if (gone.length > 0) return noResponseText(gone);
       if (attempt === 1) {
-        for (const one of others) if (one.epoch > dealing.epoch) this.#quarrels.hear(one);
+        for (const one of others) if (one.epoch > dealing.epoch) this.#complaints.hear(one);
       }
       const failure = await this.#attempt(dealing);
       if (failure === undefined) return undefined;
-      if (!failure.isPassing || attempt === mostAttempts) return failure.reason;
+      if (!failure.isTransient || attempt === maxAttempts) return failure.reason;
       bus.log.warn(
         { event: "refresh-failed", key: this.#keyId, reason: failure.reason },
         "refresh failed; retrying",
@@ -120,17 +120,17 @@ class Run {
   async #attempt(base: DealingRecord): Promise<Failure | undefined> {
     const { bus, client } = this.#context;
     const now = Date.now();
-    const wish = {
+    const request = {
       version: formatVersion,
       type: "refresh-proposed",
       key: this.#keyId,
       client,
       proposal: base.hash,
-      dealers: this.#quarrels.dealersOf(base),
+      dealers: this.#complaints.dealersOf(base),
       time: new Date(now).toISOString(),
       expires: new Date(now + attemptMs).toISOString(),
     };
-    const hash = await publishSigned(bus, streamNames.keys, keySubject(this.#keyId), wish);
+    const hash = await publishSigned(bus, streamNames.keys, keySubject(this.#keyId), request);
     let failure: Failure | undefined;
     try {
       await bus.keys.catchUp();
@@ -139,9 +139,9 @@ class Run {
       if (this.#isDone(hash)) return undefined;
       await this.#end(hash, describeError(cause));
       if (this.#signal.aborted) throw cause;
-      const isPassing = cause instanceof WrongCommitments;
-      if (isPassing) for (const party of cause.dealers) this.#quarrels.distrust(party);
-      failure = { reason: describeError(cause), isPassing };
+      const isTransient = cause instanceof WrongCommitments;
+      if (isTransient) for (const party of cause.dealers) this.#complaints.distrust(party);
+      failure = { reason: describeError(cause), isTransient };
     }
     if (failure !== undefined) await this.#end(hash, failure.reason);
     // The activation may have been stored without an acknowledgement, so check the stream.
@@ -153,12 +153,16 @@ class Run {
     const { parties } = base;
     const ready = await this.#until(hash, readyMs, (refresh) => {
       const nodes = parties.filter((_, i) => refresh.ready.has(i + 1));
-      this.#tell("ready", nodes, parties.length);
-      return nodes.length === parties.length && this.#strangers().length === 0;
+      this.#report("ready", nodes, parties.length);
+      return nodes.length === parties.length && this.#unacknowledgedClients().length === 0;
     });
-    if (ready.end !== undefined) return { reason: ready.end, isPassing: true };
-    const away = [...parties.filter((_, i) => !ready.ready.has(i + 1)), ...this.#strangers()];
-    if (away.length > 0) return { reason: absence(away), isPassing: false };
+    if (ready.end !== undefined) return { reason: ready.end, isTransient: true };
+    const unresponsive = [
+      ...parties.filter((_, i) => !ready.ready.has(i + 1)),
+      ...this.#unacknowledgedClients(),
+    ];
+    if (unresponsive.length > 0)
+      return { reason: noResponseText(unresponsive), isTransient: false };
 
     const { dealers } = ready.wish;
     const dealt = await this.#until(
@@ -166,13 +170,16 @@ class Run {
       dealMs,
       (refresh) => refresh.dealt.size === dealers.length,
     );
-    if (dealt.end !== undefined) return { reason: dealt.end, isPassing: true };
+    if (dealt.end !== undefined) return { reason: dealt.end, isTransient: true };
     const idle = dealers.filter((party) => !dealt.dealt.has(party));
     if (idle.length > 0) {
-      for (const party of idle) this.#quarrels.distrust(party);
-      return { reason: `${namesOf(base, idle)} did not deal sub-shares in time`, isPassing: true };
+      for (const party of idle) this.#complaints.distrust(party);
+      return {
+        reason: `${namesOf(base, idle)} did not deal sub-shares in time`,
+        isTransient: true,
+      };
     }
-    this.#tell(
+    this.#report(
       "dealt",
       parties.filter((_, i) => dealers.includes(i + 1)),
       dealers.length,
@@ -188,12 +195,12 @@ class Run {
     await decide(bus, client, key, { type: "refreshed-activated", ...test });
     await bus.keys.catchUp();
     if (this.#isDone(hash)) {
-      this.#tell("active", parties, parties.length);
+      this.#report("active", parties, parties.length);
       return undefined;
     }
     const reason =
       this.#refreshOf(hash)?.end ?? "the activation of the new shares did not take effect";
-    return { reason, isPassing: true };
+    return { reason, isTransient: true };
   }
 
   /** Publishes the next dealing's public record, and returns its hash. */
@@ -215,8 +222,7 @@ class Run {
       await bus.keys.catchUp();
       const isNoted = bus.keys.recordIn(this.#keyId, next) !== undefined;
       // Retry if another dealing has just taken the epoch number.
-      if (isNoted || this.#refreshOf(hash)?.end !== undefined || attempt === mostEpochs)
-        return next;
+      if (isNoted || this.#refreshOf(hash)?.end !== undefined || attempt === maxEpochs) return next;
     }
   }
 
@@ -228,30 +234,30 @@ class Run {
       const dealing = now();
       if (dealing === undefined || dealing.state === "abandoned") {
         const end = this.#refreshes().find((one) => one.dealing === next)?.end;
-        return { reason: end ?? "the new dealing did not take effect", isPassing: true };
+        return { reason: end ?? "the new dealing did not take effect", isTransient: true };
       }
       const { parties, accepted, rejected } = dealing;
-      this.#tell(
+      this.#report(
         "accepted",
         parties.filter((_, i) => accepted.has(i + 1)),
         parties.length,
       );
       if (accepted.size === parties.length) return undefined;
       if (rejected.size > 0) {
-        this.#quarrels.hear(dealing);
+        this.#complaints.hear(dealing);
         const reasons = [...rejected].map(
           ([party, why]) => `${parties[party - 1]} reports: ${why}`,
         );
-        const misbehaving = this.#quarrels.misbehavingAmong(dealing);
+        const misbehaving = this.#complaints.misbehavingAmong(dealing);
         if (misbehaving.length > 0)
           reasons.push(`${misbehaving.join(", ")} misbehaved and should be replaced`);
-        return { reason: reasons.join("; "), isPassing: true };
+        return { reason: reasons.join("; "), isTransient: true };
       }
       if (performance.now() > endsMs) {
         const late = parties.filter((_, i) => !accepted.has(i + 1));
         return {
           reason: `${late.join(", ")} did not accept the new shares in time`,
-          isPassing: true,
+          isTransient: true,
         };
       }
       await pause(this.#signal);
@@ -259,7 +265,7 @@ class Run {
   }
 
   /** The token's clients that have not acknowledged a refresh, and might keep requesting the old shares. */
-  #strangers(): string[] {
+  #unacknowledgedClients(): string[] {
     const { bus, cluster, client } = this.#context;
     const { without = [] } = this.#options;
     const { proposal, followers } = activeRecord(bus, this.#keyId);
@@ -317,10 +323,10 @@ class Run {
     return this.#refreshes().find((one) => one.hash === hash);
   }
 
-  #tell(step: RefreshProgress["step"], nodes: readonly string[], total: number): void {
+  #report(step: RefreshProgress["step"], nodes: readonly string[], total: number): void {
     const text = `${step} ${nodes.join()}`;
-    if (this.#told === text || nodes.length === 0) return;
-    this.#told = text;
+    if (this.#reported === text || nodes.length === 0) return;
+    this.#reported = text;
     this.#options.onProgress?.({ keyId: this.#keyId, step, nodes, total });
   }
 }
@@ -332,7 +338,7 @@ function activeRecord(bus: Bus, keyId: string): KeyRecord {
   throw new HsmError("ERR_UNKNOWN_KEY", `there is no active key ${keyId}`);
 }
 
-function absence(names: readonly string[]): string {
+function noResponseText(names: readonly string[]): string {
   return (
     `no response from ${names.join(", ")}. Each must run this version, and an application must log in to each client once. ` +
     "Use thsm node replace for a node that is permanently gone, or --without to skip a client"
@@ -345,7 +351,7 @@ function namesOf({ parties }: DealingRecord, wanted: readonly number[]): string 
 
 async function pause(signal: AbortSignal): Promise<void> {
   try {
-    await delay(lookMs, undefined, { signal });
+    await delay(pollMs, undefined, { signal });
   } catch (cause) {
     throw new HsmError("ERR_ABORTED", "the refresh was cancelled", { cause });
   }

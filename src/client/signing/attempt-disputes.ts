@@ -28,14 +28,14 @@ export function disputesOfShares(
   parties: readonly number[],
   answers: readonly Answer[],
 ): Dispute[] {
-  const worded = answers.map(({ hash, body: { party, shares = [], heard, request } }) => ({
+  const withRounds = answers.map(({ hash, body: { party, shares = [], heard, request } }) => ({
     party,
     shares,
     heard,
     hash,
     attempt: { request, parties },
   }));
-  const misbehaving = judgeWords(cluster, key, record.dealing.parties, worded);
+  const misbehaving = judgeWords(cluster, key, record.dealing.parties, withRounds);
   return misbehaving.length > 0
     ? misbehaving.map(({ node }) => [node])
     : [nodesOf(record, parties)];

@@ -5,30 +5,30 @@
  */
 
 /** Far longer than any round trip, so that latency does not limit throughput. */
-const worthMs = 1000;
+const windowMs = 1000;
 
 export class Backlog {
-  readonly #least: number;
+  readonly #minimum: number;
   readonly #now: () => number;
   /** The waiters, in order. Empty while there is capacity. */
   readonly #turns = new Set<() => void>();
   /** Recently signed requests, oldest first. `#signed` is the sum of their inputs. */
-  readonly #lately: { readonly atMs: number; readonly inputs: number }[] = [];
+  readonly #recent: { readonly atMs: number; readonly inputs: number }[] = [];
   #signed = 0;
-  #underWay = 0;
+  #inFlight = 0;
 
-  /** `least` inputs may always be in flight, however slow the nodes are. */
-  constructor(least: number, now: () => number = () => performance.now()) {
-    this.#least = least;
+  /** `minimum` inputs may always be in flight, however slow the nodes are. */
+  constructor(minimum: number, now: () => number = () => performance.now()) {
+    this.#minimum = minimum;
     this.#now = now;
   }
 
-  get hasRoom(): boolean {
-    const sinceMs = this.#now() - worthMs;
-    while ((this.#lately[0]?.atMs ?? sinceMs) < sinceMs) {
-      this.#signed -= this.#lately.shift()?.inputs ?? 0;
+  get hasCapacity(): boolean {
+    const sinceMs = this.#now() - windowMs;
+    while ((this.#recent[0]?.atMs ?? sinceMs) < sinceMs) {
+      this.#signed -= this.#recent.shift()?.inputs ?? 0;
     }
-    return this.#underWay < Math.max(this.#least, this.#signed);
+    return this.#inFlight < Math.max(this.#minimum, this.#signed);
   }
 
   /** Calls `turn` once there is capacity. It may then start one request. */
@@ -42,16 +42,16 @@ export class Backlog {
 
   /** Counts the inputs as in flight until the request settles. */
   async during<T>(inputs: number, request: Promise<T>): Promise<T> {
-    this.#underWay += inputs;
+    this.#inFlight += inputs;
     try {
       const result = await request;
-      this.#lately.push({ atMs: this.#now(), inputs });
+      this.#recent.push({ atMs: this.#now(), inputs });
       this.#signed += inputs;
       return result;
     } finally {
-      this.#underWay -= inputs;
+      this.#inFlight -= inputs;
       for (const turn of this.#turns) {
-        if (!this.hasRoom) break;
+        if (!this.hasCapacity) break;
         this.#turns.delete(turn);
         turn();
       }

@@ -22,12 +22,12 @@ export interface Item {
 
 const fewestInputs = 4;
 /** The approximate number of requests in the moving average of their duration. */
-const remembered = 8;
+const averagedRequests = 8;
 /** A call with less time left than this many mean request durations is likely to time out. */
 const timeFactor = 3;
 /** Grouped callers wait at most this many mean durations for a request in flight, which may be stuck. */
 const joinFactor = 2;
-const mostJoinMs = 250;
+const maxJoinMs = 250;
 /** Callers that were just answered are expected back within this multiple of `gatherMs`. */
 const returnFactor = 3;
 
@@ -64,7 +64,7 @@ export class Batcher {
   readonly #backlog: Backlog;
   readonly #grouping: NonNullable<BatcherOptions["grouping"]>;
   #waiting: Item[] = [];
-  #underWay = 0;
+  #inFlight = 0;
   /** The number of inputs in flight. */
   #inputs = 0;
   /** The exponentially weighted mean duration of a request. */
@@ -83,7 +83,7 @@ export class Batcher {
   }
 
   get isIdle(): boolean {
-    return this.#underWay === 0 && this.#waiting.length === 0;
+    return this.#inFlight === 0 && this.#waiting.length === 0;
   }
 
   get #callers(): number {
@@ -97,9 +97,9 @@ export class Batcher {
   }
 
   /** Waits up to the timeout for all items. Those that have not been sent by then fail. */
-  async close(patienceMs: number): Promise<void> {
+  async close(timeoutMs: number): Promise<void> {
     if (this.isIdle) return;
-    await atMost(patienceMs, [new Promise<void>((resolve) => (this.#onIdle = resolve))]);
+    await atMost(timeoutMs, [new Promise<void>((resolve) => (this.#onIdle = resolve))]);
     fail(this.#waiting.splice(0), new HsmError("ERR_ABORTED", "the session was closed"));
   }
 
@@ -115,12 +115,12 @@ export class Batcher {
 
   /** Sends at most `most` requests. With `isLate`, it does not wait for more items. */
   #send(isLate = false, most = Infinity): void {
-    if (this.#underWay >= this.#options.window || this.#backlog.isWaiting(this.#turn)) return;
+    if (this.#inFlight >= this.#options.window || this.#backlog.isWaiting(this.#turn)) return;
     this.#waiting = this.#waiting.filter(({ call }) => !call.isOver);
     const { requests, wanted, waitMs } = this.#plan();
-    const allowed = Math.min(requests, this.#underWay + most);
-    while (this.#waiting.length > 0 && this.#underWay < allowed) {
-      if (!this.#backlog.hasRoom) {
+    const allowed = Math.min(requests, this.#inFlight + most);
+    while (this.#waiting.length > 0 && this.#inFlight < allowed) {
+      if (!this.#backlog.hasCapacity) {
         this.#backlog.wait(this.#turn);
         break;
       }
@@ -150,8 +150,8 @@ export class Batcher {
       const wanted = Math.min(batch, Math.ceil(this.#callers / requests));
       return { requests, wanted, waitMs: gatherMs(this.#meanMs) };
     }
-    const joinMs = Math.min(mostJoinMs, joinFactor * this.#meanMs);
-    const waitMs = this.#underWay > 0 ? joinMs : untilMs - performance.now();
+    const joinMs = Math.min(maxJoinMs, joinFactor * this.#meanMs);
+    const waitMs = this.#inFlight > 0 ? joinMs : untilMs - performance.now();
     return { requests, wanted: Math.floor(all / full), waitMs: Math.max(0, waitMs) };
   }
 
@@ -199,7 +199,7 @@ export class Batcher {
   }
 
   async #run(items: readonly Item[]): Promise<void> {
-    this.#underWay += 1;
+    this.#inFlight += 1;
     this.#inputs += items.length;
     const startedMs = performance.now();
     try {
@@ -214,13 +214,14 @@ export class Batcher {
       fail(items, error);
     } finally {
       const endedMs = performance.now();
-      this.#meanMs += (endedMs - startedMs - this.#meanMs) / Math.min(++this.#requests, remembered);
+      this.#meanMs +=
+        (endedMs - startedMs - this.#meanMs) / Math.min(++this.#requests, averagedRequests);
       const untilMs = endedMs + returnFactor * this.#options.gatherMs(this.#meanMs);
       this.#expected = { callers: this.#callers, untilMs };
       // Release the callers that were waiting for this request.
       if (this.#grouping.isTogether) this.#endGathering();
       this.#grouping.learn(items.length, this.#callers);
-      this.#underWay -= 1;
+      this.#inFlight -= 1;
       this.#inputs -= items.length;
       this.#schedule();
     }

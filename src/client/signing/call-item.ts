@@ -2,12 +2,12 @@
 import type { ThresholdKey } from "../../scheme/index.js";
 import type { Item } from "./batcher.js";
 import type { Call } from "./call.js";
-import type { Wish } from "./lanes.js";
+import type { LaneInput } from "./lanes.js";
 import type { Outage } from "./outage.js";
 
 /** The operation that a call needs from the nodes. */
 export interface Task {
-  readonly input: Wish;
+  readonly input: LaneInput;
   readonly salt: Uint8Array | undefined;
   /** Converts the nodes' result into the caller's, for example by unblinding it. */
   readonly finish?: (theirs: Uint8Array) => Uint8Array;

@@ -4,7 +4,7 @@
  * `within` and `await` would allocate dozens.
  */
 import type { HsmError } from "../../errors.js";
-import { gaveUp, timerMs } from "../deadline.js";
+import { cancelledError, timerMs } from "../deadline.js";
 import type { CallMeasures } from "./calls.js";
 
 /**
@@ -42,7 +42,7 @@ export class Call {
     this.#stopListening = signal ? this.#listen(signal) : undefined;
     this.#timer = setTimeout(Call.#expire, timerMs(timeoutMs + graceMs), this);
     context.measures.began();
-    if (signal?.aborted === true) this.fail(gaveUp());
+    if (signal?.aborted === true) this.fail(cancelledError());
   }
 
   get isOver(): boolean {
@@ -66,7 +66,7 @@ export class Call {
   }
 
   #listen(signal: AbortSignal): () => void {
-    const abort = (): void => this.fail(gaveUp());
+    const abort = (): void => this.fail(cancelledError());
     signal.addEventListener("abort", abort, { once: true });
     return () => signal.removeEventListener("abort", abort);
   }

@@ -10,23 +10,23 @@ export class CallMeasures {
   /** The time to write the result to the outbox. */
   readonly record: Histogram = new Histogram();
   readonly failures: Counts<HsmErrorCode> = new Counts();
-  #underWay = 0;
+  #inFlight = 0;
 
   get underWay(): number {
-    return this.#underWay;
+    return this.#inFlight;
   }
 
   began(): void {
-    this.#underWay += 1;
+    this.#inFlight += 1;
   }
 
   succeeded(afterMs: number): void {
-    this.#underWay -= 1;
+    this.#inFlight -= 1;
     this.whole.observe(afterMs);
   }
 
   failed(error: unknown): void {
-    this.#underWay -= 1;
+    this.#inFlight -= 1;
     this.failures.add(error instanceof HsmError ? error.code : "ERR_INTERNAL");
   }
 }

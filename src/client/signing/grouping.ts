@@ -5,7 +5,7 @@
  */
 
 /** The number of requests in one measurement period. */
-const spell = 12;
+const periodRequests = 12;
 /**
  * The most periods between trials, by preferred mode. A trial of "together" delays more calls than one of
  * "apart".
@@ -13,9 +13,9 @@ const spell = 12;
 const longestPause = { together: 64, apart: 512 };
 const pauseFactor = 8;
 /** Caps a trial's log ratio of call times, so that one outlier does not outweigh the earlier trials. */
-const mostLead = 0.3;
+const maxLead = 0.3;
 /** In doubt, prefer "apart", where no caller waits for another's request. */
-const leastLead = 0.05;
+const minLead = 0.05;
 
 export class Grouping {
   readonly #now: () => number;
@@ -24,7 +24,7 @@ export class Grouping {
   /** The advantage of "together", as a moving average in which the last trial has half the weight. */
   #lead = 0;
   #pause = 1;
-  #spellsToTrial = 1;
+  #periodsToTrial = 1;
   /** The mean call time in the period before a trial. */
   #usualMs = 0;
   /** Totals of this period. `ms` is the number of open calls, integrated over time. */
@@ -62,25 +62,25 @@ export class Grouping {
     const spent = this.#spent;
     spent.ms += sinceMs;
     spent.calls += served;
-    if (++spent.requests < spell) return;
+    if (++spent.requests < periodRequests) return;
     this.#spent = { ms: 0, calls: 0, requests: 0 };
     const meanMs = spent.ms / spent.calls;
     if (this.#isTrial) this.#judge(meanMs);
     else {
       this.#usualMs = meanMs;
-      this.#isTrial = --this.#spellsToTrial === 0;
+      this.#isTrial = --this.#periodsToTrial === 0;
     }
   }
 
   #judge(triedMs: number): void {
     const gain = Math.log(this.#usualMs / triedMs) || 0;
-    const lead = Math.max(-mostLead, Math.min(mostLead, this.isTogether ? gain : -gain));
+    const lead = Math.max(-maxLead, Math.min(maxLead, this.isTogether ? gain : -gain));
     this.#lead = (this.#lead + lead) / 2;
-    this.#prefersTogether = this.#lead > leastLead;
+    this.#prefersTogether = this.#lead > minLead;
     this.#isTrial = false;
     const longest = longestPause[this.#prefersTogether ? "together" : "apart"];
     // Repeat a successful trial soon.
-    this.#pause = gain > leastLead ? 1 : Math.min(longest, pauseFactor * this.#pause);
-    this.#spellsToTrial = this.#pause;
+    this.#pause = gain > minLead ? 1 : Math.min(longest, pauseFactor * this.#pause);
+    this.#periodsToTrial = this.#pause;
   }
 }

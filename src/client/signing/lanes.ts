@@ -8,7 +8,7 @@ import { toBase64url } from "../../util/encoding.js";
 import type { KeyRecord } from "../../keys/key-life.js";
 import type { SigningInput, ThresholdKey } from "../../scheme/index.js";
 import type { RequestKind } from "../../streams/requests.js";
-import { inquire, type Trouble } from "../blame/inquiry.js";
+import { inquire, type Incident } from "../blame/inquiry.js";
 import type { Bus } from "../bus.js";
 import { needOf, type Need } from "../capabilities.js";
 import { atMost } from "../deadline.js";
@@ -27,12 +27,12 @@ const batchBytes = 12 * 1024;
 const roundFactor = 2;
 const fewestOfRound = 32;
 /** Long enough for threads that were answered together to call again, and short compared with a signature. */
-const mostGatherMs = 10;
+const maxGatherMs = 10;
 
 /** How far a node's clock may be behind. Such a node still answers for this long after the deadline. */
 const clocksMs = 10_000;
 
-export type Wish = Pick<SigningInput, "encoding" | "hash" | "data">;
+export type LaneInput = Pick<SigningInput, "encoding" | "hash" | "data">;
 
 /** What the lanes need of their client. */
 export interface LanesContext {
@@ -60,19 +60,24 @@ export class Lanes {
   }
 
   /** Queues an input in the lane for its kind. */
-  add(record: KeyRecord, key: ThresholdKey, input: Wish, item: Item): void {
+  add(record: KeyRecord, key: ThresholdKey, input: LaneInput, item: Item): void {
     this.#batcher(record, key, input, needOf(input.data, item.salt)).add(item);
   }
 
   /** Waits up to the timeout for calls and runs to finish, and then cancels them. */
-  async close(patienceMs: number): Promise<void> {
-    const served = [...this.#batchers.values()].map((one) => one.close(patienceMs));
-    await Promise.all([...served, atMost(patienceMs, this.#runs)]);
+  async close(timeoutMs: number): Promise<void> {
+    const served = [...this.#batchers.values()].map((one) => one.close(timeoutMs));
+    await Promise.all([...served, atMost(timeoutMs, this.#runs)]);
     this.#ending.abort();
-    await atMost(patienceMs, this.#runs);
+    await atMost(timeoutMs, this.#runs);
   }
 
-  #batcher(record: KeyRecord, key: ThresholdKey, input: Wish, need: Need | undefined): Batcher {
+  #batcher(
+    record: KeyRecord,
+    key: ThresholdKey,
+    input: LaneInput,
+    need: Need | undefined,
+  ): Batcher {
     // An input that only some nodes can sign must not restrict the choice of nodes for other inputs.
     const lane = `${record.dealing.hash} ${input.encoding} ${input.hash ?? ""} ${need?.skill ?? ""}`;
     const known = this.#batchers.get(lane);
@@ -90,7 +95,7 @@ export class Lanes {
       require: (items) => key.requireSignable(...items.map(({ encoded }) => encoded)),
       ...(key.needsRound ? { fewest: fewestOfRound } : {}),
       batchBytes,
-      gatherMs: (meanMs) => Math.min(mostGatherMs, meanMs / 10),
+      gatherMs: (meanMs) => Math.min(maxGatherMs, meanMs / 10),
       sign: async (items) => {
         this.#context.onSigning?.();
         return (await this.#sign(record, key, input, items, lastDeadline(items))).signatures;
@@ -105,7 +110,7 @@ export class Lanes {
   async #sign(
     record: KeyRecord,
     key: ThresholdKey,
-    input: Wish,
+    input: LaneInput,
     items: readonly Item[],
     deadlineMs: number,
   ): Promise<Outcome> {
@@ -177,7 +182,7 @@ export class Lanes {
         bus.storedCheck.watch(
           answer,
           request,
-          asked.find(({ message }) => message === request)?.seat,
+          asked.find(({ message }) => message === request)?.slot,
         );
       }
       const result = {
@@ -188,19 +193,19 @@ export class Lanes {
         signatures: outcome.signatures.map(toBase64url),
         elapsedMs: outcome.elapsedMs,
       };
-      const { trouble } = run;
+      const { incident } = run;
       const full = (): object => ({ ...result, ...bus.book.namedOver(rids) });
       // Write the result to the outbox before any signature is returned.
-      if (trouble === undefined) {
-        this.#leave(run, asked, deadlineMs);
-        await bus.calls.record.during(this.#record.say(full()));
+      if (incident === undefined) {
+        this.#releaseSlots(run, asked, deadlineMs);
+        await bus.calls.record.during(this.#record.append(full()));
       } else {
-        const foreseen = this.#record.foresee(result);
-        this.#inquire(trouble, publish, () => {
-          this.#record.sayLater(full(), result);
-          this.#leave(run, asked, deadlineMs);
+        const saved = this.#record.savePreliminary(result);
+        this.#inquire(incident, publish, () => {
+          this.#record.appendInBackground(full(), result);
+          this.#releaseSlots(run, asked, deadlineMs);
         });
-        await foreseen;
+        await saved;
       }
       return outcome;
     } catch (error) {
@@ -208,18 +213,20 @@ export class Lanes {
       const reason = reasonOf(error).slice(0, 400);
       const failed = { type: "failure", rid: run.rid, key: record.keyId, code, reason };
       // Record the failure only if the request is, or may be, on its stream.
-      const told = asked[0]?.isTaken.then((isTaken) => isTaken && this.#record.sayLater(failed));
-      if (told !== undefined) track(this.#runs, told);
-      const { trouble } = run;
-      const leave = (): void => this.#leave(run, asked, deadlineMs);
-      if (trouble === undefined) leave();
-      else this.#inquire(trouble, publish, leave);
+      const recorded = asked[0]?.isTaken.then(
+        (isTaken) => isTaken && this.#record.appendInBackground(failed),
+      );
+      if (recorded !== undefined) track(this.#runs, recorded);
+      const { incident } = run;
+      const leave = (): void => this.#releaseSlots(run, asked, deadlineMs);
+      if (incident === undefined) leave();
+      else this.#inquire(incident, publish, leave);
       throw error;
     }
   }
 
   /** Releases the requests' slots, each of which becomes free when no node can answer on it any more. */
-  #leave(run: SigningRun, asked: readonly PublishedRequest[], deadlineMs: number): void {
+  #releaseSlots(run: SigningRun, asked: readonly PublishedRequest[], deadlineMs: number): void {
     const { collector } = this.#context.bus;
     for (const { message, leave } of asked) {
       leave(() => collector.silence(message, run.owing(message), deadlineMs + clocksMs));
@@ -227,9 +234,9 @@ export class Lanes {
   }
 
   /** Runs an inquiry in the background, and then calls the callback. */
-  #inquire(trouble: Trouble, publish: RunContext["publish"], tell?: () => void): void {
+  #inquire(incident: Incident, publish: RunContext["publish"], onDone?: () => void): void {
     const { bus } = this.#context;
-    const inquiry = inquire(trouble, {
+    const inquiry = inquire(incident, {
       cluster: bus.cluster,
       keys: bus.keys,
       collector: bus.collector,
@@ -242,7 +249,7 @@ export class Lanes {
         { event: "inquiry-failed", session: this.#session, error: describeError(error) },
         "cannot determine which node sent an invalid share",
       );
-    track(this.#runs, inquiry.catch(failed).then(tell));
+    track(this.#runs, inquiry.catch(failed).then(onDone));
   }
 }
 

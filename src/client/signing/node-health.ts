@@ -12,7 +12,7 @@ import type { AnswerKind } from "../../streams/shares.js";
 import { Disputes, type Dispute } from "./disputes.js";
 
 /** Nodes send a heartbeat every second. Silence is counted in ticks during which this process was running. */
-const listenMs = 500;
+const tickMs = 500;
 const silentAfter = 7;
 /** Every live node is heard within this many ticks of the first heartbeat. Until then, silence means nothing. */
 const firstBeats = 3;
@@ -31,18 +31,18 @@ const halfLifeMs = 2000;
 /** The weight of a new response time that closely follows the previous one. */
 const newestWeight = 1 / 8;
 
-const missesToTell = 3;
+const missesToReport = 3;
 /**
  * A node is reported only after this much silence. When a NATS server fails, electing a new leader for the
  * node's consumer and the node's next pull take up to 15 s, during which other nodes are served.
  */
-const silenceToTellMs = 20_000;
+const silenceToReportMs = 20_000;
 /** Storing a request takes this long only during an outage. */
 const outageMs = 3000;
-const firstRestMs = 1000;
-const mostRestMs = 60_000;
+const firstBackoffMs = 1000;
+const maxBackoffMs = 60_000;
 /** The longest backoff for a silent node that has not been reported yet. */
-const restBeforeToldMs = 5000;
+const maxBackoffUnreportedMs = 5000;
 
 interface NodeState {
   /** Ticks since its last heartbeat. */
@@ -58,10 +58,10 @@ interface NodeState {
   outstanding: number;
   /** Consecutive timeouts, and the monotonic time at which the resulting backoff ends. */
   misses: number;
-  restsUntilMs: number;
+  backoffUntilMs: number;
   /** Since when the node has been alive without answering, and whether that has been reported. */
   silentSinceMs: number;
-  isTold: boolean;
+  isReported: boolean;
   /** From the last heartbeat: the node's clock minus ours, and whether it has halted. */
   clockMs: number | undefined;
   isHalted: boolean;
@@ -111,9 +111,9 @@ export class NodeHealth {
         learntMs: now(),
         outstanding: 0,
         misses: 0,
-        restsUntilMs: 0,
+        backoffUntilMs: 0,
         silentSinceMs: 0,
-        isTold: false,
+        isReported: false,
         clockMs: undefined,
         isHalted: false,
         skills: undefined,
@@ -124,7 +124,7 @@ export class NodeHealth {
     this.#timer = setInterval(() => {
       for (const state of this.#states.values()) state.silence += 1;
       if (this.#heardAny) this.#listened += 1;
-    }, listenMs);
+    }, tickMs);
     this.#timer.unref();
     this.#subscription = listenForBeats(
       cluster,
@@ -159,8 +159,8 @@ export class NodeHealth {
 
   /** Whether all live nodes have announced the capability. Nodes of earlier releases announce none. */
   haveAll(skill: Skill): boolean {
-    const there = [...this.#states.values()].filter(isHeard);
-    return there.length > 0 && there.every((state) => hasSkill(state, skill));
+    const alive = [...this.#states.values()].filter(isHeard);
+    return alive.length > 0 && alive.every((state) => hasCapability(state, skill));
   }
 
   /**
@@ -171,14 +171,14 @@ export class NodeHealth {
   haveEnough(skill: Skill, nodes: readonly string[], count: number): boolean {
     if (this.haveAll(skill)) return true;
     const states = nodes.flatMap((node) => this.#states.get(node) ?? []);
-    const skilled = states.filter((state) => isHeard(state) && hasSkill(state, skill));
-    return this.#listened >= skillsKnownAfter && skilled.length >= count;
+    const capable = states.filter((state) => isHeard(state) && hasCapability(state, skill));
+    return this.#listened >= skillsKnownAfter && capable.length >= count;
   }
 
   /** Whether the node sends heartbeats, but has not announced the capability. */
   lacks(node: string, skill: Skill): boolean {
     const state = this.#states.get(node);
-    return state !== undefined && isHeard(state) && !hasSkill(state, skill);
+    return state !== undefined && isHeard(state) && !hasCapability(state, skill);
   }
 
   seen(): NodeSeen[] {
@@ -216,7 +216,7 @@ export class NodeHealth {
   }
 
   /** Counts an answer, whether or not it was in time. */
-  said(node: string, kind: AnswerKind): void {
+  countAnswer(node: string, kind: AnswerKind): void {
     this.#states.get(node)?.answers.add(kind);
   }
 
@@ -225,7 +225,7 @@ export class NodeHealth {
     if (state === undefined) return;
     state.outstanding += inputs;
     // Extend the backoff, so that only one request at a time probes for recovery.
-    if (state.misses > 0) state.restsUntilMs = this.#now() + restMs(state);
+    if (state.misses > 0) state.backoffUntilMs = this.#now() + backoffMs(state);
   }
 
   answered(node: string, inputs: number, elapsedMs: number): void {
@@ -233,8 +233,8 @@ export class NodeHealth {
     if (state === undefined) return;
     learn(state, elapsedMs, this.#now());
     state.misses = 0;
-    state.restsUntilMs = 0;
-    state.isTold = false;
+    state.backoffUntilMs = 0;
+    state.isReported = false;
   }
 
   /**
@@ -262,7 +262,12 @@ export class NodeHealth {
    * that was sent no earlier. If it is undefined, the timeout does not count, because the network, the streams
    * or this process may have stalled. Returns true if the node is alive and should now be reported as silent.
    */
-  gaveUp(node: string, inputs: number, waitedMs: number, othersMs: number | undefined): boolean {
+  stoppedWaiting(
+    node: string,
+    inputs: number,
+    waitedMs: number,
+    othersMs: number | undefined,
+  ): boolean {
     const state = this.#release(node, inputs);
     if (state === undefined || othersMs === undefined) return false;
     const now = this.#now();
@@ -272,10 +277,10 @@ export class NodeHealth {
     if (state.misses === 0) state.silentSinceMs = Math.max(state.silentSinceMs, now - waitedMs);
     state.misses += 1;
     state.answers.add("silence");
-    state.restsUntilMs = now + restMs(state);
-    const isLong = state.misses >= missesToTell && now - state.silentSinceMs >= silenceToTellMs;
-    if (!isLong || state.isTold || !this.isAlive(node)) return false;
-    state.isTold = true;
+    state.backoffUntilMs = now + backoffMs(state);
+    const isLong = state.misses >= missesToReport && now - state.silentSinceMs >= silenceToReportMs;
+    if (!isLong || state.isReported || !this.isAlive(node)) return false;
+    state.isReported = true;
     return true;
   }
 
@@ -295,7 +300,7 @@ export class NodeHealth {
   }
 
   #isAvailable(node: string): boolean {
-    return this.isAlive(node) && this.#now() >= (this.#states.get(node)?.restsUntilMs ?? 0);
+    return this.isAlive(node) && this.#now() >= (this.#states.get(node)?.backoffUntilMs ?? 0);
   }
 
   #score(node: string, disputes: readonly Dispute[]): number {
@@ -343,7 +348,7 @@ function isHeard({ silence }: NodeState): boolean {
   return silence < silentAfter;
 }
 
-function hasSkill({ boot, skills }: NodeState, skill: Skill): boolean {
+function hasCapability({ boot, skills }: NodeState, skill: Skill): boolean {
   return skills?.boot === boot && skills.skills.includes(skill);
 }
 
@@ -359,7 +364,7 @@ function freshness({ learntMs }: NodeState, now: number): number {
 }
 
 /** The exponential backoff after timeouts. */
-function restMs({ misses, isTold }: NodeState): number {
-  const mostMs = isTold ? mostRestMs : restBeforeToldMs;
-  return Math.min(mostMs, firstRestMs * 2 ** Math.min(misses, 10));
+function backoffMs({ misses, isReported }: NodeState): number {
+  const maxMs = isReported ? maxBackoffMs : maxBackoffUnreportedMs;
+  return Math.min(maxMs, firstBackoffMs * 2 ** Math.min(misses, 10));
 }

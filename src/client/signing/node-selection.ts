@@ -17,13 +17,13 @@ export interface Choice {
   readonly isCulprit: (node: string) => boolean;
 }
 
-export function whomToAsk({ open, wanted, missing, hopeful, isCulprit }: Choice): string[] {
+export function selectNodes({ open, wanted, missing, hopeful, isCulprit }: Choice): string[] {
   const trusted = open.filter((node) => !isCulprit(node)).slice(0, wanted);
   const short = Math.min(wanted, missing - hopeful) - trusted.length;
   return [...trusted, ...open.filter(isCulprit).slice(0, Math.max(0, short))];
 }
 
-export interface NewStart {
+export interface QuorumChoice {
   /** Nodes that may be asked, best first. */
   readonly open: readonly string[];
   /** Live nodes that may still be waiting for a peer in an earlier attempt. If they are honest, they will be open soon. */
@@ -45,7 +45,7 @@ export interface NewStart {
 }
 
 /** How often the same set of nodes is tried, since a failure may be transient. */
-const mostTries = 3;
+const maxTries = 3;
 
 /**
  * Chooses a whole quorum, for keys whose attempts cannot be combined. It includes culprits only if necessary.
@@ -55,7 +55,7 @@ const mostTries = 3;
  * dispute with n−k+1 others fits in no quorum. ROAST (Ruffing et al., CCS 2022) wastes only f, because its
  * coordinator relays the commitments and so sees who withholds them. Here the nodes exchange them directly.
  */
-export function anotherQuorum(start: NewStart): readonly string[] {
+export function anotherQuorum(start: QuorumChoice): readonly string[] {
   const { open, busy, threshold, tried, disputes, recent, isCulprit, isAlive, isReady } = start;
   const isTrusted = (node: string): boolean => !isCulprit(node);
   const trusted = open.filter(isTrusted);
@@ -66,7 +66,7 @@ export function anotherQuorum(start: NewStart): readonly string[] {
   }
   const triesOf = (nodes: readonly string[]): number => tries.get(nodes.toSorted().join()) ?? 0;
   const isEscalation = start.anyQuorum && tried.length > 0 && trusted.length > threshold;
-  if (isEscalation && triesOf(trusted) < mostTries) return trusted;
+  if (isEscalation && triesOf(trusted) < maxTries) return trusted;
 
   const needsCulprits = trusted.length + busy.filter(isTrusted).length < threshold;
   const [now, soon] = needsCulprits ? [open, busy] : [trusted, busy.filter(isTrusted)];
@@ -74,7 +74,7 @@ export function anotherQuorum(start: NewStart): readonly string[] {
   const undisputed =
     undisputedQuorum(alive.filter(isReady), threshold, [...disputes, ...recent]) ??
     undisputedQuorum(alive, threshold, disputes);
-  if (undisputed !== undefined && triesOf(undisputed) < mostTries) return undisputed;
+  if (undisputed !== undefined && triesOf(undisputed) < maxTries) return undisputed;
   // Otherwise hostile nodes could keep some honest node busy at all times.
   const isWorthWaiting =
     soon.length > 0 && undisputedQuorum([...alive, ...soon], threshold, disputes) !== undefined;
@@ -108,7 +108,7 @@ function leastTried(
   for (const quorum of subsets(ranked, threshold)) {
     const count = triesOf(quorum);
     if (count === 0) return quorum;
-    if (count < (best?.count ?? mostTries)) best = { quorum, count };
+    if (count < (best?.count ?? maxTries)) best = { quorum, count };
     if (--left === 0) break;
   }
   return best?.quorum ?? [];

@@ -6,18 +6,18 @@
 import { HsmError, type HsmErrorCode } from "../../errors.js";
 
 /** The breaker opens this long after the start of the first failed call. */
-const patienceMs = 120_000;
+const openAfterMs = 120_000;
 const betweenTriesMs = 10_000;
 /** A pause this long resets the breaker, because the caller is not working through a list. */
 const pauseMs = 60_000;
 /** The errors that an outage causes. Other errors are specific to their call. */
-const inVain: ReadonlySet<HsmErrorCode> = new Set([
+const outageCodes: ReadonlySet<HsmErrorCode> = new Set([
   "ERR_QUORUM_NOT_REACHED",
   "ERR_BROKER_UNREACHABLE",
   "ERR_DEADLINE",
 ]);
 
-interface Known {
+interface OutageState {
   readonly sinceMs: number;
   readonly newest: HsmError;
   askedMs: number;
@@ -26,7 +26,7 @@ interface Known {
 
 export class Outage {
   readonly #now: () => number;
-  #known: Known | undefined;
+  #known: OutageState | undefined;
 
   constructor(now: () => number = () => performance.now()) {
     this.#now = now;
@@ -41,7 +41,7 @@ export class Outage {
     if (this.#known !== undefined && startMs - this.#known.askedMs > pauseMs) this.over();
     const known = this.#known;
     if (known !== undefined) known.askedMs = startMs;
-    if (known !== undefined && startMs - known.sinceMs >= patienceMs) {
+    if (known !== undefined && startMs - known.sinceMs >= openAfterMs) {
       if (startMs < known.nextTryMs) throw known.newest;
       known.nextTryMs = startMs + betweenTriesMs;
     }
@@ -50,7 +50,7 @@ export class Outage {
 
   /** `startMs` is what `begin` has returned. */
   failed(startMs: number, error: unknown): void {
-    if (!(error instanceof HsmError && inVain.has(error.code))) return;
+    if (!(error instanceof HsmError && outageCodes.has(error.code))) return;
     const { sinceMs = startMs, nextTryMs = 0 } = this.#known ?? {};
     this.#known = { sinceMs, newest: error, askedMs: this.#now(), nextTryMs };
   }

@@ -6,8 +6,8 @@ import { signMessage, type SignedMessage } from "../../streams/envelope.js";
 import { formatVersion } from "../../streams/fields.js";
 import { formatSubject, streamNames } from "../../streams/subjects.js";
 import type { Bus } from "../bus.js";
-import type { Unsaid } from "../outbox/lines.js";
-import { Seats, type Seat } from "./slots.js";
+import type { PendingResult } from "../outbox/lines.js";
+import { Slots, type Slot } from "./slots.js";
 import { SessionChain } from "./session-chain.js";
 import { atMost, within } from "../deadline.js";
 import type { RequestFields } from "./work.js";
@@ -15,7 +15,7 @@ import type { RequestFields } from "./work.js";
 export interface PublishedRequest {
   readonly message: SignedMessage;
   /** Undefined if the request has a subject of its own instead of a slot. */
-  readonly seat: Seat | undefined;
+  readonly slot: Slot | undefined;
   /** Releases the slot. `silence` is called once the request is stored, and the slot is free when it resolves. */
   readonly leave: (silence: () => Promise<void>) => void;
   /** Settles once the stream has it, or the deadline has passed. */
@@ -52,11 +52,11 @@ export class SessionRecord {
   /** The highest request number used. */
   #requests = 0;
   readonly #free: Unstored[] = [];
-  readonly #seats = new Seats();
+  readonly #slots = new Slots();
   /** ID of each undecided request → whether a later request refers to it. */
-  readonly #named = new Map<string, boolean>();
+  readonly #referenced = new Map<string, boolean>();
   /** What the next process needs to close the session, should this one die. */
-  readonly #head: { event: SignedMessage; requests: number; unsaid: readonly Unsaid[] };
+  readonly #head: { event: SignedMessage; requests: number; unsaid: readonly PendingResult[] };
 
   /** @throws HsmError `ERR_NOT_LOGGED_IN` */
   constructor(bus: Bus, client: string, session: string, token: string, application: string) {
@@ -89,8 +89,8 @@ export class SessionRecord {
   request(fields: RequestFields, deadlineMs: number): PublishedRequest {
     const [bus, client, session] = [this.#bus, this.#client, this.#session];
     const { kind, rid, ...rest } = fields;
-    const seat = bus.health.haveAll("seats") ? this.#seats.take() : undefined;
-    const spot = seat === undefined ? { rid } : { seat: seat.number };
+    const slot = bus.health.haveAll("seats") ? this.#slots.take() : undefined;
+    const spot = slot === undefined ? { rid } : { seat: slot.number };
     const subject = formatSubject({ kind: "request", client, session, ...spot });
     const seq = this.#free.at(-1)?.seq ?? this.#requests + 1;
     const message = signMessage(bus.identity.require(), streamNames.requests, subject, {
@@ -109,9 +109,9 @@ export class SessionRecord {
     const { stored, isTaken } = publication;
     const limits = { deadlineMs, late: () => unacknowledged(streamNames.requests) };
     const leave = (silence: () => Promise<void>): void => {
-      if (seat !== undefined) void leaveAfter(seat, publication, silence);
+      if (slot !== undefined) void leaveAfter(slot, publication, silence);
     };
-    return { message, seat, leave, stored: within(stored, limits), isTaken };
+    return { message, slot, leave, stored: within(stored, limits), isTaken };
   }
 
   #publish(request: Unstored, deadlineMs: number): Publication {
@@ -124,22 +124,23 @@ export class SessionRecord {
       delivered = delivery;
       this.#head.requests = Math.max(seq, this.#head.requests);
     };
-    if (fields.of !== undefined && this.#named.has(fields.of)) this.#named.set(fields.of, true);
-    this.#named.set(fields.rid, false);
+    if (fields.of !== undefined && this.#referenced.has(fields.of))
+      this.#referenced.set(fields.of, true);
+    this.#referenced.set(fields.rid, false);
     const limits = { timeoutMs: Math.max(1, deadlineMs - Date.now()), signal: this.#ending.signal };
     const stored = outbox.ask(message, limits, taken);
     const decided = stored.then(
       () => true,
       () => {
         // A later request refers to this one, so it must be stored after all.
-        if (this.#named.get(fields.rid) === true && !isTaken) {
-          taken(outbox.say(message));
+        if (this.#referenced.get(fields.rid) === true && !isTaken) {
+          taken(outbox.enqueue(message));
         }
         if (!isTaken) this.#free.push(request);
         return isTaken;
       },
     );
-    void decided.then(() => this.#named.delete(fields.rid));
+    void decided.then(() => this.#referenced.delete(fields.rid));
     track(this.#undecided, decided);
     return { stored, isTaken: decided, delivered: () => delivered };
   }
@@ -148,7 +149,7 @@ export class SessionRecord {
    * Records an event. Resolves once it is in the outbox, which publishes it in the background.
    * @throws HsmError `ERR_NOT_LOGGED_IN`
    */
-  async say(event: object): Promise<void> {
+  async append(event: object): Promise<void> {
     const { outbox, identity, log } = this.#bus;
     if (outbox.isFull) {
       // The event has no number yet, so dropping it leaves no gap in the chain.
@@ -160,33 +161,33 @@ export class SessionRecord {
     }
     const message = this.#chain.sign(identity.require(), event);
     this.#head.event = message;
-    await outbox.say(message);
+    await outbox.enqueue(message);
   }
 
   /**
    * Saves a preliminary result in the outbox. The complete result follows after the inquiry. If this process
    * dies first, the next one publishes the preliminary result.
    */
-  async foresee(result: Unsaid): Promise<void> {
+  async savePreliminary(result: PendingResult): Promise<void> {
     this.#head.unsaid = [...this.#head.unsaid, result];
     await this.#bus.outbox.note(this.#session, this.#head);
   }
 
   /** Records an event without waiting. The event replaces the preliminary result, if one is given. */
-  sayLater(event: object, foreseen?: Unsaid): void {
-    if (foreseen !== undefined) {
-      this.#head.unsaid = this.#head.unsaid.filter((one) => one !== foreseen);
+  appendInBackground(event: object, preliminary?: PendingResult): void {
+    if (preliminary !== undefined) {
+      this.#head.unsaid = this.#head.unsaid.filter((one) => one !== preliminary);
     }
-    this.say(event).catch((error: unknown) => {
+    this.append(event).catch((error: unknown) => {
       const facts = { session: this.#session, error: describeError(error) };
       this.#bus.log.error({ event: "audit-event-lost", ...facts }, "audit event lost");
     });
   }
 
   /** Publishes the session's last event. Resolves when it is stored, or after the timeout. */
-  async close(patienceMs: number): Promise<void> {
+  async close(timeoutMs: number): Promise<void> {
     const { identity, leftBehind, outbox, log } = this.#bus;
-    await atMost(patienceMs, this.#undecided);
+    await atMost(timeoutMs, this.#undecided);
     this.#ending.abort();
     await atMost(decideMs, this.#undecided);
     this.#fillGaps();
@@ -205,7 +206,7 @@ export class SessionRecord {
     }
     const stored = outbox.publish(end);
     outbox.release(session);
-    await atMost(patienceMs, [stored]);
+    await atMost(timeoutMs, [stored]);
   }
 
   /**
@@ -217,10 +218,10 @@ export class SessionRecord {
     for (const { seq, message, fields } of free) {
       if (seq === this.#requests) this.#requests -= 1;
       else {
-        void this.#bus.outbox.say(message);
+        void this.#bus.outbox.enqueue(message);
         if (fields.kind === "sign" && fields.attempt === 1) {
           const reason = "the stream initially refused the request";
-          this.sayLater({
+          this.appendInBackground({
             type: "failure",
             rid: fields.rid,
             key: fields["key"],
@@ -234,7 +235,7 @@ export class SessionRecord {
 }
 
 async function leaveAfter(
-  seat: Seat,
+  slot: Slot,
   { isTaken, delivered }: Publication,
   silence: () => Promise<void>,
 ): Promise<void> {
@@ -242,7 +243,7 @@ async function leaveAfter(
     await delivered().catch(() => undefined);
     await silence();
   }
-  seat.leave();
+  slot.leave();
 }
 
 function unacknowledged(stream: string): HsmError {

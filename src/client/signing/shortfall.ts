@@ -42,16 +42,16 @@ export function quorumError(shortfall: Shortfall): QuorumError {
   for (const node of shortfall.notAsked) answers[node] = "not asked";
   const seconds = Math.round(waitedMs / 100) / 10;
   const each = Object.entries(answers).map(([node, answer]) => `${node}: ${answer}`);
-  const told = [...refusals].find(([, { code }]) => toldCodes.has(code));
+  const quoted = [...refusals].find(([, { code }]) => quotedCodes.has(code));
   return new QuorumError(
     answers,
     `${contributors} of ${parties} nodes signed in ${seconds} s, but ${threshold} are needed (${each.join(", ")})` +
-      (told === undefined ? "" : `; ${told[0]} reports: ${told[1].reason}`),
+      (quoted === undefined ? "" : `; ${quoted[0]} reports: ${quoted[1].reason}`),
   );
 }
 
 /** Refusals whose reason helps with diagnosis, and is therefore quoted. */
-const toldCodes: ReadonlySet<string> = new Set(["ERR_EXPIRED", "ERR_ROUND_FAILED"]);
+const quotedCodes: ReadonlySet<string> = new Set(["ERR_EXPIRED", "ERR_ROUND_FAILED"]);
 
 /** Refusal codes that are passed on to the application. */
 const refusalCodes = [

@@ -19,14 +19,14 @@ import {
 } from "../../scheme/index.js";
 import type { SignedMessage } from "../../streams/envelope.js";
 import type { ShareMessage } from "../../streams/shares.js";
-import type { Trouble } from "../blame/inquiry.js";
+import type { Incident } from "../blame/inquiry.js";
 import { compareClocks } from "../clocks.js";
 import { needOf, unmetNeed, type Need } from "../capabilities.js";
 import type { Answer } from "./collector.js";
 import { disputeCharge, disputesOfRefusal, disputesOfShares } from "./attempt-disputes.js";
 import type { Dispute } from "./disputes.js";
 import { quorumError, shortfallError, type Refusal, type Shortfall } from "./shortfall.js";
-import { anotherQuorum, whomToAsk } from "./node-selection.js";
+import { anotherQuorum, selectNodes } from "./node-selection.js";
 import type { Outcome, RunContext, Work } from "./work.js";
 
 interface SentAttempt {
@@ -145,7 +145,7 @@ export class SigningRun {
   contributions(quorum: readonly number[]): [Answer, SignedMessage][] {
     return quorum.flatMap((party) => {
       const answer = this.#answers.find(
-        ({ body }) => body.party === party && this.#goesWith(body.request, this.#won),
+        ({ body }) => body.party === party && this.#countsFor(body.request, this.#won),
       );
       const attempt = this.#attempts.find(({ message }) => message.hash === answer?.body.request);
       return answer === undefined || attempt === undefined ? [] : [[answer, attempt.message]];
@@ -163,7 +163,7 @@ export class SigningRun {
   }
 
   /** The evidence for an inquiry, once the run has ended. Undefined if no share was invalid. */
-  get trouble(): Trouble | undefined {
+  get incident(): Incident | undefined {
     const accusations = this.#accusations();
     const suspects = [...new Set(this.#trackers().flatMap((tracker) => tracker.suspects))];
     if (accusations.length + suspects.length === 0) return undefined;
@@ -188,7 +188,7 @@ export class SigningRun {
     const ranked = health.rank(open.map((party) => this.#nodeOf(party)));
     const isCulprit = (node: string): boolean => this.#isCulprit(node);
     const chosen = this.#work.key.mixesAttempts
-      ? whomToAsk({
+      ? selectNodes({
           open: ranked,
           wanted: count,
           missing: this.#missing([]),
@@ -388,11 +388,11 @@ export class SigningRun {
       return;
     }
     if (possible === 0) {
-      this.#failWrongly();
+      this.#failUncombined();
       return;
     }
     this.#ask(this.#missing([...this.#waitingFor.keys()]));
-    if (this.#waitingFor.size === 0) this.#failWrongly();
+    if (this.#waitingFor.size === 0) this.#failUncombined();
   }
 
   /**
@@ -406,7 +406,7 @@ export class SigningRun {
     this.#addDisputes(disputes, attempt);
   }
 
-  #failWrongly(): void {
+  #failUncombined(): void {
     if (this.#refusals.size > 0) {
       this.#fail(quorumError(this.#shortfall));
       return;
@@ -428,7 +428,7 @@ export class SigningRun {
   }
 
   /** Whether an answer to the request with this hash counts for the attempt. */
-  #goesWith(request: string, attempt: SentAttempt | undefined): boolean {
+  #countsFor(request: string, attempt: SentAttempt | undefined): boolean {
     return this.#work.key.mixesAttempts || attempt?.message.hash === request;
   }
 
@@ -596,8 +596,13 @@ export class SigningRun {
       if (!isOver(party, attempt)) continue;
       this.#waitingFor.delete(party);
       const [node, inputs, { atMs }] = [this.#nodeOf(party), this.#work.inputs.length, attempt];
-      const isTold = health.gaveUp(node, inputs, now - atMs, this.#othersMs(atMs, now));
-      if (isTold) this.#chargeSilent(party, attempt);
+      const shouldReport = health.stoppedWaiting(
+        node,
+        inputs,
+        now - atMs,
+        this.#othersMs(atMs, now),
+      );
+      if (shouldReport) this.#chargeSilent(party, attempt);
     }
   }
 

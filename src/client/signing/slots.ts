@@ -4,21 +4,21 @@
  */
 
 /** Beyond this many slots, each request gets a subject of its own. */
-const mostSeats = 1000;
+const maxSlots = 1000;
 
-export class Seats {
+export class Slots {
   readonly #free: number[] = [];
   #count = 0;
 
   /** Undefined when too many are taken. */
-  take(): Seat | undefined {
-    const number = this.#free.pop() ?? (this.#count < mostSeats ? this.#count++ : undefined);
-    return number === undefined ? undefined : new Seat(number, () => this.#free.push(number));
+  take(): Slot | undefined {
+    const number = this.#free.pop() ?? (this.#count < maxSlots ? this.#count++ : undefined);
+    return number === undefined ? undefined : new Slot(number, () => this.#free.push(number));
   }
 }
 
 /** A reference-counted slot, initially held by its taker. A leaked slot costs only one subject. */
-export class Seat {
+export class Slot {
   readonly number: number;
   readonly #free: () => void;
   #holders = 1;

@@ -51,7 +51,7 @@ export interface Standing {
   readonly servers: ServerReserve;
 }
 
-type Dealt = Pick<DealingRecord, "threshold" | "parties" | "holders">;
+type Sharing = Pick<DealingRecord, "threshold" | "parties" | "holders">;
 
 /** What an active key needs. */
 export interface KeyNeeds {
@@ -115,11 +115,11 @@ export interface Facts {
 /** A leader hears from each replica every second. */
 const silenceMs = 5000;
 /** A node reads a few thousand requests per second. With a larger backlog than this, calls time out. */
-const mostLag = 20_000;
+const maxLag = 20_000;
 /** A client returns a signature only after it has stored the request and the result. */
 const vital: readonly string[] = [streamNames.requests, streamNames.audit];
 
-export function standingOf(facts: Facts): Standing {
+export function healthOf(facts: Facts): Standing {
   const nodes = nodesOf(facts);
   const servers = serversOf(facts);
   const signing = signingOf(facts, servers);
@@ -160,10 +160,10 @@ export function isUsable(node: NodeFacts): boolean {
 }
 
 export function isBehind({ alive, lag = 0 }: Pick<NodeFacts, "alive" | "lag">): boolean {
-  return alive && lag > mostLag;
+  return alive && lag > maxLag;
 }
 
-export function needsOf({ threshold, parties, holders }: Dealt): KeyNeeds {
+export function needsOf({ threshold, parties, holders }: Sharing): KeyNeeds {
   return { threshold, holders: holders.flatMap((party) => parties[party - 1] ?? []) };
 }
 

@@ -83,7 +83,13 @@ function hear(body: Heartbeat, before: Heard | undefined): Heard {
   };
 }
 
-export function saidBy({ first, body, atMs, isTwice, lacks }: Heard): Partial<NodeStatus> {
+export function statusFromHeartbeats({
+  first,
+  body,
+  atMs,
+  isTwice,
+  lacks,
+}: Heard): Partial<NodeStatus> {
   const { boot, beat, queued, activeKeys, software, signed, halted } = body;
   const rate = sharesPerSecond(first, body);
   return {

@@ -63,15 +63,15 @@ export function exclusionOf(
     return { code, text };
   }
   const active = records.flatMap((one) => (one.state === "active" ? [one] : []));
-  const cure = "add it with thsm cluster change --token";
+  const remedy = "add it with thsm cluster change --token";
   if (cluster.tokensOf(client).length === 0) {
-    return { code, text: `client ${client} belongs to no token in cluster.toml: ${cure}` };
+    return { code, text: `client ${client} belongs to no token in cluster.toml: ${remedy}` };
   }
   if (active.some(({ proposal }) => cluster.mayUse(client, proposal.token))) return undefined;
   const own = active.find(({ proposal }) => proposal.client === client)?.proposal.token;
   if (own === undefined) return undefined;
   return {
     code,
-    text: `client ${client} no longer belongs to token ${own}, which has its keys: ${cure}`,
+    text: `client ${client} no longer belongs to token ${own}, which has its keys: ${remedy}`,
   };
 }

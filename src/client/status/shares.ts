@@ -59,10 +59,10 @@ function lossText({
   if (!needsRestore) return undefined;
   const lost = lacking.filter(({ cause }) => isLoss(cause));
   const left = usable.length + lacking.length - lost.length;
-  const cure = hasBackup
+  const remedy = hasBackup
     ? `Restore from the backup with ${restore}`
     : "There is no backup to restore from: put the lost share files or nodes back, or replace the key";
-  return `: only ${left} of the ${threshold} necessary shares ${left === 1 ? "is" : "are"} left (${lackingText(lost)}), so a redeal is impossible. ${cure}`;
+  return `: only ${left} of the ${threshold} necessary shares ${left === 1 ? "is" : "are"} left (${lackingText(lost)}), so a redeal is impossible. ${remedy}`;
 }
 
 function quorumText({
@@ -156,15 +156,16 @@ export function unfinishedWork(records: readonly KeyRecord[], now: number): Stat
     );
     const waiting = open.find((one) => one.backup === undefined && !isExpired(one, now));
     if (waiting !== undefined) {
-      const { wish, approved, needed } = waiting;
-      return `: a redeal by client ${wish.client} is not finished, and ${approved.size} of ${needed} nodes have approved it. Node administrators can review it with thsm node approve. If nobody ordered it, run thsm node reject, and treat that client as compromised`;
+      const { wish: request, approved, needed } = waiting;
+      return `: a redeal by client ${request.client} is not finished, and ${approved.size} of ${needed} nodes have approved it. Node administrators can review it with thsm node approve. If nobody ordered it, run thsm node reject, and treat that client as compromised`;
     }
     const cut = open.find((one) => one.released.size > 0 && isExpired(one, now));
     return cut && `: a redeal by client ${cut.wish.client} was interrupted. Run it again`;
   };
   const refreshText = (record: KeyRecord): string | undefined => {
     const cut = openRefreshes(record).find(
-      ({ wish }) => wish.proposal === record.dealing.hash && now >= Date.parse(wish.expires),
+      ({ wish: request }) =>
+        request.proposal === record.dealing.hash && now >= Date.parse(request.expires),
     );
     return (
       cut && `: a refresh by client ${cut.wish.client} was interrupted. Run thsm key refresh again`

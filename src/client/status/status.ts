@@ -21,9 +21,9 @@ import { openMember, readMember, type OpenMember } from "../../members/member.js
 import { commonOffsetMs } from "../clocks.js";
 import { ClientConfig, readClientConfig } from "../config.js";
 import { isOutOfOrder, ownFaults, type KeyMargin } from "./margins.js";
-import { isUsable, standingOf, type NodeFacts, type Standing } from "./health.js";
+import { isUsable, healthOf, type NodeFacts, type Standing } from "./health.js";
 import { custodyOf, type KeyCustody, type KeyGuard } from "./backups.js";
-import { listen, saidBy, type Heard } from "./heartbeats.js";
+import { listen, statusFromHeartbeats, type Heard } from "./heartbeats.js";
 import { deletionNotesOf } from "./deletions.js";
 import type { StatusFinding } from "./findings.js";
 import { exclusionOf, findingsOfMembers } from "./members.js";
@@ -172,12 +172,12 @@ export async function clusterStatus(
   const unseen = (cause: HsmError): UnseenStatusError => {
     const nodes = cluster.parties.map(({ name }) => ({ node: name, alive: false, refuses: false }));
     return new UnseenStatusError(
-      standingOf({ nodes, greetings: greeted, isConnected: false }),
+      healthOf({ nodes, greetings: greeted, isConnected: false }),
       cause,
     );
   };
   // Do not try to connect: a frozen server would make that take too long.
-  if (servers.length === 0) throw unseen(nobodyThere(greeted));
+  if (servers.length === 0) throw unseen(unreachableError(greeted));
   let member;
   try {
     member = await openMember(configFile, { servers, timeoutMs: greetMs });
@@ -186,7 +186,7 @@ export async function clusterStatus(
     throw unseen(error);
   }
   try {
-    return await look(member, greeted, { isQuick, requestMs });
+    return await collectStatus(member, greeted, { isQuick, requestMs });
   } finally {
     await member.connection.close();
   }
@@ -199,7 +199,7 @@ async function requestMsOf(configFile: string, role: Role): Promise<number> {
   return (own ?? new ClientConfig()).timeoutMs;
 }
 
-function nobodyThere(greeted: readonly Greeting[]): HsmError {
+function unreachableError(greeted: readonly Greeting[]): HsmError {
   const reasons = greeted.map(({ server, absence }) => `${server} (${absence})`);
   return new HsmError(
     "ERR_BROKER_UNREACHABLE",
@@ -215,7 +215,7 @@ interface Observed {
   /** Of the nodes that are alive. */
   readonly reports: ReadonlyMap<string, NodeReport>;
   readonly blames: readonly BlameStatus[];
-  readonly lives: Lives | undefined;
+  readonly lives: KeySummary | undefined;
   readonly streams: StreamsSeen;
   readonly endings: readonly string[];
   readonly retiredConsumers: readonly string[];
@@ -231,10 +231,10 @@ async function observe(
   const isEveryServerUp = greeted.every(({ absence }) => absence === undefined);
   const { heard, settled } = listen(member, isQuick && role !== "auditor");
   const [blames = [], lives, streams, endings, retiredConsumers] = await Promise.all([
-    unlessAway(blamesOf(member, reader)),
-    unlessAway(keysOf(member, reader)),
+    unlessUnreachable(blamesOf(member, reader)),
+    unlessUnreachable(keysOf(member, reader)),
     lookAtStreams(member, isEveryServerUp),
-    endingsOf(member),
+    certificateWarnings(member),
     notesOnRetiredConsumers(member),
     settled,
   ]);
@@ -298,7 +298,7 @@ function judge(
   const faults = clusterFaultsOf(streams.views, [...reports.values()]);
   const isDenied = (node: string): boolean =>
     ownFaults(reports.get(node)).some(({ code }) => code === "permission-denied");
-  const standing = standingOf({
+  const standing = healthOf({
     nodes: facts,
     greetings: greeted,
     isConnected: true,
@@ -328,7 +328,7 @@ function ownClockFinding(offsetMs: number): StatusFinding {
   return { code: "clock-off", text };
 }
 
-async function look(
+async function collectStatus(
   member: OpenMember,
   greeted: readonly Greeting[],
   { isQuick, requestMs }: { readonly isQuick: boolean; readonly requestMs: number },
@@ -382,7 +382,7 @@ function isCulprit(node: string, blames: readonly BlameStatus[] = []): boolean {
 }
 
 /** Returns undefined if NATS does not answer, so that the rest of the status is still reported. */
-async function unlessAway<T>(answer: Promise<T>): Promise<T | undefined> {
+async function unlessUnreachable<T>(answer: Promise<T>): Promise<T | undefined> {
   try {
     return await answer;
   } catch (error) {
@@ -405,12 +405,12 @@ async function nodesOf(
       const report = reports.get(node);
       const [lag, latencyMs] = await Promise.all([
         role === "client" || !isReadable ? report?.lag : lagOf(member, node),
-        reader === undefined ? undefined : unlessAway(latencyOf(member, reader, node)),
+        reader === undefined ? undefined : unlessUnreachable(latencyOf(member, reader, node)),
       ]);
       return {
         node,
         alive: heard !== undefined,
-        ...(heard === undefined ? {} : saidBy(heard)),
+        ...(heard === undefined ? {} : statusFromHeartbeats(heard)),
         ...(report === undefined ? {} : { clusterDigest: report.cluster }),
         ...(lag === undefined ? {} : { lag }),
         ...(latencyMs === undefined ? {} : { latencyMs }),
@@ -420,7 +420,7 @@ async function nodesOf(
 }
 
 /** Warns of certificates that expire soon: the member's own, and the servers', which nothing else monitors. */
-async function endingsOf({ cluster, tls }: OpenMember): Promise<string[]> {
+async function certificateWarnings({ cluster, tls }: OpenMember): Promise<string[]> {
   if (tls === undefined) return [];
   return (await Promise.all([endingFiles(tls), endingServers(cluster.servers, tls)])).flat();
 }
@@ -443,7 +443,7 @@ const noKeys: Readonly<Record<KeyState, number>> = {
   destroyed: 0,
 };
 
-interface Lives {
+interface KeySummary {
   readonly counts: Record<KeyState, number>;
   readonly records: readonly KeyRecord[];
   readonly deletions: readonly string[];
@@ -451,7 +451,7 @@ interface Lives {
   readonly custody: KeyCustody;
 }
 
-async function keysOf({ cluster }: OpenMember, reader: StreamReader): Promise<Lives> {
+async function keysOf({ cluster }: OpenMember, reader: StreamReader): Promise<KeySummary> {
   // Skip `ready` events. They matter only to the dealer, and make up two in five of a key's events.
   const lives = new KeyLives(cluster, { needs: (type) => type !== "ready" });
   const last = await reader.lastSeq(streamNames.keys, allKeys);

@@ -24,7 +24,7 @@ import type { StreamStatus } from "./status.js";
 const answerMs = 3000;
 /** A client asks several times, because a stream may be electing its leader, or a frozen server may get the question. */
 const attemptsMs = [300, 600, 900, 1500];
-const againMs = 400;
+const retryMs = 400;
 const nanosInMs = 1_000_000;
 
 export interface StreamView {
@@ -62,7 +62,7 @@ export async function lookAtStreams(
   return { views, denied: [] };
 }
 
-type Outcome = "answered" | "denied" | "unanswered";
+type ProbeOutcome = "answered" | "denied" | "unanswered";
 
 async function tryStreams(member: OpenMember, isEveryServerUp: boolean): Promise<StreamsSeen> {
   const { connection, name } = member;
@@ -107,7 +107,7 @@ async function ask(
   { connection }: OpenMember,
   subject: string,
   headers?: MsgHdrs,
-): Promise<Outcome> {
+): Promise<ProbeOutcome> {
   for (const timeout of attemptsMs) {
     try {
       await connection.request(subject, "", { timeout, ...(headers && { headers }) });
@@ -115,7 +115,7 @@ async function ask(
     } catch (error) {
       if (!(error instanceof RequestError)) continue;
       if (error.cause instanceof PermissionViolationError) return "denied";
-      await delay(againMs);
+      await delay(retryMs);
     }
   }
   return "unanswered";
@@ -139,10 +139,10 @@ export function clusterFaultsOf(
   const seen = infos.flatMap(streamFaultsOf);
   // A stream that nodes publish to can refuse them before its figures show it, for example at the account's limit.
   const published: string[] = [streamNames.shares, streamNames.audit];
-  const isNews = (fault: Fault): boolean =>
+  const isNew = (fault: Fault): boolean =>
     infos.length === 0 ||
     (published.includes(streamOf(fault)) && !seen.some((one) => nameOf(one) === nameOf(fault)));
-  return [...seen, ...agreed.filter(isNews)];
+  return [...seen, ...agreed.filter(isNew)];
 }
 
 /** The fault whose text most nodes sent. If all texts differ, one node could have written the advice in any of them. */

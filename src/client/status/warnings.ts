@@ -9,7 +9,7 @@ import type { ClusterStatus, NodeStatus, OlderShares } from "./status.js";
 
 const alarmShare = 0.8;
 
-interface Seen {
+interface ServerView {
   readonly standing?: Standing;
   readonly greetings?: readonly Greeting[];
 }
@@ -24,7 +24,7 @@ export function findingsOf({
   greetings = [],
 }: Pick<ClusterStatus, "nodes" | "blames" | "streams"> &
   Partial<Pick<ClusterStatus, "olderShares">> &
-  Seen): StatusFinding[] {
+  ServerView): StatusFinding[] {
   const isLast = standing?.servers.spare === 0;
   return [
     ...coded(
@@ -150,10 +150,10 @@ function findingsOfServers({
 }
 
 function missingText(missing: readonly string[]): string {
-  const cure = missing.includes(streamNames.keys)
+  const remedy = missing.includes(streamNames.keys)
     ? "If the cluster has signed before, mount or put back the store of the NATS servers; if the store is lost, run thsm cluster recover (docs/recovery.md). For a new cluster, run thsm provision"
     : "Signing stops soon, if it has not already. Confirm this with an operator's thsm status, then run thsm provision with the sizes that you chose at installation (docs/recovery.md)";
-  return `missing streams: ${missing.join(", ")}. ${cure}`;
+  return `missing streams: ${missing.join(", ")}. ${remedy}`;
 }
 
 /** An old server is only a note: a permanent warning would mask other alarms for those who cannot upgrade it. */
@@ -161,7 +161,7 @@ export function notesOf({
   nodes,
   server,
   greetings = [],
-}: Pick<ClusterStatus, "nodes" | "server"> & Seen): string[] {
+}: Pick<ClusterStatus, "nodes" | "server"> & ServerView): string[] {
   const versions = new Set(nodes.flatMap(({ software }) => software ?? []));
   const outdated = nodes.filter(({ software }) => software === "0.1.0").map(({ node }) => node);
   const servers = new Set([server, ...greetings.flatMap(({ version }) => version ?? [])]);
