@@ -1,4 +1,7 @@
-/** @module The broker as a node meets it: late, gone for a while, back with less than it had. */
+/**
+ * @module Connects a node to NATS, and copes with servers that start late, go down, or return with lost
+ * messages.
+ */
 import { once } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
 import type { NatsConnection } from "nats";
@@ -14,7 +17,7 @@ export interface BrokerOptions {
   readonly config: NodeConfig;
   readonly cluster: Cluster;
   readonly log: Logger;
-  /** Ends every waiting. */
+  /** Cancels every wait. */
   readonly signal: AbortSignal;
 }
 
@@ -39,7 +42,7 @@ export async function connectUnlessStopped({
   return await unlessStopped(signal, connecting);
 }
 
-/** Repeats a step of the start for as long as the broker does not answer, or has no leader yet. */
+/** Retries a start-up step while NATS is unreachable or has no leader. */
 export async function persist(
   { log, signal }: Pick<BrokerOptions, "log" | "signal">,
   step: () => Promise<void>,
@@ -59,7 +62,9 @@ export async function persist(
   }
 }
 
-/** @throws HsmError `ERR_ABORTED` at once when the signal fires; the work goes on unheard */
+/**
+ * @throws HsmError `ERR_ABORTED` as soon as the signal fires. The work continues, and its result is ignored.
+ */
 async function unlessStopped<T>(signal: AbortSignal, work: Promise<T>): Promise<T> {
   const ending = new AbortController();
   const stop = async (): Promise<never> => {
@@ -73,7 +78,7 @@ async function unlessStopped<T>(signal: AbortSignal, work: Promise<T>): Promise<
   }
 }
 
-/** Calls `afterReconnect` for as long as there is a connection; tells what cannot be lived with. */
+/** Calls `afterReconnect` after each reconnect, and `onFailure` on a journal error or a closed connection. */
 export async function watchConnection(
   connection: NatsConnection,
   afterReconnect: () => Promise<void>,

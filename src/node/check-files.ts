@@ -96,7 +96,9 @@ export async function checkStateFiles(dataDir: string): Promise<void> {
   await ErasureState.check(dataDir);
 }
 
-/** The keys by the newest history in the node's key log, which holds only verified messages. */
+/**
+ * The key records according to the newest history in the node's key log, which holds only verified messages.
+ */
 async function loggedKeys(dataDir: string, cluster: Cluster): Promise<Map<string, KeyRecord>> {
   const history: StoredMessage[] = [];
   const path = join(dataDir, keyLogName);

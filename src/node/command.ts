@@ -63,9 +63,9 @@ interface Loaded {
 }
 
 limitHeapGrowth();
-// Whatever was not foreseen ends the process, which is safe at any instant.
+// An unexpected error ends the process, which is safe at any point.
 process.on("uncaughtException", (error) => process.exit(report(error)));
-// Not by itself: an attempt to connect may still be under way.
+// Exit explicitly, because a pending connection attempt could keep the process alive.
 process.exit(await main());
 
 async function main(): Promise<number> {
@@ -151,7 +151,7 @@ async function check({ config, cluster, key }: Loaded, isWhole: boolean): Promis
 }
 
 async function accept({ config }: Loaded): Promise<void> {
-  // A node that runs would write down again what it has seen.
+  // A running node would write its stream positions again.
   await occupy(config.dataDir);
   await acceptHistory(config.dataDir);
   process.stdout.write(
@@ -181,12 +181,14 @@ async function run(loaded: Loaded): Promise<void> {
   await outlastFullDisk({ ...disk, meanwhile }, () => serve(loaded, life, log, signal));
 }
 
-/** The node while it serves. */
+/** Holds the node while it is serving. */
 interface Life {
   node?: RunningNode | undefined;
 }
 
-/** Also of a node that waits for NATS, or for room on its disk. One without them signs all the same. */
+/**
+ * Serves metrics even while the node waits for NATS or for disk space. A failure here does not stop signing.
+ */
 async function showMetrics({ config, cluster }: Loaded, life: Life, log: Logger): Promise<void> {
   const { name, metrics, tls } = config;
   if (metrics === undefined) return;
@@ -201,7 +203,7 @@ async function showMetrics({ config, cluster }: Loaded, life: Life, log: Logger)
   });
 }
 
-/** Makes the data directory this process's own. */
+/** Creates and locks the data directory. */
 async function occupy(dataDir: string): Promise<void> {
   try {
     await mkdir(dataDir, { recursive: true, mode: 0o700 });
@@ -217,7 +219,7 @@ async function occupy(dataDir: string): Promise<void> {
   }
 }
 
-/** Until `signal` says so, or the node cannot go on. */
+/** Runs until `signal` fires or the node fails. */
 async function serve(
   { config, cluster, key }: Loaded,
   life: Life,

@@ -1,6 +1,6 @@
 /**
- * @module The running node: everything put together, in the order in which it must come up. Nothing
- * is signed before THSM_KEY is read to its end and the erasures that are due are done.
+ * @module Assembles a node and starts its parts in order. The node signs nothing until it has read THSM_KEY to
+ * its end and carried out the erasures that are due.
  */
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
@@ -57,19 +57,19 @@ const compareMs = 5000;
 
 export interface NodeOptions extends BrokerOptions {
   readonly key: IdentityKey;
-  /** Called when the node cannot go on: the process must end and start anew. */
+  /** Called when the node cannot continue. The process must then exit and be restarted. */
   readonly onFailure: (error: HsmError) => void;
   readonly now?: () => number;
 }
 
 export interface RunningNode {
   readonly figures: () => NodeFigures;
-  /** Finishes what is in work, for 5 s at most; the rest is taken up at the next start. */
+  /** Waits up to 5 s for work in progress. The next start resumes the rest. */
   stop(): Promise<void>;
 }
 
 /**
- * Starts a node: resolves when it serves. Waits for the broker for as long as it takes.
+ * Resolves when the node serves. Waits for NATS indefinitely.
  * @throws HsmError `ERR_JOURNAL`, `ERR_ABORTED`, `ERR_BROKER`, and what opening its files throws
  */
 export async function startNode(options: NodeOptions): Promise<RunningNode> {
@@ -84,7 +84,7 @@ export async function startNode(options: NodeOptions): Promise<RunningNode> {
 
 type Undo = (() => Promise<void> | void)[];
 
-/** The steps of a start. Each adds to `undo` how what it has opened is closed. */
+/** Each start-up step adds its cleanup to `undo`. */
 async function start(options: NodeOptions, undo: Undo): Promise<RunningNode> {
   const files = await openFiles(options, undo);
   const bus = await connectToBus(options, files, undo);
@@ -98,7 +98,7 @@ async function start(options: NodeOptions, undo: Undo): Promise<RunningNode> {
   return await serve(options, { ...files, ...bus, ...history, ...signer, compare }, undo);
 }
 
-/** Who hears of each step in a key's life, from when they are there. */
+/** The receivers of key events. Each is set once it has been created. */
 interface Told {
   custody?: Custody;
   redeals?: Redeals;
@@ -112,14 +112,14 @@ interface Files {
   readonly journal: Journal;
   readonly answers: Answers;
   readonly checkpoints: Checkpoints;
-  /** Up to which message of the journal its streams had everything, and where that is remembered. */
+  /** The journal is published up to this message number, which the file at `markerPath` records. */
   readonly published: number;
   readonly markerPath: string;
-  /** What this node has said since then, until it is on its way again. */
+  /** The later journal entries, until they are queued for publishing again. */
   readonly unpublished: WrittenEntry[];
 }
 
-/** What an earlier life has left on the disk. */
+/** Opens the state that earlier runs have left on disk. */
 async function openFiles(options: NodeOptions, undo: Undo): Promise<Files> {
   const { config, cluster, key, log, onFailure, now = Date.now } = options;
   const { name: node, dataDir, checkpointSeconds } = config;
@@ -207,7 +207,7 @@ interface History {
   readonly requestsBefore: number;
 }
 
-/** THSM_KEY to its end: which keys there are, and which are dead. */
+/** Reads THSM_KEY to its end, and checks the streams against what this node saw earlier. */
 async function readHistory(
   options: NodeOptions,
   { keyLog }: Files,
@@ -270,8 +270,8 @@ async function readHistory(
 }
 
 /**
- * Publishes what the streams have lost or never had of this node's words. Returns what looks for such messages again,
- * after an outage.
+ * Republishes the journaled messages that the streams have lost or never received. Returns a function that
+ * repeats the check after an outage.
  */
 async function sayWhatIsUnsaid(
   options: NodeOptions,
@@ -302,7 +302,7 @@ async function sayWhatIsUnsaid(
 }
 
 interface Signer {
-  /** Tells the lives of a node apart. */
+  /** Identifies this run of the node. */
   readonly boot: string;
   readonly rounds: Rounds;
   readonly pool: SigningPool;
@@ -315,7 +315,7 @@ interface Signer {
   readonly announce: () => Promise<void>;
 }
 
-/** Who takes key shares into custody, deals them anew, and signs with them. */
+/** Creates the parts that store, redeal and refresh shares, and sign with them. */
 async function makeSigner(
   { config, cluster, key, log, now = Date.now }: NodeOptions,
   { store, keyLog, rates, answers, checkpoints }: Files,
@@ -362,7 +362,7 @@ async function makeSigner(
       await keyLog.sync();
       await keys.erase(dead);
       const { keyId } = dead.record;
-      // The key may sign on with the shares of another dealing.
+      // The key may still sign with the shares of another dealing.
       if (directory.find(keyId)?.isDead !== false) await rates.forget(keyId);
     },
   });
@@ -388,7 +388,7 @@ interface Parts extends Files, BusParts, History, Signer {
   readonly compare: () => Promise<void>;
 }
 
-/** Says that it is there, and answers from now on. */
+/** Announces the node, and starts answering requests. */
 async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<RunningNode> {
   const { config, key, log, onFailure, now = Date.now } = options;
   const { connection, outbox, answers, checkpoints, custody, handler, ignored, directory } = parts;
@@ -442,7 +442,7 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
       answers.forgetExpired(now());
       rounds.forgetExpired();
     }, forgetMs),
-    // Not an error while the broker is away: then nothing is signed either.
+    // A failure while NATS is unreachable is harmless, because nothing is signed then.
     setInterval(() => void parts.requireHistory().catch(() => undefined), compareMs),
   ];
   undo.push(() => timers.forEach((timer) => clearInterval(timer)));
@@ -495,7 +495,7 @@ async function watchHealth(
   return new Health({ ...parts, cluster, maxRequestLifetimeMs, shares, path, log });
 }
 
-/** Requests, and shares that are dealt to this node. */
+/** Consumes signing requests, and the shares that are dealt to this node. */
 function consumeAll(
   node: string,
   { connection, ignored, checkpoints, handler, custody }: Parts,
@@ -544,7 +544,7 @@ async function afterReconnect({ requireHistory, guard, catchUp, compare }: Parts
   await compare();
 }
 
-/** By the leader's word: for a server that is behind, a key may be active that is destroyed. */
+/** Asks the stream's leader, because a lagging replica may show a destroyed key as active. */
 async function endOfKeys(reader: StreamReader): Promise<number> {
   const state = await reader.state(streamNames.keys);
   if (state === undefined)
@@ -552,7 +552,9 @@ async function endOfKeys(reader: StreamReader): Promise<number> {
   return state.first > state.last ? 0 : state.last;
 }
 
-/** Undoes the steps of a start, the last one first, and all of them: the process may start another node. */
+/**
+ * Runs the cleanups in reverse order. All run even if one fails, because the process may start the node again.
+ */
 async function unwind(undo: Undo): Promise<void> {
   const errors: unknown[] = [];
   for (const step of undo.splice(0).toReversed()) {

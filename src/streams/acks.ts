@@ -1,6 +1,7 @@
 /**
- * @module What a stream answers to a message, by nats-server 2.9 and later. Some refusals are about the message, most
- * about a server that has just lost its leader, its disk or its breath, while the next one would take the same bytes.
+ * @module Parses JetStream publish acknowledgements (nats-server 2.9 and later). Most refusals are transient:
+ * the server has lost its leader, is out of disk space or is overloaded, and another server would accept the
+ * message.
  */
 import type { Msg } from "nats";
 import { isFound } from "./replies.js";
@@ -14,36 +15,36 @@ export interface Taken {
 
 export interface NotTaken {
   readonly refusal:
-    /** The stream may take the message when it is asked again. */
+    /** The stream may accept the message on a retry. */
     | "passing"
-    /** An earlier try of the same message is on its way into the stream, or was lost on it. */
+    /** An earlier attempt with the same message is still being stored, or was lost. */
     | "in process"
-    /** The server has no room. The stream may get another leader, which has. */
+    /** The server is out of space. A new stream leader may have enough. */
     | "no room"
-    /** The stream has reached the limit that its operator gave it. */
+    /** The stream has reached its configured limit. */
     | "full"
-    /** Write-once, and something is there. */
+    /** The stream is write-once, and the subject already has a message. */
     | "occupied"
     | "final";
   readonly reason: string;
 }
 
-// Numbers of errors.json of nats-server.
+// Error codes from nats-server's errors.json.
 const accountFull = 10002;
 const noRoom: ReadonlySet<number> = new Set([10023, 10028, 10047]);
 const storeFailed = 10077;
 const duplicateInProcess = 10158;
-// Of HTTP.
+// HTTP status codes.
 const tooManyRequests = 429;
 const unavailable = 503;
 
-/** Undefined for what is no acknowledgement. */
+/** Returns undefined if the reply is not an acknowledgement. */
 export function readAck(reply: Msg): Ack | undefined {
   // Any member can have NATS deliver a stored message to a reply subject that it has seen. Newer servers can omit this
   // header on request, so the main defence is the publisher's random reply subject.
   if (isFound(reply)) return undefined;
   const status = reply.headers?.code ?? 0;
-  // Nobody listens: the stream is being created, or elects its leader.
+  // No responders: the stream is being created, or is electing a leader.
   if (status === unavailable) return { refusal: "passing", reason: "no leader, or no such stream" };
   let body;
   try {
@@ -62,7 +63,7 @@ export function readAck(reply: Msg): Ack | undefined {
   }
   if (typeof stream !== "string") return undefined;
   if (typeof seq === "number" && Number.isSafeInteger(seq) && seq > 0) return { stream, seq };
-  // So do servers until 2.10 call a repeat of what they have not stored yet, or have lost.
+  // Servers up to 2.10 reply this way to a duplicate of a message that they have not stored yet, or have lost.
   return { refusal: "in process", reason: "duplicate without a sequence number" };
 }
 
@@ -74,7 +75,7 @@ function refusalOf(number: number, status: number, reason: string): NotTaken["re
   return status >= 400 && status < 500 && status !== tooManyRequests ? "final" : "passing";
 }
 
-/** One number for all that a store says; only the text tells it apart. */
+/** All storage errors share one code, so only the text distinguishes them. */
 function storeRefusal(reason: string): NotTaken["refusal"] {
   if (reason.includes("per subject")) return "occupied";
   if (reason.includes("maximum")) return "full";

@@ -1,8 +1,7 @@
 /**
- * @module THSM_AUDIT: what clients and nodes say about their own doings:
- * `thsm.v1.audit.client.<client>.<session>`, `thsm.v1.audit.node.<node>` and `….checkpoint`; and what is said of a node:
- * `thsm.v1.audit.blame.<client>.<node>` and `thsm.v1.audit.operator.<operator>.<node>`; and what an operator does:
- * `thsm.v1.audit.operator.<operator>`.
+ * @module The events of THSM_AUDIT. Below `thsm.v1.audit`, members log their own actions on
+ * `client.<client>.<session>`, `node.<node>`, `node.<node>.checkpoint` and `operator.<operator>`. Reports about
+ * a node use `blame.<client>.<node>` and `operator.<operator>.<node>`.
  */
 import { Equals, IsIn, Matches } from "../validation/validators.js";
 import { IsCarriedList, type CarriedMessage } from "./carried.js";
@@ -23,15 +22,14 @@ import {
   MayBeAbsent,
 } from "./fields.js";
 
-/** Hashes in a result or a blame. */
+/** Maximum number of evidence hashes in a result or a misbehaviour report. */
 export const mostEvidence = 64;
 
-/** Of every event of a session. Those of version 1 had no chain. */
+/** Format version of session events. Version 1 had no hash chain. */
 export const sessionEventVersion = 2;
 
 /**
- * What every event of a session says. `n` and `prev`: the session's chain, so that no event of it can be
- * dropped or put in another place unseen.
+ * Common fields of session events. `n` and `prev` form a hash chain, which reveals dropped or reordered events.
  */
 class SessionEvent {
   @IsVersion(sessionEventVersion) readonly version: number = sessionEventVersion;
@@ -42,7 +40,7 @@ class SessionEvent {
   @IsMessageHash() readonly prev!: string;
 }
 
-/** What every event of a node says. `n` and `prev`: the node's chain. */
+/** Common fields of node events. `n` and `prev` form the node's hash chain. */
 class NodeEvent {
   @IsVersion() readonly version: number = formatVersion;
   @IsName() readonly node!: string;
@@ -55,7 +53,7 @@ class NodeEvent {
 export class SessionOpened extends SessionEvent {
   @Equals("session-opened") readonly type = "session-opened";
   @IsName() readonly token!: string;
-  /** Program and process id, as the application tells it. */
+  /** Program and process id, as reported by the application. */
   @IsText(200) readonly application!: string;
 }
 
@@ -65,21 +63,23 @@ export class SessionClosed extends SessionEvent {
   @IsCount() readonly requests!: number;
 }
 
-/** Closes a request and its escalations: the signatures and who made them. */
+/** Closes a request and its escalations, and records the signatures and the quorum. */
 export class SigningResult extends SessionEvent {
   @Equals("result") readonly type = "result";
   /** The first attempt's request. */
   @IsRandomId() readonly rid!: string;
   @IsKeyId() readonly key!: string;
   @IsCount() readonly epoch!: number;
-  /** Party indices whose shares were combined, for each input alike. */
+  /** Indices of the parties whose shares were combined. The same for every input. */
   @IsPartyList() readonly quorum!: number[];
-  /** One signature an input, base64url. */
+  /** One signature per input, base64url. */
   @IsNumberList() readonly signatures!: string[];
-  /** Nodes that the client charged over this request or its escalations: those that it proved guilty, and others. */
+  /**
+   * Nodes that the client blamed for this request or its escalations: culprits with proof, suspects without.
+   */
   @MayBeAbsent() @IsList(/^[A-Za-z0-9_-]{1,64}$/, 1, 32, 64) readonly culprits?: string[];
   @MayBeAbsent() @IsList(/^[A-Za-z0-9_-]{1,64}$/, 1, 32, 64) readonly suspects?: string[];
-  /** Hashes of the messages that show it, as in the `misbehaviour` events, which carry them. */
+  /** Hashes of the evidence. The `misbehaviour` events carry the messages themselves. */
   @MayBeAbsent() @IsList(/^[0-9a-f]{64}$/, 1, mostEvidence, 64) readonly evidence?: string[];
   /** From first publication to valid signatures. */
   @IsCount() readonly elapsedMs!: number;
@@ -94,7 +94,7 @@ export class SigningFailure extends SessionEvent {
   @IsText(400) readonly reason!: string;
 }
 
-/** A node started (again): its identity runs once, under this boot nonce. */
+/** A node has started. `boot` is a nonce that identifies this run of the process. */
 export class NodeStarted extends NodeEvent {
   @Equals("node-started") readonly type = "node-started";
   @IsRandomId() readonly boot!: string;
@@ -103,40 +103,40 @@ export class NodeStarted extends NodeEvent {
 /** Messages that a node ignored since the last such event, counted by code. */
 export class NodeIgnored extends NodeEvent {
   @Equals("ignored") readonly type = "ignored";
-  /** "CODE count" each. */
+  /** Each element is "CODE count". */
   @IsList(/^ERR_[A-Z_]{1,60} \d{1,15}$/, 1, 64, 80) readonly counts!: string[];
 }
 
 /**
- * "culprit": proven by the messages that the event carries. "suspect": seen, and not provable.
- * "withdrawn": what this client suspected has turned out otherwise.
+ * "culprit": proven by the messages that the event carries. "suspect": observed, but not provable. "withdrawn":
+ * the client retracts an earlier suspicion.
  */
 export const blameVerdicts = ["culprit", "suspect", "withdrawn"] as const;
 export type BlameVerdict = (typeof blameVerdicts)[number];
 
-/** A client says what a node did to it. Nobody believes more of it than its messages prove. */
+/** A client's report that a node misbehaved. Readers trust it only as far as its messages prove it. */
 export class Misbehaviour {
   @IsVersion() readonly version: number = formatVersion;
   @Equals("misbehaviour") readonly type = "misbehaviour";
   @IsName() readonly client!: string;
   @IsName() readonly node!: string;
   @IsIn(blameVerdicts) readonly verdict!: BlameVerdict;
-  /** What it is about: "wrong-share", "not-stored" … see docs/formats.md. */
+  /** The kind of misbehaviour, such as "wrong-share" or "not-stored". See docs/formats.md. */
   @Matches(/^[a-z-]{1,40}$/) readonly code!: string;
-  /** One sentence for a person. */
+  /** A human-readable sentence. */
   @IsText(400) readonly text!: string;
   @MayBeAbsent() @IsParty() readonly party?: number;
   @MayBeAbsent() @IsKeyId() readonly key?: string;
-  /** The request that it was about, if it was about one. */
+  /** The request concerned, if any. */
   @MayBeAbsent() @IsRandomId() readonly rid?: string;
-  /** Hashes of the node's messages that show it; of a silent one, of the request that it left without an answer. */
+  /** Hashes of the node's incriminating messages or, if the node was silent, of the unanswered request. */
   @MayBeAbsent() @IsList(/^[0-9a-f]{64}$/, 1, mostEvidence, 64) readonly evidence?: string[];
-  /** The messages themselves, where they fit: evidence for everybody. */
+  /** The messages themselves, if they fit, so that anyone can verify them. */
   @MayBeAbsent() @IsCarriedList() readonly messages?: CarriedMessage[];
   @IsTime() readonly time!: string;
 }
 
-/** The operator has looked after a node: what clients said of it up to here is settled. */
+/** An operator clears a node, which settles all earlier reports about it. */
 export class NodeCleared {
   @IsVersion() readonly version: number = formatVersion;
   @Equals("node-cleared") readonly type = "node-cleared";
@@ -146,14 +146,17 @@ export class NodeCleared {
   @IsTime() readonly time!: string;
 }
 
-/** The operator lets go of what an export keeps. Said before it is done, and true of an interrupted rotation too. */
+/**
+ * An operator removes exported messages. The event is published first, so it also covers an interrupted
+ * rotation.
+ */
 export class Rotated {
   @IsVersion() readonly version: number = formatVersion;
   @Equals("rotated") readonly type = "rotated";
   @IsName() readonly operator!: string;
   /**
-   * "STREAM NUMBER LAST" each: entries up to NUMBER go, the export has those up to LAST. Some more than NUMBER may
-   * go, because the stream grows meanwhile; never more than LAST.
+   * Each element is "STREAM NUMBER LAST": entries up to NUMBER are removed, and the export has those up to
+   * LAST. The stream grows meanwhile, so entries after NUMBER may be removed too, but none after LAST.
    */
   @IsList(/^THSM_(REQ|SHARE|AUDIT) [1-9]\d{0,14} [1-9]\d{0,14}$/, 1, 3, 60)
   readonly letGo!: string[];
@@ -162,7 +165,7 @@ export class Rotated {
   @IsTime() readonly time!: string;
 }
 
-/** The root over all requests up to `size`, as the node has seen them: a signed note. */
+/** A signed note with the Merkle root of the first `size` requests, as the node has seen them. */
 export class NodeCheckpoint extends NodeEvent {
   @Equals("checkpoint") readonly type = "checkpoint";
   @IsCount() readonly size!: number;
@@ -170,10 +173,10 @@ export class NodeCheckpoint extends NodeEvent {
   @IsText(1000) readonly note!: string;
 }
 
-/** THSM_REQ shows something else than before: the node signs no checkpoint from now on. */
+/** An entry of THSM_REQ has changed, so the node stops signing checkpoints. */
 export class NodeInconsistent extends NodeEvent {
   @Equals("inconsistent") readonly type = "inconsistent";
-  /** Where it does. */
+  /** The entry that changed. */
   @IsCount() readonly seq!: number;
   @IsText(400) readonly reason!: string;
 }

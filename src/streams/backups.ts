@@ -1,6 +1,6 @@
 /**
- * @module What THSM_KEY says of backups: that there is one, and who can open it. The backup itself is a file that people
- * keep.
+ * @module The THSM_KEY event that records a backup and its custodians. The backup itself is a file, kept
+ * outside NATS.
  */
 import { custodianKey, maxCustodians } from "../identity/custodian.js";
 import { memberName } from "../identity/names.js";
@@ -9,9 +9,9 @@ import { IsList, IsMessageHash, IsUnique } from "./fields.js";
 import { ClientEvent } from "./key-event.js";
 
 export const IsCustodianNames = (): PropertyDecorator => IsDistinct(memberName, 64);
-/** Nobody counts twice. */
+/** The keys must be distinct, so that no custodian counts twice. */
 export const IsCustodianKeys = (): PropertyDecorator => IsDistinct(custodianKey, 86);
-/** How many of them open a backup together: one alone never does. */
+/** The custodian threshold. It is at least 2, so that no custodian can open a backup alone. */
 export const IsOpening = (): PropertyDecorator => (target, key) => {
   for (const decorate of [IsInt(), Min(2), Max(maxCustodians)]) decorate(target, key);
 };
@@ -24,14 +24,14 @@ function IsDistinct(pattern: RegExp, longest: number): PropertyDecorator {
 }
 
 /**
- * Who deals a key has sealed it to custodians. `proposal` is the dealing, which is not active yet: once it is, the file is
- * written.
+ * The dealer has sealed the key to custodians. `proposal` names a dealing that is not active yet. The backup
+ * file is written once it is.
  */
 export class KeyBackedUp extends ClientEvent {
   @Equals("backed-up") readonly type = "backed-up";
   /** SHA-256 of the file. */
   @IsMessageHash() readonly backup!: string;
-  /** How many custodians open it together. */
+  /** The custodian threshold. */
   @IsOpening() readonly opening!: number;
   @IsCustodianNames() readonly custodians!: string[];
   /** Their public keys, in the same order. */

@@ -1,4 +1,7 @@
-/** @module `thsm.v1.beat.<node>`: what a node says of itself again and again. Not stored; signed all the same. */
+/**
+ * @module The status messages that a node sends periodically on `thsm.v1.beat.<node>`. They are signed, but not
+ * stored.
+ */
 import { IsIn, Matches } from "../validation/validators.js";
 import { faultForm, longestFault, mostFaults } from "./faults.js";
 import {
@@ -19,41 +22,41 @@ export class Heartbeat {
   @IsVersion() readonly version: number = formatVersion;
   @IsName() readonly node!: string;
   @IsRandomId() readonly boot!: string;
-  /** Grows by one with each beat of a boot, but for answers to a roll call. */
+  /** Counts the heartbeats since the start. Replies to a status probe do not increment it. */
   @IsCount() readonly beat!: number;
   /** Inputs waiting for a worker. */
   @IsCount() readonly queued!: number;
   @IsCount() readonly activeKeys!: number;
   /** Version of the node's software. */
   @MayBeAbsent() @Matches(softwareForm) readonly software?: string;
-  /** Signature shares made since it started. */
+  /** Signature shares computed since the start. */
   @MayBeAbsent() @IsCount() readonly signed?: number;
-  /** Why the node refuses to sign anything: the streams are not those that it knew. */
+  /** Why the node refuses to sign: the streams differ from what it saw earlier. */
   @MayBeAbsent() @IsText(400) readonly halted?: string;
   /**
-   * What keeps it from answering: room on its own disk, or a stream that takes what it says. Clients count no such beat as
-   * a sign of life; those before 0.2.0 do not know the field, and so refuse the beat.
+   * Why the node cannot answer: its disk is full ("room"), or a stream does not accept its messages. Clients do
+   * not count such a heartbeat as a sign of life. Releases before 0.2.0 reject it because of the unknown field.
    */
   @MayBeAbsent() @IsIn(["room", "streams"]) readonly lacks?: "room" | "streams";
   @IsTime() readonly time!: string;
 }
 
 /**
- * "seats": it reads requests at seats, and THSM_REQ has several messages on one subject.
- * "any-modulus-size": it accepts an RSA modulus of any size from 1024 to 4096 bits.
- * "any-length": it accepts an empty Ed25519 message, and PSS salts of more than 64 bytes.
+ * "seats": the node reads requests on reusable subject slots, and THSM_REQ allows several messages per subject.
+ * "any-modulus-size": it accepts an RSA modulus of any size from 1024 to 4096 bits. "any-length": it accepts an
+ * empty Ed25519 message, and PSS salts of more than 64 bytes.
  */
 export type Skill = "seats" | "any-modulus-size" | "any-length";
 
 /**
- * What this life of a node can do that others have to know before they rely on it. A message of its own, for members of
- * earlier versions take a heartbeat that says more than they know for none.
+ * The capabilities of this run of a node. They have a separate message because earlier releases reject a
+ * heartbeat with unknown fields.
  */
 export class NodeSkills {
   @IsVersion() readonly version: number = formatVersion;
   @IsName() readonly node!: string;
   @IsRandomId() readonly boot!: string;
-  /** Later versions know others. */
+  /** Later releases may add capabilities. */
   @IsList(/^[a-z-]{1,40}$/, 1, 64, 40) readonly skills!: string[];
   @IsTime() readonly time!: string;
 }
@@ -102,7 +105,7 @@ export class NodeReport {
   @IsList(/^[a-z-]{1,40}$/, 0, mostListedKeys, 40) readonly causes!: string[];
   /** Keys of which it has a share that THSM_KEY has no record of. */
   @IsList(/^[0-9a-f]{32}$/, 0, mostListedKeys, 32) readonly unrecorded!: string[];
-  /** Each as `formatFault` writes it. */
+  /** Each in the format of `formatFault`. */
   @IsList(faultForm, 0, mostFaults, longestFault) readonly faults!: string[];
   @IsTime() readonly time!: string;
 }

@@ -1,13 +1,13 @@
 /**
- * @module A signed message inside another one, or in a file: exactly the bytes that its sender signed, so
- * that whoever gets them can verify them without the stream.
+ * @module A signed message embedded in another message or in a file. It keeps the exact signed bytes, so that a
+ * recipient can verify it without the stream.
  */
 import { HsmError } from "../errors.js";
 import { ArrayMaxSize, ArrayMinSize, IsArray, ValidateBy } from "../validation/validators.js";
 import { assembleMessage, type SignedMessage } from "./envelope.js";
 import { parseSubject, streamNames, type StreamName } from "./subjects.js";
 
-/** Strings only, in the order in which a reader looks. `payload` is the payload's UTF-8 text. */
+/** `payload` is the payload's UTF-8 text. */
 export interface CarriedMessage {
   readonly stream: string;
   readonly subject: string;
@@ -19,7 +19,7 @@ const fields = ["stream", "subject", "payload", "signature"];
 const mostMessages = 200;
 const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
-/** @throws HsmError `ERR_INVALID_MESSAGE` for a payload that is no text: no message of ours */
+/** @throws HsmError `ERR_INVALID_MESSAGE` if the payload is not UTF-8, which no valid message's is */
 export function carry({ stream, subject, payload, signature }: SignedMessage): CarriedMessage {
   try {
     return { stream, subject, payload: utf8.decode(payload), signature };
@@ -28,7 +28,10 @@ export function carry({ stream, subject, payload, signature }: SignedMessage): C
   }
 }
 
-/** The message again. Not yet verified. @throws HsmError `ERR_INVALID_MESSAGE`, `ERR_INVALID_SIGNATURE` */
+/**
+ * Reassembles the message without verifying it.
+ * @throws HsmError `ERR_INVALID_MESSAGE`, `ERR_INVALID_SIGNATURE`
+ */
 export function unpack({ stream, subject, payload, signature }: CarriedMessage): SignedMessage {
   const known = Object.values<StreamName>(streamNames).find((name) => name === stream);
   if (known === undefined) throw new HsmError("ERR_INVALID_MESSAGE", `unknown stream ${stream}`);

@@ -1,6 +1,6 @@
 /**
- * @module When the certificates end that connections to NATS need. An ended one stops the service, and nobody
- * notices before: connections that are open stay open.
+ * @module Checks the expiry of the TLS certificates for NATS. An expired certificate stops the service, but
+ * goes unnoticed at first, because open connections stay open.
  */
 import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
@@ -10,7 +10,7 @@ import { connect as connectTls, type TLSSocket } from "node:tls";
 import { HsmError } from "../errors.js";
 import { readSmallFile } from "../util/small-file.js";
 
-/** A member's own files, as nats.js reads them at each connection. */
+/** A member's TLS files, which nats.js reads for each connection. */
 export interface TlsFiles {
   readonly caFile: string;
   readonly certFile: string;
@@ -22,7 +22,7 @@ const warnMs = 30 * dayMs;
 const defaultPort = 4222;
 const maxPemBytes = 4 << 20;
 
-/** A sentence for each of the member's certificates that has ended, or does within 30 days (or `withinMs`). */
+/** Returns a warning for each of the member's certificates that has expired, or expires within `withinMs`. */
 export async function endingFiles(files: TlsFiles, withinMs: number = warnMs): Promise<string[]> {
   const { own, ca } = await endsOf(files);
   return [
@@ -31,13 +31,13 @@ export async function endingFiles(files: TlsFiles, withinMs: number = warnMs): P
   ];
 }
 
-/** When they end, in milliseconds since 1970. */
+/** Expiry times, in milliseconds since 1970. */
 export async function endsOf({ caFile, certFile }: TlsFiles): Promise<{ own: number; ca: number }> {
   const [own, ca] = await Promise.all([endOf(certFile), endOf(caFile)]);
   return { own, ca };
 }
 
-/** The same of what the NATS servers show. One that does not answer is not this function's business. */
+/** As `endingFiles`, for the certificates of the NATS servers. Skips servers that do not respond. */
 export async function endingServers(
   servers: readonly string[],
   files: TlsFiles,
@@ -71,7 +71,7 @@ function ending(
   return [`${what} ${when}: ${todo} (docs/members.md, “Certificates”)`];
 }
 
-/** Of several in a file, as while a CA is replaced, the one that lasts longest counts. */
+/** A file holds several certificates while a CA is being replaced. The latest expiry counts. */
 async function endOf(file: string): Promise<number> {
   return Math.max(...(await readCertificates(file)).map(({ validTo }) => Date.parse(validTo)));
 }
@@ -113,7 +113,9 @@ export async function rejectionOf(
   );
 }
 
-/** A NATS server greets in the clear, then speaks TLS. Nothing is sent to it, so it need not be trusted. */
+/**
+ * A NATS server greets in plain text and then starts TLS. No data is sent, so the server need not be trusted.
+ */
 async function withHandshake<T>(
   server: string,
   files: TlsFiles,
@@ -130,7 +132,7 @@ async function withHandshake<T>(
     port: Number(port || defaultPort),
     signal,
   });
-  // Of a connection that fails both ends tell, and only one is waited for: the other's error would end the process.
+  // A failure is emitted on both the TCP and the TLS socket. An unhandled one would crash the process.
   socket.on("error", () => undefined);
   try {
     await once(socket, "data", { signal });

@@ -1,4 +1,7 @@
-/** @module Digests of what cluster.toml means, so that members can compare their copies without sending them. */
+/**
+ * @module Digests of the contents of cluster.toml, so that members can compare their copies without sending
+ * them.
+ */
 import { hash } from "node:crypto";
 import type { Cluster } from "../identity/cluster.js";
 

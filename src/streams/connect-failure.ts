@@ -99,7 +99,7 @@ const failures: readonly (readonly [RegExp, FailureKind, cause: string, advice: 
 ];
 
 export function explainFailure(error: unknown): ConnectFailure {
-  // nats.js rejects with undefined when the server closes the socket without a word.
+  // nats.js rejects with undefined when the server closes the socket without an error message.
   const reason = reasonOf(error ?? "connection closed").trim();
   const inner: unknown = error instanceof Error ? error.cause : undefined;
   const said = [reason, codeOf(error), codeOf(inner)].join(" ");

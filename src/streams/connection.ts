@@ -1,6 +1,5 @@
 /**
- * @module The connection to NATS: login by NKey, TLS, an inbox prefix of its own, and reconnects
- * for as long as the process lives.
+ * @module Opens the connection to NATS, with NKey login, TLS, a private inbox prefix and unlimited reconnects.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import {
@@ -25,17 +24,17 @@ import { knownHoles } from "./server-versions.js";
 
 export interface BusOptions {
   readonly servers: readonly string[];
-  /** Who logs in: shown in NATS' monitoring, and the private inbox `_INBOX_<name>`. */
+  /** The member's name. It appears in NATS monitoring and in the private inbox `_INBOX_<name>`. */
   readonly name: string;
-  /** File with the NKey seed (mode 0600). It logs in and does nothing else. */
+  /** File with the NKey seed (mode 0600), which is used only to log in. */
   readonly loginFile: string;
   readonly tls?: TlsFiles | undefined;
   readonly log: Logger;
-  /** Fail unless connected within this time, and at once without a server. Absent: return once connected, however long. */
+  /** Fail after this time, or at once if no server is running. If absent, retry indefinitely. */
   readonly timeoutMs?: number;
-  /** Ends the wait for a server that does not come. */
+  /** Cancels the wait for a server. */
   readonly signal?: AbortSignal;
-  /** Told why the first connection takes longer, after each failed attempt. */
+  /** Called with the reason after each failed attempt at the first connection. */
   readonly onFailure?: ((reason: string) => void) | undefined;
 }
 
@@ -44,13 +43,13 @@ const retryMs = 250;
 const rejectionMs = 1000;
 const dayMs = 86_400_000;
 
-// The library does not tell it of a connection.
+// The library does not expose a connection's inbox prefix.
 const inboxPrefixes = new WeakMap<NatsConnection, string>();
 
 /** @throws HsmError `ERR_BROKER_UNREACHABLE`, `ERR_ABORTED`, or what reading the files throws. */
 export async function connectBus(options: BusOptions): Promise<NatsConnection> {
   const { name, log } = options;
-  // The library reads it itself, and does not ask who else can.
+  // The library reads the key file without checking its permissions.
   if (options.tls !== undefined) (await readSecretFile(options.tls.keyFile)).fill(0);
   const settings: ConnectionOptions = {
     servers: [...options.servers],
@@ -61,10 +60,10 @@ export async function connectBus(options: BusOptions): Promise<NatsConnection> {
     maxReconnectAttempts: -1,
     reconnectTimeWait: retryMs,
     reconnectJitterTLS: 100,
-    // They would be the same servers under other names.
+    // Discovered servers would duplicate the configured ones under other names.
     ignoreClusterUpdates: options.servers.length > 1,
     ignoreAuthErrorAbort: true,
-    // One request in nats.js costs three stack traces otherwise.
+    // Otherwise nats.js captures three stack traces per request.
     noAsyncTraces: true,
   };
   const stopWatching = options.tls === undefined ? undefined : watchCertificates(options.tls, log);
@@ -86,14 +85,14 @@ export async function connectBus(options: BusOptions): Promise<NatsConnection> {
   return connection;
 }
 
-/** Whether the server is there right now, as far as is known. */
+/** Whether the connection is up, as far as is known. */
 export function isConnected(connection: NatsConnection): boolean {
   return !connection.isClosed() && linkOf(connection)?.isConnected !== false;
 }
 
 /**
- * Why a request may have stayed unanswered, as far as the connection shows: the last attempt to reconnect failed, the
- * server keeps this login from its replies, or the server runs without JetStream.
+ * A likely reason for an unanswered request: the last reconnect failed, the login may not subscribe to its
+ * replies, or the server runs without JetStream.
  */
 export function obstacleOf(connection: NatsConnection): string | undefined {
   const link = linkOf(connection);
@@ -105,17 +104,17 @@ export function obstacleOf(connection: NatsConnection): string | undefined {
   return `JetStream is disabled on the NATS server ${connection.getServer()}: check its disk and the jetstream section of its server.conf, and restart it`;
 }
 
-/** Infinity while there is no server. */
+/** Infinity while disconnected. */
 export function connectedForMs(connection: NatsConnection): number {
   return isConnected(connection) ? (linkOf(connection)?.ageMs ?? Infinity) : Infinity;
 }
 
-/** What the inboxes of a connection begin with; undefined for the library's default. */
+/** Undefined if the connection uses the library's default prefix. */
 export function inboxPrefixOf(connection: NatsConnection): string | undefined {
   return inboxPrefixes.get(connection);
 }
 
-/** Calls back, for as long as the connection lives, with each subject it may not publish to. */
+/** Calls `denied` with the subject of each publication that the server's permissions refuse. */
 export function onPublishDenied(
   connection: NatsConnection,
   denied: (subject: string) => void,
@@ -128,14 +127,14 @@ export function onPublishDenied(
   })();
 }
 
-/** The library's own wait for a first connection cannot be ended, and says nothing meanwhile. */
+/** Retries here, because the library's wait for a first connection cannot be cancelled and reports nothing. */
 async function firstConnection(
   settings: ConnectionOptions,
   { servers, tls, timeoutMs, signal, log, onFailure }: BusOptions,
 ): Promise<NatsConnection> {
   const isStopped = (): boolean => signal?.aborted ?? false;
   const deadlineMs = Date.now() + (timeoutMs ?? Infinity);
-  // One of several may be frozen, or cut off: it must not keep the others waiting.
+  // One frozen or unreachable server must not delay the attempts on the others.
   const firstMs = servers.length > 1 ? dialMs : firstTryMs;
   const logged = new Set<string>();
   for (let tries = 1; ; tries++) {
@@ -147,7 +146,7 @@ async function firstConnection(
       await connection.close();
     } catch (error) {
       const cause = (tls && (await hiddenCauseOf(error, servers, tls))) ?? error;
-      // A server just closes the connection of somebody whose certificate has ended.
+      // A server closes the connection without explanation if the client's certificate has expired.
       const ended = tls === undefined ? [] : await endingFiles(tls, 0).catch(() => []);
       const failure = explainFailure(cause);
       const reason = `${failure.cause}; ${ended.join("; ") || failure.advice}`;
@@ -186,7 +185,7 @@ async function hiddenCauseOf(
   return causes.find((one) => one !== undefined);
 }
 
-/** The server was there, and server or we too busy for the other: two seconds are all that it gives a login. */
+/** The server was reachable, but it or this process was too busy: a server allows two seconds for a login. */
 function isSlowness(cause: unknown): boolean {
   if (cause instanceof TimeoutError) return true;
   return cause instanceof AuthorizationError && cause.message === "Authentication Timeout";
@@ -215,7 +214,7 @@ function watch(connection: NatsConnection, { servers, log }: BusOptions): void {
   })();
 }
 
-/** Now and daily: processes run longer than certificates last. */
+/** Checks now and then daily, because a process can outlive its certificates. */
 function watchCertificates(files: TlsFiles, log: Logger): () => void {
   const look = async (): Promise<void> => {
     try {

@@ -1,6 +1,6 @@
 /**
- * @module A node's durable consumer: every stored message at least once, in order of storage,
- * until it is acknowledged. Provisioned for the node; the node cannot create or change it.
+ * @module Reads a node's durable consumer, which delivers every stored message in order and repeats it until it
+ * is acknowledged. The provisioner creates the consumer, and the node cannot change it.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { jetstream, type ConsumerMessages, type JsMsg } from "@nats-io/jetstream";
@@ -14,17 +14,16 @@ import { parseSubject, type StreamName } from "./subjects.js";
 const retryMs = 500;
 /** Messages delivered ahead of their acknowledgement. */
 const prefetch = 256;
-/** How long the server remembers a question for messages: one that is lost on the way costs so much. */
+/** Lifetime of a pull request on the server. A lost pull request delays delivery by this long. */
 const askMs = 6000;
-/** How often the server says that it still remembers it. Two are missed, and it is asked anew each time until it does. */
+/** Interval of the server's idle heartbeats. After two are missed, the pull is repeated until they resume. */
 const heartbeatMs = 500;
 
-/** A message with its acknowledgement still owed. */
+/** A message that has not been acknowledged yet. */
 export interface Delivery {
   readonly message: StoredMessage;
-  /** Done with it, for good. */
   readonly ack: () => void;
-  /** Not now: deliver it again after `delayMs`. */
+  /** Asks for redelivery after `delayMs`. */
   readonly retry: (delayMs: number) => void;
 }
 
@@ -39,15 +38,15 @@ export interface ConsumeOptions {
   readonly consumer: string;
   readonly log: Logger;
   readonly signal: AbortSignal;
-  /** Must not throw; returns before its work is done so that messages are handled side by side. */
+  /** Must not throw. It should return before its work is done, so that messages are handled concurrently. */
   readonly handle: (delivery: Delivery) => void;
-  /** Something that is no message of ours; its acknowledgement is owed all the same. */
+  /** Called for a malformed message, which must still be acknowledged. */
   readonly ignore: (error: HsmError, junk: Junk) => void;
-  /** Told again and again while nobody speaks for the consumer, and when somebody does again. */
+  /** Called repeatedly with true while the consumer does not respond, and with false when it responds again. */
   readonly silent?: (isSilent: boolean) => void;
 }
 
-/** Consumes until the signal fires; survives every outage of the broker. */
+/** Consumes until the signal fires, across NATS outages. */
 export async function consume(options: ConsumeOptions): Promise<void> {
   const { connection, stream, consumer, log, signal, silent } = options;
   let lastReason = "";
@@ -58,7 +57,7 @@ export async function consume(options: ConsumeOptions): Promise<void> {
         max_messages: prefetch,
         expires: askMs,
         idle_heartbeat: heartbeatMs,
-        // Else the library looks first whether the consumer exists, and while it has no leader waits long for that.
+        // Otherwise the library first checks that the consumer exists, which is slow while it has no leader.
         bind: true,
       });
       const stop = (): void => messages.stop();

@@ -1,6 +1,6 @@
 /**
- * @module THSM_DEAL: `thsm.v1.deal.<node>.<keyid>`, dealer → one node. A work queue: the sealed
- * share is gone from the stream once the node has it.
+ * @module THSM_DEAL carries sealed shares from the dealer to one node, on `thsm.v1.deal.<node>.<keyid>`. It is
+ * a work queue, so a share is removed once the node has acknowledged it.
  */
 import { Matches, MaxLength } from "../validation/validators.js";
 import {

@@ -16,9 +16,9 @@ class Line {
   /** Instead of `payload` for bytes that are not UTF-8. */
   @IsOptional() @IsString() readonly payloadBase64url?: string;
   @IsOptional() @IsString() readonly signature?: string;
-  /** Instead of all others: why the bytes at this place are no message. */
+  /** Replaces the message's fields: why the bytes at this position are not a valid message. */
   @IsOptional() @IsString() readonly junk?: string;
-  /** With `junk`: what kind of error that is, if not ERR_INVALID_MESSAGE. */
+  /** With `junk`: the error code, unless it is ERR_INVALID_MESSAGE. */
   @IsOptional() @IsIn(["ERR_INVALID_SIGNATURE", "ERR_BROKER"]) readonly code?: HsmErrorCode;
 }
 
@@ -34,11 +34,14 @@ export function formatEntry(entry: Entry): string {
   }
   const { time, subject, payload, signature } = entry.message;
   const line = JSON.stringify({ seq, time, subject, ...payloadFields(payload), signature });
-  // JSON leaves these two alone, but readers of lines may take them for ends.
+  // JSON does not escape these two characters, but some readers treat them as line breaks.
   return `${line.replaceAll("\u2028", "\\u2028").replaceAll("\u2029", "\\u2029")}\n`;
 }
 
-/** The entry in a line of an export. @throws HsmError `ERR_INVALID_ARGUMENT` for anything else, with the line's `name`. */
+/**
+ * Parses a line of an export.
+ * @throws HsmError `ERR_INVALID_ARGUMENT` for a malformed line, which the error calls `name`
+ */
 export function parseEntry(stream: KeptStream, line: string, name = "the line"): Entry {
   const fields = validated(Line, plainOf(line, name), "ERR_INVALID_ARGUMENT");
   const { seq, time = "", subject = "", signature = "", junk } = fields;

@@ -1,7 +1,7 @@
 /**
- * @module The sender's signature around every message. The broker, its permissions and the
- * subject prove nothing: a message is its sender's when the identity key that cluster.toml names
- * has signed exactly these bytes for exactly this stream and subject.
+ * @module Signs and verifies messages. NATS, its permissions and the subject prove nothing: a message is
+ * authentic only if the sender's identity key in cluster.toml has signed these exact bytes for this stream and
+ * subject.
  */
 import { hash as digestOf } from "node:crypto";
 import { headers, type MsgHdrs } from "nats";
@@ -25,11 +25,11 @@ export interface SignedMessage {
   readonly payload: Uint8Array;
   /** The `Thsm-Sig` header: `ed25519 <identity key id> <base64url signature>`. */
   readonly signature: string;
-  /** SHA-256 of the signed bytes and the signature, lower-case hex: names the message. */
+  /** The message's identifier: SHA-256 of the signed bytes and the signature, lower-case hex. */
   readonly hash: string;
 }
 
-/** A message as a stream holds it. `seq` and `time` are the server's word. */
+/** A message in a stream. `seq` and `time` come from the server and are not signed. */
 export interface StoredMessage extends SignedMessage {
   readonly seq: number;
   readonly time: string;
@@ -52,7 +52,7 @@ export function signMessage(
   return { stream, subject, payload, signature, hash: messageHash(signed, bytes) };
 }
 
-/** The same message from its parts, as read back from a journal or a stream. Not yet verified. */
+/** Reassembles a message that was read from a journal or a stream, without verifying it. */
 export function assembleMessage(
   stream: StreamName | "",
   subject: string,
@@ -64,8 +64,8 @@ export function assembleMessage(
 }
 
 /**
- * The member whose identity key signed this message.
- * @throws HsmError `ERR_INVALID_SIGNATURE`, or `ERR_UNKNOWN_SENDER` for a key of nobody's.
+ * Returns the member whose identity key signed this message.
+ * @throws HsmError `ERR_INVALID_SIGNATURE`, or `ERR_UNKNOWN_SENDER` if no member has the key
  */
 export function verifyMessage(cluster: Cluster, message: SignedMessage): Member {
   const { member, signed, signature } = signatureClaim(cluster, message);
@@ -73,21 +73,24 @@ export function verifyMessage(cluster: Cluster, message: SignedMessage): Member 
   return member;
 }
 
-/** What a message says of its signature: to be verified elsewhere, in another thread say. */
+/** The inputs for verifying a message's signature elsewhere, for example in another thread. */
 export interface SignatureClaim {
   readonly member: Member;
   readonly signed: Uint8Array;
   readonly signature: Uint8Array;
 }
 
-/** @throws HsmError `ERR_INVALID_SIGNATURE`, or `ERR_UNKNOWN_SENDER` for a key of nobody's. */
+/** @throws HsmError `ERR_INVALID_SIGNATURE`, or `ERR_UNKNOWN_SENDER` if no member has the key */
 export function signatureClaim(cluster: Cluster, message: SignedMessage): SignatureClaim {
   const member = claimedSender(cluster, message);
   const signed = signedBytes(message.stream, message.subject, message.payload);
   return { member, signed, signature: signatureIn(message.signature) };
 }
 
-/** Who the message says has signed it. @throws as `signatureClaim` */
+/**
+ * The member that the signature header names, without verification.
+ * @throws as `signatureClaim`
+ */
 export function claimedSender(cluster: Cluster, { signature }: SignedMessage): Member {
   const { keyId } = fieldsOf(signature);
   const member = cluster.byKeyId(keyId);
@@ -97,7 +100,7 @@ export function claimedSender(cluster: Cluster, { signature }: SignedMessage): M
   return member;
 }
 
-/** What is to be said of a message whose claim is false. */
+/** The error for a signature that does not verify. */
 export function notSigned({ subject }: SignedMessage, { role, name }: Member): HsmError {
   return new HsmError(
     "ERR_INVALID_SIGNATURE",
@@ -106,8 +109,8 @@ export function notSigned({ subject }: SignedMessage, { role, name }: Member): H
 }
 
 /**
- * Headers to publish a message with. The id makes JetStream drop repeats of the same bytes; each renewal is another
- * one, for a server that takes what it has lost for a repeat.
+ * The headers for publishing a message. JetStream uses the id to drop duplicates. Each `renewal` gives a new
+ * id, for a server that has lost the message but still treats it as a duplicate.
  */
 export function messageHeaders(message: SignedMessage, renewal = 0): MsgHdrs {
   const h = headers();

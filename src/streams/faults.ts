@@ -42,12 +42,12 @@ export function parseFault(line: string): Fault {
   };
 }
 
-/** Whether the fault is one of NATS, which every node sees, and not one of the reporting node. */
+/** Whether the fault lies in NATS, where every node sees it, rather than in the reporting node. */
 export function isClusterFault({ code }: Fault): boolean {
   return code.startsWith("stream-") || code === "server-away";
 }
 
-/** The size of a usual request or answer with its headers. A stream with less room refuses them. */
+/** The size of a typical request or answer with its headers. A stream with less free space refuses them. */
 const usualBytes = 2048;
 const declared = streamSettings(developmentLimits, 1);
 

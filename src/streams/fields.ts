@@ -1,6 +1,6 @@
 /**
- * @module The fields that messages share: their shape as decorators. DTO = shape; the meaning of
- * numbers is checked where they are used, in scheme/.
+ * @module Validation decorators for the fields that messages share. They check only the format: scheme/ checks
+ * the numbers where it uses them.
  */
 import { memberName } from "../identity/names.js";
 import { maxParties } from "../util/threshold.js";
@@ -21,18 +21,17 @@ import {
 } from "../validation/validators.js";
 
 export const formatVersion = 1;
-/** Most inputs of a request. */
+/** Maximum number of inputs per request. */
 export const maxInputs = 64;
-/** Of one input, and of all inputs of a request: in hex, and with its other fields, it stays below THSM_REQ's limit. */
+/** Limits one input, and also a request's total, so that the request fits THSM_REQ's size limit in hex. */
 export const maxInputBytes: number = 64 * 1024;
-/** Of a PSS salt: what a key of 4096 bits leaves beside a SHA-1 digest. */
+/** The longest PSS salt, reached with a 4096-bit key and SHA-1. */
 export const maxSaltBytes = 490;
 /** 4096 bits in base64url. */
 const maxNumberLength = 683;
 
 /**
- * One or more bytes in base64url, with no bit set that decodes to nothing: a text that passes can be
- * decoded without a failure, long after it was received.
+ * Canonical, non-empty base64url: the unused trailing bits are zero. Decoding a text that matches cannot fail.
  */
 export const canonical: RegExp =
   /^(?=.)(?:[A-Za-z0-9_-]{4})*(?:[A-Za-z0-9_-][AQgw]|[A-Za-z0-9_-]{2}[AEIMQUYcgkosw048])?$/;
@@ -49,13 +48,15 @@ export const IsVersion = (version: number = formatVersion): Decorator => Equals(
 export const IsName = (): Decorator => Matches(memberName);
 /** 128 random bits, base64url: sessions and requests. */
 export const IsRandomId = (): Decorator => Matches(/^[A-Za-z0-9_-]{22}$/);
-/** Of an algorithm, a scheme, an encoding or a hash. Which of them there are is not the bus' concern: later ones pass. */
+/**
+ * The name of an algorithm, scheme, encoding or hash. Unknown names pass, because later releases may add some.
+ */
 export const IsMechanism = (): Decorator => Matches(/^[a-z0-9][a-z0-9-]{0,31}$/);
 /** 16 bytes of lower-case hex. */
 export const IsKeyId = (): Decorator => Matches(/^[0-9a-f]{32}$/);
-/** SHA-256, lower-case hex: of a whole signed message. */
+/** The SHA-256 hash of a signed message, lower-case hex. */
 export const IsMessageHash = (): Decorator => Matches(/^[0-9a-f]{64}$/);
-/** RFC 3339, UTC, milliseconds: exactly what `Date.toISOString` writes, and a day that exists. */
+/** A valid date, exactly as `Date.toISOString` formats it (RFC 3339, UTC, milliseconds). */
 export const IsTime = (): Decorator =>
   ValidateBy({
     name: "isTime",
@@ -75,7 +76,7 @@ export const IsCount = (): Decorator => all(IsInt(), Min(0), Max(Number.MAX_SAFE
 export const IsNumber = (): Decorator => all(Matches(canonical), MaxLength(maxNumberLength));
 /** An X25519 public key: 32 bytes, base64url. */
 export const IsX25519Key = (): Decorator => all(Matches(canonical), Length(43, 43));
-/** One that others can seal to: whoever says another one keeps them from it. */
+/** An X25519 key that is not of low order. Other members could not seal to a low-order key. */
 export const IsSealingKey = (): Decorator =>
   all(
     IsX25519Key(),
@@ -124,7 +125,7 @@ export const IsList = (pattern: RegExp, least: number, most: number, longest: nu
 export const IsNumberList = (): Decorator => IsList(canonical, 1, maxInputs, maxNumberLength);
 export const IsNameList = (): Decorator => all(IsList(memberName, 1, maxParties, 64), IsUnique());
 
-/** RFC 7748 takes any 32 bytes, ignores the highest bit, and counts modulo 2^255 - 19. */
+/** RFC 7748 accepts any 32 bytes, ignores the highest bit, and reduces modulo 2^255 - 19. */
 function isOfLowOrder(key: string): boolean {
   // Little-endian.
   const digits = [...Buffer.from(key, "base64url")].map((byte) =>

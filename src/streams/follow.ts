@@ -1,7 +1,6 @@
 /**
- * @module A projection's feed: a stream from its beginning, in order and without gaps, and then
- * for as long as the process lives. Live messages come by the server's `stored` subject; whatever
- * that loses (a reconnect, a slow reader) is found by sequence number and read again.
+ * @module Follows a stream from its beginning, in order and without gaps. The server's `stored` subject
+ * announces new messages. Those missed during a reconnect or by a slow reader are found by sequence number.
  */
 import type { NatsConnection, Subscription } from "nats";
 import { describeError, HsmError } from "../errors.js";
@@ -12,7 +11,7 @@ import type { StreamReader } from "./read.js";
 import { storedSubject, type StreamName } from "./subjects.js";
 
 const pollMs = 5000;
-/** A server of a cluster may get a message a moment later than the one that rang for it. */
+/** A replica may receive a message slightly later than the server that announced it. */
 const lagMs = 100;
 
 export interface FollowOptions {
@@ -22,7 +21,9 @@ export interface FollowOptions {
   /** The filter that the stream captures, e.g. `thsm.v1.key.>`. */
   readonly filter: string;
   readonly log: Logger;
-  /** The stream's last number, of who knows it. Absent: of any server, which may be behind the others. */
+  /**
+   * Returns the stream's authoritative last sequence number. By default any server is asked, and it may lag.
+   */
   readonly end?: () => Promise<number>;
   /** Called in stream order, one at a time. A rejection is logged and skipped, never fatal. */
   readonly apply: (message: StoredMessage) => Promise<void> | void;
@@ -41,7 +42,7 @@ export class StreamFollower {
   constructor(options: FollowOptions) {
     this.#options = options;
     const subject = storedSubject(options.filter);
-    // The repeated message is only a bell: what is applied is read from the stream itself.
+    // The republished message is only a notification. What is applied is read from the stream itself.
     this.#subscription = options.connection.subscribe(subject, {
       callback: () => {
         this.#ring();
@@ -65,7 +66,7 @@ export class StreamFollower {
    * shorter than what was read from it
    */
   async catchUp(): Promise<void> {
-    // A run under way may have asked for the end before the caller's message was stored.
+    // A read in progress may have fetched the last sequence number before the caller's message was stored.
     await this.#running?.catch(() => undefined);
     await this.#run();
   }
@@ -111,7 +112,7 @@ export class StreamFollower {
       }
       const last = Math.max(end, reader.reached(stream));
       if (last === this.#applied) {
-        // A bell during the read may mean a message behind the end that was just read.
+        // A notification during the read may announce a message after the end that was just fetched.
         if (this.#rung) continue;
         return;
       }

@@ -1,6 +1,6 @@
 /**
- * @module What a NATS server says to whoever connects, before any login: whether it is there, its name and
- * version. So each server can be looked at, also while they make no cluster.
+ * @module Reads the INFO greeting that a NATS server sends before login. It shows each server's reachability,
+ * name and version, even while the servers do not form a cluster.
  */
 import { connect, type Socket } from "node:net";
 import { explainFailure, type FailureKind } from "./connect-failure.js";
@@ -8,26 +8,26 @@ import { explainFailure, type FailureKind } from "./connect-failure.js";
 export interface Greeting {
   /** As in cluster.toml. */
   readonly server: string;
-  /** Absent when it does not greet. */
+  /** Absent if the server sent no greeting. */
   readonly name?: string;
   readonly version?: string;
   /** Only present if the server runs without JetStream. */
   readonly hasJetStream?: false;
-  /** Why it is taken to be away. */
+  /** Why the server counts as unreachable. */
   readonly absence?: string;
   readonly failure?: FailureKind;
 }
 
 const defaultPort = 4222;
-/** Far more than a server of a large cluster says. */
+/** Far longer than the greeting of a server in a large cluster. */
 const longest = 1 << 20;
 
-/** Asks all of them at once; none takes longer than `answerMs`. */
+/** Queries all servers concurrently, each with a timeout of `answerMs`. */
 export async function greetings(servers: readonly string[], answerMs: number): Promise<Greeting[]> {
   return await Promise.all(servers.map((server) => greetingOf(server, answerMs)));
 }
 
-/** `host:port`, as people know a server. */
+/** `host:port`, for display. */
 export function addressOf(server: string): string {
   const { hostname, port } = new URL(server);
   return `${hostname}:${port || defaultPort}`;
@@ -65,7 +65,7 @@ async function greetingOf(server: string, answerMs: number): Promise<Greeting> {
   }
 }
 
-/** A server that is frozen is connected to, by its kernel, and says nothing. */
+/** The kernel of a frozen server still accepts the connection, so a timeout is needed. */
 function firstLine(socket: Socket, answerMs: number): Promise<string> {
   return new Promise((resolve, reject) => {
     let text = "";

@@ -48,8 +48,8 @@ export function hidesStream(headers: MsgHdrs | undefined, stream: string): boole
 }
 
 /**
- * The signature alone, in a block of at most `room` bytes if there is one. A sender can fill a stream's limit by
- * leaving out all that readers do not need, and a recovery that publishes its message again must do the same.
+ * Headers with only the signature, in at most `maxBytes` bytes if possible. A sender can reach a stream's size
+ * limit with a minimal header block, and a recovery that republishes its message must then use one too.
  */
 export function signatureHeaders(signature: string, room: number): MsgHdrs {
   const usual = new MsgHdrsImpl();

@@ -1,4 +1,7 @@
-/** @module What nodes say and nobody stores, as it comes: heartbeats, and shares for a key that is dealt anew. */
+/**
+ * @module Listens for the nodes' unstored messages: heartbeats, capabilities, reports, and shares released for
+ * a redeal.
+ */
 import type { NatsConnection, Subscription } from "nats";
 import type { Cluster } from "../identity/cluster.js";
 import { Heartbeat, NodeSkills, type NodeReport } from "./beats.js";
@@ -33,8 +36,8 @@ function remember(connection: Listener, body: NodeReport): void {
 }
 
 /**
- * Passes on each signed heartbeat and each list of skills, and keeps the reports for `reportsOf`. The callbacks must
- * not throw. The caller unsubscribes.
+ * Passes on each signed heartbeat and capability list, and keeps the reports for `reportsOf`. The callbacks
+ * must not throw. The caller unsubscribes.
  */
 export function listenForBeats(
   cluster: Cluster,
@@ -49,7 +52,7 @@ export function listenForBeats(
   });
 }
 
-/** The same, of shares that holders give to who deals their key anew. */
+/** As `listenForBeats`, for the shares that holders release to the dealer of a redeal. */
 export function listenForShares(
   cluster: Cluster,
   connection: Pick<NatsConnection, "subscribe">,
@@ -74,7 +77,7 @@ function listen<T extends { readonly node: string }>(
         verifySender(cluster, message, body, "node");
         heard(body);
       } catch {
-        // What is forged or malformed is neither, and each is no other.
+        // Skips forged and malformed messages, and those of another kind on the same subject.
       }
     },
   });

@@ -1,6 +1,6 @@
 /**
- * @module Protects a connection from the messages that it receives. An exception in any subscription's callback ends
- * the library's read loop, and the connection then hears nothing until it is replaced.
+ * @module Protects a connection from the messages that it receives. An exception in any subscription's callback
+ * ends the library's read loop, and the connection then receives nothing until it is replaced.
  */
 import { MsgImpl, NatsConnectionImpl, type NatsConnection } from "nats";
 import { describeError } from "../errors.js";

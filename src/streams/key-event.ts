@@ -1,4 +1,4 @@
-/** @module What several events of THSM_KEY have in common: their frames, and the public record of a dealing. */
+/** @module Base classes of the THSM_KEY events, including the public record of a dealing. */
 import {
   Equals,
   IsIn,
@@ -31,7 +31,7 @@ import {
   MayBeAbsent,
 } from "./fields.js";
 
-/** A number of a key of scheme "shoup": those have it, others may. */
+/** A number that is required for scheme "shoup", and optional for other schemes. */
 const IsShoupNumber = (isValid: PropertyDecorator): PropertyDecorator => {
   const isThere = ValidateIf(
     ({ scheme }: Proposal, value) => scheme === "shoup" || value !== undefined,
@@ -42,8 +42,8 @@ const IsShoupNumber = (isValid: PropertyDecorator): PropertyDecorator => {
 };
 
 /**
- * The public record of a dealing, by its dealer. Its message hash stands for it from then on. Every scheme's keys have this
- * frame, so that members who do not know the scheme can follow the key's life.
+ * The dealer's public record of a dealing, which later events identify by its message hash. All schemes share
+ * these fields, so that a member can follow a key's life cycle without knowing its scheme.
  */
 export class Proposal {
   @IsVersion() readonly version: number = formatVersion;
@@ -65,11 +65,13 @@ export class Proposal {
   @IsParty() readonly minimum!: number;
   @IsShoupNumber(IsNumber()) readonly verificationBase?: string;
   @IsShoupNumber(IsNumberList()) readonly verificationKeys?: string[];
-  /** What other schemes have in place of these numbers, in bytes of their own: base64url. */
+  /** The public values of other schemes, in their own encoding, base64url. */
   @MayBeAbsent() @Matches(canonical) @MaxLength(65536) readonly public?: string;
-  /** An elliptic key that was made elsewhere. */
+  /** Marks an imported elliptic-curve key. */
   @MayBeAbsent() @Equals(true) readonly imported?: true;
-  /** An Ed25519 key signs nothing but record sets of this zone: lower-case, absolute. Nodes say that they know it. */
+  /**
+   * Restricts an Ed25519 key to RRsets of this zone (lower-case, absolute). Nodes confirm it with `zone-known`.
+   */
   @MayBeAbsent() @IsText(1024) readonly zone?: string;
   @IsList(/^[a-z0-9-]+$/, 1, 8, 32) readonly encodings!: string[];
   @IsList(/^[a-z0-9-]+$/, 1, 8, 32) readonly hashes!: string[];
@@ -77,7 +79,7 @@ export class Proposal {
   @IsIn(["on-failure", "always"]) readonly proofs!: "on-failure" | "always";
   /** Clients of the token that may sign; absent: all of them. */
   @MayBeAbsent() @IsNameList() readonly clients?: string[];
-  /** Signatures that each node makes in `ratePeriodSeconds` at most; both or none. */
+  /** The most signatures that each node contributes to in `ratePeriodSeconds`. Set both fields or neither. */
   @IsAbsentUnless("ratePeriodSeconds") @IsInt() @Min(1) @Max(1e9) readonly rateLimit?: number;
   @IsAbsentUnless("rateLimit")
   @IsInt()
@@ -85,23 +87,23 @@ export class Proposal {
   @Max(31_536_000)
   readonly ratePeriodSeconds?: number;
   @IsTime() readonly time!: string;
-  /** When the dealing is over at the latest: what is not active then is erased and abandoned. */
+  /** A dealing that is not active by this time is abandoned, and its shares are erased. */
   @MayBeAbsent() @IsTime() readonly expires?: string;
 }
 
-/** What every event of a node says. `n` and `prev`: the node's chain. */
+/** Common fields of a node's key events. `n` and `prev` form the node's hash chain. */
 export class NodeEvent {
   @IsVersion() readonly version: number = formatVersion;
   @IsKeyId() readonly key!: string;
   @IsName() readonly node!: string;
-  /** Message hash of what it is about: `proposed`, `redealt`, or `redeal-proposed`. */
+  /** Hash of the event that this one refers to, such as `proposed`, `redealt` or `redeal-proposed`. */
   @IsMessageHash() readonly proposal!: string;
   @IsTime() readonly time!: string;
   @IsCount() readonly n!: number;
   @IsMessageHash() readonly prev!: string;
 }
 
-/** What a party of a dealing says of it. */
+/** An event from a party to a dealing. */
 export class PartyEvent extends NodeEvent {
   @IsParty() readonly party!: number;
 }
@@ -118,12 +120,15 @@ export class RejectedEvent extends PartyEvent {
   @IsText(400) readonly reason!: string;
 }
 
-/** What every decision of a client says. */
+/** Common fields of a client's key events. */
 export class ClientEvent {
   @IsVersion() readonly version: number = formatVersion;
   @IsKeyId() readonly key!: string;
   @IsName() readonly client!: string;
-  /** Message hash of the key's `proposed`; of `redeal-…` and `redealt-…` events, of what they are about. */
+  /**
+   * Hash of the key's `proposed` event or, in `redeal-…` and `redealt-…` events, of the event that they refer
+   * to.
+   */
   @IsMessageHash() readonly proposal!: string;
   @IsTime() readonly time!: string;
 }

@@ -1,8 +1,7 @@
 /**
- * @module THSM_KEY: `thsm.v1.key.<keyid>`, the life of a key as events. The key directory is the
- * replay of this stream. proposed → ready → (sealed shares by THSM_DEAL) → accepted → activated,
- * or abandoned; destroyed → erased. `redeals.ts` has the events of a key that is dealt anew,
- * `refreshes.ts` those of one whose holders refresh their shares.
+ * @module The events of a key's life cycle on THSM_KEY (`thsm.v1.key.<keyid>`): proposed → ready → (sealed
+ * shares on THSM_DEAL) → accepted → activated or abandoned; destroyed → erased. See also `redeals.ts` and
+ * `refreshes.ts`.
  */
 import { Equals, Matches } from "../validation/validators.js";
 import { IsPartyList, IsRandomId, IsText, IsTime, MayBeAbsent } from "./fields.js";
@@ -18,7 +17,7 @@ import {
 import { redealEvents, type RedealEvent } from "./redeals.js";
 import { refreshEvents, type RefreshEvent } from "./refreshes.js";
 
-/** What THSM_KEY takes, headers included. */
+/** THSM_KEY's message size limit, including headers. */
 export const maxKeyMessageBytes: number = 64 * 1024;
 /** The shortest header block that carries a signature has 126 bytes, so no longer payload can be stored again. */
 export const maxKeyPayloadBytes: number = maxKeyMessageBytes - 126;
@@ -37,12 +36,12 @@ export class KeyAccepted extends PartyEvent {
   @Equals("accepted") readonly type = "accepted";
 }
 
-/** A node cannot accept: the dealing is wrong, or there is no room. */
+/** A node cannot accept its share: the dealing is invalid, or the node has reached its capacity. */
 export class KeyRejected extends RejectedEvent {
   @Equals("rejected") readonly type = "rejected";
 }
 
-/** A node knows the key's zone, and signs nothing else. Earlier releases sign whatever they are asked. */
+/** A node confirms that it enforces the key's zone. Earlier releases sign any input. */
 export class ZoneKnown extends PartyEvent {
   @Equals("zone-known") readonly type = "zone-known";
 }
@@ -56,27 +55,27 @@ export class KeyActivated extends ClientEvent {
   @IsRandomId() readonly rid!: string;
 }
 
-/** The key will never be active: nodes erase what they have of it. */
+/** The key will never be active, and nodes erase their shares of it. */
 export class KeyAbandoned extends ClientEvent {
   @Equals("abandoned") readonly type = "abandoned";
   @IsText(400) readonly reason!: string;
 }
 
-/** Other names for an active key; what is absent stays. */
+/** Changes an active key's label or id. Absent fields are unchanged. */
 export class KeyRelabelled extends ClientEvent {
   @Equals("relabelled") readonly type = "relabelled";
   @MayBeAbsent() @IsText(255) readonly label?: string;
   @MayBeAbsent() @Matches(/^([0-9a-f]{2}){1,255}$/) readonly id?: string;
 }
 
-/** Names of the public half alone. Those that it has none of its own for are the private half's. */
+/** Changes the label or id of the public key only. Until they are set, it uses those of the private key. */
 export class PublicRelabelled extends ClientEvent {
   @Equals("public-relabelled") readonly type = "public-relabelled";
   @MayBeAbsent() @IsText(255) readonly label?: string;
   @MayBeAbsent() @Matches(/^([0-9a-f]{2}){1,255}$/) readonly id?: string;
 }
 
-/** A program has destroyed the public half: the private one signs on. */
+/** An application has destroyed the public key object. The private key still signs. */
 export class PublicRemoved extends ClientEvent {
   @Equals("public-removed") readonly type = "public-removed";
 }
@@ -87,21 +86,23 @@ export class PublicRemoved extends ClientEvent {
  */
 export const neverEnds = "9999-12-31T23:59:59.999Z";
 
-/** It is a program's session key: its client destroys it with the session, and any client of the token at `ends`. */
+/**
+ * Leases a session key. Its client destroys it with the session, and any client of the token does so at `ends`.
+ */
 export class KeyBound extends ClientEvent {
   @Equals("bound") readonly type = "bound";
-  /** The program and its session, as their daemon names them. */
+  /** The application and its session, as the daemon identifies them. */
   @Matches(/^[0-9a-f]{32}\.\d{1,20}$/) readonly owner!: string;
   @IsTime() readonly ends!: string;
 }
 
-/** For this client the key is gone. The others have it until `ends`, when one of them destroys it. */
+/** Schedules deletion. This client drops the key now. The others keep it until `ends`, when one destroys it. */
 export class KeyLetGo extends ClientEvent {
   @Equals("let-go") readonly type = "let-go";
   @IsTime() readonly ends!: string;
 }
 
-/** Nobody has let the key go any more. */
+/** Cancels a scheduled deletion. */
 export class KeyKept extends ClientEvent {
   @Equals("kept") readonly type = "kept";
 }

@@ -1,14 +1,17 @@
 /**
- * @module The lines of a file that anybody may have written. One without an end must not fill the memory, as it would
- * with `node:readline`: a packed megabyte unpacks to a thousand.
+ * @module Splits an untrusted file into lines of bounded length. With `node:readline`, an endless line would
+ * exhaust memory, and a megabyte of compressed input can expand to a gigabyte.
  */
 import { HsmError } from "../errors.js";
 
-/** A message has at most 512 KiB (nats-config), of which JSON makes at most six times as many. */
+/** A message has at most 512 KiB (`settings.ts`), and JSON escaping expands it at most sixfold. */
 export const longestLine: number = 4 << 20;
 const lineFeed = 0x0a;
 
-/** Without their line feeds. @throws HsmError `ERR_INVALID_ARGUMENT` for a line that is too long */
+/**
+ * Yields the lines without their line feeds.
+ * @throws HsmError `ERR_INVALID_ARGUMENT` for a line that is too long
+ */
 export async function* linesOf(input: AsyncIterable<Buffer>): AsyncGenerator<string> {
   let parts: Buffer[] = [];
   let held = 0;

@@ -1,7 +1,7 @@
 /**
- * @module The watch over a connection to NATS. A server that is silent, or whose streams do not answer since it has lost
- * the other servers, is left for another one. The library alone notices neither before half a minute is over, and then
- * dials the same server first.
+ * @module Monitors a NATS connection, and switches to another server if the current one is silent or its
+ * streams have no leader. The library alone needs half a minute to notice, and then redials the same server
+ * first.
  */
 import { Socket } from "node:net";
 import type { NatsConnection, NatsConnectionImpl } from "nats";
@@ -9,31 +9,34 @@ import type { Logger } from "../log.js";
 import { describeFailure, explainFailure } from "./connect-failure.js";
 import { greetings } from "./greetings.js";
 
-/** Silence is counted in half seconds that this process was there to listen. */
+/** Time is counted in ticks, so that a pause of this process does not count as the server's silence. */
 const tickMs = 500;
-/** Of silence, with another server to go to, and without: then a busy one is better than none. */
+/** Silence tolerated with and without another server to switch to. A busy server is better than none. */
 const silentTicks = 5;
 const silentTicksAlone = 20;
 /**
- * Of streams that do not answer. Each server that is left in vain is given twice as long as the one before. None is left
- * but for one that greets: this one may have no leader because all others are away.
+ * How long the streams may fail to respond. The limit doubles after each switch that does not help. A switch
+ * requires another server that greets, because this one may lack a leader only because all others are down.
  */
 const unansweredTicks = 6;
 const mostUnansweredTicks = 120;
-/** A question is open for so long after it was asked last. */
+/** A request counts as pending for this long after it was last sent. */
 const openTicks = 4;
-/** When one after the other is silent, it may be the way there: then a connection is given twice the time, until one has lasted. */
+/**
+ * If successive servers are silent, the network may be slow. The timeout then doubles until a connection has
+ * lasted this long.
+ */
 const lastingMs = 30_000;
-/** Who asks again after such a pause has other questions. */
+/** A request after a pause this long is unrelated to the earlier ones. */
 const pauseTicks = 120;
-/** What a server has to take a connection, and has at most after many that failed. */
+/** Initial dial timeout. After repeated failures it grows to `maxDialMs`. */
 export const dialMs = 2000;
 const mostDialMs = 10_000;
 const greetMs = 1000;
 
-/** Questions that only a stream's leader answers, of one asker. */
+/** Tracks one caller's requests that only a stream's leader can answer. */
 export class Doubt {
-  /** For how many ticks they were open without any answer. */
+  /** For how many ticks requests have been pending without any response. */
   ticks = 0;
   #sinceAsked = openTicks;
   readonly #onAnswer: () => void;
@@ -58,13 +61,13 @@ export class Doubt {
   }
 }
 
-/** The library's own class shows what its interface hides: which servers there are, and the socket. */
+/** The library's implementation class exposes the server list and the socket, which its interface hides. */
 export type Watched = NatsConnection & NatsConnectionImpl;
 type Server = ReturnType<Watched["protocol"]["servers"]["getCurrentServer"]>;
 
 const links = new WeakMap<NatsConnection, Link>();
 
-/** Undefined for a connection that nobody watches. */
+/** Undefined for a connection that is not monitored. */
 export function linkOf(connection: NatsConnection): Link | undefined {
   return links.get(connection);
 }
@@ -95,10 +98,10 @@ export class Link {
     this.#log = log;
     const known = connection.protocol.servers;
     const listed = new Set(known.getServers().map(({ src }) => src));
-    // Who did not answer at the start is forgotten by the library.
+    // The library drops servers that did not respond at the start.
     for (const one of servers.filter((server) => !listed.has(server))) {
       known.addServer(one);
-      // Else an address would have to show the certificate of the present server's name.
+      // Otherwise a server given by IP address would need a certificate for the current server's name.
       Object.assign(known.getServers().at(-1) ?? {}, { tlsName: "" });
     }
     this.#putOthersFirst();
@@ -112,24 +115,24 @@ export class Link {
     return this.#connection.protocol.connected;
   }
 
-  /** Of the present connection. */
+  /** Age of the current connection. */
   get ageMs(): number {
     return performance.now() - this.#sinceMs;
   }
 
-  /** Who asks a stream's leader tells this one, and may be given another server. */
+  /** Returns a tracker for requests to a stream's leader. If they go unanswered, the link switches servers. */
   doubt(): Doubt {
     const doubt = new Doubt(() => (this.#unansweredPatience = unansweredTicks));
     this.#doubts.push(doubt);
     return doubt;
   }
 
-  /** Calls back after each new connection: what was on its way is lost. */
+  /** Calls back after each reconnect. Messages that were in flight are lost. */
   onBack(back: () => void): void {
     this.#onBack.push(back);
   }
 
-  /** To be told of the library's tries to connect. */
+  /** Call this for each of the library's attempts to reconnect. */
   dialing(): void {
     this.#dials += 1;
     const rounds = Math.floor(this.#dials / this.#connection.protocol.servers.length());
@@ -137,8 +140,8 @@ export class Link {
   }
 
   /**
-   * To be told of each connection that has ended. One that ends during its login, as with a server that is being stopped,
-   * the library waits for until the time for it is over.
+   * Call this on each disconnect. If a connection closes during login, as when a server is stopping, the
+   * library would otherwise wait for the login to time out.
    */
   lost(): void {
     const { transport, connectError } = this.#connection.protocol;
@@ -149,7 +152,7 @@ export class Link {
     );
   }
 
-  /** To be told that a try was successful. */
+  /** Call this after a successful reconnect. */
   back(): void {
     this.failure = undefined;
     this.isDeaf = false;
@@ -216,7 +219,7 @@ export class Link {
       }),
     ).catch(() => undefined);
     this.#isLooking = false;
-    // There may have been an answer, or another connection, meanwhile.
+    // A response may have arrived meanwhile, or the connection may have changed.
     const isAnswered = this.#doubts.every(({ ticks }) => ticks < this.#unansweredPatience);
     if (found === undefined || isAnswered || !this.isConnected) return;
     if (servers.getCurrentServer() !== present) return;
@@ -228,7 +231,7 @@ export class Link {
     this.#leave(found);
   }
 
-  /** Whatever comes is a sign of life: an answer to a ping may have much to wait behind. */
+  /** Any inbound bytes are a sign of life, because the reply to a ping may be queued behind much other data. */
   #listen(): void {
     const { inBytes } = this.#connection.protocol;
     if (inBytes !== this.#received) this.#silence = 0;
@@ -253,12 +256,14 @@ export class Link {
     for (const doubt of this.#doubts) doubt.ticks = 0;
     const { transport } = this.#connection.protocol;
     this.#putOthersFirst(next);
-    // The library would first wait until the server has taken what is written, which may be never.
+    // The library would first wait for the server to read the buffered data, which may never happen.
     if ("socket" in transport && transport.socket instanceof Socket) transport.socket.destroy();
     else void this.#connection.reconnect();
   }
 
-  /** The library dials them in this order: those that failed lately behind the others, the present one last. */
+  /**
+   * Sets the library's dial order: servers that failed recently go after the others, and the current one last.
+   */
   #putOthersFirst(first?: Server): void {
     const { servers } = this.#connection.protocol;
     const present = servers.getCurrentServer();

@@ -1,6 +1,6 @@
 /**
- * @module Certificates and data that applications keep on a token, as events on THSM_KEY:
- * `thsm.v1.key.object.<client>.<token>.<object>`. All of it is public, and none of it the nodes' concern.
+ * @module Certificates and data objects that applications keep on a token, as THSM_KEY events on
+ * `thsm.v1.key.object.<client>.<token>.<object>`. They are public, and nodes ignore them.
  */
 import { Equals, IsIn, IsInt, Matches, Max, MaxLength, Min } from "../validation/validators.js";
 import {
@@ -15,7 +15,7 @@ import {
   MayBeAbsent,
 } from "./fields.js";
 
-/** Bytes of an object's value, and of each of its other fields. */
+/** Size limits of an object's value, and of each of its other fields. */
 export const maxObjectBytes: number = 16 * 1024;
 export const maxFieldBytes = 2048;
 
@@ -43,17 +43,20 @@ export class ObjectStored extends ObjectEvent {
   @MayBeAbsent() @Matches(canonical) @MaxLength(2731) readonly objectId?: string;
 }
 
-/** What else PKCS#11 lets a certificate say of itself: it follows `object-stored`, which older members know. */
+/**
+ * Further PKCS#11 attributes of a certificate. A separate event, because earlier releases know only
+ * `object-stored`.
+ */
 export class ObjectDescribed extends ObjectEvent {
   @Equals("object-described") readonly type = "object-described";
   @MayBeAbsent() @Matches(canonical) @MaxLength(2731) readonly url?: string;
   @MayBeAbsent() @Matches(canonical) @MaxLength(86) readonly subjectKeyHash?: string;
   @MayBeAbsent() @Matches(canonical) @MaxLength(86) readonly issuerKeyHash?: string;
-  /** CKM value, of both hashes. */
+  /** The CKM value of the mechanism for both hashes. */
   @MayBeAbsent() @IsCount() readonly keyHashMechanism?: number;
   /** DER of the SubjectPublicKeyInfo. */
   @MayBeAbsent() @Matches(canonical) @MaxLength(2731) readonly publicKeyInfo?: string;
-  /** 1 a user's, 2 an authority's, 3 another's. */
+  /** 1: token user, 2: authority, 3: other entity. */
   @MayBeAbsent() @IsInt() @Min(0) @Max(3) readonly category?: number;
   /** Java MIDP: 1 the manufacturer, 2 the operator, 3 a third party. */
   @MayBeAbsent() @IsInt() @Min(0) @Max(3) readonly javaDomain?: number;
@@ -62,14 +65,14 @@ export class ObjectDescribed extends ObjectEvent {
   @MayBeAbsent() @Matches(/^\d{8}$/) readonly endDate?: string;
 }
 
-/** Other names for an object; what is absent stays. */
+/** Changes an object's label or id. Absent fields are unchanged. */
 export class ObjectRelabelled extends ObjectEvent {
   @Equals("object-relabelled") readonly type = "object-relabelled";
   @MayBeAbsent() @IsText(255) readonly label?: string;
   @MayBeAbsent() @Matches(/^([0-9a-f]{2}){0,255}$/) readonly id?: string;
 }
 
-/** The object is on the token no more. Its bytes stay in the history. */
+/** Removes the object from the token. Its bytes stay in the audit log. */
 export class ObjectRemoved extends ObjectEvent {
   @Equals("object-removed") readonly type = "object-removed";
 }

@@ -1,6 +1,5 @@
 /**
- * @module From a received message to a checked body: shape, then agreement of payload and subject,
- * then the sender's right to send it. Everything that is read from the bus comes through here.
+ * @module Validates received messages: first the format, then that payload and subject agree, then the sender.
  */
 import { HsmError } from "../errors.js";
 import type { Cluster, Member, Role } from "../identity/cluster.js";
@@ -17,12 +16,12 @@ import { ShareMessage } from "./shares.js";
 import { parseSubject, type Spot } from "./subjects.js";
 
 const code = "ERR_INVALID_MESSAGE";
-/** Of an input for the scheme that was first, which signs nothing longer than a modulus. */
+/** Input limit of the original RSA scheme, which signs nothing longer than a modulus. */
 const maxFirstInputBytes = 512;
 
 /**
- * Each reader checks shape and routing fields only. It does not check the signature, so that a
- * reader may look whom a message concerns before it pays for that; `verifySender` must follow.
+ * Each `read…` function checks only the format and the routing fields, so that the caller can skip irrelevant
+ * messages without paying for a signature check. The caller must then call `verifySender`.
  * @throws HsmError `ERR_INVALID_MESSAGE`
  */
 export function readRequest(
@@ -75,7 +74,7 @@ export function readKeyEvent(
   requireRecoverable(message);
   if (!isKnown(keyEvents, type)) return undefined;
   const isRecord = type === "proposed" || type === "redealt" || type === "refreshed";
-  // Nodes of every release skip a record that has a `node` field, so it must count for nobody.
+  // Nodes of every release skip a record that has a `node` field, so all other members must reject it too.
   const mayHaveMore = isRecord && !Object.hasOwn(Object(plain), "node");
   const known = mayHaveMore ? frameOf(keyEvents[type], plain) : plain;
   const body = validated<KeyEvent>(keyEvents[type], known, code);
@@ -130,8 +129,8 @@ export function readSealedShare(message: SignedMessage): SealedShare {
 }
 
 /**
- * @see readRequest. A share that its holder gives to the process that deals the key anew. Nothing may keep it, so it goes
- * where heartbeats go, which no stream stores and every client hears.
+ * @see readRequest. A share that its holder releases to the dealer of a redeal. It must not be stored, so it
+ * uses the heartbeat subject, which no stream captures and every client can receive.
  */
 export function readReleasedShare(message: SignedMessage): SealedShare {
   const body = validated(SealedShare, parseJson(message.payload), code);
@@ -140,7 +139,7 @@ export function readReleasedShare(message: SignedMessage): SealedShare {
   return body;
 }
 
-/** @see readRequest. A dealer's piece of another node's next share, which no stream keeps either. */
+/** @see readRequest. A sub-share from a dealer in a refresh. No stream stores it. */
 export function readPiece(message: SignedMessage): SealedShare {
   const body = validated(SealedShare, parseJson(message.payload), code);
   const { node } = subjectOf(message, "piece");
@@ -160,7 +159,7 @@ export function readHeartbeat(message: SignedMessage): Heartbeat | NodeSkills | 
 }
 
 /**
- * Checks that the message is signed by the very member that its body names, in its role.
+ * Checks that the message is signed by the member that its body names, and that the member has this role.
  * @throws HsmError `ERR_INVALID_SIGNATURE`, `ERR_UNKNOWN_SENDER`
  */
 export function verifySender(
@@ -198,7 +197,7 @@ function requireRecoverable({ payload }: SignedMessage): void {
   throw new HsmError(code, text);
 }
 
-/** A seat says nothing of the request that is there. */
+/** A subject with a reusable slot does not identify its request. */
 function ridOf(spot: Spot): Readonly<Record<string, string>> {
   return "rid" in spot ? { rid: spot.rid } : {};
 }
@@ -223,8 +222,8 @@ function requireAgreement(
 }
 
 /**
- * What this version knows of a message about a key. Of the scheme that was first all is known, and anything else is a
- * mistake; others may say more, which is the business of members who know them.
+ * Drops the fields that this release does not know, because later schemes may add some. Messages of the
+ * original RSA scheme are left as they are, so that an unknown field fails validation.
  */
 function frameOf(type: new () => object, plain: unknown): unknown {
   if (typeof plain !== "object" || plain === null || isFirstScheme(plain)) return plain;
@@ -232,7 +231,7 @@ function frameOf(type: new () => object, plain: unknown): unknown {
   return Object.fromEntries(Object.entries(plain).filter(([name]) => Object.hasOwn(known, name)));
 }
 
-/** Release 0.1.0 knows no other, and says nothing of keys that have another. */
+/** Whether this is the only scheme of release 0.1.0, which publishes no events for keys of other schemes. */
 export function isFirstScheme(body: {
   readonly algorithm?: unknown;
   readonly scheme?: unknown;

@@ -1,7 +1,7 @@
 /**
- * @module Creates what is missing of streams and consumers, grows streams on demand, brings those of an
- * earlier version in line where the server lets it, and refuses to go on with one that is not as declared.
- * Run by the provisioner, whose login can create and nothing else unless it is told to for a while.
+ * @module Creates missing streams and consumers, grows streams on request, migrates those of earlier releases,
+ * and fails if a stream differs from its declaration. The provisioner's login can only create, unless it is
+ * temporarily granted more.
  */
 import {
   JetStreamApiError,
@@ -22,9 +22,9 @@ import {
 } from "./settings.js";
 import { streamNames } from "./subjects.js";
 
-/** What a later version may have changed in a stream that exists: nothing that erases what is kept. */
+/** Settings that may be migrated in an existing stream. None of them erases the audit log. */
 const migrated = ["max_age", "allow_direct"] as const;
-/** Numbers of the JetStream API's errors. */
+/** JetStream API error codes. */
 const apiErrors = {
   noSuitablePeers: 10005,
   temporarilyUnavailable: 10008,
@@ -39,7 +39,7 @@ export interface ProvisionedStream {
   readonly replicas: number;
   /** "updated": it had the settings of an earlier version. */
   readonly done: "created" | "grown" | "updated" | "unchanged";
-  /** An earlier version made it for shorter messages than this one sends, or one on each subject, until it is grown. */
+  /** An earlier release created it with a lower message size limit or as write-once. Growing it fixes that. */
   readonly isOutgrown?: true;
 }
 
@@ -52,15 +52,14 @@ export interface Provisioned {
 export interface ProvisionRules {
   /** Raise the limits of streams that exist; the login must have been allowed to. */
   readonly grow?: boolean;
-  /** `replicas` is for a cluster without streams: those of another one keep their number. */
+  /** Use `replicas` only if no stream exists yet. Otherwise keep the existing replication factor. */
   readonly keepReplicas?: boolean;
 }
 
 /**
- * Idempotent. A limit that is not given stays as it is, or gets its default: running this again must not need the
- * same wishes again.
- * @throws HsmError `ERR_BROKER` when the server refuses, or answers with other settings than asked
- * for (older servers drop silently what they do not know)
+ * Idempotent. An omitted limit keeps its current value or gets its default, so a rerun needs no options.
+ * @throws HsmError `ERR_BROKER` if the server refuses, or reports other settings than requested (older servers
+ * silently drop settings that they do not know)
  */
 export async function provision(
   connection: NatsConnection,
@@ -100,7 +99,7 @@ export async function provision(
   const change: ChangeStream = (name, changes, what) =>
     changing(names, what, async () => (await manager.streams.update(name, changes)).config);
   try {
-    // All of them first: one that does not fit is not to keep the others from growing.
+    // Grow first, so that a misconfigured stream does not prevent the others from growing.
     for (const [name, more] of growth) {
       existing.set(name, await change(name, more, `grow ${name}`));
     }
@@ -143,7 +142,7 @@ function requireSizes(
   );
 }
 
-/** Whether servers start, or have yet to find each other and choose a leader. */
+/** Whether the error is transient: the servers are starting, or have not yet elected a leader. */
 export function isPassing(error: unknown): boolean {
   if (!(error instanceof HsmError)) return false;
   const { code, cause } = error;
@@ -159,7 +158,7 @@ export function isPassing(error: unknown): boolean {
   );
 }
 
-/** What grows, by the stream's name. Only ever upwards: a smaller limit would erase what lies above it. */
+/** The limits to raise, by stream name. Limits are never lowered, because that would erase messages. */
 function growthOf(
   existing: ReadonlyMap<string, StreamConfig>,
   declared: readonly NamedStream[],
@@ -183,7 +182,7 @@ function isWriteOnce(settings: StreamConfig): boolean {
   return settings.max_msgs_per_subject === 1;
 }
 
-/** The server's refusal, with what to do about it. */
+/** Adds advice to an error about insufficient storage. */
 function explained(error: unknown, wanted: StreamLimits, copies: number): unknown {
   if (!(error instanceof HsmError) || !(error.cause instanceof JetStreamApiError)) return error;
   if (error.cause.code !== apiErrors.insufficientStorage) return error;
@@ -223,9 +222,9 @@ type ChangeStream = (
 ) => Promise<StreamConfig>;
 
 /**
- * Changes a stream that exists. The provisioner may do so only while it is allowed to. `streams` are all that the
- * command is going to change, so that the administrator allows them in one go.
- * @throws HsmError `ERR_BROKER` that says what to allow
+ * Changes an existing stream, which needs a temporary permission. `streams` lists all streams that the command
+ * will change, so that the administrator can permit them at once.
+ * @throws HsmError `ERR_BROKER` that names the permissions to add
  */
 export async function changing<T>(
   streams: readonly string[],
@@ -254,7 +253,7 @@ async function make(
 ): Promise<"created" | "updated" | "unchanged"> {
   const { name } = wanted;
   if (found === undefined) {
-    // The library writes to what it is given.
+    // The library mutates its argument.
     const made = await attempt(`create stream ${name}`, () => manager.streams.add({ ...wanted }));
     requireSame(wanted, made.config);
     return "created";
@@ -275,14 +274,14 @@ function fieldsToMigrate(wanted: NamedStream, found: StreamConfig): (typeof migr
   return migrated.filter((field) => (found[field] || false) !== (wanted[field] || false));
 }
 
-/** One of an earlier version may take shorter messages only, until it is grown. */
+/** A stream from an earlier release may have a lower message size limit until it is grown. */
 function isShorter({ max_msg_size = 0 }: NamedStream, found: StreamConfig): boolean {
   return found.max_msg_size > 0 && found.max_msg_size < max_msg_size;
 }
 
 /**
- * Undefined when there is no such stream. Creating one that exists would succeed too, and date it anew: after their
- * next restart three servers say that it was made then, and nodes take it for another stream and refuse to sign.
+ * Undefined if the stream does not exist. Creating an existing stream would also succeed, but a cluster would
+ * report a new creation time after its next restart, which nodes can mistake for a replaced stream.
  */
 async function settingsOf(
   manager: JetStreamManager,
@@ -318,7 +317,7 @@ async function policyOf(
 function requireSame(wanted: NamedStream, got: StreamConfig): void {
   const actual = new Map<string, unknown>(Object.entries(got));
   for (const [field, value] of Object.entries(wanted)) {
-    // The server leaves out what is false.
+    // The server omits settings that are false.
     const found = actual.get(field) ?? false;
     if (JSON.stringify(found) !== JSON.stringify(value)) {
       const advice =

@@ -1,7 +1,6 @@
 /**
- * @module Publishing into a stream: pipelined, acknowledged, and repeated with identical bytes
- * until the stream has the message or the deadline has come. Same durability as the library's
- * `js.publish` at a fifth of its processor time.
+ * @module Pipelined publishing to a stream, retried with identical bytes until it is acknowledged or the
+ * deadline passes. It is as durable as the library's `js.publish`, at a fifth of the CPU time.
  */
 import { randomUUID } from "node:crypto";
 import type { Msg, NatsConnection } from "nats";
@@ -12,7 +11,7 @@ import { messageHeaders, type SignedMessage } from "./envelope.js";
 import { linkOf, type Doubt } from "./link.js";
 import type { StreamReader } from "./read.js";
 
-/** Where the stream has the message. */
+/** The message's position in the stream. */
 export interface Stored {
   readonly seq: number;
 }
@@ -23,11 +22,11 @@ export interface PublishLimits {
   readonly signal?: AbortSignal;
 }
 
-/** What `publish` rejects with, whatever the code. */
+/** Every rejection of `publish` has this class. */
 export class PublishError extends HsmError {
   /**
-   * False: the stream does not have the message, and will not get it from this publication. True: it may have it, or
-   * get it yet, for a server that has not answered can still hold a try of it.
+   * False if this publication has certainly not stored the message, and never will. True if it may have, or
+   * still may, because a server that has not responded can still hold an attempt.
    */
   readonly mayBeStored: boolean;
 
@@ -39,20 +38,20 @@ export class PublishError extends HsmError {
 
 interface Waiting {
   readonly message: SignedMessage;
-  /** Both of the clock that nobody sets. */
+  /** Both times are from the monotonic clock. */
   readonly deadline: number;
   retryAt: number;
-  /** When the newest try was sent; 0 once that is refused. */
+  /** When the latest attempt was sent, or 0 once it has been refused. */
   sentAt: number;
-  /** Tries that no server has refused, as far as is known: any of them may be stored. */
+  /** Attempts that are not known to have been refused. Any of them may be stored. */
   open: number;
-  /** Refusals in a row. */
+  /** Consecutive refusals. */
   refusals: number;
-  /** The newest one. */
+  /** The latest refusal. */
   refusal: NotTaken | undefined;
-  /** Since when there is no room for it. */
+  /** When a server first reported that it is out of space. */
   noRoomSince: number | undefined;
-  /** How often an earlier try was given up for lost, and when the next one is. */
+  /** How often the message has been given a new id, and when it gets the next one. See `lostMs`. */
   renewals: number;
   renewAt: number | undefined;
   readonly resolve: (stored: Stored) => void;
@@ -63,19 +62,20 @@ interface Waiting {
 const tryMs = 1500;
 const sweepMs = 100;
 /**
- * A stream without a leader is asked by the message that has waited longest, so often at least where nobody answers, and
- * where servers refuse. The others follow when it is stored.
+ * The oldest pending message probes a leaderless stream at these intervals: after no response, and after a
+ * refusal. The other messages follow once it is stored.
  */
 const silentProbeMs = 500;
 const refusedProbeMs = 200;
-/** Without an acknowledgement for so long, a stream may have lost what it was sent. */
+/** A stream that has acknowledged nothing for this long may have lost the messages sent to it. */
 const pauseMs = 1000;
 const defaultTimeoutMs = 15_000;
-/** A stream elects another leader meanwhile, whose server may have room. */
+/** Long enough for the stream to elect another leader, whose server may have free space. */
 const noRoomMs = 10_000;
 /**
- * A server that was the leader remembers the ids of messages that it lost together with its lead, until 2.10 for two
- * minutes: after this time, doubled with each, the message goes by a new id. At worst it is stored twice.
+ * A former leader still remembers the ids of the messages that it lost with its leadership, for two minutes up
+ * to nats-server 2.10. After this time, which doubles on each renewal, the message is sent with a new id. At
+ * worst it is stored twice.
  */
 const lostMs = 1000;
 const closedText = "the connection to NATS was closed";
@@ -87,9 +87,9 @@ export class Publisher {
   readonly #inbox: string;
   readonly #doubt: Doubt | undefined;
   readonly #waiting = new Map<string, Waiting>();
-  /** By stream, when it took something last. */
+  /** When each stream last acknowledged a message. */
   readonly #takenMs = new Map<string, number>();
-  /** Runs while something waits. */
+  /** Runs while messages are pending. */
   #sweeper: NodeJS.Timeout | undefined;
   #isClosed = false;
 
@@ -117,10 +117,10 @@ export class Publisher {
   }
 
   /**
-   * Resolves when the stream has the message, now or from an earlier try. Whatever passes is waited for until the
-   * deadline: a lost connection, a server that is silent, an election.
-   * @throws PublishError `ERR_BROKER_UNREACHABLE` (no acknowledgement before the deadline),
-   * `ERR_STREAM_FULL`, `ERR_CONFLICT` (the subject holds another message), `ERR_BROKER`, `ERR_ABORTED`
+   * Resolves when the stream has stored the message, from this attempt or an earlier one. Retries until the
+   * deadline after transient failures, such as a lost connection, a silent server or an election.
+   * @throws PublishError `ERR_BROKER_UNREACHABLE` (no acknowledgement before the deadline), `ERR_STREAM_FULL`,
+   * `ERR_CONFLICT` (the subject holds another message), `ERR_BROKER`, `ERR_ABORTED`
    */
   publish(message: SignedMessage, options: PublishLimits = {}): Promise<Stored> {
     return new Promise((resolve, reject) => {
@@ -160,7 +160,7 @@ export class Publisher {
   }
 
   #send(id: string, waiting: Waiting): void {
-    // The library would keep every try of an outage in memory and send them all at its end.
+    // The library would buffer every attempt during an outage, and send them all afterwards.
     if (!isConnected(this.#connection) && !this.#connection.isClosed()) return;
     const now = performance.now();
     if (waiting.renewAt !== undefined && now >= waiting.renewAt) {
@@ -202,7 +202,7 @@ export class Publisher {
     }
   }
 
-  /** Of those that wait for its stream. */
+  /** Whether this is the oldest pending message of its stream. */
   #isOldest(waiting: Waiting): boolean {
     const { stream } = waiting.message;
     for (const one of this.#waiting.values())
@@ -210,7 +210,9 @@ export class Publisher {
     return false;
   }
 
-  /** The stream has taken a message: after a pause it is sent at once what it has not answered. */
+  /**
+   * Called after an acknowledgement. If it ends a pause, the stream's other pending messages are resent early.
+   */
   #goOn(stream: string): void {
     const now = performance.now();
     const isAfterPause = now - (this.#takenMs.get(stream) ?? 0) > pauseMs;
@@ -218,7 +220,7 @@ export class Publisher {
     if (!isAfterPause) return;
     for (const waiting of this.#waiting.values()) {
       if (waiting.message.stream !== stream) continue;
-      // What was sent just now may have come too early, or its answer is on the way.
+      // A message that was just sent may have arrived too early, or its acknowledgement may be in flight.
       waiting.retryAt = Math.min(waiting.retryAt, waiting.sentAt + silentProbeMs);
     }
   }
@@ -231,7 +233,8 @@ export class Publisher {
     const mostMs = this.#isOldest(waiting) ? refusedProbeMs : tryMs;
     waiting.retryAt = now + Math.min(mostMs, sweepMs * 2 ** waiting.refusals);
     waiting.refusals += 1;
-    // Other servers may have what one has no room for, and what is in process is a try of ours.
+    // Another server may have stored what this one has no space for, and "in process" refers to our own
+    // attempt.
     if (refusal !== "no room" && refusal !== "in process") waiting.open -= 1;
     if (refusal === "in process") waiting.renewAt ??= now + lostMs * 2 ** waiting.renewals;
     if (refusal === "no room") waiting.noRoomSince ??= now;
@@ -239,14 +242,14 @@ export class Publisher {
     if (refusal === "final") this.#giveUp(id, waiting);
   }
 
-  /** "Cannot store" may mean that an earlier try of ours is already there. */
+  /** The refusal may mean that an earlier attempt has already been stored. */
   async #look(id: string, waiting: Waiting, refusal: "occupied" | "full"): Promise<void> {
     const { stream, subject, hash } = waiting.message;
     let there;
     try {
       there = stream === "" ? undefined : await this.#reader.last(stream, subject);
     } catch {
-      // Not known yet: the next try asks again, until the deadline.
+      // The next attempt checks again, until the deadline.
       return;
     }
     if (!this.#waiting.has(id)) return;
@@ -255,7 +258,8 @@ export class Publisher {
     } else if (refusal === "full") {
       this.#giveUp(id, waiting);
     } else if (there !== undefined) {
-      // Without anything there, the server that looked is behind the one that refused.
+      // If nothing was found, the server that was read lags behind the one that refused, so the retries
+      // continue.
       waiting.open = 0;
       this.#fail(id, "ERR_CONFLICT", `${subject} already holds another message`);
     }
@@ -292,7 +296,7 @@ export class Publisher {
     this.#waiting.delete(id);
   }
 
-  /** With what the servers said last. */
+  /** Fails with the most recent refusal. */
   #giveUp(id: string, { message, refusal, noRoomSince }: Waiting): void {
     const { stream } = message;
     const said = refusal === undefined ? "" : ` (${refusal.reason})`;

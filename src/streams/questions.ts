@@ -1,4 +1,4 @@
-/** @module Questions to JetStream, asked again while nobody answers, and with an end. */
+/** @module Requests to JetStream, with hedging, retries and a deadline. */
 import { setTimeout as delay } from "node:timers/promises";
 import { createInbox, type Msg, type NatsConnection } from "nats";
 import { HsmError } from "../errors.js";
@@ -9,25 +9,26 @@ import { isPassing } from "./replies.js";
 
 const tryMs = 2000;
 /**
- * Any server may have been asked, also one that is cut off: what takes so many times longer than usual is asked again
- * meanwhile, at first after this time at least.
+ * A request may reach a server that is partitioned from the others. It is therefore repeated once it has taken
+ * this multiple of the average response time, but not before `minHedgeMs`.
  */
 const hedgeFactor = 4;
 const leastHedgeMs = 50;
-/** A stream that has lost its leader without warning has another one after so long. */
+/** Long enough for a stream to replace a leader that has crashed. */
 const patienceMs = 10_000;
-/** Before asking again where no stream listens, at first and at most: it is being created, or elects its leader. */
+/**
+ * Initial and maximum retry delay while a stream has no responders: it is being created, or electing a leader.
+ */
 const electionMs = 100;
 const mostElectionMs = 500;
 
-/** The server's permissions do not let this login ask on the subject. */
+/** The server's permissions do not allow this login to send requests to the subject. */
 export class ReadDenied extends HsmError {
   constructor(subject: string) {
     super("ERR_BROKER", `not permitted to read ${subject}`);
   }
 }
 
-/** What became of a question to the server. */
 type Reply = Msg | "denied" | "silence";
 
 interface Question {
@@ -36,8 +37,8 @@ interface Question {
 }
 
 /**
- * By an inbox of their own: the library's `request` takes a stored message that its sender began with a status line for the
- * server's own "503", and one such message would stop every replay.
+ * Uses its own inbox. The library's `request` mistakes a stored message whose sender forged a status line for
+ * the server's "503", so one such message would stop every replay.
  */
 export class Questions {
   readonly #connection: NatsConnection;
@@ -45,7 +46,7 @@ export class Questions {
   readonly #open = new Map<string, Question>();
   #isListening = false;
   #count = 0;
-  /** What an answer takes, exponentially weighted. */
+  /** Exponentially weighted average of the response time. */
   #usualMs = 0;
 
   constructor(connection: NatsConnection) {
@@ -57,8 +58,8 @@ export class Questions {
   }
 
   /**
-   * Asks once, and hands each answer to `take` while that wants more, until the server pauses. Never fails.
-   * `take` may want only so many: the wait has no other end.
+   * Sends one request and passes each reply to `take`, until `take` returns false or the server pauses. Never
+   * fails. There is no overall deadline, so `take` must limit the number of replies.
    */
   gather(subject: string, payload: string, take: (answer: Msg) => boolean): Promise<void> {
     return new Promise((resolve) => {
@@ -69,7 +70,7 @@ export class Questions {
         resolve();
       };
       let isFlowing = false;
-      // After the socket has had its turn: it may be this process that was busy.
+      // Runs after pending I/O, because this process may have been busy rather than the server silent.
       const look = (): void => {
         if (isFlowing && this.#open.has(id)) timer.refresh();
         else end();
@@ -86,8 +87,8 @@ export class Questions {
   }
 
   /**
-   * What the server answers, asked again while nobody is there who can.
-   * @throws HsmError `ERR_BROKER` for a login that may not ask, `ERR_BROKER_UNREACHABLE`
+   * Returns the server's reply, retrying after silence and transient errors.
+   * @throws HsmError `ERR_BROKER` if the login lacks permission, `ERR_BROKER_UNREACHABLE`
    */
   async insist(subject: string, payload: string, doubt?: Doubt): Promise<Msg> {
     const deadline = performance.now() + patienceMs;

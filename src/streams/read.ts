@@ -1,6 +1,6 @@
 /**
- * @module Reading a stream by direct get: no consumer, no trace in the server. The way that every
- * role replays history.
+ * @module Reads a stream by direct get, which needs no consumer and leaves no state on the server. Every role
+ * replays the audit log this way.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Msg, NatsConnection } from "nats";
@@ -20,10 +20,10 @@ import { streamNames, type StreamName } from "./subjects.js";
 
 export type { Entry, StreamState };
 
-/** A replay asks for so many at once, and has twice as many in flight: more of THSM_KEY, whose messages are short. */
+/** Batch size of a replay, which has two batches in flight. It is larger for the short messages of THSM_KEY. */
 const mostAtOnce = 32;
 const mostKeysAtOnce = 128;
-/** How often, and from what pause on, a server that is behind the others is asked again. */
+/** Number of retries, and their initial delay, when a replica lags. */
 const lagTries = 8;
 const lagMs = 5;
 
@@ -33,12 +33,15 @@ type Pending = Entry | Promise<Entry | undefined>;
 export class StreamReader {
   readonly #connection: NatsConnection;
   readonly #questions: Questions;
-  /** By stream, how far it has got for certain, whatever a server that is behind says. */
+  /**
+   * The highest sequence number that each stream is known to have reached, whatever a lagging replica reports.
+   */
   readonly #reached = new Map<string, number>();
   readonly #doubt: Doubt | undefined;
   /**
-   * False while batches have only brought single messages: of an old server, or to an auditor, whose account gets one answer a
-   * question. Once one has brought more, a single message is that of a server that is behind.
+   * False while batch requests have returned only single messages, as with an old server, or an auditor's
+   * account, which gets one reply per request. Once a batch has worked, a single message only means a lagging
+   * replica.
    */
   #getsBatches: boolean | undefined;
 
@@ -53,9 +56,9 @@ export class StreamReader {
   }
 
   /**
-   * The entry at `seq`, which the stream has reached; undefined when it is gone. Of several servers any may
-   * answer, also one that has not got so far yet, or has lost a part: nobody is believed at once that it is not there.
-   * @throws HsmError `ERR_BROKER_UNREACHABLE` when nothing is there behind it either
+   * Returns the entry at `seq`, which the stream must have reached, or undefined if it was removed. Any replica
+   * may answer, including one that lags or has lost data, so a missing entry is retried.
+   * @throws HsmError `ERR_BROKER_UNREACHABLE` if no later entry is found either
    */
   async at(stream: StreamName, seq: number): Promise<Entry | undefined> {
     for (let attempt = 0; attempt < lagTries; attempt++) {
@@ -88,7 +91,7 @@ export class StreamReader {
     return entry !== undefined && "message" in entry ? entry.message : undefined;
   }
 
-  /** `last`, and what is there instead when it is none of ours. */
+  /** As `last`, but also returns a junk entry. */
   async lastEntry(stream: StreamName, subject: string): Promise<Entry | undefined> {
     const reply = await this.#get(`$JS.API.DIRECT.GET.${stream}.${subject}`, undefined);
     const entry = entryOf(stream, reply);
@@ -106,8 +109,8 @@ export class StreamReader {
   }
 
   /**
-   * Sequence number of the last message on a subject or wildcard, 0 when there is none. It was `before` once: less
-   * is believed only when NATS goes on saying so, and not one server that is behind.
+   * Sequence number of the last message on a subject or wildcard, or 0 if there is none. A result below
+   * `before`, the value seen earlier, may come from a lagging replica and is accepted only after retries.
    */
   async lastSeq(stream: StreamName, filter: string, before = 0): Promise<number> {
     for (let attempt = 0; ; attempt++) {
@@ -118,19 +121,19 @@ export class StreamReader {
     }
   }
 
-  /** The number of a message that the stream has: 0 until one is known. */
+  /** The highest sequence number that the stream is known to have, or 0. */
   reached(stream: string): number {
     return this.#reached.get(stream) ?? 0;
   }
 
-  /** To be told of each acknowledgement: what this process has stored it must find again. */
+  /** Call this for each acknowledgement, so that this process reads its own writes. */
   hasReached(stream: string, seq: number): void {
     if (seq > this.reached(stream)) this.#reached.set(stream, seq);
   }
 
   /**
-   * By the word of the stream's leader. Undefined when the server has no such stream.
-   * @throws HsmError `ERR_BROKER` also for a login that may not ask, `ERR_BROKER_UNREACHABLE`
+   * The state according to the stream's leader. Undefined if the stream does not exist.
+   * @throws HsmError `ERR_BROKER`, also if the login lacks permission, and `ERR_BROKER_UNREACHABLE`
    */
   async state(stream: StreamName): Promise<StreamState | undefined> {
     const reply = await this.#questions.insist(`$JS.API.STREAM.INFO.${stream}`, "", this.#doubt);
@@ -141,8 +144,8 @@ export class StreamReader {
   }
 
   /**
-   * Everything from `from` to `to` in order; the next stretch is on its way while one is taken. Missing sequence numbers
-   * are left out; the caller sees the gap.
+   * Yields the entries from `from` to `to` in order, and prefetches the next range. Missing sequence numbers
+   * are skipped, so the caller sees the gap.
    */
   async *replay(stream: StreamName, from: number, to: number): AsyncGenerator<Entry> {
     const length = stream === streamNames.keys ? mostKeysAtOnce : mostAtOnce;
@@ -159,21 +162,21 @@ export class StreamReader {
     }
   }
 
-  /** A batch only saves time: for each that it does not bring, `at` finds out why. */
+  /** The batch is only an optimisation: `at` fetches each entry that it does not return. */
   async #stretch(stream: StreamName, first: number, last: number): Promise<Pending[]> {
     const isBatch = first < last && this.#getsBatches !== false;
     const found = isBatch ? await this.#batch(stream, first, last) : undefined;
     const stretch: Pending[] = [];
     for (let seq = first; seq <= last; seq++) {
       const pending = found?.get(seq) ?? this.at(stream, seq);
-      // Awaited in its turn; until then a failure must not count as unhandled.
+      // It is awaited later, and a rejection before then must not count as unhandled.
       if (pending instanceof Promise) pending.catch(() => undefined);
       stretch.push(pending);
     }
     return stretch;
   }
 
-  /** What one question brings, by number. Never fails. */
+  /** The entries that one batch request returns, by sequence number. Never fails. */
   async #batch(stream: StreamName, first: number, last: number): Promise<Map<number, Entry>> {
     const batch = last - first + 1;
     const found = new Map<number, Entry>();
@@ -188,7 +191,7 @@ export class StreamReader {
     return found;
   }
 
-  /** The message that the server found, whatever its sender made of it; undefined for none. */
+  /** Returns the stored message without validating it, or undefined if there is none. */
   async #get(subject: string, query: object | undefined): Promise<Msg | undefined> {
     const reply = await this.#questions.insist(
       subject,
@@ -201,7 +204,10 @@ export class StreamReader {
   }
 }
 
-/** Returns its number when more may follow. Before 2.11 a server knows no batches: it sends one message, and counts no rest. */
+/**
+ * Returns the sequence number if more entries may follow. A server before 2.11 has no batches: it sends one
+ * message, without `Nats-Num-Pending`.
+ */
 function addEntry(found: Map<number, Entry>, stream: StreamName, reply: Msg): number | undefined {
   try {
     const entry = isFound(reply) ? entryOf(stream, reply) : undefined;
@@ -212,7 +218,7 @@ function addEntry(found: Map<number, Entry>, stream: StreamName, reply: Msg): nu
   }
 }
 
-/** Whether a message's subject is the one asked for, or one of those that a wildcard stands for. */
+/** Whether the message's subject matches `asked`, which may contain wildcards. */
 function isOn(asked: string, { subject }: StoredMessage): boolean {
   const tokens = subject.split(".");
   const wanted = asked.split(".");

@@ -1,6 +1,6 @@
 /**
- * @module What THSM_KEY says of a key that is dealt anew: the wish, with its holders' approvals, and the next dealing.
- * All of it has type names of its own, so that 0.1.0 skips it.
+ * @module The THSM_KEY events of a redeal: the request, the holders' approvals, and the next dealing. They have
+ * their own type names, so that release 0.1.0 skips them.
  */
 import { custodianKey } from "../identity/custodian.js";
 import { IsCustodianKeys, IsCustodianNames, IsOpening } from "./backups.js";
@@ -28,22 +28,22 @@ import {
 } from "./key-event.js";
 
 /**
- * The wish to deal a key anew, to these nodes. Its hash names it: who approves it approves all that stands here. `proposal`
- * is the dealing whose holders are asked for their shares.
+ * A request to redeal a key to these nodes. An approval names the request's hash, and so covers every field.
+ * `proposal` is the dealing whose holders are asked for their shares.
  */
 class Wish extends ClientEvent {
-  /** How many nodes sign from then on. */
+  /** The new threshold. */
   @IsParty() readonly threshold!: number;
   /** Node names; party i is the i-th. */
   @IsNameList() readonly parties!: string[];
-  /** Their identity keys, in the same order: a name alone could become another machine's. */
+  /** Their identity keys, in the same order. A name alone could be reassigned to another machine. */
   @IsList(/^[A-Za-z0-9_-]{43}$/, 1, maxParties, 43) readonly identities!: string[];
-  /** Holders that are gone with their shares: nobody waits until they have erased them. */
+  /** Holders that are permanently gone. The redeal does not wait for them to erase their shares. */
   @MayBeAbsent() @IsNameList() readonly lost?: string[];
   @IsText(400) readonly reason!: string;
-  /** The one-time X25519 key of the process that deals: shares are sealed to it. */
+  /** The dealer's one-time X25519 key, to which the shares are sealed. */
   @IsX25519Key() readonly sealingKey!: string;
-  /** From then on nobody approves it, and no share is given out for it. */
+  /** After this time, no holder approves the request or releases a share for it. */
   @IsTime() readonly expires!: string;
 }
 
@@ -54,57 +54,60 @@ export class RedealProposed extends Wish {
 /** A request that gives custodians a backup, restores the key from one, or changes the key's clients. */
 export class RedealWished extends Wish {
   @Equals("redeal-wished") readonly type = "redeal-wished";
-  /** Who shall be able to open the key, and how many together: all holders have to approve that. */
+  /** The custodians who can recover the key. All holders must approve them and their threshold. */
   @IsAbsentUnless("custodianKeys") @IsCustodianNames() readonly custodians?: string[];
   /** Their public keys, in the same order. */
   @IsAbsentUnless("opening") @IsCustodianKeys() readonly custodianKeys?: string[];
   @IsAbsentUnless("custodians") @IsOpening() readonly opening?: number;
   /** The clients that may sign from then on. All holders must approve that. Release 0.2.0 refuses the field. */
   @MayBeAbsent() @IsNameList() readonly clients?: string[];
-  /** SHA-256 of the backup that the key comes out of: its custodians are asked instead of the holders. */
+  /** SHA-256 of the backup to restore from. Its custodians are asked instead of the holders. */
   @MayBeAbsent() @IsMessageHash() readonly restores?: string;
 }
 
-/** A custodian has given his part of the backup, and signed the wish's hash. The client has it from him. */
+/**
+ * A custodian has released their part of the backup and signed the request's hash. The client relays the
+ * signature.
+ */
 export class RedealVouched extends ClientEvent {
   @Equals("redeal-vouched") readonly type = "redeal-vouched";
-  /** His public keys. */
+  /** The custodian's public keys. */
   @Matches(custodianKey) readonly custodian!: string;
   @Matches(/^[A-Za-z0-9_-]{85}[AQgw]$/) readonly signature!: string;
 }
 
-/** Another client of the token knows what is coming, and will ask the new holders. */
+/** Another client of the token has seen the request, and will use the new holders. */
 export class RedealKnown extends ClientEvent {
   @Equals("redeal-known") readonly type = "redeal-known";
 }
 
-/** A node that it concerns knows it, and can do its part. */
+/** An affected node has seen the request, and can take part. */
 export class RedealSeen extends NodeEvent {
   @Equals("redeal-seen") readonly type = "redeal-seen";
 }
 
-/** The operator of a holder has approved it, on that node's own console. */
+/** A holder's administrator has approved the request on that node's console. */
 export class RedealApproved extends NodeEvent {
   @Equals("redeal-approved") readonly type = "redeal-approved";
 }
 
-/** The operator of a holder has refused it: that ends it. */
+/** A holder's administrator has rejected the request, which ends it. */
 export class RedealVetoed extends NodeEvent {
   @Equals("redeal-vetoed") readonly type = "redeal-vetoed";
 }
 
-/** A holder is about to give its share to the process that deals: it does when this is on record, and in time. */
+/** A holder will send its share to the dealer once this event is recorded, unless the request has expired. */
 export class RedealReleased extends NodeEvent {
   @Equals("redeal-released") readonly type = "redeal-released";
 }
 
-/** Ends it before anything has changed, also when shares are dealt already: those are erased. */
+/** Cancels the redeal before activation. Any shares that were already dealt are erased. */
 export class RedealEnded extends ClientEvent {
   @Equals("redeal-ended") readonly type = "redeal-ended";
   @IsText(400) readonly reason!: string;
 }
 
-/** The key's next dealing: the same public key and policy, other shares. */
+/** The key's next dealing, with the same public key and policy but new shares. */
 export class KeyRedealt extends Proposal {
   @Equals("redealt") readonly type = "redealt";
   /** Message hash of the `redeal-proposed` that it fulfils. */
@@ -126,19 +129,22 @@ export class RedealtRejected extends RejectedEvent {
   @Equals("redealt-rejected") readonly type = "redealt-rejected";
 }
 
-/** All its parties have accepted, and a test signature verified: from here on these nodes sign. */
+/** All parties have accepted, and a test signature has verified. The new holders sign from now on. */
 export class RedealtActivated extends ClientEvent {
   @Equals("redealt-activated") readonly type = "redealt-activated";
   @IsRandomId() readonly session!: string;
   @IsRandomId() readonly rid!: string;
 }
 
-/** A party knows that the dealing is active, and has its share from its disk: the one before is needed no more. */
+/**
+ * A party has seen the activation and read its share back from disk, so it no longer needs the previous
+ * dealing.
+ */
 export class RedealtConfirmed extends PartyEvent {
   @Equals("redealt-confirmed") readonly type = "redealt-confirmed";
 }
 
-/** A node's receipt: its share of a dealing that a later one has replaced, or that was given up, is gone. */
+/** A node's receipt: it has erased its share of a replaced or abandoned dealing. */
 export class RedealtErased extends PartyEvent {
   @Equals("redealt-erased") readonly type = "redealt-erased";
 }

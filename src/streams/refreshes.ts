@@ -1,7 +1,6 @@
 /**
- * @module What THSM_KEY says of a key whose holders refresh their shares: who deals, to which one-time keys, with which
- * commitments, and the next dealing's record that follows from them. All of it has type names of its own, so that earlier
- * releases skip it.
+ * @module The THSM_KEY events of a refresh: the dealers, the one-time keys, the commitments, and the record of
+ * the resulting dealing. They have their own type names, so that earlier releases skip them.
  */
 import { maxParties } from "../util/threshold.js";
 import { Equals } from "../validation/validators.js";
@@ -19,16 +18,18 @@ import {
 } from "./fields.js";
 import { ClientEvent, NodeEvent, PartyEvent, Proposal, RejectedEvent } from "./key-event.js";
 
-/** The wish for other shares of the dealing that `proposal` names, for the same holders. Its hash names the attempt. */
+/** A request to refresh the dealing `proposal` among the same holders. Its hash identifies the attempt. */
 export class RefreshProposed extends ClientEvent {
   @Equals("refresh-proposed") readonly type = "refresh-proposed";
-  /** The parties that deal: k of them, so that one is honest as long as the key is secret. */
+  /** The k parties that deal, so that at least one is honest as long as the key is secret. */
   @IsPartyList() readonly dealers!: number[];
-  /** Holders end it then. */
+  /** The holders end the attempt at this time. */
   @IsTime() readonly expires!: string;
 }
 
-/** Another client of the token can follow, from now on: it asks the holders for the epoch that they have. */
+/**
+ * Another client of the token confirms that it can follow refreshes, and requests the holders' current epoch.
+ */
 export class RefreshKnown extends ClientEvent {
   @Equals("refresh-known") readonly type = "refresh-known";
 }
@@ -36,55 +37,60 @@ export class RefreshKnown extends ClientEvent {
 /** A holder takes part. */
 export class RefreshReady extends NodeEvent {
   @Equals("refresh-ready") readonly type = "refresh-ready";
-  /** Its one-time X25519 key, for the pieces of all dealers. */
+  /** Its one-time X25519 key, for the sub-shares of all dealers. */
   @IsSealingKey() readonly sealingKey!: string;
 }
 
-/** A holder takes no part: that ends the attempt. It always says so, for a copy of it could be ready in its name. */
+/**
+ * A holder declines, which ends the attempt. It always publishes this, because a clone could be ready in its
+ * name.
+ */
 export class RefreshRefused extends NodeEvent {
   @Equals("refresh-refused") readonly type = "refresh-refused";
   @IsText(400) readonly reason!: string;
 }
 
-/** A dealer has drawn its polynomial and sealed its pieces: these are on their way. */
+/** A dealer has chosen its polynomial, and is sending the sealed sub-shares. */
 export class RefreshDealt extends NodeEvent {
   @Equals("refresh-dealt") readonly type = "refresh-dealt";
-  /** To the polynomial's coefficients, from the first degree on, in bytes of the key's scheme: base64url. */
+  /** Commitments to the coefficients of degree 1 and higher, in the scheme's encoding, base64url. */
   @IsList(canonical, 1, maxParties, 683) readonly commitments!: string[];
 }
 
-/** Ends it before anything has changed, also when the new shares are there already: those are erased. */
+/** Cancels the refresh before activation. Any new shares are erased. */
 export class RefreshEnded extends ClientEvent {
   @Equals("refresh-ended") readonly type = "refresh-ended";
   @IsText(400) readonly reason!: string;
 }
 
 /**
- * The key's next dealing. Everybody can compute its numbers from those before it and from what the dealers have committed
- * to; no holder accepts others.
+ * The key's next dealing. Anyone can compute its public values from the previous ones and the dealers'
+ * commitments, and holders reject any other values.
  */
 export class KeyRefreshed extends Proposal {
   @Equals("refreshed") readonly type = "refreshed";
   /** Message hash of the `refresh-proposed` that it fulfils. */
   @IsMessageHash() readonly refresh!: string;
-  /** Of RSA keys: the square root of `verificationBase`, by whose powers dealers commit. */
+  /** For RSA keys: the square root of `verificationBase`, which is the base of the dealers' commitments. */
   @MayBeAbsent() @IsNumber() readonly verificationRoot?: string;
 }
 
-/** A party's new share is on its disk; what it was made of is gone. */
+/** A party has stored its new share, and discarded the sub-shares. */
 export class RefreshedAccepted extends PartyEvent {
   @Equals("refreshed-accepted") readonly type = "refreshed-accepted";
 }
 
-/** A party cannot make its new share. */
+/** A party cannot compute its new share. */
 export class RefreshedRejected extends RejectedEvent {
   @Equals("refreshed-rejected") readonly type = "refreshed-rejected";
-  /** Dealers whose pieces did not come, or were wrong, as it says: nothing proves which of both lies. */
+  /**
+   * Dealers whose sub-shares the party reports as missing or invalid. Nothing proves which side is at fault.
+   */
   @MayBeAbsent() @IsPartyList() readonly missing?: number[];
   @MayBeAbsent() @IsPartyList() readonly wrong?: number[];
 }
 
-/** All parties have accepted, and a test signature verified: from here on the new shares sign. */
+/** All parties have accepted, and a test signature has verified. The new shares sign from now on. */
 export class RefreshedActivated extends ClientEvent {
   @Equals("refreshed-activated") readonly type = "refreshed-activated";
   @IsRandomId() readonly session!: string;
@@ -96,7 +102,9 @@ export class RefreshedConfirmed extends PartyEvent {
   @Equals("refreshed-confirmed") readonly type = "refreshed-confirmed";
 }
 
-/** A node's receipt: its share of a dealing that a refresh has replaced, or that one was to make, is gone. */
+/**
+ * A node's receipt: it has erased its share of a dealing that a refresh replaced, or of an abandoned refresh.
+ */
 export class RefreshedErased extends PartyEvent {
   @Equals("refreshed-erased") readonly type = "refreshed-erased";
 }

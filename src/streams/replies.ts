@@ -1,4 +1,4 @@
-/** @module What the server's answers to a direct get, and to a question about a stream, say. */
+/** @module Parses the server's replies to direct gets and stream info requests. */
 import type { Msg } from "nats";
 import { HsmError } from "../errors.js";
 import { assembleMessage, signatureOf, type StoredMessage } from "./envelope.js";
@@ -13,27 +13,27 @@ export type Entry =
   | { readonly seq: number; readonly message: StoredMessage }
   | { readonly seq: number; readonly junk: HsmError };
 
-/** A stream as a whole, by the server's word. */
+/** A stream's state, as the server reports it. */
 export interface StreamState {
-  /** When it was made; another time means another stream of the same name. */
+  /** Creation time. A change suggests that the stream was replaced. */
   readonly created: string;
   readonly first: number;
   readonly last: number;
-  /** Each subject has one message, for ever. */
+  /** Each subject can only ever hold one message. */
   readonly isWriteOnce?: boolean;
   readonly room?: Room;
 }
 
-/** Of JetStream's API: there is no such stream. */
+/** JetStream API error code. */
 const streamNotFound = 10059;
 const tooManyRequests = 429;
 
-/** The server puts a sequence number on all that it found, and on nothing else. */
+/** The server adds a sequence number to every stored message that it returns, and to no other reply. */
 export function isFound(reply: Msg): boolean {
   return reply.headers?.has("Nats-Sequence") === true;
 }
 
-/** What a server says that cannot answer now: it has no leader, or too much to do. */
+/** Whether the reply is a transient error: the server has no leader, or is overloaded. */
 export function isPassing(reply: Msg): boolean {
   if (isFound(reply)) return false;
   const { code = 0 } = reply.headers ?? {};
@@ -46,7 +46,7 @@ export function isPassing(reply: Msg): boolean {
   }
 }
 
-/** Undefined for what says nothing of a stream. */
+/** Undefined for a malformed reply. */
 export function parseState(reply: Msg): StreamState | "none" | undefined {
   interface Info {
     created?: unknown;

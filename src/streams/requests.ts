@@ -18,8 +18,10 @@ import {
   MayBeAbsent,
 } from "./fields.js";
 
-/** "sign": an application's wish. "test": the dealer's proof that a new key signs. "explain":
- * the same inputs again, answered with share proofs. */
+/**
+ * "sign": an application's request. "test": the dealer's check that a new key signs. "explain": repeats the
+ * inputs of an earlier request, and asks for share proofs.
+ */
 export const requestKinds = ["sign", "test", "explain"] as const;
 export type RequestKind = (typeof requestKinds)[number];
 
@@ -29,29 +31,32 @@ export class SignRequest {
   @IsIn(requestKinds) readonly kind!: RequestKind;
   @IsName() readonly client!: string;
   @IsRandomId() readonly session!: string;
-  /** 1, 2, 3 … within the session: a gap is visible. */
+  /** Counts from 1 within the session, so that gaps are visible. */
   @IsCount() readonly seq!: number;
   @IsRandomId() readonly rid!: string;
   @IsKeyId() readonly key!: string;
   @IsCount() readonly epoch!: number;
-  /** Exactly for refreshed shares: hash of their dealing's record. Earlier releases have none, and do not know the field. */
+  /**
+   * Present only for refreshed shares: the hash of their dealing's record. Earlier releases do not know the
+   * field.
+   */
   @MayBeAbsent() @IsMessageHash() readonly dealing?: string;
-  /** As the key's proposal has them. */
+  /** As in the key's proposal. */
   @IsMechanism() readonly algorithm!: string;
   @IsMechanism() readonly scheme!: string;
-  /** Who is to answer; the others acknowledge and stay idle. */
+  /** The parties that must answer. The others only acknowledge the request. */
   @IsPartyList() readonly parties!: number[];
   @IsMechanism() readonly encoding!: string;
   @MayBeAbsent() @IsMechanism() readonly hash?: string;
   /** Digests, messages, payloads, blocks or blinded ciphertexts: lower-case hex. */
   @IsList(/^(?:[0-9a-f]{2})*$/, 1, maxInputs, 2 * maxInputBytes) readonly inputs!: string[];
-  /** Exactly for "pss": one salt (lower-case hex) an input. */
+  /** Present only for "pss": one salt per input, lower-case hex. */
   @MayBeAbsent()
   @IsList(/^([0-9a-f]{2})*$/, 1, maxInputs, 2 * maxSaltBytes)
   readonly salts?: string[];
   /** No node answers after this. */
   @IsTime() readonly expires!: string;
-  /** 1 for the first request; an escalation counts on, and names the first in `of`. */
+  /** 1 for the first request. An escalation increments it, and names the first request in `of`. */
   @IsCount() readonly attempt!: number;
   @MayBeAbsent() @IsRandomId() readonly of?: string;
 }

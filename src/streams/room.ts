@@ -1,18 +1,18 @@
-/** @module How full a stream is, and for how long its room lasts: the same for `thsm status` and for metrics. */
+/** @module A stream's usage and the estimated time until it is full, for `thsm status` and the metrics. */
 
 export interface Room {
   readonly bytes: number;
-  /** 0 or less: it has no limit. */
+  /** 0 or less means no limit. */
   readonly maxBytes: number;
-  /** RFC 3339: of its oldest message. */
+  /** Time of the oldest message, RFC 3339. */
   readonly since: string;
 }
 
 const dayMs = 86_400_000;
 
 /**
- * Until the stream is full if it goes on growing as since its oldest message. Undefined without a limit, and for less
- * than a day: an hour tells nothing of the next ones.
+ * Time until the stream is full, at its average growth rate since its oldest message. Undefined if it has no
+ * limit, or less than a day of data, which is too little to extrapolate from.
  */
 export function lastsMs({ bytes, maxBytes, since }: Room, now: number): number | undefined {
   const ageMs = now - Date.parse(since);

@@ -1,7 +1,7 @@
 /**
- * @module `thsm.v1.round.<from>.<to>.<say|ask>`: what nodes tell each other before they sign together. Not stored. A node
- * signs its words once, for `thsm.v1.round.<node>`: all hear the same, may repeat it to each other, and can show later
- * who said it.
+ * @module The round messages that nodes exchange before signing, on `thsm.v1.round.<from>.<to>.<say|ask>`. They
+ * are not stored. A node signs each once, for `thsm.v1.round.<node>`, so that others can relay it and prove its
+ * author.
  */
 import type { Msg } from "nats";
 import { HsmError } from "../errors.js";
@@ -25,15 +25,17 @@ import { formatSubject } from "./subjects.js";
 export class RoundWords {
   @IsVersion() readonly version: number = formatVersion;
   @IsName() readonly node!: string;
-  /** The node's process: another one knows nothing of what this one began, and speaks anew. */
+  /**
+   * Identifies the node's process. After a restart, the node has lost its round state and sends a new message.
+   */
   @IsRandomId() readonly boot!: string;
-  /** Hash of the request message that they are about. */
+  /** Hash of the request message. */
   @IsMessageHash() readonly request!: string;
-  /** One an input, base64url. */
+  /** One value per input, base64url. */
   @IsList(canonical, 1, maxInputs, 256) readonly words!: string[];
 }
 
-/** Words with their sender's signature. */
+/** A round message with its author's signature. */
 export interface SignedWords {
   readonly body: RoundWords;
   readonly message: SignedMessage;
@@ -45,20 +47,21 @@ export function signWords(key: IdentityKey, words: Omit<RoundWords, "version">):
 }
 
 /**
- * Not yet verified. Whoever signed the same in other bytes has said nothing: a receipt would not prove it, and who rests
- * an answer on it would look guilty. @throws HsmError `ERR_INVALID_MESSAGE`, `ERR_INVALID_SIGNATURE`
+ * Does not verify the signature, but ties it to the canonical encoding. A signature over any other encoding
+ * must not count: a receipt could not prove it, and a node whose answer relied on it would appear to misbehave.
+ * @throws HsmError `ERR_INVALID_MESSAGE`, `ERR_INVALID_SIGNATURE`
  */
 export function readWords({ data, headers }: Pick<Msg, "data" | "headers">): SignedWords {
   const body = bodyOf(validated(RoundWords, parseJson(data), "ERR_INVALID_MESSAGE"));
   return { body, message: signedAs(body, signatureOf(headers)) };
 }
 
-/** What stays of words when others keep them: who said them in which process, and the signature. */
+/** A compact proof of a round message: its author's boot id and signature. */
 export function receiptOf({ body, message }: SignedWords): string {
   return `${body.boot}.${message.signature.split(" ").at(-1)}`;
 }
 
-/** The process that signed these very words, if the receipt is its node's; else undefined. */
+/** Returns the boot id if the receipt proves that the node signed these values, and otherwise undefined. */
 export function bootOf(
   cluster: Cluster,
   words: Omit<RoundWords, "version" | "boot">,
@@ -77,7 +80,7 @@ export function bootOf(
   }
 }
 
-/** The message that has this signature, if the words are its sender's: their bytes are made again. */
+/** Rebuilds the signed message from the canonical encoding of `body`. */
 function signedAs(body: RoundWords, signature: string): SignedMessage {
   const payload = Buffer.from(JSON.stringify(body), "utf8");
   return assembleMessage("", subjectOf(body), payload, signature);
@@ -87,7 +90,7 @@ function subjectOf({ node }: RoundWords): string {
   return formatSubject({ kind: "words", node });
 }
 
-/** Its fields have one order, so that the signed bytes can be made again. */
+/** Fixes the order of the fields, so that the signed bytes can be reproduced. */
 function bodyOf({ node, boot, request, words }: Omit<RoundWords, "version">): RoundWords {
   return { version: formatVersion, node, boot, request, words };
 }

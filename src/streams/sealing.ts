@@ -1,8 +1,7 @@
 /**
- * @module How a key share travels: sealed by HPKE (RFC 9180, base mode, X25519, HKDF-SHA256,
- * AES-256-GCM) to a key that its receiver made for this one dealing and keeps in memory only.
- * What the work queue or a backup of it still holds later, nobody can open. A custodian's part of a backup is sealed in the
- * same way, to a key that he keeps.
+ * @module Seals key shares with HPKE (RFC 9180, base mode, X25519, HKDF-SHA256, AES-256-GCM). The recipient's
+ * key serves one dealing and exists only in memory, so ciphertexts left in the work queue or its backups cannot
+ * be opened later. A custodian's part of a backup is sealed the same way, but to a long-term key.
  */
 import { Aes256Gcm, CipherSuite, DhkemX25519HkdfSha256, HkdfSha256 } from "@hpke/core";
 import { HsmError } from "../errors.js";
@@ -16,7 +15,7 @@ const suite = new CipherSuite({
   aead: new Aes256Gcm(),
 });
 
-/** Who a share is sealed to, and of which dealing: what it is bound to. */
+/** The recipient and the dealing to which a sealed share is bound. */
 export type Addressee = Pick<
   SealedShare,
   "key" | "epoch" | "client" | "node" | "party" | "proposal" | "sealingKey"
@@ -34,11 +33,14 @@ export interface SealingKey {
    * @throws HsmError `ERR_INVALID_KEY_SHARE` when it was not sealed for this dealing and key
    */
   open(sealed: SealedShare): Promise<Uint8Array>;
-  /** What was sealed to this key with the same `info`. @throws HsmError `ERR_INVALID_KEY_SHARE` */
+  /**
+   * Opens data that was sealed to this key with the same `info`.
+   * @throws HsmError `ERR_INVALID_KEY_SHARE`
+   */
   openSealed(sealed: Sealed, info: Uint8Array): Promise<Uint8Array>;
 }
 
-/** A new one, or the one that belongs to 32 secret bytes or more, which the caller erases. */
+/** Generates a key, or derives it from a secret `seed` of at least 32 bytes, which the caller erases. */
 export async function createSealingKey(seed?: Uint8Array): Promise<SealingKey> {
   const { kem } = suite;
   const pair = await (seed === undefined ? kem.generateKeyPair() : kem.deriveKeyPair(seed));
@@ -75,7 +77,7 @@ export async function sealShare(to: Addressee, share: Uint8Array): Promise<Seale
   };
 }
 
-/** The same for anything else. `info`: what it is bound to. */
+/** Seals any secret, and binds it to `info`. */
 export async function sealTo(
   sealingKey: string,
   info: Uint8Array,

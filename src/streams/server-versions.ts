@@ -9,10 +9,13 @@ const fixed: readonly (readonly [major: number, minor: number, patch: number])[]
   [2, 15, 3],
 ];
 
-/** What to run, for people. */
+/** For use in messages. */
 export const recommendedServer = "2.15.3 or later (2.14.10 or later in the 2.14 series)";
 
-/** A sentence when this release has known holes; undefined for one that has none, and for what is no release. */
+/**
+ * A warning if this release has known vulnerabilities. Undefined if it has none, or the version cannot be
+ * parsed.
+ */
 export function knownHoles(version: string): string | undefined {
   const [major = NaN, minor = NaN, patch = NaN] = version
     .split(".")

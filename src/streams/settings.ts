@@ -1,6 +1,5 @@
 /**
- * @module The streams as declared: subjects, limits, what may never happen to them. Written to
- * nats-server 2.9's features, which is what Debian 12 ships.
+ * @module Declares the streams and consumers. It uses only features of nats-server 2.9, which Debian 12 ships.
  */
 import {
   AckPolicy,
@@ -69,14 +68,15 @@ export function sizeFlagsLike(
     const limit = existing[kind] ?? 0;
     return limit > developmentLimits[kind] ? [(100 * limit) / percentages[kind]] : [];
   });
-  // THSM_KEY is last in the list, and says least about the others.
+  // THSM_KEY is last in the list, because its size is the worst predictor of the others.
   const [first] = storages;
   return first === undefined ? "" : sizeFlags(first, missing);
 }
 
 /**
- * Every stream keeps what it has: when it is full, publishing fails and says so. None is write-once, one message a
- * subject: by a forged reply subject a bad member could occupy another's, and the server has memory for every subject.
+ * No stream discards messages when it is full: publishing fails instead. No stream is write-once (one message
+ * per subject), because a malicious member could occupy another member's subject through a forged reply
+ * subject, and because each subject costs the server memory.
  */
 export function streamSettings(limits: StreamLimits, replicas: number): Partial<StreamConfig>[] {
   const durable: Partial<StreamConfig> = {
@@ -95,7 +95,7 @@ export function streamSettings(limits: StreamLimits, replicas: number): Partial<
       ...repeated(allRequests),
       name: streamNames.requests,
       max_bytes: limits.requests,
-      // 64 KiB to sign in hex, and the other fields.
+      // A 64 KiB input in hex, plus the other fields.
       max_msg_size: 160 * 1024,
     },
     {
@@ -127,9 +127,10 @@ export function streamSettings(limits: StreamLimits, replicas: number): Partial<
       discard: DiscardPolicy.New,
       num_replicas: replicas,
       duplicate_window: 120 * secondsInNanos,
-      // What the queue does not deliver, its node looks up.
+      // Lets a node fetch a share that the queue failed to deliver.
       allow_direct: true,
-      // A dealing is over long before. A server that loses power can forget to remove what was acknowledged.
+      // Much longer than a dealing takes. After a power loss, a server may fail to remove acknowledged
+      // messages.
       max_age: 120 * secondsInNanos,
       max_bytes: limits.deals,
       max_msg_size: 96 * 1024,
@@ -155,7 +156,7 @@ export function nodeConsumers(node: string): [StreamName, Partial<ConsumerConfig
     max_ack_pending: 1024,
   };
   return [
-    // From the first one on, also for a node that joins later: its checkpoints are over all of them.
+    // Deliver from the first request, even to a node that joins later, because checkpoints cover all requests.
     [
       streamNames.requests,
       { ...common, filter_subject: allRequests, deliver_policy: DeliverPolicy.All },

@@ -22,9 +22,9 @@ import { IsIn, Matches } from "../validation/validators.js";
 export const answerKinds = ["shares", "refusal", "explanation"] as const;
 export type AnswerKind = (typeof answerKinds)[number];
 
-/** A share that carries the words of 32 parties. */
+/** Long enough for a share that includes the round values of 32 parties. */
 const maxShareLength = 2820;
-/** A process and its signature. */
+/** A boot id and a signature. See `receiptOf`. */
 const receiptForm = /^[A-Za-z0-9_-]{22}\.[A-Za-z0-9_-]{86}$/;
 
 /** A node's one answer to a request: a share for each input, or a refusal with its reason. */
@@ -38,22 +38,24 @@ export class ShareMessage {
   @IsRandomId() readonly rid!: string;
   @IsKeyId() readonly key!: string;
   @IsCount() readonly epoch!: number;
-  /** In bytes of the key's scheme, base64url. */
+  /** In the scheme's encoding, base64url. */
   @MayBeAbsent() @IsList(canonical, 1, maxInputs, maxShareLength) readonly shares?: string[];
-  /** With a key whose nodes speak to each other first: who signed the words that the shares rest on, one of each party. */
+  /** For a scheme with a round: one receipt per party, for the round messages that the shares depend on. */
   @MayBeAbsent() @IsList(receiptForm, 1, maxParties, 109) readonly heard?: string[];
-  /** Serialized share proofs, base64url, one a share. */
+  /** Serialized share proofs, base64url, one per share. */
   @MayBeAbsent() @IsList(canonical, 1, maxInputs, 4096) readonly proofs?: string[];
-  /** A refusal's stable code and its sentence. */
+  /** A refusal's stable error code and its message. */
   @MayBeAbsent() @Matches(/^ERR_[A-Z_]{1,60}$/) readonly code?: string;
   @MayBeAbsent() @IsText(400) readonly reason?: string;
-  /** Of a refusal because of others: parties that said nothing to this node, or nothing of use. */
+  /** In a refusal caused by other nodes: the parties that sent no usable round message. */
   @MayBeAbsent() @IsPartyList() readonly missing?: number[];
-  /** Hash of the request message, and where the stream had it. */
+  /** Hash and sequence number of the request message. */
   @IsMessageHash() readonly request!: string;
   @IsCount() readonly reqSeq!: number;
   @IsTime() readonly time!: string;
-  /** The node's hash chain over everything it publishes: number of this message, hash of the last. */
+  /**
+   * The node's hash chain over everything it publishes: this message's number, and the previous message's hash.
+   */
   @IsCount() readonly n!: number;
   @IsMessageHash() readonly prev!: string;
 }

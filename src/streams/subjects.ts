@@ -1,6 +1,6 @@
 /**
- * @module Subjects: where each message goes, built and parsed in one place. A subject is routing
- * and a first filter; who sent a message is decided by its signature alone.
+ * @module Builds and parses NATS subjects. A subject only routes and filters: the signature alone proves the
+ * sender.
  */
 import { HsmError } from "../errors.js";
 import { memberName } from "../identity/names.js";
@@ -17,36 +17,39 @@ export const streamNames = {
 } as const;
 export type StreamName = (typeof streamNames)[keyof typeof streamNames];
 
-/** The streams that keep history. THSM_DEAL does not: its messages are gone once acknowledged. */
+/** The streams of the audit log. THSM_DEAL is not one, because its messages are removed once acknowledged. */
 export const keptStreams = ["THSM_KEY", "THSM_REQ", "THSM_SHARE", "THSM_AUDIT"] as const;
 export type KeptStream = (typeof keptStreams)[number];
 
 /**
- * Where a request is, and its answers: on a subject of its own, by its id, or at a seat that its session uses again when
- * nobody looks for them any more. A server has memory for each subject that there ever was.
+ * The last token of the subject of a request and its answers: the request id, or a slot (`seat`) that the
+ * session reuses once the request is finished. Slots save memory, because a server tracks every subject ever
+ * used.
  */
 export type Spot = { readonly rid: string } | { readonly seat: number };
 
-/** What a subject says, with its routing fields. */
+/** A parsed subject, with its routing fields. */
 export type Subject =
   | ({ kind: "request"; client: string; session: string } & Spot)
   | ({ kind: "share"; node: string; client: string; session: string } & Spot)
   | { kind: "client-audit"; client: string; session: string }
   | { kind: "node-audit"; node: string }
-  /** Of its own, so that the newest checkpoint can be asked for. */
+  /** A separate subject, so that the newest checkpoint can be fetched directly. */
   | { kind: "node-checkpoint"; node: string }
   | { kind: "operator-audit"; operator: string }
-  /** What a client says of a node, and an operator's word that this is settled. */
+  /** A client's report about a node, and the operator's event that clears the node. */
   | { kind: "blame"; client: string; node: string }
   | { kind: "clear"; operator: string; node: string }
   | { kind: "key"; key: string }
   | { kind: "object"; client: string; token: string; object: string }
   | { kind: "deal"; node: string; key: string }
   | { kind: "beat"; node: string }
-  /** What a node says in a round is signed for `words`, and sent on `round`: "ask" when it misses what others said. */
+  /**
+   * A round message is signed for `words` and sent on `round`. "ask" also requests the other nodes' messages.
+   */
   | { kind: "words"; node: string }
   | { kind: "round"; node: string; to: string; how: "say" | "ask" }
-  /** What a dealer sends to another holder when shares are refreshed. */
+  /** A sub-share from a dealer to another holder in a refresh. */
   | { kind: "piece"; node: string; to: string };
 
 /** The text of a subject. Tokens must have been validated: a wrong one is a programming error. */
@@ -138,12 +141,11 @@ export function answerSubject(subject: string, node: string): string {
   return join("share", node, subject.slice(join("req", "").length));
 }
 
-/** The request that an answer's subject belongs to. */
+/** The subject of the request that an answer's subject belongs to. */
 export function answeredSubject(subject: string): string {
   return join("req", ...subject.split(".").slice(4));
 }
 
-/** Every request, key event, …: what a stream captures. */
 export function keySubject(key: string): string {
   return formatSubject({ kind: "key", key });
 }
@@ -154,35 +156,35 @@ export const allAudit = "thsm.v1.audit.>";
 export const allKeys = "thsm.v1.key.>";
 export const allDeals = "thsm.v1.deal.>";
 export const allBeats = "thsm.v1.beat.*";
-/** Asks nodes to beat now. Nobody reads what stands in it. */
+/** The status probe, which asks nodes for a heartbeat now. Its payload is ignored. */
 export const rollCall = "thsm.v1.call";
-/** What says whom to avoid: `blame` and `clear`. */
+/** The events that determine which nodes clients avoid. */
 export const allBlames = "thsm.v1.audit.blame.*.*";
 export const allClears = "thsm.v1.audit.operator.*.*";
 
-/** What one session reads of the shares, and one node of the dealings. */
+/** The answers to one session's requests. */
 export function sharesTo(client: string, session: string): string {
   return join("share.*", client, session, "*");
 }
 export function dealsTo(node: string): string {
   return join("deal", node, ">");
 }
-/** What other nodes tell one. */
+/** The round messages addressed to a node. */
 export function wordsTo(node: string): string {
   return join("round.*", node, ">");
 }
 
-/** What dealers send to one when shares are refreshed. */
+/** The sub-shares addressed to a node. */
 export function piecesTo(node: string): string {
   return join("prep.*", node, "piece");
 }
 
-/** The subject on which the server repeats a message once it is stored. */
+/** The subject on which the server republishes a message once it is stored. */
 export function storedSubject(subject: string): string {
   return `${root}.stored.${subject.slice(root.length + 1)}`;
 }
 
-/** No request id is as short. */
+/** A request id is longer, so the two cannot be confused. */
 const seatForm = /^(?:0|[1-9]\d{0,5})$/;
 
 function parseSpot(text: string): Spot {

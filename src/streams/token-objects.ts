@@ -1,20 +1,20 @@
-/** @module The objects on each token, as their events tell: one rule for clients and auditors. */
+/** @module Derives the objects on each token from their events, by the same rules for clients and auditors. */
 import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { ObjectStored, type ObjectDescribed, type TokenObjectEvent } from "./objects.js";
 
-/** An object as all of its events tell. */
+/** An object with all of its events applied. */
 export interface KeptObject extends ObjectStored {
   readonly description?: ObjectDescribed;
 }
 
-/** Objects on one token at most. */
+/** Maximum number of objects per token. */
 export const maxObjects = 1000;
 
 export class TokenObjects {
   readonly #cluster: Pick<Cluster, "mayUse">;
   readonly #objects = new Map<string, KeptObject>();
-  /** Ids of objects that are gone: none comes back. */
+  /** Ids of removed objects, which cannot be reused. */
   readonly #gone = new Set<string>();
 
   constructor(cluster: Pick<Cluster, "mayUse">) {
@@ -25,7 +25,7 @@ export class TokenObjects {
     return this.#objects.get(object);
   }
 
-  /** In the order of their storing. */
+  /** In the order in which they were stored. */
   of(token: string): KeptObject[] {
     return [...this.#objects.values()].filter((one) => one.token === token);
   }

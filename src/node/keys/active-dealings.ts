@@ -1,6 +1,7 @@
 /**
- * @module Which dealings this node has known to be active, on its own disk. A broker that withholds one event, or an entry of
- * cluster.toml that became another one, makes a key look as if it had never been active: no reason to erase its shares.
+ * @module Records on disk which dealings this node has seen become active. A withheld event or a changed entry
+ * in cluster.toml can make a key appear never to have been active, and that must not cause its shares to be
+ * erased.
  */
 import { open, readFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -48,8 +49,9 @@ export class ActiveDealings {
   }
 
   /**
-   * Resolves when it is on disk.
-   * @throws HsmError `ERR_JOURNAL`. The node signs on, but confirms no later dealing, so that the earlier shares stay.
+   * Resolves when the hash is on disk.
+   * @throws HsmError `ERR_JOURNAL`. The node keeps signing, but confirms no later dealing, so the earlier
+   * shares stay.
    */
   async add(hash: string): Promise<void> {
     const failure = this.has(hash) ? undefined : await this.#commits.add(hash);

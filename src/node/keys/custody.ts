@@ -1,7 +1,7 @@
 /**
- * @module A key's life on this node: ready → share opened, checked and stored → accepted → erased.
- * Every step looks at what is on disk and on record and does what is missing, so that it may be cut
- * short at any instant and taken up again.
+ * @module A share's life cycle on this node: ready → decrypted, checked and stored → accepted → erased. Each
+ * step compares the disk with THSM_KEY and does what is missing, so it can be interrupted and resumed at any
+ * point.
  */
 import { describeError, HsmError, type HsmErrorCode } from "../../errors.js";
 import type { KeptShare } from "../../identity/erasure-console.js";
@@ -19,9 +19,9 @@ import { openShare, ShareIntake, takenKeyId } from "./share-intake.js";
 export interface CustodyOptions extends ErasuresOptions {
   readonly ignored: IgnoredMessages;
   readonly clockToleranceMs: number;
-  /** The newest sealed share of a key that waits in THSM_DEAL for this node. */
+  /** Fetches this node's newest sealed share of a key from THSM_DEAL. */
   readonly dealt: (key: string) => Promise<StoredMessage | undefined>;
-  /** Makes this node's share of a dealing that its parties deal themselves. */
+  /** Computes this node's new share in a refresh. */
   readonly refreshes: Pick<Refreshes, "renew" | "forget">;
 }
 
@@ -29,9 +29,9 @@ export class Custody {
   readonly #options: CustodyOptions;
   readonly #intake: ShareIntake;
   readonly #voice: KeyVoice;
-  /** The tail of each key's chain of steps: steps of one key never overlap. */
+  /** The tail of each key's promise chain, which serializes that key's steps. */
   readonly #steps = new Map<string, Promise<void>>();
-  /** Keys that are being dealt: looked at again as time passes. */
+  /** Keys that are being dealt. `tick` checks them for expiry. */
   readonly #open = new Set<KeyEntry>();
   readonly #erasures: Erasures;
   #isLooking = false;
@@ -60,7 +60,7 @@ export class Custody {
     await this.#erasures.tick();
   }
 
-  /** To be called whenever a key's state has changed. */
+  /** Call this whenever a key's state has changed. */
   consider(entry: KeyEntry): void {
     if (entry.party === 0) return;
     if (entry.state === "proposed") this.#open.add(entry);
@@ -68,7 +68,7 @@ export class Custody {
     void this.#enqueue(entry.record.keyId, () => this.#step(entry));
   }
 
-  /** Takes a sealed share from the work queue, and acknowledges it when it is dealt with for good. */
+  /** Handles a sealed share from the work queue. Acknowledges it unless a retry could help. */
   handle(delivery: Delivery): void {
     const { ignored, log } = this.#options;
     let sealed: SealedShare;
@@ -98,7 +98,7 @@ export class Custody {
     });
   }
 
-  /** Resolves when no step is under way. */
+  /** Resolves when no step is running. */
   async idle(): Promise<void> {
     while (this.#steps.size > 0) await Promise.all(this.#steps.values());
   }
@@ -110,9 +110,9 @@ export class Custody {
   }
 
   /**
-   * To be called now and then: a server that was killed can skip messages of its work queue until it has
-   * as many as it once had (nats-server 2.9.10 does). One key after the other, so that a client that
-   * proposes thousands does not have the broker asked for all of them at once.
+   * Call this periodically: after a crash, a server can skip messages in its work queue until the queue reaches
+   * its former sequence number (seen with nats-server 2.9.10). Keys are looked up one at a time, so that a
+   * client that proposes thousands cannot cause a burst of requests.
    */
   async lookForShares(): Promise<void> {
     if (this.#isLooking) return;
@@ -141,7 +141,7 @@ export class Custody {
     return after;
   }
 
-  /** Does what is due. The record may change during any await, so each action is followed by a new judgement. */
+  /** Does what is due. The record may change during any await, so it is evaluated again after each action. */
   async #step(entry: KeyEntry): Promise<void> {
     do {
       const isOver = await this.#erasures.handle(entry);
@@ -173,7 +173,7 @@ export class Custody {
       }
       return false;
     }
-    // Before it can sign, and after an upgrade.
+    // Published before the key can sign, or after an upgrade.
     if (entry.record.proposal.zone !== undefined && !said.has("zone-known")) {
       await this.#voice.say(entry, { type: "zone-known" });
       return true;
@@ -188,7 +188,9 @@ export class Custody {
     return false;
   }
 
-  /** From then on the others erase what came before: so the share is read back from the disk first. */
+  /**
+   * A confirmation lets the other nodes erase their earlier shares, so the share is first read back from disk.
+   */
   async #confirm(entry: KeyEntry): Promise<void> {
     if (entry.said.has("confirmed")) return;
     const share = await this.#options.store.load(entry.binding);
@@ -206,9 +208,9 @@ export class Custody {
   }
 
   /**
-   * Its dealer is gone, and perhaps for ever. The share is erased only when the withdrawal is on
-   * record with the key still proposed: an activation behind it cannot count on this party, and one
-   * before it has won.
+   * Withdraws from an expired dealing, whose dealer may never return. The share is erased only if the
+   * withdrawal is recorded while the key is still proposed: a later activation cannot count this party, and an
+   * earlier one prevails.
    */
   async #withdrawIfOver(entry: KeyEntry): Promise<void> {
     if (!this.#intake.isOver(entry) || entry.said.has("rejected")) return;
@@ -232,7 +234,7 @@ export class Custody {
     await this.#voice.say(entry, { type: "ready", sealingKey });
   }
 
-  /** Nothing happens as long as dealers' pieces are on their way: then this is called again. */
+  /** Does nothing while sub-shares are missing. It is called again when they arrive. */
   async #renew(entry: KeyEntry): Promise<boolean> {
     const { refreshes, store } = this.#options;
     let share: Uint8Array | undefined;
@@ -246,13 +248,15 @@ export class Custody {
       return false;
     } finally {
       share?.fill(0);
-      // With one piece that is left, the new share would tell the old one.
+      // A leftover sub-share could be combined with the new share to reveal the old one.
       if (share !== undefined) refreshes.forget(entry);
     }
     return true;
   }
 
-  /** Takes what THSM_DEAL holds for a key, delivered or not. What is wrong with it is counted on delivery. */
+  /**
+   * Fetches a key's sealed share from THSM_DEAL, delivered or not. An invalid one is counted only on delivery.
+   */
   async #lookUp(key: string): Promise<void> {
     const { dealt, log } = this.#options;
     const tell = (error: unknown): void => {
@@ -283,7 +287,7 @@ export class Custody {
     this.#intake.requireFor(entry, sealed);
     const isOver = entry.state !== "proposed" || this.#intake.isOver(entry);
     if (isOver || entry.said.has("rejected") || store.has(entry.binding)) {
-      // Repeated after a crash, or overtaken by events: what is still owed is said now.
+      // A redelivery after a crash, or an obsolete share. Publish any event that is still due.
       await this.#step(entry);
       return;
     }
@@ -300,7 +304,7 @@ export class Custody {
     } finally {
       plain.fill(0);
     }
-    // Also the erasure, when the key has died meanwhile.
+    // This also erases the share if the key was abandoned or destroyed meanwhile.
     await this.#step(entry);
   }
 }

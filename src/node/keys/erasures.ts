@@ -22,7 +22,7 @@ import type { KeyDirectory, KeyEntry } from "./key-directory.js";
 import type { KeyStore, StoredShare } from "./key-store.js";
 import { KeyVoice, type KeyVoiceOptions } from "./event-publisher.js";
 
-/** For so long nobody may have asked for the shares of a dealing that is over. */
+/** A replaced share is erased only after it has not been requested for this long. */
 const quietMs = 3000;
 const countEveryMs = 5000;
 /** A longer gap means that the process was frozen, and its administrator could not have stopped the delay. */
@@ -38,7 +38,7 @@ export interface ErasuresOptions extends KeyVoiceOptions {
   readonly dataDir: string;
   readonly log: Logger;
   readonly destroyDelaySeconds: number;
-  /** No request lives longer. */
+  /** The maximum lifetime of a request. */
   readonly dealLifetimeMs: number;
   readonly guard: Pick<HistoryGuard, "isIntact">;
   /** Reads THSM_KEY to its end. */
@@ -64,7 +64,7 @@ export class Erasures {
   readonly #monotonic: () => number;
   readonly #pending = new Map<KeyEntry, PendingErasure>();
   #unrecorded: readonly StoredShare[] = [];
-  /** Shares to erase as soon as nobody asks for them and the history is intact. */
+  /** Shares to erase as soon as they are no longer requested and the audit log is intact. */
   readonly #postponed = new Set<KeyEntry>();
   readonly #retiredAtMs = new WeakMap<KeyEntry, number>();
   readonly #fingerprints = new WeakMap<KeyEntry, string>();
@@ -165,8 +165,9 @@ export class Erasures {
   }
 
   /**
-   * Whether THSM_KEY counts on a share that this node erased while a shorter history lacked its dealing. Only the
-   * node's receipt lets the key fall back to the earlier shares, which all nodes keep until this one confirms.
+   * Whether THSM_KEY relies on a share that this node erased while a truncated history lacked its dealing. Only
+   * the node's receipt lets the key fall back to the earlier shares, which all nodes keep until this one
+   * confirms.
    */
   #hasGivenUp({ binding, dealing, said }: KeyEntry): boolean {
     const { store, active } = this.#options;
@@ -174,7 +175,7 @@ export class Erasures {
     return isAwaited && !store.has(binding) && !active.has(dealing.hash);
   }
 
-  /** Writes to disk what a later, shorter history must not take back. */
+  /** Writes to disk the facts that a later, truncated history must not undo. */
   async #remember(entry: KeyEntry): Promise<void> {
     const { active, state, store } = this.#options;
     const { record, binding, dealing, party } = entry;
@@ -292,7 +293,7 @@ export class Erasures {
     if (isOwed && !entry.said.has("erased")) await this.#voice.say(entry, { type: "erased" });
   }
 
-  /** Requests that were in flight when a later dealing took over. */
+  /** Whether requests that were in flight when a later dealing took over may still need this share. */
   #isStillAsked(entry: KeyEntry): boolean {
     if (entry.state !== "active" || !entry.isRetired) return false;
     const now = this.#monotonic();

@@ -1,4 +1,4 @@
-/** @module What this node says of a key: its party's events, in its chain, on THSM_KEY. */
+/** @module Publishes this node's key events on THSM_KEY, as part of its hash chain. */
 import { describeError, HsmError, PieceError } from "../../errors.js";
 import type { Logger } from "../../log.js";
 import { formatVersion } from "../../streams/fields.js";
@@ -20,7 +20,7 @@ export interface KeyVoiceOptions {
   readonly now: () => number;
 }
 
-/** What a party says of a dealing. */
+/** A party's event about a dealing. */
 type Said =
   | { readonly type: Exclude<Word, "ready" | "rejected"> }
   | { readonly type: "ready"; readonly sealingKey: string }
@@ -28,7 +28,10 @@ type Said =
       RefreshedRejected,
       "code" | "reason" | "missing" | "wrong"
     >);
-/** What a node says of the wish to deal a key anew, or to refresh its shares. */
+/**
+ * The types of the events that a node publishes without a party index: redeal and refresh steps, and its
+ * settings.
+ */
 type Step = Exclude<
   Extract<RedealEvent | RefreshEvent | NodeSettings, { node: string }>,
   { party: number }
@@ -41,20 +44,20 @@ export class KeyVoice {
     this.#options = options;
   }
 
-  /** Resolves when it is in the journal: then it is said, whatever happens to this process. */
+  /** Resolves when the event is in the journal, which ensures its publication even after a crash. */
   async say(entry: KeyEntry, said: Said): Promise<void> {
     const { keyId, dealing } = entry.record;
-    // What an earlier release has no word for has a name of its own, for it to skip.
+    // Redeals and refreshes have their own type names, so that earlier releases skip their events.
     const kinds = [dealing.kind, dealing.retiredBy];
     const kind = (["refreshed", "redealt"] as const).find((one) => kinds.includes(one));
     const hasOne = kind === undefined || said.type === "zone-known";
     const type = hasOne ? said.type : (`${kind}-${said.type}` as const);
     await this.#speak(keyId, dealing.hash, { ...said, type }, entry.party);
-    // The stream tells us too, but later; what is journaled is said.
+    // A journaled event counts as published, although it is read back from the stream only later.
     entry.said.add(said.type);
   }
 
-  /** The same, of the wish with this hash to deal a key anew, or to refresh its shares. */
+  /** As `publish`, for a step of the redeal or refresh request with this hash. */
   async take(step: Step, keyId: string, hash: string, more: object = {}): Promise<void> {
     await this.#speak(keyId, hash, { type: step, ...more });
   }
@@ -83,8 +86,8 @@ export class KeyVoice {
   }
 
   /**
-   * Says why this node takes no part.
-   * @throws whatever is not one of our own errors: that is a defect of ours
+   * Publishes why this node rejects the dealing.
+   * @throws `error` itself unless it is an HsmError, because any other error is a bug
    */
   async reject(entry: KeyEntry, error: unknown): Promise<void> {
     if (!(error instanceof HsmError)) throw error;

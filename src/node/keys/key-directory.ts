@@ -1,6 +1,6 @@
 /**
- * @module What this node knows of keys: the projection of THSM_KEY, in stream order, so that every
- * start comes to the same result.
+ * @module This node's view of the keys. It applies THSM_KEY in stream order, so every start gives the same
+ * result.
  */
 import { HsmError, type HsmErrorCode } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
@@ -26,20 +26,25 @@ import { parseSubject, streamNames } from "../../streams/subjects.js";
 import type { IgnoredMessages } from "../monitoring/ignored.js";
 import type { ShareBinding } from "./key-store.js";
 
-/** A key as it is now, one for all of its entries: after years of refreshes they are too many to be told of each event. */
+/**
+ * A key's current record, shared by all its entries. After years of refreshes, they are too many to update
+ * singly.
+ */
 interface Life {
   record: KeyRecord;
 }
 
-/** One dealing of a key as its events tell, and as this node has a part in it. */
+/** One dealing of a key, and this node's part in it. */
 export class KeyEntry {
   readonly life: Life;
   dealing: DealingRecord;
-  /** Which party this node is, 1…parties; 0 when it is none. */
+  /** This node's party index, counted from 1, or 0 if it is not a party. */
   readonly party: number;
-  /** What this node has said about it: on record, or journaled and on its way there. */
+  /**
+   * The events that this node has published for the dealing, including those that are only journaled so far.
+   */
   readonly said: Set<Word> = new Set<Word>();
-  /** When a client asked for its shares last, by the process's own clock. */
+  /** When a client last requested a signature with this dealing, by the monotonic clock. */
   askedMs: number = -Infinity;
   #key: ThresholdKey | undefined;
 
@@ -59,14 +64,16 @@ export class KeyEntry {
   }
 
   /**
-   * The proposer was a client of the token. A client that has left the token since proposed it
-   * rightly if this node accepted it then.
+   * Whether the proposer was a client of the token. If the client has since been removed, this node's
+   * acceptance shows that it was authorised at the time.
    */
   get isAuthorised(): boolean {
     return this.record.isAuthorised || this.said.has("accepted");
   }
 
-  /** Its shares are to be erased: with the key, or because a later dealing has taken its place. */
+  /**
+   * Whether the shares are to be erased, either with the key or because a later dealing has replaced this one.
+   */
   get isDead(): boolean {
     return isDead(this.record) || this.isRetired;
   }
@@ -76,20 +83,20 @@ export class KeyEntry {
     return this.dealing.state === "retired";
   }
 
-  /** It is on record that this node takes no part: no activation can count on its share any more. */
+  /** THSM_KEY records this node's rejection, so no activation can rely on its share. */
   get isWithdrawn(): boolean {
     return this.dealing.rejected.has(this.party);
   }
 
-  /** What this node's share is bound to, on its disk and on its way there. */
+  /** What this node's share is bound to, at rest and in transit. */
   get binding(): ShareBinding {
     const { keyId: key, dealing } = this.record;
     return { key, epoch: dealing.epoch, party: this.party, proposal: dealing.hash };
   }
 
   /**
-   * The checked numbers of the record. Parsed when first asked for: a start does not pay for keys
-   * that nobody uses.
+   * The validated public values of the dealing. They are parsed lazily, so that unused keys do not slow the
+   * start.
    * @throws HsmError `ERR_INVALID_MESSAGE`, `ERR_UNSUPPORTED_MECHANISM`
    */
   key(): ThresholdKey {
@@ -105,11 +112,13 @@ export interface KeyDirectoryOptions {
   readonly verify?: typeof verifyMessage;
   /** Called after each event that changed an entry, in stream order. */
   readonly onChange: (entry: KeyEntry) => void;
-  /** Called after each event on dealing a key anew. */
+  /** Called after each redeal event. */
   readonly onRedeal?: (record: KeyRecord) => void;
-  /** Called after each event on refreshing a key's shares. */
+  /** Called after each refresh event. */
   readonly onRefresh?: (record: KeyRecord) => void;
-  /** Called for an event in this node's name that it has not said: somebody has a copy of its identity. */
+  /**
+   * Called for an event in this node's name that it did not publish, which means that its identity was copied.
+   */
   readonly onCopy?: (event: KeyEvent) => void;
   /** Called for a new event that names a member, or relies on a token, that this node's cluster.toml lacks. */
   readonly onUnknownMember?: (reason: string) => void;
@@ -124,9 +133,9 @@ export class KeyDirectory {
   readonly #lives: KeyLives;
   /** By dealing: the hash of its proposal. */
   readonly #entries = new Map<string, KeyEntry>();
-  /** What this node has said of wishes to deal a key anew: `hash type`. */
+  /** The redeal and erasure steps that this node has published, as `hash type`. */
   readonly #steps = new Set<string>();
-  /** Hashes of what this node has journaled in this life, or had not published before. */
+  /** Hashes of the messages that this process has journaled, or found unpublished at its start. */
   readonly #journaled = new Set<string>();
   #isWhole = false;
   readonly #spared = new Set<string>();
@@ -147,7 +156,7 @@ export class KeyDirectory {
     });
   }
 
-  /** This node's part in the key's present dealing, or in that of an epoch. */
+  /** The entry for the key's current dealing, or for the dealing of `epoch`. */
   find(key: string, epoch?: number): KeyEntry | undefined {
     const record = this.#lives.get(key);
     if (record === undefined) return undefined;
@@ -180,17 +189,17 @@ export class KeyDirectory {
     return this.#steps.has(`${hash} ${step}`);
   }
 
-  /** The newest message that this node has on THSM_KEY itself. */
+  /** This node's newest message on THSM_KEY. */
   get lastOwn(): StoredMessage | undefined {
     return this.#lastOwn;
   }
 
-  /** The newest message that was taken in. */
+  /** The last message applied. */
   get last(): StoredMessage | undefined {
     return this.#last;
   }
 
-  /** Keys that sign, and in whose present dealing this node has a part. */
+  /** Active keys whose current dealing includes this node. */
   get active(): KeyRecord[] {
     const { node } = this.#options;
     return [...this.#lives.all()].filter(
@@ -198,7 +207,7 @@ export class KeyDirectory {
     );
   }
 
-  /** Takes in the next message of THSM_KEY. Never throws for what stands in it. */
+  /** Applies the next message of THSM_KEY. An invalid message is counted, and does not throw. */
   apply(message: StoredMessage): void {
     this.#last = message;
     try {
@@ -209,7 +218,9 @@ export class KeyDirectory {
     }
   }
 
-  /** This node has journaled the message, and the stream will have it: it must not say the same in other words. */
+  /**
+   * Notes a journaled message before the stream delivers it, so that the node does not publish the event twice.
+   */
   hasSaid(message: SignedMessage): void {
     if (message.stream !== streamNames.keys) return;
     this.#journaled.add(message.hash);
@@ -217,7 +228,10 @@ export class KeyDirectory {
     if (event !== undefined) this.#remember(event);
   }
 
-  /** What this node has said before is here, or was told by `hasSaid`: from now on anything else is not its own. */
+  /**
+   * Call this once all of this node's earlier events were applied or passed to `noteJournaled`. From then on,
+   * any other event in its name comes from a clone.
+   */
   isWhole(): void {
     this.#isWhole = true;
   }
@@ -235,12 +249,12 @@ export class KeyDirectory {
 
   #apply(message: StoredMessage): void {
     const { node, onChange, onRedeal, onRefresh, onCopy } = this.#options;
-    // Certificates and data of applications: no node needs them.
+    // Nodes do not need the applications' certificates and data objects.
     if (parseSubject(message.subject).kind === "object") return;
     const event = this.#lives.open(message);
     if (event === undefined) return;
     const isOwn = "node" in event && event.node === node;
-    // Also one that no rule takes: the chain continues behind it.
+    // Even if the rules reject the event, because the hash chain continues from it.
     if (isOwn) this.#lastOwn = message;
     if (isOwn && this.#isWhole && !this.#journaled.has(message.hash)) onCopy?.(event);
     const unknown = ("parties" in event ? event.parties : []).find(
@@ -256,7 +270,7 @@ export class KeyDirectory {
     if (event.type === "proposed" && !record.isAuthorised) {
       this.#ignore("ERR_UNKNOWN_SENDER", `${event.client} has no token ${event.token}`);
     }
-    // Another party's word gives this node nothing to do, unless it may have settled a dealing.
+    // Another party's event requires no action, unless it is a confirmation, which may settle a dealing.
     const isSettling = "party" in event && wordOf(event) === "confirmed";
     const isForAll = isOwn || isSettling || !("node" in event);
     for (const entry of isForAll ? this.#entriesOf(record) : changed) onChange(entry);
@@ -264,7 +278,7 @@ export class KeyDirectory {
     if (isRefreshStep(event)) onRefresh?.(record);
   }
 
-  /** Returns the entries whose shares serve something else now. */
+  /** Returns the entries that are new or whose state has changed. */
   #update(record: KeyRecord): KeyEntry[] {
     const life = this.#entries.get(record.hash)?.life ?? { record };
     life.record = record;
@@ -280,7 +294,7 @@ export class KeyDirectory {
     return changed;
   }
 
-  /** But for those that this node is done with: a later dealing has taken their place, and it has said that they are erased. */
+  /** Omits replaced dealings whose erasure this node has already reported. */
   #entriesOf(record: KeyRecord): KeyEntry[] {
     return dealingsOf(record)
       .map(({ hash }) => this.#entries.get(hash))
@@ -309,8 +323,8 @@ export class KeyDirectory {
 }
 
 /**
- * Nodes' events at which a rule looks, and below those for this node's memory of what it said. The others are their
- * dealer's concern.
+ * The node events that the key rules depend on. `neededFromSelf` adds those that this node must remember having
+ * published. All others matter only to the dealer.
  */
 const ofAll: ReadonlySet<string> = new Set<KeyEvent["type"]>([
   "accepted",

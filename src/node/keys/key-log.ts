@@ -1,8 +1,8 @@
 /**
- * @module This node's own copy of the signed messages of THSM_KEY, from which `thsm cluster recover` rebuilds the
- * stream. The file only grows, and takes nothing while the history is in doubt. Where the stream differs from the file,
- * it is logged again from that number on: see `keys/histories.ts`. The file holds only verified messages, so a start
- * need not verify them again.
+ * @module This node's copy of the signed messages of THSM_KEY, from which `thsm cluster recover` rebuilds the
+ * stream. The file is append-only, and is not written while the audit log is in doubt. If the stream diverges
+ * from the file, it is logged again from that point: see `keys/histories.ts`. The file holds only verified
+ * messages, so a start need not verify them again.
  */
 import { open } from "node:fs/promises";
 import { dirname, join } from "node:path";
@@ -142,7 +142,7 @@ export class KeyLog {
     try {
       const { size } = await file.stat();
       const start = (this.#size = Math.min(this.#size ?? size, size));
-      // Only a failed write of this process lies behind `start`.
+      // The bytes after `start` can only come from a failed write of this process.
       if (this.#failure !== undefined && size > start) await file.truncate(start);
       const last = Buffer.from("\n");
       if (start > 0) await file.read(last, 0, 1, start - 1);

@@ -1,7 +1,7 @@
 /**
- * @module Key shares at rest: one file a dealing, AES-256-GCM under a key that is derived from the node's
- * secret. A copy of the share files without the secret is worth nothing, and a file that was swapped
- * for another key's, or for an older dealing's, does not open.
+ * @module Stores key shares in one file per dealing, encrypted with AES-256-GCM under a key derived from the
+ * node's secret. The files are useless without the secret, and a file swapped for that of another key or
+ * dealing fails to decrypt.
  */
 import {
   createCipheriv,
@@ -32,7 +32,7 @@ const tagLength = 16;
 /** File format 1: magic ‖ salt ‖ nonce ‖ ciphertext ‖ tag. */
 const magic = Buffer.from("THSMKS\0\x01", "latin1");
 const headerLength = magic.length + saltLength + nonceLength;
-/** A key's first dealing goes by its id alone; the proposal's hash tells the later ones. */
+/** The file of a key's first dealing is named by the key id alone. Later ones add the proposal's hash. */
 const shareFile = /^([0-9a-f]{32})(?:-([0-9a-f]{64}))?\.share$/;
 
 /** What a stored share belongs to. All of it is authenticated. */
@@ -65,9 +65,8 @@ export class KeyStore {
   }
 
   /**
-   * Opens the shares below `dataDir`, and makes the node's secret when there is none yet.
-   * @throws HsmError `ERR_UNTRUSTED_FILE`; `ERR_INVALID_CONFIG` when there are shares without the
-   * secret that opens them
+   * Opens the shares in `dataDir`, and generates the node's secret if there is none yet.
+   * @throws HsmError `ERR_UNTRUSTED_FILE`; `ERR_INVALID_CONFIG` if there are shares but the secret is missing
    */
   static async open(dataDir: string): Promise<KeyStore> {
     const directory = join(dataDir, "keys");
@@ -103,7 +102,7 @@ export class KeyStore {
   }
 
   /**
-   * Whether nobody else can read or replace what lies below `dataDir`; changes nothing.
+   * Checks that no other user can read or replace the shares or the secret. Changes nothing.
    * @throws HsmError `ERR_UNTRUSTED_FILE`
    */
   static async check(dataDir: string): Promise<void> {
@@ -145,7 +144,7 @@ export class KeyStore {
     await readShareFile(this.#path({ key, epoch, proposal: proposal ?? "" }));
   }
 
-  /** The key of each share that is here. */
+  /** The key id of each stored share. */
   get keys(): readonly string[] {
     return [...this.#present].flatMap((name) => shareFile.exec(name)?.[1] ?? []);
   }
@@ -197,7 +196,7 @@ export class KeyStore {
   }
 
   /**
-   * The share in clear, which the caller erases.
+   * Returns the plaintext share, which the caller erases.
    * @throws HsmError `ERR_INVALID_KEY_SHARE` when the file is damaged or belongs to another dealing,
    * `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE`
    */
@@ -213,7 +212,7 @@ export class KeyStore {
         .setAAD(associatedData(binding))
         .setAuthTag(bytes.subarray(-tagLength));
       share = decipher.update(bytes.subarray(headerLength, -tagLength));
-      // GCM is a stream: nothing is held back, `final` only checks the tag.
+      // GCM buffers no data, so `final` only checks the tag.
       decipher.final();
       return share;
     } catch (cause) {

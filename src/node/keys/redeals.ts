@@ -1,7 +1,7 @@
 /**
- * @module This node's part when a key is dealt anew. It shows on its own console what is wished, takes its operator's word
- * from there and from nowhere else, and gives its share away only when enough holders have approved the very same, on
- * record. What it sends is sealed to the process that deals, and no stream keeps it.
+ * @module This node's part in a redeal. It shows each request on its console, accepts its administrator's
+ * decision only from there, and releases its share only when THSM_KEY records enough approvals of that same
+ * request. The share is sealed to the dealer, and no stream stores it.
  */
 import type { NatsConnection } from "nats";
 import { describeError } from "../../errors.js";
@@ -51,14 +51,14 @@ export class Redeals {
   readonly #options: RedealsOptions;
   readonly #console: NodeConsole;
   readonly #voice: KeyVoice;
-  /** Keys with a wish that is not over, or was not when this looked last. */
+  /** Keys that had an open request at the last check, or have received one since. */
   readonly #keys = new Set<string>();
-  /** Said, and perhaps not yet on the stream: `hash step`. */
+  /** Steps that are journaled, but perhaps not yet on the stream: `hash step`. */
   readonly #taken = new Set<string>();
-  /** By wish: this node's sealed share, which is sent until it has served. */
+  /** This node's sealed share by request hash. It is resent until the new dealing is recorded. */
   readonly #sealed = new Map<string, SignedMessage>();
   #isBusy = false;
-  /** The console has what there was at the last look. */
+  /** Whether the console is up to date. */
   #isShown = false;
   #trouble = "";
 
@@ -74,14 +74,14 @@ export class Redeals {
     return redeals;
   }
 
-  /** To be called whenever something was said of dealing a key anew. */
+  /** Call this after each redeal event. */
   consider({ keyId, redeals }: KeyRecord): void {
     if (redeals.length === 0) return;
     this.#keys.add(keyId);
     this.#isShown = false;
   }
 
-  /** To be called every second. Never rejects. */
+  /** Call this every second. It never rejects. */
   async tick(): Promise<void> {
     if (this.#isBusy) return;
     this.#isBusy = true;
@@ -103,7 +103,7 @@ export class Redeals {
 
   async #look(): Promise<void> {
     const { node, key, directory } = this.#options;
-    // What was said about nothing stays until there is something again.
+    // Decisions that match no request stay on the console until the next request arrives.
     if (this.#keys.size === 0 && this.#isShown) return;
     const verdicts = await this.#console.verdicts();
     const shown: ShownRedeal[] = [];
@@ -125,7 +125,10 @@ export class Redeals {
     return redeal.end !== undefined || state !== "active" || isExpired(redeal, this.#options.now());
   }
 
-  /** Does what is next. Returns what the operator is to see of it: nothing on a node that has no share to give. */
+  /**
+   * Takes the next step. Returns what the administrator should see, which is nothing unless this node is a
+   * holder.
+   */
   async #step(
     record: KeyRecord,
     redeal: RedealRecord,
@@ -145,13 +148,13 @@ export class Redeals {
     }
     await this.#take("redeal-seen", wish.key, hash);
     if (!isHolder) return [];
-    // Custodians are asked, and no holder.
+    // A restore is approved by the custodians, not by the holders.
     if (backup !== undefined) return [this.#shownOf(record, redeal, base)];
     const verdict = verdicts.get(hash);
     if (verdict === "reject") await this.#take("redeal-vetoed", wish.key, hash);
     if (verdict === "approve") {
       await this.#take("redeal-approved", wish.key, hash);
-      // By the record alone, which all others see too.
+      // Count only the approvals on THSM_KEY, which all other members see too.
       const isApproved = approved.has(node) && approved.size >= needed;
       if (isApproved) await this.#take("redeal-released", wish.key, hash);
       if (released.has(node) && dealing === undefined) await this.#send(base, redeal);
@@ -159,7 +162,7 @@ export class Redeals {
     return [this.#shownOf(record, redeal, base)];
   }
 
-  /** What stands in cluster.toml on this very machine decides who is who. */
+  /** Why this node refuses the request, if it does. Identities are checked against its own cluster.toml. */
   #obstacleTo({ proposal }: KeyRecord, { wish }: RedealRecord): string | undefined {
     const { cluster, now } = this.#options;
     if (!cluster.mayUse(wish.client, proposal.token)) {

@@ -1,7 +1,7 @@
 /**
- * @module This node's part when a key's holders refresh their shares: it says a one-time key, deals if it is asked to,
- * sends each other holder its piece of that, and makes its own next share of the pieces that come. All but that share is
- * in memory only: a node that has started anew says another one-time key, and the attempt is over.
+ * @module This node's part in a refresh. It publishes a one-time key, deals sub-shares if it is a dealer, and
+ * computes its new share from those that it receives. Only the new share is stored, so a node that restarts
+ * publishes another one-time key, which ends the attempt.
  */
 import { createHash } from "node:crypto";
 import type { Msg, NatsConnection } from "nats";
@@ -35,12 +35,12 @@ import type { NodeOutbox } from "../storage/outbox.js";
 
 /** How far ahead an attempt may expire. */
 const longestMs = 600_000;
-/** When nobody finishes an attempt, its holders end it one after the other, until one has. */
+/** The holders take turns at this interval to end an expired attempt, until one has done so. */
 const turnMs = 1000;
-/** A share that nobody uses is gone so long after its dealing has expired. */
+/** An unused share should be erased this long after its dealing has expired. */
 const leftMs = 60_000;
 const longestReason = 400;
-/** How long dealers' pieces are waited for, from when the next dealing is on record: they are repeated every second. */
+/** How long to wait for sub-shares once the next dealing is recorded. Dealers resend them every second. */
 const piecesMs = 8000;
 
 export interface RefreshesOptions {
@@ -55,22 +55,25 @@ export interface RefreshesOptions {
   readonly ignored: IgnoredMessages;
   readonly log: Logger;
   readonly now: () => number;
-  /** This node may be able to make its share of this dealing now. */
+  /** Called when this node may be able to compute its share of this dealing. */
   readonly onNews: (entry: KeyEntry) => void;
 }
 
-/** What this node has in memory of an attempt. */
+/** This node's in-memory state for an attempt. */
 interface Part {
   readonly keyId: string;
-  /** The one-time key that it has said. */
+  /** The public one-time key that it has announced. */
   readonly said: string;
-  /** Undefined once the new share is made, or the attempt is over. */
+  /** Undefined once the new share is computed, or the attempt is over. */
   sealingKey: SealingKey | undefined;
-  /** By dealer: what it has sealed to this node. */
+  /** The sealed sub-shares that this node has received, by dealer. */
   readonly pieces: Map<number, SealedShare>;
-  /** By receiver: what this node has sealed to others. Undefined until it deals. */
+  /** The sealed sub-shares that this node has dealt, by recipient. Undefined until it deals. */
   sealed: ReadonlyMap<number, SignedMessage> | undefined;
-  /** Since when pieces are due, by the clock that nobody sets: the next dealing follows from what was dealt. */
+  /**
+   * When the next dealing was found to match the commitments, by the monotonic clock. Sub-shares are due from
+   * then.
+   */
   dueMs: number | undefined;
 }
 
@@ -79,9 +82,9 @@ export class Refreshes {
   readonly #voice: KeyVoice;
   /** By the hash of the attempt. */
   readonly #parts = new Map<string, Part>();
-  /** Attempts in which this node takes no part, or none any more. */
+  /** Attempts that this node has refused or ended. */
   readonly #declined = new Set<string>();
-  /** Steps are taken one after the other. */
+  /** The tail of the promise chain that serializes the steps. */
   #last = Promise.resolve();
 
   constructor(options: RefreshesOptions) {
@@ -95,7 +98,7 @@ export class Refreshes {
     for (const record of options.directory.records) this.consider(record);
   }
 
-  /** To be called whenever something was said of refreshing a key's shares. */
+  /** Call this after each refresh event. */
   consider({ keyId, refreshes }: Pick<KeyRecord, "keyId" | "refreshes">): void {
     if (openRefreshes({ refreshes }).length === 0 && this.#parts.size === 0) return;
     this.#last = this.#last
@@ -109,7 +112,7 @@ export class Refreshes {
       });
   }
 
-  /** To be called every second: core NATS may have lost a piece, and who waits for one gives up some time. */
+  /** Call this every second. It resends sub-shares, which core NATS may lose, and drives the timeouts. */
   tick(): void {
     const { directory, onNews } = this.#options;
     for (const [hash, part] of this.#parts) {
@@ -131,9 +134,8 @@ export class Refreshes {
   }
 
   /**
-   * This node's share of a dealing that its holders have made, which the caller erases; undefined as long as pieces are
-   * missing.
-   * @throws HsmError the reason to reject it: a PieceError names dealers
+   * Computes this node's refreshed share, which the caller erases. Undefined while sub-shares are missing.
+   * @throws HsmError the reason to reject the dealing; a PieceError names the dealers at fault
    */
   async renew(entry: KeyEntry): Promise<Uint8Array | undefined> {
     const { store, guard } = this.#options;
@@ -165,7 +167,7 @@ export class Refreshes {
         opened.push(await openPiece(sealingKey, piece, dealt[i] ?? []));
       }
       const missing = dealers.filter((_, i) => opened[i] === undefined);
-      // The right one may come still.
+      // The matching sub-share may still arrive.
       for (const dealer of missing) part.pieces.delete(dealer);
       if (missing.length > 0) {
         if (!isLate) return undefined;
@@ -196,11 +198,11 @@ export class Refreshes {
     }
   }
 
-  /** The new share is made: forgets what it was made of. */
+  /** Discards the one-time key and the received sub-shares, once the new share is computed. */
   forget({ record }: KeyEntry): void {
     const refresh = record.refreshes.find((one) => one.dealing === record.dealing.hash);
     const part = this.#parts.get(refresh?.hash ?? "");
-    // What it has sealed to others is for them to open.
+    // Keep the sub-shares for other nodes, which only they can open.
     if (part !== undefined) forget(part, part.sealed);
   }
 
@@ -214,8 +216,8 @@ export class Refreshes {
   }
 
   /**
-   * To this node it is over, and its client may be gone. One of the holders says so: they wait for each other. But nobody
-   * must take this node's place meanwhile.
+   * Ends an expired attempt, whose client may be gone. The holders take turns, so that one event suffices. A
+   * node acts at once if another process has announced a one-time key in its name.
    */
   async #end({ keyId }: KeyRecord, refresh: RefreshRecord): Promise<void> {
     const { hash, ready, wish } = refresh;
@@ -252,12 +254,13 @@ export class Refreshes {
     const next = this.#nextOf(record, refresh);
     const part = this.#parts.get(hash);
     if (part === undefined) {
-      // An earlier life has made its share, and needs nothing else.
+      // An earlier run of this node has already stored the new share.
       if (next !== undefined && store.has(next.binding)) return;
       await this.#begin(record, refresh, base);
       return;
     }
-    // Another one is an earlier life's, or a copy's. What this one says is on its way, and ends the attempt.
+    // A different key comes from an earlier run or a clone. This process's own announcement will end the
+    // attempt.
     if (ready.get(base.party) !== part.said || part.sealingKey === undefined) return;
     const isDealer = wish.dealers.includes(base.party);
     if (
@@ -290,7 +293,7 @@ export class Refreshes {
     await this.#voice.take("refresh-ready", keyId, hash, { sealingKey: said });
   }
 
-  /** What stands in cluster.toml on this very machine decides who is who. */
+  /** Why this node refuses the refresh, if it does. The client is checked against its own cluster.toml. */
   #obstacleTo(record: KeyRecord, { wish }: RefreshRecord, base: KeyEntry): string | undefined {
     const { cluster, node, now, store } = this.#options;
     const { proposal } = base.record;
@@ -307,7 +310,7 @@ export class Refreshes {
       (one) => one.end === undefined && !isExpired(one, now()) && one.approved.has(node),
     );
     if (isApproved) return "this node's administrator has approved a redeal of the key";
-    // Its share may go with those of before: whoever has the node later must not find it.
+    // A leftover share may combine with earlier ones, so a later compromise of the node must not find it.
     const isLeft = record.others.some(
       ({ state, epoch, hash: one, proposal: its }) =>
         state === "proposed" &&
@@ -318,7 +321,10 @@ export class Refreshes {
     return store.has(base.binding) ? undefined : "this node holds no share of the key";
   }
 
-  /** Draws a polynomial and seals what each party gets of it. When that is said, nothing else is left of it. */
+  /**
+   * Chooses a polynomial and seals a sub-share to each party. Only ciphertexts remain when the event is
+   * published.
+   */
   async #deal(base: KeyEntry, refresh: RefreshRecord, part: Part): Promise<void> {
     const { node, key } = this.#options;
     const { keyId, dealing } = base.record;
@@ -348,7 +354,7 @@ export class Refreshes {
     this.#send(part, undefined);
   }
 
-  /** To all who have not made their shares yet. */
+  /** Sends the sub-shares to the parties that have not yet accepted the new dealing. */
   #send({ sealed = new Map() }: Part, next: KeyEntry | undefined): void {
     const { connection } = this.#options;
     for (const [party, message] of sealed) {
@@ -363,7 +369,7 @@ export class Refreshes {
       const message = assembleMessage("", subject, data, signatureOf(headers));
       const piece = readPiece(message);
       const part = this.#parts.get(piece.proposal);
-      // Repeated, or of an attempt that is over or not known yet: it comes again.
+      // Skip a sub-share that is no longer needed, or whose attempt is not known yet. Its dealer resends it.
       if (part?.sealingKey?.publicKey !== piece.sealingKey) return;
       const record = directory.find(part.keyId)?.record;
       const refresh = record?.refreshes.find(({ hash }) => hash === piece.proposal);
@@ -384,25 +390,25 @@ export class Refreshes {
     }
   }
 
-  /** Below 0 as long as it has not expired. */
+  /** Negative until the attempt expires. */
   #overdueMs({ wish }: RefreshRecord): number {
     return this.#options.now() - Date.parse(wish.expires);
   }
 
-  /** This node's part in the dealing whose shares are refreshed. */
+  /** The entry for the dealing that is being refreshed. */
   #baseOf(keyId: string, { wish }: RefreshRecord): KeyEntry | undefined {
     const present = this.#options.directory.find(keyId);
     return present?.record.dealing.hash === wish.proposal ? present : undefined;
   }
 
-  /** And in the one that comes of it, once that is on record. */
+  /** The entry for the resulting dealing, once it is recorded. */
   #nextOf({ keyId, others }: KeyRecord, { dealing }: RefreshRecord): KeyEntry | undefined {
     const next = others.find(({ hash }) => hash === dealing);
     return next === undefined ? undefined : this.#options.directory.find(keyId, next.epoch);
   }
 }
 
-/** Secrets that served an attempt; of what it has sealed nothing is left but `sealed`. */
+/** Discards an attempt's secrets. Of the outgoing sub-shares, it keeps only `sealed`. */
 function forget(part: Part, sealed?: Part["sealed"]): void {
   part.sealingKey = undefined;
   part.pieces.clear();
@@ -413,7 +419,10 @@ function refreshOf({ record }: KeyEntry): Refresh | undefined {
   return schemeOf(record.proposal)?.refresh;
 }
 
-/** The share that was made, if it fits the public record: one look at it proves all pieces right. */
+/**
+ * Returns the result of `make` if it matches the public record. This one check replaces checking each
+ * sub-share.
+ */
 async function rightShare(
   entry: KeyEntry,
   make: () => Uint8Array | Promise<Uint8Array>,
@@ -430,8 +439,8 @@ async function rightShare(
 }
 
 /**
- * The piece in clear, which the caller erases; nothing for one that does not open: that is no piece either. Undefined when
- * it belongs to other commitments: its dealer was started anew, and this is what it has dealt before.
+ * Returns the plaintext sub-share, which the caller erases. It is empty, and so invalid, if decryption fails.
+ * Undefined if it belongs to other commitments, because its dealer dealt it before a restart.
  */
 async function openPiece(
   sealingKey: SealingKey,
@@ -453,7 +462,7 @@ async function openPiece(
   return piece;
 }
 
-/** What a piece begins with: which commitments it goes with. */
+/** The prefix that binds a sub-share to its dealer's commitments. */
 function markOf(commitments: readonly string[]): Buffer {
   return createHash("sha256").update(commitments.join()).digest();
 }

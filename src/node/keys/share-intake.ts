@@ -1,6 +1,6 @@
 /**
- * @module What this node takes from a dealer: proposals that it can serve, and shares sealed to its
- * one-time keys that fit the public record.
+ * @module Validates what a dealer sends to this node: the proposal, and the sealed share against the public
+ * record.
  */
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
@@ -10,7 +10,7 @@ import { createSealingKey, type SealingKey } from "../../streams/sealing.js";
 import type { KeyDirectory, KeyEntry } from "./key-directory.js";
 import type { KeyStore } from "./key-store.js";
 
-/** Keys that are not dead, at most, those of one token half of them: nobody must fill the node's disk and memory. */
+/** Limits the stored shares, so that no client can fill the disk or memory. One token gets at most half. */
 const maxKeys = 20_000;
 
 export const takenKeyId: HsmError = new HsmError(
@@ -41,18 +41,18 @@ export class ShareIntake {
     return this.#sealingKeys.has(record.dealing.hash);
   }
 
-  /** Whether it is sealed to the one-time key that waits for it. */
+  /** Whether the share is sealed to this node's current one-time key for the dealing. */
   isAwaited({ proposal, sealingKey }: SealedShare): boolean {
     return this.#sealingKeys.get(proposal)?.publicKey === sealingKey;
   }
 
-  /** Whether the dealing is over by this node's clock, and by any other that is set right. */
+  /** Whether the dealing has expired by this node's clock, and by every clock within the tolerance. */
   isOver({ record }: KeyEntry): boolean {
     const { now, clockToleranceMs } = this.#options;
     return now() > expiryOf(record.proposal) + clockToleranceMs;
   }
 
-  /** A new one-time key for the dealing: its public half, base64url. */
+  /** Generates a one-time key for the dealing, and returns its public key in base64url. */
   async prepare(entry: KeyEntry): Promise<string> {
     const sealingKey = await createSealingKey();
     this.#sealingKeys.set(entry.record.dealing.hash, sealingKey);
@@ -90,7 +90,7 @@ export class ShareIntake {
     }
   }
 
-  /** An elliptic key's public key stands among the numbers that each dealing has of its own. */
+  /** Each dealing of an elliptic-curve key states the public key again, so it must be compared. */
   #requireSamePoint(entry: KeyEntry): void {
     const present = this.#options.directory.find(entry.record.keyId) ?? entry;
     const [before, now] = [present, entry].map((one) => Buffer.from(one.key().point ?? []));
@@ -102,15 +102,15 @@ export class ShareIntake {
   #requireRoom(token: string): void {
     const { store, directory } = this.#options;
     const own = store.keys.filter((key) => directory.find(key)?.record.proposal.token === token);
-    // As in `FairRoom`: each token may have as many as are left free.
+    // As in `FairQuota`: each token may use as much as remains free.
     if (own.length < maxKeys - store.keys.length) return;
     const text = `this node holds ${store.keys.length} key shares, and token ${token} has reached its quota`;
     throw new HsmError("ERR_REFUSED_BY_POLICY", text);
   }
 
   /**
-   * @throws HsmError `ERR_UNKNOWN_SENDER`, `ERR_CONFLICT` unless the share is sealed by the proposer
-   * for this node's part in this very dealing
+   * @throws HsmError `ERR_UNKNOWN_SENDER`, `ERR_CONFLICT` unless the share comes from the proposer, and is for
+   * this dealing and this node's party
    */
   requireFor({ record, party }: KeyEntry, sealed: SealedShare): void {
     const { proposal, dealing } = record;
@@ -133,8 +133,8 @@ export class ShareIntake {
   }
 
   /**
-   * The one-time key of a sealed share, which serves once.
-   * @throws HsmError `ERR_CONFLICT` for a key from before this process: it has asked for another one
+   * Removes and returns the one-time key of a sealed share.
+   * @throws HsmError `ERR_CONFLICT` for a key from an earlier run, which this process has replaced
    */
   takeSealingKey({ proposal, sealingKey }: SealedShare): SealingKey {
     const oneTime = this.#sealingKeys.get(proposal);
@@ -150,8 +150,8 @@ export class ShareIntake {
 }
 
 /**
- * The share in clear, which the caller erases.
- * @throws HsmError `ERR_INVALID_KEY_SHARE` unless it opens and is this party's share of the key
+ * Returns the plaintext share, which the caller erases.
+ * @throws HsmError `ERR_INVALID_KEY_SHARE` unless it decrypts and is this party's share of the key
  */
 export async function openShare(
   entry: KeyEntry,

@@ -53,7 +53,7 @@ export class ShareWatch {
     return this.#verdicts.get(entry)?.isDamaged === true;
   }
 
-  /** Checks the next `count` shares in turn. Joins a pass that is under way. Never rejects. */
+  /** Checks the next `count` shares in turn. Joins a pass that is in progress. Never rejects. */
   check(count: number = Infinity): Promise<void> {
     return (this.#checking ??= this.#pass(count).finally(() => (this.#checking = undefined)));
   }

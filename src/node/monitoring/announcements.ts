@@ -1,4 +1,4 @@
-/** @module What a node says of itself: that it has started, that it lives, what it ignored. */
+/** @module Publishes a node's status: its start, its heartbeats, and the counts of ignored messages. */
 import type { NodeIgnored, NodeStarted } from "../../streams/audit-events.js";
 import type { SignedMessage } from "../../streams/envelope.js";
 import { formatVersion } from "../../streams/fields.js";
@@ -16,9 +16,9 @@ export interface AnnouncementOptions extends PulseOptions {
   readonly health: Pick<Health, "report" | "check">;
 }
 
-/** Who has just come hears after so many seconds what a node can do. */
+/** A new subscriber learns the node's capabilities within this many heartbeats. */
 const beatsPerSkills = 5;
-/** Of roll calls between two beats so many are answered; who comes later waits for beats. */
+/** Status probes answered between two heartbeats. Further callers must wait for a regular heartbeat. */
 const mostCalls = 4;
 
 export class Announcements {
@@ -42,7 +42,7 @@ export class Announcements {
     await this.#say(event);
   }
 
-  /** Resolves when the stream has it, at once when nothing was ignored. */
+  /** Resolves when the stream has stored the event, or at once if nothing was ignored. */
   async sayIgnored(): Promise<void> {
     const counts = this.#options.ignored.take();
     if (counts.length === 0) return;
@@ -58,12 +58,12 @@ export class Announcements {
     this.#pulse.report(this.#options.health.report);
     this.#lastTwo = [...this.#lastTwo.slice(-1), this.#pulse.beat(conditionOf(figures))];
     this.#calls = 0;
-    // Beside the other, for it lives.
+    // Sent in addition to the normal heartbeat, because the node is still alive.
     if (isUnheard) this.#pulse.beat({ ...conditionOf(figures), lacks: "streams" });
     if (skills.length > 0 && this.#beats++ % beatsPerSkills === 0) this.#pulse.showSkills(skills);
   }
 
-  /** Under a server.conf that lets no node hear them, callers wait for beats. */
+  /** If server.conf does not let nodes subscribe to probes, callers wait for regular heartbeats instead. */
   answerRollCalls(): void {
     this.#options.connection.subscribe(rollCall, {
       callback: (error) => {
@@ -72,7 +72,7 @@ export class Announcements {
     });
   }
 
-  /** With a beat of a second ago or more, so that the caller knows a rate without waiting. */
+  /** Also resends a heartbeat that is at least a second old, so that the caller can compute a rate at once. */
   #answer(): void {
     const [earlier] = this.#lastTwo;
     const figures = this.#options.figures();
@@ -83,7 +83,9 @@ export class Announcements {
     void this.#reportAnew();
   }
 
-  /** The caller of a roll call may just have changed something, and listens a little longer than the answers take. */
+  /**
+   * The caller may have just changed something, so check again. It keeps listening briefly after the replies.
+   */
   async #reportAnew(): Promise<void> {
     const { health, connection } = this.#options;
     if ((await health.check()) && !connection.isClosed()) this.#pulse.report(health.report);
@@ -104,5 +106,5 @@ function conditionOf({ queued, activeKeys, software, signed, halted }: NodeFigur
   return { queued, activeKeys, software, signed, ...(halted === undefined ? {} : { halted }) };
 }
 
-/** The journal gives a message its place in the chain. */
+/** The journal adds the hash chain's fields. */
 type Unchained<T extends { n: number; prev: string }> = Omit<T, "n" | "prev">;

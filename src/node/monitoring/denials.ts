@@ -1,4 +1,4 @@
-/** @module What NATS has refused this node's login, and what each refusal stops. */
+/** @module Tracks the operations that NATS has denied this node's login, and the effect of each denial. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { PermissionViolationError, type NatsConnection } from "nats";
 import { isConnected } from "../../streams/connection.js";

@@ -1,4 +1,7 @@
-/** @module What a node says while it waits for room on its disk: that it is there, and what it lacks. */
+/**
+ * @module Sends heartbeats while the node waits for disk space, to show that it is running and why it does not
+ * sign.
+ */
 import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { describeError } from "../../errors.js";
@@ -8,7 +11,10 @@ import { softwareVersion } from "../../package.js";
 import { connectUnlessStopped, type BrokerOptions } from "../broker.js";
 import { beatMs, Pulse } from "./heartbeats.js";
 
-/** Until `signal` says so. Does not throw: the node waits as well unheard. */
+/**
+ * Runs until `signal` fires. Never throws, because the node must keep waiting even if it cannot send
+ * heartbeats.
+ */
 export async function beatWithoutRoom(
   options: BrokerOptions & { readonly key: IdentityKey },
 ): Promise<void> {

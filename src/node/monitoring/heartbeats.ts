@@ -1,4 +1,6 @@
-/** @module A node's heartbeats: signed, and not stored. Only who listens now learns of them. */
+/**
+ * @module Signs and sends a node's heartbeats. They are not stored, so only current subscribers receive them.
+ */
 import type { NatsConnection } from "nats";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import type {
@@ -16,14 +18,14 @@ export const beatMs = 1000;
 
 export interface PulseOptions {
   readonly node: string;
-  /** Tells the lives of a node apart: 16 random bytes, base64url. */
+  /** Identifies this run of the node: 16 random bytes, base64url. */
   readonly boot: string;
   readonly key: IdentityKey;
   readonly connection: NatsConnection;
   readonly now: () => number;
 }
 
-/** What a beat says beside who beats, and when. */
+/** The fields of a heartbeat that describe the node's state. */
 export type Condition = Omit<Heartbeat, "version" | "node" | "boot" | "beat" | "time">;
 
 export class Pulse {
@@ -38,7 +40,7 @@ export class Pulse {
     return this.#say({ ...this.#head(), beat: this.#beats++, ...condition });
   }
 
-  /** Between two beats. It has the number of the last one, for numbers tell how long a node is up. */
+  /** Sends an extra heartbeat. It repeats the last number, because readers derive the uptime from that. */
   beatBetween(condition: Condition): void {
     this.#say({ ...this.#head(), beat: Math.max(0, this.#beats - 1), ...condition });
   }

@@ -1,14 +1,13 @@
 /**
- * @module Messages that are not worth an answer: junk, forgeries, what comes too late. They are
- * counted by code and told at most once a minute, so that a flood of them is visible and yet no
- * flood of our own.
+ * @module Counts the messages that get no answer: malformed, forged or late ones. The counts are reported by
+ * error code at most once a minute, so that a flood is visible without being amplified.
  */
 import type { HsmErrorCode } from "../../errors.js";
 import type { Logger } from "../../log.js";
 import { Counts } from "../../metrics/measures.js";
 
 export class IgnoredMessages {
-  /** Since the start, what was told included. */
+  /** Counts since the start, including those already reported. */
   readonly total: Counts<HsmErrorCode> = new Counts();
   readonly #counts = new Map<HsmErrorCode, number>();
   readonly #log: Logger;
@@ -23,7 +22,7 @@ export class IgnoredMessages {
     this.#log.debug({ event: "message-ignored", code, why }, "message ignored");
   }
 
-  /** "CODE count" each since the last call; empty when nothing was ignored. */
+  /** Returns "CODE count" for each code since the last call, and resets those counts. */
   take(): string[] {
     const counts = [...this.#counts].map(([code, count]) => `${code} ${count}`);
     this.#counts.clear();

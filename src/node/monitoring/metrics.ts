@@ -1,11 +1,13 @@
-/** @module What a node tells monitoring: each figure with its name and a sentence. docs/metrics.md is made from this. */
+/** @module A node's metrics, with their names and help texts. docs/metrics.md is generated from them. */
 import { labelled, type Metric } from "../../metrics/open-metrics.js";
 import { shareCauses } from "../../streams/beats.js";
 import { faultCodes } from "../../streams/faults.js";
 import { lastsMs } from "../../streams/room.js";
 import type { NodeFigures } from "./snapshot.js";
 
-/** `figures`: undefined until the node serves. `ends`: of its certificates, in milliseconds since 1970. */
+/**
+ * `snapshot` is undefined until the node serves. `expiries` are its certificates', in milliseconds since 1970.
+ */
 export function nodeMetrics(
   name: string,
   figures: NodeFigures | undefined,

@@ -17,9 +17,9 @@ import { allRequests, streamNames, type StreamName } from "../../streams/subject
 const answerMs = 3000;
 /** A stage is stalled if work has waited for this long while nothing was finished. */
 const stalledMs = 8000;
-/** A leader hears from each replica every second. */
+/** A leader is in contact with each replica every second. */
 const silentNanos = 5e9;
-/** NATS logs each refused question, so the node rarely repeats one. */
+/** NATS logs each denied request, so the node rarely repeats one. */
 const askAgainMs = 3_600_000;
 const recreate = "(docs/troubleshooting.md, “Recreate a node's consumer”)";
 
@@ -59,7 +59,7 @@ export class PathWatch {
     this.#options = options;
   }
 
-  /** Joins a check that is under way. Never rejects. */
+  /** Joins a check that is in progress. Never rejects. */
   check(): Promise<void> {
     return (this.#checking ??= this.#check().finally(() => (this.#checking = undefined)));
   }

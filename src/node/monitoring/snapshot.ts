@@ -1,6 +1,5 @@
 /**
- * @module One picture of this node. Its heartbeat, which `thsm status` shows, and its metrics are taken from here, so that
- * they say the same numbers.
+ * @module A snapshot of this node's state. Heartbeats and metrics are both derived from it, so that they agree.
  */
 import type { NatsConnection } from "nats";
 import type { HsmErrorCode } from "../../errors.js";
@@ -25,27 +24,27 @@ export interface NodeFigures {
   readonly software: string;
   readonly skills: readonly Skill[];
   readonly isConnected: boolean;
-  /** Why it signs nothing; undefined while it does. */
+  /** Why the node refuses to sign, if it does. */
   readonly halted: string | undefined;
   /** Inputs that wait for a thread. */
   readonly queued: number;
-  /** Signature shares made since it started. */
+  /** Signature shares computed since the start. */
   readonly signed: number;
-  /** Active keys that it has a part in, and how many of them are of which epoch. */
+  /** The active keys that include this node: in total, and by epoch. */
   readonly activeKeys: number;
   readonly epochs: ReadonlyMap<number, number>;
-  /** Shares that it keeps although they do not sign, by the cause. */
+  /** Shares that are kept but do not sign, by cause. */
   readonly keptShares: ReadonlyMap<string, number>;
-  /** Since it started: answers by their kind, of refusals by the code; and messages that were not worth one. */
+  /** Counts since the start: answers by kind (refusals by error code), and ignored messages by error code. */
   readonly answers: ReadonlyMap<string, number>;
   readonly ignored: ReadonlyMap<HsmErrorCode, number>;
-  /** What is on its disk and not yet on its stream. */
+  /** Journaled messages that are not yet on their streams. */
   readonly unpublished: number;
-  /** A stream has taken nothing from it for a while. */
+  /** Publishing to a stream keeps failing. */
   readonly isUnheard: boolean;
-  /** Where the time of an answer goes, in the order of the stages. */
+  /** Latency of each stage of an answer, in stage order. */
   readonly stages: Readonly<Record<NodeStage, Histogram>>;
-  /** Of the streams that it acts on. */
+  /** Usage of THSM_REQ and THSM_KEY. */
   readonly streams: ReadonlyMap<string, Room>;
   readonly health: HealthFigures;
 }
@@ -58,7 +57,7 @@ export interface HealthFigures {
   readonly serversAway: number | undefined;
 }
 
-/** In a thread, or waiting for one; to the disk; to the stream. */
+/** Signing (including the wait for a thread), writing the journal, and publishing to the stream. */
 export type NodeStage = "sign" | "journal" | "publish";
 
 export interface NodeParts {

@@ -1,6 +1,6 @@
 /**
- * @module One answer a request. Remembers what was answered until the request has expired for
- * certain, so that a request that is delivered again gets the same bytes and never a second answer.
+ * @module Ensures one answer per request. Each answer is remembered until its request has certainly expired, so
+ * a redelivered request gets the same bytes again.
  */
 import { parseJson } from "../../validation/validate.js";
 import { parseSubject, streamNames } from "../../streams/subjects.js";
@@ -12,8 +12,8 @@ export interface GivenAnswer {
   /** Hash of the request message. */
   readonly request: string;
   /**
-   * What was said, undefined when the request was not worth an answer; once it is published, where
-   * the journal has it: memory does not grow with the size of answers.
+   * The pending journal entry, which is undefined if the request was ignored. Once the answer is published,
+   * only its location in the journal is kept, so that memory use does not depend on the size of answers.
    */
   readonly said: Promise<JournalEntry | undefined> | Place;
   /** Forgotten after this, by this node's clock. */
@@ -22,23 +22,23 @@ export interface GivenAnswer {
 
 type Named = Pick<SignRequest, "client" | "session" | "rid">;
 
-/** How many refusals of requests that expire too far ahead are remembered: anybody can ask for many of them. */
+/** Limits the remembered refusals of requests that expire too far ahead, because any client can send many. */
 const maxFar = 10_000;
 
-/** A client's requests have ids of their own; two with one id are one client's fault, and the first has the answer. */
+/** Request ids are scoped to a client's session. If a client reuses one, only the first request is answered. */
 export function requestName({ client, session, rid }: Named): string {
   return `${client}.${session}.${rid}`;
 }
 
-/** By the request's name. */
+/** Keyed by `requestName`. */
 export class Answers {
   readonly #answers = new Map<string, GivenAnswer>();
-  /** Those of `#answers` whose requests outlive all that are signed, the oldest first. */
+  /** The names in `#answers` whose requests exceed the maximum lifetime, oldest first. */
   readonly #far = new Set<string>();
 
   /**
-   * Takes up the answers that a former life left in its journal. How long those requests live is
-   * not on record, so `lifetimeMs` is the longest that any may.
+   * Restores the answers of earlier runs from the journal. It does not record when their requests expire, so
+   * `lifetimeMs` must be the maximum lifetime.
    */
   async restore(journal: Journal, now: number, lifetimeMs: number): Promise<void> {
     const entries = journal.read({
@@ -62,7 +62,7 @@ export class Answers {
     this.#answers.set(name, answer);
   }
 
-  /** `set`, for a request that expires further ahead than any that is signed. */
+  /** As `set`, for a request that exceeds the maximum lifetime. */
   setFar(name: string, answer: GivenAnswer): void {
     this.set(name, answer);
     this.#far.add(name);

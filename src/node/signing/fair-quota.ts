@@ -1,7 +1,7 @@
 /**
- * @module Room that owners share without an allotment: each may have as much as is left free when it has it (the
- * "dynamic threshold" of Choudhury and Hahne, 1998). One alone gets half, and however many want more than there is,
- * the next one still finds room.
+ * @module Shares a capacity among owners without fixed allotments: each may use as much as then remains free
+ * (the "dynamic threshold" of Choudhury and Hahne, 1998). A single owner gets half, and a newcomer still finds
+ * capacity however many others are at their limits.
  */
 export class FairRoom {
   readonly #size: number;
@@ -16,7 +16,7 @@ export class FairRoom {
     return this.#total;
   }
 
-  /** Takes the amount, or nothing: false when it is more than the owner's part. */
+  /** Takes the whole amount, or returns false if that would exceed the owner's quota. */
   take(owner: string, amount: number): boolean {
     const own = this.#taken.get(owner) ?? 0;
     if (own + amount > this.#size - this.#total) return false;

@@ -1,6 +1,6 @@
 /**
- * @module What this node agrees to sign. Pure: a request, the key as its events tell, the cluster and
- * the clock in; the reason of a refusal out.
+ * @module The checks that decide whether this node signs a request. They are pure functions of the request, the
+ * key's record, the cluster and the clock, and throw the reason for a refusal.
  */
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
@@ -16,13 +16,13 @@ export interface Clock {
 }
 
 /**
- * Whether the request may be answered now.
+ * Checks the request's expiry time.
  * @throws HsmError `ERR_EXPIRED`, also for one that expires too far ahead
  */
 export function requireTimely({ expires }: SignRequest, clock: Clock): void {
   const { now, storedAt, maxRequestLifetimeMs } = clock;
   const left = Date.parse(expires) - now;
-  // Written so that a date that does not exist fails too.
+  // Written so that an invalid date (NaN) fails too.
   if (left > 0 && left <= maxRequestLifetimeMs) return;
   throw new HsmError(
     "ERR_EXPIRED",
@@ -31,7 +31,7 @@ export function requireTimely({ expires }: SignRequest, clock: Clock): void {
   );
 }
 
-/** The server's clock is the third: a guess for people, and nothing is decided by it. */
+/** Uses the server's clock to guess whose clock is wrong. This affects only the error message. */
 function suspect(leftWhenStored: number, drift: number, clock: Clock): string {
   if (leftWhenStored > 0 && leftWhenStored <= clock.maxRequestLifetimeMs) {
     return (
@@ -43,7 +43,7 @@ function suspect(leftWhenStored: number, drift: number, clock: Clock): string {
 }
 
 /**
- * Whether this client may have this signed with this key.
+ * Checks that this client may sign these inputs with this key.
  * @throws HsmError `ERR_UNKNOWN_KEY`, `ERR_KEY_NOT_ACTIVE`, `ERR_REFUSED_BY_POLICY`
  */
 export function requireAllowed(request: SignRequest, key: KeyEntry, cluster: Cluster): void {

@@ -1,6 +1,6 @@
 /**
- * @module How fast a key may sign, as its record says: a bucket of signatures for each key, full at first
- * and refilled evenly. Kept on disk, so that a restart does not fill it.
+ * @module Enforces each key's rate limit with a token bucket, which starts full and refills evenly. The bucket
+ * is kept on disk, so that a restart does not refill it.
  */
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
@@ -16,10 +16,13 @@ import { parseJson, validated } from "../../validation/validate.js";
 import { IsNumber, Min } from "../../validation/validators.js";
 import type { KeyEntry } from "../keys/key-directory.js";
 
-/** Part of a bucket that is written off on disk at once: what a crash costs, and how rarely we sync. */
+/**
+ * A bucket is debited on disk in this many portions. Larger portions need fewer syncs, but lose more in a
+ * crash.
+ */
 const portions = 20;
 
-/** A bucket as a file holds it. */
+/** A bucket in its file format. */
 class SavedBucket {
   @IsNumber() @Min(0) readonly left!: number;
   @IsTime() readonly time!: string;
@@ -28,11 +31,11 @@ class SavedBucket {
 interface Bucket {
   readonly limit: number;
   readonly periodMs: number;
-  /** As on disk: not yet handed out to this process. */
+  /** Signatures that this process has not reserved yet. */
   left: number;
-  /** Written off on disk, and not yet used. */
+  /** Signatures that are debited on disk, but not yet used. */
   inHand: number;
-  /** When `left` was right, by the process's own clock, which nobody sets. */
+  /** When `left` was last refilled, by the monotonic clock. */
   atMs: number;
 }
 
@@ -40,7 +43,7 @@ export class RateLimits {
   readonly #directory: string;
   readonly #now: () => number;
   readonly #buckets = new Map<string, Bucket>();
-  /** The tail of each key's chain: its takings never overlap. */
+  /** The tail of each key's promise chain, which serializes its `take` calls. */
   readonly #tails = new Map<string, Promise<void>>();
   /** Keys whose file could not be read or written at the last attempt. */
   readonly #failing = new Set<string>();
@@ -50,7 +53,7 @@ export class RateLimits {
     this.#now = now;
   }
 
-  /** `now`: the machine's clock, which counts only from one life of the node to the next. */
+  /** `now` is the wall clock, which is used only to measure the time between runs of the node. */
   static async open(dataDir: string, now: () => number): Promise<RateLimits> {
     const directory = join(dataDir, "rates");
     await mkdir(directory, { recursive: true, mode: 0o700 });
@@ -59,15 +62,15 @@ export class RateLimits {
   }
 
   /**
-   * Takes so many signatures out of the key's bucket. Does nothing for a key without a limit.
-   * @throws HsmError `ERR_RATE_LIMITED` when there are fewer, and takes none
+   * Takes `signatures` from the key's bucket. Does nothing for a key without a limit.
+   * @throws HsmError `ERR_RATE_LIMITED`, without taking any, if the bucket has too few
    */
   async take({ record }: KeyEntry, signatures: number): Promise<void> {
     const { key, rateLimit, ratePeriodSeconds } = record.proposal;
     if (rateLimit === undefined || ratePeriodSeconds === undefined) return;
     const before = this.#tails.get(key) ?? Promise.resolve();
     const taken = before.then(() => this.#takeFrom(key, rateLimit, ratePeriodSeconds, signatures));
-    // Who is refused hears of it; the next one need not.
+    // A refusal reaches its own caller, and must not fail the next call.
     this.#tails.set(
       key,
       taken.catch(() => undefined),
@@ -86,7 +89,7 @@ export class RateLimits {
     return now.left + now.inHand < 1 ? "rate-limited" : undefined;
   }
 
-  /** The key is no more. */
+  /** Removes the bucket of an erased key. */
   async forget(key: string): Promise<void> {
     await this.#tails.get(key);
     this.#tails.delete(key);
@@ -139,7 +142,7 @@ export class RateLimits {
     const bytes = await readIfPresent(this.#path(key));
     if (bytes === undefined) return { ...bucket, atMs: performance.now() };
     const { left, time } = validated(SavedBucket, parseJson(bytes), "ERR_INVALID_CONFIG");
-    // A clock that was set back gives nothing, one that was set forward a full bucket at most.
+    // A clock that was set back adds nothing. One that was set forward fills the bucket at most once.
     const agoMs = Math.max(0, this.#now() - Date.parse(time));
     return { ...bucket, left, atMs: performance.now() - agoMs };
   }

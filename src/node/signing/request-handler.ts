@@ -1,6 +1,6 @@
 /**
- * @module From a stored request to its one answer: who asks, for what, with which key; shares or a
- * refusal with its reason; journal, stream, acknowledgement, in that order.
+ * @module Answers each stored request once, with signature shares or a refusal. The answer is journaled, then
+ * published, and only then is the request acknowledged.
  */
 import { describeError, HsmError, RoundError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
@@ -35,8 +35,8 @@ import type { PoolKey, ShareJob, SigningPool } from "./signing-pool.js";
 const retryMs = 1000;
 const longestReason = 400;
 /**
- * Requests whose acknowledgement waits for their answer. The server delivers no more while `max_ack_pending` of them are
- * open: this is less, so that others' come through.
+ * Limits the requests that are unacknowledged until answered. It is below `max_ack_pending`, at which the
+ * server stops delivering, so that other tokens' requests still arrive.
  */
 const maxOpen = 1000;
 
@@ -56,7 +56,9 @@ export interface RequestHandlerOptions {
   readonly maxRequestLifetimeMs: number;
   readonly clockToleranceMs: number;
   readonly guard: Pick<HistoryGuard, "glance" | "see" | "sure" | "require" | "breach">;
-  /** Requests up to this one were stored before the start. By number: the server's clock is another one. */
+  /**
+   * The last request stored before the node started. A sequence number, because the server's clock may differ.
+   */
   readonly requestsBefore: number;
   readonly checkpoints: Pick<Checkpoints, "requireSigned">;
   /** Reads THSM_KEY to its end. */
@@ -64,14 +66,14 @@ export interface RequestHandlerOptions {
   readonly now: () => number;
 }
 
-/** What an answer says, apart from whom it answers. */
+/** The fields of an answer that do not identify the request. */
 type Content = Pick<
   ShareMessage,
   "kind" | "shares" | "heard" | "proofs" | "code" | "reason" | "missing"
 >;
 
 export class RequestHandler {
-  /** What requests were answered with: their kind, of refusals the code. */
+  /** Answers by kind, and refusals by error code. */
   readonly answers: Counts = new Counts();
   readonly #options: RequestHandlerOptions;
   readonly #inWork = new Set<Promise<void>>();
@@ -81,7 +83,7 @@ export class RequestHandler {
     this.#options = options;
   }
 
-  /** Takes a request; many are handled side by side. */
+  /** Starts to handle a request. Requests are handled concurrently. */
   handle(delivery: Delivery): void {
     const work = this.#handle(delivery).catch((error: unknown) => {
       const { log } = this.#options;
@@ -95,7 +97,7 @@ export class RequestHandler {
     void work.then(() => this.#inWork.delete(work));
   }
 
-  /** Resolves when everything taken is answered and on its stream. */
+  /** Resolves when all accepted requests are answered, and the answers are stored. */
   async idle(): Promise<void> {
     while (this.#inWork.size > 0) await Promise.all(this.#inWork);
   }
@@ -124,7 +126,7 @@ export class RequestHandler {
     }
     const owner = this.#ownerOf(request);
     const isOpen = this.#open.take(owner, 1);
-    // What is beyond its token's part is not delivered again after a crash. Its client asks another node then.
+    // A request over its token's quota is not redelivered after a crash. Its client then asks another node.
     if (!isOpen) delivery.ack();
     try {
       await this.#answerOnce(message, request);
@@ -139,7 +141,7 @@ export class RequestHandler {
     const name = requestName(request);
     const answer = this.#answer(message, request);
     const said = answer.then((one) => one?.entry);
-    // Who waits for it hears of a failure; so does this delivery, below.
+    // Avoids an unhandled rejection. The failure is thrown below, and to any redelivery that awaits the entry.
     said.catch(() => undefined);
     const { until, isFar } = this.#lifeOf(request);
     const remember = (what: GivenAnswer["said"]): void => {
@@ -159,7 +161,7 @@ export class RequestHandler {
     }
   }
 
-  /** The key's token: its requests share what this node has to give. */
+  /** The owner for quotas and scheduling, which is the key's token. */
   #ownerOf({ key, client }: SignRequest): string {
     return this.#options.directory.find(key)?.record.proposal.token ?? `client ${client}`;
   }
@@ -168,7 +170,7 @@ export class RequestHandler {
     obstacle(() => verifySender(this.#options.cluster, message, readRequest(message), "client")) ===
     undefined;
 
-  /** Many requests ask other parties. Those cost neither a validation nor a signature check. */
+  /** Many requests address only other parties. They are skipped without validation or a signature check. */
   #isOthers(plain: unknown): boolean {
     if (typeof plain !== "object" || plain === null || !("key" in plain) || !("parties" in plain)) {
       return false;
@@ -179,7 +181,7 @@ export class RequestHandler {
     return key !== undefined && Array.isArray(plain.parties) && !plain.parties.includes(key.party);
   }
 
-  /** The same request again: the same bytes again, never a second answer. */
+  /** A redelivered request gets the same bytes again, never a second answer. */
   async #repeat(given: GivenAnswer, delivery: Delivery): Promise<void> {
     const { ignored, outbox } = this.#options;
     const { message } = delivery;
@@ -195,7 +197,7 @@ export class RequestHandler {
     delivery.ack();
   }
 
-  /** Undefined when the request is not worth an answer. */
+  /** Undefined if the request is ignored. */
   async #answer(message: StoredMessage, request: SignRequest): Promise<Said | undefined> {
     const { cluster, directory, catchUp, guard, ignored, outbox, node } = this.#options;
     try {
@@ -207,19 +209,19 @@ export class RequestHandler {
     }
     const seen = guard.see(message);
     if (seen === "copy") {
-      // Its first copy had its answer, or none. Another one would be a second answer.
+      // The original has been handled, so answering the copy could produce a second answer.
       ignored.count("ERR_CONFLICT", `request ${message.seq} is a duplicate of an earlier one`);
       return undefined;
     }
     let key = directory.find(request.key, request.epoch);
-    // In a history that is broken there is nothing to catch up with.
+    // Catching up is pointless if the audit log was altered.
     const isLate = key === undefined || key.state === "proposed";
     if (isLate && guard.breach === undefined) {
-      // Its events may be on the stream and not yet here.
+      // The key's events may be stored but not yet applied here.
       await catchUp();
       key = directory.find(request.key, request.epoch);
     }
-    // Who asks for an epoch that there is not is told so.
+    // A request for an unknown epoch gets a refusal instead of being ignored.
     key ??= directory.find(request.key);
     if (key === undefined || !key.isAuthorised) {
       ignored.count("ERR_UNKNOWN_KEY", `request for unknown key ${request.key}`);
@@ -228,7 +230,8 @@ export class RequestHandler {
     if (!request.parties.includes(key.party)) return undefined;
     const isNew = seen === "new" && message.seq > this.#options.requestsBefore;
     if (!isNew && this.#isOver(message, request)) {
-      // It expired while this node or the broker was away: nobody waits to hear why, and it may have had its answer.
+      // It expired while this node or NATS was down. No client is waiting, and it may have been answered
+      // already.
       ignored.count("ERR_EXPIRED", `the request expired at ${request.expires}`);
       return undefined;
     }
@@ -274,11 +277,11 @@ export class RequestHandler {
     try {
       await guard.sure();
       check();
-      // A key signs its test once, before anybody may use it.
+      // The single test signature before activation does not count towards the rate limit.
       if (request.kind !== "test") await rates.take(key, request.inputs.length);
       const threshold = key.key();
       if (threshold.needsRound && !isNew) {
-        // This node may have spoken about it. What it would need to sign was in its memory only.
+        // This node may have sent its round message already, and the round's secrets were only in memory.
         throw new RoundError(
           [],
           "this node may already have started a round for this request: send a new request",
@@ -297,7 +300,8 @@ export class RequestHandler {
         ...(isProven ? { proof } : {}),
         obstacle: () => obstacle(check),
       });
-      // The key may have died, the request expired, and history broken, while the threads worked.
+      // While the threads worked, the key may have been destroyed, the request expired, or the audit log
+      // altered.
       await guard.sure();
       check();
       return {
@@ -309,7 +313,7 @@ export class RequestHandler {
     } catch (error) {
       if (error instanceof HsmError) {
         const { code, message: text } = error;
-        // The share in memory is not the one that was dealt: it is of no use any more, and its disk may be next.
+        // The share in memory is corrupt and unusable, and the copy on disk may be at risk too.
         if (code === "ERR_INVALID_KEY_SHARE")
           log.error(
             { event: "stopped", key: request.key, error: text },
@@ -335,7 +339,9 @@ export class RequestHandler {
     }
   }
 
-  /** Shares of a request that was let in; for some keys after a round with the other parties. */
+  /**
+   * Computes the shares for an admitted request, after a round with the other parties if the scheme needs one.
+   */
   async #sign(
     { hash }: StoredMessage,
     { kind, parties, expires }: SignRequest,
@@ -368,14 +374,14 @@ export class RequestHandler {
         { event: "cannot-load-key-share", key: key.record.keyId, error: describeError(cause) },
         "cannot load key share",
       );
-      // The sentence of the cause names files of this machine.
+      // The cause's message names local files, so it is not sent to the client.
       throw new HsmError("ERR_INTERNAL", "this node cannot read its key share", { cause });
     }
   }
 
   /**
-   * Whether a request that comes again has expired, or was refused because it expired too far ahead: an answer that is
-   * forgotten must not be followed by another one.
+   * Whether a redelivered request has expired, or was refused because it expired too far ahead. Its answer may
+   * have been forgotten, and must not be followed by another.
    */
   #isOver(message: StoredMessage, { expires }: SignRequest): boolean {
     const { now, maxRequestLifetimeMs, clockToleranceMs } = this.#options;
@@ -383,11 +389,11 @@ export class RequestHandler {
     return !(Date.parse(expires) > now()) || longest < now();
   }
 
-  /** Until when its answer is remembered. */
+  /** How long to remember the request's answer. */
   #lifeOf(request: SignRequest): { until: number; isFar: boolean } {
     const { now, maxRequestLifetimeMs, clockToleranceMs } = this.#options;
     const expires = Date.parse(request.expires);
-    // A date that does not exist is never over.
+    // An invalid date never expires.
     const until = Number.isNaN(expires) ? Infinity : expires + clockToleranceMs;
     return { until, isFar: until > now() + maxRequestLifetimeMs + clockToleranceMs };
   }

@@ -1,4 +1,4 @@
-/** @module Signing with a key whose parties speak to each other first: between the checks of a request and its shares. */
+/** @module Computes signature shares for schemes whose parties first exchange a round of messages. */
 import { fromBase64url } from "../../util/encoding.js";
 import { receiptOf } from "../../streams/rounds.js";
 import type { RoundCall, Rounds } from "./rounds.js";
@@ -6,11 +6,14 @@ import type { ShareJob, SigningPool } from "./signing-pool.js";
 import type { Signed } from "./signers.js";
 
 export interface SignedTogether extends Signed {
-  /** Who signed the words that it rests on: a receipt of each party, in their order. */
+  /** A receipt for each round message that the shares depend on, in party order. */
   readonly heard: readonly string[];
 }
 
-/** @throws RoundError when the round fails, and what the pool throws: nothing is left of what was begun then */
+/**
+ * @throws RoundError if the round fails, and what the pool throws. The round's secrets are erased in every
+ * case.
+ */
 export async function signTogether(
   { pool, rounds }: { readonly pool: SigningPool; readonly rounds: Rounds },
   job: ShareJob,
@@ -27,7 +30,7 @@ export async function signTogether(
     const signed = await pool.sign({ ...job, rounds: inputs });
     return { ...signed, heard: said.flatMap((one) => (one === undefined ? [] : [receiptOf(one)])) };
   } finally {
-    // After a failure a thread may still compute with them. What it makes then nobody gets.
+    // After a failure a thread may still be using these secrets, but its result is discarded.
     for (const { secret } of openings) secret.fill(0);
   }
 }

@@ -1,7 +1,7 @@
 /**
- * @module What this node and others tell each other before they sign together: words about a stored request, over core
- * NATS. Whoever misses some asks all who take part, and each repeats what it has heard, so that nobody can speak to some
- * and be silent to others. All is in memory only, and bounded.
+ * @module Exchanges round messages for a stored request over core NATS. A node that lacks some asks all
+ * participants, and each relays what it has received, so a malicious node cannot send to some and withhold from
+ * others. All state is in memory, and bounded.
  */
 import type { Msg, NatsConnection } from "nats";
 import { describeError, HsmError, RoundError } from "../../errors.js";
@@ -16,20 +16,22 @@ import { formatSubject, parseSubject, wordsTo } from "../../streams/subjects.js"
 import { FairRoom } from "./fair-quota.js";
 import type { IgnoredMessages } from "../monitoring/ignored.js";
 
-/** In how many parts a node waits; at the end of each but the last it asks for what is missing. */
+/**
+ * The timeout is divided into this many intervals. After each but the last, the node asks for missing messages.
+ */
 const parts = 3;
-/** For words that arrive before their request has been read here. One sender gets at most half of it. */
+/** Memory for messages that arrive before their request. One sender gets at most half of it. */
 const maxBytes = 32 << 20;
-/** How long words are kept at most, for requests that have not come yet and for whoever still asks. */
+/** How long messages are kept at most, for requests that have not arrived yet and for nodes that still ask. */
 const keptMs = 30_000;
 /** After a node was late, the next round of the same nodes waits this multiple of that node's response time. */
 const lateFactor = 3;
-/** Per round and asker, so that one node cannot use up the questions of the others. */
+/** Per round and requesting node, so that one node cannot use up the others' allowance. */
 const mostQuestions = 10;
 
 export interface RoundsOptions {
   readonly node: string;
-  /** Names this process. */
+  /** Identifies this run of the node. */
   readonly boot: string;
   readonly key: IdentityKey;
   readonly cluster: Cluster;
@@ -40,27 +42,27 @@ export interface RoundsOptions {
 export interface RoundCall {
   /** Hash of the stored request. */
   readonly request: string;
-  /** Whom it asks: party → node, in the order of the parties. */
+  /** The participants: party → node, in party order. */
   readonly nodes: ReadonlyMap<number, string>;
-  /** This node's, one an input. */
+  /** This node's values, one per input. */
   readonly words: readonly Uint8Array[];
-  /** With the words of so many nodes it goes on, when the others are late. */
+  /** How many nodes' messages suffice if the others are late. */
   readonly enough: number;
-  /** How long the request lives. */
+  /** The request's remaining lifetime. */
   readonly leftMs: number;
 }
 
-/** All that is known here about one request. Times are of the clock that nobody sets. */
+/** The state of one request's round. Times are from the monotonic clock. */
 interface RoundState {
   readonly words: Map<string, SignedWords>;
-  /** Sender → the room that its early words take. */
+  /** Sender → the quota charged for its early message. */
   readonly charged: Map<string, number>;
-  /** The nodes that the request asks, once this node has opened the round. */
+  /** The participants, once this node has opened the round. */
   parties: ReadonlySet<string> | undefined;
-  /** When this node has said its own: it does so once. */
+  /** When this node sent its own message, which it does only once. */
   openedMs: number | undefined;
   isFailed: boolean;
-  /** What is kept is forgotten then; that this node has spoken, only with the request. */
+  /** The messages are dropped at `keptUntilMs`. That the round was opened is remembered until `untilMs`. */
   keptUntilMs: number;
   untilMs: number;
   readonly questions: Map<string, number>;
@@ -86,9 +88,9 @@ export class Rounds {
   }
 
   /**
-   * Says this node's words about a request, and resolves with everybody's, in the order of the parties; undefined for
-   * one who was late and is not needed.
-   * @throws RoundError that names who said nothing in time, or when this process has spoken about the request before
+   * Sends this node's round message, and resolves with all parties' messages in party order. An element is
+   * undefined if that party was late and is not needed.
+   * @throws RoundError that names the parties that timed out, or if this process has already opened the round
    */
   async exchange({
     request,
@@ -136,7 +138,7 @@ export class Rounds {
       await news(round, () => said().length === nodes.size, waitMs / parts);
     }
     this.#patience.learn(performance.now() - openedMs);
-    // All have begun to wait, so their questions end soon: a busy node would hold tens of megabytes for nobody.
+    // All parties have opened the round, so they stop asking soon. A busy node would waste tens of megabytes.
     if (said().length === nodes.size) round.keptUntilMs = performance.now() + mostPatienceMs;
     return [...nodes.values()].map(wordsOf);
   }
@@ -152,7 +154,7 @@ export class Rounds {
     return Math.min(wantedMs, waitLimitMs(leftMs));
   }
 
-  /** To be called now and then. */
+  /** Call this periodically. */
   forgetExpired(): void {
     const now = performance.now();
     for (const [request, round] of this.#rounds) {
@@ -187,10 +189,10 @@ export class Rounds {
   }
 
   /**
-   * The first words of a node about a request count. Words never expire, so anybody can replay them: they are taken from
-   * another `sender` than their author only for a round that this node has opened. Such a round needs no room, because
-   * the requests that this node works on are limited already.
-   * @throws HsmError for words that are dropped
+   * Only a node's first message for a request counts. Round messages never expire, so anyone can replay them. A
+   * relayed one is therefore accepted only for a round that this node has opened. Such a round is not charged
+   * to the quota, because the number of requests in progress is already limited.
+   * @throws HsmError if the message is dropped
    */
   #take(words: SignedWords, sender: string): void {
     const { body, message } = words;
@@ -207,7 +209,7 @@ export class Rounds {
     const round = this.#roundOf(body.request);
     if (isEarly) round.charged.set(sender, sizeOf(message));
     round.words.set(body.node, words);
-    // Who comes too late shows how long to wait the next time.
+    // A late message shows how long to wait next time.
     if (round.isFailed) {
       const now = performance.now();
       const tookMs = now - (round.openedMs ?? 0);
@@ -217,7 +219,7 @@ export class Rounds {
     round.onWords?.();
   }
 
-  /** Repeats all that is known to one who misses something of it. */
+  /** Relays the known messages to a node that has asked for them. */
   #answer(to: string, request: string): void {
     const round = this.#rounds.get(request);
     if (round === undefined || to === this.#options.node) return;
@@ -255,12 +257,12 @@ export class Rounds {
   }
 }
 
-/** In memory, with all that is kept beside the words: most are short. */
+/** Estimated memory use, including the overhead, which dominates for most messages. */
 function sizeOf({ payload }: SignedMessage): number {
   return payload.length + 1000;
 }
 
-/** Resolves when words have come that make it whole, and after that time at the latest. */
+/** Resolves when `isComplete` holds, or after `waitMs` at the latest. */
 function news(round: RoundState, isWhole: () => boolean, waitMs: number): Promise<void> {
   return new Promise((resolve) => {
     const end = (): void => {

@@ -1,6 +1,6 @@
 /**
- * @module What one thread signs with. Keeps a signer for each key it has met lately, because making one costs
- * as much as a signature; the secret comes from memory that all threads share.
+ * @module Computes signature shares on one thread. It caches a signer for each recently used key, because
+ * creating one costs as much as a signature. The key shares are in memory that all threads share.
  */
 import { HsmError, RoundError, type HsmErrorCode } from "../../errors.js";
 import {
@@ -22,13 +22,13 @@ export interface KeyMaterial {
 
 export type WorkerTask =
   | {
-      /** "open": to begin rounds; nothing is signed yet. */
+      /** "open" starts a round, and signs nothing yet. */
       readonly type: "sign" | "open";
       readonly handle: number;
       /** Left out for a key that the thread knows already. */
       readonly material?: KeyMaterial;
       readonly encodedMessages: readonly Uint8Array[];
-      /** The number of the first of them among the request's inputs. */
+      /** The index of the first of them among the request's inputs. */
       readonly first: number;
       readonly attempt: Attempt;
       readonly rounds: readonly Round[];
@@ -37,31 +37,31 @@ export type WorkerTask =
     }
   | { readonly type: "forget"; readonly handle: number };
 
-/** What was made of some inputs, one of each: of those kinds that were asked for. */
+/** The results, one per input. The lists that were not requested are empty. */
 export interface Signed {
   readonly shares: readonly Uint8Array[];
   readonly proofs: readonly Uint8Array[];
   readonly openings: readonly RoundOpening[];
 }
 
-/** An HsmError on its way between threads, where errors lose their class. */
+/** An HsmError as plain data, because errors lose their class between threads. */
 export interface SigningFault {
   readonly code: HsmErrorCode;
   readonly message: string;
-  /** Of a RoundError. */
+  /** Set for a RoundError. */
   readonly parties?: readonly number[];
 }
 
 /**
- * The least recently used one goes, so with more keys that sign in turns each signature costs two. So many of the largest
- * kind fit into a thread's heap (signing-pool.ts).
+ * Size of the LRU cache. If more keys sign in rotation, each signature costs twice as much. This many signers
+ * of the largest kind fit into a thread's heap (signing-pool.ts).
  */
 const maxSigners = 1024;
 
 export class Signers {
   readonly #known = new Map<number, Promise<Signer>>();
 
-  /** Undefined for a key that this thread does not know (any more): send its material. */
+  /** Returns undefined if this thread has no signer for the key. The caller must then send its material. */
   async run(task: WorkerTask): Promise<Signed | SigningFault | undefined> {
     if (task.type === "forget") {
       await this.#forget(task.handle);
@@ -98,7 +98,7 @@ export class Signers {
     if (material === undefined) return undefined;
     const signer = makeSigner(material);
     this.#known.set(handle, signer);
-    // One that cannot be made is not kept.
+    // Do not cache a failure.
     signer.catch(() => this.#known.delete(handle));
     const [oldest] = this.#known.keys();
     if (this.#known.size > maxSigners && oldest !== undefined) void this.#forget(oldest);

@@ -1,4 +1,4 @@
-/** @module The keys that are ready to sign: loaded from disk when first used, gone when erased. */
+/** @module The key shares in memory. Each is loaded from disk on first use, and removed when it is erased. */
 import { HsmError } from "../../errors.js";
 import type { KeyEntry } from "../keys/key-directory.js";
 import type { KeyStore } from "../keys/key-store.js";
@@ -11,7 +11,7 @@ export class SigningKeys {
   readonly #loaded = new Map<string, Promise<PoolKey>>();
   /** Those of `#loaded` that have finished loading. */
   readonly #ready = new WeakMap<Promise<PoolKey>, PoolKey>();
-  /** Hashes are never used again. A request that was let in before its key died may still ask for it. */
+  /** Erased dealings, whose hashes never recur. A request admitted before the erasure may still ask for one. */
   readonly #erased = new Set<string>();
 
   constructor(store: KeyStore, pool: SigningPool) {
@@ -53,7 +53,7 @@ export class SigningKeys {
     return loaded && this.#ready.get(loaded);
   }
 
-  /** As `unload`, for good. */
+  /** As `unload`, but permanent. */
   async erase(entry: KeyEntry): Promise<void> {
     this.#erased.add(entry.dealing.hash);
     await this.unload(entry);

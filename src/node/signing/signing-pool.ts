@@ -1,8 +1,8 @@
 /**
- * @module Signature shares by threads. One pool of one thread each, so that a key can be erased
- * from every thread for certain and a thread is told each key once. Owners take turns in small portions, and so do the
- * requests of each: one signature does not wait for somebody else's thousands. A cheap one that comes
- * alone is made by the main thread.
+ * @module Computes signature shares on worker threads. Each thread is its own pool, so that a key is sent to
+ * each once and can be erased from all of them. Owners, and each owner's requests, are served round-robin in
+ * small portions, so one signature never waits behind thousands. A lone cheap share is computed on the main
+ * thread.
  */
 import { fileURLToPath } from "node:url";
 import { HsmError, RoundError } from "../../errors.js";
@@ -24,14 +24,17 @@ import {
   type WorkerTask,
 } from "./signers.js";
 
-/** Portions that a thread has at once: one in work and one so that it never waits for us. */
+/** One portion in progress and one queued, so that a thread never waits for the main thread. */
 const portionsPerThread = 2;
 /**
- * A portion costs about as much as eight shares of an RSA key of 2048 bits. Handing a portion over wakes two threads:
- * with one share each, that was a fifth of the throughput.
+ * A portion costs about as much as eight RSA-2048 shares. Each handover wakes two threads, which cost a fifth
+ * of the throughput with one share per portion.
  */
 const portionPrice = 8;
-/** One share up to this price keeps the main thread for milliseconds at most; the way to another thread is a good part of it. */
+/**
+ * A share up to this price blocks the main thread for milliseconds at most, and a handover would add much to
+ * that.
+ */
 const alonePrice = 1;
 
 /** A key that the pool can sign with. */
@@ -42,21 +45,21 @@ export interface PoolKey {
 }
 
 export interface ShareJob {
-  /** Whose turn it is: the key's token. */
+  /** The key's token, for fair scheduling. */
   readonly owner: string;
   readonly key: PoolKey;
   readonly encodedMessages: readonly Uint8Array[];
   readonly attempt: Attempt;
-  /** One an input, if the key needs them. */
+  /** One per input, if the scheme needs a round. */
   readonly rounds?: readonly Round[];
   readonly proof?: ProofContext;
-  /** Asked before every portion: why the result would be of no use any more. */
+  /** Called before each portion. Returns an error if the job should be cancelled. */
   readonly obstacle: () => HsmError | undefined;
 }
 
 interface QueuedJob extends ShareJob {
   readonly type: "sign" | "open";
-  /** Most inputs that a thread gets at once. */
+  /** Maximum number of inputs that a thread gets at once. */
   readonly portion: number;
   readonly isCheap: boolean;
   readonly results: Signed[];
@@ -77,22 +80,25 @@ export class SigningPool {
   readonly signing: Histogram = new Histogram();
   readonly #threads: readonly (Thread & { readonly pool: { destroy(): Promise<void> } })[];
   readonly #main: Thread = { pool: new Signers(), handles: new Set(), inWork: 0 };
-  /** The main thread rests as long as it has signed: who comes sooner is one of several callers, and they want all cores. */
+  /**
+   * The main thread rests for as long as it has signed. An earlier job implies concurrent callers, who need all
+   * cores.
+   */
   #restsUntilMs = 0;
   /** Inputs that wait for a thread. */
   readonly #waiting: FairRoom;
-  /** By owner; the next one is first. */
+  /** By owner, in round-robin order. */
   readonly #queues = new Map<string, QueuedJob[]>();
   /**
-   * Keys with which a thread has found a fault. No thread signs with them until the node restarts: one wrong P-256
-   * answer can reveal the key, and the machine has shown that it makes them.
+   * Keys in which a thread has found a fault. No thread signs with them until the node restarts, because one
+   * wrong P-256 answer can reveal the key, and this machine has proved unreliable.
    */
   readonly #faults = new WeakMap<KeyMaterial, HsmError>();
   #signed = 0;
   #portions = 0;
   #handles = 0;
 
-  /** `maxWaiting`: inputs that may wait for a thread, those of one owner half of them. */
+  /** `maxWaiting` limits the queued inputs. One owner gets at most half of it. */
   constructor(threads: number, maxWaiting = 8192) {
     this.#waiting = new FairRoom(maxWaiting);
     const filename = fileURLToPath(new URL("signing-worker.js", import.meta.url));
@@ -103,7 +109,7 @@ export class SigningPool {
         minThreads: 1,
         maxThreads: 1,
         concurrentTasksPerWorker: portionsPerThread,
-        // A thread has little to keep; what it drops should not pile up.
+        // A thread keeps little live data, so a small heap stops garbage from accumulating.
         resourceLimits: { maxOldGenerationSizeMb: 64, maxYoungGenerationSizeMb: 4 },
       }),
       handles: new Set<number>(),
@@ -121,7 +127,7 @@ export class SigningPool {
     return { isWaiting: this.#threads.some(({ inWork }) => inWork > 0), done: this.#portions };
   }
 
-  /** Shares made so far. */
+  /** Signature shares computed so far. */
   get signed(): number {
     return this.#signed;
   }
@@ -152,8 +158,9 @@ export class SigningPool {
   }
 
   /**
-   * A share for each encoded message, and proofs when asked for.
-   * @throws HsmError `ERR_DEADLINE` when too much of the owner's waits already, the obstacle, or what signing throws
+   * Computes a share for each encoded message, and proofs if requested.
+   * @throws HsmError `ERR_DEADLINE` if the owner's queue is full, the job's `abortReason`, or what signing
+   * throws
    */
   sign(job: ShareJob): Promise<Signed> {
     return this.signing.during(this.#run("sign", job));
@@ -199,14 +206,14 @@ export class SigningPool {
     await Promise.all(this.#threads.map(({ pool }) => pool.destroy()));
   }
 
-  /** Behind everything else of its owner. */
+  /** Appends the job to its owner's queue. */
   #enqueue(job: QueuedJob): void {
     const queue = this.#queues.get(job.owner);
     if (queue === undefined) this.#queues.set(job.owner, [job]);
     else queue.push(job);
   }
 
-  /** The job whose turn it is; its owner's next turn comes after everybody else's. */
+  /** Takes the next job, and moves its owner to the back of the rotation. */
   #dequeue(): QueuedJob | undefined {
     const [next] = this.#queues;
     if (next === undefined) return undefined;
@@ -251,7 +258,7 @@ export class SigningPool {
     this.#restsUntilMs = 2 * performance.now() - beganMs;
   }
 
-  /** How many of the next inputs one thread gets: threads with nothing to do share a small request. */
+  /** The size of the next portion. A small request is divided among the idle threads. */
   #portionOf({ encodedMessages, next, portion }: QueuedJob): number {
     const left = encodedMessages.length - next;
     const idle = this.#threads.filter(({ inWork }) => inWork === 0).length;
@@ -273,7 +280,7 @@ export class SigningPool {
     try {
       const material = thread.handles.has(key.handle) ? {} : { material: key.material };
       thread.handles.add(key.handle);
-      // A thread that was replaced after a crash, or has met many keys since, has forgotten.
+      // A thread lacks the signer if it was replaced after a crash, or has evicted it.
       const signed =
         (await thread.pool.run({ ...task, ...material })) ??
         (await thread.pool.run({ ...task, material: key.material }));
@@ -298,7 +305,7 @@ export class SigningPool {
       this.#dispatch();
     }
     if (job.inWork === 0 && job.next === job.encodedMessages.length) {
-      // In the order of the inputs; portions that began elsewhere leave holes.
+      // `results` is sparse: it is indexed by each portion's first input.
       const parts = job.results.filter((part) => part !== undefined);
       job.resolve({
         shares: parts.flatMap(({ shares }) => shares),

@@ -1,7 +1,7 @@
 /**
- * @module Requests that are stored and that nobody delivers. A node's consumer has a leader of its own among the NATS
- * servers: while they elect another one, for up to ten seconds, it is silent though the stream takes requests. The node
- * reads them from the stream then. With the consumer they come again, and get the answer that they had.
+ * @module Reads requests directly from the stream while the node's consumer is silent. A consumer has its own
+ * leader, and an election can take ten seconds, during which the stream still accepts requests. The consumer
+ * later delivers the same requests, and they get the same answers.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { describeError, HsmError } from "../../errors.js";
@@ -11,13 +11,13 @@ import type { StreamReader } from "../../streams/read.js";
 import { allRequests, streamNames } from "../../streams/subjects.js";
 
 const lookMs = 100;
-/** Far fewer than a consumer delivers ahead of their acknowledgement. */
+/** Far below the consumer's limit on unacknowledged messages. */
 const maxOpen = 256;
 
 export interface UndeliveredOptions {
   readonly reader: Pick<StreamReader, "nextEntry">;
   readonly log: Logger;
-  /** Those up to this number are the consumer's alone. */
+  /** Requests up to this sequence number are left to the consumer. */
   readonly after: number;
   readonly handle: (delivery: Delivery) => void;
   readonly signal: AbortSignal;
@@ -46,13 +46,13 @@ export class UndeliveredRequests {
     return this.#mayRead;
   }
 
-  /** To be told of everything that the consumer brings. */
+  /** Call this for each message that the consumer delivers. */
   delivered(seq: number): void {
     this.#next = Math.max(this.#next, seq + 1);
     this.#isSilent = false;
   }
 
-  /** To be told whether somebody speaks for the consumer. */
+  /** Call this with whether the consumer has stopped responding. */
   silent(isSilent: boolean): void {
     this.#isSilent = isSilent;
     if (isSilent && this.#mayRead && !this.#isReading) void this.#read();
@@ -66,7 +66,7 @@ export class UndeliveredRequests {
       try {
         isNews = this.#open < maxOpen && (await this.#take());
       } catch (error) {
-        // While nobody answers, the next look asks again.
+        // If NATS is unreachable, the next poll retries.
         if (!(error instanceof HsmError) || error.code !== "ERR_BROKER_UNREACHABLE") {
           this.#mayRead = false;
           log.info(
@@ -80,11 +80,11 @@ export class UndeliveredRequests {
     this.#isReading = false;
   }
 
-  /** The next request; false when there is none. */
+  /** Handles the next request. Returns false if there is none. */
   async #take(): Promise<boolean> {
     const { reader, handle } = this.#options;
     const entry = await reader.nextEntry(streamNames.requests, allRequests, this.#next);
-    // The consumer may have brought it meanwhile.
+    // The consumer may have delivered it meanwhile.
     if (entry === undefined || entry.seq < this.#next) return entry !== undefined;
     this.#next = entry.seq + 1;
     if (!("message" in entry)) return true;

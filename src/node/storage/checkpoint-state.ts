@@ -1,6 +1,6 @@
 /**
- * @module What a node has signed about THSM_REQ, on its own disk before anybody hears of it: a node that was
- * killed, or shown another history meanwhile, signs nothing that contradicts its last checkpoint.
+ * @module The checkpoints that a node has signed. They are on disk before they are published, so the node never
+ * contradicts its last checkpoint, even after a crash or when it is shown an altered stream.
  */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -30,7 +30,7 @@ export interface CheckpointState {
   readonly tree: GrowingTree;
   /** The last checkpoints, oldest first. */
   readonly signed: readonly SignedHead[];
-  /** Why this node signs nothing any more; "" as long as it does. */
+  /** Why this node has stopped signing checkpoints, or "" if it has not. */
   readonly conflict: string;
 }
 
@@ -38,17 +38,17 @@ class StateFile {
   @Equals(1) readonly version: number = 1;
   @IsInt() @Min(0) readonly size!: number;
   @IsArray() @Matches(/^[0-9a-f]{64}$/, { each: true }) readonly subtrees!: string[];
-  /** "SIZE ROOT" each. */
+  /** Each element is "SIZE ROOT". */
   @IsArray() @Matches(/^\d{1,16} [0-9a-f]{64}$/, { each: true }) readonly signed!: string[];
   @IsString() @MaxLength(1000) readonly conflict!: string;
 }
 
-/** Of the state and of what the stream held, in a node's data directory. */
+/** The paths of the checkpoint state and of the request hashes. */
 export function checkpointFiles(dataDir: string): { state: string; requests: string } {
   return { state: join(dataDir, "checkpoints.json"), requests: join(dataDir, "requests") };
 }
 
-/** Forgets what was seen and signed: this node has no checkpoints until it is shown every request again. */
+/** Discards the checkpoint state. The node signs no checkpoints until it has received every request again. */
 export async function forgetCheckpoints(dataDir: string): Promise<void> {
   for (const path of Object.values(checkpointFiles(dataDir))) await rm(path, { force: true });
 }

@@ -1,8 +1,8 @@
 /**
- * @module This node's word on what THSM_REQ holds. Every so often, by the times that the stream itself gives its
- * entries, so that all nodes speak of the same sizes, a node signs the Merkle root over all requests up to
- * there. When the stream turns out to be another one than before, it says so, and signs no checkpoint any more;
- * whether it answers requests is the history guard's to decide, who believes only what members have signed.
+ * @module Periodically signs the Merkle root of all requests in THSM_REQ. Intervals follow the stream's
+ * timestamps, so that all nodes sign the same tree sizes. If the stream changes, the node reports it and stops
+ * signing checkpoints. Whether it still answers requests is decided by `HistoryGuard`, which trusts only signed
+ * messages.
  */
 import {
   checkpointDigest,
@@ -33,10 +33,10 @@ import type { Leaf } from "./leaf-file.js";
 import type { NodeOutbox } from "./outbox.js";
 import { RequestLog, type Seen } from "./request-log.js";
 
-/** How many of its last checkpoints a node signs again as part of the cluster. */
+/** How many of its latest checkpoints a node will also sign with the cluster's key. */
 const keptHeads = 64;
 const retryMs = 1000;
-/** Servers' clocks and ours: how long after its end an interval without requests is closed. */
+/** An interval without a later request is closed this long after its end, to allow for clock skew. */
 const graceMs = 2000;
 
 export interface CheckpointsOptions {
@@ -48,7 +48,7 @@ export interface CheckpointsOptions {
   readonly log: Logger;
   readonly onFailure: (error: HsmError) => void;
   readonly now: () => number;
-  /** How long an acknowledgement waits for others to go to the disk with. */
+  /** How long request hashes are collected for one disk write, which delays their acknowledgements. */
   readonly gatherMs?: number;
 }
 
@@ -58,16 +58,16 @@ export class Checkpoints {
   readonly #origin: string;
   readonly #path: string;
   #signed: readonly SignedHead[];
-  /** As signed last. */
+  /** The tree of the last checkpoint. */
   #last: GrowingTree;
   #log!: RequestLog;
   #conflict: string;
-  /** The first entry that is missing, as the log tells. */
+  /** The first missing entry, as last logged. */
   #missing: number | undefined;
   /** The interval of the newest entry in the tree. */
   #interval = 0;
   #outbox: Pick<NodeOutbox, "say"> | undefined;
-  /** What is to be signed, in this order. */
+  /** The tail of the promise chain that serializes signing. */
   #signing: Promise<void> = Promise.resolve();
 
   private constructor(
@@ -84,7 +84,10 @@ export class Checkpoints {
     this.#noteKey = nodeNoteKey(options.cluster.name, options.node, options.key.publicKey);
   }
 
-  /** Takes up tree and checkpoints where they were. @throws HsmError `ERR_JOURNAL` */
+  /**
+   * Restores the tree and the checkpoints from disk.
+   * @throws HsmError `ERR_JOURNAL`
+   */
   static async open(options: CheckpointsOptions): Promise<Checkpoints> {
     const files = checkpointFiles(options.dataDir);
     const state = await readCheckpointState(files.state);
@@ -105,19 +108,17 @@ export class Checkpoints {
     return checkpoints;
   }
 
-  /** Requests that this node has read before, the newest so many. */
+  /** The last `count` requests that this node has read. */
   newestRequests(count: number): AsyncGenerator<Leaf> {
     return this.#log.newest(count);
   }
 
-  /** From now on checkpoints are published. */
+  /** Starts publishing checkpoints through this outbox. */
   speakBy(outbox: Pick<NodeOutbox, "say">): void {
     this.#outbox = outbox;
   }
 
-  /**
-   * Hands a request on. Its acknowledgement waits until this node has on disk that it was there.
-   */
+  /** Passes a request to `handle`, and delays its acknowledgement until its hash is on disk. */
   take(delivery: Delivery, handle: (delivery: Delivery) => void): void {
     const { seq, hash, time } = delivery.message;
     this.#take({ seq, hash, storedAt: Date.parse(time) }, delivery, (ack) =>
@@ -125,21 +126,21 @@ export class Checkpoints {
     );
   }
 
-  /** An entry that is no message of ours has its place in the tree all the same. */
+  /** A malformed entry still gets a leaf in the tree. */
   takeJunk(junk: Junk): void {
     const { seq, time } = junk;
     this.#take({ seq, hash: "", storedAt: Date.parse(time) }, junk, (ack) => ack());
   }
 
-  /** Why no checkpoint is signed any more: the stream is not what it was. "" as long as it is. */
+  /** Why this node has stopped signing checkpoints, or "" if it has not. */
   get conflict(): string {
     return this.#conflict;
   }
 
   /**
-   * What this node signs as part of the cluster: only digests of its own last checkpoints, whose texts it
-   * makes again from what it has seen.
-   * @throws HsmError `ERR_REFUSED_BY_POLICY` for any other digest, `ERR_AUDIT_MISMATCH` in a changed history
+   * With the cluster's key, this node signs only the digests of its own latest checkpoints, which it
+   * recomputes.
+   * @throws HsmError `ERR_REFUSED_BY_POLICY` for any other digest, `ERR_AUDIT_MISMATCH` if THSM_REQ has changed
    */
   requireSigned(digests: readonly string[]): void {
     if (this.#conflict !== "") throw new HsmError("ERR_AUDIT_MISMATCH", this.#conflict);
@@ -154,7 +155,7 @@ export class Checkpoints {
     );
   }
 
-  /** Signs what is there when an interval has ended without a further request. */
+  /** Signs the current tree if an interval has ended without a further request. */
   tick(): void {
     const { intervalMs, now, log } = this.#options;
     if (this.#interval < Math.floor((now() - graceMs) / intervalMs)) this.#sign(this.#log.tree);
@@ -179,7 +180,8 @@ export class Checkpoints {
     handOn: (ack: () => void) => void,
   ): void {
     const kept = this.#log.take(seen).catch((error: unknown) => this.#contradicted(error, seen));
-    // Whoever waits for it hears of a failure; so does the process, which ends.
+    // Avoids an unhandled rejection. A failure still triggers the retry below, and `onFailure` ends the
+    // process.
     kept.catch(() => undefined);
     handOn(() => void kept.then(ack, () => retry(retryMs)));
   }
@@ -211,11 +213,11 @@ export class Checkpoints {
     });
   }
 
-  /** Before entry `tree.size + 1`, stored at `storedAt`: whether it begins another interval. */
+  /** Called before entry `tree.size + 1` is appended. Signs the tree if that entry starts a new interval. */
   #next(tree: GrowingTree, storedAt: number): void {
-    // The times of entries from an earlier life are not known: those were the last of their interval.
+    // Entries restored from an earlier run have no timestamp, and count as the last of their interval.
     const { intervalMs, now } = this.#options;
-    // A server that is far ahead must not silence this node for long.
+    // A server clock that is far ahead must not suspend checkpoints for long.
     const interval = Math.floor(Math.min(storedAt, now() + intervalMs) / intervalMs);
     if (!(interval > this.#interval)) return;
     if (this.#interval > 0) this.#sign(tree);
@@ -230,7 +232,7 @@ export class Checkpoints {
       const { size } = copy;
       const signed = [...this.#signed, { size, root: hexOf(copy) }].slice(-keptHeads);
       await this.#save(copy, signed);
-      // Nothing is signed by it, alone or with others, before it is on disk.
+      // A checkpoint is signed, alone or with the cluster's key, only once it is on disk.
       this.#signed = signed;
       const text = checkpointText({ origin: this.#origin, size, root: copy.root() });
       const signature = signCheckpoint(text, this.#noteKey, this.#options.key);
@@ -268,5 +270,5 @@ function copyOf({ size, subtrees }: GrowingTree): GrowingTree {
   return new GrowingTree(size, subtrees);
 }
 
-/** The journal gives a message its place in the chain. */
+/** The journal adds the hash chain's fields. */
 type Unchained<T extends { n: number; prev: string }> = Omit<T, "n" | "prev">;

@@ -1,6 +1,6 @@
 /**
- * @module A node whose disk is full says nothing, since it says nothing that is not in its journal first. It waits
- * for room, and then starts anew from its files: only they tell what of the last writes came to the disk.
+ * @module Handles a full disk. The node cannot answer, because every answer is journaled first. It waits for
+ * free space and then restarts from its files, which alone show which of the last writes succeeded.
  */
 import { open, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -9,21 +9,23 @@ import { describeError } from "../../errors.js";
 import type { Logger } from "../../log.js";
 
 export interface FullDiskOptions {
-  /** Where there must be room. */
+  /** The directory that needs free space. */
   readonly directory: string;
   readonly log: Logger;
   /** Ends the wait. */
   readonly signal: AbortSignal;
-  /** Done until there is room, or `signal` ends that, too. Must not throw. */
+  /** Runs during the wait, until its signal fires. Must not throw. */
   readonly meanwhile?: (signal: AbortSignal) => Promise<void>;
   readonly lookMs?: number;
 }
 
 const defaultLookMs = 5000;
-/** With less, the next messages would fill it again. */
+/** With less free space, the next messages would fill the disk again. */
 const room = 1 << 20;
 
-/** What `action` comes to. As long as it fails for want of room on the disk it is tried again when there is some. */
+/**
+ * Runs `action`, and retries it once there is free space if it fails on a full disk. Undefined if cancelled.
+ */
 export async function outlastFullDisk<T>(
   options: FullDiskOptions,
   action: () => Promise<T>,
@@ -62,7 +64,7 @@ async function waitForRoom({ directory, signal, lookMs }: FullDiskOptions): Prom
   } while (!signal.aborted && !(await hasRoom(directory)));
 }
 
-/** By writing: free blocks may be root's, or beyond a quota. */
+/** Tests by writing, because free blocks may be reserved for root or exceed a quota. */
 async function hasRoom(directory: string): Promise<boolean> {
   const path = join(directory, ".room");
   try {

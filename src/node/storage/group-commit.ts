@@ -1,7 +1,7 @@
 /**
- * @module One write to the disk for all that is said while the last one ran, in order. A disk that has failed
- * once is not asked again: which bytes it has is unknown then, and a sync that failed may succeed next time
- * without having written anything. Only a new start, which reads the file, can tell.
+ * @module Group commit: one write covers, in order, all items added during the previous write. A failure is
+ * permanent, because the file's contents are then unknown, and a retried sync may succeed without writing
+ * anything. Only a restart, which reads the file, can recover.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { HsmError } from "../../errors.js";
@@ -9,11 +9,11 @@ import { HsmError } from "../../errors.js";
 export interface GroupCommitOptions<T, R> {
   /** Names the file in errors: "the journal". */
   readonly what: string;
-  /** How long more is waited for before a write; 0 for what comes in the same turn. */
+  /** How long to collect items before a write. 0 collects only those added synchronously. */
   readonly gatherMs: number;
-  /** Puts the items on disk. Resolves with one result an item when the disk has them all. */
+  /** Writes the items. Resolves with one result per item once all are durable. */
   readonly write: (items: readonly T[]) => Promise<readonly R[]>;
-  /** Called once when the disk fails. Nothing can be written any more: the process must end. */
+  /** Called once if a write fails. The process must then exit. */
   readonly onFailure: (error: HsmError) => void;
 }
 

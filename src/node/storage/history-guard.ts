@@ -1,9 +1,8 @@
 /**
- * @module What this node has seen of the streams that it acts on, kept on its own disk. A stream that is
- * another one, has become shorter, or holds something else where this node has read before, was rolled
- * back or replaced: from then on the node refuses to sign, until history is whole again or its operator
- * accepts what is there (`thsm-node --accept-history`). A server that comes back, and has not heard yet that the
- * others have gone on without it, says the same for a moment: so the node looks again, and answers nobody meanwhile.
+ * @module Detects a rollback or replacement of THSM_REQ or THSM_KEY by comparing them with positions saved on
+ * disk. If a stream was replaced, truncated or altered, the node refuses to sign until it is consistent again,
+ * or until the administrator runs `thsm-node --accept-history`. A server that rejoins the cluster can briefly
+ * show stale data, so the node rechecks a mismatch, and delays its answers meanwhile.
  */
 import { readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -20,16 +19,16 @@ import { streamNames, type StreamName } from "../../streams/subjects.js";
 import { validated } from "../../validation/validate.js";
 import { Matches } from "../../validation/validators.js";
 
-/** Requests that are remembered in memory, the newest of them: more than there are answers of any kind. */
+/** How many of the newest requests are remembered in memory. It exceeds the number of remembered answers. */
 export const rememberedRequests = 16_384;
-/** The newest so many are kept whole, whomever they ask: a stream that was cut back comes to their numbers again. */
+/** How many of the newest requests, to any party, are kept in full. A truncated stream reuses their numbers. */
 const keptRequests = 64;
 const guarded = [streamNames.requests, streamNames.keys] as const;
-/** For how long a mismatch is doubted: a server that was the leader steps down when it has not heard of the others for so long. */
+/** How long a mismatch is rechecked. A partitioned leader steps down within this time. */
 const doubtMs = 10_000;
 const againMs = 500;
 
-/** How far a stream was known, and by what its newest message is recognised. */
+/** The last known position in a stream, and the hash of the message there. */
 class Mark {
   @IsText(64) readonly created!: string;
   @IsCount() readonly last!: number;
@@ -53,35 +52,38 @@ function fileIn(dataDir: string): string {
   return join(dataDir, "seen");
 }
 
-/** Takes whatever the streams hold at the next start for the history. */
+/** Makes the node accept whatever the streams hold at its next start. */
 export async function acceptHistory(dataDir: string): Promise<void> {
   await rm(fileIn(dataDir), { force: true });
   await forgetCheckpoints(dataDir);
 }
 
 export class HistoryGuard {
-  /** Of the streams compared, as they were then. */
+  /** The usage of each stream at the last comparison. */
   readonly rooms: Map<string, Room> = new Map<string, Room>();
-  /** THSM_REQ has one message on each subject. */
+  /** Whether THSM_REQ allows only one message per subject. */
   isWriteOnce: boolean = true;
   readonly #options: HistoryGuardOptions;
   readonly #marks: Map<StreamName, Mark>;
   readonly #requests = new Map<number, string>();
-  /** Where each of these and of those before the start was first: anybody can have one stored once more. */
+  /** Hash → first sequence number, also for requests from before the start. Anyone can replay a request. */
   readonly #numbers = new Map<string, number>();
-  /** Each at its number modulo their count. Nobody has looked who signed them. */
+  /** The newest requests, by sequence number modulo `keptRequests`. Their signatures are not verified. */
   readonly #newest = new Map<number, StoredMessage>();
-  /** Of what was delivered: a number that only the server named may be a lie, and would stay. */
+  /**
+   * The highest delivered sequence number. One that the server merely reports could be false, and would
+   * persist.
+   */
   #lastRequest = 0;
   /** The newest request that was delivered while the history was intact. The next comparison makes it the mark. */
   #unmarked: Remembered | undefined;
   /** False under a server.conf of 0.1.0, which does not let nodes read single requests. */
   #mayReadRequests = true;
-  /** Two requests of members under one number: that heals only with a new start. */
+  /** Set if two signed requests had the same sequence number. Only a restart clears it. */
   #proof: HsmError | undefined;
   #mismatch: HsmError | undefined;
   #comparing: Promise<void> | undefined;
-  /** Settles when a mismatch that was seen is confirmed, or was none. */
+  /** Settles when a suspected mismatch is confirmed or dismissed. */
   #doubt: Promise<void> | undefined;
   #written = "";
   /** `save` may come during a comparison, and both use one temporary file. */
@@ -92,7 +94,10 @@ export class HistoryGuard {
     this.#marks = marks;
   }
 
-  /** Continues from what an earlier life has seen. @throws HsmError `ERR_JOURNAL` for a damaged file */
+  /**
+   * Loads the positions that an earlier run has saved.
+   * @throws HsmError `ERR_JOURNAL` for a damaged file
+   */
   static async open(options: HistoryGuardOptions): Promise<HistoryGuard> {
     const path = fileIn(options.dataDir);
     let text;
@@ -108,7 +113,7 @@ export class HistoryGuard {
     return guard;
   }
 
-  /** Why this node signs nothing; undefined while history holds. */
+  /** Why this node refuses to sign. Undefined unless a mismatch is confirmed. */
   get breach(): HsmError | undefined {
     return this.#proof ?? this.#mismatch;
   }
@@ -124,7 +129,8 @@ export class HistoryGuard {
   }
 
   /**
-   * A request that an earlier life has read. Nobody has looked who signed it, so it proves nothing of the stream.
+   * Remembers a request from an earlier run. Its signature was not verified, so it is no evidence against the
+   * stream.
    */
   recall(seq: number, hash: string): void {
     this.#numbers.set(hash, this.#numbers.get(hash) ?? seq);
@@ -133,13 +139,13 @@ export class HistoryGuard {
   }
 
   /**
-   * Takes note of a request that its client has signed, and that the stream delivered: "again" when it has come before, a
-   * "copy" when that was under another number.
+   * Records a delivered request whose signature is verified. Returns "again" for a redelivery, and "copy" if
+   * the same request was stored under another sequence number.
    */
   see({ seq, hash }: StoredMessage): "new" | "again" | "copy" {
     const before = this.#requests.get(seq);
     if (before !== undefined && before !== hash) this.#prove(seq);
-    // Requests come in their order: one from so far behind comes again, from a consumer that was made anew.
+    // Requests arrive in order, so one this old must be a redelivery by a recreated consumer.
     const isOld = seq <= this.#lastRequest - rememberedRequests;
     const first = this.#numbers.get(hash);
     this.#requests.set(seq, hash);
@@ -153,8 +159,9 @@ export class HistoryGuard {
   }
 
   /**
-   * Takes note of whatever the stream delivers. By `see` alone a node would notice a number that is given twice only if it
-   * was asked both times, and a quorum might sign on. `isSigned` is asked only then, so others' requests stay cheap.
+   * Records every delivered message. With `noteVerified` alone, a node would notice a reused sequence number
+   * only if both requests addressed it, and a quorum might keep signing. `isSigned` is called only on a
+   * collision, so requests for other parties stay cheap.
    */
   glance(message: StoredMessage, isSigned: (one: StoredMessage) => boolean): void {
     const { seq, hash } = message;
@@ -178,15 +185,16 @@ export class HistoryGuard {
     );
   }
 
-  /** Resolves when it is known whether history holds: at once, but for some seconds after a server said that it does not. */
+  /** Resolves at once, unless a suspected mismatch is being rechecked, which takes some seconds. */
   async sure(): Promise<void> {
     while (this.#doubt !== undefined) await this.#doubt;
   }
 
   /**
-   * Compares the streams with what was seen of them; one comparison at a time. What it finds wrong is certain only when
-   * `sure` resolves. `newestKey` is the newest message of THSM_KEY that this life has applied; undefined before the first.
-   * @throws HsmError what reading throws: then nothing is known
+   * Compares the streams with the saved positions. Concurrent calls share one comparison. A mismatch is
+   * confirmed only when `settled` resolves. `newestKey` is the last message of THSM_KEY that this process has
+   * applied.
+   * @throws HsmError if reading fails, which is inconclusive
    */
   compare(reader: HistoryReader, newestKey: StoredMessage | undefined): Promise<void> {
     this.#comparing ??= this.#look(reader, newestKey).finally(() => {
@@ -207,7 +215,7 @@ export class HistoryGuard {
   }
 
   async #look(reader: HistoryReader, newestKey: StoredMessage | undefined): Promise<void> {
-    // Then somebody is looking all the time.
+    // A recheck is already running.
     if (this.#doubt !== undefined) return;
     const found = await this.#compare(reader, newestKey);
     if (found === undefined || this.#mismatch !== undefined) {
@@ -225,7 +233,7 @@ export class HistoryGuard {
       });
   }
 
-  /** What is wrong still at the end of the time for doubts. */
+  /** Returns the mismatch if it persists for the whole recheck period. */
   async #lookAgain(
     reader: HistoryReader,
     newestKey: StoredMessage | undefined,
@@ -235,7 +243,7 @@ export class HistoryGuard {
     let found: HsmError | undefined = first;
     while (found !== undefined && performance.now() < deadline) {
       await delay(againMs, undefined, { ref: false });
-      // Who cannot be asked takes nothing back.
+      // A failed read does not dismiss the mismatch.
       found = await this.#compare(reader, newestKey).catch(() => found);
     }
     return found;
@@ -304,7 +312,7 @@ export class HistoryGuard {
     const stream = streamNames.keys;
     const length = Math.max(marked.seq, isRedated ? (newest?.seq ?? 0) : 0);
     if (state.last < length) return shortened(stream, state, length);
-    // Keys are never forgotten; a key whose proposal is gone would look like none.
+    // THSM_KEY is never rotated: a key without its proposal would appear not to exist.
     if (state.first > 1) {
       return mismatch(
         `${stream} begins with message ${state.first}: the earlier messages were removed`,
@@ -313,7 +321,7 @@ export class HistoryGuard {
     for (const { seq, hash } of [marked, newest ?? { seq: 0, hash: "" }]) {
       if (seq > 0 && (await hashAt(reader, stream, seq)) !== hash) return replaced(stream, seq);
     }
-    // It is there, and the server showed something else when this life read the keys.
+    // The marked message is there now, but the server withheld it when this process read the stream.
     if (newest !== undefined && newest.seq < marked.seq) {
       return mismatch(
         `message ${marked.seq} was missing when this node read ${stream}: restart the node`,
@@ -368,7 +376,7 @@ export class HistoryGuard {
     return this.#writing;
   }
 
-  /** Not synced: older marks only notice less. */
+  /** Not synced, because older marks only detect less. */
   async #writeNow(): Promise<void> {
     const text = JSON.stringify(Object.fromEntries(this.#marks));
     if (text === this.#written) return;

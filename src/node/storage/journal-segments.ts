@@ -1,7 +1,6 @@
 /**
- * @module The journal's files: `<first n>.ndjson`, one line a message. Every message carries its
- * number n and the hash of the one before, so the lines prove each other; the hash of a message
- * covers its bytes, its subject and its signature.
+ * @module The journal's files, `<first n>.ndjson`, with one message per line. Each message carries its number n
+ * and the previous message's hash, which covers that message's payload, subject and signature.
  */
 import { open, readdir } from "node:fs/promises";
 import { join } from "node:path";
@@ -9,7 +8,7 @@ import { HsmError } from "../../errors.js";
 import { assembleMessage, chainStart, type SignedMessage } from "../../streams/envelope.js";
 import { streamNames, type StreamName } from "../../streams/subjects.js";
 
-/** One message that this node has spoken. */
+/** One message that this node has signed. */
 export interface JournalEntry {
   readonly n: number;
   readonly prev: string;
@@ -18,7 +17,7 @@ export interface JournalEntry {
   readonly message: SignedMessage;
 }
 
-/** Where a line stands, so that it can be read again. */
+/** The location of a line in the journal's files. */
 export interface Place {
   readonly path: string;
   readonly offset: number;
@@ -63,7 +62,7 @@ export function formatLine({ stream, subject, payload, signature }: SignedMessag
   return `${JSON.stringify({ stream, subject, payload: text, signature })}\n`;
 }
 
-/** How the lines of a stream's messages begin. */
+/** The common prefix of the lines of a stream's messages. */
 export function beginningOf(stream: StreamName): string {
   return JSON.stringify({ stream }).slice(0, -1);
 }
@@ -88,7 +87,10 @@ export function continues(entry: JournalEntry, last: JournalEntry | undefined): 
   return entry.n === (last?.n ?? 0) + 1 && entry.prev === (last?.message.hash ?? chainStart);
 }
 
-/** The entry at a place that was told before. @throws HsmError `ERR_JOURNAL` */
+/**
+ * Reads the entry at a known location.
+ * @throws HsmError `ERR_JOURNAL`
+ */
 export async function readEntry({ path, offset, length }: Place): Promise<JournalEntry> {
   const file = await open(path, "r");
   try {

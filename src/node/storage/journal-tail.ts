@@ -1,6 +1,6 @@
 /**
- * @module The journal from its end backwards, a stretch at a time: a reader pays for how far back it goes, and for the
- * stretches that it looks into, however long the files are.
+ * @module Reads the journal backwards in chunks. The cost depends on how far back the reader goes and which
+ * chunks it parses, not on the size of the files.
  */
 import { open } from "node:fs/promises";
 import type { StreamName } from "../../streams/subjects.js";
@@ -15,10 +15,10 @@ import {
 
 const newline = 10;
 const stretchBytes = 256 << 10;
-/** As it stands in a line, whose payload is JSON within JSON. */
+/** The field as it appears in a line, whose payload is JSON within JSON. */
 const timeField = Buffer.from(String.raw`\"time\":\"`);
 
-/** Where the journal ends for a reader: its writer may be further. */
+/** Where a reader starts. The writer may already have appended more. */
 export interface JournalEnd {
   readonly path: string;
   readonly size: number;
@@ -31,7 +31,9 @@ interface Lines {
   readonly bytes: Buffer;
 }
 
-/** Lines that follow each other, of which the first and the last are read. Good until the next stretch is asked for. */
+/**
+ * Consecutive lines, of which only the first and last are parsed eagerly. Valid until the next chunk is read.
+ */
 export class Stretch {
   readonly first: WrittenEntry;
   readonly last: WrittenEntry;
@@ -49,7 +51,10 @@ export class Stretch {
     return this.#lines.bytes.includes(beginningOf(stream));
   }
 
-  /** Whether a line may be of this time, RFC 3339, or a later one. Its ends do not tell: a clock may have been set. */
+  /**
+   * Whether a line may be from `time` (RFC 3339) or later. Any line may be, because the clock may have been set
+   * back.
+   */
   hasSince(time: string): boolean {
     if (this.last.time >= time) return true;
     const { bytes } = this.#lines;
@@ -88,8 +93,8 @@ export class Stretch {
 }
 
 /**
- * The journal of the identity `keyId`, newest first. Each stretch is continued by the one that came before it, and each
- * file begins with the number of its name.
+ * Yields the journal of the identity `keyId`, newest chunk first. Checks that the hash chain continues across
+ * chunks, and that each file starts with the number in its name.
  * @throws HsmError `ERR_JOURNAL`
  */
 export async function* stretchesBefore(
@@ -115,13 +120,13 @@ export async function* stretchesBefore(
       next = { path, n: first.n, prev: first.prev };
       yield stretch;
     }
-    // Only the newest file may be empty: a crash may have come between making it and its first line.
+    // Only the newest file may be empty, after a crash between its creation and its first line.
     next ??= { path, n: named };
     if (next.path !== path) throw damaged(path, "the file is empty");
   }
 }
 
-/** How what was read last begins. Of an empty file only the number is known. */
+/** The start of the chunk that was read last. For an empty file, only the number is known. */
 interface Sequel {
   readonly path: string;
   readonly n: number;
@@ -134,7 +139,7 @@ function requireSequel({ path, n, prev }: Sequel, last: WrittenEntry): void {
   }
 }
 
-/** A file's lines before its byte `size`, or its end, in pieces that share their memory. */
+/** Yields a file's lines backwards from offset `size`, or from its end. All chunks share one buffer. */
 async function* linesBefore(path: string, size: number | undefined): AsyncGenerator<Lines> {
   const file = await open(path, "r");
   try {
@@ -146,7 +151,7 @@ async function* linesBefore(path: string, size: number | undefined): AsyncGenera
       if (read[end - from - 1] !== newline) throw damaged(path, "the last line is incomplete");
       const begin = from === 0 ? 0 : read.indexOf(newline) + 1;
       if (begin === read.length) {
-        // One line is longer than all of it.
+        // A single line is longer than the buffer.
         room = Buffer.allocUnsafeSlow(2 * room.length);
         continue;
       }

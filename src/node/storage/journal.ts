@@ -1,7 +1,7 @@
 /**
- * @module Everything that this node says, in the order in which it says it, on its own disk before
- * anybody hears of it. No broker can lose, reorder or deny what a node said; and a node that has
- * crashed continues its chain instead of starting a second one.
+ * @module A write-ahead log of every message that this node publishes to a stream. NATS therefore cannot lose,
+ * reorder or deny those messages unnoticed, and after a crash the node continues its hash chain instead of
+ * forking it.
  */
 import { mkdir, readFile } from "node:fs/promises";
 import type { HsmError } from "../../errors.js";
@@ -30,16 +30,16 @@ export interface JournalOptions {
   readonly key: IdentityKey;
   readonly cluster: Cluster;
   readonly log: Logger;
-  /** A new file is begun when the last has this size. */
+  /** The size at which a new file is started. */
   readonly segmentBytes?: number;
-  /** Called once when the disk fails. Nothing can be said any more: the process must end. */
+  /** Called once if a write fails. The process must then exit. */
   readonly onFailure: (error: HsmError) => void;
 }
 
 export interface Wanted {
-  /** The number from which on a stream's messages are wanted; Infinity for none. */
+  /** The first message number to read for each stream, or Infinity for none. */
   readonly from: (stream: StreamName | "") => number;
-  /** Numbers that are wanted whatever their stream is. */
+  /** Message numbers to read regardless of their stream. */
   readonly also?: readonly number[];
   /** Nothing before this time, RFC 3339. */
   readonly since?: string;
@@ -50,11 +50,10 @@ interface Spoken {
   readonly line: Buffer;
 }
 
-/** The writing end, continuing after `last`. */
 export class Journal {
   readonly #options: JournalOptions;
   #segment: SegmentFile | undefined;
-  /** The last message spoken, on disk or on its way. */
+  /** The last message appended, which may not be on disk yet. */
   #last: JournalEntry | undefined;
   readonly #commits: GroupCommit<Spoken, WrittenEntry>;
 
@@ -75,7 +74,8 @@ export class Journal {
   }
 
   /**
-   * Opens the journal where it ended. A torn last line is cut; the two newest stretches must hold together.
+   * Opens the journal for appending. Removes a torn last line, and checks the hash chain of the two newest
+   * chunks.
    * @throws HsmError `ERR_JOURNAL`
    */
   static async open(options: JournalOptions): Promise<Journal> {
@@ -98,15 +98,15 @@ export class Journal {
     }
   }
 
-  /** The last message spoken; undefined before the first. */
+  /** The last message appended, if any. */
   get last(): JournalEntry | undefined {
     return this.#last;
   }
 
   /**
-   * Signs `body` as the next message of the chain, with its number and the hash of the one before,
-   * and resolves once it is on disk. One write serves all that is spoken while the last one ran.
-   * @throws HsmError `ERR_JOURNAL` when the disk does not take it: then nothing was said
+   * Signs `body` as the next message of the hash chain, and resolves once it is on disk. Concurrent calls share
+   * a write.
+   * @throws HsmError `ERR_JOURNAL` if the write fails. The message must then not be published.
    */
   speak(stream: StreamName, subject: string, body: { time: string }): Promise<WrittenEntry> {
     const { failure } = this.#commits;
@@ -120,7 +120,7 @@ export class Journal {
   }
 
   /**
-   * What is wanted of all that is on disk, newest first.
+   * Yields the matching entries that are on disk, newest first.
    * @throws HsmError `ERR_JOURNAL`
    */
   async *read({ from, also = [], since = "" }: Wanted): AsyncGenerator<WrittenEntry> {
@@ -137,13 +137,13 @@ export class Journal {
         also.some((n) => n >= first.n && n <= last.n) ||
         streams.some((stream) => last.n >= from(stream) && stretch.has(stream));
       if (hasSome && stretch.hasSince(since)) yield* stretch.entries().filter(isWanted);
-      // One old line ends nothing, for the clock may have been behind for a while.
+      // One old line does not end the search, because the clock may have been behind for a while.
       const isOldFile = first.place.offset === 0 && first.time < since;
       if (first.n <= earliest || isOldFile) return;
     }
   }
 
-  /** Resolves when everything spoken is on disk and the file is closed. */
+  /** Resolves when all appended messages are on disk and the file is closed. */
   async close(): Promise<void> {
     await this.#commits.close();
     await this.#segment?.close();
@@ -190,7 +190,7 @@ export async function verifyJournal(
 ): Promise<number> {
   const path = (await listSegments(directory)).at(-1)?.path;
   if (path === undefined) return 0;
-  // Its node may be running, or have been killed.
+  // The node may be running or may have crashed, so ignore an incomplete tail.
   const size = endOfLines(await readFile(path));
   let count = 0;
   for await (const stretch of stretchesBefore(directory, key.publicKey.keyId, { path, size })) {
@@ -216,7 +216,7 @@ async function lastOf(
   return last;
 }
 
-/** The signature too, of the last line because no later one covers it. */
+/** The last line needs this check, because no later line's hash covers it. */
 function requireSigned(cluster: Cluster, { n, message, place }: WrittenEntry): void {
   try {
     verifyMessage(cluster, message);

@@ -1,7 +1,7 @@
 /**
- * @module What this node has seen THSM_REQ hold, on its own disk: for each sequence number the hash of the
- * message, at its place in one file, with a checksum. A record counts when its checksum is right: what a
- * crash has torn was never acknowledged, comes again, and is written again.
+ * @module Stores the hash of each message of THSM_REQ in a fixed-size record with a checksum, indexed by
+ * sequence number. A record torn by a crash is ignored: its request was never acknowledged, and is delivered
+ * again.
  */
 import { createHash } from "node:crypto";
 import { constants } from "node:fs";
@@ -16,13 +16,13 @@ const hashLength = 32;
 const recordLength = 2 * hashLength;
 const domain = Buffer.from("thsm/v1 leaf\0");
 /**
- * One sync serves all that comes within this time. Nobody waits for it but the acknowledgement, and the disk
- * that this node's answers wait for is left alone; a kill costs that many requests being delivered again.
+ * One sync covers all records of this period, which leaves the disk free for the journal. Only acknowledgements
+ * wait for it, so a crash causes at most this period's requests to be redelivered.
  */
 const defaultGatherMs = 250;
 const recordsAtOnce = 4096;
 
-/** A sequence number's message hash, lower-case hex; "" where the stream has no message of ours. */
+/** The message hash at a sequence number, in lower-case hex, or "" for a malformed entry. */
 export interface Leaf {
   readonly seq: number;
   readonly hash: string;
@@ -30,9 +30,9 @@ export interface Leaf {
 
 export interface LeafFileOptions {
   readonly path: string;
-  /** How long a sync waits for more. */
+  /** How long to collect records for one sync. */
   readonly gatherMs?: number | undefined;
-  /** Called once when the disk fails: what it has is unknown then, the process must end. */
+  /** Called once if a write fails. The file's contents are then unknown, and the process must exit. */
   readonly onFailure: (error: HsmError) => void;
 }
 
@@ -76,7 +76,7 @@ export class LeafFile {
     return bytesRead === recordLength ? leafOf(seq, buffer) : undefined;
   }
 
-  /** The newest so many places, in order. */
+  /** The last `count` records, in order. */
   async *newest(count: number): AsyncGenerator<Leaf> {
     const { size } = await this.#file.stat();
     yield* this.since(Math.max(1, Math.floor(size / recordLength) - count + 1));
@@ -135,7 +135,7 @@ function checksum(seq: number, bytes: Uint8Array): Buffer {
   return createHash("sha256").update(domain).update(`${seq}\0`).update(bytes).digest();
 }
 
-/** In pieces without a gap, so that each takes one write. */
+/** Groups the leaves into runs of consecutive sequence numbers, so that each run takes one write. */
 function runsOf(leaves: readonly Leaf[]): Leaf[][] {
   const runs: Leaf[][] = [];
   for (const leaf of leaves.toSorted((one, other) => one.seq - other.seq)) {

@@ -1,8 +1,7 @@
 /**
- * @module From the journal to the streams: everything that was journaled is published, in that order
- * and for as long as it takes. A file remembers lazily up to where; what lies behind it is published
- * again after a crash, with identical bytes, which the streams' duplicate detection and every reader
- * take as one message.
+ * @module Publishes the journaled messages in order, and retries indefinitely. A marker file lazily records the
+ * progress. After a crash, later messages are republished with identical bytes, which streams and readers
+ * deduplicate.
  */
 import { setMaxListeners } from "node:events";
 import { readFile, rename, writeFile } from "node:fs/promises";
@@ -19,10 +18,10 @@ const tryMs = 10_000;
 const firstRetryMs = 250;
 const lastRetryMs = 10_000;
 const markerMs = 1000;
-/** Of each stream: more in flight gains nothing and makes the broker's buffers grow. */
+/** Per stream. More messages in flight gain nothing, and grow the server's buffers. */
 const maxInFlight = 512;
 
-/** A message that is on this node's disk, and will be on its stream. */
+/** A message that is in the journal, and queued for publishing. */
 export interface Said {
   readonly entry: WrittenEntry;
   /** Resolves when the stream has it. Rejects only when the outbox is closed. */
@@ -35,7 +34,7 @@ interface Item {
   readonly reject: (error: Error) => void;
 }
 
-/** What goes to one stream: shares do not wait for room in THSM_AUDIT. */
+/** One queue per stream, so that a full THSM_AUDIT does not block signature shares. */
 interface Lane {
   readonly queue: Item[];
   inFlight: number;
@@ -54,14 +53,14 @@ export interface NodeOutboxOptions {
   readonly journal: Journal;
   readonly publisher: Pick<Publisher, "publish">;
   readonly markerPath: string;
-  /** Everything up to this number is published, as `readMarker` told. */
+  /** The result of `readMarker`. */
   readonly published: number;
   readonly log: Logger;
-  /** Must resolve before the node confirms a dealing. If it rejects, the node says nothing. */
+  /** Must resolve before the node confirms a dealing. If it rejects, no confirmation is journaled. */
   readonly beforeConfirming?: () => Promise<void>;
 }
 
-/** Up to which number everything had been published, some time before the last stop. */
+/** A message number up to which everything was published before the last stop. */
 export async function readMarker(path: string): Promise<number> {
   const text = await readFile(path, "utf8").catch(() => "0");
   // A damaged marker only means that more is published again.
@@ -69,14 +68,14 @@ export async function readMarker(path: string): Promise<number> {
 }
 
 export class NodeOutbox {
-  /** How long a message takes to the disk, and from there to its stream. */
+  /** Latency of writing a message to the journal, and of publishing it. */
   readonly writing: Histogram = new Histogram();
   readonly publishing: Histogram = new Histogram();
   readonly #options: NodeOutboxOptions;
   readonly #lanes = new Map<string, Lane>();
   readonly #closing = new AbortController();
   readonly #timer: NodeJS.Timeout;
-  /** Published, with unpublished ones before them. */
+  /** Numbers of published messages that follow an unpublished one. */
   readonly #ahead = new Set<number>();
   #published: number;
   #marked: number;
@@ -88,7 +87,7 @@ export class NodeOutbox {
     this.#marked = options.published;
     this.#timer = setInterval(() => void this.#mark(), markerMs);
     this.#timer.unref();
-    // Each message that waits for room listens.
+    // Each message that waits for a retry adds a listener.
     setMaxListeners(0, this.#closing.signal);
   }
 
@@ -97,7 +96,7 @@ export class NodeOutbox {
     return this.#published;
   }
 
-  /** A stream has taken nothing since the last time that it was waited for in vain. */
+  /** Whether the last attempt to publish to some stream failed. */
   get isStuck(): boolean {
     return this.failures.length > 0;
   }
@@ -114,7 +113,7 @@ export class NodeOutbox {
   }
 
   /**
-   * Says something: resolves when it is in the journal, from where it is published.
+   * Journals a message and queues it for publishing. Resolves when it is in the journal.
    * @throws HsmError `ERR_JOURNAL`
    */
   async say(
@@ -129,7 +128,7 @@ export class NodeOutbox {
     return { entry, stored: this.publish(entry) };
   }
 
-  /** Publishes what the journal has, for the first time or again. */
+  /** Publishes or republishes a journal entry. */
   publish(entry: JournalEntry): Promise<void> {
     const { stream } = entry.message;
     const lane = this.#lanes.get(stream) ?? { queue: [], inFlight: 0, error: undefined };
@@ -139,13 +138,13 @@ export class NodeOutbox {
         lane.queue.push({ entry, resolve, reject });
       }),
     );
-    // Whoever does not wait for it need not hear that the process is ending.
+    // Avoids an unhandled rejection at shutdown if the caller does not await the result.
     stored.catch(() => undefined);
     this.#pump(lane);
     return stored;
   }
 
-  /** Gives up what is not yet published: it is in the journal, and the next start goes on. */
+  /** Abandons the unpublished messages. They are in the journal, so the next start publishes them. */
   async close(): Promise<void> {
     clearInterval(this.#timer);
     this.#closing.abort();
@@ -189,7 +188,7 @@ export class NodeOutbox {
           );
         }
         lane.error = reasonOf(error);
-        // The publisher itself has waited for the stream, and is to be there when it is back.
+        // The publisher has already waited. Retry without backoff, to resume as soon as the stream returns.
         if (error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE") {
           retryMs = firstRetryMs;
         }

@@ -1,7 +1,7 @@
 /**
- * @module Journal against streams. A broker whose machine lost power may have lost messages that it
- * had acknowledged: it gets them again. A stream that remembers more than the journal, or something
- * else, means that this node would contradict itself: it must not go on.
+ * @module Compares the journal with the streams, and republishes acknowledged messages that NATS lost in a
+ * power failure. If a stream has a later or different message of this node, the node must stop, or it would
+ * contradict itself.
  */
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
@@ -13,7 +13,7 @@ import { allOf, type Journal } from "./journal.js";
 import { damaged, type JournalEntry } from "./journal-segments.js";
 import type { NodeOutbox } from "./outbox.js";
 
-/** Brokers sync their files every two minutes at the latest; what is older than this is safe. */
+/** NATS servers sync their files at least every two minutes, so messages older than this are safe. */
 const lossWindowMs = 600_000;
 
 export interface ReconcileOptions {
@@ -27,13 +27,12 @@ export interface ReconcileOptions {
 }
 
 /**
- * Publishes again what a stream has lost, and returns it.
- * @throws HsmError `ERR_JOURNAL` when a stream and the journal contradict each other, and what
- * reading throws
+ * Republishes the messages that a stream has lost, and returns them.
+ * @throws HsmError `ERR_JOURNAL` when a stream and the journal contradict each other, and what reading throws
  */
 export async function reconcile(options: ReconcileOptions): Promise<readonly JournalEntry[]> {
   const { node, cluster, reader, journal, outbox } = options;
-  // By name: for a wildcard that nothing matches yet, a server looks through the whole history.
+  // Use exact subjects where possible: for a wildcard without a match, the server scans the whole stream.
   const checkpoints = formatSubject({ kind: "node-checkpoint", node });
   const newest: [StreamName, SignedMessage | undefined][] = [
     [streamNames.shares, await reader.last(streamNames.shares, `thsm.v1.share.${node}.>`)],
@@ -43,7 +42,7 @@ export async function reconcile(options: ReconcileOptions): Promise<readonly Jou
   ];
   const last = journal.last;
   const heads = newest.map(([stream, message]) => {
-    // Whatever a stranger has put on this node's subject says nothing about what is lost.
+    // A message that another sender put on this node's subject does not show what was lost.
     const own = message !== undefined && isOwn(cluster, node, message) ? message : undefined;
     return { stream, hash: own?.hash, n: own === undefined ? 0 : numberOf(own) };
   });

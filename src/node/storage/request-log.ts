@@ -1,7 +1,7 @@
 /**
- * @module The Merkle tree over THSM_REQ as this node has seen it. Requests may come twice and, after a crash,
- * out of order; each is on this node's disk before it is acknowledged, so none is missed. A stream that shows
- * another message at a place that was seen before is not the same stream any more.
+ * @module The Merkle tree over THSM_REQ as this node has seen it. Requests may arrive twice or, after a crash,
+ * out of order. Each hash is on disk before the request is acknowledged, so none is missed. A different message
+ * at a known position means that the stream was altered.
  */
 import { leafOfMessage, leafOfNothing } from "../../checkpoint/checkpoint.js";
 import type { GrowingTree } from "../../checkpoint/merkle.js";
@@ -9,19 +9,21 @@ import { HsmError } from "../../errors.js";
 import { LeafFile, type Leaf, type LeafFileOptions } from "./leaf-file.js";
 
 /**
- * So many entries behind a gap are kept: more than come while one is delivered again. Who is farther behind was not shown
- * the beginning, and waits for it (`--accept-history`).
+ * How many entries after a gap are kept, which is more than arrive during one redelivery. A node that is
+ * further behind has missed the start of the stream, and waits for it (`--accept-history`).
  */
 const farthest = 1 << 16;
 
 export interface RequestLogOptions extends LeafFileOptions {
-  /** Where to begin: a tree whose leaves need not be read again. */
+  /** The tree to continue from. Its leaves are not read again. */
   readonly tree: GrowingTree;
-  /** Called before the leaf `seq` is appended, with the server's time of it in ms: the tree has `seq − 1`. */
+  /**
+   * Called before each leaf is appended to `tree`, with the server's timestamp for that leaf in milliseconds.
+   */
   readonly onNext: (tree: GrowingTree, storedAt: number) => void;
 }
 
-/** What stands at a place of the stream, and when the server says that it was stored. */
+/** A leaf with the server's timestamp. */
 export interface Seen extends Leaf {
   readonly storedAt: number;
 }
@@ -32,7 +34,7 @@ export class RequestLog {
   readonly #onNext: RequestLogOptions["onNext"];
   /** Known, beyond the end of the tree. */
   readonly #ahead = new Map<number, Seen>();
-  /** On their way to the disk. */
+  /** Hashes that are being written, by sequence number. */
   readonly #writing = new Map<number, string>();
   /** The last entry that was too far ahead to be kept. */
   #beyond = 0;
@@ -43,7 +45,7 @@ export class RequestLog {
     this.#onNext = onNext;
   }
 
-  /** Takes up what is on disk behind `tree`. */
+  /** Extends `tree` with the later leaves on disk. */
   static async open(options: RequestLogOptions): Promise<RequestLog> {
     const file = await LeafFile.open(options);
     const log = new RequestLog(file, options);
@@ -53,7 +55,7 @@ export class RequestLog {
     return log;
   }
 
-  /** What it knows of the newest so many places, in order. */
+  /** The last `count` leaves on disk, in order. */
   newest(count: number): AsyncGenerator<Leaf> {
     return this.#file.newest(count);
   }
@@ -69,8 +71,8 @@ export class RequestLog {
   }
 
   /**
-   * Takes what the stream shows. Resolves when it is on disk.
-   * @throws HsmError `ERR_AUDIT_MISMATCH` when it has shown something else there before, `ERR_JOURNAL`
+   * Records a delivered entry, and resolves when it is on disk.
+   * @throws HsmError `ERR_AUDIT_MISMATCH` if another message was seen at its position, `ERR_JOURNAL`
    */
   async take(seen: Seen): Promise<void> {
     const { seq, hash } = seen;
@@ -80,7 +82,7 @@ export class RequestLog {
       return;
     }
     const near = this.#writing.get(seq) ?? this.#ahead.get(seq)?.hash;
-    // Nothing is waited for with what is new: two of one place must not pass each other here.
+    // A new entry must not await here, or two deliveries for one position could both pass the check.
     const known = near ?? (seq > this.#tree.size ? undefined : (await this.#file.read(seq))?.hash);
     if (known !== undefined && known !== hash) {
       throw mismatch(
@@ -102,7 +104,7 @@ export class RequestLog {
   }
 
   #grow(seen: Seen): void {
-    // Written twice by two deliveries of one message.
+    // Two deliveries of one message may both have written it.
     if (seen.seq > this.#tree.size) this.#ahead.set(seen.seq, seen);
     for (;;) {
       const next = this.#ahead.get(this.#tree.size + 1);

@@ -1,28 +1,28 @@
 /**
- * @module The file that the journal is writing. Its place on the disk is taken ahead and filled with spaces: a
- * write into it changes no file size and costs the disk one access instead of a commit of the file system,
- * and every answer of this node waits for a write. What a crash leaves behind shows: where a line should begin
- * stands a space, or spaces stand where a sector of it never came to the disk.
+ * @module The journal file that is being written. It is preallocated with spaces, so that a write does not
+ * change its size and needs one disk access instead of a file system commit. That matters because every answer
+ * waits for a write. A torn write is detectable: a line starts with a space, or contains a whole sector of
+ * spaces.
  */
 import { constants } from "node:fs";
 import { open, type FileHandle } from "node:fs/promises";
 import { writeAll } from "./write-all.js";
 
-/** A write returns when the disk has it: the same as a sync behind it, at one call instead of two. */
+/** O_DSYNC makes each write durable in one system call instead of two. */
 const durably = constants.O_WRONLY | constants.O_DSYNC;
 const filler = 32;
 const newline = 10;
 const chunk = Buffer.alloc(256 << 10, filler);
-/** No line has so many spaces in a row, and no disk tears smaller pieces out of a write. */
+/** No line has this many consecutive spaces, and no disk tears a write into smaller units. */
 const sector = Buffer.alloc(512, filler);
-/** Who says less needs no haste. */
+/** Preallocation does not pay off for fewer writes. */
 const appendsBeforeFilling = 16;
 
 export class SegmentFile {
   readonly path: string;
   readonly #file: FileHandle;
   #size: number;
-  /** Up to here the file is written or filled. */
+  /** The file is written or preallocated up to this offset. */
   #filled: number;
   #filling: Promise<void> | undefined;
   #appends = 0;
@@ -34,13 +34,13 @@ export class SegmentFile {
     this.#filled = size;
   }
 
-  /** @throws the system's error when there is such a file */
+  /** @throws the system's error if the file exists */
   static async create(path: string): Promise<SegmentFile> {
     const file = await open(path, durably | constants.O_CREAT | constants.O_EXCL, 0o600);
     return new SegmentFile(path, file, 0);
   }
 
-  /** Goes on behind what the file has: `cutUnfinished` comes first. */
+  /** Opens the file for appending. Call `cutUnfinished` first. */
   static async open(path: string): Promise<SegmentFile> {
     const file = await open(path, durably);
     return new SegmentFile(path, file, (await file.stat()).size);
@@ -51,9 +51,9 @@ export class SegmentFile {
     return this.#size;
   }
 
-  /** Resolves when the disk has it, with the place where it begins. One at a time. */
+  /** Resolves with the offset of the bytes once they are durable. Calls must not overlap. */
   async append(bytes: Uint8Array): Promise<number> {
-    // What is being filled must not fall upon what is written.
+    // A preallocation in progress must not overwrite these bytes.
     if (this.#size + bytes.length > this.#filled) await this.#filling;
     const offset = this.#size;
     await writeAll(this.#file, bytes, offset);
@@ -64,7 +64,7 @@ export class SegmentFile {
     return offset;
   }
 
-  /** Leaves nothing but whole lines. */
+  /** Truncates the preallocated space, so that only complete lines remain. */
   async close(): Promise<void> {
     await this.#filling;
     try {
@@ -87,14 +87,14 @@ export class SegmentFile {
       await writeAll(this.#file, chunk, this.#filled);
       this.#filled += chunk.length;
     } catch {
-      // A disk that is full says so at the next message too.
+      // If the disk is full, the next append reports it.
     }
   }
 }
 
 /**
- * Where the whole lines end: behind them is nothing, or what was never released, because a message is published
- * only after its whole line is on disk.
+ * The offset at which the complete lines end. Anything after it was never published, because a message is
+ * published only once its whole line is on disk.
  */
 export function endOfLines(bytes: Buffer): number {
   const hole = bytes.indexOf(sector);
@@ -105,7 +105,7 @@ export function endOfLines(bytes: Buffer): number {
   }
 }
 
-/** Cuts what a crash left behind the whole lines. Returns how many bytes of messages were cut. */
+/** Truncates what a crash left after the complete lines. Returns how many message bytes were removed. */
 export async function cutUnfinished(path: string): Promise<number> {
   const file = await open(path, "r+");
   try {

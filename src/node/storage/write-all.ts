@@ -1,4 +1,4 @@
-/** @module A write may take less than it is given. */
+/** @module Completes short writes. */
 import type { FileHandle } from "node:fs/promises";
 
 /** Writes all of `bytes` from `position` on. @throws the system's error */
