@@ -43,7 +43,7 @@ export async function connectUnlessStopped({
 }
 
 /** Retries a start-up step while NATS is unreachable or has no leader. */
-export async function persist(
+export async function retryWhileUnreachable(
   { log, signal }: Pick<BrokerOptions, "log" | "signal">,
   step: () => Promise<void>,
 ): Promise<void> {

@@ -18,12 +18,12 @@ import { optionalSettings } from "../validation/setting.js";
 import { endingFiles, endsOf } from "../streams/certificates.js";
 import { checkShares, checkStateFiles } from "./check-files.js";
 import { NodeFile, readNodeConfig, type NodeConfig } from "./config.js";
-import { outlastFullDisk } from "./storage/full-disk.js";
+import { retryOnFullDisk } from "./storage/full-disk.js";
 import { acceptHistory } from "./storage/history-guard.js";
 import { verifyJournal } from "./storage/journal.js";
 import { nodeMetrics } from "./monitoring/metrics.js";
 import { startNode, type RunningNode } from "./service.js";
-import { beatWithoutRoom } from "./monitoring/full-disk-heartbeat.js";
+import { sendFullDiskHeartbeats } from "./monitoring/full-disk-heartbeat.js";
 
 const help =
   (): string => `thsm-node: a signing node of Threshold HSM. It holds one share of each key and signs with it.
@@ -122,11 +122,11 @@ async function load(path: string): Promise<Loaded> {
   return { config, cluster, key };
 }
 
-async function check({ config, cluster, key }: Loaded, isWhole: boolean): Promise<void> {
+async function check({ config, cluster, key }: Loaded, isFullCheck: boolean): Promise<void> {
   const { loginFile, tls, dataDir } = config;
   await requireSecretFiles([loginFile, ...(tls === undefined ? [] : [tls.keyFile])]);
   const files = cluster.tlsOf({ tlsCert: tls?.certFile, tlsKey: tls?.keyFile });
-  const [expired] = files === undefined || !isWhole ? [] : await endingFiles(files, 0);
+  const [expired] = files === undefined || !isFullCheck ? [] : await endingFiles(files, 0);
   if (expired !== undefined) throw new HsmError("ERR_INVALID_CONFIG", expired);
   if (cluster.find("node", config.name)?.retired === true) {
     const text = `${config.cluster} lists ${config.name} as retired, so it cannot log in to NATS`;
@@ -142,7 +142,7 @@ async function check({ config, cluster, key }: Loaded, isWhole: boolean): Promis
         "Run thsm status, which shows whether to redeal or to restore each key",
     );
   }
-  const journal = isWhole
+  const journal = isFullCheck
     ? `, ${await verifyJournal(join(dataDir, "journal"), key, cluster)} journal messages verified`
     : "";
   const others = unverified === 0 ? "" : `, ${unverified} not in use or without a record`;
@@ -152,7 +152,7 @@ async function check({ config, cluster, key }: Loaded, isWhole: boolean): Promis
 
 async function accept({ config }: Loaded): Promise<void> {
   // A running node would write its stream positions again.
-  await occupy(config.dataDir);
+  await lockDataDir(config.dataDir);
   await acceptHistory(config.dataDir);
   process.stdout.write(
     `${config.name}: the node will accept the current streams at its next start\n`,
@@ -162,40 +162,44 @@ async function accept({ config }: Loaded): Promise<void> {
 async function run(loaded: Loaded): Promise<void> {
   const { name, logLevel, dataDir } = loaded.config;
   const log = createLogger("thsm-node", logLevel).child({ node: name });
-  const ending = new AbortController();
-  const { signal } = ending;
-  process.once("SIGTERM", () => ending.abort());
-  process.once("SIGINT", () => ending.abort());
+  const stopping = new AbortController();
+  const { signal } = stopping;
+  process.once("SIGTERM", () => stopping.abort());
+  process.once("SIGINT", () => stopping.abort());
   const disk = { directory: dataDir, log, signal };
-  await outlastFullDisk(disk, () => occupy(dataDir));
+  await retryOnFullDisk(disk, () => lockDataDir(dataDir));
   if (arithmeticFor(usualModulusBytes) === "bigint") {
     log.warn(
       { event: "openssl-cannot-exponentiate-here" },
       "OpenSSL cannot exponentiate here: signing is slow and not in constant time",
     );
   }
-  const life: Life = {};
-  await showMetrics(loaded, life, log);
+  const holder: NodeHolder = {};
+  await startMetrics(loaded, holder, log);
   const meanwhile = (over: AbortSignal): Promise<void> =>
-    beatWithoutRoom({ ...loaded, log, signal: over });
-  await outlastFullDisk({ ...disk, meanwhile }, () => serve(loaded, life, log, signal));
+    sendFullDiskHeartbeats({ ...loaded, log, signal: over });
+  await retryOnFullDisk({ ...disk, meanwhile }, () => serve(loaded, holder, log, signal));
 }
 
 /** Holds the node while it is serving. */
-interface Life {
+interface NodeHolder {
   node?: RunningNode | undefined;
 }
 
 /**
  * Serves metrics even while the node waits for NATS or for disk space. A failure here does not stop signing.
  */
-async function showMetrics({ config, cluster }: Loaded, life: Life, log: Logger): Promise<void> {
+async function startMetrics(
+  { config, cluster }: Loaded,
+  holder: NodeHolder,
+  log: Logger,
+): Promise<void> {
   const { name, metrics, tls } = config;
   if (metrics === undefined) return;
   const files = cluster.tlsOf({ tlsCert: tls?.certFile, tlsKey: tls?.keyFile });
-  const tell = async (): Promise<Metric[]> =>
-    nodeMetrics(name, life.node?.figures(), files === undefined ? {} : await endsOf(files));
-  await serveMetrics(metrics, tell, log).catch((error: unknown) => {
+  const collect = async (): Promise<Metric[]> =>
+    nodeMetrics(name, holder.node?.snapshot(), files === undefined ? {} : await endsOf(files));
+  await serveMetrics(metrics, collect, log).catch((error: unknown) => {
     log.error(
       { event: "no-metrics", error: describeError(error) },
       "cannot serve metrics; continuing without them",
@@ -204,7 +208,7 @@ async function showMetrics({ config, cluster }: Loaded, life: Life, log: Logger)
 }
 
 /** Creates and locks the data directory. */
-async function occupy(dataDir: string): Promise<void> {
+async function lockDataDir(dataDir: string): Promise<void> {
   try {
     await mkdir(dataDir, { recursive: true, mode: 0o700 });
     await lockDirectory(dataDir);
@@ -222,7 +226,7 @@ async function occupy(dataDir: string): Promise<void> {
 /** Runs until `signal` fires or the node fails. */
 async function serve(
   { config, cluster, key }: Loaded,
-  life: Life,
+  holder: NodeHolder,
   log: Logger,
   signal: AbortSignal,
 ): Promise<void> {
@@ -239,7 +243,7 @@ async function serve(
   );
   try {
     const node = await startNode({ config, cluster, key, log, signal: over, onFailure });
-    life.node = node;
+    holder.node = node;
     collectSooner();
     if (!over.aborted) await once(over, "abort");
     log.info({ event: "stopping" }, "stopping");
@@ -247,7 +251,7 @@ async function serve(
   } catch (error) {
     if (!over.aborted) throw error;
   } finally {
-    life.node = undefined;
+    holder.node = undefined;
   }
   const [failure] = failures;
   if (failure !== undefined) throw failure;

@@ -20,12 +20,17 @@ import { allKeys, formatSubject, streamNames } from "../streams/subjects.js";
 import { ActiveDealings } from "./keys/active-dealings.js";
 import { Announcements } from "./monitoring/announcements.js";
 import { Answers } from "./signing/answers.js";
-import { connectUnlessStopped, persist, watchConnection, type BrokerOptions } from "./broker.js";
+import {
+  connectUnlessStopped,
+  retryWhileUnreachable,
+  watchConnection,
+  type BrokerOptions,
+} from "./broker.js";
 import { Checkpoints } from "./storage/checkpoints.js";
 import { Custody } from "./keys/custody.js";
 import { Denials } from "./monitoring/denials.js";
 import { ErasureState } from "./keys/erasure-state.js";
-import { figuresOf, type NodeFigures } from "./monitoring/snapshot.js";
+import { snapshotOf, type NodeSnapshot } from "./monitoring/snapshot.js";
 import { checkMs, Health } from "./monitoring/health.js";
 import { HistoryGuard, rememberedRequests } from "./storage/history-guard.js";
 import { IgnoredMessages } from "./monitoring/ignored.js";
@@ -63,7 +68,7 @@ export interface NodeOptions extends BrokerOptions {
 }
 
 export interface RunningNode {
-  readonly figures: () => NodeFigures;
+  readonly snapshot: () => NodeSnapshot;
   /** Waits up to 5 s for work in progress. The next start resumes the rest. */
   stop(): Promise<void>;
 }
@@ -87,19 +92,19 @@ type Undo = (() => Promise<void> | void)[];
 /** Each start-up step adds its cleanup to `undo`. */
 async function start(options: NodeOptions, undo: Undo): Promise<RunningNode> {
   const files = await openFiles(options, undo);
-  const bus = await connectToBus(options, files, undo);
-  const told: Told = {};
-  const history = await readHistory(options, files, bus, told, undo);
+  const nats = await connectToNats(options, files, undo);
+  const listeners: KeyEventListeners = {};
+  const history = await readHistory(options, files, nats, listeners, undo);
   for await (const { seq, hash } of files.checkpoints.newestRequests(rememberedRequests)) {
     if (hash !== "") history.guard.recall(seq, hash);
   }
-  const compare = await sayWhatIsUnsaid(options, files, bus, history);
-  const signer = await makeSigner(options, files, bus, history, told, undo);
-  return await serve(options, { ...files, ...bus, ...history, ...signer, compare }, undo);
+  const compare = await republishPending(options, files, nats, history);
+  const signer = await makeSigner(options, files, nats, history, listeners, undo);
+  return await serve(options, { ...files, ...nats, ...history, ...signer, compare }, undo);
 }
 
 /** The receivers of key events. Each is set once it has been created. */
-interface Told {
+interface KeyEventListeners {
   custody?: Custody;
   redeals?: Redeals;
   refreshes?: Refreshes;
@@ -162,18 +167,18 @@ async function openFiles(options: NodeOptions, undo: Undo): Promise<Files> {
   };
 }
 
-interface BusParts {
+interface NatsParts {
   readonly connection: NatsConnection;
   readonly reader: StreamReader;
   readonly outbox: NodeOutbox;
   readonly denials: Denials;
 }
 
-async function connectToBus(
+async function connectToNats(
   options: NodeOptions,
   { journal, keyLog, checkpoints, markerPath, published }: Files,
   undo: Undo,
-): Promise<BusParts> {
+): Promise<NatsParts> {
   const { config, log } = options;
   const connection = await connectUnlessStopped(options);
   undo.push(() => connection.close());
@@ -192,7 +197,7 @@ async function connectToBus(
     beforeConfirming,
   });
   undo.push(() => outbox.close());
-  checkpoints.speakBy(outbox);
+  checkpoints.publishVia(outbox);
   return { connection, reader, outbox, denials };
 }
 
@@ -211,8 +216,8 @@ interface History {
 async function readHistory(
   options: NodeOptions,
   { keyLog }: Files,
-  { connection, reader }: BusParts,
-  told: Told,
+  { connection, reader }: NatsParts,
+  listeners: KeyEventListeners,
   undo: Undo,
 ): Promise<History> {
   const { config, cluster, log } = options;
@@ -222,9 +227,9 @@ async function readHistory(
     cluster,
     node: config.name,
     ignored,
-    onChange: (entry) => told.custody?.consider(entry),
-    onRedeal: (record) => told.redeals?.consider(record),
-    onRefresh: (record) => told.refreshes?.consider(record),
+    onChange: (entry) => listeners.custody?.consider(entry),
+    onRedeal: (record) => listeners.redeals?.consider(record),
+    onRefresh: (record) => listeners.refreshes?.consider(record),
     onUnknownMember: (reason) =>
       log.warn(
         { event: "key-event-of-unknown-member", reason },
@@ -255,15 +260,15 @@ async function readHistory(
   });
   undo.push(() => follower.close());
   const catchUp = (): Promise<void> => follower.catchUp();
-  await persist(options, catchUp);
+  await retryWhileUnreachable(options, catchUp);
   const guard = await HistoryGuard.open({ dataDir: config.dataDir, log });
   undo.push(() => guard.save());
   const requireHistory = (): Promise<void> => guard.compare(reader, directory.last);
-  await persist(options, requireHistory);
+  await retryWhileUnreachable(options, requireHistory);
   keyLog.isHistoryIntact = () => guard.isIntact;
   await keyLog.resume();
   let requestsBefore = 0;
-  await persist(options, async () => {
+  await retryWhileUnreachable(options, async () => {
     requestsBefore = (await reader.state(streamNames.requests))?.last ?? 0;
   });
   return { directory, ignored, guard, catchUp, requireHistory, requestsBefore };
@@ -273,10 +278,10 @@ async function readHistory(
  * Republishes the journaled messages that the streams have lost or never received. Returns a function that
  * repeats the check after an outage.
  */
-async function sayWhatIsUnsaid(
+async function republishPending(
   options: NodeOptions,
   { journal, unpublished }: Files,
-  { reader, outbox }: BusParts,
+  { reader, outbox }: NatsParts,
   { directory }: History,
 ): Promise<() => Promise<void>> {
   const { config, cluster, log } = options;
@@ -284,7 +289,7 @@ async function sayWhatIsUnsaid(
     const lastKeyEvent = directory.lastOwn;
     const own = { node: config.name, cluster, reader, journal, outbox, lastKeyEvent };
     const again = await reconcile(own);
-    for (const { message } of again) directory.hasSaid(message);
+    for (const { message } of again) directory.noteJournaled(message);
     const messages = again.length;
     if (messages > 0)
       log.warn(
@@ -292,12 +297,12 @@ async function sayWhatIsUnsaid(
         "the broker had lost messages; published again",
       );
   };
-  await persist(options, compare);
+  await retryWhileUnreachable(options, compare);
   for (const entry of unpublished.splice(0)) {
     void outbox.publish(entry);
-    directory.hasSaid(entry.message);
+    directory.noteJournaled(entry.message);
   }
-  directory.isWhole();
+  directory.markCaughtUp();
   return compare;
 }
 
@@ -319,9 +324,9 @@ interface Signer {
 async function makeSigner(
   { config, cluster, key, log, now = Date.now }: NodeOptions,
   { store, keyLog, rates, answers, checkpoints }: Files,
-  { connection, reader, outbox }: BusParts,
+  { connection, reader, outbox }: NatsParts,
   { requestsBefore, ...history }: History,
-  told: Told,
+  listeners: KeyEventListeners,
   undo: Undo,
 ): Promise<Signer> {
   const { name: node, dataDir, workers, maxRequestLifetimeMs, clockToleranceMs } = config;
@@ -343,9 +348,9 @@ async function makeSigner(
     ...shared,
     key,
     connection,
-    onNews: (entry) => told.custody?.consider(entry),
+    onProgress: (entry) => listeners.custody?.consider(entry),
   });
-  told.refreshes = refreshes;
+  listeners.refreshes = refreshes;
   const custody = new Custody({
     ...shared,
     refreshes,
@@ -366,10 +371,10 @@ async function makeSigner(
       if (directory.find(keyId)?.isDead !== false) await rates.forget(keyId);
     },
   });
-  told.custody = custody;
+  listeners.custody = custody;
   await custody.start();
   const redeals = await Redeals.open({ ...shared, key, connection, dataDir });
-  told.redeals = redeals;
+  listeners.redeals = redeals;
   const handler = new RequestHandler({
     ...shared,
     keys,
@@ -384,7 +389,7 @@ async function makeSigner(
   return { boot, pool, keys, rounds, custody, redeals, refreshes, handler, announce };
 }
 
-interface Parts extends Files, BusParts, History, Signer {
+interface Parts extends Files, NatsParts, History, Signer {
   readonly compare: () => Promise<void>;
 }
 
@@ -403,15 +408,15 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
     signal: stopping.signal,
   });
   const health = await watchHealth(options, parts, undelivered);
-  const figures = (): NodeFigures => figuresOf({ ...parts, node, health });
-  const voice = new Announcements({
+  const snapshot = (): NodeSnapshot => snapshotOf({ ...parts, node, health });
+  const announcements = new Announcements({
     node,
     boot,
     key,
     connection,
     outbox,
     ignored,
-    figures,
+    snapshot,
     health,
     now,
   });
@@ -420,7 +425,7 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
     // Confirmations and erasures have waited for it.
     for (const entry of directory.entries) custody.consider(entry);
   };
-  await voice.sayStarted();
+  await announcements.publishStarted();
   const logFailure = (error: unknown): void => {
     log.error(
       { event: "a-periodic-task-failed", error: describeError(error) },
@@ -428,16 +433,16 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
     );
   };
   const timers = [
-    setInterval(() => voice.beat(), beatMs),
+    setInterval(() => announcements.beat(), beatMs),
     setInterval(() => void health.check(), checkMs),
-    setInterval(() => void custody.lookForShares(), beatMs),
+    setInterval(() => void custody.pollForShares(), beatMs),
     setInterval(() => void custody.tick(), beatMs),
     setInterval(() => void parts.announce().catch(logFailure), beatMs),
     setInterval(() => void resumeKeyLog(), saveMs),
     setInterval(() => void redeals.tick(), beatMs),
     setInterval(() => refreshes.tick(), beatMs),
     setInterval(() => checkpoints.tick(), beatMs),
-    setInterval(() => void voice.sayIgnored().catch(logFailure), ignoredMs),
+    setInterval(() => void announcements.publishIgnored().catch(logFailure), ignoredMs),
     setInterval(() => {
       answers.forgetExpired(now());
       rounds.forgetExpired();
@@ -457,16 +462,16 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
     },
   );
   void health.check();
-  voice.answerRollCalls();
-  voice.beat();
+  announcements.answerStatusProbes();
+  announcements.beat();
   log.info({ event: "serving", keys: directory.active.length }, "serving");
 
   return {
-    figures,
+    snapshot,
     async stop() {
       stopping.abort();
       const drained = Promise.all([...consumers, handler.idle(), custody.idle()])
-        .then(() => voice.sayIgnored())
+        .then(() => announcements.publishIgnored())
         .catch(logFailure);
       await Promise.race([drained, delay(drainMs, undefined, { ref: false })]);
       await unwind(undo);
@@ -538,7 +543,7 @@ function consumeAll(
 
 async function afterReconnect({ requireHistory, guard, catchUp, compare }: Parts): Promise<void> {
   await requireHistory();
-  await guard.sure();
+  await guard.settled();
   if (guard.breach !== undefined) return;
   await catchUp();
   await compare();

@@ -6,14 +6,14 @@
 import type { Msg } from "nats";
 import { isFound } from "./replies.js";
 
-export type Ack = Taken | NotTaken;
+export type Ack = StoredAck | RefusedAck;
 
-export interface Taken {
+export interface StoredAck {
   readonly stream: string;
   readonly seq: number;
 }
 
-export interface NotTaken {
+export interface RefusedAck {
   readonly refusal:
     /** The stream may accept the message on a retry. */
     | "passing"
@@ -31,7 +31,7 @@ export interface NotTaken {
 
 // Error codes from nats-server's errors.json.
 const accountFull = 10002;
-const noRoom: ReadonlySet<number> = new Set([10023, 10028, 10047]);
+const noSpaceCodes: ReadonlySet<number> = new Set([10023, 10028, 10047]);
 const storeFailed = 10077;
 const duplicateInProcess = 10158;
 // HTTP status codes.
@@ -67,16 +67,16 @@ export function readAck(reply: Msg): Ack | undefined {
   return { refusal: "in process", reason: "duplicate without a sequence number" };
 }
 
-function refusalOf(number: number, status: number, reason: string): NotTaken["refusal"] {
+function refusalOf(number: number, status: number, reason: string): RefusedAck["refusal"] {
   if (number === duplicateInProcess) return "in process";
   if (number === accountFull) return "full";
-  if (noRoom.has(number)) return "no room";
+  if (noSpaceCodes.has(number)) return "no room";
   if (number === storeFailed) return storeRefusal(reason);
   return status >= 400 && status < 500 && status !== tooManyRequests ? "final" : "passing";
 }
 
 /** All storage errors share one code, so only the text distinguishes them. */
-function storeRefusal(reason: string): NotTaken["refusal"] {
+function storeRefusal(reason: string): RefusedAck["refusal"] {
   if (reason.includes("per subject")) return "occupied";
   if (reason.includes("maximum")) return "full";
   if (/message too? large/.test(reason)) return "final";

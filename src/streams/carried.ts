@@ -16,7 +16,7 @@ export interface CarriedMessage {
 }
 
 const fields = ["stream", "subject", "payload", "signature"];
-const mostMessages = 200;
+const maxMessages = 200;
 const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /** @throws HsmError `ERR_INVALID_MESSAGE` if the payload is not UTF-8, which no valid message's is */
@@ -40,7 +40,7 @@ export function unpack({ stream, subject, payload, signature }: CarriedMessage):
 }
 
 export const IsCarriedList = (): PropertyDecorator => (target, key) => {
-  for (const decorate of [IsArray(), ArrayMinSize(1), ArrayMaxSize(mostMessages), areCarried]) {
+  for (const decorate of [IsArray(), ArrayMinSize(1), ArrayMaxSize(maxMessages), areCarried]) {
     decorate(target, key);
   }
 };

@@ -26,14 +26,14 @@ const maxPemBytes = 4 << 20;
 export async function endingFiles(files: TlsFiles, withinMs: number = warnMs): Promise<string[]> {
   const { own, ca } = await endsOf(files);
   return [
-    ...ending(`certificate ${files.certFile}`, own, "renew", withinMs),
-    ...ending(`CA ${files.caFile}`, ca, "replace", withinMs),
+    ...expiryWarning(`certificate ${files.certFile}`, own, "renew", withinMs),
+    ...expiryWarning(`CA ${files.caFile}`, ca, "replace", withinMs),
   ];
 }
 
 /** Expiry times, in milliseconds since 1970. */
 export async function endsOf({ caFile, certFile }: TlsFiles): Promise<{ own: number; ca: number }> {
-  const [own, ca] = await Promise.all([endOf(certFile), endOf(caFile)]);
+  const [own, ca] = await Promise.all([expiryOf(certFile), expiryOf(caFile)]);
   return { own, ca };
 }
 
@@ -41,38 +41,38 @@ export async function endsOf({ caFile, certFile }: TlsFiles): Promise<{ own: num
 export async function endingServers(
   servers: readonly string[],
   files: TlsFiles,
-  answerMs: number = 5000,
+  timeoutMs: number = 5000,
 ): Promise<string[]> {
-  const told = await Promise.all(
+  const warnings = await Promise.all(
     servers.map(async (server) => {
-      const ends = await shownEnd(server, files, answerMs).catch(() => undefined);
-      if (ends === undefined) return [];
-      return ending(`certificate of the NATS server ${server}`, ends, "renew", warnMs);
+      const expiresMs = await serverExpiry(server, files, timeoutMs).catch(() => undefined);
+      if (expiresMs === undefined) return [];
+      return expiryWarning(`certificate of the NATS server ${server}`, expiresMs, "renew", warnMs);
     }),
   );
-  return told.flat();
+  return warnings.flat();
 }
 
-function ending(
+function expiryWarning(
   what: string,
-  endsMs: number,
-  cure: "renew" | "replace",
+  expiresMs: number,
+  remedy: "renew" | "replace",
   withinMs: number,
 ): string[] {
-  const leftMs = endsMs - Date.now();
+  const leftMs = expiresMs - Date.now();
   if (leftMs > withinMs) return [];
-  const date = new Date(endsMs).toISOString().slice(0, 10);
+  const date = new Date(expiresMs).toISOString().slice(0, 10);
   const when =
     leftMs < 0 ? `expired on ${date}` : `expires on ${date}, in ${Math.floor(leftMs / dayMs)} days`;
   const todo =
-    cure === "renew"
+    remedy === "renew"
       ? "issue new certificates with thsm cluster renew"
       : "replace the CA on all machines";
   return [`${what} ${when}: ${todo} (docs/members.md, “Certificates”)`];
 }
 
 /** A file holds several certificates while a CA is being replaced. The latest expiry counts. */
-async function endOf(file: string): Promise<number> {
+async function expiryOf(file: string): Promise<number> {
   return Math.max(...(await readCertificates(file)).map(({ validTo }) => Date.parse(validTo)));
 }
 
@@ -88,8 +88,8 @@ export async function readCertificates(file: string): Promise<X509Certificate[]>
   }
 }
 
-async function shownEnd(server: string, files: TlsFiles, answerMs: number): Promise<number> {
-  return await withHandshake(server, files, answerMs, (encrypted) =>
+async function serverExpiry(server: string, files: TlsFiles, timeoutMs: number): Promise<number> {
+  return await withHandshake(server, files, timeoutMs, (encrypted) =>
     Promise.resolve(Date.parse(encrypted.getPeerCertificate().valid_to)),
   );
 }
@@ -101,10 +101,10 @@ async function shownEnd(server: string, files: TlsFiles, answerMs: number): Prom
 export async function rejectionOf(
   servers: readonly string[],
   files: TlsFiles,
-  answerMs: number,
+  timeoutMs: number,
 ): Promise<Error | undefined> {
   const outcomes = servers.map((server) =>
-    withHandshake(server, files, answerMs, (encrypted, signal) =>
+    withHandshake(server, files, timeoutMs, (encrypted, signal) =>
       once(encrypted.resume(), "close", { signal }),
     ).catch((error: unknown) => error),
   );
@@ -119,14 +119,14 @@ export async function rejectionOf(
 async function withHandshake<T>(
   server: string,
   files: TlsFiles,
-  answerMs: number,
+  timeoutMs: number,
   use: (encrypted: TLSSocket, signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const { hostname, port } = new URL(server);
   // The timer of AbortSignal.timeout() would not keep the process alive once the server has closed the socket.
   const deadline = new AbortController();
   const { signal } = deadline;
-  const timer = setTimeout(() => deadline.abort(), answerMs);
+  const timer = setTimeout(() => deadline.abort(), timeoutMs);
   const socket = connectSocket({
     host: hostname.replaceAll(/[[\]]/g, ""),
     port: Number(port || defaultPort),

@@ -102,8 +102,8 @@ export function explainFailure(error: unknown): ConnectFailure {
   // nats.js rejects with undefined when the server closes the socket without an error message.
   const reason = reasonOf(error ?? "connection closed").trim();
   const inner: unknown = error instanceof Error ? error.cause : undefined;
-  const said = [reason, codeOf(error), codeOf(inner)].join(" ");
-  const found = failures.find(([pattern]) => pattern.test(said));
+  const text = [reason, codeOf(error), codeOf(inner)].join(" ");
+  const found = failures.find(([pattern]) => pattern.test(text));
   if (found === undefined) {
     const advice = "check the address and port in cluster.toml, and read the server's log";
     return { kind: "other", cause: reason, advice };

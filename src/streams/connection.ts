@@ -22,7 +22,7 @@ import { dialMs, Link, linkOf } from "./link.js";
 import { readLogin } from "./login.js";
 import { knownHoles } from "./server-versions.js";
 
-export interface BusOptions {
+export interface NatsOptions {
   readonly servers: readonly string[];
   /** The member's name. It appears in NATS monitoring and in the private inbox `_INBOX_<name>`. */
   readonly name: string;
@@ -47,7 +47,7 @@ const dayMs = 86_400_000;
 const inboxPrefixes = new WeakMap<NatsConnection, string>();
 
 /** @throws HsmError `ERR_BROKER_UNREACHABLE`, `ERR_ABORTED`, or what reading the files throws. */
-export async function connectBus(options: BusOptions): Promise<NatsConnection> {
+export async function connectBus(options: NatsOptions): Promise<NatsConnection> {
   const { name, log } = options;
   // The library reads the key file without checking its permissions.
   if (options.tls !== undefined) (await readSecretFile(options.tls.keyFile)).fill(0);
@@ -79,9 +79,9 @@ export async function connectBus(options: BusOptions): Promise<NatsConnection> {
     { event: "connected-to-nats", server: connection.getServer(), version },
     "connected to NATS",
   );
-  const holes = knownHoles(version);
-  if (holes !== undefined)
-    log.warn({ event: "old-nats-server", version, reason: holes }, "old nats-server");
+  const vulnerabilities = knownHoles(version);
+  if (vulnerabilities !== undefined)
+    log.warn({ event: "old-nats-server", version, reason: vulnerabilities }, "old nats-server");
   return connection;
 }
 
@@ -97,7 +97,7 @@ export function isConnected(connection: NatsConnection): boolean {
 export function obstacleOf(connection: NatsConnection): string | undefined {
   const link = linkOf(connection);
   if (!isConnected(connection)) return link?.failure;
-  if (link?.isDeaf === true) {
+  if (link?.isInboxDenied === true) {
     return "NATS does not permit this login to subscribe to its replies: install the current server.conf, and reload the servers";
   }
   if (connection.info === undefined || connection.info.jetstream === true) return undefined;
@@ -130,7 +130,7 @@ export function onPublishDenied(
 /** Retries here, because the library's wait for a first connection cannot be cancelled and reports nothing. */
 async function firstConnection(
   settings: ConnectionOptions,
-  { servers, tls, timeoutMs, signal, log, onFailure }: BusOptions,
+  { servers, tls, timeoutMs, signal, log, onFailure }: NatsOptions,
 ): Promise<NatsConnection> {
   const isStopped = (): boolean => signal?.aborted ?? false;
   const deadlineMs = Date.now() + (timeoutMs ?? Infinity);
@@ -147,15 +147,15 @@ async function firstConnection(
     } catch (error) {
       const cause = (tls && (await hiddenCauseOf(error, servers, tls))) ?? error;
       // A server closes the connection without explanation if the client's certificate has expired.
-      const ended = tls === undefined ? [] : await endingFiles(tls, 0).catch(() => []);
+      const expired = tls === undefined ? [] : await endingFiles(tls, 0).catch(() => []);
       const failure = explainFailure(cause);
-      const reason = `${failure.cause}; ${ended.join("; ") || failure.advice}`;
+      const reason = `${failure.cause}; ${expired.join("; ") || failure.advice}`;
       const text = `cannot connect to NATS at ${servers.join(", ")}: ${reason}`;
-      const isToTryAgain = timeoutMs === undefined || isSlowness(cause);
-      if (!isToTryAgain || Date.now() >= deadlineMs) {
+      const shouldRetry = timeoutMs === undefined || isLoginTimeout(cause);
+      if (!shouldRetry || Date.now() >= deadlineMs) {
         throw new HsmError("ERR_BROKER_UNREACHABLE", text, { cause });
       }
-      onFailure?.(ended.length > 0 ? text : describeFailure(servers, cause));
+      onFailure?.(expired.length > 0 ? text : describeFailure(servers, cause));
       // The library reports the last of several servers, in random order.
       if (!logged.has(reason))
         log.warn(
@@ -186,37 +186,38 @@ async function hiddenCauseOf(
 }
 
 /** The server was reachable, but it or this process was too busy: a server allows two seconds for a login. */
-function isSlowness(cause: unknown): boolean {
+function isLoginTimeout(cause: unknown): boolean {
   if (cause instanceof TimeoutError) return true;
   return cause instanceof AuthorizationError && cause.message === "Authentication Timeout";
 }
 
-function watch(connection: NatsConnection, { servers, log }: BusOptions): void {
+function watch(connection: NatsConnection, { servers, log }: NatsOptions): void {
   const isWatched = connection instanceof NatsConnectionImpl;
   const link = isWatched ? new Link(connection, servers, log) : undefined;
   void (async () => {
     for await (const status of connection.status()) {
       if (status.type === "disconnect") {
         log.warn({ event: "nats-lost", server: status.server }, "NATS lost");
-        link?.lost();
+        link?.disconnected();
       }
       if (status.type === "reconnecting") link?.dialing();
       if (status.type === "reconnect") {
         log.info({ event: "nats-is-back", server: status.server }, "NATS is back");
-        link?.back();
+        link?.reconnected();
       }
       if (status.type !== "error") continue;
       const { error } = status;
       log.warn({ event: "nats-error", error: error.message }, "NATS error");
       const isDenied = error instanceof PermissionViolationError && error.operation !== "publish";
-      if (link !== undefined && isDenied && error.subject.startsWith("_INBOX_")) link.isDeaf = true;
+      if (link !== undefined && isDenied && error.subject.startsWith("_INBOX_"))
+        link.isInboxDenied = true;
     }
   })();
 }
 
 /** Checks now and then daily, because a process can outlive its certificates. */
 function watchCertificates(files: TlsFiles, log: Logger): () => void {
-  const look = async (): Promise<void> => {
+  const check = async (): Promise<void> => {
     try {
       for (const reason of await endingFiles(files))
         log.warn({ event: "certificate-ends", reason }, "certificate ends");
@@ -227,8 +228,8 @@ function watchCertificates(files: TlsFiles, log: Logger): () => void {
       );
     }
   };
-  void look();
-  const timer = setInterval(() => void look(), dayMs);
+  void check();
+  const timer = setInterval(() => void check(), dayMs);
   timer.unref();
   return () => clearInterval(timer);
 }

@@ -15,7 +15,7 @@ const retryMs = 500;
 /** Messages delivered ahead of their acknowledgement. */
 const prefetch = 256;
 /** Lifetime of a pull request on the server. A lost pull request delays delivery by this long. */
-const askMs = 6000;
+const pullExpiryMs = 6000;
 /** Interval of the server's idle heartbeats. After two are missed, the pull is repeated until they resume. */
 const heartbeatMs = 500;
 
@@ -55,7 +55,7 @@ export async function consume(options: ConsumeOptions): Promise<void> {
       const source = await jetstream(connection).consumers.get(stream, consumer);
       const messages = await source.consume({
         max_messages: prefetch,
-        expires: askMs,
+        expires: pullExpiryMs,
         idle_heartbeat: heartbeatMs,
         // Otherwise the library first checks that the consumer exists, which is slow while it has no leader.
         bind: true,

@@ -33,11 +33,11 @@ export class StreamFollower {
   readonly #options: FollowOptions;
   readonly #subscription: Subscription;
   readonly #timer: NodeJS.Timeout;
-  #secondLook: NodeJS.Timeout | undefined;
+  #recheck: NodeJS.Timeout | undefined;
   #applied = 0;
   #running: Promise<void> | undefined;
   #closed = false;
-  #rung = false;
+  #isNotified = false;
 
   constructor(options: FollowOptions) {
     this.#options = options;
@@ -45,13 +45,13 @@ export class StreamFollower {
     // The republished message is only a notification. What is applied is read from the stream itself.
     this.#subscription = options.connection.subscribe(subject, {
       callback: () => {
-        this.#ring();
-        clearTimeout(this.#secondLook);
-        this.#secondLook = setTimeout(() => this.#ring(), lagMs).unref();
+        this.#notify();
+        clearTimeout(this.#recheck);
+        this.#recheck = setTimeout(() => this.#notify(), lagMs).unref();
       },
     });
-    linkOf(options.connection)?.onBack(() => this.#ring());
-    this.#timer = setInterval(() => this.#ring(), pollMs);
+    linkOf(options.connection)?.onReconnect(() => this.#notify());
+    this.#timer = setInterval(() => this.#notify(), pollMs);
     this.#timer.unref();
   }
 
@@ -74,13 +74,13 @@ export class StreamFollower {
   close(): void {
     this.#closed = true;
     clearInterval(this.#timer);
-    clearTimeout(this.#secondLook);
+    clearTimeout(this.#recheck);
     this.#subscription.unsubscribe();
   }
 
-  #ring(): void {
+  #notify(): void {
     if (this.#closed) return;
-    this.#rung = true;
+    this.#isNotified = true;
     this.#run().catch((error: unknown) => {
       const { log, stream } = this.#options;
       if (!this.#closed)
@@ -100,10 +100,10 @@ export class StreamFollower {
 
   async #advance(): Promise<void> {
     const { reader, stream, filter, apply, log } = this.#options;
-    const anybody = (): Promise<number> => reader.lastSeq(stream, filter, this.#applied);
+    const fromAnyReplica = (): Promise<number> => reader.lastSeq(stream, filter, this.#applied);
     for (;;) {
-      this.#rung = false;
-      const end = await (this.#options.end ?? anybody)();
+      this.#isNotified = false;
+      const end = await (this.#options.end ?? fromAnyReplica)();
       if (end < this.#applied) {
         throw new HsmError(
           "ERR_AUDIT_MISMATCH",
@@ -113,7 +113,7 @@ export class StreamFollower {
       const last = Math.max(end, reader.reached(stream));
       if (last === this.#applied) {
         // A notification during the read may announce a message after the end that was just fetched.
-        if (this.#rung) continue;
+        if (this.#isNotified) continue;
         return;
       }
       for await (const entry of reader.replay(stream, this.#applied + 1, last)) {

@@ -22,9 +22,12 @@ const defaultPort = 4222;
 /** Far longer than the greeting of a server in a large cluster. */
 const longest = 1 << 20;
 
-/** Queries all servers concurrently, each with a timeout of `answerMs`. */
-export async function greetings(servers: readonly string[], answerMs: number): Promise<Greeting[]> {
-  return await Promise.all(servers.map((server) => greetingOf(server, answerMs)));
+/** Queries all servers concurrently, each with a timeout of `timeoutMs`. */
+export async function greetings(
+  servers: readonly string[],
+  timeoutMs: number,
+): Promise<Greeting[]> {
+  return await Promise.all(servers.map((server) => greetingOf(server, timeoutMs)));
 }
 
 /** `host:port`, for display. */
@@ -37,26 +40,26 @@ export function addressOf(server: string): string {
  * The error of a server that has reached max_connections. It follows the greeting in plain text, so a client that starts
  * TLS sees only a failed handshake.
  */
-export async function limitErrorOf(server: string, answerMs: number): Promise<Error | undefined> {
+export async function limitErrorOf(server: string, timeoutMs: number): Promise<Error | undefined> {
   const { hostname, port } = new URL(server);
   const host = hostname.replaceAll(/[[\]]/g, "");
   const socket = connect({ host, port: Number(port || defaultPort) });
-  const timer = setTimeout(() => socket.destroy(), answerMs);
+  const timer = setTimeout(() => socket.destroy(), timeoutMs);
   let tail = "";
   socket.on("error", () => undefined);
   socket.on("data", (part: Buffer) => (tail = (tail + part.toString("latin1")).slice(-200)));
   await new Promise((resolve) => socket.once("close", resolve));
   clearTimeout(timer);
-  const [, said] = /-ERR '(maximum connections exceeded)'/i.exec(tail) ?? [];
-  return said === undefined ? undefined : new Error(said);
+  const [, reason] = /-ERR '(maximum connections exceeded)'/i.exec(tail) ?? [];
+  return reason === undefined ? undefined : new Error(reason);
 }
 
-async function greetingOf(server: string, answerMs: number): Promise<Greeting> {
+async function greetingOf(server: string, timeoutMs: number): Promise<Greeting> {
   const { hostname, port } = new URL(server);
   const host = hostname.replaceAll(/[[\]]/g, "");
   const socket = connect({ host, port: Number(port || defaultPort) });
   try {
-    return { server, ...parseGreeting(await firstLine(socket, answerMs)) };
+    return { server, ...parseGreeting(await firstLine(socket, timeoutMs)) };
   } catch (error) {
     const { kind, cause } = explainFailure(error);
     return { server, absence: cause, failure: kind };
@@ -66,10 +69,10 @@ async function greetingOf(server: string, answerMs: number): Promise<Greeting> {
 }
 
 /** The kernel of a frozen server still accepts the connection, so a timeout is needed. */
-function firstLine(socket: Socket, answerMs: number): Promise<string> {
+function firstLine(socket: Socket, timeoutMs: number): Promise<string> {
   return new Promise((resolve, reject) => {
     let text = "";
-    const timer = setTimeout(() => reject(new Error("no response")), answerMs);
+    const timer = setTimeout(() => reject(new Error("no response")), timeoutMs);
     const fail = (error: Error): void => {
       clearTimeout(timer);
       reject(error);
@@ -93,11 +96,11 @@ function parseGreeting(line: string): Pick<Greeting, "name" | "version" | "hasJe
   const info: unknown = JSON.parse(json);
   const name = textOf(info, "server_name");
   const version = textOf(info, "version");
-  const isStoring = info instanceof Object && Reflect.get(info, "jetstream") === true;
+  const hasStorage = info instanceof Object && Reflect.get(info, "jetstream") === true;
   return {
     ...(name === undefined ? {} : { name }),
     ...(version === undefined ? {} : { version }),
-    ...(isStoring ? {} : { hasJetStream: false }),
+    ...(hasStorage ? {} : { hasJetStream: false }),
   };
 }
 

@@ -51,10 +51,10 @@ export function hidesStream(headers: MsgHdrs | undefined, stream: string): boole
  * Headers with only the signature, in at most `maxBytes` bytes if possible. A sender can reach a stream's size
  * limit with a minimal header block, and a recovery that republishes its message must then use one too.
  */
-export function signatureHeaders(signature: string, room: number): MsgHdrs {
+export function signatureHeaders(signature: string, maxBytes: number): MsgHdrs {
   const usual = new MsgHdrsImpl();
   usual.set(signatureHeader, signature);
-  if (usual.encode().length <= room) return usual;
+  if (usual.encode().length <= maxBytes) return usual;
   const shortest = Buffer.from(`\r\n${signatureHeader}:${signature}\r\n\r\n`);
   return Object.assign(usual, { encode: () => shortest });
 }

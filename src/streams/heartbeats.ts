@@ -42,12 +42,12 @@ function remember(connection: Listener, body: NodeReport): void {
 export function listenForBeats(
   cluster: Cluster,
   connection: Pick<NatsConnection, "subscribe">,
-  heard: (beat: Heartbeat) => void,
-  learnt?: (skills: NodeSkills) => void,
+  onMessage: (beat: Heartbeat) => void,
+  onCapabilities?: (skills: NodeSkills) => void,
 ): Subscription {
   return listen(cluster, connection, readHeartbeat, (body) => {
-    if (body instanceof Heartbeat) heard(body);
-    else if (body instanceof NodeSkills) learnt?.(body);
+    if (body instanceof Heartbeat) onMessage(body);
+    else if (body instanceof NodeSkills) onCapabilities?.(body);
     else remember(connection, body);
   });
 }
@@ -56,16 +56,16 @@ export function listenForBeats(
 export function listenForShares(
   cluster: Cluster,
   connection: Pick<NatsConnection, "subscribe">,
-  heard: (share: SealedShare) => void,
+  onMessage: (share: SealedShare) => void,
 ): Subscription {
-  return listen(cluster, connection, readReleasedShare, heard);
+  return listen(cluster, connection, readReleasedShare, onMessage);
 }
 
 function listen<T extends { readonly node: string }>(
   cluster: Cluster,
   connection: Pick<NatsConnection, "subscribe">,
   read: (message: SignedMessage) => T,
-  heard: (body: T) => void,
+  onMessage: (body: T) => void,
 ): Subscription {
   return connection.subscribe(allBeats, {
     callback: (error, received) => {
@@ -75,7 +75,7 @@ function listen<T extends { readonly node: string }>(
         const message = assembleMessage("", received.subject, received.data, signature);
         const body = read(message);
         verifySender(cluster, message, body, "node");
-        heard(body);
+        onMessage(body);
       } catch {
         // Skips forged and malformed messages, and those of another kind on the same subject.
       }

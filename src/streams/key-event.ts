@@ -33,11 +33,11 @@ import {
 
 /** A number that is required for scheme "shoup", and optional for other schemes. */
 const IsShoupNumber = (isValid: PropertyDecorator): PropertyDecorator => {
-  const isThere = ValidateIf(
+  const isRequired = ValidateIf(
     ({ scheme }: Proposal, value) => scheme === "shoup" || value !== undefined,
   );
   return (target, key) => {
-    for (const decorate of [isThere, isValid]) decorate(target, key);
+    for (const decorate of [isRequired, isValid]) decorate(target, key);
   };
 };
 

@@ -19,51 +19,51 @@ const silentTicksAlone = 20;
  * requires another server that greets, because this one may lack a leader only because all others are down.
  */
 const unansweredTicks = 6;
-const mostUnansweredTicks = 120;
+const maxUnansweredTicks = 120;
 /** A request counts as pending for this long after it was last sent. */
 const openTicks = 4;
 /**
  * If successive servers are silent, the network may be slow. The timeout then doubles until a connection has
  * lasted this long.
  */
-const lastingMs = 30_000;
+const stableMs = 30_000;
 /** A request after a pause this long is unrelated to the earlier ones. */
 const pauseTicks = 120;
 /** Initial dial timeout. After repeated failures it grows to `maxDialMs`. */
 export const dialMs = 2000;
-const mostDialMs = 10_000;
+const maxDialMs = 10_000;
 const greetMs = 1000;
 
 /** Tracks one caller's requests that only a stream's leader can answer. */
-export class Doubt {
+export class LeaderRequests {
   /** For how many ticks requests have been pending without any response. */
   ticks = 0;
-  #sinceAsked = openTicks;
+  #sinceSent = openTicks;
   readonly #onAnswer: () => void;
 
   constructor(onAnswer: () => void) {
     this.#onAnswer = onAnswer;
   }
 
-  asked(): void {
-    if (this.#sinceAsked > pauseTicks) this.ticks = 0;
-    this.#sinceAsked = 0;
+  sent(): void {
+    if (this.#sinceSent > pauseTicks) this.ticks = 0;
+    this.#sinceSent = 0;
   }
 
   answered(): void {
     this.ticks = 0;
-    this.#sinceAsked = openTicks;
+    this.#sinceSent = openTicks;
     this.#onAnswer();
   }
 
   tick(): void {
-    if (this.#sinceAsked++ < openTicks) this.ticks++;
+    if (this.#sinceSent++ < openTicks) this.ticks++;
   }
 }
 
 /** The library's implementation class exposes the server list and the socket, which its interface hides. */
-export type Watched = NatsConnection & NatsConnectionImpl;
-type Server = ReturnType<Watched["protocol"]["servers"]["getCurrentServer"]>;
+export type MonitoredConnection = NatsConnection & NatsConnectionImpl;
+type Server = ReturnType<MonitoredConnection["protocol"]["servers"]["getCurrentServer"]>;
 
 const links = new WeakMap<NatsConnection, Link>();
 
@@ -76,24 +76,24 @@ export class Link {
   /** Why the last attempt to reconnect failed. */
   failure: string | undefined;
   /** The server has refused a subscription to this login's inbox. */
-  isDeaf = false;
+  isInboxDenied = false;
   readonly #logged = new Set<string>();
-  readonly #connection: Watched;
+  readonly #connection: MonitoredConnection;
   readonly #log: Logger;
   readonly #timer: NodeJS.Timeout;
-  readonly #doubts: Doubt[] = [];
-  readonly #onBack: (() => void)[] = [];
+  readonly #trackers: LeaderRequests[] = [];
+  readonly #onReconnect: (() => void)[] = [];
   #received = 0;
   #isPinged = false;
   #silence = 0;
-  #patience = 1;
-  #unansweredPatience = unansweredTicks;
-  #isLooking = false;
+  #silenceFactor = 1;
+  #unansweredLimit = unansweredTicks;
+  #isProbing = false;
   #dials = 0;
   #sinceMs = performance.now();
 
   /** `servers` are those that the configuration names. */
-  constructor(connection: Watched, servers: readonly string[], log: Logger) {
+  constructor(connection: MonitoredConnection, servers: readonly string[], log: Logger) {
     this.#connection = connection;
     this.#log = log;
     const known = connection.protocol.servers;
@@ -121,29 +121,29 @@ export class Link {
   }
 
   /** Returns a tracker for requests to a stream's leader. If they go unanswered, the link switches servers. */
-  doubt(): Doubt {
-    const doubt = new Doubt(() => (this.#unansweredPatience = unansweredTicks));
-    this.#doubts.push(doubt);
-    return doubt;
+  trackLeaderRequests(): LeaderRequests {
+    const tracker = new LeaderRequests(() => (this.#unansweredLimit = unansweredTicks));
+    this.#trackers.push(tracker);
+    return tracker;
   }
 
   /** Calls back after each reconnect. Messages that were in flight are lost. */
-  onBack(back: () => void): void {
-    this.#onBack.push(back);
+  onReconnect(callback: () => void): void {
+    this.#onReconnect.push(callback);
   }
 
   /** Call this for each of the library's attempts to reconnect. */
   dialing(): void {
     this.#dials += 1;
     const rounds = Math.floor(this.#dials / this.#connection.protocol.servers.length());
-    this.#connection.protocol.options.timeout = Math.min(mostDialMs, dialMs * 2 ** rounds);
+    this.#connection.protocol.options.timeout = Math.min(maxDialMs, dialMs * 2 ** rounds);
   }
 
   /**
    * Call this on each disconnect. If a connection closes during login, as when a server is stopping, the
    * library would otherwise wait for the login to time out.
    */
-  lost(): void {
+  disconnected(): void {
     const { transport, connectError } = this.#connection.protocol;
     if (!transport.isClosed) return;
     // With TLS 1.3, a server rejects a certificate only after the handshake.
@@ -153,15 +153,15 @@ export class Link {
   }
 
   /** Call this after a successful reconnect. */
-  back(): void {
+  reconnected(): void {
     this.failure = undefined;
-    this.isDeaf = false;
+    this.isInboxDenied = false;
     this.#logged.clear();
     this.#dials = 0;
     this.#sinceMs = performance.now();
     this.#connection.protocol.options.timeout = dialMs;
     this.#putOthersFirst();
-    for (const back of this.#onBack) back();
+    for (const callback of this.#onReconnect) callback();
   }
 
   /** The library retries without reporting why it fails, which may be a certificate that expired long ago. */
@@ -189,28 +189,28 @@ export class Link {
       this.#silence = 0;
       return;
     }
-    if (this.ageMs > lastingMs) this.#patience = 1;
+    if (this.ageMs > stableMs) this.#silenceFactor = 1;
     const isAlone = this.#connection.protocol.servers.length() < 2;
-    this.#listen();
-    if (this.#silence > (isAlone ? silentTicksAlone : silentTicks * this.#patience)) {
-      this.#patience = this.ageMs < lastingMs ? 2 : 1;
+    this.#checkLiveness();
+    if (this.#silence > (isAlone ? silentTicksAlone : silentTicks * this.#silenceFactor)) {
+      this.#silenceFactor = this.ageMs < stableMs ? 2 : 1;
       this.#log.warn(
         { event: "nats-server-is-silent", server: this.#server },
         "NATS server does not respond; reconnecting",
       );
-      this.#leave();
+      this.#disconnect();
       return;
     }
-    for (const doubt of this.#doubts) doubt.tick();
-    if (isAlone || this.#doubts.every(({ ticks }) => ticks < this.#unansweredPatience)) return;
-    if (!this.#isLooking) void this.#lookAround();
+    for (const tracker of this.#trackers) tracker.tick();
+    if (isAlone || this.#trackers.every(({ ticks }) => ticks < this.#unansweredLimit)) return;
+    if (!this.#isProbing) void this.#switchIfPossible();
   }
 
-  async #lookAround(): Promise<void> {
+  async #switchIfPossible(): Promise<void> {
     const { servers } = this.#connection.protocol;
-    const present = servers.getCurrentServer();
-    const others = servers.getServers().filter((server) => server !== present);
-    this.#isLooking = true;
+    const current = servers.getCurrentServer();
+    const others = servers.getServers().filter((server) => server !== current);
+    this.#isProbing = true;
     const found = await Promise.any(
       others.map(async (server) => {
         const [greeting] = await greetings([`nats://${server.listen}`], greetMs);
@@ -218,21 +218,21 @@ export class Link {
         return server;
       }),
     ).catch(() => undefined);
-    this.#isLooking = false;
+    this.#isProbing = false;
     // A response may have arrived meanwhile, or the connection may have changed.
-    const isAnswered = this.#doubts.every(({ ticks }) => ticks < this.#unansweredPatience);
+    const isAnswered = this.#trackers.every(({ ticks }) => ticks < this.#unansweredLimit);
     if (found === undefined || isAnswered || !this.isConnected) return;
-    if (servers.getCurrentServer() !== present) return;
-    this.#unansweredPatience = Math.min(mostUnansweredTicks, 2 * this.#unansweredPatience);
+    if (servers.getCurrentServer() !== current) return;
+    this.#unansweredLimit = Math.min(maxUnansweredTicks, 2 * this.#unansweredLimit);
     this.#log.warn(
       { event: "nats-server-has-no-leader-for-the-streams", server: this.#server },
       "NATS server has no leader for the streams; switching to another server",
     );
-    this.#leave(found);
+    this.#disconnect(found);
   }
 
   /** Any inbound bytes are a sign of life, because the reply to a ping may be queued behind much other data. */
-  #listen(): void {
+  #checkLiveness(): void {
     const { inBytes } = this.#connection.protocol;
     if (inBytes !== this.#received) this.#silence = 0;
     this.#received = inBytes;
@@ -251,9 +251,9 @@ export class Link {
     return this.#connection.protocol.servers.getCurrentServer().toString();
   }
 
-  #leave(next?: Server): void {
+  #disconnect(next?: Server): void {
     this.#silence = 0;
-    for (const doubt of this.#doubts) doubt.ticks = 0;
+    for (const tracker of this.#trackers) tracker.ticks = 0;
     const { transport } = this.#connection.protocol;
     this.#putOthersFirst(next);
     // The library would first wait for the server to read the buffered data, which may never happen.
@@ -266,10 +266,10 @@ export class Link {
    */
   #putOthersFirst(first?: Server): void {
     const { servers } = this.#connection.protocol;
-    const present = servers.getCurrentServer();
+    const current = servers.getCurrentServer();
     const rank = (server: Server): number => {
       if (server === first) return -1;
-      if (server === present) return 2;
+      if (server === current) return 2;
       return server.reconnects > 0 ? 1 : 0;
     };
     servers.getServers().sort((a, b) => rank(a) - rank(b));

@@ -13,7 +13,7 @@ import { keyEvents, maxKeyPayloadBytes, type KeyEvent } from "./keys.js";
 import { objectEvents, type TokenObjectEvent } from "./objects.js";
 import { SignRequest } from "./requests.js";
 import { ShareMessage } from "./shares.js";
-import { parseSubject, type Spot } from "./subjects.js";
+import { parseSubject, type RequestAddress } from "./subjects.js";
 
 const code = "ERR_INVALID_MESSAGE";
 /** Input limit of the original RSA scheme, which signs nothing longer than a modulus. */
@@ -28,7 +28,7 @@ export function readRequest(
   message: SignedMessage,
   plain: unknown = parseJson(message.payload),
 ): SignRequest {
-  const body = validated(SignRequest, frameOf(SignRequest, plain), code);
+  const body = validated(SignRequest, knownFieldsOf(SignRequest, plain), code);
   const subject = subjectOf(message, "request");
   const { client, session } = subject;
   requireAgreement(message, { client, session, ...ridOf(subject) }, body);
@@ -76,7 +76,7 @@ export function readKeyEvent(
   const isRecord = type === "proposed" || type === "redealt" || type === "refreshed";
   // Nodes of every release skip a record that has a `node` field, so all other members must reject it too.
   const mayHaveMore = isRecord && !Object.hasOwn(Object(plain), "node");
-  const known = mayHaveMore ? frameOf(keyEvents[type], plain) : plain;
+  const known = mayHaveMore ? knownFieldsOf(keyEvents[type], plain) : plain;
   const body = validated<KeyEvent>(keyEvents[type], known, code);
   requireAgreement(message, { key }, body);
   return body;
@@ -140,7 +140,7 @@ export function readReleasedShare(message: SignedMessage): SealedShare {
 }
 
 /** @see readRequest. A sub-share from a dealer in a refresh. No stream stores it. */
-export function readPiece(message: SignedMessage): SealedShare {
+export function readSubShare(message: SignedMessage): SealedShare {
   const body = validated(SealedShare, parseJson(message.payload), code);
   const { node } = subjectOf(message, "piece");
   requireAgreement(message, { node }, body);
@@ -198,8 +198,8 @@ function requireRecoverable({ payload }: SignedMessage): void {
 }
 
 /** A subject with a reusable slot does not identify its request. */
-function ridOf(spot: Spot): Readonly<Record<string, string>> {
-  return "rid" in spot ? { rid: spot.rid } : {};
+function ridOf(address: RequestAddress): Readonly<Record<string, string>> {
+  return "rid" in address ? { rid: address.rid } : {};
 }
 
 function isKind<S extends { kind: string }, K extends string>(
@@ -225,7 +225,7 @@ function requireAgreement(
  * Drops the fields that this release does not know, because later schemes may add some. Messages of the
  * original RSA scheme are left as they are, so that an unknown field fails validation.
  */
-function frameOf(type: new () => object, plain: unknown): unknown {
+function knownFieldsOf(type: new () => object, plain: unknown): unknown {
   if (typeof plain !== "object" || plain === null || isFirstScheme(plain)) return plain;
   const known = new type();
   return Object.fromEntries(Object.entries(plain).filter(([name]) => Object.hasOwn(known, name)));

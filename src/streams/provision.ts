@@ -107,7 +107,7 @@ export async function provision(
     for (const settings of declared) {
       const { name, max_bytes: maxBytes = 0 } = settings;
       const found = existing.get(name);
-      const made = await make(manager, settings, found, change);
+      const made = await ensureStream(manager, settings, found, change);
       const isOutgrown = found !== undefined && (isShorter(settings, found) || isWriteOnce(found));
       streams.push({
         name,
@@ -117,10 +117,10 @@ export async function provision(
         ...(isOutgrown ? { isOutgrown } : {}),
       });
     }
-    await makeConsumers(manager, nodes);
+    await ensureConsumers(manager, nodes);
     return { streams, nodes };
   } catch (error) {
-    throw explained(error, wanted, copies);
+    throw withAdvice(error, wanted, copies);
   }
 }
 
@@ -183,7 +183,7 @@ function isWriteOnce(settings: StreamConfig): boolean {
 }
 
 /** Adds advice to an error about insufficient storage. */
-function explained(error: unknown, wanted: StreamLimits, copies: number): unknown {
+function withAdvice(error: unknown, wanted: StreamLimits, copies: number): unknown {
   if (!(error instanceof HsmError) || !(error.cause instanceof JetStreamApiError)) return error;
   if (error.cause.code !== apiErrors.insufficientStorage) return error;
   const sum = Object.values(wanted).reduce((total: number, limit: number) => total + limit, 0);
@@ -191,7 +191,7 @@ function explained(error: unknown, wanted: StreamLimits, copies: number): unknow
   return new HsmError("ERR_BROKER", `${error.message}; ${advice}`, { cause: error });
 }
 
-async function makeConsumers(manager: JetStreamManager, nodes: readonly string[]): Promise<void> {
+async function ensureConsumers(manager: JetStreamManager, nodes: readonly string[]): Promise<void> {
   const outdated: string[] = [];
   for (const node of nodes) {
     for (const [stream, wanted] of nodeConsumers(node)) {
@@ -245,7 +245,7 @@ export async function changing<T>(
 
 type NamedStream = Partial<StreamConfig> & { readonly name: string };
 
-async function make(
+async function ensureStream(
   manager: JetStreamManager,
   wanted: NamedStream,
   found: StreamConfig | undefined,

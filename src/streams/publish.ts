@@ -5,10 +5,10 @@
 import { randomUUID } from "node:crypto";
 import type { Msg, NatsConnection } from "nats";
 import { HsmError, type HsmErrorCode } from "../errors.js";
-import { readAck, type NotTaken } from "./acks.js";
+import { readAck, type RefusedAck } from "./acks.js";
 import { isConnected, obstacleOf, onPublishDenied } from "./connection.js";
 import { messageHeaders, type SignedMessage } from "./envelope.js";
-import { linkOf, type Doubt } from "./link.js";
+import { linkOf, type LeaderRequests } from "./link.js";
 import type { StreamReader } from "./read.js";
 
 /** The message's position in the stream. */
@@ -36,7 +36,7 @@ export class PublishError extends HsmError {
   }
 }
 
-interface Waiting {
+interface PendingPublish {
   readonly message: SignedMessage;
   /** Both times are from the monotonic clock. */
   readonly deadline: number;
@@ -48,9 +48,9 @@ interface Waiting {
   /** Consecutive refusals. */
   refusals: number;
   /** The latest refusal. */
-  refusal: NotTaken | undefined;
+  refusal: RefusedAck | undefined;
   /** When a server first reported that it is out of space. */
-  noRoomSince: number | undefined;
+  noSpaceSince: number | undefined;
   /** How often the message has been given a new id, and when it gets the next one. See `lostMs`. */
   renewals: number;
   renewAt: number | undefined;
@@ -71,7 +71,7 @@ const refusedProbeMs = 200;
 const pauseMs = 1000;
 const defaultTimeoutMs = 15_000;
 /** Long enough for the stream to elect another leader, whose server may have free space. */
-const noRoomMs = 10_000;
+const noSpaceMs = 10_000;
 /**
  * A former leader still remembers the ids of the messages that it lost with its leadership, for two minutes up
  * to nats-server 2.10. After this time, which doubles on each renewal, the message is sent with a new id. At
@@ -85,10 +85,10 @@ export class Publisher {
   readonly #connection: NatsConnection;
   readonly #reader: StreamReader;
   readonly #inbox: string;
-  readonly #doubt: Doubt | undefined;
-  readonly #waiting = new Map<string, Waiting>();
+  readonly #leaderRequests: LeaderRequests | undefined;
+  readonly #waiting = new Map<string, PendingPublish>();
   /** When each stream last acknowledged a message. */
-  readonly #takenMs = new Map<string, number>();
+  readonly #lastAckMs = new Map<string, number>();
   /** Runs while messages are pending. */
   #sweeper: NodeJS.Timeout | undefined;
   #isClosed = false;
@@ -104,8 +104,8 @@ export class Publisher {
     });
     onPublishDenied(connection, (subject) => this.#denied(subject));
     const link = linkOf(connection);
-    this.#doubt = link?.doubt();
-    link?.onBack(() => {
+    this.#leaderRequests = link?.trackLeaderRequests();
+    link?.onReconnect(() => {
       for (const waiting of this.#waiting.values()) waiting.retryAt = 0;
       if (this.#waiting.size > 0) this.#sweep();
     });
@@ -132,7 +132,7 @@ export class Publisher {
       // Subscribers see the reply subject, and NATS lets them send bytes to any subject that they can guess.
       const id = randomUUID();
       const deadline = performance.now() + (options.timeoutMs ?? defaultTimeoutMs);
-      const waiting: Waiting = {
+      const waiting: PendingPublish = {
         message,
         deadline,
         retryAt: 0,
@@ -140,7 +140,7 @@ export class Publisher {
         open: 0,
         refusals: 0,
         refusal: undefined,
-        noRoomSince: undefined,
+        noSpaceSince: undefined,
         renewals: 0,
         renewAt: undefined,
         resolve,
@@ -159,7 +159,7 @@ export class Publisher {
     for (const id of this.#waiting.keys()) this.#fail(id, "ERR_ABORTED", closedText);
   }
 
-  #send(id: string, waiting: Waiting): void {
+  #send(id: string, waiting: PendingPublish): void {
     // The library would buffer every attempt during an outage, and send them all afterwards.
     if (!isConnected(this.#connection) && !this.#connection.isClosed()) return;
     const now = performance.now();
@@ -176,7 +176,7 @@ export class Publisher {
       });
       waiting.open += 1;
       waiting.sentAt = now;
-      this.#doubt?.asked();
+      this.#leaderRequests?.sent();
     } catch (cause) {
       this.#fail(id, "ERR_BROKER_UNREACHABLE", "cannot publish to NATS", { cause });
     }
@@ -190,20 +190,20 @@ export class Publisher {
     const ack = readAck(reply);
     if (ack === undefined) return;
     const isOfLeader = !("refusal" in ack && /^(passing|in process)$/.test(ack.refusal));
-    if (isOfLeader) this.#doubt?.answered();
+    if (isOfLeader) this.#leaderRequests?.answered();
     if ("refusal" in ack) {
       this.#refused(id, waiting, ack);
     } else if (ack.stream !== stream) {
       this.#fail(id, "ERR_BROKER", `expected an ack of ${stream}, got one of ${ack.stream}`);
     } else {
-      this.#reader.hasReached(ack.stream, ack.seq);
+      this.#reader.noteReached(ack.stream, ack.seq);
       this.#succeed(id, ack.seq);
-      this.#goOn(ack.stream);
+      this.#resumeStream(ack.stream);
     }
   }
 
   /** Whether this is the oldest pending message of its stream. */
-  #isOldest(waiting: Waiting): boolean {
+  #isOldest(waiting: PendingPublish): boolean {
     const { stream } = waiting.message;
     for (const one of this.#waiting.values())
       if (one.message.stream === stream) return one === waiting;
@@ -213,10 +213,10 @@ export class Publisher {
   /**
    * Called after an acknowledgement. If it ends a pause, the stream's other pending messages are resent early.
    */
-  #goOn(stream: string): void {
+  #resumeStream(stream: string): void {
     const now = performance.now();
-    const isAfterPause = now - (this.#takenMs.get(stream) ?? 0) > pauseMs;
-    this.#takenMs.set(stream, now);
+    const isAfterPause = now - (this.#lastAckMs.get(stream) ?? 0) > pauseMs;
+    this.#lastAckMs.set(stream, now);
     if (!isAfterPause) return;
     for (const waiting of this.#waiting.values()) {
       if (waiting.message.stream !== stream) continue;
@@ -225,39 +225,43 @@ export class Publisher {
     }
   }
 
-  #refused(id: string, waiting: Waiting, refused: NotTaken): void {
+  #refused(id: string, waiting: PendingPublish, refused: RefusedAck): void {
     const now = performance.now();
     const { refusal } = refused;
     waiting.refusal = refused;
     waiting.sentAt = 0;
-    const mostMs = this.#isOldest(waiting) ? refusedProbeMs : tryMs;
-    waiting.retryAt = now + Math.min(mostMs, sweepMs * 2 ** waiting.refusals);
+    const maxMs = this.#isOldest(waiting) ? refusedProbeMs : tryMs;
+    waiting.retryAt = now + Math.min(maxMs, sweepMs * 2 ** waiting.refusals);
     waiting.refusals += 1;
     // Another server may have stored what this one has no space for, and "in process" refers to our own
     // attempt.
     if (refusal !== "no room" && refusal !== "in process") waiting.open -= 1;
     if (refusal === "in process") waiting.renewAt ??= now + lostMs * 2 ** waiting.renewals;
-    if (refusal === "no room") waiting.noRoomSince ??= now;
-    if (refusal === "occupied" || refusal === "full") void this.#look(id, waiting, refusal);
+    if (refusal === "no room") waiting.noSpaceSince ??= now;
+    if (refusal === "occupied" || refusal === "full") void this.#checkStored(id, waiting, refusal);
     if (refusal === "final") this.#giveUp(id, waiting);
   }
 
   /** The refusal may mean that an earlier attempt has already been stored. */
-  async #look(id: string, waiting: Waiting, refusal: "occupied" | "full"): Promise<void> {
+  async #checkStored(
+    id: string,
+    waiting: PendingPublish,
+    refusal: "occupied" | "full",
+  ): Promise<void> {
     const { stream, subject, hash } = waiting.message;
-    let there;
+    let stored;
     try {
-      there = stream === "" ? undefined : await this.#reader.last(stream, subject);
+      stored = stream === "" ? undefined : await this.#reader.last(stream, subject);
     } catch {
       // The next attempt checks again, until the deadline.
       return;
     }
     if (!this.#waiting.has(id)) return;
-    if (there?.hash === hash) {
-      this.#succeed(id, there.seq);
+    if (stored?.hash === hash) {
+      this.#succeed(id, stored.seq);
     } else if (refusal === "full") {
       this.#giveUp(id, waiting);
-    } else if (there !== undefined) {
+    } else if (stored !== undefined) {
       // If nothing was found, the server that was read lags behind the one that refused, so the retries
       // continue.
       waiting.open = 0;
@@ -280,10 +284,10 @@ export class Publisher {
     }
     const now = performance.now();
     for (const [id, waiting] of this.#waiting) {
-      const { signal, deadline, noRoomSince = Infinity, retryAt } = waiting;
+      const { signal, deadline, noSpaceSince = Infinity, retryAt } = waiting;
       if (signal?.aborted === true) {
         this.#fail(id, "ERR_ABORTED", "the caller cancelled the operation");
-      } else if (now >= deadline || now >= noRoomSince + noRoomMs) {
+      } else if (now >= deadline || now >= noSpaceSince + noSpaceMs) {
         this.#giveUp(id, waiting);
       } else if (now >= retryAt) {
         this.#send(id, waiting);
@@ -297,21 +301,21 @@ export class Publisher {
   }
 
   /** Fails with the most recent refusal. */
-  #giveUp(id: string, { message, refusal, noRoomSince }: Waiting): void {
+  #giveUp(id: string, { message, refusal, noSpaceSince }: PendingPublish): void {
     const { stream } = message;
-    const said = refusal === undefined ? "" : ` (${refusal.reason})`;
+    const detail = refusal === undefined ? "" : ` (${refusal.reason})`;
     if (refusal?.refusal === "final") {
       const isTooLong = /exceeds maximum|too? large/.test(refusal.reason);
       const advice = isTooLong ? "; to allow longer messages, run thsm provision --grow" : "";
       this.#fail(id, "ERR_BROKER", `${stream} refused a message: ${refusal.reason}${advice}`);
-    } else if (refusal?.refusal === "full" || noRoomSince !== undefined) {
-      const text = /no space left/.test(said)
-        ? `the disk of a NATS server is full${said}: free some space there, then restart nats-server`
-        : `${stream} is full${said}: export and rotate it, or raise its limit`;
+    } else if (refusal?.refusal === "full" || noSpaceSince !== undefined) {
+      const text = /no space left/.test(detail)
+        ? `the disk of a NATS server is full${detail}: free some space there, then restart nats-server`
+        : `${stream} is full${detail}: export and rotate it, or raise its limit`;
       this.#fail(id, "ERR_STREAM_FULL", text);
     } else {
-      const obstacle = obstacleOf(this.#connection);
-      const text = `no acknowledgement from ${stream} in time${said}${obstacle === undefined ? "" : `: ${obstacle}`}`;
+      const diagnosis = obstacleOf(this.#connection);
+      const text = `no acknowledgement from ${stream} in time${detail}${diagnosis === undefined ? "" : `: ${diagnosis}`}`;
       this.#fail(id, "ERR_BROKER_UNREACHABLE", text);
     }
   }

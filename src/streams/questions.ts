@@ -4,7 +4,7 @@ import { createInbox, type Msg, type NatsConnection } from "nats";
 import { HsmError } from "../errors.js";
 import { oneLine } from "../util/one-line.js";
 import { inboxPrefixOf, obstacleOf, onPublishDenied } from "./connection.js";
-import { linkOf, type Doubt } from "./link.js";
+import { linkOf, type LeaderRequests } from "./link.js";
 import { isPassing } from "./replies.js";
 
 const tryMs = 2000;
@@ -13,14 +13,14 @@ const tryMs = 2000;
  * this multiple of the average response time, but not before `minHedgeMs`.
  */
 const hedgeFactor = 4;
-const leastHedgeMs = 50;
+const minHedgeMs = 50;
 /** Long enough for a stream to replace a leader that has crashed. */
-const patienceMs = 10_000;
+const deadlineMs = 10_000;
 /**
  * Initial and maximum retry delay while a stream has no responders: it is being created, or electing a leader.
  */
 const electionMs = 100;
-const mostElectionMs = 500;
+const maxElectionMs = 500;
 
 /** The server's permissions do not allow this login to send requests to the subject. */
 export class ReadDenied extends HsmError {
@@ -31,7 +31,7 @@ export class ReadDenied extends HsmError {
 
 type Reply = Msg | "denied" | "silence";
 
-interface Question {
+interface PendingRequest {
   readonly subject: string;
   readonly settle: (reply: Reply) => void;
 }
@@ -40,19 +40,19 @@ interface Question {
  * Uses its own inbox. The library's `request` mistakes a stored message whose sender forged a status line for
  * the server's "503", so one such message would stop every replay.
  */
-export class Questions {
+export class JetStreamRequests {
   readonly #connection: NatsConnection;
   readonly #inbox: string;
-  readonly #open = new Map<string, Question>();
+  readonly #open = new Map<string, PendingRequest>();
   #isListening = false;
   #count = 0;
   /** Exponentially weighted average of the response time. */
-  #usualMs = 0;
+  #averageMs = 0;
 
   constructor(connection: NatsConnection) {
     this.#connection = connection;
     this.#inbox = createInbox(inboxPrefixOf(connection));
-    linkOf(connection)?.onBack(() => {
+    linkOf(connection)?.onReconnect(() => {
       for (const { settle } of this.#open.values()) settle("silence");
     });
   }
@@ -71,12 +71,12 @@ export class Questions {
       };
       let isFlowing = false;
       // Runs after pending I/O, because this process may have been busy rather than the server silent.
-      const look = (): void => {
+      const checkIdle = (): void => {
         if (isFlowing && this.#open.has(id)) timer.refresh();
         else end();
         isFlowing = false;
       };
-      const timer = setTimeout(() => setImmediate(look), this.#hedgeMs);
+      const timer = setTimeout(() => setImmediate(checkIdle), this.#hedgeMs);
       const settle = (reply: Reply): void => {
         isFlowing = true;
         if (typeof reply === "string" || !take(reply)) end();
@@ -90,25 +90,25 @@ export class Questions {
    * Returns the server's reply, retrying after silence and transient errors.
    * @throws HsmError `ERR_BROKER` if the login lacks permission, `ERR_BROKER_UNREACHABLE`
    */
-  async insist(subject: string, payload: string, doubt?: Doubt): Promise<Msg> {
-    const deadline = performance.now() + patienceMs;
+  async request(subject: string, payload: string, leaderRequests?: LeaderRequests): Promise<Msg> {
+    const deadline = performance.now() + deadlineMs;
     for (let attempt = 1; ; attempt++) {
-      doubt?.asked();
-      const reply = await this.#ask(subject, payload);
+      leaderRequests?.sent();
+      const reply = await this.#attempt(subject, payload);
       if (reply === "denied") throw new ReadDenied(subject);
       if (reply !== "silence" && !isPassing(reply)) {
-        doubt?.answered();
+        leaderRequests?.answered();
         return reply;
       }
       if (performance.now() >= deadline || this.#connection.isClosed()) {
         const reason = obstacleOf(this.#connection) ?? refusalIn(reply);
         throw new HsmError("ERR_BROKER_UNREACHABLE", `${reason} (${subject})`);
       }
-      if (reply !== "silence") await delay(Math.min(mostElectionMs, electionMs * attempt));
+      if (reply !== "silence") await delay(Math.min(maxElectionMs, electionMs * attempt));
     }
   }
 
-  #ask(subject: string, payload: string): Promise<Reply> {
+  #attempt(subject: string, payload: string): Promise<Reply> {
     return new Promise((resolve) => {
       const id = (++this.#count).toString(36);
       let hedge: NodeJS.Timeout | undefined;
@@ -116,7 +116,8 @@ export class Questions {
       const settle = (reply: Reply): void => {
         clearTimeout(timer);
         clearTimeout(hedge);
-        if (reply !== "silence") this.#usualMs += (performance.now() - sentMs - this.#usualMs) / 16;
+        if (reply !== "silence")
+          this.#averageMs += (performance.now() - sentMs - this.#averageMs) / 16;
         this.#open.delete(id);
         resolve(reply);
       };
@@ -132,7 +133,7 @@ export class Questions {
   }
 
   get #hedgeMs(): number {
-    return Math.max(leastHedgeMs, hedgeFactor * this.#usualMs);
+    return Math.max(minHedgeMs, hedgeFactor * this.#averageMs);
   }
 
   /** False when the connection is closed. */

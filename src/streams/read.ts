@@ -6,8 +6,8 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { Msg, NatsConnection } from "nats";
 import { HsmError } from "../errors.js";
 import type { StoredMessage } from "./envelope.js";
-import { linkOf, type Doubt } from "./link.js";
-import { Questions } from "./questions.js";
+import { linkOf, type LeaderRequests } from "./link.js";
+import { JetStreamRequests } from "./questions.js";
 import {
   entryOf,
   isFound,
@@ -21,8 +21,8 @@ import { streamNames, type StreamName } from "./subjects.js";
 export type { Entry, StreamState };
 
 /** Batch size of a replay, which has two batches in flight. It is larger for the short messages of THSM_KEY. */
-const mostAtOnce = 32;
-const mostKeysAtOnce = 128;
+const batchSize = 32;
+const keyBatchSize = 128;
 /** Number of retries, and their initial delay, when a replica lags. */
 const lagTries = 8;
 const lagMs = 5;
@@ -32,12 +32,12 @@ type Pending = Entry | Promise<Entry | undefined>;
 /** One per connection. */
 export class StreamReader {
   readonly #connection: NatsConnection;
-  readonly #questions: Questions;
+  readonly #requests: JetStreamRequests;
   /**
    * The highest sequence number that each stream is known to have reached, whatever a lagging replica reports.
    */
   readonly #reached = new Map<string, number>();
-  readonly #doubt: Doubt | undefined;
+  readonly #leaderRequests: LeaderRequests | undefined;
   /**
    * False while batch requests have returned only single messages, as with an old server, or an auditor's
    * account, which gets one reply per request. Once a batch has worked, a single message only means a lagging
@@ -47,8 +47,8 @@ export class StreamReader {
 
   constructor(connection: NatsConnection) {
     this.#connection = connection;
-    this.#questions = new Questions(connection);
-    this.#doubt = linkOf(connection)?.doubt();
+    this.#requests = new JetStreamRequests(connection);
+    this.#leaderRequests = linkOf(connection)?.trackLeaderRequests();
   }
 
   get isClosed(): boolean {
@@ -127,7 +127,7 @@ export class StreamReader {
   }
 
   /** Call this for each acknowledgement, so that this process reads its own writes. */
-  hasReached(stream: string, seq: number): void {
+  noteReached(stream: string, seq: number): void {
     if (seq > this.reached(stream)) this.#reached.set(stream, seq);
   }
 
@@ -136,7 +136,11 @@ export class StreamReader {
    * @throws HsmError `ERR_BROKER`, also if the login lacks permission, and `ERR_BROKER_UNREACHABLE`
    */
   async state(stream: StreamName): Promise<StreamState | undefined> {
-    const reply = await this.#questions.insist(`$JS.API.STREAM.INFO.${stream}`, "", this.#doubt);
+    const reply = await this.#requests.request(
+      `$JS.API.STREAM.INFO.${stream}`,
+      "",
+      this.#leaderRequests,
+    );
     const state = parseState(reply);
     if (state === "none") return undefined;
     if (state !== undefined) return state;
@@ -148,14 +152,14 @@ export class StreamReader {
    * are skipped, so the caller sees the gap.
    */
   async *replay(stream: StreamName, from: number, to: number): AsyncGenerator<Entry> {
-    const length = stream === streamNames.keys ? mostKeysAtOnce : mostAtOnce;
-    const stretchAt = (first: number): Promise<Pending[]> =>
-      this.#stretch(stream, first, Math.min(to, first + length - 1));
-    let ahead = stretchAt(from);
+    const length = stream === streamNames.keys ? keyBatchSize : batchSize;
+    const rangeAt = (first: number): Promise<Pending[]> =>
+      this.#range(stream, first, Math.min(to, first + length - 1));
+    let ahead = rangeAt(from);
     for (let first = from; first <= to; first += length) {
-      const present = ahead;
-      ahead = stretchAt(first + length);
-      for (const pending of await present) {
+      const current = ahead;
+      ahead = rangeAt(first + length);
+      for (const pending of await current) {
         const entry = await pending;
         if (entry !== undefined) yield entry;
       }
@@ -163,17 +167,17 @@ export class StreamReader {
   }
 
   /** The batch is only an optimisation: `at` fetches each entry that it does not return. */
-  async #stretch(stream: StreamName, first: number, last: number): Promise<Pending[]> {
+  async #range(stream: StreamName, first: number, last: number): Promise<Pending[]> {
     const isBatch = first < last && this.#getsBatches !== false;
     const found = isBatch ? await this.#batch(stream, first, last) : undefined;
-    const stretch: Pending[] = [];
+    const range: Pending[] = [];
     for (let seq = first; seq <= last; seq++) {
       const pending = found?.get(seq) ?? this.at(stream, seq);
       // It is awaited later, and a rejection before then must not count as unhandled.
       if (pending instanceof Promise) pending.catch(() => undefined);
-      stretch.push(pending);
+      range.push(pending);
     }
-    return stretch;
+    return range;
   }
 
   /** The entries that one batch request returns, by sequence number. Never fails. */
@@ -182,7 +186,7 @@ export class StreamReader {
     const found = new Map<number, Entry>();
     let answers = 0;
     const query = JSON.stringify({ seq: first, batch });
-    await this.#questions.gather(`$JS.API.DIRECT.GET.${stream}`, query, (answer) => {
+    await this.#requests.gather(`$JS.API.DIRECT.GET.${stream}`, query, (answer) => {
       const seq = addEntry(found, stream, answer);
       return seq !== undefined && seq < last && ++answers < batch;
     });
@@ -193,7 +197,7 @@ export class StreamReader {
 
   /** Returns the stored message without validating it, or undefined if there is none. */
   async #get(subject: string, query: object | undefined): Promise<Msg | undefined> {
-    const reply = await this.#questions.insist(
+    const reply = await this.#requests.request(
       subject,
       query === undefined ? "" : JSON.stringify(query),
     );

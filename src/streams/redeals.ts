@@ -31,7 +31,7 @@ import {
  * A request to redeal a key to these nodes. An approval names the request's hash, and so covers every field.
  * `proposal` is the dealing whose holders are asked for their shares.
  */
-class Wish extends ClientEvent {
+class RedealRequestEvent extends ClientEvent {
   /** The new threshold. */
   @IsParty() readonly threshold!: number;
   /** Node names; party i is the i-th. */
@@ -47,12 +47,12 @@ class Wish extends ClientEvent {
   @IsTime() readonly expires!: string;
 }
 
-export class RedealProposed extends Wish {
+export class RedealProposed extends RedealRequestEvent {
   @Equals("redeal-proposed") readonly type = "redeal-proposed";
 }
 
 /** A request that gives custodians a backup, restores the key from one, or changes the key's clients. */
-export class RedealWished extends Wish {
+export class RedealWished extends RedealRequestEvent {
   @Equals("redeal-wished") readonly type = "redeal-wished";
   /** The custodians who can recover the key. All holders must approve them and their threshold. */
   @IsAbsentUnless("custodianKeys") @IsCustodianNames() readonly custodians?: string[];

@@ -62,10 +62,10 @@ export function parseState(reply: Msg): StreamState | "none" | undefined {
     const isMeasured =
       typeof bytes === "number" && typeof maxBytes === "number" && typeof since === "string";
     const room = isMeasured ? { room: { bytes, maxBytes, since } } : {};
-    const isWhole =
+    const isComplete =
       typeof created === "string" && typeof first === "number" && typeof last === "number";
     const isWriteOnce = config?.max_msgs_per_subject === 1;
-    return isWhole ? { created, first, last, isWriteOnce, ...room } : undefined;
+    return isComplete ? { created, first, last, isWriteOnce, ...room } : undefined;
   } catch {
     return undefined;
   }

@@ -22,7 +22,7 @@ import {
 import { verifySender } from "./open.js";
 import { formatSubject } from "./subjects.js";
 
-export class RoundWords {
+export class RoundMessageBody {
   @IsVersion() readonly version: number = formatVersion;
   @IsName() readonly node!: string;
   /**
@@ -36,12 +36,15 @@ export class RoundWords {
 }
 
 /** A round message with its author's signature. */
-export interface SignedWords {
-  readonly body: RoundWords;
+export interface SignedRoundMessage {
+  readonly body: RoundMessageBody;
   readonly message: SignedMessage;
 }
 
-export function signWords(key: IdentityKey, words: Omit<RoundWords, "version">): SignedWords {
+export function signRoundMessage(
+  key: IdentityKey,
+  words: Omit<RoundMessageBody, "version">,
+): SignedRoundMessage {
   const body = bodyOf(words);
   return { body, message: signMessage(key, "", subjectOf(body), body) };
 }
@@ -51,20 +54,23 @@ export function signWords(key: IdentityKey, words: Omit<RoundWords, "version">):
  * must not count: a receipt could not prove it, and a node whose answer relied on it would appear to misbehave.
  * @throws HsmError `ERR_INVALID_MESSAGE`, `ERR_INVALID_SIGNATURE`
  */
-export function readWords({ data, headers }: Pick<Msg, "data" | "headers">): SignedWords {
-  const body = bodyOf(validated(RoundWords, parseJson(data), "ERR_INVALID_MESSAGE"));
+export function readRoundMessage({
+  data,
+  headers,
+}: Pick<Msg, "data" | "headers">): SignedRoundMessage {
+  const body = bodyOf(validated(RoundMessageBody, parseJson(data), "ERR_INVALID_MESSAGE"));
   return { body, message: signedAs(body, signatureOf(headers)) };
 }
 
 /** A compact proof of a round message: its author's boot id and signature. */
-export function receiptOf({ body, message }: SignedWords): string {
+export function receiptOf({ body, message }: SignedRoundMessage): string {
   return `${body.boot}.${message.signature.split(" ").at(-1)}`;
 }
 
 /** Returns the boot id if the receipt proves that the node signed these values, and otherwise undefined. */
 export function bootOf(
   cluster: Cluster,
-  words: Omit<RoundWords, "version" | "boot">,
+  words: Omit<RoundMessageBody, "version" | "boot">,
   receipt: string,
 ): string | undefined {
   const [boot = "", signature = ""] = receipt.split(".");
@@ -81,16 +87,21 @@ export function bootOf(
 }
 
 /** Rebuilds the signed message from the canonical encoding of `body`. */
-function signedAs(body: RoundWords, signature: string): SignedMessage {
+function signedAs(body: RoundMessageBody, signature: string): SignedMessage {
   const payload = Buffer.from(JSON.stringify(body), "utf8");
   return assembleMessage("", subjectOf(body), payload, signature);
 }
 
-function subjectOf({ node }: RoundWords): string {
+function subjectOf({ node }: RoundMessageBody): string {
   return formatSubject({ kind: "words", node });
 }
 
 /** Fixes the order of the fields, so that the signed bytes can be reproduced. */
-function bodyOf({ node, boot, request, words }: Omit<RoundWords, "version">): RoundWords {
+function bodyOf({
+  node,
+  boot,
+  request,
+  words,
+}: Omit<RoundMessageBody, "version">): RoundMessageBody {
   return { version: formatVersion, node, boot, request, words };
 }

@@ -92,7 +92,7 @@ export function streamSettings(limits: StreamLimits, replicas: number): Partial<
   return [
     {
       ...durable,
-      ...repeated(allRequests),
+      ...republished(allRequests),
       name: streamNames.requests,
       max_bytes: limits.requests,
       // A 64 KiB input in hex, plus the other fields.
@@ -107,14 +107,14 @@ export function streamSettings(limits: StreamLimits, replicas: number): Partial<
     },
     {
       ...durable,
-      ...repeated(allAudit),
+      ...republished(allAudit),
       name: streamNames.audit,
       max_bytes: limits.audit,
       max_msg_size: 128 * 1024,
     },
     {
       ...durable,
-      ...repeated(allKeys),
+      ...republished(allKeys),
       name: streamNames.keys,
       max_bytes: limits.keys,
       max_msg_size: maxKeyMessageBytes,
@@ -138,7 +138,7 @@ export function streamSettings(limits: StreamLimits, replicas: number): Partial<
   ];
 }
 
-function repeated(filter: string): Partial<StreamConfig> {
+function republished(filter: string): Partial<StreamConfig> {
   return { subjects: [filter], republish: { src: filter, dest: storedSubject(filter) } };
 }
 

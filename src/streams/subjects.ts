@@ -26,12 +26,12 @@ export type KeptStream = (typeof keptStreams)[number];
  * session reuses once the request is finished. Slots save memory, because a server tracks every subject ever
  * used.
  */
-export type Spot = { readonly rid: string } | { readonly seat: number };
+export type RequestAddress = { readonly rid: string } | { readonly seat: number };
 
 /** A parsed subject, with its routing fields. */
 export type Subject =
-  | ({ kind: "request"; client: string; session: string } & Spot)
-  | ({ kind: "share"; node: string; client: string; session: string } & Spot)
+  | ({ kind: "request"; client: string; session: string } & RequestAddress)
+  | ({ kind: "share"; node: string; client: string; session: string } & RequestAddress)
   | { kind: "client-audit"; client: string; session: string }
   | { kind: "node-audit"; node: string }
   /** A separate subject, so that the newest checkpoint can be fetched directly. */
@@ -56,9 +56,9 @@ export type Subject =
 export function formatSubject(subject: Subject): string {
   switch (subject.kind) {
     case "request":
-      return join("req", subject.client, subject.session, spotText(subject));
+      return join("req", subject.client, subject.session, addressText(subject));
     case "share":
-      return join("share", subject.node, subject.client, subject.session, spotText(subject));
+      return join("share", subject.node, subject.client, subject.session, addressText(subject));
     case "client-audit":
       return join("audit.client", subject.client, subject.session);
     case "node-audit":
@@ -96,10 +96,10 @@ export function parseSubject(text: string): Subject {
     `${thsm}.${v1}` === root && tokens.slice(3).every((token) => memberName.test(token));
   if (known) {
     if (kind === "req" && tokens.length === 6) {
-      return { kind: "request", client: a, session: b, ...parseSpot(c) };
+      return { kind: "request", client: a, session: b, ...parseAddress(c) };
     }
     if (kind === "share" && tokens.length === 7) {
-      return { kind: "share", node: a, client: b, session: c, ...parseSpot(d) };
+      return { kind: "share", node: a, client: b, session: c, ...parseAddress(d) };
     }
     if (kind === "audit" && a === "client" && tokens.length === 6) {
       return { kind: "client-audit", client: b, session: c };
@@ -170,12 +170,12 @@ export function dealsTo(node: string): string {
   return join("deal", node, ">");
 }
 /** The round messages addressed to a node. */
-export function wordsTo(node: string): string {
+export function roundMessagesTo(node: string): string {
   return join("round.*", node, ">");
 }
 
 /** The sub-shares addressed to a node. */
-export function piecesTo(node: string): string {
+export function subSharesTo(node: string): string {
   return join("prep.*", node, "piece");
 }
 
@@ -187,12 +187,12 @@ export function storedSubject(subject: string): string {
 /** A request id is longer, so the two cannot be confused. */
 const seatForm = /^(?:0|[1-9]\d{0,5})$/;
 
-function parseSpot(text: string): Spot {
+function parseAddress(text: string): RequestAddress {
   return seatForm.test(text) ? { seat: Number(text) } : { rid: text };
 }
 
-function spotText(spot: Spot): string {
-  return "seat" in spot ? String(spot.seat) : spot.rid;
+function addressText(address: RequestAddress): string {
+  return "seat" in address ? String(address.seat) : address.rid;
 }
 
 function join(...tokens: readonly string[]): string {

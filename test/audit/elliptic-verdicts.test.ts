@@ -20,7 +20,7 @@ import { prss } from "../../src/scheme/p256/prss.js";
 import { carry } from "../../src/streams/carried.js";
 import { signMessage, type SignedMessage } from "../../src/streams/envelope.js";
 import type { StreamReader } from "../../src/streams/read.js";
-import { receiptOf, signWords } from "../../src/streams/rounds.js";
+import { receiptOf, signRoundMessage } from "../../src/streams/rounds.js";
 import { fiveNodes, identityOf, keyId, nodeNames } from "../client/simulated-nodes.js";
 
 const data = Buffer.alloc(32, 7);
@@ -55,7 +55,7 @@ class Parties {
       const [opening] = this.#signers[party - 1]?.open?.([this.#message], attempt, 0) ?? [];
       if (opening === undefined) throw new RangeError(`no party ${party}`);
       const [node, words] = [`n${party}`, [toBase64url(opening.word)]];
-      const receipt = receiptOf(signWords(identityOf(node), { node, boot, request, words }));
+      const receipt = receiptOf(signRoundMessage(identityOf(node), { node, boot, request, words }));
       return { ...opening, party, receipt };
     };
     const spoken = parties.map((party) => speak(party));

@@ -23,7 +23,7 @@ import { Rounds } from "../../src/node/signing/rounds.js";
 import { openKey, type Dealt, type Signer, type ThresholdKey } from "../../src/scheme/index.js";
 import { messageHeaders, type SignedMessage } from "../../src/streams/envelope.js";
 import type { SignRequest } from "../../src/streams/requests.js";
-import { readWords, receiptOf, signWords } from "../../src/streams/rounds.js";
+import { readRoundMessage, receiptOf, signRoundMessage } from "../../src/streams/rounds.js";
 import type { ShareMessage } from "../../src/streams/shares.js";
 
 export const nodeNames: readonly string[] = ["n1", "n2", "n3", "n4", "n5"];
@@ -243,12 +243,12 @@ export class SimulatedNodes {
     const to = sent.subject.split(".")[4] ?? "";
     let [received, afterMs] = [sent, latencyMs];
     if (this.hostile.has(from)) {
-      const { body } = readWords(sent);
+      const { body } = readRoundMessage(sent);
       if (body.node !== from) return;
       const plan = this.#plans.get(`${from} ${body.request}`);
       afterMs += plan?.wordsAfterMs?.(to) ?? 0;
       const words = [...(plan?.words?.(to, body.words) ?? body.words)];
-      const { message } = signWords(identityOf(from), {
+      const { message } = signRoundMessage(identityOf(from), {
         node: from,
         boot: body.boot,
         request: body.request,

@@ -12,9 +12,19 @@ import type { Signer, ThresholdKey } from "../../src/scheme/index.js";
 import { consume } from "../../src/streams/consume.js";
 import { messageHeaders, signMessage, type StoredMessage } from "../../src/streams/envelope.js";
 import { readRequest } from "../../src/streams/open.js";
-import { readWords, receiptOf, signWords, type SignedWords } from "../../src/streams/rounds.js";
+import {
+  readRoundMessage,
+  receiptOf,
+  signRoundMessage,
+  type SignedRoundMessage,
+} from "../../src/streams/rounds.js";
 import { nodeConsumer } from "../../src/streams/settings.js";
-import { answerSubject, formatSubject, streamNames, wordsTo } from "../../src/streams/subjects.js";
+import {
+  answerSubject,
+  formatSubject,
+  streamNames,
+  roundMessagesTo,
+} from "../../src/streams/subjects.js";
 import type { Harness } from "../node/harness.js";
 
 const node = "n2";
@@ -39,7 +49,7 @@ export class FrostLiar {
   readonly #connection: NatsConnection;
   readonly #signer: Signer;
   readonly #stop = new AbortController();
-  readonly #words = new Map<string, SignedWords>();
+  readonly #words = new Map<string, SignedRoundMessage>();
   #chain: { n: number; prev: string };
   #beats = 0;
 
@@ -83,9 +93,9 @@ export class FrostLiar {
   #run(): void {
     const { signal } = this.#stop;
     const connection = this.#connection;
-    connection.subscribe(wordsTo(node), {
+    connection.subscribe(roundMessagesTo(node), {
       callback: (_, received) => {
-        const words = readWords(received);
+        const words = readRoundMessage(received);
         this.#words.set(`${words.body.request} ${words.body.node}`, words);
       },
     });
@@ -125,8 +135,8 @@ export class FrostLiar {
     const openings = this.#signer.open?.(messages, { request, parties }, 0) ?? [];
     const honest = openings.map(({ word }) => word);
     const key = this.#harness.key(node);
-    const say = (words: readonly Uint8Array[], by: string): SignedWords =>
-      signWords(key, { node, boot: by, request, words: words.map(toBase64url) });
+    const say = (words: readonly Uint8Array[], by: string): SignedRoundMessage =>
+      signRoundMessage(key, { node, boot: by, request, words: words.map(toBase64url) });
     const own = say(honest, otherBoot);
     const spoken = told === undefined ? honest : told(honest);
     const other = parties.find((one) => one !== party) ?? 0;
@@ -150,7 +160,7 @@ export class FrostLiar {
     this.answered += 1;
   }
 
-  async #wordsOf(name: string): Promise<SignedWords | undefined> {
+  async #wordsOf(name: string): Promise<SignedRoundMessage | undefined> {
     for (let tries = 0; tries < 200; tries++) {
       const found = this.#words.get(name);
       if (found !== undefined) return found;

@@ -42,7 +42,7 @@ export const programs: Readonly<Record<string, readonly Metric[]>> = {
       keptShares: new Map([["destroyed", 1]]),
       answers: new Map([["shares", 1]]),
       ignored: new Map([["ERR_EXPIRED", 1]]),
-      isUnheard: false,
+      cannotPublish: false,
       unpublished: 0,
       stages: { sign: histogram, journal: histogram, publish: histogram },
       streams: new Map([["THSM_REQ", room]]),

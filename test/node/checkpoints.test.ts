@@ -166,8 +166,8 @@ describe("a node's checkpoints", () => {
       onFailure: unexpected,
       now: () => now,
     });
-    checkpoints.speakBy({
-      say: (_stream, _subject, body) => {
+    checkpoints.publishVia({
+      append: (_stream, _subject, body) => {
         said.push({ ...body });
         const entry = {
           n: 1,

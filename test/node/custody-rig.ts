@@ -75,7 +75,7 @@ export async function startCustody(
     dataDir,
     active: await ActiveDealings.open(dataDir),
     state: await ErasureState.open(dataDir),
-    outbox: { say } as unknown as NodeOutbox,
+    outbox: { append: say } as unknown as NodeOutbox,
     ignored,
     log,
     destroyDelaySeconds,

@@ -18,7 +18,7 @@ import type { ShareMessage } from "../../src/streams/shares.js";
 import {
   formatSubject,
   streamNames,
-  type Spot,
+  type RequestAddress,
   type StreamName,
 } from "../../src/streams/subjects.js";
 import { randomId, timeFromNow } from "../support/ids.js";
@@ -231,7 +231,7 @@ export class FakeClient {
   }
 
   /** `spot`: where, if not on a subject of its own. */
-  signed(request: SignRequest, spot: Spot = request): SignedMessage {
+  signed(request: SignRequest, spot: RequestAddress = request): SignedMessage {
     const { session } = request;
     const at = "seat" in spot ? spot : { rid: spot.rid };
     const subject = formatSubject({ kind: "request", client: this.name, session, ...at });

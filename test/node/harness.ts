@@ -83,7 +83,7 @@ export async function startHarness(nodes: readonly string[] = nodeNames): Promis
       };
       const directory = join(dataDir(name), "journal");
       const journal = await Journal.open({ ...options, directory });
-      const entry = await journal.speak(stream, subject, body);
+      const entry = await journal.append(stream, subject, body);
       await journal.close();
       return entry;
     },

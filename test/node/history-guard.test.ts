@@ -53,21 +53,21 @@ describe("the guard of history", () => {
       return Promise.resolve(text === undefined ? undefined : { seq, message: message(seq, text) });
     },
   };
-  const open = (doubtMs = 0): Promise<HistoryGuard> =>
-    HistoryGuard.open({ dataDir, log: silentLogger, doubtMs });
+  const open = (recheckMs = 0): Promise<HistoryGuard> =>
+    HistoryGuard.open({ dataDir, log: silentLogger, recheckMs });
 
   /** What it says after a change, in the same life and in the next. */
   async function breaches(change: () => void): Promise<(string | undefined)[]> {
     const guard = await open();
-    guard.see(message(5, "a request"));
+    guard.noteVerified(message(5, "a request"));
     await guard.compare(reader, newest);
     expect(guard.breach).to.equal(undefined);
     change();
     await guard.compare(reader, newest);
-    await guard.sure();
+    await guard.settled();
     const next = await open();
     await next.compare(reader, undefined);
-    await next.sure();
+    await next.settled();
     return [guard.breach?.message, next.breach?.message];
   }
 
@@ -83,7 +83,7 @@ describe("the guard of history", () => {
   /** The guard's breach after one comparison. */
   async function verdict(guard: HistoryGuard, by = reader): Promise<string | undefined> {
     await guard.compare(by, newest);
-    await guard.sure();
+    await guard.settled();
     return guard.breach?.message;
   }
   const redate = (first = 1): void => {
@@ -122,7 +122,7 @@ describe("the guard of history", () => {
     it(`refuses an empty new ${stream} whose messages were read after the last comparison`, async () => {
       const guard = await open();
       await guard.compare(reader, undefined);
-      guard.see(message(5, "a request"));
+      guard.noteVerified(message(5, "a request"));
       states[stream] = { created: "now", first: 0, last: 0 };
       const text = `${stream} was replaced: its creation time changed from then to now`;
       expect([await verdict(guard), await verdict(guard)]).to.deep.equal([text, text]);
@@ -137,7 +137,7 @@ describe("the guard of history", () => {
     );
     for (const seq of [5, 6]) {
       requests.set(seq, `refused ${seq}`);
-      guard.see(message(seq, `refused ${seq}`));
+      guard.noteVerified(message(seq, `refused ${seq}`));
     }
     states["THSM_REQ"] = { created: "then", first: 1, last: 6 };
     const text = "message 5 of THSM_REQ has changed since this node read it";
@@ -153,7 +153,7 @@ describe("the guard of history", () => {
     await breaches(() => {});
     const guard = await open();
     requests.set(5, "other");
-    guard.see(message(9, "of the wrong store"));
+    guard.noteVerified(message(9, "of the wrong store"));
     expect(await verdict(guard)).to.equal(
       "message 5 of THSM_REQ has changed since this node read it",
     );
@@ -164,7 +164,7 @@ describe("the guard of history", () => {
   it("remembers a request that came between the last comparison and the stop", async () => {
     const guard = await open();
     await guard.compare(reader, newest);
-    guard.see(message(5, "a request"));
+    guard.noteVerified(message(5, "a request"));
     await guard.save();
     states["THSM_REQ"] = { created: "then", first: 1, last: 4 };
     expect(await verdict(await open())).to.equal(
@@ -228,25 +228,25 @@ describe("the guard of history", () => {
     const misled = await open();
     for (let i = 0; i < 2; i++) {
       await misled.compare(reader, message(6, "six"));
-      await misled.sure();
+      await misled.settled();
       expect(misled.breach?.message).to.equal(
         "message 7 was missing when this node read THSM_KEY: restart the node",
       );
     }
     const next = await open();
     await next.compare(reader, newest);
-    await next.sure();
+    await next.settled();
     expect(next.breach).to.equal(undefined);
   });
 
   it("sees two requests under one number, until the next start", async () => {
     const change = (): void => {};
     const guard = await open();
-    expect(guard.see(message(5, "one"))).to.equal("new");
-    expect(guard.see(message(5, "one"))).to.equal("again");
-    guard.see(message(6, "two"));
+    expect(guard.noteVerified(message(5, "one"))).to.equal("new");
+    expect(guard.noteVerified(message(5, "one"))).to.equal("again");
+    guard.noteVerified(message(6, "two"));
     expect(guard.breach).to.equal(undefined);
-    guard.see(message(5, "three"));
+    guard.noteVerified(message(5, "three"));
     expect(() => guard.require()).to.throw(
       "THSM_REQ delivered two different requests as message 5",
     );
@@ -257,20 +257,23 @@ describe("the guard of history", () => {
 
   it("knows a request again that came long ago", async () => {
     const guard = await open();
-    for (let seq = 1; seq <= 20_000; seq++) guard.see(message(seq, `${seq}`));
+    for (let seq = 1; seq <= 20_000; seq++) guard.noteVerified(message(seq, `${seq}`));
     for (const seq of [1, 19_999]) {
-      expect(guard.see(message(seq, `${seq}`))).to.equal("again");
+      expect(guard.noteVerified(message(seq, `${seq}`))).to.equal("again");
     }
-    expect(guard.see(message(20_001, "new"))).to.equal("new");
+    expect(guard.noteVerified(message(20_001, "new"))).to.equal("new");
   });
 
   it("knows a request again that the server shows under another number", async () => {
     const guard = await open();
-    const seen = [5, 6, 5].map((seq) => guard.see(message(seq, "one")));
+    const seen = [5, 6, 5].map((seq) => guard.noteVerified(message(seq, "one")));
     expect(seen).to.deep.equal(["new", "copy", "again"]);
     const next = await open();
     next.recall(5, hashOf("one"));
-    expect([6, 5].map((seq) => next.see(message(seq, "one")))).to.deep.equal(["copy", "again"]);
+    expect([6, 5].map((seq) => next.noteVerified(message(seq, "one")))).to.deep.equal([
+      "copy",
+      "again",
+    ]);
     expect(guard.breach).to.equal(undefined);
   });
 
@@ -279,7 +282,7 @@ describe("the guard of history", () => {
     await breaches(() => void (states["THSM_REQ"] = { created: "then", first: 1, last: 4 }));
     const guard = await open();
     await guard.compare(reader, newest);
-    await guard.sure();
+    await guard.settled();
     expect(guard.breach).not.to.equal(undefined);
     states["THSM_REQ"] = right;
     await guard.compare(reader, newest);
@@ -294,14 +297,14 @@ describe("the guard of history", () => {
   it("takes no server's word at once, and lets answers wait until it is sure", async () => {
     clock.install();
     const guard = await open(5000);
-    guard.see(message(5, "a request"));
+    guard.noteVerified(message(5, "a request"));
     await guard.compare(reader, newest);
     const right = states["THSM_REQ"];
     // A leader of yesterday, which has not heard of the others yet.
     states["THSM_REQ"] = { created: "then", first: 1, last: 4 };
     await guard.compare(reader, newest);
     let isSure = false;
-    const sure = guard.sure().then(() => (isSure = true));
+    const sure = guard.settled().then(() => (isSure = true));
     await clock.advance(2000);
     expect([isSure, guard.breach]).to.deep.equal([false, undefined]);
     states["THSM_REQ"] = right;

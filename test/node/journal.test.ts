@@ -5,7 +5,12 @@ import { join } from "node:path";
 import { expect } from "chai";
 import type { HsmError } from "../../src/errors.js";
 import { silentLogger } from "../../src/log.js";
-import { allOf, Journal, verifyJournal, type Wanted } from "../../src/node/storage/journal.js";
+import {
+  allOf,
+  Journal,
+  verifyJournal,
+  type JournalQuery,
+} from "../../src/node/storage/journal.js";
 import type { JournalEntry } from "../../src/node/storage/journal-segments.js";
 import { verifyMessage } from "../../src/streams/envelope.js";
 import { streamNames } from "../../src/streams/subjects.js";
@@ -18,7 +23,7 @@ const subject = "thsm.v1.audit.node.n1";
 
 function speak(journal: Journal, text: string): Promise<JournalEntry> {
   const body = { text, time: new Date().toISOString() };
-  return journal.speak(streamNames.audit, subject, body);
+  return journal.append(streamNames.audit, subject, body);
 }
 
 describe("the journal", () => {
@@ -97,7 +102,7 @@ describe("the journal", () => {
     await Promise.all(
       Array.from({ length: 8000 }, (_, i) => {
         const body = { text: `message ${i + 1}.`, time: new Date(i * 1000).toISOString() };
-        return journal.speak(i % 2000 === 0 ? streamNames.keys : streamNames.audit, subject, body);
+        return journal.append(i % 2000 === 0 ? streamNames.keys : streamNames.audit, subject, body);
       }),
     );
     await journal.close();
@@ -108,7 +113,8 @@ describe("the journal", () => {
     const path = await writeLong();
     await writeFile(path, (await readFile(path, "utf8")).replace("message 3000.", "message 3OOO."));
     const { journal, recent } = await open(undefined, 7999);
-    const numbers = async (wanted: Wanted) => (await allOf(journal, wanted)).map(({ n }) => n);
+    const numbers = async (wanted: JournalQuery) =>
+      (await allOf(journal, wanted)).map(({ n }) => n);
     const from = (stream: string) => (stream === streamNames.keys ? 2 : Infinity);
     expect(recent.map(({ n }) => n)).to.deep.equal([7999, 8000]);
     expect(await numbers({ from, also: [0, 7, 5000] })).to.deep.equal([7, 2001, 4001, 5000, 6001]);
@@ -124,7 +130,7 @@ describe("the journal", () => {
     const [old, since] = [new Date(0).toISOString(), new Date().toISOString()];
     await Promise.all(
       Array.from({ length: 3000 }, (_, i) =>
-        journal.speak(streamNames.audit, subject, { time: i === 5 ? since : old }),
+        journal.append(streamNames.audit, subject, { time: i === 5 ? since : old }),
       ),
     );
     expect((await allOf(journal, { from: () => 1, since })).map(({ n }) => n)).to.deep.equal([6]);

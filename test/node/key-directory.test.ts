@@ -134,7 +134,7 @@ describe("the key directory", () => {
     const spared: string[] = [];
     const onSpared = (_: string, client: string): void => void spared.push(client);
     directory = new KeyDirectory({ cluster, node: "n1", ignored, onChange() {}, onSpared });
-    directory.isWhole();
+    directory.markCaughtUp();
     const { hash } = propose();
     const owner = `${"a".repeat(32)}.1`;
     const bound = { version: 1, type: "bound", key, client: "alice", proposal: hash, owner };
@@ -160,9 +160,9 @@ describe("the key directory", () => {
     own("accepted", hash, "n2", 2);
     own("accepted", hash, "alice", 2);
     own("accepted", hash, "n1", 1);
-    expect(directory.find(key)?.said.has("accepted")).to.equal(false);
+    expect(directory.find(key)?.published.has("accepted")).to.equal(false);
     own("accepted", hash, "n1", 2);
-    expect(directory.find(key)?.said.has("accepted")).to.equal(true);
+    expect(directory.find(key)?.published.has("accepted")).to.equal(true);
   });
 
   it("keeps a key whose proposer has left the token, if this node had accepted it", () => {
@@ -191,7 +191,7 @@ describe("the key directory", () => {
     const onUnknownMember = (reason: string): void => void told.push(reason);
     directory = new KeyDirectory({ cluster, node: "n1", ignored, onChange() {}, onUnknownMember });
     propose({ parties: ["n7", "n1", "n2"] });
-    directory.isWhole();
+    directory.markCaughtUp();
     for (const node of ["n8", "n9"]) propose({ parties: [node, "n1", "n2"] });
     expect(told).to.deep.equal([`proposed of key ${key} names the unknown node n8`]);
   });

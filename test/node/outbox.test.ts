@@ -31,10 +31,10 @@ describe("a node's outbox", () => {
       const body = { time: new Date().toISOString() };
       // As many as a node says in half a day.
       await Promise.all(
-        Array.from({ length: 1000 }, () => outbox.say(streamNames.audit, "audit", body)),
+        Array.from({ length: 1000 }, () => outbox.append(streamNames.audit, "audit", body)),
       );
       await (
-        await outbox.say(streamNames.shares, "share", body)
+        await outbox.append(streamNames.shares, "share", body)
       ).stored;
       expect(outbox.published).to.equal(0);
     } finally {

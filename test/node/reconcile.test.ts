@@ -23,7 +23,7 @@ describe("the journal against the streams", () => {
     journal = await Journal.open({ ...options, onFailure: () => undefined });
     const time = new Date().toISOString();
     const entries = [keyStream, audit, shares, keyStream, shares, audit, shares].map((stream) =>
-      journal.speak(stream, "thsm.v1.audit.node.n1", { time }),
+      journal.append(stream, "thsm.v1.audit.node.n1", { time }),
     );
     said = (await Promise.all(entries)).map(({ message }) => message);
   });

@@ -115,7 +115,7 @@ async function startNode(dataDir: string, options: NodeOptions = {}): Promise<No
   } as unknown as NatsConnection;
   const { breach } = options;
   const guard = {
-    sure: () => Promise.resolve(),
+    settled: () => Promise.resolve(),
     require: () => undefined,
     breach,
     isIntact: breach === undefined,
@@ -126,7 +126,7 @@ async function startNode(dataDir: string, options: NodeOptions = {}): Promise<No
     ...shared,
     key: keys.n1,
     connection,
-    onNews: (entry) => told.custody?.consider(entry),
+    onProgress: (entry) => told.custody?.consider(entry),
   });
   told.refreshes = refreshes;
   const custody = new Custody({

@@ -154,9 +154,9 @@ describe("the request handler", () => {
       outbox,
       ignored,
       guard: {
-        glance: (message, isSigned) => guard.glance(message, isSigned),
-        sure: () => Promise.resolve(),
-        see: ({ hash, seq }) => {
+        noteDelivered: (message, isSigned) => guard.noteDelivered(message, isSigned),
+        settled: () => Promise.resolve(),
+        noteVerified: ({ hash, seq }) => {
           const first = seen.get(hash);
           seen.set(hash, first ?? seq);
           return first === undefined ? "new" : first === seq ? "again" : "copy";
@@ -241,9 +241,9 @@ describe("the request handler", () => {
     await restored.restore(journal, noon + 150_000, 150_000);
     const given = restored.get(requestName(readRequest(message)));
     expect(given?.request).to.equal(message.hash);
-    const said = await given?.said;
-    if (said === undefined || !("path" in said)) throw new Error("no place");
-    expect((await readEntry(said)).message.subject).to.contain(rid);
+    const entry = await given?.entry;
+    if (entry === undefined || !("path" in entry)) throw new Error("no place");
+    expect((await readEntry(entry)).message.subject).to.contain(rid);
   });
 
   it("forgets an answer when its request has expired for certain", async () => {
@@ -283,7 +283,7 @@ describe("the request handler", () => {
   });
 
   it("remembers so many refusals of that kind, and no more", async () => {
-    const far = { request: "", until: Infinity, said: Promise.resolve(undefined) };
+    const far = { request: "", until: Infinity, entry: Promise.resolve(undefined) };
     for (let i = 0; i < 10_005; i++) answers.setFar(`far ${i}`, far);
     expect(answers.size).to.equal(10_000);
     expect(answers.get("far 4")).to.equal(undefined);

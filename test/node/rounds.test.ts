@@ -6,11 +6,16 @@ import type { Msg, MsgHdrs, NatsConnection } from "nats";
 import { RoundError } from "../../src/errors.js";
 import { toBase64url, toHex } from "../../src/util/encoding.js";
 import { silentLogger } from "../../src/log.js";
-import { FairRoom } from "../../src/node/signing/fair-quota.js";
+import { FairQuota } from "../../src/node/signing/fair-quota.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import { Rounds } from "../../src/node/signing/rounds.js";
 import { messageHeaders, signMessage } from "../../src/streams/envelope.js";
-import { bootOf, receiptOf, signWords, type SignedWords } from "../../src/streams/rounds.js";
+import {
+  bootOf,
+  receiptOf,
+  signRoundMessage,
+  type SignedRoundMessage,
+} from "../../src/streams/rounds.js";
 import { parseSubject } from "../../src/streams/subjects.js";
 import { rejection } from "../support/errors.js";
 import { replacements } from "../support/replace.js";
@@ -75,7 +80,7 @@ class Bus {
     request: string,
     words = [randomBytes(64)],
     enough = nodes.size,
-  ): Promise<SignedWords[]> {
+  ): Promise<SignedRoundMessage[]> {
     const found = this.rounds.get(node);
     if (found === undefined) throw new Error(`no node ${node}`);
     const said = await found.exchange({ request, nodes, words, enough, leftMs: 20_000 });
@@ -84,7 +89,7 @@ class Bus {
 }
 
 const anyRequest = (): string => toHex(randomBytes(32));
-const textsOf = (said: readonly SignedWords[]): string[] =>
+const textsOf = (said: readonly SignedRoundMessage[]): string[] =>
   said.map(({ body }) => `${body.node} ${body.words.join()}`);
 
 describe("a round", function () {
@@ -225,7 +230,7 @@ describe("a round", function () {
     const say = (by: MemberName, node: string, about = request): void => {
       const words = [toBase64url(randomBytes(64))];
       const boot = "b".repeat(22);
-      const { message } = signWords(keys[by], { node, boot, request: about, words });
+      const { message } = signRoundMessage(keys[by], { node, boot, request: about, words });
       const headers = messageHeaders(message);
       const subject = "thsm.v1.round.n3.n1.say";
       bus.deliver({ from: "n3", to: "n1", how: "say", data: message.payload, headers, subject });
@@ -241,7 +246,7 @@ describe("a round", function () {
   /** n2 sends words of `author` to n3. */
   const sendFromN2 = (author: MemberName, request: string, count: number, how = "say"): void => {
     const words = Array.from({ length: count }, () => "A".repeat(256));
-    const { message } = signWords(keys[author], {
+    const { message } = signRoundMessage(keys[author], {
       node: author,
       boot: "b".repeat(22),
       request,
@@ -267,7 +272,7 @@ describe("a round", function () {
   });
 
   test("hears its parties when there is no room for early words, and counts what it drops", async () => {
-    replace.value(FairRoom.prototype, "take", () => false);
+    replace.value(FairQuota.prototype, "take", () => false);
     sendFromN2("n2", anyRequest(), 1);
     await all(anyRequest());
     expect(bus.ignored.get("n3")?.take()).to.deep.equal(["ERR_RATE_LIMITED 1"]);
@@ -294,7 +299,7 @@ describe("a round", function () {
   test("rests on nothing whose receipt proves nothing: who signs other bytes makes nobody look guilty", async () => {
     const request = anyRequest();
     const words = [toBase64url(randomBytes(64))];
-    // What `signWords` signs, in another order.
+    // What `signRoundMessage` signs, in another order.
     const body = { words, request, boot: "b".repeat(22), node: "n3", version: 1 };
     const { payload: data, ...signed } = signMessage(keys.n3, "", "thsm.v1.round.n3", body);
     const headers = messageHeaders({ ...signed, payload: data });

@@ -73,7 +73,7 @@ describe("the check of a node's share files", () => {
       store,
       custody: { kept: [] },
       keys: { isLoaded: () => memory.isLoaded, isStopped: () => memory.isStopped },
-      rates: { obstacle: () => undefined },
+      rates: { refusalCause: () => undefined },
     }).get(key);
   }
   const offline = async (): Promise<string[]> =>

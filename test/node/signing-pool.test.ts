@@ -34,7 +34,7 @@ describe("the signing pool", function () {
     key,
     encodedMessages: messages.slice(0, count),
     attempt: { request: "", parties: [1] },
-    obstacle: () => undefined,
+    abortReason: () => undefined,
     ...more,
   });
 
@@ -57,8 +57,8 @@ describe("the signing pool", function () {
 
   it("has idle threads share a small request", async () => {
     let portions = 0;
-    const obstacle = (): undefined => void portions++;
-    const { shares } = await pool.sign(job(8, { obstacle }));
+    const abortReason = (): undefined => void portions++;
+    const { shares } = await pool.sign(job(8, { abortReason }));
     expect(shares).to.have.length(8);
     expect(portions).to.equal(2);
   });
@@ -131,8 +131,8 @@ describe("the signing pool", function () {
     await pool.sign(job(2));
     const portions: string[] = [];
     const of = (owner: string, count: number): Promise<unknown> => {
-      const obstacle = (): undefined => void portions.push(owner);
-      return pool.sign(job(count, { owner, obstacle }));
+      const abortReason = (): undefined => void portions.push(owner);
+      return pool.sign(job(count, { owner, abortReason }));
     };
     const greedy = Array.from({ length: 9 }, () => of("greedy", 64));
     const { code } = await rejection(of("greedy", 64), HsmError);
@@ -151,9 +151,9 @@ describe("the signing pool", function () {
 
   it("stops in the middle when there is an obstacle", async () => {
     let asked = 0;
-    const obstacle = (): HsmError | undefined =>
+    const abortReason = (): HsmError | undefined =>
       ++asked > 5 ? new HsmError("ERR_EXPIRED", "too late") : undefined;
-    const { code } = await rejection(pool.sign(job(64, { obstacle })), HsmError);
+    const { code } = await rejection(pool.sign(job(64, { abortReason })), HsmError);
     expect(code).to.equal("ERR_EXPIRED");
     expect(asked).to.equal(6);
     expect(pool.waiting).to.equal(0);

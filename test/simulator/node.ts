@@ -196,10 +196,10 @@ export class SimulatedNode {
     await persist(requireHistory);
     keyLog.isHistoryIntact = () => guard.isIntact;
     await keyLog.resume();
-    await persist(() => link.ask(() => this.#sayWhatIsUnsaid(directory)));
-    directory.isWhole();
+    await persist(() => link.ask(() => this.#republishPending(directory)));
+    directory.markCaughtUp();
 
-    const say = async (
+    const append = async (
       _stream: string,
       subject: string,
       body: { type: string },
@@ -218,7 +218,7 @@ export class SimulatedNode {
       catchUp,
       requireHistory,
       store,
-      outbox: { say } as unknown as NodeOutbox,
+      outbox: { append } as unknown as NodeOutbox,
       dataDir,
       log,
       now: Date.now,
@@ -232,7 +232,7 @@ export class SimulatedNode {
     await announce();
     const refreshes = new Refreshes({
       ...shared,
-      onNews: (entry) => told.custody?.consider(entry),
+      onProgress: (entry) => told.custody?.consider(entry),
     });
     told.refreshes = refreshes;
     const custody = new Custody({
@@ -259,7 +259,7 @@ export class SimulatedNode {
     const tick = (): void => {
       this.#publish();
       requireHistory().catch(ignoreOutage);
-      void custody.lookForShares();
+      void custody.pollForShares();
       void custody.tick();
       void announce();
       void resumeKeyLog();
@@ -268,10 +268,10 @@ export class SimulatedNode {
     };
     const afterReconnect = async (): Promise<void> => {
       await requireHistory();
-      await guard.sure();
+      await guard.settled();
       if (guard.breach !== undefined) return;
       await catchUp();
-      await link.ask(() => this.#sayWhatIsUnsaid(directory));
+      await link.ask(() => this.#republishPending(directory));
     };
     this.#serving = { directory, store, shares, guard, custody, tick, afterReconnect };
   }
@@ -303,14 +303,14 @@ export class SimulatedNode {
   }
 
   /** As `reconcile`: publishes recent entries again that follow the node's last event on the stream. */
-  #sayWhatIsUnsaid(directory: KeyDirectory): void {
+  #republishPending(directory: KeyDirectory): void {
     const timeOf = (message?: SignedMessage): number =>
       message === undefined ? 0 : Date.parse(bodyOf(message).time);
     const since = timeOf(this.#journal.at(-1)) - lossWindowMs;
     const stored = directory.lastOwn === undefined ? 0 : bodyOf(directory.lastOwn).n;
     for (const [index, message] of this.#journal.entries()) {
       if (index < this.#published && (index < stored || timeOf(message) < since)) continue;
-      directory.hasSaid(message);
+      directory.noteJournaled(message);
       this.#world.broker.publish(this.name, message);
     }
     this.#published = this.#journal.length;
@@ -320,7 +320,7 @@ export class SimulatedNode {
 /** The simulator does not sign, so no share is in memory and no rate limit is reached. */
 const withoutSigning = {
   keys: { isLoaded: () => false, isStopped: () => false },
-  rates: { obstacle: () => undefined },
+  rates: { refusalCause: () => undefined },
 };
 
 async function persist(step: () => Promise<void>): Promise<void> {

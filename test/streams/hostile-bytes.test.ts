@@ -11,7 +11,7 @@ import { formatEntry } from "../../src/streams/entry-line.js";
 import { signatureOf, signMessage } from "../../src/streams/envelope.js";
 import { StreamReader, type Entry } from "../../src/streams/read.js";
 import { nodeConsumer } from "../../src/streams/settings.js";
-import { allKeys, piecesTo, streamNames } from "../../src/streams/subjects.js";
+import { allKeys, subSharesTo, streamNames } from "../../src/streams/subjects.js";
 import { startCluster, type TestCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
 import { startNatsServer } from "../support/nats-server.js";
@@ -71,7 +71,7 @@ describe("hostile bytes on the bus", () => {
 
   it("delivers the next message after a subscription's callback has thrown", async () => {
     const heard: string[] = [];
-    const subscription = n1.subscribe(piecesTo("n1"), {
+    const subscription = n1.subscribe(subSharesTo("n1"), {
       callback: (_, received) => {
         heard.push(received.string());
         signatureOf(received.headers);

@@ -19,13 +19,13 @@ import {
   readHeartbeat,
   readKeyEvent,
   readObjectEvent,
-  readPiece,
+  readSubShare,
   readRequest,
   readSealedShare,
   readShare,
   verifySender,
 } from "../../src/streams/open.js";
-import { readWords } from "../../src/streams/rounds.js";
+import { readRoundMessage } from "../../src/streams/rounds.js";
 import {
   answeredSubject,
   answerSubject,
@@ -54,7 +54,7 @@ function read(message: SignedMessage): unknown {
     case "deal":
       return readSealedShare(message);
     case "piece":
-      return readPiece(message);
+      return readSubShare(message);
     case "beat":
       return readHeartbeat(message);
     case "client-audit":
@@ -66,7 +66,7 @@ function read(message: SignedMessage): unknown {
       return readAuditEvent(message);
     case "words":
     case "round":
-      return readWords({ data: message.payload, headers: messageHeaders(message) });
+      return readRoundMessage({ data: message.payload, headers: messageHeaders(message) });
   }
 }
 const raw = (subject: string, text: string | Uint8Array): SignedMessage => ({

@@ -12,7 +12,7 @@ import { readIdentityFile } from "../../src/identity/identity-file.js";
 import type { IdentityKey } from "../../src/identity/identity-key.js";
 import { silentLogger } from "../../src/log.js";
 import { KeyStore } from "../../src/node/keys/key-store.js";
-import { Pulse } from "../../src/node/monitoring/heartbeats.js";
+import { HeartbeatSender } from "../../src/node/monitoring/heartbeats.js";
 import {
   encodeMessage,
   parseKeyShare,
@@ -152,10 +152,10 @@ export class Liar {
   #run(): void {
     const boot = toBase64url(Buffer.alloc(16, 7));
     const [key, connection] = [this.#identity, this.#connection];
-    const pulse = new Pulse({ node: name, boot, key, connection, now: Date.now });
+    const pulse = new HeartbeatSender({ node: name, boot, key, connection, now: Date.now });
     const beat = (): void => {
       pulse.beat({ queued: 0, activeKeys: 1 });
-      if (this.showsSeats) pulse.showSkills(["seats"]);
+      if (this.showsSeats) pulse.sendCapabilities(["seats"]);
     };
     const timer = setInterval(beat, 500);
     this.#stop.signal.addEventListener("abort", () => clearInterval(timer));

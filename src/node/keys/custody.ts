@@ -12,7 +12,7 @@ import { readSealedShare, verifySender } from "../../streams/open.js";
 import { Erasures, type ErasuresOptions } from "./erasures.js";
 import type { IgnoredMessages } from "../monitoring/ignored.js";
 import type { KeyEntry } from "./key-directory.js";
-import { KeyVoice } from "./event-publisher.js";
+import { KeyEventPublisher } from "./event-publisher.js";
 import type { Refreshes } from "./refreshes.js";
 import { openShare, ShareIntake, takenKeyId } from "./share-intake.js";
 
@@ -28,18 +28,18 @@ export interface CustodyOptions extends ErasuresOptions {
 export class Custody {
   readonly #options: CustodyOptions;
   readonly #intake: ShareIntake;
-  readonly #voice: KeyVoice;
+  readonly #events: KeyEventPublisher;
   /** The tail of each key's promise chain, which serializes that key's steps. */
   readonly #steps = new Map<string, Promise<void>>();
   /** Keys that are being dealt. `tick` checks them for expiry. */
   readonly #open = new Set<KeyEntry>();
   readonly #erasures: Erasures;
-  #isLooking = false;
+  #isPolling = false;
 
   constructor(options: CustodyOptions) {
     this.#options = options;
     this.#intake = new ShareIntake(options);
-    this.#voice = new KeyVoice(options);
+    this.#events = new KeyEventPublisher(options);
     this.#erasures = new Erasures(options, (key, step) => this.#enqueue(key, step));
   }
 
@@ -114,13 +114,13 @@ export class Custody {
    * its former sequence number (seen with nats-server 2.9.10). Keys are looked up one at a time, so that a
    * client that proposes thousands cannot cause a burst of requests.
    */
-  async lookForShares(): Promise<void> {
-    if (this.#isLooking) return;
-    this.#isLooking = true;
+  async pollForShares(): Promise<void> {
+    if (this.#isPolling) return;
+    this.#isPolling = true;
     for (const entry of this.#open) {
       if (this.#intake.isPrepared(entry)) await this.#lookUp(entry.record.keyId);
     }
-    this.#isLooking = false;
+    this.#isPolling = false;
   }
 
   #enqueue(key: string, step: () => Promise<unknown>): Promise<void> {
@@ -156,30 +156,30 @@ export class Custody {
   /** Takes one action for a dealing that is open or in use. Returns whether another may follow. */
   async #act(entry: KeyEntry): Promise<boolean> {
     const { store, active } = this.#options;
-    const { said, binding } = entry;
+    const { published, binding } = entry;
     if (!store.has(binding)) {
-      if (entry.state !== "proposed" || said.has("rejected")) return false;
-      if (said.has("accepted")) {
+      if (entry.state !== "proposed" || published.has("rejected")) return false;
+      if (published.has("accepted")) {
         const text = "another process accepted a share with this node's identity";
-        await this.#voice.reject(entry, new HsmError("ERR_CONFLICT", text));
+        await this.#events.reject(entry, new HsmError("ERR_CONFLICT", text));
       } else if (this.#intake.isOver(entry)) this.#intake.forget(entry);
       else if (entry.dealing.kind === "refreshed") return await this.#renew(entry);
       else if (!this.#intake.isPrepared(entry)) await this.#prepare(entry);
       return false;
     }
     if (!active.has(binding.proposal) && !(await store.holds(binding))) {
-      if (entry.state === "proposed" && entry.isAuthorised && !said.has("rejected")) {
-        await this.#voice.reject(entry, takenKeyId);
+      if (entry.state === "proposed" && entry.isAuthorised && !published.has("rejected")) {
+        await this.#events.reject(entry, takenKeyId);
       }
       return false;
     }
     // Published before the key can sign, or after an upgrade.
-    if (entry.record.proposal.zone !== undefined && !said.has("zone-known")) {
-      await this.#voice.say(entry, { type: "zone-known" });
+    if (entry.record.proposal.zone !== undefined && !published.has("zone-known")) {
+      await this.#events.publish(entry, { type: "zone-known" });
       return true;
     }
-    if (!said.has("accepted")) {
-      await this.#voice.say(entry, { type: "accepted" });
+    if (!published.has("accepted")) {
+      await this.#events.publish(entry, { type: "accepted" });
       return true;
     }
     if (entry.state === "proposed") await this.#withdrawIfOver(entry);
@@ -192,7 +192,7 @@ export class Custody {
    * A confirmation lets the other nodes erase their earlier shares, so the share is first read back from disk.
    */
   async #confirm(entry: KeyEntry): Promise<void> {
-    if (entry.said.has("confirmed")) return;
+    if (entry.published.has("confirmed")) return;
     const share = await this.#options.store.load(entry.binding);
     try {
       if (!(await entry.key().isShareOf(entry.party, share))) {
@@ -204,7 +204,7 @@ export class Custody {
     } finally {
       share.fill(0);
     }
-    await this.#voice.say(entry, { type: "confirmed" });
+    await this.#events.publish(entry, { type: "confirmed" });
   }
 
   /**
@@ -213,10 +213,10 @@ export class Custody {
    * earlier one prevails.
    */
   async #withdrawIfOver(entry: KeyEntry): Promise<void> {
-    if (!this.#intake.isOver(entry) || entry.said.has("rejected")) return;
+    if (!this.#intake.isOver(entry) || entry.published.has("rejected")) return;
     await this.#options.catchUp();
     if (entry.state !== "proposed") return;
-    await this.#voice.reject(
+    await this.#events.reject(
       entry,
       new HsmError("ERR_EXPIRED", "the key was not activated before its proposal expired"),
     );
@@ -227,11 +227,11 @@ export class Custody {
     try {
       this.#intake.requireAcceptable(entry);
     } catch (error) {
-      await this.#voice.reject(entry, error);
+      await this.#events.reject(entry, error);
       return;
     }
     const sealingKey = await this.#intake.prepare(entry);
-    await this.#voice.say(entry, { type: "ready", sealingKey });
+    await this.#events.publish(entry, { type: "ready", sealingKey });
   }
 
   /** Does nothing while sub-shares are missing. It is called again when they arrive. */
@@ -244,7 +244,7 @@ export class Custody {
       this.#intake.requireAcceptable(entry);
       await store.save(entry.binding, share);
     } catch (error) {
-      await this.#voice.reject(entry, error);
+      await this.#events.reject(entry, error);
       return false;
     } finally {
       share?.fill(0);
@@ -259,7 +259,7 @@ export class Custody {
    */
   async #lookUp(key: string): Promise<void> {
     const { dealt, log } = this.#options;
-    const tell = (error: unknown): void => {
+    const logFailure = (error: unknown): void => {
       log.debug(
         { event: "cannot-look-up-a-key-share", key, error: describeError(error) },
         "cannot look up a key share",
@@ -270,10 +270,10 @@ export class Custody {
       if (message === undefined) return;
       const sealed = readSealedShare(message);
       void this.#enqueue(key, async () => {
-        if (this.#intake.isAwaited(sealed)) await this.#receive(message, sealed).catch(tell);
+        if (this.#intake.isAwaited(sealed)) await this.#receive(message, sealed).catch(logFailure);
       });
     } catch (error) {
-      tell(error);
+      logFailure(error);
     }
   }
 
@@ -286,7 +286,7 @@ export class Custody {
       throw new HsmError("ERR_UNKNOWN_KEY", "received a share of an unknown key");
     this.#intake.requireFor(entry, sealed);
     const isOver = entry.state !== "proposed" || this.#intake.isOver(entry);
-    if (isOver || entry.said.has("rejected") || store.has(entry.binding)) {
+    if (isOver || entry.published.has("rejected") || store.has(entry.binding)) {
       // A redelivery after a crash, or an obsolete share. Publish any event that is still due.
       await this.#step(entry);
       return;
@@ -296,7 +296,7 @@ export class Custody {
     try {
       plain = await openShare(entry, oneTime, sealed);
     } catch (error) {
-      await this.#voice.reject(entry, error);
+      await this.#events.reject(entry, error);
       return;
     }
     try {

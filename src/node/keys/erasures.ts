@@ -20,7 +20,7 @@ import type { ErasureState } from "./erasure-state.js";
 import type { HistoryGuard } from "../storage/history-guard.js";
 import type { KeyDirectory, KeyEntry } from "./key-directory.js";
 import type { KeyStore, StoredShare } from "./key-store.js";
-import { KeyVoice, type KeyVoiceOptions } from "./event-publisher.js";
+import { KeyEventPublisher, type KeyEventPublisherOptions } from "./event-publisher.js";
 
 /** A replaced share is erased only after it has not been requested for this long. */
 const quietMs = 3000;
@@ -29,7 +29,7 @@ const countEveryMs = 5000;
 const longestCountMs = 60_000;
 const saveEveryMs = 300_000;
 
-export interface ErasuresOptions extends KeyVoiceOptions {
+export interface ErasuresOptions extends KeyEventPublisherOptions {
   readonly cluster: Cluster;
   readonly directory: KeyDirectory;
   readonly store: KeyStore;
@@ -59,7 +59,7 @@ export type KeyQueue = (key: string, step: () => Promise<unknown>) => Promise<vo
 export class Erasures {
   readonly #options: ErasuresOptions;
   readonly #enqueue: KeyQueue;
-  readonly #voice: KeyVoice;
+  readonly #events: KeyEventPublisher;
   readonly #console: ErasureConsole;
   readonly #monotonic: () => number;
   readonly #pending = new Map<KeyEntry, PendingErasure>();
@@ -77,7 +77,7 @@ export class Erasures {
   constructor(options: ErasuresOptions, enqueue: KeyQueue) {
     this.#options = options;
     this.#enqueue = enqueue;
-    this.#voice = new KeyVoice(options);
+    this.#events = new KeyEventPublisher(options);
     this.#console = new ErasureConsole(options.dataDir);
     this.#monotonic = options.monotonic ?? (() => performance.now());
     this.#countedAtMs = this.#monotonic();
@@ -115,7 +115,7 @@ export class Erasures {
         "THSM_KEY has no record of a key share that this node holds",
       );
     // An order to keep a share precedes the end of its delay. The next tick logs a failure, and counts no time meanwhile.
-    await this.#console.takeOrders((order) => this.#obey(order)).catch(() => undefined);
+    await this.#console.takeOrders((order) => this.#executeOrder(order)).catch(() => undefined);
   }
 
   /** Call this every second. It never rejects. */
@@ -124,7 +124,7 @@ export class Erasures {
     this.#isTicking = true;
     try {
       if (this.#pending.size + this.#unrecorded.length > 0) {
-        await this.#console.takeOrders((order) => this.#obey(order));
+        await this.#console.takeOrders((order) => this.#executeOrder(order));
       }
       for (const entry of this.#postponed) this.#handleLater(entry);
       this.#postponed.clear();
@@ -169,9 +169,10 @@ export class Erasures {
    * the node's receipt lets the key fall back to the earlier shares, which all nodes keep until this one
    * confirms.
    */
-  #hasGivenUp({ binding, dealing, said }: KeyEntry): boolean {
+  #hasGivenUp({ binding, dealing, published }: KeyEntry): boolean {
     const { store, active } = this.#options;
-    const isAwaited = dealing.state === "active" && dealing.epoch > 0 && !said.has("confirmed");
+    const isAwaited =
+      dealing.state === "active" && dealing.epoch > 0 && !published.has("confirmed");
     return isAwaited && !store.has(binding) && !active.has(dealing.hash);
   }
 
@@ -186,7 +187,7 @@ export class Erasures {
     const last = cancelled.at(-1);
     if (last === undefined) return;
     if (!state.isClosed(binding.key, last)) await state.close(binding.key, cancelled);
-    await this.#voice.report(entry, { type: "closed", id: last });
+    await this.#events.report(entry, { type: "closed", id: last });
   }
 
   #erasureOf({ life: { record }, dealing, party }: KeyEntry): Erasure {
@@ -231,12 +232,12 @@ export class Erasures {
         "share kept: the key was active, but according to THSM_KEY and cluster.toml it never was",
       );
     } else if (state.isClosed(key, id)) {
-      await this.#voice.report(entry, { type: "closed", id });
+      await this.#events.report(entry, { type: "closed", id });
     } else {
       log.info({ event: "erasure-delayed", key, cause, secondsLeft }, "erasure delayed");
       // The delay may have started before the setting was changed.
       const length = secondsLeft === undefined ? {} : { seconds: Math.max(1, seconds) };
-      await this.#voice.report(entry, { type: "erasure-scheduled", id, ...length });
+      await this.#events.report(entry, { type: "erasure-scheduled", id, ...length });
     }
     this.#setPending(entry, erasure);
   }
@@ -245,7 +246,7 @@ export class Erasures {
     const { guard, active } = this.#options;
     const hasSigned = active.has(entry.dealing.hash);
     const isSafe =
-      !this.#isStillAsked(entry) && (hasSigned ? await this.#isCurrent() : guard.isIntact);
+      !this.#isStillRequested(entry) && (hasSigned ? await this.#isCurrent() : guard.isIntact);
     // Reading THSM_KEY to its end may have revealed a revival.
     if (isSafe && this.#isDue(entry, this.#erasureOf(entry))) await this.#erase(entry);
     else this.#postponed.add(entry);
@@ -274,14 +275,14 @@ export class Erasures {
     const { key } = entry.binding;
     this.#setPending(entry, undefined);
     if (!store.has(entry.binding)) {
-      if (entry.said.has("erased")) return;
+      if (entry.published.has("erased")) return;
       await onDead(entry);
     } else {
       if (!this.#unrecorded.some((one) => one.key === key && one.proposal === undefined)) {
         this.#setUnrecorded([...this.#unrecorded, { key, proposal: undefined }]);
       }
       // A damaged file may still reveal most of the share.
-      if (entry.said.has("accepted")) return;
+      if (entry.published.has("accepted")) return;
     }
     await this.#reportErased(entry);
   }
@@ -289,17 +290,18 @@ export class Erasures {
   async #reportErased(entry: KeyEntry, hasJustErased = false): Promise<void> {
     // A node that rejected the dealing before it held a share owes no receipt.
     const isGone = entry.isWithdrawn || hasJustErased || this.#hasGivenUp(entry);
-    const isOwed = entry.isDead || (entry.said.has("accepted") && isGone);
-    if (isOwed && !entry.said.has("erased")) await this.#voice.say(entry, { type: "erased" });
+    const isOwed = entry.isDead || (entry.published.has("accepted") && isGone);
+    if (isOwed && !entry.published.has("erased"))
+      await this.#events.publish(entry, { type: "erased" });
   }
 
   /** Whether requests that were in flight when a later dealing took over may still need this share. */
-  #isStillAsked(entry: KeyEntry): boolean {
+  #isStillRequested(entry: KeyEntry): boolean {
     if (entry.state !== "active" || !entry.isRetired) return false;
     const now = this.#monotonic();
     const since = this.#retiredAtMs.get(entry) ?? now;
     this.#retiredAtMs.set(entry, since);
-    return now - entry.askedMs < quietMs && now - since < this.#options.dealLifetimeMs;
+    return now - entry.lastRequestMs < quietMs && now - since < this.#options.dealLifetimeMs;
   }
 
   /** Whether the node has just read THSM_KEY to its end and found the history intact. */
@@ -341,7 +343,7 @@ export class Erasures {
   }
 
   /** An order applies only to the shares and causes that the administrator saw. */
-  async #obey({ action, shares }: ErasureOrder): Promise<void> {
+  async #executeOrder({ action, shares }: ErasureOrder): Promise<void> {
     const { directory, state, store, log } = this.#options;
     for (const { key, dealing, cause, id } of shares) {
       const entry = directory.entryOf(dealing);

@@ -12,16 +12,16 @@ import type { NodeOutbox } from "../storage/outbox.js";
 
 const longestReason = 400;
 
-export interface KeyVoiceOptions {
+export interface KeyEventPublisherOptions {
   readonly node: string;
   readonly outbox: NodeOutbox;
-  readonly directory: Pick<KeyDirectory, "hasSaid" | "hasTaken">;
+  readonly directory: Pick<KeyDirectory, "noteJournaled" | "hasPublished">;
   readonly log: Logger;
   readonly now: () => number;
 }
 
 /** A party's event about a dealing. */
-type Said =
+type PartyEventBody =
   | { readonly type: Exclude<Word, "ready" | "rejected"> }
   | { readonly type: "ready"; readonly sealingKey: string }
   | ({ readonly type: "rejected" } & Pick<
@@ -32,34 +32,34 @@ type Said =
  * The types of the events that a node publishes without a party index: redeal and refresh steps, and its
  * settings.
  */
-type Step = Exclude<
+type NodeStep = Exclude<
   Extract<RedealEvent | RefreshEvent | NodeSettings, { node: string }>,
   { party: number }
 >["type"];
 
-export class KeyVoice {
-  readonly #options: KeyVoiceOptions;
+export class KeyEventPublisher {
+  readonly #options: KeyEventPublisherOptions;
 
-  constructor(options: KeyVoiceOptions) {
+  constructor(options: KeyEventPublisherOptions) {
     this.#options = options;
   }
 
   /** Resolves when the event is in the journal, which ensures its publication even after a crash. */
-  async say(entry: KeyEntry, said: Said): Promise<void> {
+  async publish(entry: KeyEntry, event: PartyEventBody): Promise<void> {
     const { keyId, dealing } = entry.record;
     // Redeals and refreshes have their own type names, so that earlier releases skip their events.
     const kinds = [dealing.kind, dealing.retiredBy];
     const kind = (["refreshed", "redealt"] as const).find((one) => kinds.includes(one));
-    const hasOne = kind === undefined || said.type === "zone-known";
-    const type = hasOne ? said.type : (`${kind}-${said.type}` as const);
-    await this.#speak(keyId, dealing.hash, { ...said, type }, entry.party);
+    const isUnprefixed = kind === undefined || event.type === "zone-known";
+    const type = isUnprefixed ? event.type : (`${kind}-${event.type}` as const);
+    await this.#append(keyId, dealing.hash, { ...event, type }, entry.party);
     // A journaled event counts as published, although it is read back from the stream only later.
-    entry.said.add(said.type);
+    entry.published.add(event.type);
   }
 
   /** As `publish`, for a step of the redeal or refresh request with this hash. */
-  async take(step: Step, keyId: string, hash: string, more: object = {}): Promise<void> {
-    await this.#speak(keyId, hash, { type: step, ...more });
+  async publishStep(step: NodeStep, keyId: string, hash: string, more: object = {}): Promise<void> {
+    await this.#append(keyId, hash, { type: step, ...more });
   }
 
   /** Reports once that this node keeps shares of the key. */
@@ -67,11 +67,11 @@ export class KeyVoice {
     { record }: KeyEntry,
     event: Pick<ErasureScheduled, "type" | "id" | "seconds"> | Pick<ErasureClosed, "type" | "id">,
   ): Promise<void> {
-    if (this.#options.directory.hasTaken(event.type, event.id)) return;
-    await this.#speak(record.keyId, record.hash, event);
+    if (this.#options.directory.hasPublished(event.type, event.id)) return;
+    await this.#append(record.keyId, record.hash, event);
   }
 
-  async #speak(
+  async #append(
     key: string,
     proposal: string,
     event: { readonly type: string },
@@ -80,8 +80,12 @@ export class KeyVoice {
     const { node, outbox, directory, now, log } = this.#options;
     const time = new Date(now()).toISOString();
     const body = { version: formatVersion, key, node, party, proposal, ...event, time };
-    const { entry } = await outbox.say(streamNames.keys, formatSubject({ kind: "key", key }), body);
-    directory.hasSaid(entry.message);
+    const { entry } = await outbox.append(
+      streamNames.keys,
+      formatSubject({ kind: "key", key }),
+      body,
+    );
+    directory.noteJournaled(entry.message);
     log.info({ event: "key-event", key, step: event.type }, "key event");
   }
 
@@ -97,7 +101,12 @@ export class KeyVoice {
       "key rejected",
     );
     const reason = error.message.slice(0, longestReason);
-    await this.say(entry, { type: "rejected", code: error.code, reason, ...complaintIn(error) });
+    await this.publish(entry, {
+      type: "rejected",
+      code: error.code,
+      reason,
+      ...complaintIn(error),
+    });
   }
 }
 

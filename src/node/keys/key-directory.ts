@@ -30,25 +30,25 @@ import type { ShareBinding } from "./key-store.js";
  * A key's current record, shared by all its entries. After years of refreshes, they are too many to update
  * singly.
  */
-interface Life {
+interface SharedKeyRecord {
   record: KeyRecord;
 }
 
 /** One dealing of a key, and this node's part in it. */
 export class KeyEntry {
-  readonly life: Life;
+  readonly life: SharedKeyRecord;
   dealing: DealingRecord;
   /** This node's party index, counted from 1, or 0 if it is not a party. */
   readonly party: number;
   /**
    * The events that this node has published for the dealing, including those that are only journaled so far.
    */
-  readonly said: Set<Word> = new Set<Word>();
+  readonly published: Set<Word> = new Set<Word>();
   /** When a client last requested a signature with this dealing, by the monotonic clock. */
-  askedMs: number = -Infinity;
+  lastRequestMs: number = -Infinity;
   #key: ThresholdKey | undefined;
 
-  constructor(life: Life, dealing: DealingRecord, node: string) {
+  constructor(life: SharedKeyRecord, dealing: DealingRecord, node: string) {
     this.life = life;
     this.dealing = dealing;
     this.party = dealing.parties.indexOf(node) + 1;
@@ -68,7 +68,7 @@ export class KeyEntry {
    * acceptance shows that it was authorised at the time.
    */
   get isAuthorised(): boolean {
-    return this.record.isAuthorised || this.said.has("accepted");
+    return this.record.isAuthorised || this.published.has("accepted");
   }
 
   /**
@@ -126,7 +126,7 @@ export interface KeyDirectoryOptions {
   readonly onSpared?: (key: string, client: string) => void;
 }
 
-const tellEveryMs = 60_000;
+const reportEveryMs = 60_000;
 
 export class KeyDirectory {
   readonly #options: KeyDirectoryOptions;
@@ -137,9 +137,9 @@ export class KeyDirectory {
   readonly #steps = new Set<string>();
   /** Hashes of the messages that this process has journaled, or found unpublished at its start. */
   readonly #journaled = new Set<string>();
-  #isWhole = false;
+  #isCaughtUp = false;
   readonly #spared = new Set<string>();
-  #toldMs = -Infinity;
+  #reportedMs = -Infinity;
   #ownSettings: NodeSettings | undefined;
   #lastOwn: StoredMessage | undefined;
   #last: StoredMessage | undefined;
@@ -148,7 +148,8 @@ export class KeyDirectory {
     this.#options = options;
     this.#lives = new KeyLives(options.cluster, {
       verify: options.verify,
-      needs: (type, node) => ofAll.has(type) || (ofOneself.has(type) && node === options.node),
+      needs: (type, node) =>
+        neededFromAll.has(type) || (neededFromSelf.has(type) && node === options.node),
       onRejudged: (record) => {
         this.#update(record);
         for (const entry of this.#entriesOf(record)) options.onChange(entry);
@@ -161,8 +162,8 @@ export class KeyDirectory {
     const record = this.#lives.get(key);
     if (record === undefined) return undefined;
     const { dealing, others } = record;
-    const isPresent = epoch === undefined || epoch === dealing.epoch;
-    const wanted = isPresent ? dealing : others.find((one) => one.epoch === epoch);
+    const isCurrent = epoch === undefined || epoch === dealing.epoch;
+    const wanted = isCurrent ? dealing : others.find((one) => one.epoch === epoch);
     return wanted === undefined ? undefined : this.#entries.get(wanted.hash);
   }
 
@@ -185,7 +186,7 @@ export class KeyDirectory {
   }
 
   /** Whether this node has published this step for the redeal request, or the cause of erasure, with this hash. */
-  hasTaken(step: KeyEvent["type"], hash: string): boolean {
+  hasPublished(step: KeyEvent["type"], hash: string): boolean {
     return this.#steps.has(`${hash} ${step}`);
   }
 
@@ -221,7 +222,7 @@ export class KeyDirectory {
   /**
    * Notes a journaled message before the stream delivers it, so that the node does not publish the event twice.
    */
-  hasSaid(message: SignedMessage): void {
+  noteJournaled(message: SignedMessage): void {
     if (message.stream !== streamNames.keys) return;
     this.#journaled.add(message.hash);
     const event = readKeyEvent(message);
@@ -232,12 +233,12 @@ export class KeyDirectory {
    * Call this once all of this node's earlier events were applied or passed to `noteJournaled`. From then on,
    * any other event in its name comes from a clone.
    */
-  isWhole(): void {
-    this.#isWhole = true;
+  markCaughtUp(): void {
+    this.#isCaughtUp = true;
   }
 
   #remember(event: KeyEvent): void {
-    if ("party" in event) this.#entries.get(event.proposal)?.said.add(wordOf(event));
+    if ("party" in event) this.#entries.get(event.proposal)?.published.add(wordOf(event));
     else if (isRedealStep(event) && "node" in event) {
       this.#steps.add(`${event.proposal} ${event.type}`);
     } else if (event.type === "erasure-scheduled" || event.type === "closed") {
@@ -256,12 +257,14 @@ export class KeyDirectory {
     const isOwn = "node" in event && event.node === node;
     // Even if the rules reject the event, because the hash chain continues from it.
     if (isOwn) this.#lastOwn = message;
-    if (isOwn && this.#isWhole && !this.#journaled.has(message.hash)) onCopy?.(event);
+    if (isOwn && this.#isCaughtUp && !this.#journaled.has(message.hash)) onCopy?.(event);
     const unknown = ("parties" in event ? event.parties : []).find(
       (name) => this.#options.cluster.find("node", name) === undefined,
     );
     if (unknown !== undefined)
-      this.#tell(`${event.type} of key ${event.key} names the unknown node ${unknown}`);
+      this.#reportUnknownMember(
+        `${event.type} of key ${event.key} names the unknown node ${unknown}`,
+      );
     const { record } = this.#lives.take(event, message.hash);
     if (isOwn) this.#remember(event);
     if (record === undefined) return;
@@ -299,25 +302,25 @@ export class KeyDirectory {
     return dealingsOf(record)
       .map(({ hash }) => this.#entries.get(hash))
       .filter((entry) => entry !== undefined)
-      .filter((entry) => isDead(record) || !entry.isRetired || !entry.said.has("erased"));
+      .filter((entry) => isDead(record) || !entry.isRetired || !entry.published.has("erased"));
   }
 
   #ignore(code: HsmErrorCode, why: string): void {
     this.#options.ignored.count(code, why);
-    if (code === "ERR_UNKNOWN_SENDER") this.#tell(why);
+    if (code === "ERR_UNKNOWN_SENDER") this.#reportUnknownMember(why);
   }
 
   /** Once for each key, because a client can repeat the event without end. */
   #spare({ key, client }: { key: string; client: string }): void {
-    if (!this.#isWhole || this.#spared.has(key)) return;
+    if (!this.#isCaughtUp || this.#spared.has(key)) return;
     this.#spared.add(key);
     this.#options.onSpared?.(key, client);
   }
 
   /** At most once a minute, because any member can publish such events. */
-  #tell(reason: string): void {
-    if (!this.#isWhole || performance.now() - this.#toldMs < tellEveryMs) return;
-    this.#toldMs = performance.now();
+  #reportUnknownMember(reason: string): void {
+    if (!this.#isCaughtUp || performance.now() - this.#reportedMs < reportEveryMs) return;
+    this.#reportedMs = performance.now();
     this.#options.onUnknownMember?.(reason);
   }
 }
@@ -326,7 +329,7 @@ export class KeyDirectory {
  * The node events that the key rules depend on. `neededFromSelf` adds those that this node must remember having
  * published. All others matter only to the dealer.
  */
-const ofAll: ReadonlySet<string> = new Set<KeyEvent["type"]>([
+const neededFromAll: ReadonlySet<string> = new Set<KeyEvent["type"]>([
   "accepted",
   "rejected",
   "erased",
@@ -348,4 +351,7 @@ const ofAll: ReadonlySet<string> = new Set<KeyEvent["type"]>([
   "refreshed-confirmed",
   "refreshed-erased",
 ]);
-const ofOneself: ReadonlySet<string> = new Set<KeyEvent["type"]>(["zone-known", "redeal-seen"]);
+const neededFromSelf: ReadonlySet<string> = new Set<KeyEvent["type"]>([
+  "zone-known",
+  "redeal-seen",
+]);

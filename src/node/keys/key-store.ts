@@ -50,7 +50,7 @@ export interface StoredShare {
   readonly proposal: string | undefined;
 }
 
-type Dealt = Pick<ShareBinding, "key" | "epoch" | "proposal">;
+type DealingId = Pick<ShareBinding, "key" | "epoch" | "proposal">;
 
 export class KeyStore {
   readonly #directory: string;
@@ -131,7 +131,7 @@ export class KeyStore {
   }
 
   /** Changes whenever the share's file is written, replaced, removed, or gets another owner or mode. */
-  async stampOf(share: Dealt): Promise<string> {
+  async stampOf(share: DealingId): Promise<string> {
     return await stat(this.#path(share)).then(
       ({ ino, size, ctimeMs, mode, uid }) => [ino, size, ctimeMs, mode, uid].join(" "),
       () => "",
@@ -162,7 +162,7 @@ export class KeyStore {
   }
 
   /** Whether a file has this dealing's name. All proposals of one key id share the name of the first dealing. */
-  has(share: Dealt): boolean {
+  has(share: DealingId): boolean {
     return this.#present.has(nameOf(share));
   }
 
@@ -230,7 +230,7 @@ export class KeyStore {
   }
 
   /** Overwrites and removes the share of a dealing. Does nothing when there is none. */
-  async erase(share: Dealt): Promise<void> {
+  async erase(share: DealingId): Promise<void> {
     const path = this.#path(share);
     // After a crash, zeros under the share's name would pass for a share. The next start erases a draft.
     const draft = `${path}.0.tmp`;
@@ -244,7 +244,7 @@ export class KeyStore {
     this.#present.delete(nameOf(share));
   }
 
-  #path(share: Dealt): string {
+  #path(share: DealingId): string {
     return join(this.#directory, nameOf(share));
   }
 
@@ -253,7 +253,7 @@ export class KeyStore {
   }
 }
 
-function nameOf({ key, epoch, proposal }: Dealt): string {
+function nameOf({ key, epoch, proposal }: DealingId): string {
   return epoch === 0 ? `${key}.share` : `${key}-${proposal}.share`;
 }
 

@@ -28,7 +28,7 @@ import { formatSubject } from "../../streams/subjects.js";
 import type { HistoryGuard } from "../storage/history-guard.js";
 import type { KeyDirectory } from "./key-directory.js";
 import type { KeyStore } from "./key-store.js";
-import { KeyVoice } from "./event-publisher.js";
+import { KeyEventPublisher } from "./event-publisher.js";
 import type { NodeOutbox } from "../storage/outbox.js";
 
 export interface RedealsOptions {
@@ -39,33 +39,33 @@ export interface RedealsOptions {
   readonly directory: KeyDirectory;
   readonly store: KeyStore;
   readonly outbox: NodeOutbox;
-  readonly guard: Pick<HistoryGuard, "sure" | "require">;
+  readonly guard: Pick<HistoryGuard, "settled" | "require">;
   readonly dataDir: string;
   readonly log: Logger;
   readonly now: () => number;
 }
 
-type Step = Parameters<KeyVoice["take"]>[0];
+type RedealStep = Parameters<KeyEventPublisher["publishStep"]>[0];
 
 export class Redeals {
   readonly #options: RedealsOptions;
   readonly #console: NodeConsole;
-  readonly #voice: KeyVoice;
+  readonly #events: KeyEventPublisher;
   /** Keys that had an open request at the last check, or have received one since. */
   readonly #keys = new Set<string>();
   /** Steps that are journaled, but perhaps not yet on the stream: `hash step`. */
-  readonly #taken = new Set<string>();
+  readonly #published = new Set<string>();
   /** This node's sealed share by request hash. It is resent until the new dealing is recorded. */
   readonly #sealed = new Map<string, SignedMessage>();
   #isBusy = false;
   /** Whether the console is up to date. */
   #isShown = false;
-  #trouble = "";
+  #lastError = "";
 
   private constructor(options: RedealsOptions, console: NodeConsole) {
     this.#options = options;
     this.#console = console;
-    this.#voice = new KeyVoice(options);
+    this.#events = new KeyEventPublisher(options);
   }
 
   static async open(options: RedealsOptions): Promise<Redeals> {
@@ -86,22 +86,22 @@ export class Redeals {
     if (this.#isBusy) return;
     this.#isBusy = true;
     try {
-      await this.#look();
-      this.#trouble = "";
+      await this.#processRequests();
+      this.#lastError = "";
     } catch (error) {
       const text = describeError(error);
-      if (text !== this.#trouble)
+      if (text !== this.#lastError)
         this.#options.log.error(
           { event: "cannot-deal-anew-now", error: text },
           "cannot process redeal requests; retrying",
         );
-      this.#trouble = text;
+      this.#lastError = text;
     } finally {
       this.#isBusy = false;
     }
   }
 
-  async #look(): Promise<void> {
+  async #processRequests(): Promise<void> {
     const { node, key, directory } = this.#options;
     // Decisions that match no request stay on the console until the next request arrives.
     if (this.#keys.size === 0 && this.#isShown) return;
@@ -139,31 +139,34 @@ export class Redeals {
     const base = baseOf(record, wish);
     const isHolder = askedHolders(record, wish).includes(node);
     if (!isHolder && !wish.parties.includes(node)) return [];
-    const obstacle = this.#obstacleTo(record, redeal);
-    if (obstacle !== undefined) {
-      if (!this.#taken.has(`${hash} obstacle`))
-        log.error({ event: "no-re-deal", key: wish.key, obstacle }, "redeal request refused");
-      this.#taken.add(`${hash} obstacle`);
+    const reason = this.#refusalReason(record, redeal);
+    if (reason !== undefined) {
+      if (!this.#published.has(`${hash} obstacle`))
+        log.error(
+          { event: "no-re-deal", key: wish.key, obstacle: reason },
+          "redeal request refused",
+        );
+      this.#published.add(`${hash} obstacle`);
       return [];
     }
-    await this.#take("redeal-seen", wish.key, hash);
+    await this.#publishOnce("redeal-seen", wish.key, hash);
     if (!isHolder) return [];
     // A restore is approved by the custodians, not by the holders.
     if (backup !== undefined) return [this.#shownOf(record, redeal, base)];
     const verdict = verdicts.get(hash);
-    if (verdict === "reject") await this.#take("redeal-vetoed", wish.key, hash);
+    if (verdict === "reject") await this.#publishOnce("redeal-vetoed", wish.key, hash);
     if (verdict === "approve") {
-      await this.#take("redeal-approved", wish.key, hash);
+      await this.#publishOnce("redeal-approved", wish.key, hash);
       // Count only the approvals on THSM_KEY, which all other members see too.
       const isApproved = approved.has(node) && approved.size >= needed;
-      if (isApproved) await this.#take("redeal-released", wish.key, hash);
+      if (isApproved) await this.#publishOnce("redeal-released", wish.key, hash);
       if (released.has(node) && dealing === undefined) await this.#send(base, redeal);
     }
     return [this.#shownOf(record, redeal, base)];
   }
 
   /** Why this node refuses the request, if it does. Identities are checked against its own cluster.toml. */
-  #obstacleTo({ proposal }: KeyRecord, { wish }: RedealRecord): string | undefined {
+  #refusalReason({ proposal }: KeyRecord, { wish }: RedealRecord): string | undefined {
     const { cluster, now } = this.#options;
     if (!cluster.mayUse(wish.client, proposal.token)) {
       return `client ${wish.client} may not use token ${proposal.token}`;
@@ -180,16 +183,16 @@ export class Redeals {
       : `${other} is retired, missing or has a different identity in this node's cluster.toml: compare cluster.toml on all machines`;
   }
 
-  async #take(step: Step, keyId: string, hash: string): Promise<void> {
+  async #publishOnce(step: RedealStep, keyId: string, hash: string): Promise<void> {
     const name = `${hash} ${step}`;
-    if (this.#taken.has(name) || this.#options.directory.hasTaken(step, hash)) return;
-    await this.#voice.take(step, keyId, hash);
-    this.#taken.add(name);
+    if (this.#published.has(name) || this.#options.directory.hasPublished(step, hash)) return;
+    await this.#events.publishStep(step, keyId, hash);
+    this.#published.add(name);
   }
 
   async #send(base: DealingRecord, redeal: RedealRecord): Promise<void> {
     const { connection, guard } = this.#options;
-    await guard.sure();
+    await guard.settled();
     guard.require();
     const message = this.#sealed.get(redeal.hash) ?? (await this.#seal(base, redeal));
     this.#sealed.set(redeal.hash, message);
@@ -213,7 +216,7 @@ export class Redeals {
   }
 
   #shownOf(
-    { label, proposal, dealing: present }: KeyRecord,
+    { label, proposal, dealing: current }: KeyRecord,
     { hash, wish, backup, needed, approved }: RedealRecord,
     base: DealingRecord,
   ): ShownRedeal {
@@ -229,9 +232,9 @@ export class Redeals {
       reason,
       expires,
       // A request may start from an earlier dealing. The administrator must see which present holders it removes.
-      threshold: present.threshold,
+      threshold: current.threshold,
       nextThreshold: threshold,
-      holders: [...new Set([...holderNames(base), ...holderNames(present)])],
+      holders: [...new Set([...holderNames(base), ...holderNames(current)])],
       next: parties,
       fingerprints: identities.map(identityFingerprint),
       lost,

@@ -23,14 +23,14 @@ import {
   signMessage,
   type SignedMessage,
 } from "../../streams/envelope.js";
-import { readPiece, verifySender } from "../../streams/open.js";
+import { readSubShare, verifySender } from "../../streams/open.js";
 import { createSealingKey, sealShare, type SealingKey } from "../../streams/sealing.js";
-import { formatSubject, piecesTo } from "../../streams/subjects.js";
+import { formatSubject, subSharesTo } from "../../streams/subjects.js";
 import type { HistoryGuard } from "../storage/history-guard.js";
 import type { IgnoredMessages } from "../monitoring/ignored.js";
 import type { KeyDirectory, KeyEntry } from "./key-directory.js";
 import type { KeyStore } from "./key-store.js";
-import { KeyVoice } from "./event-publisher.js";
+import { KeyEventPublisher } from "./event-publisher.js";
 import type { NodeOutbox } from "../storage/outbox.js";
 
 /** How far ahead an attempt may expire. */
@@ -38,10 +38,10 @@ const longestMs = 600_000;
 /** The holders take turns at this interval to end an expired attempt, until one has done so. */
 const turnMs = 1000;
 /** An unused share should be erased this long after its dealing has expired. */
-const leftMs = 60_000;
+const leftoverMs = 60_000;
 const longestReason = 400;
 /** How long to wait for sub-shares once the next dealing is recorded. Dealers resend them every second. */
-const piecesMs = 8000;
+const subShareTimeoutMs = 8000;
 
 export interface RefreshesOptions {
   readonly node: string;
@@ -51,23 +51,23 @@ export interface RefreshesOptions {
   readonly directory: KeyDirectory;
   readonly store: KeyStore;
   readonly outbox: NodeOutbox;
-  readonly guard: Pick<HistoryGuard, "sure" | "require" | "breach">;
+  readonly guard: Pick<HistoryGuard, "settled" | "require" | "breach">;
   readonly ignored: IgnoredMessages;
   readonly log: Logger;
   readonly now: () => number;
   /** Called when this node may be able to compute its share of this dealing. */
-  readonly onNews: (entry: KeyEntry) => void;
+  readonly onProgress: (entry: KeyEntry) => void;
 }
 
 /** This node's in-memory state for an attempt. */
-interface Part {
+interface RefreshAttempt {
   readonly keyId: string;
   /** The public one-time key that it has announced. */
-  readonly said: string;
+  readonly announcedKey: string;
   /** Undefined once the new share is computed, or the attempt is over. */
   sealingKey: SealingKey | undefined;
   /** The sealed sub-shares that this node has received, by dealer. */
-  readonly pieces: Map<number, SealedShare>;
+  readonly subShares: Map<number, SealedShare>;
   /** The sealed sub-shares that this node has dealt, by recipient. Undefined until it deals. */
   sealed: ReadonlyMap<number, SignedMessage> | undefined;
   /**
@@ -79,9 +79,9 @@ interface Part {
 
 export class Refreshes {
   readonly #options: RefreshesOptions;
-  readonly #voice: KeyVoice;
+  readonly #events: KeyEventPublisher;
   /** By the hash of the attempt. */
-  readonly #parts = new Map<string, Part>();
+  readonly #attempts = new Map<string, RefreshAttempt>();
   /** Attempts that this node has refused or ended. */
   readonly #declined = new Set<string>();
   /** The tail of the promise chain that serializes the steps. */
@@ -89,8 +89,8 @@ export class Refreshes {
 
   constructor(options: RefreshesOptions) {
     this.#options = options;
-    this.#voice = new KeyVoice(options);
-    options.connection.subscribe(piecesTo(options.node), {
+    this.#events = new KeyEventPublisher(options);
+    options.connection.subscribe(subSharesTo(options.node), {
       callback: (error, received) => {
         if (error === null) this.#receive(received);
       },
@@ -100,9 +100,9 @@ export class Refreshes {
 
   /** Call this after each refresh event. */
   consider({ keyId, refreshes }: Pick<KeyRecord, "keyId" | "refreshes">): void {
-    if (openRefreshes({ refreshes }).length === 0 && this.#parts.size === 0) return;
+    if (openRefreshes({ refreshes }).length === 0 && this.#attempts.size === 0) return;
     this.#last = this.#last
-      .then(() => this.#look(keyId))
+      .then(() => this.#advance(keyId))
       .catch((error: unknown) => {
         const text = describeError(error);
         this.#options.log.error(
@@ -114,22 +114,22 @@ export class Refreshes {
 
   /** Call this every second. It resends sub-shares, which core NATS may lose, and drives the timeouts. */
   tick(): void {
-    const { directory, onNews } = this.#options;
-    for (const [hash, part] of this.#parts) {
-      const record = directory.find(part.keyId)?.record;
+    const { directory, onProgress } = this.#options;
+    for (const [hash, attempt] of this.#attempts) {
+      const record = directory.find(attempt.keyId)?.record;
       const refresh = record?.refreshes.find((one) => one.hash === hash);
       if (record?.state !== "active" || refresh?.end !== undefined || refresh === undefined) {
-        this.#parts.delete(hash);
+        this.#attempts.delete(hash);
         continue;
       }
       if (this.#overdueMs(refresh) >= 0) {
-        forget(part);
+        forget(attempt);
         this.consider(record);
         continue;
       }
       const entry = this.#nextOf(record, refresh);
-      this.#send(part, entry);
-      if (entry !== undefined && part.sealingKey !== undefined) onNews(entry);
+      this.#send(attempt, entry);
+      if (entry !== undefined && attempt.sealingKey !== undefined) onProgress(entry);
     }
   }
 
@@ -141,10 +141,11 @@ export class Refreshes {
     const { store, guard } = this.#options;
     const { keyId, dealing, refreshes, proposal } = entry.record;
     const refresh = refreshes.find((one) => one.dealing === dealing.hash);
-    const part = this.#parts.get(refresh?.hash ?? "");
-    const sealingKey = part?.sealingKey;
-    if (refresh === undefined || part === undefined || sealingKey === undefined) return undefined;
-    await guard.sure();
+    const attempt = this.#attempts.get(refresh?.hash ?? "");
+    const sealingKey = attempt?.sealingKey;
+    if (refresh === undefined || attempt === undefined || sealingKey === undefined)
+      return undefined;
+    await guard.settled();
     guard.require();
     const base = this.#baseOf(keyId, refresh);
     const math = base && refreshOf(base);
@@ -152,61 +153,61 @@ export class Refreshes {
     const dealers = refresh.wish.dealers;
     const dealt = dealers.map((party) => refresh.dealt.get(party) ?? []);
     const commitments = dealt.map(bytesOf);
-    if (part.dueMs === undefined && !followsFrom(proposal, math.next(base.key(), commitments))) {
+    if (attempt.dueMs === undefined && !followsFrom(proposal, math.next(base.key(), commitments))) {
       const text = "the new dealing does not match the dealers' commitments";
       throw new HsmError("ERR_INVALID_MESSAGE", text);
     }
-    part.dueMs ??= performance.now();
-    const sealed = dealers.map((party) => part.pieces.get(party));
-    const isLate = performance.now() - part.dueMs >= piecesMs;
+    attempt.dueMs ??= performance.now();
+    const sealed = dealers.map((party) => attempt.subShares.get(party));
+    const isLate = performance.now() - attempt.dueMs >= subShareTimeoutMs;
     if (sealed.includes(undefined) && !isLate) return undefined;
     const opened: (Uint8Array | undefined)[] = [];
-    const present = await store.load(base.binding);
+    const current = await store.load(base.binding);
     try {
-      for (const [i, piece] of sealed.entries()) {
-        opened.push(await openPiece(sealingKey, piece, dealt[i] ?? []));
+      for (const [i, subShare] of sealed.entries()) {
+        opened.push(await openSubShare(sealingKey, subShare, dealt[i] ?? []));
       }
       const missing = dealers.filter((_, i) => opened[i] === undefined);
       // The matching sub-share may still arrive.
-      for (const dealer of missing) part.pieces.delete(dealer);
+      for (const dealer of missing) attempt.subShares.delete(dealer);
       if (missing.length > 0) {
         if (!isLate) return undefined;
         throw new PieceError(`received no sub-share from ${namesOf(base, missing)}`, { missing });
       }
-      const pieces = opened.map((piece) => piece ?? new Uint8Array());
-      const renewed = await rightShare(entry, () => math.renew(base.key(), present, pieces));
+      const subShares = opened.map((subShare) => subShare ?? new Uint8Array());
+      const renewed = await verifiedShare(entry, () => math.renew(base.key(), current, subShares));
       if (renewed !== undefined) return renewed;
       const wrong: number[] = [];
       for (const [i, dealer] of dealers.entries()) {
-        const [piece, own] = [pieces[i] ?? new Uint8Array(), commitments[i] ?? []];
-        if (!(await math.isPiece(base.key(), entry.party, own, piece))) wrong.push(dealer);
+        const [subShare, own] = [subShares[i] ?? new Uint8Array(), commitments[i] ?? []];
+        if (!(await math.isPiece(base.key(), entry.party, own, subShare))) wrong.push(dealer);
       }
       if (wrong.length > 0) {
         throw new PieceError(`received an invalid sub-share from ${namesOf(base, wrong)}`, {
           wrong,
         });
       }
-      if ((await rightShare(base, () => present)) === undefined) {
+      if ((await verifiedShare(base, () => current)) === undefined) {
         throw new HsmError("ERR_INVALID_KEY_SHARE", "this node's current share is damaged");
       }
       const text =
         "this node's share is intact, but adding the sub-shares does not give a valid share of the new dealing";
       throw new HsmError("ERR_INVALID_MESSAGE", text);
     } finally {
-      present.fill(0);
-      for (const piece of opened) piece?.fill(0);
+      current.fill(0);
+      for (const subShare of opened) subShare?.fill(0);
     }
   }
 
   /** Discards the one-time key and the received sub-shares, once the new share is computed. */
   forget({ record }: KeyEntry): void {
     const refresh = record.refreshes.find((one) => one.dealing === record.dealing.hash);
-    const part = this.#parts.get(refresh?.hash ?? "");
+    const attempt = this.#attempts.get(refresh?.hash ?? "");
     // Keep the sub-shares for other nodes, which only they can open.
-    if (part !== undefined) forget(part, part.sealed);
+    if (attempt !== undefined) forget(attempt, attempt.sealed);
   }
 
-  async #look(keyId: string): Promise<void> {
+  async #advance(keyId: string): Promise<void> {
     const record = this.#options.directory.find(keyId)?.record;
     if (record?.state !== "active") return;
     for (const refresh of openRefreshes(record)) {
@@ -223,9 +224,10 @@ export class Refreshes {
     const { hash, ready, wish } = refresh;
     const party = this.#baseOf(keyId, refresh)?.party ?? 0;
     const announced = ready.get(party);
-    const isOthers = announced !== undefined && announced !== this.#parts.get(hash)?.said;
+    const isForeignKey =
+      announced !== undefined && announced !== this.#attempts.get(hash)?.announcedKey;
     const isItsTurn = party > 0 && this.#overdueMs(refresh) >= party * turnMs;
-    if (isOthers || isItsTurn) {
+    if (isForeignKey || isItsTurn) {
       await this.#refuse(
         keyId,
         hash,
@@ -241,8 +243,8 @@ export class Refreshes {
       { event: "no-part-in-a-refresh", key: keyId, reason },
       "refresh refused",
     );
-    const said = { reason: reason.slice(0, longestReason) };
-    await this.#voice.take("refresh-refused", keyId, hash, said);
+    const fields = { reason: reason.slice(0, longestReason) };
+    await this.#events.publishStep("refresh-refused", keyId, hash, fields);
   }
 
   async #step(record: KeyRecord, refresh: RefreshRecord): Promise<void> {
@@ -252,8 +254,8 @@ export class Refreshes {
     const base = this.#baseOf(keyId, refresh);
     if (base === undefined || base.party === 0 || this.#declined.has(hash)) return;
     const next = this.#nextOf(record, refresh);
-    const part = this.#parts.get(hash);
-    if (part === undefined) {
+    const attempt = this.#attempts.get(hash);
+    if (attempt === undefined) {
       // An earlier run of this node has already stored the new share.
       if (next !== undefined && store.has(next.binding)) return;
       await this.#begin(record, refresh, base);
@@ -261,15 +263,15 @@ export class Refreshes {
     }
     // A different key comes from an earlier run or a clone. This process's own announcement will end the
     // attempt.
-    if (ready.get(base.party) !== part.said || part.sealingKey === undefined) return;
+    if (ready.get(base.party) !== attempt.announcedKey || attempt.sealingKey === undefined) return;
     const isDealer = wish.dealers.includes(base.party);
     if (
       isDealer &&
-      part.sealed === undefined &&
+      attempt.sealed === undefined &&
       ready.size === base.record.dealing.parties.length
     ) {
       try {
-        await this.#deal(base, refresh, part);
+        await this.#deal(base, refresh, attempt);
       } catch (error) {
         await this.#refuse(keyId, hash, `this node cannot deal sub-shares: ${reasonOf(error)}`);
       }
@@ -280,21 +282,21 @@ export class Refreshes {
     const { guard } = this.#options;
     const { hash } = refresh;
     const { keyId } = record;
-    await guard.sure();
-    const reason = guard.breach?.message ?? this.#obstacleTo(record, refresh, base);
+    await guard.settled();
+    const reason = guard.breach?.message ?? this.#refusalReason(record, refresh, base);
     if (reason !== undefined) {
       await this.#refuse(keyId, hash, reason);
       return;
     }
     const sealingKey = await createSealingKey();
-    const { publicKey: said } = sealingKey;
-    const nothing = { pieces: new Map(), sealed: undefined, dueMs: undefined };
-    this.#parts.set(hash, { keyId, said, sealingKey, ...nothing });
-    await this.#voice.take("refresh-ready", keyId, hash, { sealingKey: said });
+    const { publicKey: announcedKey } = sealingKey;
+    const nothing = { subShares: new Map(), sealed: undefined, dueMs: undefined };
+    this.#attempts.set(hash, { keyId, announcedKey, sealingKey, ...nothing });
+    await this.#events.publishStep("refresh-ready", keyId, hash, { sealingKey: announcedKey });
   }
 
   /** Why this node refuses the refresh, if it does. The client is checked against its own cluster.toml. */
-  #obstacleTo(record: KeyRecord, { wish }: RefreshRecord, base: KeyEntry): string | undefined {
+  #refusalReason(record: KeyRecord, { wish }: RefreshRecord, base: KeyEntry): string | undefined {
     const { cluster, node, now, store } = this.#options;
     const { proposal } = base.record;
     if (!cluster.mayUse(wish.client, proposal.token)) {
@@ -311,13 +313,14 @@ export class Refreshes {
     );
     if (isApproved) return "this node's administrator has approved a redeal of the key";
     // A leftover share may combine with earlier ones, so a later compromise of the node must not find it.
-    const isLeft = record.others.some(
+    const hasLeftover = record.others.some(
       ({ state, epoch, hash: one, proposal: its }) =>
         state === "proposed" &&
-        now() > expiryOf(its) + leftMs &&
+        now() > expiryOf(its) + leftoverMs &&
         store.has({ key: record.keyId, epoch, proposal: one }),
     );
-    if (isLeft) return "THSM_KEY does not show how an earlier attempt ended: restart this node";
+    if (hasLeftover)
+      return "THSM_KEY does not show how an earlier attempt ended: restart this node";
     return store.has(base.binding) ? undefined : "this node holds no share of the key";
   }
 
@@ -325,7 +328,7 @@ export class Refreshes {
    * Chooses a polynomial and seals a sub-share to each party. Only ciphertexts remain when the event is
    * published.
    */
-  async #deal(base: KeyEntry, refresh: RefreshRecord, part: Part): Promise<void> {
+  async #deal(base: KeyEntry, refresh: RefreshRecord, attempt: RefreshAttempt): Promise<void> {
     const { node, key } = this.#options;
     const { keyId, dealing } = base.record;
     const { hash, wish, ready } = refresh;
@@ -336,12 +339,12 @@ export class Refreshes {
     try {
       for (const [party, sealingKey] of ready) {
         const about = { key: keyId, epoch: dealing.epoch, client: wish.client, proposal: hash };
-        const piece = contribution.pieceOf(party);
-        const marked = Buffer.concat([markOf(commitments), piece]);
-        piece.fill(0);
-        const body = await sealShare({ ...about, node, party, sealingKey }, marked);
-        marked.fill(0);
-        if (party === base.party) part.pieces.set(party, body);
+        const subShare = contribution.pieceOf(party);
+        const tagged = Buffer.concat([commitmentTag(commitments), subShare]);
+        subShare.fill(0);
+        const body = await sealShare({ ...about, node, party, sealingKey }, tagged);
+        tagged.fill(0);
+        if (party === base.party) attempt.subShares.set(party, body);
         const to = dealing.parties[party - 1] ?? "";
         sealed.set(party, signMessage(key, "", formatSubject({ kind: "piece", node, to }), body));
       }
@@ -349,13 +352,13 @@ export class Refreshes {
       contribution.erase();
     }
     sealed.delete(base.party);
-    part.sealed = sealed;
-    await this.#voice.take("refresh-dealt", keyId, hash, { commitments });
-    this.#send(part, undefined);
+    attempt.sealed = sealed;
+    await this.#events.publishStep("refresh-dealt", keyId, hash, { commitments });
+    this.#send(attempt, undefined);
   }
 
   /** Sends the sub-shares to the parties that have not yet accepted the new dealing. */
-  #send({ sealed = new Map() }: Part, next: KeyEntry | undefined): void {
+  #send({ sealed = new Map() }: RefreshAttempt, next: KeyEntry | undefined): void {
     const { connection } = this.#options;
     for (const [party, message] of sealed) {
       if (next?.record.dealing.accepted.has(party) === true) continue;
@@ -364,27 +367,27 @@ export class Refreshes {
   }
 
   #receive({ subject, data, headers }: Msg): void {
-    const { cluster, directory, ignored, onNews } = this.#options;
+    const { cluster, directory, ignored, onProgress } = this.#options;
     try {
       const message = assembleMessage("", subject, data, signatureOf(headers));
-      const piece = readPiece(message);
-      const part = this.#parts.get(piece.proposal);
+      const subShare = readSubShare(message);
+      const attempt = this.#attempts.get(subShare.proposal);
       // Skip a sub-share that is no longer needed, or whose attempt is not known yet. Its dealer resends it.
-      if (part?.sealingKey?.publicKey !== piece.sealingKey) return;
-      const record = directory.find(part.keyId)?.record;
-      const refresh = record?.refreshes.find(({ hash }) => hash === piece.proposal);
-      const base = refresh && this.#baseOf(part.keyId, refresh);
-      const dealer = (base?.record.dealing.parties.indexOf(piece.node) ?? -1) + 1;
-      const isMeant =
-        piece.key === part.keyId &&
-        piece.epoch === base?.record.dealing.epoch &&
-        piece.party === base.party &&
+      if (attempt?.sealingKey?.publicKey !== subShare.sealingKey) return;
+      const record = directory.find(attempt.keyId)?.record;
+      const refresh = record?.refreshes.find(({ hash }) => hash === subShare.proposal);
+      const base = refresh && this.#baseOf(attempt.keyId, refresh);
+      const dealer = (base?.record.dealing.parties.indexOf(subShare.node) ?? -1) + 1;
+      const isExpected =
+        subShare.key === attempt.keyId &&
+        subShare.epoch === base?.record.dealing.epoch &&
+        subShare.party === base.party &&
         refresh?.wish.dealers.includes(dealer) === true;
-      if (!isMeant || part.pieces.has(dealer)) return;
-      verifySender(cluster, message, piece, "node");
-      part.pieces.set(dealer, piece);
+      if (!isExpected || attempt.subShares.has(dealer)) return;
+      verifySender(cluster, message, subShare, "node");
+      attempt.subShares.set(dealer, subShare);
       const next = record && refresh && this.#nextOf(record, refresh);
-      if (next !== undefined) onNews(next);
+      if (next !== undefined) onProgress(next);
     } catch (error) {
       ignored.count(error instanceof HsmError ? error.code : "ERR_INTERNAL", describeError(error));
     }
@@ -397,8 +400,8 @@ export class Refreshes {
 
   /** The entry for the dealing that is being refreshed. */
   #baseOf(keyId: string, { wish }: RefreshRecord): KeyEntry | undefined {
-    const present = this.#options.directory.find(keyId);
-    return present?.record.dealing.hash === wish.proposal ? present : undefined;
+    const current = this.#options.directory.find(keyId);
+    return current?.record.dealing.hash === wish.proposal ? current : undefined;
   }
 
   /** The entry for the resulting dealing, once it is recorded. */
@@ -409,10 +412,10 @@ export class Refreshes {
 }
 
 /** Discards an attempt's secrets. Of the outgoing sub-shares, it keeps only `sealed`. */
-function forget(part: Part, sealed?: Part["sealed"]): void {
-  part.sealingKey = undefined;
-  part.pieces.clear();
-  part.sealed = sealed;
+function forget(attempt: RefreshAttempt, sealed?: RefreshAttempt["sealed"]): void {
+  attempt.sealingKey = undefined;
+  attempt.subShares.clear();
+  attempt.sealed = sealed;
 }
 
 function refreshOf({ record }: KeyEntry): Refresh | undefined {
@@ -423,7 +426,7 @@ function refreshOf({ record }: KeyEntry): Refresh | undefined {
  * Returns the result of `make` if it matches the public record. This one check replaces checking each
  * sub-share.
  */
-async function rightShare(
+async function verifiedShare(
   entry: KeyEntry,
   make: () => Uint8Array | Promise<Uint8Array>,
 ): Promise<Uint8Array | undefined> {
@@ -442,28 +445,28 @@ async function rightShare(
  * Returns the plaintext sub-share, which the caller erases. It is empty, and so invalid, if decryption fails.
  * Undefined if it belongs to other commitments, because its dealer dealt it before a restart.
  */
-async function openPiece(
+async function openSubShare(
   sealingKey: SealingKey,
   sealed: SealedShare | undefined,
   commitments: readonly string[],
 ): Promise<Uint8Array | undefined> {
   if (sealed === undefined) return undefined;
-  let marked: Uint8Array;
+  let tagged: Uint8Array;
   try {
-    marked = await sealingKey.open(sealed);
+    tagged = await sealingKey.open(sealed);
   } catch (error) {
     if (error instanceof HsmError) return new Uint8Array();
     throw error;
   }
-  const mark = markOf(commitments);
-  const isOfThese = mark.equals(marked.subarray(0, mark.length));
-  const piece = isOfThese ? Uint8Array.from(marked.subarray(mark.length)) : undefined;
-  marked.fill(0);
-  return piece;
+  const tag = commitmentTag(commitments);
+  const isMatching = tag.equals(tagged.subarray(0, tag.length));
+  const subShare = isMatching ? Uint8Array.from(tagged.subarray(tag.length)) : undefined;
+  tagged.fill(0);
+  return subShare;
 }
 
 /** The prefix that binds a sub-share to its dealer's commitments. */
-function markOf(commitments: readonly string[]): Buffer {
+function commitmentTag(commitments: readonly string[]): Buffer {
   return createHash("sha256").update(commitments.join()).digest();
 }
 

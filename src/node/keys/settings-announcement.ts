@@ -4,12 +4,12 @@ import { membersOf } from "../../keys/token-members.js";
 import { chainStart } from "../../streams/envelope.js";
 import { settingsKey } from "../../streams/erasures.js";
 import type { KeyDirectory } from "./key-directory.js";
-import { KeyVoice, type KeyVoiceOptions } from "./event-publisher.js";
+import { KeyEventPublisher, type KeyEventPublisherOptions } from "./event-publisher.js";
 
 /** THSM_KEY takes 64 KiB. A longer message would block all later key events of this node. */
 const longestMembers = 60_000;
 
-export interface SettingsAnnouncementOptions extends KeyVoiceOptions {
+export interface SettingsAnnouncementOptions extends KeyEventPublisherOptions {
   readonly cluster: Cluster;
   readonly directory: KeyDirectory;
   readonly destroyDelaySeconds: number;
@@ -30,5 +30,10 @@ export async function announceSettings(options: SettingsAnnouncementOptions): Pr
     return;
   }
   const settings = { members, destroyDelaySeconds };
-  await new KeyVoice(options).take("node-settings", settingsKey, chainStart, settings);
+  await new KeyEventPublisher(options).publishStep(
+    "node-settings",
+    settingsKey,
+    chainStart,
+    settings,
+  );
 }

@@ -12,7 +12,7 @@ export interface ShareGapParts {
   readonly store: Pick<KeyStore, "has">;
   readonly custody: Pick<Custody, "kept">;
   readonly keys: Pick<SigningKeys, "isLoaded" | "isStopped">;
-  readonly rates: Pick<RateLimits, "obstacle">;
+  readonly rates: Pick<RateLimits, "refusalCause">;
 }
 
 /** The keys that this node should sign with and cannot, each with the cause. */
@@ -28,7 +28,7 @@ export function unusableShares(parts: ShareGapParts): Map<string, ShareCause> {
     if (!store.has(binding) || (binding.epoch === 0 && foreign.has(binding.key))) return "missing";
     if (keys.isStopped(entry)) return "stopped";
     if (shares.isDamaged(entry)) return keys.isLoaded(entry) ? "in-memory" : "damaged";
-    return rates.obstacle(binding.key);
+    return rates.refusalCause(binding.key);
   };
   const unusable = new Map<string, ShareCause>();
   for (const entry of shares.held) {

@@ -81,7 +81,7 @@ export class ShareIntake {
     // After the loss of the NATS store, a client derives the same id again. The recovery can keep only one of the two keys.
     if (dealing.epoch === 0 && this.#options.store.hasShareOf(entry.record.keyId)) throw takenKeyId;
     this.#requireSamePoint(entry);
-    this.#requireRoom(proposal.token);
+    this.#requireQuota(proposal.token);
     if (!entry.key().isSound()) {
       throw new HsmError(
         "ERR_INVALID_MESSAGE",
@@ -99,7 +99,7 @@ export class ShareIntake {
     }
   }
 
-  #requireRoom(token: string): void {
+  #requireQuota(token: string): void {
     const { store, directory } = this.#options;
     const own = store.keys.filter((key) => directory.find(key)?.record.proposal.token === token);
     // As in `FairQuota`: each token may use as much as remains free.

@@ -11,7 +11,7 @@ import type { KeyStore } from "./key-store.js";
 /** A file is read again when its metadata changes, and after this time in case the disk has changed it silently. */
 const rereadMs = 600_000;
 /** A pass decrypts at most this many unchanged files, to spread the work over many passes. */
-const mostRereads = 16;
+const maxRereads = 16;
 const filesAtOnce = 8;
 
 export interface ShareWatchOptions {
@@ -23,7 +23,7 @@ export interface ShareWatchOptions {
   readonly log: Logger;
 }
 
-interface Verdict {
+interface FileCheck {
   readonly stamp: string;
   readonly atMs: number;
   readonly isDamaged: boolean;
@@ -33,7 +33,7 @@ export class ShareWatch {
   /** Why the shares would not open after a restart, although their files are intact. */
   secretFault: string | undefined;
   readonly #options: ShareWatchOptions;
-  readonly #verdicts = new WeakMap<KeyEntry, Verdict>();
+  readonly #checks = new WeakMap<KeyEntry, FileCheck>();
   #next = 0;
   #checking: Promise<void> | undefined;
 
@@ -50,7 +50,7 @@ export class ShareWatch {
   }
 
   isDamaged(entry: KeyEntry): boolean {
-    return this.#verdicts.get(entry)?.isDamaged === true;
+    return this.#checks.get(entry)?.isDamaged === true;
   }
 
   /** Checks the next `count` shares in turn. Joins a pass that is in progress. Never rejects. */
@@ -64,7 +64,7 @@ export class ShareWatch {
     const due = [...held.slice(start), ...held.slice(0, start)].slice(0, count);
     this.#next = (start + due.length) % Math.max(1, held.length);
     this.secretFault = await this.#options.store.secretFault();
-    const budget = { rereads: mostRereads };
+    const budget = { rereads: maxRereads };
     for (let at = 0; at < due.length; at += filesAtOnce) {
       await Promise.all(due.slice(at, at + filesAtOnce).map((one) => this.#verify(one, budget)));
     }
@@ -73,7 +73,7 @@ export class ShareWatch {
   async #verify(entry: KeyEntry, budget: { rereads: number }): Promise<void> {
     const { store, log, isLoaded } = this.#options;
     const { binding } = entry;
-    const before = this.#verdicts.get(entry);
+    const before = this.#checks.get(entry);
     const stamp = await store.stampOf(binding);
     if (before?.stamp === stamp) {
       // A damaged share is tried more often, because the cause may lie outside the file.
@@ -89,7 +89,7 @@ export class ShareWatch {
     // The node may have erased the share meanwhile, because the key was destroyed or has newer shares.
     if (entry.isDead) return;
     const isDamaged = error !== undefined;
-    this.#verdicts.set(entry, { stamp, atMs: performance.now(), isDamaged });
+    this.#checks.set(entry, { stamp, atMs: performance.now(), isDamaged });
     const { key, epoch } = binding;
     if (isDamaged && before?.isDamaged !== true) {
       log.error(

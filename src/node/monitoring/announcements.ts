@@ -3,71 +3,72 @@ import type { NodeIgnored, NodeStarted } from "../../streams/audit-events.js";
 import type { SignedMessage } from "../../streams/envelope.js";
 import { formatVersion } from "../../streams/fields.js";
 import { formatSubject, rollCall, streamNames } from "../../streams/subjects.js";
-import type { NodeFigures } from "./snapshot.js";
+import type { NodeSnapshot } from "./snapshot.js";
 import type { Health } from "./health.js";
 import type { IgnoredMessages } from "./ignored.js";
-import type { NodeOutbox, Said } from "../storage/outbox.js";
-import { Pulse, type Condition, type PulseOptions } from "./heartbeats.js";
+import type { NodeOutbox, JournaledMessage } from "../storage/outbox.js";
+import { HeartbeatSender, type HeartbeatState, type HeartbeatSenderOptions } from "./heartbeats.js";
 
-export interface AnnouncementOptions extends PulseOptions {
+export interface AnnouncementOptions extends HeartbeatSenderOptions {
   readonly outbox: NodeOutbox;
   readonly ignored: IgnoredMessages;
-  readonly figures: () => NodeFigures;
+  readonly snapshot: () => NodeSnapshot;
   readonly health: Pick<Health, "report" | "check">;
 }
 
 /** A new subscriber learns the node's capabilities within this many heartbeats. */
-const beatsPerSkills = 5;
+const beatsPerCapabilities = 5;
 /** Status probes answered between two heartbeats. Further callers must wait for a regular heartbeat. */
-const mostCalls = 4;
+const maxProbes = 4;
 
 export class Announcements {
   readonly #options: AnnouncementOptions;
-  readonly #pulse: Pulse;
+  readonly #heartbeats: HeartbeatSender;
   #beats = 0;
-  #calls = 0;
+  #probes = 0;
   #lastTwo: readonly SignedMessage[] = [];
 
   constructor(options: AnnouncementOptions) {
     this.#options = options;
-    this.#pulse = new Pulse(options);
+    this.#heartbeats = new HeartbeatSender(options);
   }
 
-  async sayStarted(): Promise<void> {
+  async publishStarted(): Promise<void> {
     const event: Unchained<NodeStarted> = {
       ...this.#head(),
       type: "node-started",
       boot: this.#options.boot,
     };
-    await this.#say(event);
+    await this.#publishEvent(event);
   }
 
   /** Resolves when the stream has stored the event, or at once if nothing was ignored. */
-  async sayIgnored(): Promise<void> {
+  async publishIgnored(): Promise<void> {
     const counts = this.#options.ignored.take();
     if (counts.length === 0) return;
     const event: Unchained<NodeIgnored> = { ...this.#head(), type: "ignored", counts };
-    const { stored } = await this.#say(event);
+    const { stored } = await this.#publishEvent(event);
     await stored;
   }
 
   beat(): void {
-    const figures = this.#options.figures();
-    const { isUnheard, skills } = figures;
+    const snapshot = this.#options.snapshot();
+    const { cannotPublish, skills } = snapshot;
     // The report is published first, so that a subscriber has it when the heartbeat arrives.
-    this.#pulse.report(this.#options.health.report);
-    this.#lastTwo = [...this.#lastTwo.slice(-1), this.#pulse.beat(conditionOf(figures))];
-    this.#calls = 0;
+    this.#heartbeats.report(this.#options.health.report);
+    this.#lastTwo = [...this.#lastTwo.slice(-1), this.#heartbeats.beat(stateOf(snapshot))];
+    this.#probes = 0;
     // Sent in addition to the normal heartbeat, because the node is still alive.
-    if (isUnheard) this.#pulse.beat({ ...conditionOf(figures), lacks: "streams" });
-    if (skills.length > 0 && this.#beats++ % beatsPerSkills === 0) this.#pulse.showSkills(skills);
+    if (cannotPublish) this.#heartbeats.beat({ ...stateOf(snapshot), lacks: "streams" });
+    if (skills.length > 0 && this.#beats++ % beatsPerCapabilities === 0)
+      this.#heartbeats.sendCapabilities(skills);
   }
 
   /** If server.conf does not let nodes subscribe to probes, callers wait for regular heartbeats instead. */
-  answerRollCalls(): void {
+  answerStatusProbes(): void {
     this.#options.connection.subscribe(rollCall, {
       callback: (error) => {
-        if (error === null && this.#calls++ < mostCalls) this.#answer();
+        if (error === null && this.#probes++ < maxProbes) this.#answer();
       },
     });
   }
@@ -75,25 +76,26 @@ export class Announcements {
   /** Also resends a heartbeat that is at least a second old, so that the caller can compute a rate at once. */
   #answer(): void {
     const [earlier] = this.#lastTwo;
-    const figures = this.#options.figures();
-    this.#pulse.report(this.#options.health.report);
-    if (earlier !== undefined) this.#pulse.send(earlier);
-    if (figures.isUnheard) this.#pulse.beatBetween({ ...conditionOf(figures), lacks: "streams" });
-    this.#pulse.beatBetween(conditionOf(figures));
-    void this.#reportAnew();
+    const snapshot = this.#options.snapshot();
+    this.#heartbeats.report(this.#options.health.report);
+    if (earlier !== undefined) this.#heartbeats.send(earlier);
+    if (snapshot.cannotPublish)
+      this.#heartbeats.extraBeat({ ...stateOf(snapshot), lacks: "streams" });
+    this.#heartbeats.extraBeat(stateOf(snapshot));
+    void this.#recheckAndReport();
   }
 
   /**
    * The caller may have just changed something, so check again. It keeps listening briefly after the replies.
    */
-  async #reportAnew(): Promise<void> {
+  async #recheckAndReport(): Promise<void> {
     const { health, connection } = this.#options;
-    if ((await health.check()) && !connection.isClosed()) this.#pulse.report(health.report);
+    if ((await health.check()) && !connection.isClosed()) this.#heartbeats.report(health.report);
   }
 
-  #say(event: Unchained<NodeStarted | NodeIgnored>): Promise<Said> {
+  #publishEvent(event: Unchained<NodeStarted | NodeIgnored>): Promise<JournaledMessage> {
     const { node, outbox } = this.#options;
-    return outbox.say(streamNames.audit, formatSubject({ kind: "node-audit", node }), event);
+    return outbox.append(streamNames.audit, formatSubject({ kind: "node-audit", node }), event);
   }
 
   #head(): { version: number; node: string; time: string } {
@@ -102,7 +104,7 @@ export class Announcements {
   }
 }
 
-function conditionOf({ queued, activeKeys, software, signed, halted }: NodeFigures): Condition {
+function stateOf({ queued, activeKeys, software, signed, halted }: NodeSnapshot): HeartbeatState {
   return { queued, activeKeys, software, signed, ...(halted === undefined ? {} : { halted }) };
 }
 

@@ -61,10 +61,10 @@ export class Denials {
       const isPublish = operation === "publish";
       const prefix = subject.split(".", subject.startsWith("_INBOX") ? 1 : 4).join(".");
       // The client library never renews a subscription that the server has refused.
-      const [what, cure] = isPublish
+      const [what, remedy] = isPublish
         ? ["publish to", "and reload the NATS servers"]
         : ["subscribe to", "reload the NATS servers, and restart the node"];
-      const text = `NATS does not permit it to ${what} subjects that start with ${prefix}: restore its permissions in server.conf, ${cure}`;
+      const text = `NATS does not permit it to ${what} subjects that start with ${prefix}: restore its permissions in server.conf, ${remedy}`;
       this.#denied.set(`${operation} ${prefix}${subject.endsWith(probe) ? probe : ""}`, {
         fault: { code: "permission-denied", stops: effectOf(subject), text },
         untilMs: isPublish ? performance.now() + rememberMs : Infinity,

@@ -9,22 +9,28 @@ import { toBase64url } from "../../util/encoding.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import { softwareVersion } from "../../package.js";
 import { connectUnlessStopped, type BrokerOptions } from "../broker.js";
-import { beatMs, Pulse } from "./heartbeats.js";
+import { beatMs, HeartbeatSender } from "./heartbeats.js";
 
 /**
  * Runs until `signal` fires. Never throws, because the node must keep waiting even if it cannot send
  * heartbeats.
  */
-export async function beatWithoutRoom(
+export async function sendFullDiskHeartbeats(
   options: BrokerOptions & { readonly key: IdentityKey },
 ): Promise<void> {
   const { config, key, log, signal } = options;
   try {
     const connection = await connectUnlessStopped(options);
     const boot = toBase64url(randomBytes(16));
-    const pulse = new Pulse({ node: config.name, boot, key, connection, now: Date.now });
+    const heartbeats = new HeartbeatSender({
+      node: config.name,
+      boot,
+      key,
+      connection,
+      now: Date.now,
+    });
     while (!signal.aborted) {
-      pulse.beat({ queued: 0, activeKeys: 0, software: softwareVersion, lacks: "room" });
+      heartbeats.beat({ queued: 0, activeKeys: 0, software: softwareVersion, lacks: "room" });
       await delay(beatMs, undefined, { signal }).catch(() => undefined);
     }
     await connection.close();

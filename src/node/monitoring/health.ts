@@ -17,7 +17,7 @@ export const checkMs = 5000;
 /** With up to this many keys, each check covers all share files. */
 const sharesPerCheck = 1000;
 /** Any client can ask for a check, so their rate is limited. */
-const leastPauseMs = 500;
+const minPauseMs = 500;
 
 export interface HealthParts extends ShareGapParts {
   readonly cluster: Cluster;
@@ -78,10 +78,10 @@ export class Health {
   /** Resolves with false at once if a check has just started. Never rejects. */
   async check(): Promise<boolean> {
     const { shares, path, denials } = this.#parts;
-    if (performance.now() - this.#checkedMs < leastPauseMs) return false;
+    if (performance.now() - this.#checkedMs < minPauseMs) return false;
     this.#checkedMs = performance.now();
     await Promise.all([denials.probe(this.#hasRounds), shares.check(sharesPerCheck), path.check()]);
-    this.#logNews();
+    this.#logNewFaults();
     return true;
   }
 
@@ -89,7 +89,7 @@ export class Health {
     return this.#parts.shares.held.some(({ dealing }) => dealing.proposal.algorithm !== "rsa");
   }
 
-  #logNews(): void {
+  #logNewFaults(): void {
     // The outbox logs its own failures.
     const own = this.faults.filter((one) => !isClusterFault(one) && one.code !== "cannot-publish");
     for (const { code, stops, text } of own.filter((one) => !this.#logged.has(one.text))) {

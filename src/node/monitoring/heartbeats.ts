@@ -16,7 +16,7 @@ import { formatSubject } from "../../streams/subjects.js";
 
 export const beatMs = 1000;
 
-export interface PulseOptions {
+export interface HeartbeatSenderOptions {
   readonly node: string;
   /** Identifies this run of the node: 16 random bytes, base64url. */
   readonly boot: string;
@@ -26,23 +26,23 @@ export interface PulseOptions {
 }
 
 /** The fields of a heartbeat that describe the node's state. */
-export type Condition = Omit<Heartbeat, "version" | "node" | "boot" | "beat" | "time">;
+export type HeartbeatState = Omit<Heartbeat, "version" | "node" | "boot" | "beat" | "time">;
 
-export class Pulse {
-  readonly #options: PulseOptions;
+export class HeartbeatSender {
+  readonly #options: HeartbeatSenderOptions;
   #beats = 0;
 
-  constructor(options: PulseOptions) {
+  constructor(options: HeartbeatSenderOptions) {
     this.#options = options;
   }
 
-  beat(condition: Condition): SignedMessage {
-    return this.#say({ ...this.#head(), beat: this.#beats++, ...condition });
+  beat(state: HeartbeatState): SignedMessage {
+    return this.#signAndSend({ ...this.#head(), beat: this.#beats++, ...state });
   }
 
   /** Sends an extra heartbeat. It repeats the last number, because readers derive the uptime from that. */
-  beatBetween(condition: Condition): void {
-    this.#say({ ...this.#head(), beat: Math.max(0, this.#beats - 1), ...condition });
+  extraBeat(state: HeartbeatState): void {
+    this.#signAndSend({ ...this.#head(), beat: Math.max(0, this.#beats - 1), ...state });
   }
 
   send(message: SignedMessage): void {
@@ -50,12 +50,12 @@ export class Pulse {
     connection.publish(message.subject, message.payload, { headers: messageHeaders(message) });
   }
 
-  showSkills(skills: readonly Skill[]): void {
-    this.#say({ ...this.#head(), skills: [...skills] });
+  sendCapabilities(skills: readonly Skill[]): void {
+    this.#signAndSend({ ...this.#head(), skills: [...skills] });
   }
 
   report(report: NodeHealthReport): void {
-    this.#say({ ...this.#head(), ...report });
+    this.#signAndSend({ ...this.#head(), ...report });
   }
 
   #head(): Pick<Heartbeat, "version" | "node" | "boot" | "time"> {
@@ -63,7 +63,7 @@ export class Pulse {
     return { version: formatVersion, node, boot, time: new Date(now()).toISOString() };
   }
 
-  #say(body: Heartbeat | NodeSkills | NodeReport): SignedMessage {
+  #signAndSend(body: Heartbeat | NodeSkills | NodeReport): SignedMessage {
     const { node, key } = this.#options;
     const message = signMessage(key, "", formatSubject({ kind: "beat", node }), body);
     this.send(message);

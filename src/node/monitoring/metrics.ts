@@ -3,21 +3,21 @@ import { labelled, type Metric } from "../../metrics/open-metrics.js";
 import { shareCauses } from "../../streams/beats.js";
 import { faultCodes } from "../../streams/faults.js";
 import { lastsMs } from "../../streams/room.js";
-import type { NodeFigures } from "./snapshot.js";
+import type { NodeSnapshot } from "./snapshot.js";
 
 /**
  * `snapshot` is undefined until the node serves. `expiries` are its certificates', in milliseconds since 1970.
  */
 export function nodeMetrics(
   name: string,
-  figures: NodeFigures | undefined,
-  ends: Readonly<Record<string, number>>,
+  snapshot: NodeSnapshot | undefined,
+  expiries: Readonly<Record<string, number>>,
 ): Metric[] {
   const serving: Metric = {
     name: "thsm_node_serving",
     type: "gauge",
     help: "1 if the node has caught up with the streams and answers requests, otherwise 0.",
-    samples: [{ labels: { node: name }, value: figures === undefined ? 0 : 1 }],
+    samples: [{ labels: { node: name }, value: snapshot === undefined ? 0 : 1 }],
   };
   const certificates: Metric = {
     name: "thsm_certificate_end_timestamp_seconds",
@@ -25,14 +25,14 @@ export function nodeMetrics(
     help: "Expiry time of a certificate for the NATS connection, in seconds since 1970.",
     samples: labelled(
       "certificate",
-      Object.entries(ends).map(([what, ms]) => [what, ms / 1000]),
+      Object.entries(expiries).map(([what, ms]) => [what, ms / 1000]),
     ),
   };
-  return [serving, ...(figures === undefined ? [] : metricsOf(figures)), certificates];
+  return [serving, ...(snapshot === undefined ? [] : metricsOf(snapshot)), certificates];
 }
 
-function metricsOf(figures: NodeFigures): Metric[] {
-  const { streams, stages, health } = figures;
+function metricsOf(snapshot: NodeSnapshot): Metric[] {
+  const { streams, stages, health } = snapshot;
   const causes = [...health.unusableShares.values()];
   const faults = health.faults.map(({ code }) => code);
   return [
@@ -40,25 +40,25 @@ function metricsOf(figures: NodeFigures): Metric[] {
       name: "thsm_node_connected",
       type: "gauge",
       help: "1 if the node is connected to a NATS server.",
-      samples: Number(figures.isConnected),
+      samples: Number(snapshot.isConnected),
     },
     {
       name: "thsm_node_halted",
       type: "gauge",
       help: "1 if the node refuses to sign because the audit log was altered.",
-      samples: Number(figures.halted !== undefined),
+      samples: Number(snapshot.halted !== undefined),
     },
     {
       name: "thsm_node_signature_shares",
       type: "counter",
       help: "Signature shares computed since the node started.",
-      samples: figures.signed,
+      samples: snapshot.signed,
     },
     {
       name: "thsm_node_queued_inputs",
       type: "gauge",
       help: "Inputs that are waiting for a signing thread.",
-      samples: figures.queued,
+      samples: snapshot.queued,
     },
     {
       name: "thsm_node_stage_duration_seconds",
@@ -70,25 +70,25 @@ function metricsOf(figures: NodeFigures): Metric[] {
       name: "thsm_node_answers",
       type: "counter",
       help: "Responses to requests, by kind or, for refusals, by error code.",
-      samples: labelled("answer", figures.answers),
+      samples: labelled("answer", snapshot.answers),
     },
     {
       name: "thsm_node_ignored_messages",
       type: "counter",
       help: "Messages that the node ignored, by error code.",
-      samples: labelled("reason", figures.ignored),
+      samples: labelled("reason", snapshot.ignored),
     },
     {
       name: "thsm_node_unpublished_messages",
       type: "gauge",
       help: "Messages in the node's journal that NATS has not stored yet.",
-      samples: figures.unpublished,
+      samples: snapshot.unpublished,
     },
     {
       name: "thsm_node_keys",
       type: "gauge",
       help: "Active keys of which the node holds a share, by epoch.",
-      samples: labelled("epoch", figures.epochs),
+      samples: labelled("epoch", snapshot.epochs),
     },
     {
       name: "thsm_node_unusable_shares",
@@ -112,7 +112,7 @@ function metricsOf(figures: NodeFigures): Metric[] {
       name: "thsm_node_kept_shares",
       type: "gauge",
       help: "Shares that the node keeps but does not sign with, by cause, as listed by 'thsm node erase'.",
-      samples: labelled("cause", figures.keptShares),
+      samples: labelled("cause", snapshot.keptShares),
     },
     {
       name: "thsm_stream_size_bytes",

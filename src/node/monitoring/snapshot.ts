@@ -19,7 +19,7 @@ import type { NodeOutbox } from "../storage/outbox.js";
 import type { RequestHandler } from "../signing/request-handler.js";
 import type { SigningPool } from "../signing/signing-pool.js";
 
-export interface NodeFigures {
+export interface NodeSnapshot {
   readonly node: string;
   readonly software: string;
   readonly skills: readonly Skill[];
@@ -41,16 +41,16 @@ export interface NodeFigures {
   /** Journaled messages that are not yet on their streams. */
   readonly unpublished: number;
   /** Publishing to a stream keeps failing. */
-  readonly isUnheard: boolean;
+  readonly cannotPublish: boolean;
   /** Latency of each stage of an answer, in stage order. */
   readonly stages: Readonly<Record<NodeStage, Histogram>>;
   /** Usage of THSM_REQ and THSM_KEY. */
   readonly streams: ReadonlyMap<string, Room>;
-  readonly health: HealthFigures;
+  readonly health: HealthSnapshot;
 }
 
 /** What only the metrics show. */
-export interface HealthFigures {
+export interface HealthSnapshot {
   /** By key id. */
   readonly unusableShares: ReadonlyMap<string, ShareCause>;
   readonly faults: readonly Fault[];
@@ -74,7 +74,7 @@ export interface NodeParts {
   readonly ignored: Pick<IgnoredMessages, "total">;
 }
 
-export function figuresOf(parts: NodeParts): NodeFigures {
+export function snapshotOf(parts: NodeParts): NodeSnapshot {
   const { node, connection, directory, guard, pool, journal, outbox, handler, ignored } = parts;
   const { active } = directory;
   return {
@@ -91,7 +91,7 @@ export function figuresOf(parts: NodeParts): NodeFigures {
     answers: handler.answers.all,
     ignored: ignored.total.all,
     unpublished: (journal.last?.n ?? 0) - outbox.published,
-    isUnheard: outbox.isStuck,
+    cannotPublish: outbox.isStuck,
     stages: { sign: pool.signing, journal: outbox.writing, publish: outbox.publishing },
     streams: guard.rooms,
     health: parts.health,

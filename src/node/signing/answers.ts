@@ -6,16 +6,16 @@ import { parseJson } from "../../validation/validate.js";
 import { parseSubject, streamNames } from "../../streams/subjects.js";
 import type { SignRequest } from "../../streams/requests.js";
 import type { Journal } from "../storage/journal.js";
-import type { JournalEntry, Place } from "../storage/journal-segments.js";
+import type { JournalEntry, JournalLocation } from "../storage/journal-segments.js";
 
-export interface GivenAnswer {
+export interface RememberedAnswer {
   /** Hash of the request message. */
   readonly request: string;
   /**
    * The pending journal entry, which is undefined if the request was ignored. Once the answer is published,
    * only its location in the journal is kept, so that memory use does not depend on the size of answers.
    */
-  readonly said: Promise<JournalEntry | undefined> | Place;
+  readonly entry: Promise<JournalEntry | undefined> | JournalLocation;
   /** Forgotten after this, by this node's clock. */
   readonly until: number;
 }
@@ -32,7 +32,7 @@ export function requestName({ client, session, rid }: Named): string {
 
 /** Keyed by `requestName`. */
 export class Answers {
-  readonly #answers = new Map<string, GivenAnswer>();
+  readonly #answers = new Map<string, RememberedAnswer>();
   /** The names in `#answers` whose requests exceed the maximum lifetime, oldest first. */
   readonly #far = new Set<string>();
 
@@ -50,20 +50,20 @@ export class Answers {
       if (parseSubject(message.subject).kind !== "share" || !namesRequest(body)) continue;
       const name = requestName(body);
       if (this.#answers.has(name)) continue;
-      this.set(name, { request: body.request, said: place, until: Date.parse(time) + lifetimeMs });
+      this.set(name, { request: body.request, entry: place, until: Date.parse(time) + lifetimeMs });
     }
   }
 
-  get(name: string): GivenAnswer | undefined {
+  get(name: string): RememberedAnswer | undefined {
     return this.#answers.get(name);
   }
 
-  set(name: string, answer: GivenAnswer): void {
+  set(name: string, answer: RememberedAnswer): void {
     this.#answers.set(name, answer);
   }
 
   /** As `set`, for a request that exceeds the maximum lifetime. */
-  setFar(name: string, answer: GivenAnswer): void {
+  setFar(name: string, answer: RememberedAnswer): void {
     this.set(name, answer);
     this.#far.add(name);
     const [oldest = name] = this.#far;

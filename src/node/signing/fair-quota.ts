@@ -3,7 +3,7 @@
  * (the "dynamic threshold" of Choudhury and Hahne, 1998). A single owner gets half, and a newcomer still finds
  * capacity however many others are at their limits.
  */
-export class FairRoom {
+export class FairQuota {
   readonly #size: number;
   readonly #taken = new Map<string, number>();
   #total = 0;

@@ -27,12 +27,12 @@ export function requireTimely({ expires }: SignRequest, clock: Clock): void {
   throw new HsmError(
     "ERR_EXPIRED",
     `the request expires at ${expires}, ${describe(left)} by this node's clock (allowed: up to ${seconds(maxRequestLifetimeMs)} ` +
-      `in the future); ${suspect(Date.parse(expires) - storedAt, storedAt - now, clock)}`,
+      `in the future); ${guessClockFault(Date.parse(expires) - storedAt, storedAt - now, clock)}`,
   );
 }
 
 /** Uses the server's clock to guess whose clock is wrong. This affects only the error message. */
-function suspect(leftWhenStored: number, drift: number, clock: Clock): string {
+function guessClockFault(leftWhenStored: number, drift: number, clock: Clock): string {
   if (leftWhenStored > 0 && leftWhenStored <= clock.maxRequestLifetimeMs) {
     return (
       `it was valid when the NATS server stored it (${describe(drift)}), so delivery was slow ` +
@@ -55,8 +55,8 @@ export function requireAllowed(request: SignRequest, key: KeyEntry, cluster: Clu
     throw new HsmError("ERR_UNKNOWN_KEY", `key ${request.key} has no epoch ${request.epoch}`);
   }
   requireState(key, request.kind === "test" ? ["proposed", "active"] : ["active"]);
-  const obstacle = policyObstacle(request, key.record) ?? zoneObstacle(request, proposal);
-  if (obstacle !== undefined) throw new HsmError("ERR_REFUSED_BY_POLICY", obstacle);
+  const violation = policyObstacle(request, key.record) ?? zoneObstacle(request, proposal);
+  if (violation !== undefined) throw new HsmError("ERR_REFUSED_BY_POLICY", violation);
   // A redeal may have removed the client, and one node can keep the earlier shares from being erased.
   const { clients } = key.life.record.proposal;
   if (request.kind !== "test" && clients?.includes(request.client) === false) {

@@ -34,7 +34,7 @@ interface Bucket {
   /** Signatures that this process has not reserved yet. */
   left: number;
   /** Signatures that are debited on disk, but not yet used. */
-  inHand: number;
+  reserved: number;
   /** When `left` was last refilled, by the monotonic clock. */
   atMs: number;
 }
@@ -79,14 +79,14 @@ export class RateLimits {
   }
 
   /** Why the key's next signature would be refused, as far as is known without reading its file. */
-  obstacle(key: string): "rate-limited" | "rate-file" | undefined {
+  refusalCause(key: string): "rate-limited" | "rate-file" | undefined {
     if (this.#failing.has(key)) return "rate-file";
     const bucket = this.#buckets.get(key);
     if (bucket === undefined) return undefined;
     // `refill` must not change a bucket while `take` is writing it.
     const now = { ...bucket };
     refill(now);
-    return now.left + now.inHand < 1 ? "rate-limited" : undefined;
+    return now.left + now.reserved < 1 ? "rate-limited" : undefined;
   }
 
   /** Removes the bucket of an erased key. */
@@ -118,7 +118,7 @@ export class RateLimits {
   async #take(key: string, bucket: Bucket, signatures: number): Promise<void> {
     refill(bucket);
     const { limit, periodMs } = bucket;
-    const missing = signatures - bucket.inHand;
+    const missing = signatures - bucket.reserved;
     if (missing > bucket.left) {
       const waitS = Math.ceil(((missing - bucket.left) * periodMs) / limit / 1000);
       throw new HsmError(
@@ -132,13 +132,13 @@ export class RateLimits {
       const text = JSON.stringify({ left, time: new Date(this.#now()).toISOString() });
       await writeSecretFile(this.#path(key), text);
       bucket.left = left;
-      bucket.inHand += portion;
+      bucket.reserved += portion;
     }
-    bucket.inHand -= signatures;
+    bucket.reserved -= signatures;
   }
 
   async #load(key: string, limit: number, periodSeconds: number): Promise<Bucket> {
-    const bucket = { limit, periodMs: periodSeconds * 1000, left: limit, inHand: 0 };
+    const bucket = { limit, periodMs: periodSeconds * 1000, left: limit, reserved: 0 };
     const bytes = await readIfPresent(this.#path(key));
     if (bytes === undefined) return { ...bucket, atMs: performance.now() };
     const { left, time } = validated(SavedBucket, parseJson(bytes), "ERR_INVALID_CONFIG");
@@ -153,8 +153,8 @@ export class RateLimits {
 }
 
 function refill(bucket: Bucket): void {
-  const { limit, periodMs, left, inHand, atMs } = bucket;
+  const { limit, periodMs, left, reserved, atMs } = bucket;
   const nowMs = performance.now();
-  bucket.left = Math.min(limit - inHand, left + ((nowMs - atMs) * limit) / periodMs);
+  bucket.left = Math.min(limit - reserved, left + ((nowMs - atMs) * limit) / periodMs);
   bucket.atMs = nowMs;
 }

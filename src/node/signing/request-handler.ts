@@ -16,18 +16,18 @@ import type { SignRequest } from "../../streams/requests.js";
 import type { ShareMessage } from "../../streams/shares.js";
 import { answerSubject, streamNames } from "../../streams/subjects.js";
 import { parseJson } from "../../validation/validate.js";
-import { requestName, type GivenAnswer, type Answers } from "./answers.js";
+import { requestName, type RememberedAnswer, type Answers } from "./answers.js";
 import type { Checkpoints } from "../storage/checkpoints.js";
 import type { HistoryGuard } from "../storage/history-guard.js";
-import { FairRoom } from "./fair-quota.js";
+import { FairQuota } from "./fair-quota.js";
 import type { IgnoredMessages } from "../monitoring/ignored.js";
 import { readEntry } from "../storage/journal-segments.js";
 import type { KeyDirectory, KeyEntry } from "../keys/key-directory.js";
 import type { KeyStore } from "../keys/key-store.js";
-import type { NodeOutbox, Said } from "../storage/outbox.js";
+import type { NodeOutbox, JournaledMessage } from "../storage/outbox.js";
 import { requireAllowed, requireTimely } from "./policy.js";
 import type { RateLimits } from "./rate-limits.js";
-import { signTogether, type SignedTogether } from "./round-signing.js";
+import { signWithRound, type SignedWithRound } from "./round-signing.js";
 import type { Rounds } from "./rounds.js";
 import type { SigningKeys } from "./signing-keys.js";
 import type { PoolKey, ShareJob, SigningPool } from "./signing-pool.js";
@@ -55,7 +55,10 @@ export interface RequestHandlerOptions {
   readonly log: Logger;
   readonly maxRequestLifetimeMs: number;
   readonly clockToleranceMs: number;
-  readonly guard: Pick<HistoryGuard, "glance" | "see" | "sure" | "require" | "breach">;
+  readonly guard: Pick<
+    HistoryGuard,
+    "noteDelivered" | "noteVerified" | "settled" | "require" | "breach"
+  >;
   /**
    * The last request stored before the node started. A sequence number, because the server's clock may differ.
    */
@@ -76,8 +79,8 @@ export class RequestHandler {
   /** Answers by kind, and refusals by error code. */
   readonly answers: Counts = new Counts();
   readonly #options: RequestHandlerOptions;
-  readonly #inWork = new Set<Promise<void>>();
-  readonly #open = new FairRoom(maxOpen);
+  readonly #inFlight = new Set<Promise<void>>();
+  readonly #open = new FairQuota(maxOpen);
 
   constructor(options: RequestHandlerOptions) {
     this.#options = options;
@@ -93,23 +96,23 @@ export class RequestHandler {
       );
       delivery.retry(retryMs);
     });
-    this.#inWork.add(work);
-    void work.then(() => this.#inWork.delete(work));
+    this.#inFlight.add(work);
+    void work.then(() => this.#inFlight.delete(work));
   }
 
   /** Resolves when all accepted requests are answered, and the answers are stored. */
   async idle(): Promise<void> {
-    while (this.#inWork.size > 0) await Promise.all(this.#inWork);
+    while (this.#inFlight.size > 0) await Promise.all(this.#inFlight);
   }
 
   async #handle(delivery: Delivery): Promise<void> {
     const { answers, guard, ignored } = this.#options;
     const { message } = delivery;
-    guard.glance(message, this.#isSigned);
+    guard.noteDelivered(message, this.#isSigned);
     let request: SignRequest;
     try {
       const plain = parseJson(message.payload);
-      if (this.#isOthers(plain)) {
+      if (this.#isForOtherParties(plain)) {
         delivery.ack();
         return;
       }
@@ -140,16 +143,16 @@ export class RequestHandler {
     const { answers } = this.#options;
     const name = requestName(request);
     const answer = this.#answer(message, request);
-    const said = answer.then((one) => one?.entry);
+    const pendingEntry = answer.then((one) => one?.entry);
     // Avoids an unhandled rejection. The failure is thrown below, and to any redelivery that awaits the entry.
-    said.catch(() => undefined);
-    const { until, isFar } = this.#lifeOf(request);
-    const remember = (what: GivenAnswer["said"]): void => {
-      const one = { request: message.hash, until, said: what };
+    pendingEntry.catch(() => undefined);
+    const { until, isFar } = this.#retentionOf(request);
+    const remember = (what: RememberedAnswer["entry"]): void => {
+      const one = { request: message.hash, until, entry: what };
       if (isFar) answers.setFar(name, one);
       else answers.set(name, one);
     };
-    remember(said);
+    remember(pendingEntry);
     try {
       const given = await answer;
       await given?.stored;
@@ -167,11 +170,12 @@ export class RequestHandler {
   }
 
   readonly #isSigned = (message: StoredMessage): boolean =>
-    obstacle(() => verifySender(this.#options.cluster, message, readRequest(message), "client")) ===
-    undefined;
+    failureOf(() =>
+      verifySender(this.#options.cluster, message, readRequest(message), "client"),
+    ) === undefined;
 
   /** Many requests address only other parties. They are skipped without validation or a signature check. */
-  #isOthers(plain: unknown): boolean {
+  #isForOtherParties(plain: unknown): boolean {
     if (typeof plain !== "object" || plain === null || !("key" in plain) || !("parties" in plain)) {
       return false;
     }
@@ -182,7 +186,7 @@ export class RequestHandler {
   }
 
   /** A redelivered request gets the same bytes again, never a second answer. */
-  async #repeat(given: GivenAnswer, delivery: Delivery): Promise<void> {
+  async #repeat(given: RememberedAnswer, delivery: Delivery): Promise<void> {
     const { ignored, outbox } = this.#options;
     const { message } = delivery;
     if (given.request !== message.hash) {
@@ -191,14 +195,17 @@ export class RequestHandler {
         `the request on ${message.subject} reuses the id of another request`,
       );
     } else {
-      const entry = "path" in given.said ? await readEntry(given.said) : await given.said;
+      const entry = "path" in given.entry ? await readEntry(given.entry) : await given.entry;
       if (entry !== undefined) await outbox.publish(entry);
     }
     delivery.ack();
   }
 
   /** Undefined if the request is ignored. */
-  async #answer(message: StoredMessage, request: SignRequest): Promise<Said | undefined> {
+  async #answer(
+    message: StoredMessage,
+    request: SignRequest,
+  ): Promise<JournaledMessage | undefined> {
     const { cluster, directory, catchUp, guard, ignored, outbox, node } = this.#options;
     try {
       verifySender(cluster, message, request, "client");
@@ -207,7 +214,7 @@ export class RequestHandler {
       ignored.count(isOurs ? error.code : "ERR_INTERNAL", describeError(error));
       return undefined;
     }
-    const seen = guard.see(message);
+    const seen = guard.noteVerified(message);
     if (seen === "copy") {
       // The original has been handled, so answering the copy could produce a second answer.
       ignored.count("ERR_CONFLICT", `request ${message.seq} is a duplicate of an earlier one`);
@@ -235,7 +242,7 @@ export class RequestHandler {
       ignored.count("ERR_EXPIRED", `the request expired at ${request.expires}`);
       return undefined;
     }
-    key.askedMs = performance.now();
+    key.lastRequestMs = performance.now();
     const content = await this.#decide(message, request, key, isNew);
     this.answers.add(content.code ?? content.kind);
     const { client, session, rid } = request;
@@ -253,7 +260,7 @@ export class RequestHandler {
       reqSeq: message.seq,
       time: new Date(this.#options.now()).toISOString(),
     };
-    return await outbox.say(streamNames.shares, answerSubject(message.subject, node), body);
+    return await outbox.append(streamNames.shares, answerSubject(message.subject, node), body);
   }
 
   async #decide(
@@ -275,7 +282,7 @@ export class RequestHandler {
       }
     };
     try {
-      await guard.sure();
+      await guard.settled();
       check();
       // The single test signature before activation does not count towards the rate limit.
       if (request.kind !== "test") await rates.take(key, request.inputs.length);
@@ -298,11 +305,11 @@ export class RequestHandler {
         encodedMessages,
         attempt: { request: message.hash, parties: request.parties },
         ...(isProven ? { proof } : {}),
-        obstacle: () => obstacle(check),
+        abortReason: () => failureOf(check),
       });
       // While the threads worked, the key may have been destroyed, the request expired, or the audit log
       // altered.
-      await guard.sure();
+      await guard.settled();
       check();
       return {
         kind: request.kind === "explain" ? "explanation" : "shares",
@@ -347,7 +354,7 @@ export class RequestHandler {
     { kind, parties, expires }: SignRequest,
     key: KeyEntry,
     job: ShareJob,
-  ): Promise<SignedTogether> {
+  ): Promise<SignedWithRound> {
     const { pool, rounds, now } = this.#options;
     if (!key.key().needsRound) return { ...(await pool.sign(job)), heard: [] };
     if (kind === "explain") {
@@ -361,7 +368,7 @@ export class RequestHandler {
     const { anyQuorum, threshold } = key.key();
     const enough = anyQuorum ? threshold : nodes.size;
     const call = { request: hash, nodes, enough, leftMs: Date.parse(expires) - now() };
-    return await signTogether({ pool, rounds }, job, call);
+    return await signWithRound({ pool, rounds }, job, call);
   }
 
   async #poolKey(key: KeyEntry): Promise<PoolKey> {
@@ -390,7 +397,7 @@ export class RequestHandler {
   }
 
   /** How long to remember the request's answer. */
-  #lifeOf(request: SignRequest): { until: number; isFar: boolean } {
+  #retentionOf(request: SignRequest): { until: number; isFar: boolean } {
     const { now, maxRequestLifetimeMs, clockToleranceMs } = this.#options;
     const expires = Date.parse(request.expires);
     // An invalid date never expires.
@@ -399,7 +406,7 @@ export class RequestHandler {
   }
 }
 
-function obstacle(check: () => void): HsmError | undefined {
+function failureOf(check: () => void): HsmError | undefined {
   try {
     check();
     return undefined;

@@ -5,7 +5,7 @@ import type { RoundCall, Rounds } from "./rounds.js";
 import type { ShareJob, SigningPool } from "./signing-pool.js";
 import type { Signed } from "./signers.js";
 
-export interface SignedTogether extends Signed {
+export interface SignedWithRound extends Signed {
   /** A receipt for each round message that the shares depend on, in party order. */
   readonly heard: readonly string[];
 }
@@ -14,21 +14,24 @@ export interface SignedTogether extends Signed {
  * @throws RoundError if the round fails, and what the pool throws. The round's secrets are erased in every
  * case.
  */
-export async function signTogether(
+export async function signWithRound(
   { pool, rounds }: { readonly pool: SigningPool; readonly rounds: Rounds },
   job: ShareJob,
   call: Omit<RoundCall, "words">,
-): Promise<SignedTogether> {
+): Promise<SignedWithRound> {
   const openings = await pool.open(job);
   try {
-    const said = await rounds.exchange({ ...call, words: openings.map(({ word }) => word) });
-    const words = said.map((one) => one?.body.words.map((word) => fromBase64url(word, "word")));
+    const messages = await rounds.exchange({ ...call, words: openings.map(({ word }) => word) });
+    const words = messages.map((one) => one?.body.words.map((word) => fromBase64url(word, "word")));
     const inputs = openings.map(({ secret }, input) => ({
       secret,
       words: words.map((one) => one?.[input] ?? new Uint8Array()),
     }));
     const signed = await pool.sign({ ...job, rounds: inputs });
-    return { ...signed, heard: said.flatMap((one) => (one === undefined ? [] : [receiptOf(one)])) };
+    return {
+      ...signed,
+      heard: messages.flatMap((one) => (one === undefined ? [] : [receiptOf(one)])),
+    };
   } finally {
     // After a failure a thread may still be using these secrets, but its result is discarded.
     for (const { secret } of openings) secret.fill(0);

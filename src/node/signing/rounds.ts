@@ -11,9 +11,13 @@ import type { IdentityKey } from "../../identity/identity-key.js";
 import { mostPatienceMs, Patience, waitLimitMs } from "../../util/adaptive-timeout.js";
 import { messageHeaders, type SignedMessage } from "../../streams/envelope.js";
 import { verifySender } from "../../streams/open.js";
-import { readWords, signWords, type SignedWords } from "../../streams/rounds.js";
-import { formatSubject, parseSubject, wordsTo } from "../../streams/subjects.js";
-import { FairRoom } from "./fair-quota.js";
+import {
+  readRoundMessage,
+  signRoundMessage,
+  type SignedRoundMessage,
+} from "../../streams/rounds.js";
+import { formatSubject, parseSubject, roundMessagesTo } from "../../streams/subjects.js";
+import { FairQuota } from "./fair-quota.js";
 import type { IgnoredMessages } from "../monitoring/ignored.js";
 
 /**
@@ -27,7 +31,7 @@ const keptMs = 30_000;
 /** After a node was late, the next round of the same nodes waits this multiple of that node's response time. */
 const lateFactor = 3;
 /** Per round and requesting node, so that one node cannot use up the others' allowance. */
-const mostQuestions = 10;
+const maxResendRequests = 10;
 
 export interface RoundsOptions {
   readonly node: string;
@@ -54,7 +58,7 @@ export interface RoundCall {
 
 /** The state of one request's round. Times are from the monotonic clock. */
 interface RoundState {
-  readonly words: Map<string, SignedWords>;
+  readonly words: Map<string, SignedRoundMessage>;
   /** Sender → the quota charged for its early message. */
   readonly charged: Map<string, number>;
   /** The participants, once this node has opened the round. */
@@ -65,22 +69,22 @@ interface RoundState {
   /** The messages are dropped at `keptUntilMs`. That the round was opened is remembered until `untilMs`. */
   keptUntilMs: number;
   untilMs: number;
-  readonly questions: Map<string, number>;
+  readonly resendRequests: Map<string, number>;
   /** Set while `exchange` waits. */
-  onWords: (() => void) | undefined;
+  onMessage: (() => void) | undefined;
 }
 
 export class Rounds {
   readonly #options: RoundsOptions;
   readonly #rounds = new Map<string, RoundState>();
-  readonly #room = new FairRoom(maxBytes);
-  readonly #patience = new Patience();
+  readonly #quota = new FairQuota(maxBytes);
+  readonly #timeout = new Patience();
   /** The newest round that failed because a node was late: its nodes, and how long that node took. */
   #late = { nodes: "", tookMs: 0, untilMs: 0 };
 
   constructor(options: RoundsOptions) {
     this.#options = options;
-    options.connection.subscribe(wordsTo(options.node), {
+    options.connection.subscribe(roundMessagesTo(options.node), {
       callback: (error, received) => {
         if (error === null) this.#receive(received);
       },
@@ -98,7 +102,7 @@ export class Rounds {
     words,
     enough,
     leftMs,
-  }: RoundCall): Promise<(SignedWords | undefined)[]> {
+  }: RoundCall): Promise<(SignedRoundMessage | undefined)[]> {
     const { node, boot, key } = this.#options;
     const round = this.#roundOf(request);
     if (round.openedMs !== undefined) {
@@ -115,31 +119,32 @@ export class Rounds {
       keptUntilMs,
       untilMs: Math.max(keptUntilMs, openedMs + leftMs),
     });
-    const own = signWords(key, { node, boot, request, words: words.map(toBase64url) });
+    const own = signRoundMessage(key, { node, boot, request, words: words.map(toBase64url) });
     round.words.set(node, own);
     const others = [...nodes.values()].filter((name) => name !== node);
-    const tell = (how: "say" | "ask"): void => {
-      for (const to of others) this.#tell(to, own.message, how);
+    const broadcast = (how: "say" | "ask"): void => {
+      for (const to of others) this.#send(to, own.message, how);
     };
-    const wordsOf = (name: string): SignedWords | undefined => {
+    const wordsOf = (name: string): SignedRoundMessage | undefined => {
       const one = round.words.get(name);
       return one?.body.words.length === words.length ? one : undefined;
     };
-    const said = (): SignedWords[] => [...nodes.values()].flatMap((name) => wordsOf(name) ?? []);
+    const received = (): SignedRoundMessage[] =>
+      [...nodes.values()].flatMap((name) => wordsOf(name) ?? []);
     const waitMs = Math.min(this.waitMs(nodes.values(), leftMs), leftMs);
-    tell("say");
-    for (let part = 1; said().length < nodes.size; part++) {
-      if (part > 1 && said().length >= enough) break;
+    broadcast("say");
+    for (let part = 1; received().length < nodes.size; part++) {
+      if (part > 1 && received().length >= enough) break;
       if (part > parts) {
         round.isFailed = true;
-        throw absence(nodes, said(), waitMs);
+        throw timeoutError(nodes, received(), waitMs);
       }
-      if (part > 1) tell("ask");
-      await news(round, () => said().length === nodes.size, waitMs / parts);
+      if (part > 1) broadcast("ask");
+      await waitUntil(round, () => received().length === nodes.size, waitMs / parts);
     }
-    this.#patience.learn(performance.now() - openedMs);
+    this.#timeout.learn(performance.now() - openedMs);
     // All parties have opened the round, so they stop asking soon. A busy node would waste tens of megabytes.
-    if (said().length === nodes.size) round.keptUntilMs = performance.now() + mostPatienceMs;
+    if (received().length === nodes.size) round.keptUntilMs = performance.now() + mostPatienceMs;
     return [...nodes.values()].map(wordsOf);
   }
 
@@ -150,7 +155,7 @@ export class Rounds {
   waitMs(nodes: Iterable<string>, leftMs: number): number {
     const late = this.#late;
     const isAgain = performance.now() < late.untilMs && late.nodes === [...nodes].join();
-    const wantedMs = Math.max(this.#patience.ms, isAgain ? lateFactor * late.tookMs : 0);
+    const wantedMs = Math.max(this.#timeout.ms, isAgain ? lateFactor * late.tookMs : 0);
     return Math.min(wantedMs, waitLimitMs(leftMs));
   }
 
@@ -159,9 +164,9 @@ export class Rounds {
     const now = performance.now();
     for (const [request, round] of this.#rounds) {
       // After a long pause of this process, a round that is still in flight needs its messages, above all this node's.
-      if (round.onWords !== undefined) continue;
+      if (round.onMessage !== undefined) continue;
       if (round.keptUntilMs < now) {
-        for (const [sender, size] of round.charged) this.#room.give(sender, size);
+        for (const [sender, size] of round.charged) this.#quota.give(sender, size);
         round.charged.clear();
         round.words.clear();
       }
@@ -174,14 +179,14 @@ export class Rounds {
     try {
       const subject = parseSubject(received.subject);
       if (subject.kind !== "round") return;
-      const words = readWords(received);
+      const words = readRoundMessage(received);
       const { node, request } = words.body;
-      const isNews = node !== this.#options.node && !this.#rounds.get(request)?.words.has(node);
-      if (isNews) {
+      const isNew = node !== this.#options.node && !this.#rounds.get(request)?.words.has(node);
+      if (isNew) {
         verifySender(cluster, words.message, words.body, "node");
-        this.#take(words, subject.node);
+        this.#accept(words, subject.node);
       }
-      if (subject.how === "ask") this.#answer(subject.node, request);
+      if (subject.how === "ask") this.#relayTo(subject.node, request);
     } catch (error) {
       const code = error instanceof HsmError ? error.code : "ERR_INTERNAL";
       ignored.count(code, describeError(error));
@@ -194,7 +199,7 @@ export class Rounds {
    * to the quota, because the number of requests in progress is already limited.
    * @throws HsmError if the message is dropped
    */
-  #take(words: SignedWords, sender: string): void {
+  #accept(words: SignedRoundMessage, sender: string): void {
     const { body, message } = words;
     const { parties } = this.#rounds.get(body.request) ?? {};
     const isEarly = parties === undefined;
@@ -202,7 +207,7 @@ export class Rounds {
       const text = `${sender} sent a round message of ${body.node} that this node does not expect`;
       throw new HsmError("ERR_INVALID_MESSAGE", text);
     }
-    if (isEarly && !this.#room.take(sender, sizeOf(message))) {
+    if (isEarly && !this.#quota.take(sender, sizeOf(message))) {
       const text = `${sender} sent too many round messages for requests that this node has not received`;
       throw new HsmError("ERR_RATE_LIMITED", text);
     }
@@ -213,25 +218,25 @@ export class Rounds {
     if (round.isFailed) {
       const now = performance.now();
       const tookMs = now - (round.openedMs ?? 0);
-      this.#patience.learn(tookMs);
+      this.#timeout.learn(tookMs);
       this.#late = { nodes: [...(parties ?? [])].join(), tookMs, untilMs: now + keptMs };
     }
-    round.onWords?.();
+    round.onMessage?.();
   }
 
   /** Relays the known messages to a node that has asked for them. */
-  #answer(to: string, request: string): void {
+  #relayTo(to: string, request: string): void {
     const round = this.#rounds.get(request);
     if (round === undefined || to === this.#options.node) return;
-    const questions = (round.questions.get(to) ?? 0) + 1;
-    round.questions.set(to, questions);
-    if (questions > mostQuestions) return;
+    const resendRequests = (round.resendRequests.get(to) ?? 0) + 1;
+    round.resendRequests.set(to, resendRequests);
+    if (resendRequests > maxResendRequests) return;
     for (const [node, { message }] of round.words) {
-      if (node !== to && round.parties?.has(node) !== false) this.#tell(to, message, "say");
+      if (node !== to && round.parties?.has(node) !== false) this.#send(to, message, "say");
     }
   }
 
-  #tell(to: string, message: SignedMessage, how: "say" | "ask"): void {
+  #send(to: string, message: SignedMessage, how: "say" | "ask"): void {
     const { node, connection } = this.#options;
     const subject = formatSubject({ kind: "round", node, to, how });
     connection.publish(subject, message.payload, { headers: messageHeaders(message) });
@@ -248,8 +253,8 @@ export class Rounds {
         isFailed: false,
         keptUntilMs: performance.now() + keptMs,
         untilMs: 0,
-        questions: new Map(),
-        onWords: undefined,
+        resendRequests: new Map(),
+        onMessage: undefined,
       };
       this.#rounds.set(request, round);
     }
@@ -263,27 +268,27 @@ function sizeOf({ payload }: SignedMessage): number {
 }
 
 /** Resolves when `isComplete` holds, or after `waitMs` at the latest. */
-function news(round: RoundState, isWhole: () => boolean, waitMs: number): Promise<void> {
+function waitUntil(round: RoundState, isComplete: () => boolean, waitMs: number): Promise<void> {
   return new Promise((resolve) => {
     const end = (): void => {
       clearTimeout(timer);
-      round.onWords = undefined;
+      round.onMessage = undefined;
       resolve();
     };
     const timer = setTimeout(end, waitMs);
-    round.onWords = () => {
-      if (isWhole()) end();
+    round.onMessage = () => {
+      if (isComplete()) end();
     };
   });
 }
 
-function absence(
+function timeoutError(
   nodes: ReadonlyMap<number, string>,
-  said: readonly SignedWords[],
+  received: readonly SignedRoundMessage[],
   waitMs: number,
 ): RoundError {
-  const spoken = new Set(said.map(({ body }) => body.node));
-  const missing = [...nodes].filter(([, node]) => !spoken.has(node));
+  const senders = new Set(received.map(({ body }) => body.node));
+  const missing = [...nodes].filter(([, node]) => !senders.has(node));
   const names = missing.map(([, node]) => node).join(", ");
   return new RoundError(
     missing.map(([party]) => party),

@@ -15,7 +15,7 @@ import type {
   ThresholdKey,
 } from "../../scheme/index.js";
 import { ThreadPool } from "../../util/thread-pool.js";
-import { FairRoom } from "./fair-quota.js";
+import { FairQuota } from "./fair-quota.js";
 import {
   Signers,
   type KeyMaterial,
@@ -54,7 +54,7 @@ export interface ShareJob {
   readonly rounds?: readonly Round[];
   readonly proof?: ProofContext;
   /** Called before each portion. Returns an error if the job should be cancelled. */
-  readonly obstacle: () => HsmError | undefined;
+  readonly abortReason: () => HsmError | undefined;
 }
 
 interface QueuedJob extends ShareJob {
@@ -64,7 +64,7 @@ interface QueuedJob extends ShareJob {
   readonly isCheap: boolean;
   readonly results: Signed[];
   next: number;
-  inWork: number;
+  inFlight: number;
   readonly resolve: (signed: Signed) => void;
   readonly reject: (error: unknown) => void;
 }
@@ -72,21 +72,21 @@ interface QueuedJob extends ShareJob {
 interface Thread {
   readonly pool: Pick<Signers, "run">;
   readonly handles: Set<number>;
-  inWork: number;
+  inFlight: number;
 }
 
 export class SigningPool {
   /** How long a request takes here, waiting for a thread included. */
   readonly signing: Histogram = new Histogram();
   readonly #threads: readonly (Thread & { readonly pool: { destroy(): Promise<void> } })[];
-  readonly #main: Thread = { pool: new Signers(), handles: new Set(), inWork: 0 };
+  readonly #main: Thread = { pool: new Signers(), handles: new Set(), inFlight: 0 };
   /**
    * The main thread rests for as long as it has signed. An earlier job implies concurrent callers, who need all
    * cores.
    */
   #restsUntilMs = 0;
   /** Inputs that wait for a thread. */
-  readonly #waiting: FairRoom;
+  readonly #waiting: FairQuota;
   /** By owner, in round-robin order. */
   readonly #queues = new Map<string, QueuedJob[]>();
   /**
@@ -100,7 +100,7 @@ export class SigningPool {
 
   /** `maxWaiting` limits the queued inputs. One owner gets at most half of it. */
   constructor(threads: number, maxWaiting = 8192) {
-    this.#waiting = new FairRoom(maxWaiting);
+    this.#waiting = new FairQuota(maxWaiting);
     const filename = fileURLToPath(new URL("signing-worker.js", import.meta.url));
     this.#threads = Array.from({ length: threads }, () => ({
       pool: new ThreadPool<WorkerTask, Signed | SigningFault | undefined>({
@@ -113,7 +113,7 @@ export class SigningPool {
         resourceLimits: { maxOldGenerationSizeMb: 64, maxYoungGenerationSizeMb: 4 },
       }),
       handles: new Set<number>(),
-      inWork: 0,
+      inFlight: 0,
     }));
   }
 
@@ -124,7 +124,7 @@ export class SigningPool {
 
   /** Whether the threads have work, and how many portions they have finished. */
   get progress(): { isWaiting: boolean; done: number } {
-    return { isWaiting: this.#threads.some(({ inWork }) => inWork > 0), done: this.#portions };
+    return { isWaiting: this.#threads.some(({ inFlight }) => inFlight > 0), done: this.#portions };
   }
 
   /** Signature shares computed so far. */
@@ -193,7 +193,7 @@ export class SigningPool {
         isCheap,
         results: [],
         next: 0,
-        inWork: 0,
+        inFlight: 0,
         resolve,
         reject,
       });
@@ -226,18 +226,18 @@ export class SigningPool {
 
   #dispatch(): void {
     for (;;) {
-      const thread = this.#threads.reduce((a, b) => (b.inWork < a.inWork ? b : a));
-      if (thread.inWork >= portionsPerThread) return;
+      const thread = this.#threads.reduce((a, b) => (b.inFlight < a.inFlight ? b : a));
+      if (thread.inFlight >= portionsPerThread) return;
       const job = this.#dequeue();
       if (job === undefined) return;
-      const obstacle = this.#faults.get(job.key.material) ?? job.obstacle();
-      if (obstacle !== undefined) {
-        this.#drop(job, obstacle);
+      const reason = this.#faults.get(job.key.material) ?? job.abortReason();
+      if (reason !== undefined) {
+        this.#drop(job, reason);
         continue;
       }
       const from = job.next;
       job.next += this.#portionOf(job);
-      job.inWork++;
+      job.inFlight++;
       this.#waiting.give(job.owner, job.next - from);
       if (job.next < job.encodedMessages.length) this.#enqueue(job);
       if (job.isCheap && this.#isAtRest) void this.#workAlone(job);
@@ -247,7 +247,8 @@ export class SigningPool {
 
   get #isAtRest(): boolean {
     return (
-      this.#threads.every(({ inWork }) => inWork === 0) && performance.now() >= this.#restsUntilMs
+      this.#threads.every(({ inFlight }) => inFlight === 0) &&
+      performance.now() >= this.#restsUntilMs
     );
   }
 
@@ -261,7 +262,7 @@ export class SigningPool {
   /** The size of the next portion. A small request is divided among the idle threads. */
   #portionOf({ encodedMessages, next, portion }: QueuedJob): number {
     const left = encodedMessages.length - next;
-    const idle = this.#threads.filter(({ inWork }) => inWork === 0).length;
+    const idle = this.#threads.filter(({ inFlight }) => inFlight === 0).length;
     return Math.min(portion, Math.ceil(left / Math.max(1, idle)));
   }
 
@@ -276,7 +277,7 @@ export class SigningPool {
       rounds: rounds.slice(from, to),
       ...(proof === undefined ? {} : { proof }),
     } as const;
-    thread.inWork++;
+    thread.inFlight++;
     try {
       const material = thread.handles.has(key.handle) ? {} : { material: key.material };
       thread.handles.add(key.handle);
@@ -300,11 +301,11 @@ export class SigningPool {
       this.#drop(job, error);
     } finally {
       this.#portions++;
-      thread.inWork--;
-      job.inWork--;
+      thread.inFlight--;
+      job.inFlight--;
       this.#dispatch();
     }
-    if (job.inWork === 0 && job.next === job.encodedMessages.length) {
+    if (job.inFlight === 0 && job.next === job.encodedMessages.length) {
       // `results` is sparse: it is indexed by each portion's first input.
       const parts = job.results.filter((part) => part !== undefined);
       job.resolve({

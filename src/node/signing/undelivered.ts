@@ -10,7 +10,7 @@ import type { Delivery } from "../../streams/consume.js";
 import type { StreamReader } from "../../streams/read.js";
 import { allRequests, streamNames } from "../../streams/subjects.js";
 
-const lookMs = 100;
+const pollMs = 100;
 /** Far below the consumer's limit on unacknowledged messages. */
 const maxOpen = 256;
 
@@ -62,9 +62,9 @@ export class UndeliveredRequests {
     const { signal, log } = this.#options;
     this.#isReading = true;
     while (this.#isSilent && this.#mayRead && !signal.aborted) {
-      let isNews = false;
+      let hasProgressed = false;
       try {
-        isNews = this.#open < maxOpen && (await this.#take());
+        hasProgressed = this.#open < maxOpen && (await this.#take());
       } catch (error) {
         // If NATS is unreachable, the next poll retries.
         if (!(error instanceof HsmError) || error.code !== "ERR_BROKER_UNREACHABLE") {
@@ -75,7 +75,7 @@ export class UndeliveredRequests {
           );
         }
       }
-      if (!isNews) await delay(lookMs, undefined, { ref: false });
+      if (!hasProgressed) await delay(pollMs, undefined, { ref: false });
     }
     this.#isReading = false;
   }

@@ -31,7 +31,7 @@ import {
 } from "./checkpoint-state.js";
 import type { Leaf } from "./leaf-file.js";
 import type { NodeOutbox } from "./outbox.js";
-import { RequestLog, type Seen } from "./request-log.js";
+import { RequestLog, type TimedLeaf } from "./request-log.js";
 
 /** How many of its latest checkpoints a node will also sign with the cluster's key. */
 const keptHeads = 64;
@@ -66,7 +66,7 @@ export class Checkpoints {
   #missing: number | undefined;
   /** The interval of the newest entry in the tree. */
   #interval = 0;
-  #outbox: Pick<NodeOutbox, "say"> | undefined;
+  #outbox: Pick<NodeOutbox, "append"> | undefined;
   /** The tail of the promise chain that serializes signing. */
   #signing: Promise<void> = Promise.resolve();
 
@@ -114,7 +114,7 @@ export class Checkpoints {
   }
 
   /** Starts publishing checkpoints through this outbox. */
-  speakBy(outbox: Pick<NodeOutbox, "say">): void {
+  publishVia(outbox: Pick<NodeOutbox, "append">): void {
     this.#outbox = outbox;
   }
 
@@ -175,7 +175,7 @@ export class Checkpoints {
   }
 
   #take(
-    seen: Seen,
+    seen: TimedLeaf,
     { ack, retry }: Pick<Delivery, "ack" | "retry">,
     handOn: (ack: () => void) => void,
   ): void {
@@ -186,7 +186,7 @@ export class Checkpoints {
     handOn(() => void kept.then(ack, () => retry(retryMs)));
   }
 
-  #contradicted(error: unknown, { seq, hash }: Seen): void {
+  #contradicted(error: unknown, { seq, hash }: TimedLeaf): void {
     if (!(error instanceof HsmError) || error.code !== "ERR_AUDIT_MISMATCH") throw error;
     if (this.#conflict !== "") return;
     this.#conflict = error.message;
@@ -205,7 +205,7 @@ export class Checkpoints {
         reason: error.message,
       };
       const { node } = this.#options;
-      await this.#outbox?.say(
+      await this.#outbox?.append(
         streamNames.audit,
         formatSubject({ kind: "node-audit", node }),
         event,
@@ -244,7 +244,7 @@ export class Checkpoints {
       };
       const { node } = this.#options;
       const subject = formatSubject({ kind: "node-checkpoint", node });
-      await this.#outbox?.say(streamNames.audit, subject, event);
+      await this.#outbox?.append(streamNames.audit, subject, event);
     });
   }
 

@@ -16,17 +16,17 @@ export interface FullDiskOptions {
   readonly signal: AbortSignal;
   /** Runs during the wait, until its signal fires. Must not throw. */
   readonly meanwhile?: (signal: AbortSignal) => Promise<void>;
-  readonly lookMs?: number;
+  readonly pollMs?: number;
 }
 
-const defaultLookMs = 5000;
+const defaultPollMs = 5000;
 /** With less free space, the next messages would fill the disk again. */
-const room = 1 << 20;
+const minFreeBytes = 1 << 20;
 
 /**
  * Runs `action`, and retries it once there is free space if it fails on a full disk. Undefined if cancelled.
  */
-export async function outlastFullDisk<T>(
+export async function retryOnFullDisk<T>(
   options: FullDiskOptions,
   action: () => Promise<T>,
 ): Promise<T | undefined> {
@@ -35,14 +35,14 @@ export async function outlastFullDisk<T>(
     try {
       return await action();
     } catch (error) {
-      if (!isForWantOfRoom(error)) throw error;
+      if (!isDiskFull(error)) throw error;
       log.error(
         { event: "disk-full", directory, error: describeError(error) },
         "disk full: signing nothing until there is room",
       );
       const over = new AbortController();
       const meanwhile = options.meanwhile?.(AbortSignal.any([signal, over.signal]));
-      await waitForRoom(options);
+      await waitForSpace(options);
       over.abort();
       await meanwhile;
       if (!signal.aborted)
@@ -52,32 +52,32 @@ export async function outlastFullDisk<T>(
   return undefined;
 }
 
-function isForWantOfRoom(error: unknown): boolean {
+function isDiskFull(error: unknown): boolean {
   if (!(error instanceof Error)) return false;
   const isCode = "code" in error && (error.code === "ENOSPC" || error.code === "EDQUOT");
-  return isCode || isForWantOfRoom(error.cause);
+  return isCode || isDiskFull(error.cause);
 }
 
-async function waitForRoom({ directory, signal, lookMs }: FullDiskOptions): Promise<void> {
+async function waitForSpace({ directory, signal, pollMs }: FullDiskOptions): Promise<void> {
   do {
-    await delay(lookMs ?? defaultLookMs, undefined, { signal }).catch(() => undefined);
-  } while (!signal.aborted && !(await hasRoom(directory)));
+    await delay(pollMs ?? defaultPollMs, undefined, { signal }).catch(() => undefined);
+  } while (!signal.aborted && !(await hasSpace(directory)));
 }
 
 /** Tests by writing, because free blocks may be reserved for root or exceed a quota. */
-async function hasRoom(directory: string): Promise<boolean> {
+async function hasSpace(directory: string): Promise<boolean> {
   const path = join(directory, ".room");
   try {
     const file = await open(path, "w", 0o600);
     try {
-      await file.writeFile(Buffer.alloc(room));
+      await file.writeFile(Buffer.alloc(minFreeBytes));
       await file.sync();
     } finally {
       await file.close();
     }
     return true;
   } catch (error) {
-    if (isForWantOfRoom(error)) return false;
+    if (isDiskFull(error)) return false;
     throw error;
   } finally {
     await rm(path, { force: true });

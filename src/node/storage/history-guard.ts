@@ -25,8 +25,8 @@ export const rememberedRequests = 16_384;
 const keptRequests = 64;
 const guarded = [streamNames.requests, streamNames.keys] as const;
 /** How long a mismatch is rechecked. A partitioned leader steps down within this time. */
-const doubtMs = 10_000;
-const againMs = 500;
+const recheckMs = 10_000;
+const recheckIntervalMs = 500;
 
 /** The last known position in a stream, and the hash of the message there. */
 class Mark {
@@ -45,7 +45,7 @@ export interface HistoryGuardOptions {
   readonly dataDir: string;
   readonly log: Logger;
   /** Default 10 s. */
-  readonly doubtMs?: number;
+  readonly recheckMs?: number;
 }
 
 function fileIn(dataDir: string): string {
@@ -80,11 +80,11 @@ export class HistoryGuard {
   /** False under a server.conf of 0.1.0, which does not let nodes read single requests. */
   #mayReadRequests = true;
   /** Set if two signed requests had the same sequence number. Only a restart clears it. */
-  #proof: HsmError | undefined;
+  #conflict: HsmError | undefined;
   #mismatch: HsmError | undefined;
   #comparing: Promise<void> | undefined;
   /** Settles when a suspected mismatch is confirmed or dismissed. */
-  #doubt: Promise<void> | undefined;
+  #recheck: Promise<void> | undefined;
   #written = "";
   /** `save` may come during a comparison, and both use one temporary file. */
   #writing: Promise<void> = Promise.resolve();
@@ -115,12 +115,12 @@ export class HistoryGuard {
 
   /** Why this node refuses to sign. Undefined unless a mismatch is confirmed. */
   get breach(): HsmError | undefined {
-    return this.#proof ?? this.#mismatch;
+    return this.#conflict ?? this.#mismatch;
   }
 
   /** Whether the last comparison found the history intact, with no mismatch awaiting confirmation. */
   get isIntact(): boolean {
-    return this.#doubt === undefined && this.breach === undefined;
+    return this.#recheck === undefined && this.breach === undefined;
   }
 
   /** @throws HsmError `ERR_AUDIT_MISMATCH` */
@@ -142,9 +142,9 @@ export class HistoryGuard {
    * Records a delivered request whose signature is verified. Returns "again" for a redelivery, and "copy" if
    * the same request was stored under another sequence number.
    */
-  see({ seq, hash }: StoredMessage): "new" | "again" | "copy" {
+  noteVerified({ seq, hash }: StoredMessage): "new" | "again" | "copy" {
     const before = this.#requests.get(seq);
-    if (before !== undefined && before !== hash) this.#prove(seq);
+    if (before !== undefined && before !== hash) this.#recordConflict(seq);
     // Requests arrive in order, so one this old must be a redelivery by a recreated consumer.
     const isOld = seq <= this.#lastRequest - rememberedRequests;
     const first = this.#numbers.get(hash);
@@ -163,31 +163,31 @@ export class HistoryGuard {
    * only if both requests addressed it, and a quorum might keep signing. `isSigned` is called only on a
    * collision, so requests for other parties stay cheap.
    */
-  glance(message: StoredMessage, isSigned: (one: StoredMessage) => boolean): void {
+  noteDelivered(message: StoredMessage, isSigned: (one: StoredMessage) => boolean): void {
     const { seq, hash } = message;
     const before = this.#newest.get(seq % keptRequests);
     if (before !== undefined && before.seq > seq) return;
     if (before?.seq === seq) {
       if (before.hash === hash || !isSigned(message)) return;
-      if (isSigned(before)) this.#prove(seq);
+      if (isSigned(before)) this.#recordConflict(seq);
     }
     this.#newest.set(seq % keptRequests, message);
   }
 
-  #prove(seq: number): void {
-    if (this.#proof !== undefined) return;
-    this.#proof = mismatch(
+  #recordConflict(seq: number): void {
+    if (this.#conflict !== undefined) return;
+    this.#conflict = mismatch(
       `${streamNames.requests} delivered two different requests as message ${seq}`,
     );
     this.#options.log.error(
-      { event: "history-broken", error: describeError(this.#proof) },
+      { event: "history-broken", error: describeError(this.#conflict) },
       "history broken",
     );
   }
 
   /** Resolves at once, unless a suspected mismatch is being rechecked, which takes some seconds. */
-  async sure(): Promise<void> {
-    while (this.#doubt !== undefined) await this.#doubt;
+  async settled(): Promise<void> {
+    while (this.#recheck !== undefined) await this.#recheck;
   }
 
   /**
@@ -197,7 +197,7 @@ export class HistoryGuard {
    * @throws HsmError if reading fails, which is inconclusive
    */
   compare(reader: HistoryReader, newestKey: StoredMessage | undefined): Promise<void> {
-    this.#comparing ??= this.#look(reader, newestKey).finally(() => {
+    this.#comparing ??= this.#compareOnce(reader, newestKey).finally(() => {
       this.#comparing = undefined;
     });
     return this.#comparing;
@@ -214,9 +214,9 @@ export class HistoryGuard {
     await this.#write();
   }
 
-  async #look(reader: HistoryReader, newestKey: StoredMessage | undefined): Promise<void> {
+  async #compareOnce(reader: HistoryReader, newestKey: StoredMessage | undefined): Promise<void> {
     // A recheck is already running.
-    if (this.#doubt !== undefined) return;
+    if (this.#recheck !== undefined) return;
     const found = await this.#compare(reader, newestKey);
     if (found === undefined || this.#mismatch !== undefined) {
       await this.#conclude(found);
@@ -226,23 +226,23 @@ export class HistoryGuard {
       { event: "history-looks-broken", error: describeError(found) },
       "the audit log may have been altered; checking again",
     );
-    this.#doubt = this.#lookAgain(reader, newestKey, found)
+    this.#recheck = this.#confirmMismatch(reader, newestKey, found)
       .then((last) => this.#conclude(last))
       .finally(() => {
-        this.#doubt = undefined;
+        this.#recheck = undefined;
       });
   }
 
   /** Returns the mismatch if it persists for the whole recheck period. */
-  async #lookAgain(
+  async #confirmMismatch(
     reader: HistoryReader,
     newestKey: StoredMessage | undefined,
     first: HsmError,
   ): Promise<HsmError | undefined> {
-    const deadline = performance.now() + (this.#options.doubtMs ?? doubtMs);
+    const deadline = performance.now() + (this.#options.recheckMs ?? recheckMs);
     let found: HsmError | undefined = first;
     while (found !== undefined && performance.now() < deadline) {
-      await delay(againMs, undefined, { ref: false });
+      await delay(recheckIntervalMs, undefined, { ref: false });
       // A failed read does not dismiss the mismatch.
       found = await this.#compare(reader, newestKey).catch(() => found);
     }

@@ -18,7 +18,7 @@ export interface JournalEntry {
 }
 
 /** The location of a line in the journal's files. */
-export interface Place {
+export interface JournalLocation {
   readonly path: string;
   readonly offset: number;
   readonly length: number;
@@ -26,7 +26,7 @@ export interface Place {
 
 /** An entry that is on disk. */
 export interface WrittenEntry extends JournalEntry {
-  readonly place: Place;
+  readonly place: JournalLocation;
 }
 
 export interface Segment {
@@ -91,7 +91,7 @@ export function continues(entry: JournalEntry, last: JournalEntry | undefined): 
  * Reads the entry at a known location.
  * @throws HsmError `ERR_JOURNAL`
  */
-export async function readEntry({ path, offset, length }: Place): Promise<JournalEntry> {
+export async function readEntry({ path, offset, length }: JournalLocation): Promise<JournalEntry> {
   const file = await open(path, "r");
   try {
     const { buffer } = await file.read(Buffer.alloc(length), 0, length, offset);

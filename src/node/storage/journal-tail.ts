@@ -14,7 +14,7 @@ import {
 } from "./journal-segments.js";
 
 const newline = 10;
-const stretchBytes = 256 << 10;
+const chunkBytes = 256 << 10;
 /** The field as it appears in a line, whose payload is JSON within JSON. */
 const timeField = Buffer.from(String.raw`\"time\":\"`);
 
@@ -34,7 +34,7 @@ interface Lines {
 /**
  * Consecutive lines, of which only the first and last are parsed eagerly. Valid until the next chunk is read.
  */
-export class Stretch {
+export class JournalChunk {
   readonly first: WrittenEntry;
   readonly last: WrittenEntry;
   readonly #lines: Lines;
@@ -97,28 +97,28 @@ export class Stretch {
  * chunks, and that each file starts with the number in its name.
  * @throws HsmError `ERR_JOURNAL`
  */
-export async function* stretchesBefore(
+export async function* chunksBefore(
   directory: string,
   keyId: string,
   end: JournalEnd,
-): AsyncGenerator<Stretch> {
+): AsyncGenerator<JournalChunk> {
   const segments = (await listSegments(directory)).filter(({ path }) => path <= end.path);
   const [oldest] = segments;
   if (oldest !== undefined && oldest.first !== 1) {
     throw damaged(directory, `messages 1 to ${oldest.first - 1} are missing`);
   }
-  let next: Sequel | undefined;
+  let next: Successor | undefined;
   for (const { path, first: named } of segments.toReversed()) {
     for await (const lines of linesBefore(path, path === end.path ? end.size : undefined)) {
-      const stretch = new Stretch(lines, keyId);
-      const { first, last } = stretch;
-      if (next !== undefined) requireSequel(next, last);
+      const chunk = new JournalChunk(lines, keyId);
+      const { first, last } = chunk;
+      if (next !== undefined) requireSuccessor(next, last);
       const isBeginning = first.n === named && (named > 1 || continues(first, undefined));
       if (lines.offset === 0 && !isBeginning) {
         throw damaged(path, `the hash chain is broken at message ${first.n}`);
       }
       next = { path, n: first.n, prev: first.prev };
-      yield stretch;
+      yield chunk;
     }
     // Only the newest file may be empty, after a crash between its creation and its first line.
     next ??= { path, n: named };
@@ -127,13 +127,13 @@ export async function* stretchesBefore(
 }
 
 /** The start of the chunk that was read last. For an empty file, only the number is known. */
-interface Sequel {
+interface Successor {
   readonly path: string;
   readonly n: number;
   readonly prev?: string;
 }
 
-function requireSequel({ path, n, prev }: Sequel, last: WrittenEntry): void {
+function requireSuccessor({ path, n, prev }: Successor, last: WrittenEntry): void {
   if (n !== last.n + 1 || (prev !== undefined && prev !== last.message.hash)) {
     throw damaged(path, `the hash chain is broken after message ${last.n}`);
   }
@@ -143,16 +143,16 @@ function requireSequel({ path, n, prev }: Sequel, last: WrittenEntry): void {
 async function* linesBefore(path: string, size: number | undefined): AsyncGenerator<Lines> {
   const file = await open(path, "r");
   try {
-    let room = Buffer.allocUnsafeSlow(stretchBytes);
+    let buffer = Buffer.allocUnsafeSlow(chunkBytes);
     for (let end = size ?? (await file.stat()).size; end > 0;) {
-      const from = Math.max(0, end - room.length);
-      const { bytesRead } = await file.read(room, 0, end - from, from);
-      const read = room.subarray(0, bytesRead);
+      const from = Math.max(0, end - buffer.length);
+      const { bytesRead } = await file.read(buffer, 0, end - from, from);
+      const read = buffer.subarray(0, bytesRead);
       if (read[end - from - 1] !== newline) throw damaged(path, "the last line is incomplete");
       const begin = from === 0 ? 0 : read.indexOf(newline) + 1;
       if (begin === read.length) {
         // A single line is longer than the buffer.
-        room = Buffer.allocUnsafeSlow(2 * room.length);
+        buffer = Buffer.allocUnsafeSlow(2 * buffer.length);
         continue;
       }
       end = from + begin;

@@ -20,7 +20,7 @@ import {
   type JournalEntry,
   type WrittenEntry,
 } from "./journal-segments.js";
-import { stretchesBefore, type JournalEnd } from "./journal-tail.js";
+import { chunksBefore, type JournalEnd } from "./journal-tail.js";
 import { cutUnfinished, endOfLines, SegmentFile } from "./segment-file.js";
 
 const defaultSegmentBytes = 16 << 20;
@@ -36,7 +36,7 @@ export interface JournalOptions {
   readonly onFailure: (error: HsmError) => void;
 }
 
-export interface Wanted {
+export interface JournalQuery {
   /** The first message number to read for each stream, or Infinity for none. */
   readonly from: (stream: StreamName | "") => number;
   /** Message numbers to read regardless of their stream. */
@@ -45,7 +45,7 @@ export interface Wanted {
   readonly since?: string;
 }
 
-interface Spoken {
+interface PendingLine {
   readonly entry: JournalEntry;
   readonly line: Buffer;
 }
@@ -55,7 +55,7 @@ export class Journal {
   #segment: SegmentFile | undefined;
   /** The last message appended, which may not be on disk yet. */
   #last: JournalEntry | undefined;
-  readonly #commits: GroupCommit<Spoken, WrittenEntry>;
+  readonly #commits: GroupCommit<PendingLine, WrittenEntry>;
 
   private constructor(
     options: JournalOptions,
@@ -108,7 +108,7 @@ export class Journal {
    * a write.
    * @throws HsmError `ERR_JOURNAL` if the write fails. The message must then not be published.
    */
-  speak(stream: StreamName, subject: string, body: { time: string }): Promise<WrittenEntry> {
+  append(stream: StreamName, subject: string, body: { time: string }): Promise<WrittenEntry> {
     const { failure } = this.#commits;
     if (failure !== undefined) return Promise.reject(failure);
     const n = (this.#last?.n ?? 0) + 1;
@@ -123,7 +123,7 @@ export class Journal {
    * Yields the matching entries that are on disk, newest first.
    * @throws HsmError `ERR_JOURNAL`
    */
-  async *read({ from, also = [], since = "" }: Wanted): AsyncGenerator<WrittenEntry> {
+  async *read({ from, also = [], since = "" }: JournalQuery): AsyncGenerator<WrittenEntry> {
     if (this.#segment === undefined) return;
     const { directory, key } = this.#options;
     const { path, size } = this.#segment;
@@ -131,12 +131,12 @@ export class Journal {
     const earliest = Math.min(...streams.map((stream) => from(stream)), ...also);
     const isWanted = ({ n, time, message }: JournalEntry): boolean =>
       time >= since && (n >= from(message.stream) || also.includes(n));
-    for await (const stretch of stretchesBefore(directory, key.publicKey.keyId, { path, size })) {
-      const { first, last } = stretch;
+    for await (const chunk of chunksBefore(directory, key.publicKey.keyId, { path, size })) {
+      const { first, last } = chunk;
       const hasSome =
         also.some((n) => n >= first.n && n <= last.n) ||
-        streams.some((stream) => last.n >= from(stream) && stretch.has(stream));
-      if (hasSome && stretch.hasSince(since)) yield* stretch.entries().filter(isWanted);
+        streams.some((stream) => last.n >= from(stream) && chunk.has(stream));
+      if (hasSome && chunk.hasSince(since)) yield* chunk.entries().filter(isWanted);
       // One old line does not end the search, because the clock may have been behind for a while.
       const isOldFile = first.place.offset === 0 && first.time < since;
       if (first.n <= earliest || isOldFile) return;
@@ -149,7 +149,7 @@ export class Journal {
     await this.#segment?.close();
   }
 
-  async #write(batch: readonly Spoken[]): Promise<WrittenEntry[]> {
+  async #write(batch: readonly PendingLine[]): Promise<WrittenEntry[]> {
     const segment = await this.#segmentFor(batch[0]?.entry.n ?? 0);
     let next = await segment.append(Buffer.concat(batch.map(({ line }) => line)));
     return batch.map(({ entry, line }) => {
@@ -172,7 +172,7 @@ export class Journal {
 }
 
 /** Oldest first. @throws HsmError `ERR_JOURNAL` */
-export async function allOf(journal: Journal, wanted: Wanted): Promise<WrittenEntry[]> {
+export async function allOf(journal: Journal, wanted: JournalQuery): Promise<WrittenEntry[]> {
   const entries: WrittenEntry[] = [];
   for await (const entry of journal.read(wanted)) entries.push(entry);
   return entries.toReversed();
@@ -193,9 +193,9 @@ export async function verifyJournal(
   // The node may be running or may have crashed, so ignore an incomplete tail.
   const size = endOfLines(await readFile(path));
   let count = 0;
-  for await (const stretch of stretchesBefore(directory, key.publicKey.keyId, { path, size })) {
-    for (const entry of stretch.entries()) requireSigned(cluster, entry);
-    count = Math.max(count, stretch.last.n);
+  for await (const chunk of chunksBefore(directory, key.publicKey.keyId, { path, size })) {
+    for (const entry of chunk.entries()) requireSigned(cluster, entry);
+    count = Math.max(count, chunk.last.n);
   }
   return count;
 }
@@ -205,12 +205,12 @@ async function lastOf(
   end: JournalEnd,
 ): Promise<JournalEntry | undefined> {
   let last: WrittenEntry | undefined;
-  let stretches = 0;
-  for await (const stretch of stretchesBefore(directory, key.publicKey.keyId, end)) {
-    const [newest] = stretch.entries();
+  let chunks = 0;
+  for await (const chunk of chunksBefore(directory, key.publicKey.keyId, end)) {
+    const [newest] = chunk.entries();
     last ??= newest;
     // The newest may be a single line, in a file of its own.
-    if (++stretches === 2) break;
+    if (++chunks === 2) break;
   }
   if (last !== undefined) requireSigned(cluster, last);
   return last;

@@ -22,7 +22,7 @@ const markerMs = 1000;
 const maxInFlight = 512;
 
 /** A message that is in the journal, and queued for publishing. */
-export interface Said {
+export interface JournaledMessage {
   readonly entry: WrittenEntry;
   /** Resolves when the stream has it. Rejects only when the outbox is closed. */
   readonly stored: Promise<void>;
@@ -116,13 +116,13 @@ export class NodeOutbox {
    * Journals a message and queues it for publishing. Resolves when it is in the journal.
    * @throws HsmError `ERR_JOURNAL`
    */
-  async say(
+  async append(
     stream: StreamName,
     subject: string,
     body: { time: string; type?: string },
-  ): Promise<Said> {
+  ): Promise<JournaledMessage> {
     if (body.type?.endsWith("-confirmed") === true) await this.#options.beforeConfirming?.();
-    const written = this.writing.during(this.#options.journal.speak(stream, subject, body));
+    const written = this.writing.during(this.#options.journal.append(stream, subject, body));
     this.#unwritten++;
     const entry = await written.finally(() => this.#unwritten--);
     return { entry, stored: this.publish(entry) };

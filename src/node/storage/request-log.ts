@@ -24,7 +24,7 @@ export interface RequestLogOptions extends LeafFileOptions {
 }
 
 /** A leaf with the server's timestamp. */
-export interface Seen extends Leaf {
+export interface TimedLeaf extends Leaf {
   readonly storedAt: number;
 }
 
@@ -33,7 +33,7 @@ export class RequestLog {
   readonly #tree: GrowingTree;
   readonly #onNext: RequestLogOptions["onNext"];
   /** Known, beyond the end of the tree. */
-  readonly #ahead = new Map<number, Seen>();
+  readonly #ahead = new Map<number, TimedLeaf>();
   /** Hashes that are being written, by sequence number. */
   readonly #writing = new Map<number, string>();
   /** The last entry that was too far ahead to be kept. */
@@ -74,7 +74,7 @@ export class RequestLog {
    * Records a delivered entry, and resolves when it is on disk.
    * @throws HsmError `ERR_AUDIT_MISMATCH` if another message was seen at its position, `ERR_JOURNAL`
    */
-  async take(seen: Seen): Promise<void> {
+  async take(seen: TimedLeaf): Promise<void> {
     const { seq, hash } = seen;
     if (!(seq >= 1)) throw mismatch(`THSM_REQ delivered the invalid sequence number ${seq}`);
     if (seq > this.#tree.size + farthest) {
@@ -103,7 +103,7 @@ export class RequestLog {
     return this.#file.close();
   }
 
-  #grow(seen: Seen): void {
+  #grow(seen: TimedLeaf): void {
     // Two deliveries of one message may both have written it.
     if (seen.seq > this.#tree.size) this.#ahead.set(seen.seq, seen);
     for (;;) {
