@@ -314,9 +314,9 @@ export class Refreshes {
     if (isApproved) return "this node's administrator has approved a redeal of the key";
     // A leftover share may combine with earlier ones, so a later compromise of the node must not find it.
     const hasLeftover = record.others.some(
-      ({ state, epoch, hash: one, proposal: its }) =>
+      ({ state, epoch, hash: one, proposal: otherProposal }) =>
         state === "proposed" &&
-        now() > expiryOf(its) + leftoverMs &&
+        now() > expiryOf(otherProposal) + leftoverMs &&
         store.has({ key: record.keyId, epoch, proposal: one }),
     );
     if (hasLeftover)

@@ -36,7 +36,7 @@ export class Denials {
   async probe(hasRounds: boolean): Promise<void> {
     const connection = this.#connection;
     if (!isConnected(connection)) return;
-    const before = [...this.#denied].filter(([name]) => name.endsWith(probe));
+    const earlier = [...this.#denied].filter(([name]) => name.endsWith(probe));
     const headers = probeHeaders(connection);
     try {
       if (headers !== undefined)
@@ -48,7 +48,7 @@ export class Denials {
     } catch {
       return;
     }
-    for (const [name, denial] of before) {
+    for (const [name, denial] of earlier) {
       if (this.#denied.get(name) === denial) this.#denied.delete(name);
     }
   }
