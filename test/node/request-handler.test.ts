@@ -241,9 +241,9 @@ describe("the request handler", () => {
     await restored.restore(journal, noon + 150_000, 150_000);
     const given = restored.get(requestName(readRequest(message)));
     expect(given?.request).to.equal(message.hash);
-    const entry = await given?.entry;
-    if (entry === undefined || !("path" in entry)) throw new Error("no place");
-    expect((await readEntry(entry)).message.subject).to.contain(rid);
+    const location = await given?.entry;
+    if (location === undefined || !("path" in location)) throw new Error("no place");
+    expect((await readEntry(location)).message.subject).to.contain(rid);
   });
 
   it("forgets an answer when its request has expired for certain", async () => {
