@@ -29,10 +29,14 @@ describe("a node's outbox", () => {
     });
     try {
       const body = { time: new Date().toISOString() };
-      // As many as a node says in half a day.
-      await Promise.all(
+      // As many as a node publishes in half a day.
+      const written = Promise.all(
         Array.from({ length: 1000 }, () => outbox.append(streamNames.audit, "audit", body)),
       );
+      // Otherwise new messages would hide a hung disk from the node's health check.
+      expect(outbox.progress, "before the write").to.deep.equal({ isWaiting: true, done: 0 });
+      await written;
+      expect(outbox.progress).to.deep.equal({ isWaiting: false, done: 1000 });
       await (
         await outbox.append(streamNames.shares, "share", body)
       ).stored;

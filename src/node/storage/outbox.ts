@@ -80,6 +80,7 @@ export class NodeOutbox {
   #published: number;
   #marked: number;
   #unwritten = 0;
+  #written = 0;
 
   constructor(options: NodeOutboxOptions) {
     this.#options = options;
@@ -109,7 +110,7 @@ export class NodeOutbox {
 
   /** Whether messages are waiting for the journal's disk, and how many it has taken. */
   get progress(): { isWaiting: boolean; done: number } {
-    return { isWaiting: this.#unwritten > 0, done: this.#options.journal.last?.n ?? 0 };
+    return { isWaiting: this.#unwritten > 0, done: this.#written };
   }
 
   /**
@@ -125,6 +126,7 @@ export class NodeOutbox {
     const written = this.writing.during(this.#options.journal.append(stream, subject, body));
     this.#unwritten++;
     const entry = await written.finally(() => this.#unwritten--);
+    this.#written++;
     return { entry, stored: this.publish(entry) };
   }
 
