@@ -13,7 +13,7 @@ import {
   type Hash,
   type KeyAlgorithm,
 } from "../scheme/index.js";
-import type { ClientFigures } from "./metrics.js";
+import type { ClientFigures } from "./metrics-types.js";
 
 export { encodings, hashes, keyAlgorithms, keyStates };
 export type { ClientFigures, Custodian, Encoding, Hash, KeyAlgorithm, KeyState, PinState };

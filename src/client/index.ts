@@ -21,20 +21,18 @@ export { readEvidence } from "../evidence/evidence-file.js";
 export { signedByCluster } from "./cluster-checkpoint.js";
 export { clearNode, type Cleared } from "./clear-node.js";
 export { withOperator, type Operator } from "../members/operator.js";
-export {
-  clusterStatus,
-  UnseenStatusError,
-  type BlameStatus,
-  type ClusterStatus,
-  type NodeStatus,
-  type OlderShares,
-  type StatusOptions,
-  type StreamStatus,
-} from "./status/status.js";
+export { clusterStatus, UnseenStatusError, type StatusOptions } from "./status/status.js";
+export type {
+  BlameStatus,
+  ClusterStatus,
+  NodeStatus,
+  OlderShares,
+  StreamStatus,
+} from "./status/types.js";
 export type { KeyMargin, LackCause } from "./status/margins.js";
 export { warningCodes, type StatusFinding, type WarningCode } from "./status/findings.js";
 export type { KeyGuard } from "./status/backups.js";
-export type { SigningFigures } from "./metrics.js";
+export type { SigningFigures } from "./metrics-types.js";
 export type { NodeReserve, Reserve, ServerReserve, Standing } from "./status/health.js";
 export { readClientConfig, type ClientConfig } from "./config.js";
 export { requireSafeDirectory } from "../identity/secret-file.js";

@@ -3,7 +3,7 @@ import { hourMs, type KeyStatistics, type NodeStatistics } from "../../audit/ind
 import { bar, columnChart, type Column } from "./charts.js";
 import { count, counted, day, duration, minute, percent } from "./format.js";
 import { foreign, markup, type Content, type Html } from "./markup.js";
-import type { Report } from "./page.js";
+import type { Report } from "./report.js";
 import { table } from "./table.js";
 
 export function tiles({ statistics }: Report): Html {

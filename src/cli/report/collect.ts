@@ -9,7 +9,7 @@ import {
   type VerifyOptions,
 } from "../../audit/index.js";
 import type { Cluster } from "../../identity/cluster.js";
-import type { Report } from "./page.js";
+import type { Report } from "./report.js";
 
 export interface CollectOptions extends Pick<
   VerifyOptions,

@@ -2,7 +2,7 @@
 import { adviceFor, severities, type Finding, type FindingCode } from "../../audit/index.js";
 import { count, counted } from "./format.js";
 import { foreign, markup, type Content, type Html } from "./markup.js";
-import type { Report } from "./page.js";
+import type { Report } from "./report.js";
 import { table } from "./table.js";
 
 export function verdict({ summary, isRecombined }: Report): Html {

@@ -2,7 +2,7 @@
 import type { KeyOperation } from "../../audit/index.js";
 import { count, minute } from "./format.js";
 import { foreign, markup, type Html } from "./markup.js";
-import type { Report } from "./page.js";
+import type { Report } from "./report.js";
 import { table } from "./table.js";
 
 /** Each kind has its own limit, so that routine rollovers cannot displace a restore. */

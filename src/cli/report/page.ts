@@ -3,13 +3,7 @@
  * First what an auditor asks: the verdict, what is wrong, what was verified. Then what happened, for who runs it.
  */
 import { createHash } from "node:crypto";
-import {
-  hourMs,
-  type AuditSummary,
-  type Finding,
-  type KeyOperation,
-  type Statistics,
-} from "../../audit/index.js";
+import { hourMs } from "../../audit/index.js";
 import { softwareVersion } from "../../package.js";
 import { counted, minute } from "./format.js";
 import { foreign, Html, markup } from "./markup.js";
@@ -17,25 +11,8 @@ import { findingsSection, verdict } from "./findings.js";
 import { keysSection, latencySection, nodesSection, tiles, usersSection } from "./activity.js";
 import { operationsSection } from "./operations.js";
 import { streamsSection, troubleSection, verifiedSection } from "./record.js";
+import type { Report } from "./report.js";
 import { style } from "./style.js";
-
-export interface Report {
-  readonly cluster: string;
-  readonly madeAt: Date;
-  /** What was asked for, as a person wrote it: "--since 2026-03-01". */
-  readonly scope: readonly string[];
-  readonly isRecombined: boolean;
-  readonly summary: AuditSummary;
-  readonly statistics: Statistics;
-  /** The first ones; `summary` counts them all. */
-  readonly findings: readonly Finding[];
-  /** Of the whole audit log, whatever the scope. */
-  readonly operations: readonly KeyOperation[];
-  /** `named`: the nodes that any finding names. */
-  readonly nodes: Readonly<
-    Record<"culprits" | "suspects" | "named" | "retired", ReadonlySet<string>>
-  >;
-}
 
 /** From the first hour with something on record to the end of the last one. */
 function period({ statistics }: Report): string {

@@ -3,7 +3,7 @@ import { keptStreams } from "../../audit/index.js";
 import { sparkline } from "./charts.js";
 import { bytes, count, counted, minute } from "./format.js";
 import { foreign, markup, type Html } from "./markup.js";
-import type { Report } from "./page.js";
+import type { Report } from "./report.js";
 import { table } from "./table.js";
 
 /** Blame, refusals and failures. */

@@ -4,7 +4,7 @@ import type { OpenMember } from "../../members/member.js";
 import type { Heartbeat } from "../../streams/beats.js";
 import { listenForBeats } from "../../streams/heartbeats.js";
 import { rollCall } from "../../streams/subjects.js";
-import type { NodeStatus } from "./status.js";
+import type { NodeStatus } from "./types.js";
 import { atMost } from "../deadline.js";
 
 /** Nodes send a heartbeat every second. */

@@ -3,7 +3,7 @@ import type { KeyRecord } from "../../keys/key-life.js";
 import { clusterDigest } from "../../streams/cluster-digest.js";
 import { ownFaults, refusesExpiry, type MarginView } from "./margins.js";
 import type { StatusFinding } from "./findings.js";
-import type { NodeStatus } from "./status.js";
+import type { NodeStatus } from "./types.js";
 
 type View = Omit<MarginView, "isWorking">;
 

@@ -22,7 +22,7 @@ import { commonOffsetMs } from "../clocks.js";
 import { ClientConfig, readClientConfig } from "../config.js";
 import { isOutOfOrder, ownFaults, type KeyMargin } from "./margins.js";
 import { isUsable, healthOf, type NodeFacts, type Standing } from "./health.js";
-import { custodyOf, type KeyCustody, type KeyGuard } from "./backups.js";
+import { custodyOf, type KeyCustody } from "./backups.js";
 import { listen, statusFromHeartbeats, type Heard } from "./heartbeats.js";
 import { deletionNotesOf } from "./deletions.js";
 import type { StatusFinding } from "./findings.js";
@@ -38,107 +38,8 @@ import {
   statusOf,
   type StreamsSeen,
 } from "./streams.js";
+import type { BlameStatus, ClusterStatus, NodeStatus, OlderShares } from "./types.js";
 import { findingsOf, notesOf } from "./warnings.js";
-
-export interface NodeStatus {
-  readonly node: string;
-  /** Whether a heartbeat was received during the check. */
-  readonly alive: boolean;
-  readonly boot?: string;
-  /** The number of heartbeats since the node started, which is roughly its uptime in seconds. */
-  readonly beat?: number;
-  /** The number of inputs queued in the node. */
-  readonly queued?: number;
-  readonly activeKeys?: number;
-  /** The node's software version. */
-  readonly software?: string;
-  /** The number of signature shares since the node started. `sharesPerSecond` is the rate during the check. */
-  readonly signed?: number;
-  readonly sharesPerSecond?: number;
-  /** Two processes send heartbeats as this node. */
-  readonly isTwice?: true;
-  /** Why it refuses to sign anything. */
-  readonly halted?: string;
-  /** `room`: its disk is full. `streams`: a stream does not accept its messages. */
-  readonly lacks?: "room" | "streams";
-  /** The node's clock minus this host's, including the transit time of the heartbeat. */
-  readonly clockMs?: number;
-  /** A digest of the members and tokens in its cluster.toml. Absent for releases up to 0.2.0. */
-  readonly clusterDigest?: string;
-  /** Requests in the stream that it has not processed yet. A client gets this figure from the node. */
-  readonly lag?: number;
-  /**
-   * The time between the storage of a request and of the node's latest answer. A client sees only its own
-   * requests.
-   */
-  readonly latencyMs?: number;
-}
-
-export interface BlameStatus {
-  readonly node: string;
-  readonly verdict: "culprit" | "suspect";
-  readonly code: string;
-  readonly text: string;
-  readonly time: string;
-  readonly by: string;
-  /** The hashes of the messages that are the evidence. */
-  readonly evidence: readonly string[];
-  /** The sequence number of the report in THSM_AUDIT. */
-  readonly seq: number;
-}
-
-/** The shares of an earlier epoch that remain after a redeal or refresh. */
-export interface OlderShares {
-  readonly keyId: string;
-  readonly label: string;
-  readonly epoch: number;
-  readonly nodes: readonly string[];
-  /** The nodes that have not confirmed their new shares. The erasure waits for them. */
-  readonly unconfirmed: readonly string[];
-  /** Those of `nodes` that keep the share on purpose, for their deletion delay or until `thsm node erase`. */
-  readonly keeping?: readonly string[];
-}
-
-export interface StreamStatus {
-  readonly stream: string;
-  readonly messages: number;
-  readonly bytes: number;
-  readonly maxBytes: number;
-  /** The time until the stream is full at its average growth rate. Absent if unknown. */
-  readonly lastsMs?: number;
-  /** The NATS servers that should have a replica, but are down or unreachable. */
-  readonly away?: readonly string[];
-}
-
-export interface ClusterStatus {
-  readonly version: 1;
-  /** Whether signing works, and how many more failures it tolerates. */
-  readonly standing: Standing;
-  readonly time: string;
-  readonly seenBy: string;
-  readonly role: Role;
-  readonly server: string;
-  readonly nodes: readonly NodeStatus[];
-  readonly blames: readonly BlameStatus[];
-  /** The number of keys in each state. */
-  readonly keys: Readonly<Record<KeyState, number>>;
-  /** One entry for each active key. */
-  readonly margins: readonly KeyMargin[];
-  /** A digest of the members and tokens in this host's cluster.toml, to compare with each node's. */
-  readonly clusterDigest: string;
-  /** Remaining shares of earlier dealings. Any k shares of one dealing reveal the key. */
-  readonly olderShares: readonly OlderShares[];
-  /** The custodians who can restore keys without the nodes. */
-  readonly backups: readonly KeyGuard[];
-  /** Absent for a client, which may not see them. */
-  readonly streams?: readonly StreamStatus[];
-  /** Problems that need attention. */
-  readonly warnings: readonly string[];
-  /** The same warnings in the same order, with their codes. Never empty unless every key can sign. */
-  readonly findings: readonly StatusFinding[];
-  /** Information that is no reason for an alarm. */
-  readonly notes: readonly string[];
-}
 
 export interface StatusOptions {
   /**

@@ -19,7 +19,7 @@ import { nodeConsumer } from "../../streams/settings.js";
 import { keptStreams, sharesTo, streamNames, type KeptStream } from "../../streams/subjects.js";
 import type { StreamCopies } from "./health.js";
 import type { StatusFinding } from "./findings.js";
-import type { StreamStatus } from "./status.js";
+import type { StreamStatus } from "./types.js";
 
 const answerMs = 3000;
 /** A client asks several times, because a stream may be electing its leader, or a frozen server may get the question. */

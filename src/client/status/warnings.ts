@@ -5,7 +5,7 @@ import { streamNames } from "../../streams/subjects.js";
 import { clockAlarmMs, compareClocks } from "../clocks.js";
 import { isBehind, type Standing } from "./health.js";
 import type { StatusFinding, WarningCode } from "./findings.js";
-import type { ClusterStatus, NodeStatus, OlderShares } from "./status.js";
+import type { ClusterStatus, NodeStatus, OlderShares } from "./types.js";
 
 const alarmShare = 0.8;
 
