@@ -1,6 +1,6 @@
 /**
- * @module Every failure that a caller may have to tell apart, as one class with a stable code.
- * Programming mistakes stay `TypeError` and `RangeError`; whatever comes from outside ends here.
+ * @module `HsmError` and its stable codes, for every failure that a caller may need to distinguish.
+ * Programming mistakes throw `TypeError` or `RangeError` instead.
  */
 
 /**
@@ -41,8 +41,8 @@ export type HsmErrorCode =
   | "ERR_INTERNAL";
 
 /**
- * A failure with a stable code. The message is one lower-case sentence that says what was expected
- * and what came; it never contains a secret nor the data to sign.
+ * A failure with a stable code. The message is one lower-case sentence that says what was expected and what
+ * was received. It never contains a secret or the data to sign.
  */
 export class HsmError extends Error {
   readonly code: HsmErrorCode;
@@ -67,7 +67,7 @@ export class InvalidSignatureShareError extends HsmError {
   }
 }
 
-/** A party cannot sign in this attempt: others said nothing, or nothing of use. `parties` are their indices. */
+/** A party cannot sign in this attempt, because the round messages of `parties` were missing or invalid. */
 export class RoundError extends HsmError {
   readonly parties: readonly number[];
 
@@ -77,7 +77,7 @@ export class RoundError extends HsmError {
   }
 }
 
-/** A party cannot make its next share: these dealers' pieces did not come, or were wrong. By their indices. */
+/** A party cannot refresh its share, because sub-shares were missing or invalid. The lists are dealer indices. */
 export class PieceError extends HsmError {
   readonly missing: readonly number[];
   readonly wrong: readonly number[];
@@ -92,7 +92,7 @@ export class PieceError extends HsmError {
   }
 }
 
-/** Too few nodes answered. Says who was asked, and what each of them did. */
+/** Too few nodes answered. `answers` records what each node did. */
 export class QuorumError extends HsmError {
   /** Node name → "silent", "not asked", "wrong share", or the code of its refusal. */
   readonly answers: Readonly<Record<string, string>>;
@@ -103,7 +103,7 @@ export class QuorumError extends HsmError {
   }
 }
 
-/** The PIN was wrong; so many more attempts may be, until the PIN is locked. */
+/** The PIN was wrong. It locks after `attemptsLeft` more wrong attempts. */
 export class WrongPinError extends HsmError {
   readonly attemptsLeft: number;
 
@@ -116,7 +116,7 @@ export class WrongPinError extends HsmError {
 /** The message ends with lines of a log. In other messages, a terminal shows line feeds escaped. */
 export class ErrorWithLog extends HsmError {}
 
-/** `error` itself when it is one of ours, else an `HsmError` of the given code with it as cause. */
+/** Returns `error` if it is an `HsmError`. Otherwise wraps it in one with the given code. */
 export function asHsmError(error: unknown, code: HsmErrorCode, message: string): HsmError {
   return error instanceof HsmError ? error : new HsmError(code, message, { cause: error });
 }
@@ -126,7 +126,7 @@ export function describeError(error: unknown): string {
   return error instanceof HsmError ? `${error.message} (${error.code})` : reasonOf(error);
 }
 
-/** The same for the text of another error, or beside a code: an error shows one code, its own. */
+/** The message without the code, for embedding in another error, which shows only its own code. */
 export function reasonOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }

@@ -35,7 +35,7 @@ export function createLogger(name: string, level: LogLevel = "info"): Logger {
   );
 }
 
-/** A logger that keeps quiet. */
+/** Discards all output. */
 export const silentLogger: Logger = {
   debug() {},
   info() {},

@@ -1,4 +1,4 @@
-/** @module This package: where it lies, and which version it is. */
+/** @module This package's location and version. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -7,7 +7,7 @@ import { HsmError } from "./errors.js";
 /** Two levels up, both from dist/src and from the programs in dist/programs. */
 export const packageFolder: string = fileURLToPath(new URL("../../", import.meta.url));
 
-/** As package.json says it, which Node.js needs beside the built files anyway. */
+/** Read from package.json, which Node.js needs beside the built files anyway. */
 export const softwareVersion: string = versionIn(
   JSON.parse(readFileSync(join(packageFolder, "package.json"), "utf8")),
 );

@@ -1,9 +1,9 @@
 /*
- * What Node.js cannot ask the kernel for, as functions in its stable interface:
- *   peer(fd) → [pid, uid, gid, …its other groups]: who is at the other end of a Unix socket (SO_PEERCRED,
- *     SO_PEERGROUPS), or undefined when the descriptor is no such socket;
- *   lock(fd, exclusive) → 0, or the errno with which flock() failed. It does not wait;
- *   conceal(): from now on no core dump shows this process's memory, and no other process but root's reads it.
+ * System calls that Node.js lacks, exposed through Node-API:
+ * peer(fd) → [pid, uid, gid, …supplementary groups] of a Unix socket's peer (SO_PEERCRED, SO_PEERGROUPS), or
+ * undefined if fd is not such a socket;
+ * lock(fd, exclusive) → 0, or the errno of a non-blocking flock();
+ * conceal(): disables core dumps, and lets only root read this process's memory.
  */
 #include <errno.h>
 #include <node_api.h>
@@ -19,11 +19,11 @@
 #define SO_PEERGROUPS 59
 #endif
 
-/* To be freed. NULL, and a count of 0, when the kernel does not say, or there is no memory. */
+/* The caller frees the result. On failure the count is 0 and the result may be NULL. */
 static gid_t *groups_of(int fd, size_t *count)
 {
   socklen_t size = 0;
-  /* Without room for them it says how much they need. */
+  /* With no buffer, the call reports the required size. */
   if (getsockopt(fd, SOL_SOCKET, SO_PEERGROUPS, NULL, &size) != 0 && errno != ERANGE) return NULL;
   gid_t *groups = malloc(size + sizeof *groups);
   if (groups == NULL || getsockopt(fd, SOL_SOCKET, SO_PEERGROUPS, groups, &size) != 0) size = 0;
@@ -76,7 +76,7 @@ static napi_value lock(napi_env env, napi_callback_info info)
 static napi_value conceal(napi_env env, napi_callback_info info)
 {
   (void)env, (void)info;
-  /* Better than RLIMIT_CORE, which does not bind a program that core_pattern names. */
+  /* Better than RLIMIT_CORE, which is ignored when core_pattern pipes to a program. */
   prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);
   return NULL;
 }

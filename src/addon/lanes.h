@@ -1,6 +1,6 @@
 /*
- * Eight numbers of 64 bits side by side, and the few instructions of AVX-512 IFMA that montgomery.c needs. None takes a time
- * that depends on its operands. The tests have this file once more in plain C, for valgrind and for other processors.
+ * Vectors of eight 64-bit lanes, and the AVX-512 IFMA instructions that montgomery.c needs. All are
+ * constant-time. The tests have a plain C version of this file, for valgrind and for other processors.
  */
 #ifndef THSM_ADDON_LANES_H
 #define THSM_ADDON_LANES_H
@@ -9,13 +9,13 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* Only functions with this mark have these instructions: the addon loads on every processor. */
+/* Only functions with this attribute use these instructions, so the addon loads on every processor. */
 #define WITH_LANES __attribute__((target("avx512f,avx512ifma,bmi2")))
 #define OF_LANES static inline __attribute__((always_inline)) WITH_LANES
 
 typedef __m512i lanes;
 
-/* Also whether the kernel saves these registers. */
+/* Also checks that the kernel saves these registers. */
 static inline bool has_lanes(void)
 {
   __builtin_cpu_init();
@@ -32,15 +32,15 @@ OF_LANES lanes add(lanes a, lanes b) { return _mm512_add_epi64(a, b); }
 OF_LANES lanes both(lanes a, lanes b) { return _mm512_and_si512(a, b); }
 OF_LANES lanes beyond_digit(lanes a) { return _mm512_srli_epi64(a, 52); }
 
-/* sum + the lower, or the upper, 52 bits of a·b, of whose lanes the lower 52 bits count. */
+/* sum + the low or high 52 bits of a·b. Only the low 52 bits of each lane of a and b are used. */
 OF_LANES lanes add_low(lanes sum, lanes a, lanes b) { return _mm512_madd52lo_epu64(sum, a, b); }
 OF_LANES lanes add_high(lanes sum, lanes a, lanes b) { return _mm512_madd52hi_epu64(sum, a, b); }
 
-/* Each lane of `a` moves by one; the neighbour fills the one that gets free. */
+/* Shifts `a` by one lane, and fills the vacated lane from the neighbouring vector. */
 OF_LANES lanes down(lanes a, lanes above) { return _mm512_alignr_epi64(above, a, 1); }
 OF_LANES lanes up(lanes a, lanes below) { return _mm512_alignr_epi64(a, below, 7); }
 
-/* A bit for each lane, the first one's lowest. */
+/* One bit per lane, with lane 0 in the lowest bit. */
 OF_LANES uint8_t greater(lanes a, lanes b) { return _mm512_cmpgt_epu64_mask(a, b); }
 OF_LANES uint8_t equal(lanes a, lanes b) { return _mm512_cmpeq_epu64_mask(a, b); }
 OF_LANES lanes add_where(lanes a, uint8_t bits, lanes b) { return _mm512_mask_add_epi64(a, bits, a, b); }

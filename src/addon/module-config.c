@@ -1,6 +1,6 @@
 /*
- * moduleConfig() → {path, why} or {path, socket, tokens}: the PKCS#11 module's configuration, read by the module's own
- * code, so that who checks it hears what the module will say.
+ * moduleConfig() → {path, why} or {path, socket, tokens}: the PKCS#11 module's configuration. It uses the
+ * module's own parser, so a check gives the same result as the module.
  */
 #include "../pkcs11-bridge/module/config.h"
 

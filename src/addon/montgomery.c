@@ -1,10 +1,11 @@
 /*
- * Montgomery's multiplication with digits of 52 bits, eight to an instruction (Gueron and Krasnov, "Accelerating Big Integer
- * Arithmetic Using Intel IFMA Extensions", ARITH 2016). OpenSSL has that for the two halves of a whole RSA key only, and a
- * node knows no halves.
+ * Montgomery multiplication with 52-bit digits, eight per instruction (Gueron and Krasnov, "Accelerating Big
+ * Integer Arithmetic Using Intel IFMA Extensions", ARITH 2016). OpenSSL uses IFMA only for RSA with the CRT,
+ * which needs the primes, and a node does not have them.
  *
- * R is above 4N, so that factors below 2N have a product below 2N and nothing is ever subtracted. Windows are of one width,
- * and each reads the whole table. No branch and no address depends on base, exponent or modulus.
+ * R > 4N, so factors below 2N give a product below 2N and no conditional subtraction is needed. Windows have a
+ * fixed width, and each lookup reads the whole table. No branch or address depends on the base, exponent or
+ * modulus.
  */
 #include "montgomery.h"
 
@@ -19,7 +20,7 @@ static const uint64_t DIGIT = (UINT64_C(1) << DIGIT_BITS) - 1;
 
 __extension__ typedef unsigned __int128 wide;
 
-/* The lowest digit first. Zeros follow the highest, one at least. */
+/* Least significant digit first, followed by at least one zero digit. */
 struct number {
   _Alignas(64) uint64_t digit[MOST_DIGITS + WIDTH];
 };
@@ -28,17 +29,17 @@ struct modulus {
   struct number n;
   /* The same without its lowest digit. */
   struct number rest;
-  /* −1/N modulo a digit. */
+  /* −1/N mod 2^52. */
   uint64_t inverse;
   size_t digits;
 };
 
 #define EACH_VECTOR(v) _Pragma("GCC unroll 10") for (size_t v = 0; v < vectors; v++)
 
-/* Lanes of up to 61 bits become digits. */
+/* Normalises lanes of up to 61 bits into digits. */
 OF_LANES void carry_into(struct number *result, lanes *sum, size_t vectors)
 {
-  /* After one step a lane passes on 1 at most: by itself, or when it is all ones and gets one. */
+  /* After one step every carry is at most 1. A lane either generates it, or propagates it if it is all ones. */
   wide makes = 0, passes = 0;
   lanes below = all(0);
   EACH_VECTOR(v) {
@@ -56,9 +57,9 @@ OF_LANES void carry_into(struct number *result, lanes *sum, size_t vectors)
 }
 
 /*
- * a·b/R mod N, below 2N; `result` may be a factor. For each digit of b a multiple q of N makes the lowest digit of the sum 0,
- * which is dropped. All waits for q, so that lowest digit is followed in an ordinary register, where it is known sooner. A
- * lane gains four digits' worth a step: 2^61 at most.
+ * a·b/R mod N, below 2N. `result` may alias a factor. For each digit of b, adding q·N clears the sum's lowest
+ * digit, which is dropped. q is on the critical path, so that digit is tracked in a scalar register, where it
+ * is available sooner. A lane grows by four digits' worth per step, to at most 2^61.
  */
 OF_LANES void multiply_in(size_t vectors, struct number *result, const struct number *a, const struct number *b,
                           const struct modulus *m)
@@ -67,7 +68,7 @@ OF_LANES void multiply_in(size_t vectors, struct number *result, const struct nu
   EACH_VECTOR(v) sum[v] = add_low(all(0), load(a->digit + WIDTH * v), all(b->digit[0]));
   sum[vectors] = all(0);
   uint64_t lowest = first(sum[0]);
-  /* q stands at the top of its register, which cuts it to a digit and has the product's upper half where it is wanted. */
+  /* Keeping q in the top bits of its register truncates it to a digit, and aligns the product's high half. */
   const uint64_t inverse = m->inverse << (64 - DIGIT_BITS);
 
   for (size_t i = 0; i < m->digits; i++) {
@@ -96,7 +97,7 @@ WITH_LANES static void multiply(struct number *result, const struct number *a, c
   else multiply_in(MOST_VECTORS, result, a, b, m);
 }
 
-/* All ones if it is 0, else 0. The compiler is not to know that, or it might branch. */
+/* All ones if the value is 0, else 0. The asm barrier keeps the compiler from introducing a branch. */
 static uint64_t if_zero(uint64_t value)
 {
   uint64_t mask = ((value | (0 - value)) >> 63) - 1;
@@ -104,7 +105,7 @@ static uint64_t if_zero(uint64_t value)
   return mask;
 }
 
-/* By AND, not by a load under a mask, which a processor may leave out. */
+/* Selects with AND, because a processor may skip a masked load. */
 WITH_LANES static void pick(struct number *result, const struct number *table, size_t entries, uint64_t index, size_t digits)
 {
   uint64_t masks[1 << WIDEST_WINDOW];
@@ -117,7 +118,7 @@ WITH_LANES static void pick(struct number *result, const struct number *table, s
   explicit_bzero(masks, sizeof masks);
 }
 
-/* `count` bits of big-endian bytes, at most 52, from bit `from` upward. Zeros stand above them. */
+/* Reads `count` <= 52 bits of a big-endian number, from bit `from` upward. Bits beyond its end are 0. */
 static uint64_t bits_of(const uint8_t *bytes, size_t length, size_t from, size_t count)
 {
   uint64_t word = 0;
@@ -148,7 +149,7 @@ static void read_modulus(struct modulus *m, const uint8_t *bytes, size_t length)
   m->digits = montgomery_bits(length) / DIGIT_BITS;
   read_number(&m->n, bytes, length);
   memcpy(m->rest.digit, m->n.digit + 1, MOST_DIGITS * sizeof(uint64_t));
-  /* An odd number is its own inverse modulo 8, and each step of Newton's doubles the bits that are right. */
+  /* An odd number is its own inverse modulo 8, and each Newton step doubles the number of correct bits. */
   uint64_t inverse = m->n.digit[0];
   for (int bits = 3; bits < DIGIT_BITS; bits *= 2) inverse *= 2 - m->n.digit[0] * inverse;
   m->inverse = (0 - inverse) & DIGIT;
@@ -166,7 +167,7 @@ void montgomery_power(const struct power *task)
 {
   static const struct number one = {{1}};
   const size_t bits = 8 * task->exponent_length;
-  /* A public exponent is over before a large table has paid. */
+  /* A large table does not pay off for a short public exponent. */
   const size_t window = bits > 64 ? WIDEST_WINDOW : 2, entries = (size_t)1 << window;
   struct {
     struct modulus m;
@@ -194,7 +195,7 @@ void montgomery_power(const struct power *task)
   }
   multiply(&w.power, &w.power, &one, &w.m);
   write_number(task->number, task->length, &w.power, &w.m);
-  /* The last product is still in vector registers, which little else overwrites. A public one takes its place. */
+  /* Overwrite the secret product that is still in the vector registers with a public one. */
   multiply(&w.power, &one, &one, &w.m);
   explicit_bzero(&w, used);
 }

@@ -1,4 +1,4 @@
-/* base^exponent mod N by AVX-512 IFMA, in a time and with accesses to memory that depend on lengths alone. */
+/* base^exponent mod N with AVX-512 IFMA. Timing and memory accesses depend only on the lengths. */
 #ifndef THSM_ADDON_MONTGOMERY_H
 #define THSM_ADDON_MONTGOMERY_H
 
@@ -9,18 +9,18 @@
 /* Whether this processor has the instructions. Nothing else here may be called if not. */
 bool montgomery_is_possible(void);
 
-/* R is 2 to this power for a modulus of so many bytes; 0 for a length that is not served. */
+/* log2(R) for a modulus of `length` bytes, or 0 if that length is unsupported. */
 size_t montgomery_bits(size_t length);
 
 /* All numbers are big-endian. */
 struct power {
-  /* Of modulus, r_squared and number: one that is served. */
+  /* The length of modulus, r_squared and number. Must be a supported length. */
   size_t length;
   /* Odd. */
   const uint8_t *modulus;
   /* R² mod N. */
   const uint8_t *r_squared;
-  /* Of one byte at least. */
+  /* At least one byte. */
   const uint8_t *exponent;
   size_t exponent_length;
   /* The base, which the result overwrites. */

@@ -1,7 +1,7 @@
 /*
- * montgomery.c for JavaScript:
- *   montgomeryBits(length) → R is 2 to this power; 0 where this processor or this length is not served;
- *   power(modulus, rSquared, exponent, number) → whether number, a base, was overwritten with its power.
+ * JavaScript bindings of montgomery.c:
+ * montgomeryBits(length) → log2(R), or 0 if the processor or the length is unsupported;
+ * power(modulus, rSquared, exponent, number) → whether the base in `number` was replaced by its power.
  */
 #include "functions.h"
 #include "montgomery.h"
@@ -18,7 +18,7 @@ napi_value power_bits(napi_env env, napi_callback_info info)
   return napi_create_uint32(env, (uint32_t)served_bits(length), &result) == napi_ok ? result : NULL;
 }
 
-/* How many there are: 0 of what is no Uint8Array. */
+/* Returns the length, or 0 if the value is not a Uint8Array. */
 static size_t bytes_of(napi_env env, napi_value value, uint8_t **bytes)
 {
   napi_typedarray_type type;

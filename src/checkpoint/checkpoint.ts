@@ -1,6 +1,6 @@
 /**
- * @module Checkpoints, as C2SP has them (c2sp.org/tlog-checkpoint): how many requests THSM_REQ held, and the
- * Merkle root over all of them. A node signs it with its identity key.
+ * @module Checkpoints in the C2SP format (c2sp.org/tlog-checkpoint): the number of requests in THSM_REQ, and
+ * their Merkle root. A node signs a checkpoint with its identity key.
  */
 import { createHash, createPublicKey, verify } from "node:crypto";
 import { HsmError } from "../errors.js";
@@ -26,15 +26,15 @@ export function leafOfMessage(hash: string): Buffer {
   return leafHash(Buffer.from(hash, "hex"));
 }
 
-/** The leaf of a sequence number that holds no message of ours, or nothing that can be read. */
+/** The leaf for a sequence number whose message is missing, foreign or unreadable. */
 export const leafOfNothing: Buffer = leafHash(Buffer.alloc(0));
 
-/** What is signed. */
+/** The text that is signed. */
 export function checkpointText({ origin, size, root }: Checkpoint): string {
   return `${origin}\n${size}\n${Buffer.from(root).toString("base64")}\n`;
 }
 
-/** SHA-256 of what is signed, lower-case hex. */
+/** SHA-256 of the signed text, in lower-case hex. */
 export function checkpointDigest(checkpoint: Checkpoint): string {
   return createHash("sha256").update(checkpointText(checkpoint)).digest("hex");
 }
@@ -63,7 +63,7 @@ export function clusterNoteKey(clusterName: string, keyId: string, der: Uint8Arr
   return { name: `${clusterName}/${keyId}`, type: "rsaSha256", publicKey: der };
 }
 
-/** The ids of keys by which the cluster says to have signed. */
+/** The ids of the cluster keys that the note's signature lines name. The signatures are not verified. */
 export function keysNamedIn({ signatures }: Note, clusterName: string): string[] {
   return signatures
     .filter(({ name }) => name.startsWith(`${clusterName}/`))
@@ -75,7 +75,7 @@ export function signCheckpoint(text: string, noteKey: NoteKey, key: IdentityKey)
   return signatureOf(noteKey, key.sign(Buffer.from(text, "utf8")));
 }
 
-/** Whether one of the note's lines is by this key, and right. */
+/** Whether the note has a valid signature by this key. */
 export function isSignedBy({ text, signatures }: Note, key: NoteKey): boolean {
   const keyHash = noteKeyHash(key);
   const own = signatures.filter((one) => one.name === key.name && one.keyHash === keyHash);
@@ -90,5 +90,5 @@ export function isSignedBy({ text, signatures }: Note, key: NoteKey): boolean {
   return own.some(({ signature }) => verify(algorithm, bytes, publicKey, signature));
 }
 
-// RFC 8410: the fixed DER that stands before a raw Ed25519 key.
+// RFC 8410: the fixed DER prefix of a raw Ed25519 key.
 const ed25519Prefix = Buffer.from("302a300506032b6570032100", "hex");

@@ -1,6 +1,6 @@
 /**
- * @module The Merkle tree of RFC 6962, section 2.1: its root, growing leaf by leaf, and proofs that a leaf is
- * in it and that one tree continues another. Pure; leaves come as their hashes.
+ * @module The Merkle tree of RFC 6962, section 2.1: incremental roots, inclusion proofs and consistency
+ * proofs. Leaves are passed as their hashes.
  */
 import { createHash } from "node:crypto";
 import { HsmError } from "../errors.js";
@@ -9,7 +9,7 @@ export const hashLength = 32;
 const leafPrefix = Buffer.of(0);
 const nodePrefix = Buffer.of(1);
 
-/** Where the hash of leaf `index` (from 0) is. */
+/** Returns the hash of leaf `index`, counted from 0. */
 export type LeafHashes = (index: number) => Uint8Array;
 
 export function leafHash(entry: Uint8Array): Buffer {
@@ -20,13 +20,16 @@ function nodeHash(left: Uint8Array, right: Uint8Array): Buffer {
   return createHash("sha256").update(nodePrefix).update(left).update(right).digest();
 }
 
-/** A tree that only grows: what is kept are the roots of its full subtrees, one for each 1 in `size`. */
+/** An append-only tree. It stores only the roots of its full subtrees, one for each set bit of `size`. */
 export class GrowingTree {
   #size: number;
   /** The largest subtree first. */
   readonly #subtrees: Buffer[];
 
-  /** Empty, or as `size` and `subtrees` of another one. @throws HsmError `ERR_INVALID_ARGUMENT` */
+  /**
+   * An empty tree, or one restored from `size` and `subtrees`.
+   * @throws HsmError `ERR_INVALID_ARGUMENT`
+   */
   constructor(size = 0, subtrees: readonly Uint8Array[] = []) {
     const isWhole = Number.isSafeInteger(size) && size >= 0 && onesOf(size) === subtrees.length;
     if (!isWhole || subtrees.some(({ length }) => length !== hashLength)) {
@@ -47,7 +50,7 @@ export class GrowingTree {
     return this.#subtrees;
   }
 
-  /** The leaf, `count` times: of many that are the same, whole subtrees. */
+  /** Appends the leaf `count` times. Repeated leaves are added as whole subtrees. */
   append(leaf: Uint8Array, count = 1): void {
     for (let rest = count; rest > 0;) {
       let subtree: Buffer = Buffer.from(leaf);
@@ -64,7 +67,7 @@ export class GrowingTree {
     }
   }
 
-  /** Of the empty tree: the hash of nothing. */
+  /** The root of the empty tree is the hash of the empty string. */
   root(): Buffer {
     const [last, ...larger] = this.#subtrees.toReversed();
     if (last === undefined) return createHash("sha256").digest();
@@ -164,7 +167,7 @@ function splitOf(size: number): number {
   return split;
 }
 
-// Not by bit operators: those end at 32 bits.
+// Bit operators would truncate to 32 bits.
 function half(value: number): number {
   return Math.floor(value / 2);
 }

@@ -1,6 +1,6 @@
 /**
- * @module Signed notes, as C2SP has them (c2sp.org/signed-note): a text for people, and below it one line for
- * each signature. A line names its key and tells four bytes of the key's hash.
+ * @module Signed notes in the C2SP format (c2sp.org/signed-note): a readable text, followed by one line per
+ * signature. Each line has the key's name and four bytes of its hash.
  */
 import { createHash } from "node:crypto";
 import { HsmError } from "../errors.js";
@@ -9,7 +9,7 @@ import { HsmError } from "../errors.js";
 export type SignatureType = "ed25519" | "rsaSha256";
 const signatureTypes: Readonly<Record<SignatureType, Buffer>> = {
   ed25519: Buffer.of(1),
-  /** No type of C2SP's: 0xff, then a name. The key is the DER of its SubjectPublicKeyInfo. */
+  /** Not a registered C2SP type, hence 0xff and a name. The key is a DER SubjectPublicKeyInfo. */
   rsaSha256: Buffer.concat([Buffer.of(0xff), Buffer.from("thsm/v1 rsa-pkcs1v15-sha256")]),
 };
 
@@ -28,7 +28,7 @@ export interface NoteSignature {
 }
 
 export interface Note {
-  /** Ends with a line feed. What is signed are these bytes. */
+  /** The signed text. It ends with a line feed. */
   readonly text: string;
   readonly signatures: readonly NoteSignature[];
 }

@@ -1,12 +1,12 @@
-/** @module DNSKEY records (RFC 4034 §2.1), and the tags that signatures name their keys by. */
+/** @module DNSKEY records (RFC 4034 §2.1), their key tags and their DS records. */
 import { createHash } from "node:crypto";
 import { absolute, wireOf } from "./names.js";
 
 export interface Dnskey {
-  /** 256 for a ZSK, 257 for a KSK; 128 more for one that is revoked. */
+  /** 256 for a ZSK, 257 for a KSK, plus 128 if revoked. */
   readonly flags: number;
   readonly algorithm: number;
-  /** As its algorithm's standard writes the public key. */
+  /** The public key in its algorithm's DNSKEY encoding. */
   readonly key: Uint8Array;
 }
 
@@ -39,7 +39,7 @@ export function keyTagOf(dnskey: Dnskey): number {
   return keyTagOfData(dataOf(dnskey));
 }
 
-/** The DS record that its zone's parent has of it (RFC 4509: SHA-256), as master files write it. */
+/** The key's DS record with SHA-256 (RFC 4509), in master file format. */
 export function dsOf(zone: string, dnskey: Dnskey): string {
   const digest = createHash("sha256").update(wireOf(zone)).update(dataOf(dnskey)).digest("hex");
   const owner = absolute(zone, ".");
@@ -56,7 +56,7 @@ export function rsaKeyData(publicExponent: Uint8Array, modulus: Uint8Array): Uin
   return Buffer.concat([Uint8Array.of(publicExponent.length), publicExponent, modulus]);
 }
 
-/** Of a record's data in wire form: RFC 4034, appendix B. */
+/** The key tag of a DNSKEY's RDATA (RFC 4034, appendix B). */
 export function keyTagOfData(data: Buffer): number {
   let sum = 0;
   for (const [index, byte] of data.entries()) sum += index % 2 === 0 ? byte << 8 : byte;

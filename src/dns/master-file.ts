@@ -1,7 +1,6 @@
 /**
- * @module DNS master files (RFC 1035 §5, RFC 4034 §3.2) as signers and people write them: entries over several lines
- * in parentheses, quoted strings, comments, $ORIGIN and $TTL, names below the origin, data as bytes (RFC 3597).
- * Taken is what BIND or Knot take.
+ * @module Parses DNS master files (RFC 1035 §5, RFC 4034 §3.2), in the syntax that BIND or Knot accepts:
+ * multi-line entries, quoted strings, comments, $ORIGIN, $TTL, relative names and generic RDATA (RFC 3597).
  */
 import { HsmError } from "../errors.js";
 import { keyTagOfData } from "./dnskey.js";
@@ -15,7 +14,7 @@ export interface ZoneRecord {
   /** In its usual spelling. */
   readonly type: string;
   readonly data: readonly string[];
-  /** In which relative names of the data are. */
+  /** The origin for relative names in `data`. */
   readonly origin: string;
 }
 
@@ -30,11 +29,11 @@ export interface Rrsig {
   /** YYYYMMDDHHmmSS, as all programs write it. */
   readonly inception: string;
   readonly expiration: string;
-  /** base64url, as the log has it. */
+  /** base64url, as in the audit log. */
   readonly signature: string;
 }
 
-/** A key of a DNSKEY record, if it is of a kind that the cluster has. */
+/** The key in a DNSKEY record of a supported algorithm. */
 export interface ZoneKey {
   readonly owner: string;
   readonly flags: number;
@@ -52,12 +51,12 @@ const curves: ReadonlyMap<number, number> = new Map([
   [15, 32],
 ]);
 
-/** Whether a cluster can have made a signature by this algorithm of DNSSEC. */
+/** Whether a cluster can sign with this DNSSEC algorithm. */
 export function isOurs(algorithm: number): boolean {
   return rsaAlgorithms.has(algorithm) || curves.has(algorithm);
 }
 
-/** A DNSKEY set of a thousand keys is far below it; what is above is no master file. */
+/** Far more than any real entry needs. */
 const maxEntryBytes = 1 << 20;
 /** A name has at most 255 bytes, each written with up to four characters. */
 const maxNameCharacters = 1020;
@@ -67,7 +66,7 @@ const typeForm = /^[A-Z][A-Z0-9-]{0,30}$/i;
 
 /**
  * The records of a master file, in order.
- * @throws HsmError `ERR_INVALID_ARGUMENT`, with the line, for what is no master file
+ * @throws HsmError `ERR_INVALID_ARGUMENT`, with the line number, for a syntax error
  */
 export async function* zoneRecords(
   lines: Iterable<string> | AsyncIterable<string>,
@@ -196,7 +195,7 @@ function keyInWire({ line, data }: ZoneRecord): Buffer {
   return Buffer.concat([head, bytesOf(data.slice(3), line)]);
 }
 
-/** Data that is written as bytes, `\\# 4 C0000201`; undefined for data in its type's own form. */
+/** Decodes generic RDATA, such as `\# 4 C0000201`. Undefined if the record uses its type's own syntax. */
 function rawData({ line, data }: ZoneRecord): Buffer | undefined {
   const [mark, length = "", ...parts] = data;
   if (mark !== "\\#") return undefined;
@@ -267,7 +266,7 @@ function recordOf(
   if (hasOwner && first.startsWith("$")) {
     const directive = first.toUpperCase();
     if (directive === "$ORIGIN") state.origin = nameOf(tokens[1] ?? "@", state.origin, line);
-    // What is included or generated would be missing without a word.
+    // Skipping $INCLUDE or $GENERATE would silently omit records.
     else if (directive !== "$TTL" && directive !== "$DATE")
       throw malformed(
         line,
@@ -336,7 +335,7 @@ function dateOf(seconds: number): string {
 
 function bytesOf(parts: readonly string[], line: number): Buffer {
   const text = parts.join("");
-  // Bits behind the last byte are let pass, as by resolvers: they are not the signature.
+  // Like resolvers, ignore the bits after the last byte: they are not part of the signature.
   const isBase64 = text.length % 4 === 0 && /^[A-Za-z0-9+/]+={0,2}$/.test(text);
   if (isBase64) return Buffer.from(text, "base64");
   throw malformed(line, "expected base64");

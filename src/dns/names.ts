@@ -1,10 +1,10 @@
 /**
- * @module Names of the DNS in one spelling: of domains (RFC 1035 §5.1, RFC 4343), of record types (IANA's registry,
- * RFC 3597 §5) and of DNSSEC's algorithms (RFC 4034, appendix A). Each may be written in several ways, and a signature in
- * another spelling must not escape who looks for it.
+ * @module Canonical forms of domain names (RFC 1035 §5.1, RFC 4343), record types (IANA's registry, RFC 3597
+ * §5) and DNSSEC algorithms (RFC 4034, appendix A). Each has several spellings, and none of them may hide a
+ * signature from an audit.
  */
 
-/** Characters that mean something in a master file, where they are a label's own. */
+/** Characters that are special in a master file, and must be escaped within a label. */
 const special = /["().;\\@$]/;
 
 /** A name with its origin, lower-case, absolute, and escaped only where it must be. */
@@ -32,7 +32,7 @@ function labelsOf(name: string): string[] {
   return labels;
 }
 
-/** Case is one of ASCII's letters only (RFC 4343). */
+/** Only ASCII letters are case-insensitive (RFC 4343). */
 function labelText(character: string): string {
   if (character >= "A" && character <= "Z") return character.toLowerCase();
   if (special.test(character)) return `\\${character}`;
@@ -45,7 +45,7 @@ function labelText(character: string): string {
 /** In wire form (RFC 1035 §2.3.4). */
 export const maxNameBytes = 255;
 
-/** A name in a record's wire form, from `at` on, and where it ends; undefined for bytes that are none. */
+/** Reads the wire-format name at `at`, and returns it with its end offset. Undefined if it is malformed. */
 export function nameInWire(data: Buffer, at: number): { name: string; end: number } | undefined {
   const end = nameEnd(data, at);
   if (end === undefined || end - at > maxNameBytes) return undefined;
@@ -59,7 +59,10 @@ export function nameInWire(data: Buffer, at: number): { name: string; end: numbe
   return { name: name === "" ? "." : name, end };
 }
 
-/** Where the labels that begin at `at` end, whatever their total length; undefined if the bytes are no labels. */
+/**
+ * The end offset of the labels at `at`, without a limit on their total length. Undefined if they are
+ * malformed.
+ */
 export function nameEnd(data: Buffer, at: number): number | undefined {
   for (let next = at; next < data.length;) {
     const length = data[next] ?? 0;
@@ -71,7 +74,7 @@ export function nameEnd(data: Buffer, at: number): number | undefined {
   return undefined;
 }
 
-/** The other way: a domain's name in wire form, lower-case. */
+/** A domain name in lower-case wire format. */
 export function wireOf(name: string): Buffer {
   const labels = labelsOf(absolute(name, ".")).filter((label) => label !== "");
   const bytes = labels.map((label) =>
@@ -110,7 +113,7 @@ export function typeOf(number: number): string {
   return types.get(number) ?? `TYPE${number}`;
 }
 
-/** By number: the registry's name first, and what programs write besides. */
+/** The IANA mnemonic first, then the aliases that programs use. */
 const algorithms: ReadonlyMap<number, readonly string[]> = new Map([
   [1, ["RSAMD5"]],
   [2, ["DH"]],
@@ -132,7 +135,7 @@ const algorithms: ReadonlyMap<number, readonly string[]> = new Map([
   [254, ["PRIVATEOID"]],
 ]);
 
-/** Its number, also where its name is written; undefined for neither. */
+/** Parses an algorithm's number or mnemonic. Undefined if the text is neither. */
 export function algorithmNumber(text: string): number | undefined {
   if (/^\d{1,3}$/.test(text)) return Number(text) <= 255 ? Number(text) : undefined;
   const name = text.toUpperCase();

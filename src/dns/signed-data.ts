@@ -1,6 +1,6 @@
 /**
- * @module What an RRSIG signs (RFC 4034 §3.1.8.1): its own data without the signature, then a record set in canonical form.
- * Ed25519 gets all of it to sign, so a signer can see what it is.
+ * @module Checks the data that an RRSIG signs (RFC 4034 §3.1.8.1): its RDATA without the signature, then a
+ * canonical RRset. Ed25519 signs the whole message, so a node can inspect it.
  */
 import { maxNameBytes, nameEnd, nameInWire } from "./names.js";
 
@@ -25,7 +25,7 @@ const typeRanges = [
 export type ZoneRules = "current" | "0.2.0";
 
 /**
- * What the bytes are if they are not an RRset that a key may sign for the zone. Undefined for such an RRset.
+ * Describes why the bytes are not an RRset that a key may sign for the zone, or returns undefined if they are.
  * Runs on the main thread before any rate limit, so its time must be linear in the input.
  */
 export function recordSetFault(
@@ -53,7 +53,7 @@ export function recordSetFault(
       data.readUInt32BE(end + 4) === ttl;
     if (!isOfSet) return "a list of records that do not form one RRset";
     const record = data.subarray(end + fieldsLength, at);
-    // Each once, and in order: another one has another signature.
+    // Canonical order, without duplicates. Any other order would have a different signature.
     if (before !== undefined && before.compare(record) >= 0)
       return "an RRset that is not in canonical order";
     owner = own;
@@ -70,7 +70,7 @@ export function recordSetFault(
   return isKnownType ? undefined : `an RRset of the unassigned type ${type}`;
 }
 
-/** How many labels a name has as an RRSIG counts them: no `*` in front. Undefined for one that is not in the zone. */
+/** The label count as in an RRSIG, without a leading `*`. Undefined if the name is outside the zone. */
 function labelsAbove(name: Buffer, zone: Buffer): number | undefined {
   const wanted = lowerCase(zone);
   const isWildcard = name[0] === 1 && name[1] === 0x2a;
@@ -83,7 +83,7 @@ function labelsAbove(name: Buffer, zone: Buffer): number | undefined {
   }
 }
 
-/** A label's length is below 64, and so no letter. */
+/** Length bytes are below 64, so they are never mistaken for letters. */
 function lowerCase(name: Buffer): Buffer {
   return Buffer.from(name.map((byte) => (byte >= 0x41 && byte <= 0x5a ? byte + 0x20 : byte)));
 }

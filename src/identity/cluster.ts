@@ -1,6 +1,6 @@
 /**
- * @module cluster.toml: who is who. The only source of public keys; whatever is signed by another
- * key is nobody's. Contains no secret and is the same on every machine of a cluster.
+ * @module Parses cluster.toml, the list of members and the only source of trusted public keys. The file
+ * contains no secrets and is the same on every machine of a cluster.
  */
 import { dirname, resolve } from "node:path";
 import { HsmError, reasonOf } from "../errors.js";
@@ -25,14 +25,14 @@ import { parseToml, readSettings, settingsError } from "./settings-file.js";
 export const roles = ["node", "client", "operator", "auditor"] as const;
 export type Role = (typeof roles)[number];
 
-/** Somebody who signs messages, or at least logs in. */
+/** A party that logs in to NATS, and may sign messages. */
 export interface Member {
   readonly role: Role;
   readonly name: string;
   readonly identity: IdentityPublicKey;
   /** Public NKey of its NATS login. */
   readonly login: string;
-  /** A node or client that is gone for good. Keys and messages of its time name it; nothing new does. */
+  /** The node or client was permanently removed. Only older keys and messages may refer to it. */
   readonly retired: boolean;
 }
 
@@ -116,7 +116,7 @@ export class NodeEntry extends MemberEntry {
   readonly retired?: boolean;
 }
 
-/** Errors name the class. */
+/** A separate class, because validation errors include the class name. */
 class ClientEntry extends NodeEntry {}
 
 export class TokenEntry {
@@ -154,7 +154,7 @@ export class Cluster {
       ),
     );
     const parties = this.parties.length;
-    // One alone would hold the whole key.
+    // A single node would hold the whole key.
     if (parties < 2 || parties > maxParties) {
       throw new HsmError(
         "ERR_INVALID_CONFIG",
@@ -164,7 +164,7 @@ export class Cluster {
     this.tokens = file.token.map((entry, index) =>
       at(`token ${index + 1}`, () => validated(TokenEntry, entry, "ERR_INVALID_CONFIG")),
     );
-    // Across roles: a name is also a member's private inbox on the bus.
+    // Unique across roles, because the name also identifies the member's private NATS inbox.
     requireDistinct(this.members.map(({ name }) => `member name ${name}`));
     requireDistinct(this.members.map(({ login }) => `login ${login}`));
     requireDistinct(this.tokens.map(({ name }) => `token ${name}`));
@@ -179,7 +179,7 @@ export class Cluster {
     }
     const identities = new Set(this.members.map(({ identity }) => identity.text));
     for (const { role, name, login } of this.members) {
-      // Whoever runs the NATS server chooses what a login signs: then it could choose messages.
+      // The NATS server chooses what a login key signs, so with a shared key it could forge messages.
       if (identities.has(toBase64url(nkeyBytes(login)))) {
         throw new HsmError(
           "ERR_INVALID_CONFIG",
@@ -200,8 +200,8 @@ export class Cluster {
   }
 
   /**
-   * A member's files for TLS; undefined when the servers, on loopback addresses, speak none.
-   * @throws HsmError `ERR_INVALID_CONFIG` when one of them is missing that is needed
+   * A member's TLS files. Undefined if the servers are on loopback addresses and do not use TLS.
+   * @throws HsmError `ERR_INVALID_CONFIG` if a required setting is missing
    */
   tlsOf(own: {
     readonly tlsCert?: string | undefined;
@@ -228,7 +228,7 @@ export class Cluster {
     return this.#byKeyId.get(keyId);
   }
 
-  /** Nodes in the order of the file, those that are retired too: older keys name them. */
+  /** All nodes in file order, including retired ones, to which older keys refer. */
   get nodes(): readonly Member[] {
     return this.members.filter((one) => one.role === "node");
   }
@@ -248,12 +248,15 @@ export class Cluster {
   }
 }
 
-/** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` naming the file and what is wrong in it, or with it. */
+/** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE`, naming the file and the problem */
 export async function readCluster(path: string): Promise<Cluster> {
   return parseCluster(await readSettings(path).catch((cause) => refuse(path, cause)), path);
 }
 
-/** What stands, or will stand, in the file `path`. @throws as `readCluster` */
+/**
+ * Parses `text` as the content of `path`, which need not exist yet.
+ * @throws as `readCluster`
+ */
 export function parseCluster(text: string, path: string): Cluster {
   try {
     return new Cluster(
@@ -269,7 +272,7 @@ function refuse(path: string, cause: unknown): never {
   throw settingsError(path, cause);
 }
 
-/** What goes over a network is encrypted, to a server that shows who it is. */
+/** Traffic that leaves the machine must be encrypted, and the server authenticated. */
 function requireEncryption(server: string): void {
   const { protocol, hostname } = new URL(server);
   if (protocol === "tls:" || isLoopback(hostname)) return;
@@ -279,7 +282,7 @@ function requireEncryption(server: string): void {
   );
 }
 
-/** Says which of many entries is wrong. */
+/** Prefixes errors with the entry's position. */
 function at<T>(place: string, read: () => T): T {
   try {
     return read();

@@ -1,6 +1,7 @@
 /**
- * @module A node's own console: what the node shows there, and its operator's word on it. Both are files in the node's
- * data directory, which nobody but its user and root can write: no message, login or certificate does the same.
+ * @module A node's console: the redeal requests that the node displays, and its administrator's verdicts. Both
+ * are files in the data directory, which only the node's user and root can write, so no message, login or
+ * certificate can approve a redeal.
  */
 import { createHash } from "node:crypto";
 import { mkdir, readdir } from "node:fs/promises";
@@ -29,35 +30,35 @@ import {
 } from "./secret-file.js";
 import { IsPath, readConfig } from "./settings-file.js";
 
-/** What the operator of a node is asked: whether it gives its share of a key to be dealt anew. */
+/** A redeal request, for which the node's administrator is asked to release the node's key share. */
 export class ShownRedeal {
-  /** Names the wish, with all that stands here. */
+  /** Identifies the request, and covers all fields below. */
   @Matches(/^[0-9a-f]{64}$/) readonly hash!: string;
   @IsString() readonly key!: string;
   @IsString() readonly label!: string;
   @IsString() readonly token!: string;
-  /** Who wishes it, and deals. */
+  /** The client that requests the redeal and acts as the dealer. */
   @IsString() readonly client!: string;
   @IsString() readonly reason!: string;
   @IsString() readonly expires!: string;
   @IsInt() readonly threshold!: number;
   @IsInt() readonly nextThreshold!: number;
-  /** Nodes that have a share now, and those that shall have one. */
+  /** The current holders, and the holders after the redeal. */
   @IsString({ each: true }) readonly holders!: string[];
   @IsString({ each: true }) readonly next!: string[];
-  /** The identity of each of `next`, as `fingerprintOf` has it. */
+  /** The `identityFingerprint` of each node in `next`. */
   @IsString({ each: true }) readonly fingerprints!: string[];
-  /** Holders whose shares nobody can erase any more. */
+  /** Lost holders, whose shares can no longer be erased. */
   @IsString({ each: true }) readonly lost!: string[];
-  /** How many holders have to approve, and who has. */
+  /** The number of approvals needed, and the holders that have approved. */
   @IsInt() readonly needed!: number;
   @IsString({ each: true }) readonly approved!: string[];
-  /** Who opens the key together with others, by name and fingerprint, and how many it takes; absent without custodians. */
+  /** The custodians' names and fingerprints, and the custodian threshold. Absent if the key has no custodians. */
   @IsOptional() @IsString({ each: true }) readonly custodians?: string[];
   @IsOptional() @IsInt() readonly opening?: number;
   /** The clients that may sign from then on. Absent if that does not change. */
   @IsOptional() @IsString({ each: true }) readonly clients?: string[];
-  /** It comes out of their backup: no holder is asked. */
+  /** The key is restored from the custodians' backup, so no holder is asked. */
   @IsOptional() @IsBoolean() readonly isRestore?: boolean;
 }
 
@@ -94,7 +95,7 @@ export function approvalFingerprint(hashes: readonly string[]): string {
   return inGroups(createHash("sha256").update(text).digest("hex"));
 }
 
-/** The console as its node has it. */
+/** The node's side of the console. */
 export class NodeConsole {
   readonly #directory: string;
   #shown = "";
@@ -106,12 +107,12 @@ export class NodeConsole {
   static async open(dataDir: string): Promise<NodeConsole> {
     const directory = join(dataDir, "console");
     await mkdir(directory, { recursive: true, mode: 0o700 });
-    // Its operator may be writing a verdict just now.
+    // Only the state file's drafts: the administrator may be writing a verdict right now.
     await eraseDrafts(directory, stateFile);
     return new NodeConsole(directory);
   }
 
-  /** Writes only what is new. */
+  /** Skips the write if the state is unchanged. */
   async show(state: ConsoleState): Promise<void> {
     const text = `${JSON.stringify({ version: 1, ...state }, undefined, 2)}\n`;
     if (text === this.#shown) return;
@@ -120,8 +121,8 @@ export class NodeConsole {
   }
 
   /**
-   * What the operator has said, by the hash of what it is about.
-   * @throws HsmError `ERR_UNTRUSTED_FILE` when somebody else may have said it
+   * The administrator's verdicts, by request hash.
+   * @throws HsmError `ERR_UNTRUSTED_FILE` if another user could have written one
    */
   async verdicts(): Promise<ReadonlyMap<string, ConsoleVerdict>> {
     const names = (await readdir(this.#directory)).filter((name) => verdictFile.test(name));
@@ -138,12 +139,12 @@ export class NodeConsole {
   }
 }
 
-/** What a node's administrator needs of node.toml. */
+/** The part of node.toml that the administrator's commands need. */
 export class NodePlace {
   @IsPath() readonly dataDir!: string;
 }
 
-/** The console as its operator has it, by the node's node.toml. */
+/** The administrator's side of the console, located through node.toml. */
 export class OperatorConsole {
   readonly #directory: string;
 
@@ -157,7 +158,7 @@ export class OperatorConsole {
     return new OperatorConsole(join(dataDir, "console"));
   }
 
-  /** @throws HsmError `ERR_INVALID_CONFIG` when no node has shown anything here, or this user may not see it */
+  /** @throws HsmError `ERR_INVALID_CONFIG` if the node has not written its state, or this user cannot read it */
   async state(): Promise<ConsoleState> {
     const path = join(this.#directory, stateFile);
     let bytes;
@@ -178,15 +179,15 @@ export class OperatorConsole {
     };
   }
 
-  /** @throws HsmError `ERR_UNTRUSTED_FILE` where others could say it, too */
+  /** @throws HsmError `ERR_UNTRUSTED_FILE` if other users could also write a verdict */
   async say(hash: string, verdict: ConsoleVerdict): Promise<void> {
     await requireSafeDirectory(this.#directory);
-    // Root says it for the node's user, who must be able to read it.
+    // If root writes the verdict, the node's user must still be able to read it.
     const like = join(this.#directory, stateFile);
     await writeSecretFile(join(this.#directory, hash), `${verdict}\n`, like);
   }
 
-  /** Whether the node has not yet taken note of the end of what was said. */
+  /** Whether the verdict is still there. The node removes it once the request has ended. */
   async has(hash: string): Promise<boolean> {
     try {
       return (await readdir(this.#directory)).includes(hash);

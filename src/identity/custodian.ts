@@ -1,46 +1,49 @@
 /**
- * @module Custodians: people who can open a key's backup together. They are no members, and never speak to NATS; what
- * one of them says is a signature that others carry.
+ * @module Custodians: people who can jointly open a key's backup. They are not members and never connect to
+ * NATS, so others relay their signed approvals.
  */
 import { createHash } from "node:crypto";
 import { fromBase64url, fromHex, toBase64url } from "../util/encoding.js";
 import { IdentityPublicKey } from "./identity-key.js";
 
-/** Most of them for a key. */
+/** The limit per key. */
 export const maxCustodians = 16;
 
 export interface Custodian {
   readonly name: string;
-  /** base64url of 64 bytes: the Ed25519 key that his word is signed with, then the X25519 key that his parts are sealed to. */
+  /**
+   * base64url of 64 bytes: the Ed25519 key that verifies approvals, then the X25519 key to which parts are
+   * sealed.
+   */
   readonly key: string;
 }
 
-/** Canonical: no bit is set that decodes to nothing. */
+/** Canonical base64url: the unused trailing bits are 0. */
 export const custodianKey: RegExp = /^[A-Za-z0-9_-]{85}[AQgw]$/;
 const keyLength = 32;
 
-/** Of the key that his parts are sealed to, base64url. */
+/** The custodian's X25519 key, in base64url. */
 export function sealingKeyOf({ key }: Custodian): string {
   return toBase64url(fromBase64url(key, "key").subarray(keyLength));
 }
 
-/** Each of his two keys, to see whether two people have one in common. */
+/** The custodian's two keys, for detecting a key that two custodians have in common. */
 export function keysOf({ key }: Pick<Custodian, "key">): string[] {
   const bytes = fromBase64url(key, "key");
   return [bytes.subarray(0, keyLength), bytes.subarray(keyLength)].map(toBase64url);
 }
 
-/** For two people to compare: SHA-256 of his public keys, in groups. */
+/** SHA-256 of the custodian's public keys, grouped for people to compare. */
 export function custodianFingerprint({ key }: Pick<Custodian, "key">): string {
   return inGroups(createHash("sha256").update(fromBase64url(key, "key")).digest("hex"));
 }
 
-/** For a list. His name may have had another key before, and anybody can take it. */
+/** Includes the fingerprint, because a name can be reused with another key, by anyone. */
 export function custodianText(one: Custodian): string {
   return `${one.name} (${shortened(custodianFingerprint(one))})`;
 }
 
-/** Who can open something together. */
+/** Describes a custodian set and its threshold. */
 export function guardText(guard: {
   readonly custodians: readonly Custodian[];
   readonly opening: number;
@@ -48,22 +51,25 @@ export function guardText(guard: {
   return `any ${guard.opening} of ${guard.custodians.map(custodianText).join(", ")}`;
 }
 
-/** The first half of a fingerprint: so much nobody makes another one for. */
+/** The first half of a fingerprint (64 bits), which is still impractical to match with another key. */
 export function shortened(fingerprint: string): string {
   return fingerprint.slice(0, 19);
 }
 
-/** The first 32 of a hash' digits, so that two people can compare them. */
+/** The first 32 hex digits in groups of four, for people to compare. */
 export function inGroups(hex: string): string {
   return (hex.slice(0, 32).match(/.{4}/g) ?? []).join(" ");
 }
 
-/** What a custodian signs when he gives his part of a key: the hash of the wish to restore it, and so all that it says. */
+/**
+ * The bytes that a custodian signs to approve a restore. They cover the request's hash, and so all its
+ * content.
+ */
 export function custodianWord(wish: string): Uint8Array {
   return Buffer.concat([Buffer.from("thsm custodian v1\0"), fromHex(wish, "wish")]);
 }
 
-/** Whether he has signed these bytes. `signature`: base64url of 64 bytes. */
+/** Verifies a custodian's signature. `signature`: base64url of 64 bytes. */
 export function hasSigned(
   { key }: Pick<Custodian, "key">,
   bytes: Uint8Array,

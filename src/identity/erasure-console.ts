@@ -19,7 +19,7 @@ export type ErasureCause = (typeof causes)[number];
 
 export class KeptShare {
   @Matches(/^[0-9a-f]{32}$/) readonly key!: string;
-  /** Hash of its dealing. Empty for a first dealing that is not on record. */
+  /** Hash of its dealing. Empty for a first dealing that is not recorded. */
   @IsString() readonly dealing!: string;
   @IsIn(causes) readonly cause!: ErasureCause;
   /** Names the cause. An order applies only while the cause is the same. */

@@ -1,7 +1,7 @@
 /**
- * @module The file that an identity key rests in: JSON, mode 0600. A node's seed lies in it as it
- * is (the node must start without a person); a client's is encrypted under the PIN, so that a
- * login really unlocks the right to sign, and once more under a recovery code that is kept elsewhere.
+ * @module The identity key's file: JSON, mode 0600. A node's seed is stored unencrypted, because a node starts
+ * unattended. A client's seed is encrypted under the PIN, so signing really requires a login, and also under a
+ * recovery code that is kept elsewhere.
  */
 import { randomBytes } from "node:crypto";
 import { asHsmError, HsmError } from "../errors.js";
@@ -23,7 +23,7 @@ class IdentityFileContent {
   @IsIn(["none", "pin"]) readonly protection!: string;
   /** "none": the seed. "pin": AES-256-GCM ciphertext and tag. base64url. */
   @Matches(/^[\w-]{43}$|^[\w-]{64}$/) readonly secret!: string;
-  // The rest exactly with a PIN: 16 and 12 bytes, base64url, and the parameters of scrypt.
+  // Present only with a PIN: salt (16 bytes) and nonce (12 bytes) in base64url, and the scrypt parameters.
   @ValidateIf(hasPin) @Matches(/^[\w-]{22}$/) readonly salt?: string;
   @ValidateIf(hasPin) @Matches(/^[\w-]{16}$/) readonly nonce?: string;
   @ValidateIf(hasPin) @IsInt() @Min(1024) @Max(1048576) readonly scryptN?: number;
@@ -45,28 +45,31 @@ function hasRecovery(content: IdentityFileContent): boolean {
 
 type Tried = (key: Uint8Array) => void;
 
-/** What anybody may know of an identity file. */
+/** An identity file's public fields, and the operations that unlock it. */
 export interface IdentityFile {
   readonly name: string;
   readonly publicKey: IdentityPublicKey;
   readonly pinProtected: boolean;
   /**
-   * The key and the ticket (32 secret bytes, the key-encryption key) that opens the file again
-   * without the PIN, until the PIN changes. Slow by design. `tried` sees what the PIN came to, before it is found wrong.
+   * Returns the key and a ticket: the secret 32-byte key-encryption key, which reopens the file until the PIN
+   * changes. Slow by design. `onDerived` receives the derived key before the PIN is checked.
    * @throws HsmError `ERR_WRONG_PIN`
    */
   open(pin: string | Uint8Array, tried?: Tried): Promise<{ key: IdentityKey; ticket: Uint8Array }>;
   /** @throws HsmError `ERR_WRONG_PIN` when the ticket is not (or no longer) this file's. */
   openWithTicket(ticket: Uint8Array): IdentityKey;
   /**
-   * Puts the file under a new PIN, and returns that one's ticket. All older tickets are stale then.
-   * @throws HsmError `ERR_WRONG_PIN`, `ERR_INVALID_ARGUMENT` for a new PIN that is none, `ERR_INVALID_CONFIG` when the
-   * file cannot be written
+   * Re-encrypts the file under a new PIN and returns the new ticket. All older tickets become invalid.
+   * @throws HsmError `ERR_WRONG_PIN`, `ERR_INVALID_ARGUMENT` for an invalid new PIN, `ERR_INVALID_CONFIG` if
+   * the file cannot be written
    */
   changePin(oldPin: string, newPin: string, tried?: Tried): Promise<Uint8Array>;
-  /** Whether it is this file's. @throws HsmError `ERR_WRONG_PIN`, `ERR_INVALID_ARGUMENT` when it has none */
+  /** @throws HsmError `ERR_WRONG_PIN` for a wrong code, `ERR_INVALID_ARGUMENT` if the file has no recovery code */
   checkRecoveryCode(recoveryCode: string): Promise<void>;
-  /** The same with the recovery code. @throws HsmError `ERR_WRONG_PIN`, `ERR_INVALID_ARGUMENT` */
+  /**
+   * Like `changePin`, but authorised by the recovery code.
+   * @throws HsmError `ERR_WRONG_PIN`, `ERR_INVALID_ARGUMENT`
+   */
   resetPin(recoveryCode: string, newPin: string): Promise<Uint8Array>;
   /** The key of a file without PIN. @throws HsmError `ERR_NOT_LOGGED_IN` when there is one. */
   openUnprotected(): IdentityKey;
@@ -75,7 +78,7 @@ export interface IdentityFile {
 /** What a client's identity is encrypted under. */
 export interface Protection {
   readonly pin: string;
-  /** From `newRecoveryCode`. Without one a forgotten PIN is the end of the identity. */
+  /** From `newRecoveryCode`. Without a code, the identity is lost if the PIN is forgotten. */
   readonly recoveryCode?: string;
 }
 
@@ -168,7 +171,7 @@ export async function readIdentityFile(path: string): Promise<IdentityFile> {
   const reseal = async (seed: Uint8Array, newPin: string): Promise<Uint8Array> => {
     requirePin(newPin);
     const { sealed, ticket } = await sealUnderPin(seed, newPin, content);
-    // The parameters are of this file: the recovery code's encryption is under them too.
+    // Keep the file's scrypt parameters, because the recovery code's encryption uses them too.
     const text = `${JSON.stringify(Object.assign({}, content, sealed), null, 2)}\n`;
     try {
       await writeSecretFile(path, text, path);
@@ -242,7 +245,7 @@ export function requirePin(pin: string): void {
 }
 
 const minPinBytes = 4;
-/** What PKCS#11 programs can pass on. */
+/** The longest PIN that PKCS#11 applications can pass. */
 const maxPinBytes = 255;
 
 interface Head {

@@ -17,18 +17,18 @@ import { toBase64url } from "../util/encoding.js";
 export const seedLength = 32;
 const publicKeyLength = 32;
 const signatureLength = 64;
-// RFC 8410: the fixed DER that stands before a raw Ed25519 key.
+// RFC 8410: the fixed DER prefixes of raw Ed25519 keys.
 const pkcs8Prefix = Buffer.from("302e020100300506032b657004220420", "hex");
 const spkiPrefix = Buffer.from("302a300506032b6570032100", "hex");
 
-/** The public half, as it stands in cluster.toml. Anybody may see it. */
+/** The public key, as listed in cluster.toml. */
 export class IdentityPublicKey {
   /** 32 bytes, base64url. */
   readonly text: string;
   /** The first 16 hex digits of SHA-256 of the 32 bytes: names the key in message headers. */
   readonly keyId: string;
   readonly #bytes: Uint8Array;
-  /** Made when OpenSSL is first asked: reading it takes as long as five verifications, for each member at each start. */
+  /** Created lazily: an import costs five verifications, and would be paid for every member at every start. */
   #key: KeyObject | undefined;
 
   /** @throws HsmError `ERR_INVALID_ARGUMENT` unless `bytes` are a 32-byte Ed25519 key. */
@@ -45,8 +45,9 @@ export class IdentityPublicKey {
   }
 
   /**
-   * All members and outside verifiers must agree on every signature, also on one that its signer has made odd on purpose.
-   * libsodium takes half the time, by the same equation, and refuses a few more: so OpenSSL has the last word.
+   * All members and outside verifiers must agree on every signature, including deliberately unusual ones.
+   * libsodium uses the same equation and is twice as fast, but rejects a few more edge cases. So OpenSSL
+   * rechecks every rejection.
    */
   verify(message: Uint8Array, signature: Uint8Array): boolean {
     if (this.#isPlainlySigned(message, signature)) return true;
@@ -60,7 +61,7 @@ export class IdentityPublicKey {
 
   #isPlainlySigned(message: Uint8Array, signature: Uint8Array): boolean {
     const parts = [signature, message, this.#bytes];
-    // The machine code reads 64 bytes, however many there are, and knows one kind of memory.
+    // The native function always reads 64 signature bytes, and accepts only ordinary ArrayBuffers.
     const isPlain = parts.every(
       ({ buffer, length }) => buffer instanceof ArrayBuffer && length > 0,
     );
@@ -70,7 +71,7 @@ export class IdentityPublicKey {
   }
 }
 
-/** The secret half. Lives in memory of its owner only; private fields stay out of every printout. */
+/** The private key, held in a private field so that it is never printed. */
 export class IdentityKey {
   readonly publicKey: IdentityPublicKey;
   readonly #key: KeyObject;

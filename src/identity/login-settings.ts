@@ -1,6 +1,6 @@
 /**
- * @module What the configuration files of all who log in to NATS have in common: nodes, clients, auditors, operators,
- * and the provisioner.
+ * @module The settings shared by everything that logs in to NATS: nodes, clients, auditors, operators and the
+ * provisioner.
  */
 import { Setting } from "../validation/setting.js";
 import { Equals, IsOptional } from "../validation/validators.js";

@@ -1,4 +1,7 @@
-/** @module Which names can be subject tokens, file names and TOML keys at once. */
+/**
+ * @module Syntax of names, NKeys and loopback hosts. A name must be valid as a subject token, a file name and
+ * a TOML key.
+ */
 
 /** Members, tokens, sessions and request ids. */
 export const memberName: RegExp = /^[A-Za-z0-9_-]{1,64}$/;
@@ -16,7 +19,6 @@ export function nkeyBytes(nkey: string): Uint8Array {
   );
 }
 
-/** Whether what goes to this host stays on this machine. */
 export function isLoopback(host: string): boolean {
   return ["localhost", "::1", "[::1]"].includes(host) || /^127(\.\d{1,3}){3}$/.test(host);
 }

@@ -1,8 +1,7 @@
 /**
- * @module Counts wrong PINs, in a file beside the identity that all processes share: the daemon and
- * the command line. An attempt is counted durably before it is made, so a process that is killed
- * has used it up. It stops guessing through a process that holds the identity file; whoever can read
- * the file itself guesses at scrypt's pace, and can put this one back.
+ * @module Counts wrong PINs in a file that the daemon and the command line share. Each attempt is recorded
+ * durably before it is made, so killing the process does not undo it. This only stops online guessing: an
+ * attacker who can read the identity file can guess offline at scrypt's speed, and can roll back the counter.
  */
 import { createHash } from "node:crypto";
 import { basename, dirname } from "node:path";
@@ -13,15 +12,15 @@ import { Equals, IsInt, Max, Min } from "../validation/validators.js";
 import { lockDirectory, type Release } from "./process-lock.js";
 import { eraseDrafts, isMissing, readSecretFile, writeSecretFile } from "./secret-file.js";
 
-/** Before the second wrong PIN in a row is answered; doubled with each further one. */
+/** The delay after one wrong PIN. It doubles with each further one. */
 const firstDelayMs = 250;
 const maxDelayMs = 8000;
-/** Longer than an attempt each of several other processes takes. */
+/** Long enough for several other processes to finish an attempt each. */
 const lockMs = 120_000;
 const pollMs = 20;
-/** So long a process that has more to try leaves the lock to the others, who look for it each `pollMs`. */
+/** A process waits this long before it locks again, so that others, which poll every `pollMs`, get a turn. */
 const restMs = 3 * pollMs;
-/** Different wrong PINs that are told from new ones. */
+/** The number of distinct wrong PINs that are remembered. */
 const knownMax = 64;
 
 class AttemptsFile {
@@ -33,7 +32,7 @@ class AttemptsFile {
 export interface PinState {
   /** Wrong PINs since the last right one. */
   readonly wrong: number;
-  /** How many more may be wrong until the PIN is locked; 0: it is. */
+  /** Wrong PINs left before the PIN locks. 0 means that it is locked. */
   readonly left: number;
 }
 
@@ -42,15 +41,15 @@ export class PinAttempts {
   readonly #identityFile: string;
   readonly #limit: number;
   /**
-   * What wrong PINs of this process came to: a program that has an old one tries it again and again. Never on a disk,
-   * where they would help a thief: whoever finds one that was mistyped has nearly found the right one.
+   * Hashes of the keys derived from wrong PINs, because an application with an old PIN keeps retrying it. They
+   * are never written to disk: cracking a mistyped PIN would nearly reveal the right one.
    */
   readonly #known = new Set<string>();
-  /** The attempts of this process, one after the other. */
+  /** Serialises this process's attempts. */
   #last: Promise<unknown> = Promise.resolve();
   #releasedAt = -restMs;
 
-  /** @param limit so many wrong PINs in a row lock it */
+  /** @param limit the number of consecutive wrong PINs that locks the PIN */
   constructor(path: string, identityFile: string, limit: number) {
     this.#path = path;
     this.#identityFile = identityFile;
@@ -63,9 +62,9 @@ export class PinAttempts {
   }
 
   /**
-   * Makes an attempt, one at a time on this host. `attempt` throws `ERR_WRONG_PIN` for a wrong PIN, after it has told
-   * `tried` the key that it derived from it; what else it throws is not counted. Nor is the same wrong PIN again in this
-   * process, nor what `signal` has ended before its turn came: that is not made.
+   * Runs one attempt at a time on this host. `attempt` must pass its derived key to `onDerived`, and throw
+   * `ERR_WRONG_PIN` for a wrong PIN. Other errors are not counted, nor is a wrong PIN that this process has
+   * already tried. If `signal` aborts while the attempt is queued, the attempt is not made.
    * @throws HsmError `ERR_PIN_LOCKED`, `ERR_UNTRUSTED_FILE`, `ERR_ABORTED`; WrongPinError
    */
   async count<T>(
@@ -100,14 +99,14 @@ export class PinAttempts {
   }
 
   /**
-   * Counts nothing, but as an attempt would: what would be in its way shows before somebody logs in.
+   * Locks and rewrites the counter unchanged, so that problems show up before the first login.
    * @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE`
    */
   async requireCounting(): Promise<void> {
     await this.#alone(async () => await this.#write(await this.#read()));
   }
 
-  /** Forgets all wrong PINs, and lets nobody try one while `action` runs. */
+  /** Runs `action` while no PIN can be tried, then resets the counter. */
   async reset<T>(action: () => Promise<T>): Promise<T> {
     return await this.#alone(async () => {
       const result = await action();
@@ -116,7 +115,7 @@ export class PinAttempts {
     });
   }
 
-  /** Remembers it otherwise. */
+  /** Whether this wrong PIN was tried before. If not, remembers it. */
   #isKnown(mark: string): boolean {
     if (mark === "" || this.#known.has(mark)) return mark !== "";
     const [oldest] = this.#known;
@@ -129,9 +128,10 @@ export class PinAttempts {
     const mine = this.#last.then(async () => {
       const release = await this.#lock(signal);
       try {
-        // Both are written under this lock alone. A change of the PIN that was killed has left the identity under another one.
+        // Both files are written only under this lock. An interrupted PIN change leaves a draft under another
+        // PIN.
         for (const path of [this.#path, this.#identityFile]) {
-          // Who may not tidy there may log in all the same.
+          // A user who cannot clean up the directory may still log in.
           await eraseDrafts(dirname(path), basename(path)).catch(() => undefined);
         }
         return await action();
@@ -188,7 +188,7 @@ export class PinAttempts {
     }
   }
 
-  /** No counting, no attempt. */
+  /** An attempt that cannot be counted is refused. */
   #cannotCount(cause: unknown): HsmError {
     const reason = reasonOf(cause);
     const directory = dirname(this.#path);

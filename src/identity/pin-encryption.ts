@@ -1,8 +1,8 @@
-/** @module A seed encrypted under something that a person knows: scrypt (RFC 7914), AES-256-GCM. */
+/** @module Encrypts a seed under a PIN or recovery code, with scrypt (RFC 7914) and AES-256-GCM. */
 import { createCipheriv, createDecipheriv, randomBytes, scrypt } from "node:crypto";
 import { fromBase64url, toBase64url } from "../util/encoding.js";
 
-/** Of new files; 32 MiB and about 0.1 s a guess. */
+/** For new files: 32 MiB and about 0.1 s per guess. */
 export const cost = { scryptN: 32768, scryptR: 8, scryptP: 1 };
 const keyLength = 32;
 const nonceLength = 12;
@@ -57,7 +57,7 @@ export function openSeed(
     const decipher = createDecipheriv("aes-256-gcm", key, iv, { authTagLength: tagLength })
       .setAAD(associatedData)
       .setAuthTag(sealed.subarray(-tagLength));
-    // In this mode the seed comes in one piece, and a wrong key shows in the end.
+    // GCM returns the whole seed from `update`, and `final` throws for a wrong key.
     const seed = decipher.update(sealed.subarray(0, -tagLength));
     decipher.final();
     return seed;

@@ -1,6 +1,7 @@
 /**
- * @module Files that belong to one process each, as long as it lives: it keeps its file locked. What a dead one left
- * another takes over. Written, not synced: the bytes outlast the process at once, and the machine some seconds later.
+ * @module Files that a process owns by keeping them locked, and that another process takes over after it
+ * exits. Writes are not synced: they survive a process crash at once, but a power failure only after some
+ * seconds.
  */
 import { createHash, randomBytes } from "node:crypto";
 import { open, readdir, rename, rm, stat, type FileHandle } from "node:fs/promises";
@@ -8,7 +9,7 @@ import { join } from "node:path";
 import { tryLock } from "../native/kernel.js";
 import { isMissing, readIfPresent } from "./secret-file.js";
 
-/** A file that nobody refers to is closed, and its lock gone. */
+/** Keeps the handles reachable. Garbage collection would close them and release their locks. */
 const held = new Set<FileHandle>();
 const draftEnd = ".new";
 
@@ -24,13 +25,16 @@ export class ProcessFile {
     held.add(file);
   }
 
-  /** `<name>.<random>`, with `text`. @throws the system's error, or Error where nothing can be locked */
+  /**
+   * Creates `<name>.<random>` with `text`.
+   * @throws a system error, or Error if locking is unavailable
+   */
   static async create(directory: string, name: string, text: string): Promise<ProcessFile> {
     const path = join(directory, `${name}.${randomBytes(8).toString("hex")}`);
     return new ProcessFile(path, await writeLocked(path, text), Buffer.byteLength(text));
   }
 
-  /** The files of that name whose processes are dead; they are this process's now. */
+  /** Takes over the files with this name whose processes have exited. */
   static async takeOver(directory: string, name: string): Promise<ProcessFile[]> {
     const taken: ProcessFile[] = [];
     for (const entry of await readdir(directory)) {
@@ -40,7 +44,7 @@ export class ProcessFile {
       const file = await lockFree(path);
       if (file === undefined) continue;
       if (rest.endsWith(draftEnd)) {
-        // It never became the file.
+        // An unfinished draft.
         await rm(path, { force: true });
         await file.close();
       } else taken.push(new ProcessFile(path, file, (await file.stat()).size));
@@ -63,13 +67,13 @@ export class ProcessFile {
     return bytes.toString("utf8", 0, at);
   }
 
-  /** When it fails, a part may be there: `replace` mends that. */
+  /** A failure may leave a partial write, which `replace` repairs. */
   async append(text: string): Promise<void> {
     await this.#file.appendFile(text);
     this.#size += Buffer.byteLength(text);
   }
 
-  /** Another content, whole or not at all. */
+  /** Replaces the content atomically. */
   async replace(text: string): Promise<void> {
     if (text === "") {
       await this.#file.truncate(0);
@@ -83,7 +87,7 @@ export class ProcessFile {
     this.#size = Buffer.byteLength(text);
   }
 
-  /** Leaves it to whoever comes next; removes it when there is nothing in it. */
+  /** Leaves the file for the next process, or removes it if it is empty. */
   async close(): Promise<void> {
     if (this.#size === 0) await rm(this.path, { force: true });
     held.delete(this.#file);
@@ -92,8 +96,8 @@ export class ProcessFile {
 }
 
 /**
- * Eight digits of this machine, for the names of files. A lock says nothing of a process whose files were copied to
- * another one.
+ * Eight hex digits that identify this machine in file names. If files are copied to another machine, their
+ * locks no longer show whether their process is running.
  */
 export async function machineTag(): Promise<string> {
   const id = await readIfPresent("/etc/machine-id").catch(() => undefined);
@@ -103,7 +107,7 @@ export async function machineTag(): Promise<string> {
     .slice(0, 8);
 }
 
-/** It has its name only once it is locked: nobody may take it for a dead one's. */
+/** Locks the file before giving it its final name, so that no other process takes it for abandoned. */
 async function writeLocked(path: string, text: string): Promise<FileHandle> {
   const draft = path + draftEnd;
   const file = await open(draft, "ax+", 0o600);
@@ -119,7 +123,7 @@ async function writeLocked(path: string, text: string): Promise<FileHandle> {
   }
 }
 
-/** Undefined for one that is held, gone, or somebody else's. */
+/** Undefined if the file is locked, missing or owned by another user. */
 async function lockFree(path: string): Promise<FileHandle | undefined> {
   let file;
   try {
@@ -128,7 +132,7 @@ async function lockFree(path: string): Promise<FileHandle | undefined> {
     return undefined;
   }
   try {
-    // Its process may have put another in its place, or another process have taken it over, since it was opened.
+    // Since it was opened, its owner may have replaced it, or another process may have taken it over.
     const isFree = await tryLock(file.fd, "exclusive");
     if (isFree && (await stat(path)).ino === (await file.stat()).ino) return file;
   } catch (error) {

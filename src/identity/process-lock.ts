@@ -1,14 +1,13 @@
 /**
- * @module One process at a time: per data directory of a node (two that sign with one identity would
- * fork its hash chain, and everybody would call the node a liar), and per attempt at a PIN.
+ * @module Exclusive locks between processes, for PIN attempts and for a node's data directory. Two processes
+ * with one identity would fork the node's hash chain, which counts as misbehaviour.
  *
- * The lock is a file `lock.<generation>` that its holder keeps open and locked (`flock`): the kernel knows
- * of that in every container, and ends it with the process. One that is released or whose holder is dead is
- * succeeded by the next generation. Creating a file that must not exist is atomic, so of several
- * successors one wins; nobody ever removes a file that might be held.
+ * The lock is a file `lock.<generation>` that its holder keeps open under `flock`, which works across
+ * containers and ends with the process. A released or abandoned lock is succeeded by the next generation.
+ * Exclusive creation is atomic, so exactly one successor wins. A file that might be held is never removed.
  *
- * It also names its holder, by which alone version 0.1.0 knows it, and is known: both heed each other in one
- * PID namespace.
+ * The file also names its holder, which is all that version 0.1.0 uses. The two versions therefore exclude
+ * each other within one PID namespace.
  */
 import { randomBytes } from "node:crypto";
 import {
@@ -28,13 +27,13 @@ import { isMissing } from "./secret-file.js";
 
 export type Release = () => Promise<void>;
 
-/** A file that nobody refers to is closed, and its lock gone. */
+/** Keeps the handles reachable. Garbage collection would close them and release their locks. */
 const held = new Set<FileHandle>();
 
 /**
- * Takes the lock that is called `name`, until it is released or this process is dead.
- * @throws HsmError `ERR_CONFLICT` when a living process holds it, this one too; `ERR_INVALID_CONFIG` where
- *   nothing can be locked
+ * Holds the lock `name` until it is released or this process exits.
+ * @throws HsmError `ERR_CONFLICT` if a running process holds it, including this one; `ERR_INVALID_CONFIG` if
+ * locking is unavailable
  */
 export async function lockDirectory(directory: string, name: string = "lock"): Promise<Release> {
   const holder = await describeProcess(process.pid);
@@ -42,7 +41,7 @@ export async function lockDirectory(directory: string, name: string = "lock"): P
   await writePublic(draft, `${holder}\n`);
   let file: FileHandle | undefined;
   try {
-    // Before it has its name: whoever finds it there finds it locked.
+    // Lock the file before it gets its final name, so that it is never seen unlocked.
     file = await open(draft, "r+");
     await lockFile(directory, file, "exclusive");
     const path = await succeed(directory, name, draft);
@@ -61,7 +60,10 @@ export async function lockDirectory(directory: string, name: string = "lock"): P
   }
 }
 
-/** Whether a living process holds the lock, in whatever container. Changes nothing. @throws what `node:fs` throws */
+/**
+ * Whether a running process in any container holds the lock. Changes nothing.
+ * @throws what `node:fs` throws
+ */
 export async function isLocked(directory: string, name: string = "lock"): Promise<boolean> {
   const [newest] = await generations(directory, name);
   try {
@@ -83,7 +85,7 @@ async function succeed(directory: string, name: string, draft: string): Promise<
     if (!(await linkNew(draft, path))) continue;
     const [now, ...rest] = await generations(directory, name);
     if (now !== mine) {
-      // Others came and went between the look and the link.
+      // Other processes took and released the lock between the listing and the link.
       await unlink(path);
       continue;
     }
@@ -94,14 +96,14 @@ async function succeed(directory: string, name: string, draft: string): Promise<
   }
 }
 
-/** The file stays, and with it the number: a successor that looked before this must not go back. */
+/** Keeps the file, so that a successor with a stale listing cannot reuse its generation. */
 async function release(path: string): Promise<void> {
   const draft = `${path}-${randomBytes(6).toString("hex")}`;
   await writePublic(draft, "");
   await rename(draft, path);
 }
 
-/** Nothing in it is secret, and another user's process must see who holds it. */
+/** World-readable: the file has no secrets, and other users' processes must see who holds the lock. */
 async function writePublic(path: string, text: string): Promise<void> {
   try {
     const file = await open(path, "wx");
@@ -138,7 +140,7 @@ async function requireFree(directory: string, name: string): Promise<void> {
     throw error;
   }
   try {
-    // Shared: who only looks is in no other's way.
+    // A shared lock, so that concurrent checks do not conflict.
     const isHeld = !(await lockFile(directory, file, "shared"));
     const holder = (await file.readFile("utf8")).trim();
     const [pid = ""] = holder.split(" ");
@@ -169,21 +171,21 @@ async function lockFile(
 }
 
 /**
- * Process id, start time and boot: a number that is in use again names another process. Empty when
- * there is no such process, or it is dead. Without /proc the number alone must do.
+ * Identifies a process by pid, start time and boot id, so that a reused pid does not match. Empty if the
+ * process is not running. Without /proc, only the pid is used.
  */
 async function describeProcess(pid: number): Promise<string> {
   try {
     process.kill(pid, 0);
   } catch (error) {
-    // EPERM means that it lives and is somebody else's.
+    // EPERM means that the process exists and belongs to another user.
     if (!hasCode(error, "EPERM")) return "";
   }
   try {
     const stat = await readFile(`/proc/${pid}/stat`, "utf8");
     // The fields behind the command's closing parenthesis; the start time is number 22 of all.
     const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-    // Dead, but its parent has not looked yet (a zombie): it holds nothing any more.
+    // A zombie holds no locks.
     if (fields[0] === "Z" || fields[0] === "X") return "";
     const started = fields[19] ?? "";
     const boot = await readFile("/proc/sys/kernel/random/boot_id", "utf8");

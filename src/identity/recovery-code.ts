@@ -1,6 +1,6 @@
 /**
- * @module The code that opens a client's identity when the PIN is forgotten: 150 random bits in
- * letters that people do not confuse. Made with the identity, shown once, kept elsewhere.
+ * @module Recovery codes, which unlock a client's identity if the PIN is forgotten: 150 random bits in
+ * unambiguous characters. A code is generated with the identity and shown once.
  */
 import { randomInt } from "node:crypto";
 import { HsmError } from "../errors.js";
@@ -20,8 +20,8 @@ export function newRecoveryCode(): string {
 }
 
 /**
- * What a person typed, as it was made.
- * @throws HsmError `ERR_WRONG_PIN` for what cannot be a recovery code
+ * Normalises case, separators and look-alike characters.
+ * @throws HsmError `ERR_WRONG_PIN` if the text is not a well-formed recovery code
  */
 export function normalizedRecoveryCode(text: string): string {
   const code = text.toUpperCase().replace(/[\s-]/g, "").replace(/O/g, "0").replace(/[IL]/g, "1");

@@ -1,6 +1,6 @@
 /**
- * @module Files with secrets: read only when nobody else can, written so that a crash at any
- * instant leaves the old file or the new one.
+ * @module Reads secret files only if no other user can read them, and writes them atomically: a crash leaves
+ * the old file or the new one.
  */
 import { randomBytes } from "node:crypto";
 import { constants, type Stats } from "node:fs";
@@ -21,13 +21,13 @@ const maxSecretBytes = 1 << 20;
 export async function readSecretFile(path: string): Promise<Buffer> {
   let file;
   try {
-    // Not blocking, or a named pipe would be waited for.
+    // Non-blocking, so that opening a named pipe does not hang.
     file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
   } catch (cause) {
     throw new HsmError("ERR_INVALID_CONFIG", `cannot read ${path}: ${reasonOf(cause)}`, { cause });
   }
   try {
-    // Of the open file: nothing can be swapped between check and use.
+    // Check the open file, so that it cannot be swapped between check and use.
     requireOwnersOnly(path, await file.stat());
     await requireSafeDirectory(dirname(path));
     return await readOpenFile(file, path, maxSecretBytes).catch((cause: unknown) => {
@@ -41,8 +41,8 @@ export async function readSecretFile(path: string): Promise<Buffer> {
 }
 
 /**
- * Checks files with secrets that will be read later, so that a process says at its start what is wrong.
- * @throws HsmError `ERR_INVALID_CONFIG` for a file that is not there, `ERR_UNTRUSTED_FILE`
+ * Checks secret files that will be read later, so that a process reports problems at start-up.
+ * @throws HsmError `ERR_INVALID_CONFIG` for a missing file, `ERR_UNTRUSTED_FILE`
  */
 export async function requireSecretFiles(paths: readonly string[]): Promise<void> {
   for (const path of paths) {
@@ -59,9 +59,9 @@ export async function requireSecretFiles(paths: readonly string[]): Promise<void
 }
 
 /**
- * Whoever may write a directory can put another file in the place of any in it, and another directory in the place of
- * one below it.
- * @throws HsmError `ERR_INVALID_CONFIG` when there is none, `ERR_UNTRUSTED_FILE` when everybody may write it
+ * Checks the directory and its ancestors, because write access to a directory allows replacing anything below
+ * it.
+ * @throws HsmError `ERR_INVALID_CONFIG` if it is missing, `ERR_UNTRUSTED_FILE` if one is world-writable
  */
 export async function requireSafeDirectory(
   directory: string,
@@ -79,7 +79,7 @@ export async function requireSafeDirectory(
 
 async function requireOthersKeptOut(directory: string, of: "files" | "a socket"): Promise<void> {
   const { mode } = await stat(directory);
-  // Where the sticky bit is set nobody replaces another's file. But a socket goes with its daemon, and then is anybody's.
+  // The sticky bit protects files, but not a socket: once its daemon removes it, any user can take the name.
   const isSticky = of === "files" && (mode & 0o1000) !== 0;
   if ((mode & 0o002) === 0 || isSticky) return;
   throw new HsmError(
@@ -113,8 +113,8 @@ function requireOwnersOnly(path: string, stats: Stats): void {
 }
 
 /**
- * Writes `bytes` to `path` with mode 0600, atomically and durably. When root writes, the file is given
- * to the owner of the file `like`: the process whose secret it is must be able to read it.
+ * Writes `bytes` to `path` with mode 0600, atomically and durably. If root writes, the file gets the owner of
+ * the file `like`, so that the service can still read it.
  */
 export async function writeSecretFile(
   path: string,
@@ -148,7 +148,7 @@ export async function writeFileDurably(
     }
     await rename(temporary, path);
   } catch (error) {
-    // What did not become the file may be a secret all the same.
+    // The temporary file may contain a secret.
     await eraseFile(temporary);
     throw error;
   }
@@ -156,15 +156,15 @@ export async function writeFileDurably(
 }
 
 /**
- * Erases what `writeFileDurably` has left in a directory when it was killed: of the file `name`, or of all. For who knows
- * that nobody else is writing them.
+ * Erases the temporary files that an interrupted `writeFileDurably` left, for `name` or for all files. The
+ * caller must ensure that no other process is writing them.
  */
 export async function eraseDrafts(directory: string, name?: string): Promise<void> {
   for (const entry of await readdir(directory, { withFileTypes: true })) {
     const [, of] = /^(.+)\.[0-9a-f]+\.tmp$/.exec(entry.name) ?? [];
     if (of === undefined || of !== (name ?? of)) continue;
     const path = join(directory, entry.name);
-    // Root may be tidying another user's directory: through a link he would overwrite whatever that user likes.
+    // In another user's directory, only unlink: through a link, that user could make root overwrite any file.
     const isOwn = (await stat(directory)).uid === process.geteuid?.();
     await (isOwn && entry.isFile() ? eraseFile(path) : unlink(path));
   }

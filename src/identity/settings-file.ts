@@ -1,6 +1,6 @@
 /**
- * @module Files that say whom to trust and where to connect: cluster.toml and every program's configuration. They are
- * no secrets, but whoever can write one decides in its reader's name.
+ * @module Reads cluster.toml and the programs' configuration files. They are not secret, but they decide which
+ * keys and servers are trusted, so their write permissions are checked.
  */
 import type { Stats } from "node:fs";
 import { open, readFile } from "node:fs/promises";
@@ -17,9 +17,9 @@ const maxSettingsBytes = 4 << 20;
 const maxReasonLength = 1000;
 
 /**
- * The text of a file that nobody but its owner and root can change; a group is warned of.
- * @throws HsmError `ERR_UNTRUSTED_FILE` for another one
- * @throws Error as `readFile` when it cannot be read
+ * Reads a file that only its owner and root can change. A group-writable file causes only a warning.
+ * @throws HsmError `ERR_UNTRUSTED_FILE` if other users can change it
+ * @throws Error as `readFile` if it cannot be read
  */
 export async function readSettings(path: string): Promise<string> {
   const file = await open(path, "r");
@@ -59,7 +59,7 @@ export function parseToml(text: string): Record<string, unknown> {
 
 const relative = { isRelativeToFile: true };
 
-/** A path, relative to the file that it stands in; absolute once `readConfig` has read it. */
+/** Marks a path that is relative to its configuration file. `readConfig` makes it absolute. */
 export function IsPath(): PropertyDecorator {
   return (prototype, name) => {
     IsString({ context: relative })(prototype, name);
@@ -68,9 +68,9 @@ export function IsPath(): PropertyDecorator {
 }
 
 /**
- * A program's configuration, from a file that nobody else can change. With `isShared` the file is another program's,
- * too: what only that one knows is skipped.
- * @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE`, naming the file and what is wrong in it
+ * Reads a configuration file that no other user can change. With `isShared`, the file also belongs to another
+ * program, and unknown settings are skipped.
+ * @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE`, naming the file and the problem
  */
 export async function readConfig<T extends object>(
   type: new () => T,
@@ -94,7 +94,7 @@ export async function readConfig<T extends object>(
   }
 }
 
-/** What is wrong with the settings at `path`, in one sentence that names them. */
+/** Wraps `cause` in an error that names the file. */
 export function settingsError(path: string, cause: unknown): HsmError {
   if (cause instanceof HsmError && cause.code === "ERR_UNTRUSTED_FILE") return cause;
   return new HsmError("ERR_INVALID_CONFIG", fileProblem(path, cause), { cause });
@@ -108,7 +108,7 @@ export function fileProblem(path: string, cause: unknown): string {
 }
 
 async function requireUntouched(path: string, { mode, uid, gid }: Stats): Promise<void> {
-  // Root looks at the files of all, by hand; the secrets that it would use with them are checked.
+  // Root may inspect any user's configuration. The owner of each secret that it uses is still checked.
   const self = process.geteuid?.() ?? uid;
   if (uid !== self && uid !== 0 && self !== 0) {
     const what = `belongs to another user (uid ${uid}), who can modify it`;
@@ -118,7 +118,8 @@ async function requireUntouched(path: string, { mode, uid, gid }: Stats): Promis
     throw untrusted(path, "is world-writable", `chmod go-w ${path}`);
   }
   if ((mode & 0o020) !== 0 && !(await isOwnGroup(uid, gid))) {
-    // Not refused: with umask 002 our own tools made such files, and "chown -R" gave them to the daemon's group.
+    // Only a warning: under umask 002 our own tools created such files, and "chown -R" gave them to the
+    // daemon's group.
     const text = untrusted(
       path,
       `is writable by its group (gid ${gid})`,
@@ -133,8 +134,8 @@ function untrusted(path: string, what: string, command: string): HsmError {
 }
 
 /**
- * Whether nobody but the owner is in the group. Where each user has such a group, files are writable by it unless
- * somebody takes care (umask 002).
+ * Whether the owner is the group's only member. Systems with per-user groups often use umask 002, which makes
+ * files group-writable by default.
  */
 async function isOwnGroup(uid: number, gid: number): Promise<boolean> {
   const [users, groups] = await Promise.all([table("/etc/passwd"), table("/etc/group")]);

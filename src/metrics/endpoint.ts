@@ -1,6 +1,6 @@
 /**
- * @module Where a process shows its figures to monitoring: an address that a setting names, by default none. Whoever
- * reaches it may read them: there is nothing secret in them, and nothing can be changed here.
+ * @module The optional HTTP endpoint for metrics. It has no authentication, because it is read-only and
+ * exposes no secrets.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -29,7 +29,7 @@ export function MetricsAddress(): PropertyDecorator {
 }
 
 const path = "/metrics";
-/** Monitoring asks four times a minute: a few at once are many. */
+/** Generous for a monitor that scrapes four times a minute. */
 const maxConnections = 16;
 const answerMs = 5000;
 
@@ -39,8 +39,8 @@ export interface MetricsEndpoint {
 }
 
 /**
- * Serves what `metrics` tells, asked anew each time.
- * @throws HsmError `ERR_INVALID_CONFIG` when the address is taken, or is none of this machine
+ * Serves the result of `metrics`, which is called for each request.
+ * @throws HsmError `ERR_INVALID_CONFIG` if the address is in use or is not local
  */
 export async function serveMetrics(
   address: string,
@@ -65,7 +65,7 @@ export async function serveMetrics(
     const text = metricsText([...(await metrics()), ...processMetrics()], format);
     response.writeHead(200, { "content-type": contentTypes[format] }).end(text);
   };
-  // Who shows no metrics need not load it.
+  // Imported lazily, because most processes serve no metrics.
   const { createServer } = await import("node:http");
   const server = createServer((request, response) => {
     answer(request, response).catch((error: unknown) => {
@@ -86,7 +86,7 @@ export async function serveMetrics(
     const why = `cannot serve metrics on ${given}:${port}: ${describeError(cause)}`;
     throw new HsmError("ERR_INVALID_CONFIG", why, { cause });
   });
-  // Nobody stays for it.
+  // The server must not keep the process alive.
   server.unref();
   const url = `http://${given}:${portOf(server.address())}${path}`;
   log.info({ event: "metrics", url }, "serving metrics");
@@ -103,7 +103,7 @@ function portOf(address: AddressInfo | string | null): number {
   return typeof address === "object" && address !== null ? address.port : 0;
 }
 
-/** Under the names that every library gives them, so that dashboards for processes show ours, too. */
+/** Uses the conventional names, so that standard process dashboards work. */
 function processMetrics(): Metric[] {
   const { user, system } = process.cpuUsage();
   return [

@@ -1,14 +1,14 @@
-/** @module How often and how long: what a process measures of itself, cheap enough to do it always. */
+/** @module Counters and histograms that are cheap enough to be always on. */
 
 /**
- * Seconds, the same for everything, so that times of several processes can be added up: from a write to disk to a call
- * that waits for the end of an outage.
+ * Bucket bounds in seconds, from a disk write to a call that waits out an outage. All histograms share them,
+ * so that they can be aggregated across processes.
  */
 export const bounds: readonly number[] = [
   0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30,
 ];
 
-/** Durations, counted by the bounds that they stay below. */
+/** A histogram of durations. */
 export class Histogram {
   readonly #counts = Array.from({ length: bounds.length + 1 }, () => 0);
   #sum = 0;
@@ -21,7 +21,7 @@ export class Histogram {
     this.#sum += seconds;
   }
 
-  /** Takes note of how long the work takes, unless it fails. */
+  /** Records the duration of `work` if it succeeds. */
   async during<T>(work: Promise<T>): Promise<T> {
     const startMs = performance.now();
     const result = await work;
@@ -29,7 +29,7 @@ export class Histogram {
     return result;
   }
 
-  /** How many took no longer than each bound; the last number is of all. */
+  /** The cumulative count for each bound, followed by the total. */
   get upTo(): number[] {
     let sum = 0;
     return this.#counts.map((count) => (sum += count));
@@ -45,7 +45,7 @@ export class Histogram {
   }
 }
 
-/** How often something happened, by names out of a closed list. */
+/** Event counts by name. The names must come from a fixed set. */
 export class Counts<Name extends string = string> {
   readonly #counts = new Map<Name, number>();
 

@@ -1,20 +1,20 @@
 /**
- * @module Figures as text that monitoring reads: Prometheus' own format, which files for its node_exporter need, and
- * OpenMetrics 1.0 for who asks for that. They differ in what a counter is called, and in how the text ends.
+ * @module Formats metrics as Prometheus text, which node_exporter's text files require, or as OpenMetrics 1.0.
+ * The two differ in the naming of counters and in the end marker.
  */
 import { bounds, type Histogram } from "./measures.js";
 
-/** One figure, or one for each label value. A value that is not known is left out. */
+/** One value, or one per label set. Undefined values are omitted. */
 export type Samples = number | undefined | readonly Sample[];
 
 export interface Sample {
-  /** Values out of closed lists: each one that was ever seen costs the monitoring memory. */
+  /** Values must come from fixed sets, because each distinct one costs memory in the monitoring system. */
   readonly labels: Readonly<Record<string, string>>;
   readonly value: number | Histogram | undefined;
 }
 
 export interface Metric {
-  /** Of a counter without `_total`. */
+  /** For a counter, without `_total`. */
   readonly name: string;
   readonly type: "gauge" | "counter" | "histogram";
   /** One sentence, without quotes. */
@@ -22,7 +22,7 @@ export interface Metric {
   readonly samples: Samples;
 }
 
-/** A figure for each name, which becomes the value of one label. */
+/** One sample per name, with the name as the value of `label`. */
 export function labelled(
   label: string,
   values: Iterable<readonly [name: unknown, value: Sample["value"]]>,

@@ -1,9 +1,12 @@
-/** @module The addon's exponentiation (`addon/montgomery.c`). Nothing needs it; where a processor has AVX-512 IFMA it is faster. */
+/**
+ * @module Loads the addon's optional exponentiation (`addon/montgomery.c`), which is faster on processors with
+ * AVX-512 IFMA.
+ */
 import { loadAddon, type Addon } from "./kernel.js";
 
 export type Ifma = Pick<Addon, "montgomeryBits" | "power">;
 
-/** Undefined where it was not built, and for whoever wants no arithmetic but OpenSSL's, however he spells that. */
+/** Undefined if the addon was not built, or if `THSM_ARITHMETIC` has any value other than "auto". */
 export function loadIfma(): Ifma | undefined {
   if (!["", "auto"].includes(process.env["THSM_ARITHMETIC"] ?? "")) return undefined;
   try {

@@ -1,7 +1,6 @@
 /**
- * @module What Node.js cannot ask the kernel for, through the addon of `addon/`: who connected to a Unix
- * socket, locks on files, which end with the process that holds them, and that nobody reads our memory. And what our C
- * code knows: the PKCS#11 module's configuration, and the arithmetic of `ifma.ts`.
+ * @module Loads the native addon (`addon/`). It provides socket peer credentials, file locks, memory
+ * protection, the PKCS#11 module's configuration parser and the arithmetic of `ifma.ts`.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -9,16 +8,19 @@ import { fileURLToPath } from "node:url";
 import { getSystemErrorName } from "node:util";
 
 export interface Addon {
-  /** Process, user, and all groups, of whoever is at the other end of a Unix socket. */
+  /** The pid, uid and all groups of a Unix socket's peer. */
   readonly peer: (fd: number) => number[] | undefined;
-  /** 0, or the number of an error. */
+  /** Returns 0 or an errno. */
   readonly lock: (fd: number, exclusive: boolean) => number;
   readonly moduleConfig: () => ModuleConfig;
-  /** No core dumps, and no debugger but root's, from now on. */
+  /** Disables core dumps, and debugging by anyone but root. */
   readonly conceal: () => void;
-  /** R is 2 to this power for a modulus of so many bytes; 0 where this processor or this length is not served. */
+  /** log2(R) for a modulus of `length` bytes, or 0 if the processor or the length is unsupported. */
   readonly montgomeryBits: (length: number) => number;
-  /** Overwrites `number` with its power, all big-endian; false when it is not served. `rSquared` is R² mod N. */
+  /**
+   * Replaces `number` by its power, or returns false if unsupported. All values are big-endian. `rSquared` is
+   * R² mod N.
+   */
   readonly power: (
     modulus: Uint8Array,
     rSquared: Uint8Array,
@@ -36,7 +38,7 @@ export type ModuleConfig = { readonly path: string } & (
 const addonFile = fileURLToPath(new URL("./kernel.node", import.meta.url));
 let loaded: Addon | undefined;
 
-/** @throws Error when it was not built, or for another machine */
+/** @throws Error if the addon is missing, or was built for another platform or version */
 export function loadAddon(): Addon {
   if (loaded === undefined) {
     const module: { exports: Partial<Addon> } = { exports: {} };
@@ -53,9 +55,9 @@ export function loadAddon(): Addon {
 }
 
 /**
- * Locks an open file (`flock`), at once or not at all: false when another open file has a lock that excludes
- * this one, in whatever process, container or, over NFS, machine. It ends when the file is closed.
- * @throws Error where nothing can be locked
+ * Non-blocking `flock`. False if a conflicting lock exists in any process, container or (over NFS) machine.
+ * Closing the file releases the lock.
+ * @throws Error if locking is unavailable
  */
 export async function tryLock(fd: number, kind: "exclusive" | "shared"): Promise<boolean> {
   let addon;
@@ -71,7 +73,7 @@ export async function tryLock(fd: number, kind: "exclusive" | "shared"): Promise
   throw new Error(`the file system does not support file locks (${reason})`);
 }
 
-/** A lock belongs to the open file, so it stays when the program that took it on our descriptor has ended. */
+/** A lock belongs to the open file, so it outlives the child process that took it on our descriptor. */
 async function lockByProgram(fd: number, kind: "exclusive" | "shared"): Promise<boolean> {
   const options = ["-n", kind === "exclusive" ? "-x" : "-s", "3"];
   try {

@@ -1,10 +1,10 @@
-/** @module libsodium's machine code, which `bin/bundle.js` lays beside the programs. Nothing needs it; it is faster. */
+/** @module Loads the optional, faster native libsodium, which `bin/bundle.js` copies beside the programs. */
 
 export type MachineCode = (...parameters: readonly unknown[]) => unknown;
 
 let loaded: Readonly<Record<string, MachineCode>> | undefined;
 
-/** By its name in C. Undefined on a machine that it was not made for: another C library than glibc, say. */
+/** Looks a function up by its C name. Undefined on an unsupported platform, such as one without glibc. */
 export function sodiumFunction(name: string): MachineCode | undefined {
   loaded ??= load();
   return loaded[name];

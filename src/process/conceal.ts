@@ -1,15 +1,15 @@
 /**
- * @module What each of our processes does before it has a secret: it keeps its memory from debuggers and core dumps.
- * Whoever starts one with --inspect, or with that in NODE_OPTIONS, opens it all the same; Node.js says so then.
+ * @module Protects a process's memory from debuggers and core dumps, before it loads any secret. Starting it
+ * with --inspect, also through NODE_OPTIONS, still exposes the memory; Node.js then prints a notice.
  */
 import { loadAddon } from "../native/kernel.js";
 
 export function concealProcess(): void {
-  // Without a handler Node.js opens its debugger, on a port that every user of the machine reaches.
+  // Without a handler, this signal opens Node's debugger on a port that every local user can reach.
   process.on("SIGUSR1", () => undefined);
   try {
     loadAddon().conceal();
   } catch {
-    // Not built here. The systemd units and containers allow no core dumps either.
+    // The addon was not built. The systemd units and containers also disable core dumps.
   }
 }

@@ -1,7 +1,7 @@
 /**
- * @module What other folders may use of the schemes: RSA signatures by k of n parties (Shoup, "Practical Threshold
- * Signatures", EUROCRYPT 2000), hardened, and Ed25519 signatures (FROST, RFC 9591). Pure: no I/O, no clock, no log;
- * randomness is a parameter.
+ * @module The public interface of the threshold schemes: hardened RSA (Shoup, "Practical Threshold
+ * Signatures", EUROCRYPT 2000), Ed25519 (FROST, RFC 9591) and ECDSA over P-256. They use no network, store no
+ * files and write no log.
  */
 export { blind, type Blinded } from "./rsa/blind.js";
 export { combine, combineAll, verifySignature } from "./rsa/combine.js";

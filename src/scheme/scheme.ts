@@ -1,23 +1,23 @@
 /**
- * @module What a threshold scheme is to nodes, clients and auditors. They ask a key what they want of it, in bytes, and
- * the key knows how its scheme does that: nobody above this folder reads its numbers.
+ * @module The interface through which nodes, clients and auditors use any threshold scheme. It works on bytes,
+ * so callers need not interpret a scheme's numbers.
  */
 import type { QuorumResult } from "./rsa/quorum.js";
 import type { ProofContext } from "./types.js";
 
-/** How a key signs: the two names that its proposal and every request for it have. */
+/** Identifies a key's scheme, in its proposal and in every request. */
 export interface SchemeName {
   readonly algorithm: string;
   readonly scheme: string;
 }
 
-/** A dealt key's public record in plain values, which may go to another thread. */
+/** A dealt key's public record, as plain values that can be sent to another thread. */
 export interface PublicRecord extends SchemeName {
   /** k: how many parties' shares make a signature. */
   readonly threshold: number;
   /** n: how many parties have a share of the key. */
   readonly parties: number;
-  /** By their names in the proposal; a list has one a party. */
+  /** Keyed by their field names in the proposal. A list has one entry per party. */
   readonly numbers: Readonly<Record<string, Uint8Array | readonly Uint8Array[]>>;
 }
 
@@ -31,29 +31,28 @@ export interface SigningInput {
 
 /** The request that a share answers. */
 export interface Attempt {
-  /** Hash of its message: no two requests have the same. */
+  /** The request's message hash, which is unique. */
   readonly request: string;
-  /** Whom it asks, ascending. */
+  /** The requested parties, ascending. */
   readonly parties: readonly number[];
 }
 
 /**
- * With some schemes parties speak to each other before they sign. Each that is asked says one word an input, once it has
- * read the stored request, and signs when it has the words of all whom the request asks: a round. This is what a party
- * begins an input with.
+ * A party's state at the start of a round. In schemes with a round, each requested party reads the stored
+ * request, publishes one round message per input, and signs once it has the other parties' messages.
  */
 export interface RoundOpening {
-  /** For the other parties. Public. */
+  /** The public round message. */
   readonly word: Uint8Array;
-  /** What the party needs again to sign, in shared memory: whoever keeps it overwrites it. Secret. */
+  /** Secret state that the party needs to sign, in shared memory. Its holder must zero it. */
   readonly secret: Uint8Array;
 }
 
-/** One input's round at its end, as a party knows it. */
+/** A party's view of one input's completed round. */
 export interface Round extends Pick<RoundOpening, "secret"> {
   /**
-   * One of each party of the attempt, in its order; this party's own is among them. Empty for one that said nothing, where
-   * any quorum will do.
+   * The round messages, in the order of the attempt's parties and including this party's own. In `anyQuorum`
+   * schemes, a silent party's entry is empty.
    */
   readonly words: readonly Uint8Array[];
 }
@@ -63,57 +62,60 @@ export interface PartyShare {
   readonly index: number;
 }
 
-/** What shares tell. All lists are party indices, ascending. */
+/** The result of checking a set of shares. All lists are party indices, ascending. */
 export interface Judgement extends Omit<QuorumResult, "signature"> {
-  /** Undefined when no shares make one, though some are known to be wrong. */
+  /** Undefined if no quorum combines, although some shares are known to be invalid. */
   readonly signature: Uint8Array | undefined;
 }
 
-/** What everybody may know of a dealt key, and can do with it. Keep one object per dealing: what is computed for it is found by it. */
+/** A dealt key's public values and operations. Keep one object per dealing, because caches are keyed by it. */
 export interface ThresholdKey extends Omit<PublicRecord, "numbers"> {
   readonly record: PublicRecord;
   /**
-   * May answers to several attempts be combined? If not, who is late, refuses or lies costs a new attempt from the start,
-   * and a party gives other shares of the same inputs each time.
+   * Whether shares from different attempts can be combined. If not, a party's shares of an input differ in
+   * each attempt, and a late, refusing or misbehaving party forces a restart.
    */
   readonly mixesAttempts: boolean;
   /**
-   * Do the answers of any k make a signature, however many parties the request asks? Else it asks k, and takes them all.
-   * With more than k answers liars are found at once.
+   * Whether any k answers combine, however many parties were asked. Extra answers then expose invalid shares
+   * at once. If false, a request asks exactly k parties and needs them all.
    */
   readonly anyQuorum: boolean;
-  /** Do parties speak to each other before they sign (`Signer.open`)? */
+  /** Whether parties exchange round messages before they sign (`Signer.open`). */
   readonly needsRound: boolean;
-  /** Processor time of one share, alone and with its proof: 1 is a share of an RSA key of 2048 bits. */
+  /** CPU time of one share, without and with its proof, in units of one RSA-2048 share. */
   readonly price: { readonly share: number; readonly proven: number };
   /**
-   * An elliptic key's public key, as its standard writes it: 32 bytes of RFC 8032, or 65 of X9.62, uncompressed. An RSA
-   * key's numbers stand in its record under their names.
+   * An elliptic-curve public key in its standard encoding: 32 bytes (RFC 8032), or 65 bytes (X9.62,
+   * uncompressed). An RSA key's numbers are in `record`.
    */
   readonly point?: Uint8Array;
   /**
-   * False where somebody may know what the key was made of: there a share that does not go with other parties' makes its
-   * party a suspect, and no culprit. Absent: true.
+   * False if the key's primes may be known. An inconsistent share then makes its party only a suspect, not a
+   * culprit. Default: true.
    */
   readonly provesByOthers?: boolean;
 
-  /** Whether the shares of a dealing with this record can go together. Costs as much as many signatures: for a new key, once. */
+  /** Whether the public record is consistent. Costs as much as many signatures, so call it once per new key. */
   isSound(): boolean;
-  /** What is signed of an input. @throws HsmError `ERR_UNSUPPORTED_MECHANISM`, `ERR_INVALID_ARGUMENT` */
+  /**
+   * Encodes an input as the message to sign.
+   * @throws HsmError `ERR_UNSUPPORTED_MECHANISM`, `ERR_INVALID_ARGUMENT`
+   */
   encode(input: SigningInput): Uint8Array;
   /**
-   * Several together may cost little more than one.
-   * @throws HsmError `ERR_INVALID_ARGUMENT` for a message that has no signature, or no right shares
+   * Checking several messages may cost little more than checking one.
+   * @throws HsmError `ERR_INVALID_ARGUMENT` for a message that has no signature or no valid shares
    */
   requireSignable(...messages: readonly Uint8Array[]): void;
-  /** Whether the signature is the message's. Takes any bytes. */
+  /** Verifies a signature. Malformed bytes give false. */
   verify(message: Uint8Array, signature: Uint8Array): boolean;
 
-  /** @throws HsmError `ERR_INVALID_SIGNATURE_SHARE` for bytes that are no share */
+  /** @throws HsmError `ERR_INVALID_SIGNATURE_SHARE` for a malformed share */
   parseShare(party: number, bytes: Uint8Array, attempt: Attempt): PartyShare;
   /**
-   * Whether `proof` shows that the share is right. Takes any bytes. Absent for a scheme without proofs: then nobody is asked
-   * to explain a share, and none has to come with a proof.
+   * Verifies a share proof. Malformed bytes give false. Absent if the scheme has no proofs, in which case none
+   * is ever requested or required.
    */
   verifyProof?(
     message: Uint8Array,
@@ -121,36 +123,43 @@ export interface ThresholdKey extends Omit<PublicRecord, "numbers"> {
     proof: Uint8Array,
     context: ProofContext,
   ): boolean;
-  /** For schemes whose shares carry the words that they rest on: these, in the attempt's order. Nodes then say who signed them. */
+  /**
+   * The round messages embedded in a share, in the attempt's order, if the scheme embeds them. Nodes then
+   * report who signed them.
+   */
   wordsOf?(share: PartyShare): readonly Uint8Array[];
-  /** For each message the signature that its k shares make, or undefined; cheaper than one after the other. */
+  /**
+   * Combines each message's k shares, giving undefined on failure. Cheaper than combining one message at a
+   * time.
+   */
   combineAll(
     messages: readonly Uint8Array[],
     shares: readonly (readonly PartyShare[])[],
   ): (Uint8Array | undefined)[];
-  /** Of many shares those that make the signature, and who is to blame for the others. Undefined: it takes more to tell. */
+  /** Finds shares that combine, and assigns blame for the others. Undefined if more shares are needed. */
   judge(message: Uint8Array, shares: readonly PartyShare[]): Judgement | undefined;
 
   /**
-   * One party at work. `secret` is what the dealer has sealed to it, and stays the caller's to erase.
-   * @throws HsmError `ERR_INVALID_KEY_SHARE` for what is no share of this key
+   * Creates a party's signer. `secret` is its key share, which the caller must still erase.
+   * @throws HsmError `ERR_INVALID_KEY_SHARE` if it is not a share of this key
    */
   signer(secret: Uint8Array): Signer | Promise<Signer>;
   /** Whether `secret` is that party's share of this very key. @throws as `signer` */
   isShareOf(party: number, secret: Uint8Array): boolean | Promise<boolean>;
 }
 
-/** Lives in a thread of its own, and keeps the secret there. */
+/** Runs in a worker thread, which holds the secret. */
 export interface Signer {
   /**
-   * Begins a round for each message, if the key needs one. `first`: the number of the first message among the request's
-   * inputs, from 0; a request may be divided among threads. Called once for an input in this process's life.
+   * Begins a round for each message, if the key needs one. A request may be split among threads, so `first` is
+   * the index of the first message within the request, from 0. Called at most once per input in a process.
    * @throws HsmError `ERR_INVALID_ARGUMENT`
    */
   open?(messages: readonly Uint8Array[], attempt: Attempt, first: number): RoundOpening[];
   /**
-   * A share of each message, or of none. `rounds`: one a message, if the key needs them. `first`: as for `open`.
-   * @throws HsmError `ERR_INVALID_ARGUMENT`, RoundError for words that no honest party says
+   * Returns a share of every message, or throws. `rounds`: one per message, if the key needs them. `first`: as
+   * for `open`.
+   * @throws HsmError `ERR_INVALID_ARGUMENT`, RoundError for invalid round messages
    */
   sign(
     messages: readonly Uint8Array[],
@@ -172,38 +181,39 @@ export interface Dealt {
 
 /** What one of k dealers adds to all parties' shares: a random polynomial that is 0 at 0. */
 export interface Contribution {
-  /** To its coefficients. Public. */
+  /** Public commitments to the coefficients. */
   readonly commitments: readonly Uint8Array[];
-  /** Its value at a party. Secret: to be sealed and erased at once. */
+  /** A party's sub-share. Secret: seal and erase it at once. */
   pieceOf(party: number): Uint8Array;
   /** Forgets the polynomial. */
   erase(): void;
 }
 
 /**
- * Other shares of the same key, for the same parties, made by k of them: as long as one of these is honest, nobody learns
- * what he did not know. Who knows k shares of one dealing has the key; old ones and new ones do not go together.
+ * Proactive refresh: k parties generate new shares of the same key for the same parties. If one of the k is
+ * honest, the refresh leaks nothing. k shares of one dealing still reveal the key, but old and new shares do
+ * not combine.
  */
 export interface Refresh {
-  /** So often in a row: then the key has to be dealt anew. */
+  /** The maximum number of consecutive refreshes. After that, the key must be redealt. */
   readonly most: number;
   contribute(key: ThresholdKey): Contribution | Promise<Contribution>;
   /**
-   * The public record of the next dealing, from what k dealers have committed to: the same for everybody.
-   * @throws HsmError `ERR_INVALID_MESSAGE` for what commits to nothing, or would leave a party without a share
+   * Derives the next dealing's public record, deterministically, from the commitments of k dealers.
+   * @throws HsmError `ERR_INVALID_MESSAGE` if a commitment is invalid, or a party would have no usable share
    */
   next(key: ThresholdKey, commitments: readonly (readonly Uint8Array[])[]): PublicRecord;
   /**
-   * A party's next secret, from its present one and a piece of each dealer. Whether it is right, `isShareOf` of the next
-   * key tells.
-   * @throws HsmError `ERR_INVALID_KEY_SHARE` for a piece that is out of range
+   * A party's next key share, from its current one and a sub-share from each dealer. Verify the result with
+   * `isShareOf` of the next key.
+   * @throws HsmError `ERR_INVALID_KEY_SHARE` for a sub-share that is out of range
    */
   renew(
     key: ThresholdKey,
     secret: Uint8Array,
     pieces: readonly Uint8Array[],
   ): Uint8Array | Promise<Uint8Array>;
-  /** Whether a party's piece is what its dealer has committed to. Takes any bytes. */
+  /** Whether a party's sub-share matches its dealer's commitments. A malformed sub-share gives false. */
   isPiece(
     key: ThresholdKey,
     party: number,
@@ -213,38 +223,41 @@ export interface Refresh {
 }
 
 export interface Scheme extends SchemeName {
-  /** What a new key's test signature is made with, by its dealer: a SHA-256 digest, whether the hash is named or not. */
+  /** The mechanism of a new key's test signature. The input is a SHA-256 digest, even if no hash is named. */
   readonly test: { readonly encoding: string; readonly hash?: string };
-  /** How many parties may be stolen, and the key stays secret, where so many sign. Absent: one less than those. */
+  /** The number of compromised parties that this threshold tolerates. Default: threshold - 1. */
   maxStolen?(threshold: number): number;
-  /** Most nodes that a key can be dealt to. Absent: as many as a cluster may have. */
+  /** The maximum number of parties. Default: the cluster's limit. */
   readonly maxParties?: number;
   /**
-   * How many parties sign where at least `wished` of them are to. Absent: just so many. More than there are nodes: such a
-   * cluster cannot have the key.
+   * The smallest supported threshold that is at least `requested`. Default: `requested`. If the result exceeds
+   * the number of nodes, the cluster cannot hold such a key.
    */
   thresholdFor?(wished: number): number;
-  /** @throws HsmError `ERR_INVALID_MESSAGE` for numbers that no dealing has */
+  /** @throws HsmError `ERR_INVALID_MESSAGE` for an invalid record */
   open(record: PublicRecord): ThresholdKey;
   /**
-   * Finds what a key of this size is made of, which may take long. `onPart` hears of each of two halves. Runs in a process
-   * that exits afterwards, and so does what is returned.
-   * @throws HsmError `ERR_UNSUPPORTED_MECHANISM` where all keys come from elsewhere
+   * Generates key material of this size, which may be slow, and returns a function that deals it. `onPart` is
+   * called twice, after each half of the work. Run both in a short-lived process.
+   * @throws HsmError `ERR_UNSUPPORTED_MECHANISM` if the scheme's keys can only be imported
    */
   prepare(size: number, onPart: () => void): Promise<(parties: number, threshold: number) => Dealt>;
   /**
-   * The whole private key, out of the secrets of any k parties that `isShareOf` has found right; and a whole key, dealt: one
-   * that was put together, or one from elsewhere. What stands between them are bytes that only this scheme reads. A
-   * scheme has both or neither; without them its keys stay with the nodes that they were first dealt to.
+   * Reconstructs the private key from k key shares that have passed `isShareOf`, in a scheme-specific
+   * encoding. `deal` splits such a key, or an imported one. A scheme has both methods or neither; without them
+   * its keys stay on their original nodes.
    *
-   * Both run in a process that exits afterwards. `whole` is the private key itself: the caller seals or erases it at once.
-   * @throws HsmError `ERR_INVALID_KEY_SHARE` for secrets that do not make the key
+   * Run both in a short-lived process. The caller must seal or erase the private key at once.
+   * @throws HsmError `ERR_INVALID_KEY_SHARE` if the shares do not reconstruct the key
    */
   recover?(key: ThresholdKey, secrets: readonly Uint8Array[]): Uint8Array | Promise<Uint8Array>;
-  /** Absent for a scheme whose shares nobody can renew without the key: it is dealt anew. */
+  /** Absent if shares can only be renewed by a redeal. */
   readonly refresh?: Refresh;
-  /** Whether a key that there is can be dealt to so many parties, of those that its scheme takes. Absent: always. */
+  /** Whether an existing key can be dealt to this many parties, within the scheme's limit. Default: true. */
   canDeal?(key: ThresholdKey, parties: number): boolean;
-  /** @see recover. @throws RangeError for what is no whole key, or for a threshold that the scheme does not take */
+  /**
+   * @see recover.
+   * @throws RangeError for an invalid private key or an unsupported threshold
+   */
   deal?(whole: Uint8Array, parties: number, threshold: number): Dealt | Promise<Dealt>;
 }

@@ -1,4 +1,4 @@
-/** @module The schemes that this version knows, by the names that a key's proposal has. A new one enters here. */
+/** @module The registry of schemes, by the names in a key's proposal. Add new schemes here. */
 import { HsmError } from "../errors.js";
 import { frost } from "./frost/frost.js";
 import type { PublicRecord, Scheme, SchemeName, ThresholdKey } from "./scheme.js";
@@ -16,27 +16,27 @@ export function schemeOf(name: SchemeName): Scheme | undefined {
   return schemes.get(textOf(name));
 }
 
-/** What new keys are dealt by. */
+/** The scheme for new keys of each algorithm. */
 const newKeys: Readonly<Record<KeyAlgorithm, string>> = {
   rsa: "shoup",
   ed25519: "frost",
   p256: "prss",
 };
 
-/** The scheme of a new key; undefined for a kind that this version does not make. */
+/** The scheme for a new key. Undefined if this version cannot generate the algorithm. */
 export function schemeOfNew(algorithm: KeyAlgorithm): Scheme | undefined {
   return schemeOf({ algorithm, scheme: newKeys[algorithm] });
 }
 
-/** For this thread, from now on. */
+/** Registers a scheme in the current thread only. */
 export function addScheme(scheme: Scheme): void {
   schemes.set(textOf(scheme), scheme);
 }
 
 /**
- * The key of a public record, its numbers checked.
- * @throws HsmError `ERR_UNSUPPORTED_MECHANISM` for a scheme of a later version, `ERR_INVALID_MESSAGE` for numbers that no
- * dealing has
+ * Opens a public record and checks its ranges.
+ * @throws HsmError `ERR_UNSUPPORTED_MECHANISM` for a scheme of a later version, `ERR_INVALID_MESSAGE` for an
+ * invalid record
  */
 export function openKey(record: PublicRecord): ThresholdKey {
   const scheme = schemeOf(record);

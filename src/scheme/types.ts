@@ -1,6 +1,6 @@
 /**
- * @module The words of the scheme: Shoup, "Practical Threshold Signatures", EUROCRYPT 2000, first
- * protocol. `bigint` inside, `Uint8Array` (big-endian, exactly as long as the modulus) outside.
+ * @module Shared types and constants, in the notation of Shoup, "Practical Threshold Signatures", EUROCRYPT
+ * 2000, protocol 1. Numbers are `bigint` internally, and big-endian bytes as long as the modulus externally.
  */
 
 /** The usual bits of N, and the only ones that releases up to 0.2.0 generate. Zone signing keys of 1024 bits exist. */
@@ -8,7 +8,7 @@ export const modulusSizes: readonly number[] = [1024, 2048, 3072, 4096];
 export const minModulusBits = 1024;
 export const maxModulusBits = 4096;
 
-/** e of every key that is made here. It is a prime above every n, which the scheme requires. */
+/** e of every generated key. The scheme requires a prime above n. */
 export const publicExponent = 65537n;
 
 /** Kinds of keys. Each has one scheme for new keys (`schemes.ts`), and may have others. */
@@ -16,10 +16,11 @@ export const keyAlgorithms = ["rsa", "ed25519", "p256"] as const;
 export type KeyAlgorithm = (typeof keyAlgorithms)[number];
 
 /**
- * What is signed. For RSA: how data becomes a number (RFC 8017 section 9). "decrypt" is a raw block as well:
- * a blinded ciphertext, under a name of its own so that policies and histories can tell. So is "checkpoint", which
- * is "pkcs1v15" with SHA-256: the digest of a checkpoint that nodes have signed themselves. For elliptic keys: "eddsa"
- * takes the whole message (RFC 8032), "ecdsa" a digest of any hash, named or not (RFC 6979 section 2.3.2 cuts it).
+ * How data becomes the signed message. For RSA, see RFC 8017 section 9. "decrypt" is a raw block that holds a
+ * blinded ciphertext. "checkpoint" is "pkcs1v15" with SHA-256, over a checkpoint that the nodes have signed
+ * themselves. Both have their own names so that policies and the audit log can distinguish them. "eddsa" takes
+ * the whole message (RFC 8032). "ecdsa" takes a digest of any hash, named or not, and truncates it (RFC 6979
+ * section 2.3.2).
  */
 export const encodings = [
   "pkcs1v15",
@@ -33,7 +34,7 @@ export const encodings = [
 ] as const;
 export type Encoding = (typeof encodings)[number];
 
-/** Which of them each kind of key has. */
+/** The encodings that each algorithm supports. */
 export const encodingsOf: Readonly<Record<KeyAlgorithm, readonly Encoding[]>> = {
   rsa: ["pkcs1v15", "pss", "pkcs1v15-opaque", "raw", "decrypt", "checkpoint"],
   ed25519: ["eddsa"],
@@ -50,15 +51,15 @@ export type RandomSource = (length: number) => Uint8Array;
 export interface RsaPublicKey {
   /** N, whose first byte is not zero. */
   readonly modulus: bigint;
-  /** Bytes of N, and of everything modulo N that travels. */
+  /** The length of N in bytes, and of every encoded value modulo N. */
   readonly modulusLength: number;
   readonly publicExponent: bigint;
 }
 
 /**
- * What everybody may know of a dealt key. Made by `parseGroupKey` or `dealKey` only, frozen:
- * whoever holds one can rely on its ranges. Keep one object per key: what was computed for it (OpenSSL's
- * contexts, a quorum's exponents) is found again by the object. Public.
+ * The public values of a dealt RSA key. Only the parser, the dealers and a refresh create one, and it is
+ * frozen, so its ranges can be relied on. Keep one object per key: caches (OpenSSL contexts, quorum exponents)
+ * are keyed by it.
  */
 export interface GroupKey extends RsaPublicKey {
   readonly modulusBits: number;
@@ -72,11 +73,11 @@ export interface GroupKey extends RsaPublicKey {
   readonly verificationKeys: readonly bigint[];
   /** How the parties share d. Absent: modulo m, as in the paper, which takes safe primes; else see `sharing.ts`. */
   readonly sharing?: Sharing;
-  /** u, with v = u²: there once the parties have refreshed their shares (`shoup-refresh.ts`), which are longer since. */
+  /** u, with v = u². Present once the shares have been refreshed (`rsa/refresh.ts`), which makes them longer. */
   readonly verificationRoot?: bigint;
 }
 
-/** n!·d over the integers: for a key that somebody else has made, of whatever primes. */
+/** n!·d is shared over the integers: for imported keys, whose primes need not be safe. */
 export type Sharing = "integers";
 
 /** An RSA private key that was made elsewhere. Secret. */

@@ -10,7 +10,7 @@ export function toDer(signature: Uint8Array): Uint8Array {
   return Buffer.concat([Buffer.of(0x30, both.length), both]);
 }
 
-/** Undefined for what is no such sequence. */
+/** Undefined for malformed DER. */
 export function fromDer(der: Uint8Array): Uint8Array | undefined {
   const signature = Buffer.alloc(2 * numberLength);
   if (der[0] !== 0x30 || der[1] !== der.length - 2) return undefined;

@@ -1,4 +1,4 @@
-/** @module Names many keys in few words, for messages. */
+/** @module Summarises lists of keys for messages. */
 
 const mostNamed = 5;
 

@@ -1,11 +1,11 @@
-/** @module Words of others on a terminal. Names, labels and reasons are whatever their senders wrote. */
+/** @module Escapes untrusted text, such as names, labels and reasons, for display on a terminal. */
 
-/** The text as one line: what controls a terminal, breaks lines, turns direction or cannot be seen is shown by number. */
+/** Escapes control characters, line breaks, bidirectional marks and invisible characters. */
 export function oneLine(text: string): string {
   return text.replaceAll(/[\p{C}\u2028\u2029]/gu, shown);
 }
 
-/** Somebody's sentence as such: out of spaces he could make what looks like lines of ours. */
+/** Quotes untrusted text. Collapses whitespace, with which a sender could imitate lines of our output. */
 export function quoted(text: string): string {
   return oneLine(JSON.stringify(text.replaceAll(/\s+/g, " ")));
 }

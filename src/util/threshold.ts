@@ -1,6 +1,6 @@
-/** @module How many of a key's nodes sign: more than half of them, and at most all. */
+/** @module The valid thresholds: more than half of a key's nodes, and at most all. */
 
-/** Most parties of a key. Everything that is computed per party or per factor of n! is bounded by it. */
+/** Bounds everything that is computed per party or per factor of n!. */
 export const maxParties = 32;
 
 /** Whether k of n is a choice that the schemes take: integers, n/2 < k <= n <= 32. */
@@ -15,7 +15,7 @@ export function isValidThreshold(threshold: number, parties: number): boolean {
   );
 }
 
-/** The smallest number that is more than half: what signs where nobody says otherwise. */
+/** The smallest majority, which is the default threshold. */
 export function majorityOf(parties: number): number {
   return Math.floor(parties / 2) + 1;
 }

@@ -1,15 +1,15 @@
 /**
- * @module What each setting of a configuration file is for, in one sentence beside its checks. `--help` and
- * docs/configuration.md show what stands here.
+ * @module Attaches a one-sentence description to each configuration setting. `--help` and
+ * docs/configuration.md are generated from these.
  */
 import { getMetadataStorage } from "./validators.js";
 
 export interface SettingText {
   readonly name: string;
   readonly sentence: string;
-  /** As TOML has it, or in words; undefined: the file must have it. */
+  /** The default, as TOML or in words. Undefined for a required setting. */
   readonly byDefault: string | undefined;
-  /** What may stand there, where that is a list or a range. */
+  /** The allowed values, if they are a list or a range. */
   readonly range: string | undefined;
 }
 
@@ -17,7 +17,7 @@ type Words = Readonly<{ sentence: string; byDefault: string | undefined }>;
 
 const texts = new WeakMap<object, Map<PropertyKey, Words>>();
 
-/** Says what a field is for. `byDefault` puts a default into words that follows from something else. */
+/** Describes a setting. `byDefault` describes a default that is derived from something else. */
 export function Setting(sentence: string, byDefault?: string): PropertyDecorator {
   return (prototype, name) => {
     const own = texts.get(prototype) ?? new Map<PropertyKey, Words>();
@@ -25,7 +25,10 @@ export function Setting(sentence: string, byDefault?: string): PropertyDecorator
   };
 }
 
-/** Every setting of a configuration class: whose file it is, what it must say, then what it may. */
+/**
+ * All settings of a configuration class: version and name first, then the required ones, then the optional
+ * ones.
+ */
 export function settingsOf(type: new () => object): readonly SettingText[] {
   const checks = getMetadataStorage().getTargetValidationMetadatas(type, "", false, false);
   const settings = Object.entries(new type()).map(([name, value]: [string, unknown]) => {

@@ -1,7 +1,7 @@
 /**
- * @module class-validator's decorators, run without its interpreter, which costs more than an Ed25519
- * verification for a message of twenty fields. Says only "certainly valid": for anything else, also for kinds
- * of decorators that are not known here, class-validator itself decides and words the errors.
+ * @module A fast path for class-validator, whose interpreter costs more than an Ed25519 verification on a
+ * message of twenty fields. It can only accept. Invalid values and unknown decorators go to class-validator,
+ * which decides and reports the errors.
  */
 import { getMetadataStorage } from "./validators.js";
 

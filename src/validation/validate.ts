@@ -1,6 +1,6 @@
 /**
- * @module The one boundary that everything untrusted crosses: plain data becomes a validated
- * instance of a message or configuration class, or an `HsmError`.
+ * @module The single validation boundary for untrusted data. Plain data becomes a validated instance of a
+ * message or configuration class, or an `HsmError` is thrown.
  */
 import { HsmError, type HsmErrorCode } from "../errors.js";
 import { isCertainlyValid } from "./validate-fast.js";
@@ -39,7 +39,7 @@ export function validated<T extends object>(
       forbidUnknownValues: true,
     });
   } catch (cause) {
-    // Validators convert values to words and numbers, which throws for JSON such as {"toString":1}.
+    // Validators coerce values to strings and numbers, which throws for JSON such as {"toString":1}.
     throw new HsmError(code, `${type.name}: a property has a value of the wrong type`, { cause });
   }
   if (errors.length > 0) {

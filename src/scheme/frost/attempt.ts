@@ -1,6 +1,6 @@
 /**
- * @module What everybody computes of an attempt in FROST(Ed25519, SHA-512) (RFC 9591, sections 4 and 6.1): from public
- * numbers alone. A party's word is its commitment to two nonces: D_i ‖ E_i, the hiding and the binding one.
+ * @module The public computations of one attempt in FROST(Ed25519, SHA-512) (RFC 9591, sections 4 and 6.1). A
+ * party's round message is its hiding and binding nonce commitments, D_i ‖ E_i.
  */
 import { createHash } from "node:crypto";
 import { HsmError } from "../../errors.js";
@@ -12,7 +12,7 @@ import { interpolation } from "../math/polynomial.js";
 export const wordLength: number = 2 * elementLength;
 const context = "FROST-ED25519-SHA512-v1";
 
-/** The public numbers of a key, in the bytes that travel. */
+/** A key's public values, in wire encoding. */
 export interface FrostGroup {
   readonly publicKey: Uint8Array;
   /** Y_i = x_i·B; party i is at index i-1. */
@@ -72,7 +72,8 @@ export function weight(parties: readonly number[], party: number): bigint {
 }
 
 /**
- * Whoever is asked signs, and nobody else: distinct parties of the key, as many as it takes, ascending.
+ * The signing set: exactly the requested parties, in ascending order. They must be at least k distinct parties
+ * of the key.
  * @throws HsmError `ERR_INVALID_ARGUMENT`
  */
 export function signersOf(
@@ -88,7 +89,7 @@ export function signersOf(
   throw new HsmError("ERR_INVALID_ARGUMENT", text);
 }
 
-/** Little-endian. Public numbers only: a bigint shows by its time what it is. */
+/** Little-endian. For public values only: bigint arithmetic is not constant-time. */
 export function numberOf(bytes: Uint8Array): bigint {
   return bytesToNumber(bytes.toReversed()) % groupOrder;
 }
@@ -109,7 +110,7 @@ export function bindingOf(word: Uint8Array): Uint8Array {
   return word.subarray(elementLength);
 }
 
-/** A signature share: R ‖ z_i, and the words of all parties that they rest on, so that it can be judged by itself. */
+/** A signature share: R ‖ z_i, followed by all parties' commitments, so that it can be verified on its own. */
 export function shareBytes(
   commitment: Uint8Array,
   response: Uint8Array,

@@ -1,6 +1,6 @@
 /**
- * @module The curve of Ed25519 (RFC 8032) for public numbers: whether points add up. Whoever judges a share needs that
- * at once, rarely, and without any secret. With secrets libsodium computes, in constant time (`sodium.ts`).
+ * @module Variable-time Ed25519 (RFC 8032) arithmetic on public values, for the rare checks that must run
+ * synchronously. Secrets go through libsodium, which is constant-time (`sodium.ts`).
  */
 import { bytesToNumber, numberToBytes } from "../math/bytes.js";
 import { inverse } from "../math/inverse.js";
@@ -18,17 +18,17 @@ export const elementLength = 32;
 export const basePoint: Uint8Array = new Uint8Array(elementLength).fill(0x66);
 basePoint[0] = 0x58;
 
-/** What is computed with points. Points and scalars are 32 bytes, little-endian. */
+/** Point operations. Points and scalars are 32 bytes, little-endian. */
 export interface Points {
-  /** k·P; undefined for a P that does not generate the group of order L, and for 0. */
+  /** k·P. Undefined if k is 0 or P does not have order L. */
   multiply(scalar: Uint8Array, point: Uint8Array): Uint8Array | undefined;
-  /** @throws RangeError for what are no points */
+  /** @throws RangeError if an argument is not a point */
   add(one: Uint8Array, other: Uint8Array): Uint8Array;
   /** Whether the bytes are a point that generates the group of order L. */
   isGenerator(point: Uint8Array): boolean;
 }
 
-/** Takes milliseconds, which depend on the numbers: for public ones, where there is no machine code. */
+/** The fallback without native libsodium. Takes milliseconds and is variable-time: for public values only. */
 export const publicPoints: Points = {
   multiply(bytes, of) {
     const point = bytes.length === elementLength ? decode(of) : undefined;
@@ -54,12 +54,12 @@ interface Point {
 
 const neutral: Point = { x: 0n, y: 1n, z: 1n, t: 0n };
 
-/** One summand: so many times a point, in bytes. */
+/** One summand: scalar·point, with the point encoded. */
 export type Term = readonly [scalar: bigint, point: Uint8Array];
 
 /**
- * Whether the terms sum up to nothing, on the whole curve: a point that somebody added to another one is noticed, also
- * when it is one of the few outside of the group of order L. Not when one of them is no point. Costs milliseconds.
+ * Whether the terms sum to the identity. The check is cofactorless, so it detects small-order components.
+ * False if a point does not decode. Takes milliseconds.
  */
 export function isNothing(terms: readonly Term[]): boolean {
   const decoded = terms.flatMap(([scalar, bytes]) => {
@@ -110,7 +110,7 @@ function add(one: Point, other: Point): Point {
   };
 }
 
-/** RFC 8032, section 5.1.3. Undefined for what encodes no point, or not in the one way. */
+/** RFC 8032, section 5.1.3. Undefined for an invalid or non-canonical encoding. */
 function decode(bytes: Uint8Array): Point | undefined {
   if (bytes.length !== elementLength) return undefined;
   const number = bytesToNumber(bytes.toReversed());

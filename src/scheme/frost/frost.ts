@@ -1,7 +1,7 @@
 /**
- * @module Ed25519 signatures by k of n parties, FROST (RFC 9591), as nodes, clients and auditors see every scheme. The
- * signature is an ordinary one (RFC 8032). A share belongs to the request that it answers, carries all that it is judged
- * by, and so needs no proof.
+ * @module FROST (RFC 9591) behind the `Scheme` interface: k of n parties produce an ordinary Ed25519 signature
+ * (RFC 8032). A share is bound to its request and carries everything needed to verify it, so there are no
+ * share proofs.
  */
 import { createPublicKey, randomBytes, verify, type KeyObject } from "node:crypto";
 import { HsmError, InvalidSignatureShareError } from "../../errors.js";
@@ -62,13 +62,13 @@ function frostKeyOf(key: ThresholdKey): FrostKey {
   throw new HsmError("ERR_UNSUPPORTED_MECHANISM", "expected an ed25519 key");
 }
 
-/** Known to tests, and where a key is dealt anew. */
+/** Set by tests, and when a key is imported or redealt. */
 interface DealingOptions {
   readonly random?: RandomSource;
   readonly secret?: bigint;
 }
 
-/** Deals a key: in a process that exits afterwards, as `bigint` neither hides nor forgets what it computes. */
+/** Run this in a short-lived process: `bigint` is neither constant-time nor erasable. */
 export function dealFrostKey(
   curve: Curve,
   parties: number,
@@ -107,7 +107,7 @@ export class FrostKey implements ThresholdKey {
   readonly #group: FrostGroup;
   #keyObject: KeyObject | undefined;
 
-  /** @throws HsmError `ERR_INVALID_MESSAGE` for numbers that no dealing has */
+  /** @throws HsmError `ERR_INVALID_MESSAGE` for an invalid record */
   constructor(record: PublicRecord) {
     const { threshold, parties, numbers } = record;
     const bytes = numbers["public"];
@@ -124,7 +124,7 @@ export class FrostKey implements ThresholdKey {
     this.threshold = threshold;
     this.parties = parties;
     this.#group = { publicKey, verificationKeys, threshold, parties };
-    // Each other party's word takes a multiplication; measured with libsodium's machine code.
+    // Each other party's commitment costs one multiplication. Measured with native libsodium.
     const share = (threshold + 1) / 20;
     this.price = { share, proven: share };
   }
@@ -133,7 +133,7 @@ export class FrostKey implements ThresholdKey {
     return this.#group.publicKey;
   }
 
-  /** Whether the Y_i and the public key are of one polynomial of degree below k, as `verifyGroupKey` does it for RSA. */
+  /** Whether the Y_i and the public key lie on one polynomial of degree below k (compare `verifyGroupKey`). */
   isSound(): boolean {
     const { publicKey, verificationKeys } = this.#group;
     const points = [publicKey, ...verificationKeys];
@@ -147,7 +147,7 @@ export class FrostKey implements ThresholdKey {
     });
   }
 
-  /** The whole message: nothing is hashed before. */
+  /** Pure Ed25519: the message is not prehashed. */
   encode({ encoding, hash, data, salt }: SigningInput): Uint8Array {
     if (encoding === "eddsa" && hash === undefined && salt === undefined) return data;
     const text = `expected eddsa without a hash, got ${encoding} ${hash ?? ""}`.trim();
@@ -195,7 +195,10 @@ export class FrostKey implements ThresholdKey {
     return messages.map((message, i) => this.#combine(message, shares[i] ?? []));
   }
 
-  /** Shares rest on what the parties told each other. Who told two of them different things is seen here, and proven by what it has signed. */
+  /**
+   * A party that sent different commitments to different peers shows up here as conflicting views. Its signed
+   * round messages then prove the equivocation.
+   */
   judge(message: Uint8Array, shares: readonly FrostShare[]): Judgement | undefined {
     const first = new Map(shares.toReversed().map((share) => [share.index, share]));
     const distinct = [...first.values()].toSorted((one, other) => one.index - other.index);
@@ -228,7 +231,10 @@ export class FrostKey implements ThresholdKey {
     }
   }
 
-  /** The private scalar, out of k parties' shares. In a process that exits afterwards. @throws HsmError `ERR_INVALID_KEY_SHARE` */
+  /**
+   * Reconstructs the private scalar from k shares. Run it in a short-lived process.
+   * @throws HsmError `ERR_INVALID_KEY_SHARE`
+   */
   async recover(secrets: readonly Uint8Array[]): Promise<Uint8Array> {
     const curve = await loadCurve();
     const shares = secrets.map((secret) => this.#parseSecret(curve, secret));
@@ -251,7 +257,10 @@ export class FrostKey implements ThresholdKey {
     return { ...this.record, numbers: { public: concatBytes([publicKey, ...points]) } };
   }
 
-  /** A party's secret with the pieces added. @throws HsmError `ERR_INVALID_KEY_SHARE` */
+  /**
+   * A party's key share plus its sub-shares.
+   * @throws HsmError `ERR_INVALID_KEY_SHARE`
+   */
   async renew(secret: Uint8Array, pieces: readonly Uint8Array[]): Promise<Uint8Array> {
     const curve = await loadCurve();
     const { party, scalar } = this.#parseSecret(curve, secret);
@@ -263,7 +272,7 @@ export class FrostKey implements ThresholdKey {
     }
   }
 
-  /** R ‖ Σ z_i, if that verifies: it takes all whom the request asked. */
+  /** R ‖ Σ z_i, if it verifies. Needs a share from every requested party. */
   #combine(message: Uint8Array, shares: readonly FrostShare[]): Uint8Array | undefined {
     const [first] = shares;
     if (first === undefined || shares.length !== first.signers.length) return undefined;

@@ -1,6 +1,6 @@
 /**
- * @module Whose share of an input is wrong: each share is judged by the words that it rests on (RFC 9591, section 5.4). A
- * word that is no commitment makes it wrong, too, for no honest party signs with such a one.
+ * @module Finds invalid signature shares by verifying each against the commitments that it carries (RFC 9591,
+ * section 5.4). A malformed commitment also invalidates a share, because no honest party signs with one.
  */
 import { basePoint, groupOrder, type Points } from "./edwards.js";
 import {
@@ -25,7 +25,7 @@ export interface FrostShare extends PartyShare {
   readonly words: readonly Uint8Array[];
 }
 
-/** What follows from some words: D_j + ρ_j·E_j of each party, and R, their sum. */
+/** Derived from one list of commitments: each party's D_j + ρ_j·E_j, and their sum R. */
 interface View {
   readonly parts: readonly Uint8Array[];
   readonly commitment: Uint8Array;
@@ -37,7 +37,7 @@ export function wrongShares(
   shares: readonly FrostShare[],
   points: Points = pointsNow(),
 ): FrostShare[] {
-  // Unless somebody lies about that, all have heard the same.
+  // Unless a party misbehaves, all shares carry the same commitments.
   const views = new Map<string, View | undefined>();
   return shares.filter((share) => {
     const name = Buffer.concat(share.words).toString("base64url");
@@ -47,7 +47,7 @@ export function wrongShares(
   });
 }
 
-/** Undefined when one of the words is no commitment. */
+/** Undefined if a commitment is invalid. */
 function viewOf(
   points: Points,
   group: FrostGroup,

@@ -1,7 +1,7 @@
 /**
- * @module New shares of an Ed25519 key without its dealer: x_i' = x_i + Σ g_j(i) with random polynomials g_j that are 0 at
- * 0, modulo L (Herzberg et al., "Proactive secret sharing", CRYPTO '95). Secrets are computed with by libsodium, and
- * overwritten.
+ * @module Dealerless refresh of Ed25519 shares: x_i' = x_i + Σ g_j(i) mod L, for random polynomials with
+ * g_j(0) = 0 (Herzberg et al., "Proactive secret sharing", CRYPTO '95). All secret arithmetic uses libsodium,
+ * and secrets are zeroed after use.
  */
 import { randomBytes } from "node:crypto";
 import { HsmError } from "../../errors.js";
@@ -44,7 +44,7 @@ export function contributeFrost(
 
 /**
  * Each Y_i' = Y_i + Σ g_j(i)·B, in bytes.
- * @throws HsmError `ERR_INVALID_MESSAGE` for commitments that are none, or that leave a party without a share
+ * @throws HsmError `ERR_INVALID_MESSAGE` if a commitment is invalid, or a party's new share would be 0
  */
 export function refreshedPoints(
   verificationKeys: readonly Uint8Array[],
@@ -62,13 +62,13 @@ export function refreshedPoints(
   return verificationKeys.map((key, i) => {
     const change = pointAt(points, sums, i + 1);
     const point = change === undefined ? change : points.add(key, change);
-    // Who deals last has seen what the others add to a point, and can take all of it back.
+    // The last dealer has seen the others' commitments, and could choose its own to cancel a party's share.
     if (point !== undefined && points.isGenerator(point)) return point;
     throw outOfRange(`party ${i + 1} would have no share`);
   });
 }
 
-/** Σ i^t·C_t over t = 1, 2, …, by Horner's rule; undefined for what comes to nothing. */
+/** Σ i^t·C_t over t = 1, 2, …, by Horner's rule. Undefined if a partial sum is the identity. */
 function pointAt(
   points: Points,
   commitments: readonly Uint8Array[],
@@ -87,7 +87,10 @@ function outOfRange(what: string): HsmError {
   return new HsmError("ERR_INVALID_MESSAGE", what);
 }
 
-/** The sum of the scalars. @throws HsmError `ERR_INVALID_KEY_SHARE` for a piece that is none */
+/**
+ * The sum of the scalars.
+ * @throws HsmError `ERR_INVALID_KEY_SHARE` for a sub-share that is out of range
+ */
 export function addPieces(
   curve: Curve,
   scalar: Uint8Array,
@@ -105,7 +108,7 @@ export function addPieces(
   }, scalar);
 }
 
-/** Whether a party's piece is what its dealer has committed to. */
+/** Whether a party's sub-share matches its dealer's commitments. */
 export function isFrostPiece(
   curve: Curve,
   { parties, threshold }: { readonly parties: number; readonly threshold: number },
@@ -114,7 +117,7 @@ export function isFrostPiece(
   piece: Uint8Array,
 ): boolean {
   const isThere = Number.isInteger(party) && party >= 1 && party <= parties;
-  // libsodium's base multiplication ignores bit 255 of the piece, but its scalar addition does not.
+  // libsodium's base multiplication ignores bit 255 of the sub-share, but its scalar addition does not.
   if (!isThere || !isReduced(curve, piece) || commitments.length !== threshold - 1) {
     return false;
   }
@@ -122,7 +125,7 @@ export function isFrostPiece(
     const expected = pointAt(curve, commitments, party);
     return expected !== undefined && Buffer.from(curve.multiplyBase(piece)).equals(expected);
   } catch {
-    // 0, no scalar, or no points.
+    // The sub-share is 0 or invalid, or a commitment is not a point.
     return false;
   }
 }

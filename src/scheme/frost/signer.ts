@@ -1,7 +1,7 @@
 /**
- * @module One party at work in FROST (RFC 9591, sections 5.1 and 5.2). It commits to two random nonces for each input of
- * a request, and signs once with them. Whoever got three shares that rest on one pair of nonces could compute the party's
- * secret: so they are overwritten before anything is computed with them, and there are no others for the same word.
+ * @module A FROST signer (RFC 9591, sections 5.1 and 5.2). It commits to two random nonces per input and signs
+ * with them once. Three shares from one nonce pair would reveal the key share, so the stored nonces are zeroed
+ * before signing starts and cannot be regenerated.
  */
 import { HsmError, RoundError } from "../../errors.js";
 import { hedgedRandom } from "../../util/hedged-random.js";
@@ -24,7 +24,7 @@ import type { Attempt, Round, RoundOpening, Signer } from "../scheme.js";
 import type { Curve } from "./sodium.js";
 import type { RandomSource } from "../types.js";
 
-/** d ‖ e ‖ the word that stands for them. */
+/** d ‖ e ‖ their commitments. */
 const secretLength = 2 * elementLength + wordLength;
 
 /** The neutral element: y = 1. */
@@ -70,8 +70,8 @@ export class FrostSigner implements Signer {
   }
 
   /**
-   * @throws RoundError when the nonces are gone, or a party's word is none; HsmError `ERR_INVALID_KEY_SHARE` when this
-   * party's secret is not what it was
+   * @throws RoundError if the nonces were already used or a commitment is invalid; HsmError
+   * `ERR_INVALID_KEY_SHARE` if the key share is corrupted
    */
   sign(messages: readonly Uint8Array[], attempt: Attempt, rounds: readonly Round[]): Uint8Array[] {
     const taken = rounds.map(({ secret }) => take(secret));
@@ -82,7 +82,7 @@ export class FrostSigner implements Signer {
         if (own === undefined || words === undefined) throw gone();
         return this.#share(message, signers, own, words);
       });
-      // Last, so that this is the very secret that they were made with. A bit that has turned could be told from them.
+      // Check last, to cover the value that was used. Shares made with a flipped bit would leak that bit.
       if (isSecretOf(this.#curve, this.#group, this.#party, this.#secret)) return shares;
       throw new HsmError(
         "ERR_INVALID_KEY_SHARE",
@@ -106,7 +106,7 @@ export class FrostSigner implements Signer {
     );
   }
 
-  /** Section 4.1: random, and hashed with the secret, should the random numbers be worth nothing. */
+  /** Section 4.1: hashing in the key share protects against a weak random generator. */
   #drawNonce(into: Uint8Array, source: RandomSource): void {
     const random = source(elementLength);
     const digest = hash("nonce", random, this.#secret);
@@ -115,7 +115,7 @@ export class FrostSigner implements Signer {
     for (const used of [random, digest, nonce]) used.fill(0);
   }
 
-  /** z_i = d + ρ_i·e + λ_i·c·x_i, where R and c are computed here, of what the parties said. */
+  /** z_i = d + ρ_i·e + λ_i·c·x_i. The signer computes R and c itself, from the parties' commitments. */
   #share(
     message: Uint8Array,
     signers: readonly number[],
@@ -153,7 +153,10 @@ export class FrostSigner implements Signer {
     }
   }
 
-  /** D_j + ρ_j·E_j of another party. @throws RoundError for points that no honest one sends */
+  /**
+   * D_j + ρ_j·E_j of another party.
+   * @throws RoundError for an invalid commitment
+   */
   #part(word: Uint8Array, factor: bigint, party: number): Uint8Array {
     const hiding = hidingOf(word);
     const isWhole = word.length === wordLength && this.#curve.isGenerator(hiding);
@@ -171,12 +174,15 @@ export function isSecretOf(
   secret: Uint8Array,
 ): boolean {
   const expected = verificationKeys[party - 1] ?? new Uint8Array();
-  // libsodium multiplies by no 0.
+  // libsodium refuses to multiply by 0.
   const isThere = secret.some((byte) => byte !== 0) && isReduced(curve, secret);
   return isThere && Buffer.from(curve.multiplyBase(secret)).equals(expected);
 }
 
-/** Else it may fit its point, and make wrong shares: with L added, or the highest bit set. */
+/**
+ * An unreduced scalar (plus L, or with the top bit set) can match its public point and still give invalid
+ * shares.
+ */
 export function isReduced(curve: Curve, scalar: Uint8Array): boolean {
   if (scalar.length !== elementLength) return false;
   const long = new Uint8Array(2 * elementLength);
@@ -189,7 +195,10 @@ export function isReduced(curve: Curve, scalar: Uint8Array): boolean {
   return difference === 0;
 }
 
-/** The nonces, which nobody finds there again. @throws RoundError when they were taken before */
+/**
+ * Copies the nonces and zeroes the original.
+ * @throws RoundError if they were already taken
+ */
 function take(secret: Uint8Array): Uint8Array {
   const own = Uint8Array.from(secret);
   secret.fill(0);

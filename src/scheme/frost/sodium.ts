@@ -1,6 +1,6 @@
 /**
- * @module The curve of Ed25519 for secrets: libsodium, constant in time. Its WebAssembly has all that is needed and runs
- * everywhere; its machine code computes with points in a third of the time, and is taken where it can be loaded.
+ * @module Constant-time Ed25519 arithmetic through libsodium. The WebAssembly build is complete and portable.
+ * The native build does point operations three times as fast, and is preferred where it loads.
  */
 import { sodiumFunction } from "../../native/libsodium.js";
 import { elementLength, publicPoints, type Points } from "./edwards.js";
@@ -14,7 +14,7 @@ export interface Curve extends Points {
   reduce(bytes: Uint8Array): Uint8Array;
 }
 
-/** Writes a result into `out`, and returns 0 or nothing; a question's answer is what it returns. */
+/** Writes its result to `out` and returns 0 or nothing. A predicate returns its answer instead. */
 type Primitive = (out: Uint8Array, ...inputs: readonly Uint8Array[]) => unknown;
 type Finder<T> = (name: string) => T;
 
@@ -27,7 +27,7 @@ export function loadCurve(): Promise<Curve> {
   return loading;
 }
 
-/** For public numbers, at once. Slow only where there is no machine code, and until the WebAssembly is loaded. */
+/** For public values, synchronously. Without native libsodium it is slow until the WebAssembly has loaded. */
 export function pointsNow(): Points {
   loaded ??= pointsOf(sodiumFunction);
   if (loaded !== undefined) return loaded;
@@ -38,7 +38,7 @@ export function pointsNow(): Points {
   return publicPoints;
 }
 
-/** `native`: machine code for what it has. Both kinds compute the same. */
+/** Uses the functions that `native` provides, and WebAssembly for the rest. Both give the same results. */
 export async function openCurve(native: Finder<Primitive | undefined>): Promise<Curve> {
   const everywhere = await webAssembly();
   const pick = (name: string): Primitive => native(name) ?? everywhere(name);
@@ -66,7 +66,7 @@ export async function openCurve(native: Finder<Primitive | undefined>): Promise<
   };
 }
 
-/** Undefined where something is missing. */
+/** Undefined if a primitive is missing. */
 function pointsOf(find: Finder<Primitive | undefined>): Points | undefined {
   const multiply = find("crypto_scalarmult_ed25519_noclamp");
   const add = find("crypto_core_ed25519_add");
@@ -90,7 +90,7 @@ function made(primitive: Primitive, ...inputs: readonly Uint8Array[]): Uint8Arra
   return out;
 }
 
-/** libsodium reads 32 bytes, whatever there are. */
+/** libsodium always reads 32 bytes, regardless of the buffer's length. */
 function areElements(all: readonly Uint8Array[]): boolean {
   return all.every(({ length }) => length === elementLength);
 }

@@ -32,7 +32,7 @@ export function modulo(value: bigint, modulus: bigint): bigint {
   return rest < 0n ? rest + modulus : rest;
 }
 
-/** The parts one after the other, in a buffer of its own. */
+/** Concatenates into a buffer outside Node's shared pool. */
 export function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
   const joined = new Uint8Array(parts.reduce((length, part) => length + part.length, 0));
   let offset = 0;
@@ -62,8 +62,8 @@ export function framedHash(parts: readonly Uint8Array[]): Uint8Array {
 }
 
 /**
- * A uniform number in [0, limit), by rejection: each try succeeds with probability above 1/2.
- * @throws Error when the source never hits, which honest randomness does not do (2^-256).
+ * A uniform number in [0, limit), by rejection sampling. Each try succeeds with probability above 1/2.
+ * @throws Error after 256 failed tries, which means that the random source is broken
  */
 export function randomBelow(limit: bigint, random: RandomSource): bigint {
   const bits = bitLength(limit);

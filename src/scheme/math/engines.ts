@@ -1,9 +1,8 @@
 /**
- * @module The three ways to base^exponent mod N, and whether they work here. `modexp.ts` picks one.
- *
- * Ours needs AVX-512 IFMA. OpenSSL's constant-time Montgomery exponentiation Node reaches as a Diffie-Hellman computation
- * over the "prime" N. `bigint-mod-arith` judges both, and does the work where neither can (FIPS builds of OpenSSL): 10 times
- * slower, and *not* in constant time.
+ * @module Three implementations of base^exponent mod N, of which `modexp.ts` picks one. The addon needs
+ * AVX-512 IFMA. OpenSSL's constant-time exponentiation is reached through Diffie-Hellman with N as the
+ * "prime". `bigint-mod-arith` is the reference for both, and the fallback (FIPS builds of OpenSSL): 10 times
+ * slower, and *not* constant-time.
  */
 import { modPow } from "bigint-mod-arith";
 import { createDiffieHellman } from "node:crypto";
@@ -14,7 +13,7 @@ export type Arithmetic = "ifma" | "openssl" | "bigint";
 
 /** For one odd N. */
 export interface Engine {
-  /** At least 1, also longer than N. What was there before is overwritten, but for a `bigint`. */
+  /** At least 1; may be longer than N. Overwrites the previous exponent, except in the `bigint` engine. */
   setExponent(exponent: bigint): void;
   /** 0 <= base < N. */
   power(base: bigint): bigint;
@@ -41,7 +40,7 @@ function ifmaEngine(modulus: bigint): Engine {
   let exponent: Uint8Array = Uint8Array.of(1);
   return {
     setExponent(next) {
-      // Its length shows in the time. Of one that may be secret only the number of words does, as with OpenSSL.
+      // Timing reveals the length. Pad a possibly secret exponent to whole words, as OpenSSL does.
       const bytes = lengthOf(next);
       const shown = bytes <= wordBytes ? bytes : wordBytes * Math.ceil(bytes / wordBytes);
       const before = exponent;
@@ -61,7 +60,7 @@ function ifmaEngine(modulus: bigint): Engine {
   };
 }
 
-/** Its making tests N for primality, about the time of one exponentiation. */
+/** Construction tests N for primality, which costs about one exponentiation. */
 function opensslEngine(modulus: bigint): Engine {
   const length = lengthOf(modulus);
   const dh = createDiffieHellman(numberToBytes(modulus, length), Uint8Array.of(2));
@@ -96,7 +95,7 @@ function bigintEngine(modulus: bigint): Engine {
   };
 }
 
-/** Whether such an engine can be made for this N, and agrees with `bigint-mod-arith` about one power. */
+/** Whether the engine can be constructed for this N, and agrees with `bigint-mod-arith` on one power. */
 export function isRight(
   make: (modulus: bigint) => Engine,
   modulus: bigint,

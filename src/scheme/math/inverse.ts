@@ -1,8 +1,7 @@
 /**
- * @module Inverses and common divisors modulo N by Lehmer's variant of Euclid (Knuth, TAOCP 2,
- * section 4.5.2, algorithm L, with Collins' condition): most steps are done on the leading 52 bits in
- * floating point. Six times faster than plain extended Euclid on `bigint`. Its time depends on the
- * values: for public ones, and for the dealer, which nobody can time.
+ * @module Inverses and GCDs by Lehmer's algorithm (Knuth, TAOCP 2, section 4.5.2, algorithm L, with Collins'
+ * condition). Most steps use the leading 52 bits in floating point, which is six times faster than extended
+ * Euclid on `bigint`. Variable-time: for public values, and for the dealer, which an attacker cannot time.
  */
 
 const wordBits = 52;
@@ -15,8 +14,8 @@ export function inverse(value: bigint, modulus: bigint): bigint | undefined {
 }
 
 /**
- * The inverse of each of `values`, undefined for those without: one inversion and three products a value
- * (Montgomery's trick). When one has no inverse, each is tried by itself.
+ * The inverse of each value, or undefined if it has none. Costs one inversion, plus three products per value
+ * (Montgomery's trick). If any value has no inverse, each is inverted separately.
  */
 export function inverses(values: readonly bigint[], modulus: bigint): (bigint | undefined)[] {
   const products: bigint[] = [];
@@ -41,8 +40,8 @@ export function isCoprime(value: bigint, modulus: bigint): boolean {
 }
 
 /**
- * Whether none of the numbers is 0, 1 or -1 modulo a factor of `modulus`. With N = pq of safe primes the squares of
- * the others generate all squares, so that no power of theirs hides anything.
+ * Whether no value is 0, 1 or -1 modulo a factor of `modulus`. If N is a product of safe primes, the square of
+ * any such value generates the whole group of squares.
  */
 export function areWhole(values: readonly bigint[], modulus: bigint): boolean {
   const product = values.reduce(
@@ -83,7 +82,7 @@ function leadingShift(value: bigint): number {
   return Math.max(0, value.toString(16).length * 4 - wordBits);
 }
 
-/** A matrix of Euclid's steps: (u0 v0; u1 v1) applied to (larger, smaller); what is left in front. */
+/** Several Euclid steps as a matrix (u0 v0; u1 v1) on (larger, smaller), and the remaining leading word. */
 interface LehmerStep {
   readonly u0: number;
   readonly v0: number;

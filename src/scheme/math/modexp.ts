@@ -1,6 +1,6 @@
 /**
- * @module base^exponent mod N: the one place that picks the arithmetic. The fastest of `engines.ts` that works here does it;
- * where that is OpenSSL, short public exponents go through its RSA public operation.
+ * @module Modular exponentiation with the fastest engine of `engines.ts` that works on this machine. With
+ * OpenSSL, short public exponents use its RSA public operation.
  */
 import { modPow } from "bigint-mod-arith";
 import { constants, createPublicKey, publicEncrypt, type KeyObject } from "node:crypto";
@@ -8,19 +8,19 @@ import { bytesToNumber, numberToBytes } from "./bytes.js";
 import { engines, isRight, lengthOf, type Arithmetic, type Engine } from "./engines.js";
 
 /**
- * Exponentiation modulo one odd N with an exponent that stays for many bases. Making one may cost as much as an
- * exponentiation: keep it. Holds a secret when the exponent is one.
+ * Raises many bases to one exponent, which may be secret, modulo an odd N. Reuse the object: construction can
+ * cost as much as an exponentiation.
  */
 export class Exponentiator {
   readonly #engine: Engine;
-  /** A private key of 0 is none for Node.js. */
+  /** Node.js rejects 0 as a Diffie-Hellman private key. */
   #isZero = false;
 
   constructor(modulus: bigint, arithmetic: Arithmetic = arithmeticFor(lengthOf(modulus))) {
     this.#engine = engines[arithmetic](modulus);
   }
 
-  /** Any `exponent` >= 0, also longer than N. What was there before is overwritten. */
+  /** Any `exponent` >= 0; may be longer than N. Overwrites the previous exponent. */
   setExponent(exponent: bigint): this {
     this.#isZero = exponent === 0n;
     this.#engine.setExponent(this.#isZero ? 1n : exponent);
@@ -38,11 +38,11 @@ export class Exponentiator {
   }
 }
 
-/** What belongs to one N and is worth keeping: making each costs more than using it. */
+/** Cached per modulus, because creating these objects costs more than using them. */
 interface Kept {
   /** OpenSSL's RSA "keys" by exponent. */
   readonly rsa: Map<bigint, KeyObject>;
-  /** For all other exponents, made when one comes. */
+  /** For all other exponents. Created on first use. */
   readonly others: Partial<Record<Arithmetic, Exponentiator>>;
 }
 const kept = new WeakMap<Modulus, Kept>();
@@ -112,7 +112,10 @@ export function productOfPowers(
 
 const chosen = new Map<number, Arithmetic>();
 
-/** What computes here modulo a number of so many bytes. Ours has code for each length, so each is tried by itself. */
+/**
+ * The engine for a modulus of `length` bytes. The addon's code depends on the length, so each is tested
+ * separately.
+ */
 export function arithmeticFor(length: number): Arithmetic {
   let arithmetic = chosen.get(length);
   if (arithmetic === undefined) {

@@ -69,7 +69,7 @@ export function leastCommonMultiple(numbers: readonly bigint[]): bigint {
   return multiple < 0n ? -multiple : multiple;
 }
 
-/** Its sign is of no interest here. By divisions: for small numbers, and where time does not matter. */
+/** The sign is unspecified. Plain Euclid: for small numbers, or where speed does not matter. */
 export function greatestCommonDivisor(a: bigint, b: bigint): bigint {
   while (b !== 0n) [a, b] = [b, a % b];
   return a;

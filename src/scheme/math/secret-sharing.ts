@@ -1,23 +1,23 @@
 /**
- * @module A random secret that any m of c people have together (Shamir 1979): modulo a prime, so that fewer of them know
- * nothing of it. It is no key of a scheme: a backup is encrypted with it.
+ * @module Shamir sharing (1979) of a random secret among c custodians: any m recover it, and fewer learn
+ * nothing. The secret encrypts a backup and is not a signing key.
  */
 import { bytesToNumber, modulo, numberToBytes, randomBelow } from "./bytes.js";
 import { inverse } from "./inverse.js";
 import { evaluate, interpolation, randomPolynomial } from "./polynomial.js";
 import type { RandomSource } from "../types.js";
 
-/** A Mersenne prime. Its numbers are longer than any key of AES needs. */
+/** A Mersenne prime, larger than any AES key. */
 const prime = 2n ** 521n - 1n;
 export const partLength = 66;
 
 export interface SharedSecret {
   readonly secret: Uint8Array;
-  /** Of person i at index i-1. */
+  /** Custodian i's part is at index i-1. */
   readonly parts: readonly Uint8Array[];
 }
 
-/** All of it is secret. */
+/** The whole result is secret. */
 export function shareSecret(threshold: number, people: number, random: RandomSource): SharedSecret {
   const constant = randomBelow(prime, random);
   const polynomial = randomPolynomial(constant, threshold, prime, random);
@@ -29,7 +29,7 @@ export function shareSecret(threshold: number, people: number, random: RandomSou
   };
 }
 
-/** Out of m parts, by person: 1…c. Of others comes another secret. */
+/** Recovers the secret from m parts, keyed by custodian (1…c). Wrong parts silently give a different secret. */
 export function joinSecret(parts: ReadonlyMap<number, Uint8Array>): Uint8Array {
   const { denominator, coefficients } = interpolation([...parts.keys()], 0);
   const sum = [...parts.values()].reduce(

@@ -1,11 +1,13 @@
 /**
- * @module From the parties' answers to a signature, and who of them lied.
+ * @module Combines P-256 signature shares and identifies misbehaving parties.
  *
- * A right signature does not prove the answers right, not even of one liar alone: who sees the others' answers first can
- * add e to his w_i and s·e to his v_i, and s stays. But a polynomial of degree 2t that is not the right one meets it in 2t
- * parties at most, and has t liars on it: where 3t+1 answers are on one polynomial, whoever is off it is proven wrong. And
- * where 3t+1 have answered at all, 2t+1 of them are honest, so that every honest party is in a quorum that makes the
- * signature: who is in none is proven wrong, too. With fewer answers he is a suspect.
+ * A valid signature does not prove the shares valid: a single rushing party can add e to its w_i and s·e to
+ * its v_i without changing s. But a wrong polynomial of degree 2t meets the correct one in at most 2t parties,
+ * and at most t corrupt parties add to those. So if 3t+1 shares lie on one polynomial, any share off it is
+ * proven invalid.
+ *
+ * If 3t+1 parties have answered, 2t+1 are honest, so every honest party is in some quorum that yields the
+ * signature. A party in no such quorum is then a culprit. With fewer answers it is only a suspect.
  */
 import { InvalidSignatureShareError } from "../../errors.js";
 import { bytesToNumber, concatBytes, modulo, numberToBytes } from "../math/bytes.js";
@@ -46,7 +48,7 @@ export function parseP256Answer(
   throw new InvalidSignatureShareError([index], `signature share of party ${index} is malformed`);
 }
 
-/** The signature that each message's 2t+1 answers make, undefined where they make none. Checked. */
+/** Combines each message's 2t+1 shares and verifies the signature. Undefined where that fails. */
 export function combineP256(
   group: P256Group,
   messages: readonly Uint8Array[],
@@ -56,7 +58,7 @@ export function combineP256(
   const weightsOf = (parties: readonly number[]): readonly bigint[] => {
     const known = weights.get(String(parties));
     if (known !== undefined) return known;
-    // Both halves of the fraction lack the same denominator.
+    // The common denominator of the Lagrange coefficients cancels in v/w.
     const { coefficients } = interpolation(parties, 0);
     weights.set(String(parties), coefficients);
     return coefficients;
@@ -91,8 +93,8 @@ export function combineP256(
 }
 
 /**
- * Of many answers to one message those that make the signature, and who is to blame for the others. The first quorum that
- * makes it is the result's. Undefined when it takes more answers to tell anything.
+ * Finds the first quorum that yields a valid signature, and classifies the other shares. Undefined if more
+ * shares are needed to decide anything.
  */
 export function judgeP256(
   group: P256Group,
@@ -102,7 +104,7 @@ export function judgeP256(
   const { threshold, maxStolen } = group;
   const first = new Map(answers.toReversed().map((one) => [one.index, one]));
   const all = [...first.values()].toReversed();
-  // One honest party at least is among more than t, and R is the same for all of those.
+  // More than t parties include an honest one, and all honest parties have the same R.
   const { r } =
     all.find((one) => all.filter((other) => other.r === one.r).length > maxStolen) ?? {};
   if (r === undefined) return undefined;
@@ -118,7 +120,7 @@ export function judgeP256(
     if (signature === undefined) continue;
     found ??= { signature, quorum: partiesOf(quorum) };
     if (right !== undefined) break;
-    // Each of them could take the place of anybody in the quorum.
+    // A share on the quorum's polynomials could replace any member of the quorum.
     for (const one of agreed) if (isOnPolynomials(quorum, one)) cleared.add(one);
   }
   if (found === undefined) {
@@ -132,8 +134,8 @@ export function judgeP256(
 }
 
 /**
- * The answers on one polynomial, where those are so many that it is the right one. A liar who kept s is found by that,
- * though every quorum with him makes the signature.
+ * The shares on one polynomial, if there are enough to prove it correct. This exposes a corrupt party that
+ * preserved s, even though every quorum with that party yields the signature.
  */
 function rightAnswers(
   { threshold, maxStolen }: P256Group,

@@ -1,24 +1,25 @@
 /**
- * @module What a polynomial is at 0, when parties publish only its values times the base point. Of 2t+1 points on one
- * polynomial of degree t at least t+1 are honest ones, and these have it determined: nobody can turn it.
+ * @module Interpolation at 0 in the exponent, from the parties' published points. Among 2t+1 points on a
+ * polynomial of degree t, at least t+1 are honest and determine it, so corrupt parties cannot influence the
+ * result.
  */
 import { HsmError } from "../../errors.js";
 import { type Point, sumsOf } from "./points.js";
 import { interpolation, leastCommonMultiple } from "../math/polynomial.js";
 import { subsets } from "../rsa/quorum.js";
 
-/** A party's points, one an input. */
+/** A party's points, one per input. */
 export interface Published {
   readonly party: number;
   readonly points: readonly Point[];
 }
 
 /**
- * A number that makes every interpolation at 0 that these parties can need one with integers: a division would be a
- * multiplication by a number as long as a secret, which costs as much as all the rest.
+ * A factor that clears the denominators of every interpolation at 0 among these parties. Dividing instead
+ * would take a full-length scalar multiplication, which costs as much as everything else together.
  */
 export function scaleOf(parties: readonly number[], degree: number): number {
-  // Where all are needed, they are taken in their order.
+  // With exactly 2t+1 parties, only windows of consecutive parties are interpolated.
   const isExact = parties.length === 2 * degree + 1;
   const denominators = isExact
     ? neighbours(parties, degree).map((some) => interpolation(some, 0).denominator)
@@ -28,15 +29,16 @@ export function scaleOf(parties: readonly number[], degree: number): number {
   return Number(leastCommonMultiple(denominators));
 }
 
-/** Each t+1 that follow each other. */
+/** Every window of t+1 consecutive items. */
 function neighbours<T>(list: readonly T[], degree: number): (readonly T[])[] {
   return Array.from({ length: list.length - degree }, (_, i) => list.slice(i, i + degree + 1));
 }
 
 /**
- * `scale` times the value at 0 for each input, when 2t+1 parties agree on all of them; undefined when it takes more
- * parties.
- * @throws HsmError `ERR_INVALID_KEY_SHARE` when 2t+1 others agree, and `own` points are not on their polynomials
+ * `scale` times the value at 0 for each input, if 2t+1 parties agree on all inputs. Undefined if more parties
+ * are needed.
+ * @throws HsmError `ERR_INVALID_KEY_SHARE` if 2t+1 others agree, and the points of `own` are not on their
+ * polynomials
  */
 export function commonPoints(
   published: readonly Published[],
@@ -44,7 +46,7 @@ export function commonPoints(
   degree: number,
   scale: number,
 ): readonly Point[] | undefined {
-  // A party that was paused has forgotten its own word. That says nothing about its key share.
+  // A party that was paused has lost its own round message. That says nothing about its key share.
   if (!published.some(({ party }) => party === own)) return undefined;
   let believed = published;
   while (believed.length > 2 * degree) {
@@ -76,7 +78,7 @@ export function isCommonPoint(
   return isSame(found, expected);
 }
 
-/** All parties that agree with some 2t+1 on this input; none when nobody does. */
+/** All parties that lie on one polynomial with some 2t+1 for this input. Empty if no 2t+1 agree. */
 function largestAgreement(
   published: readonly Published[],
   input: number,
@@ -99,8 +101,8 @@ function largestAgreement(
 }
 
 /**
- * Neighbours in the list share all but one point. When every t+1 neighbours give the same value at 0, they therefore
- * give the same polynomial: so the value is computed more than once, by other numbers, and nobody's point is left out.
+ * Adjacent windows share t points. If they also give the same value at 0, they define the same polynomial.
+ * Comparing all windows therefore checks every party's point, and computes the result redundantly.
  */
 function valuesAtZero(
   published: readonly Published[],

@@ -1,4 +1,7 @@
-/** @module The dealer of a P-256 key: one random number, shared, and the subset keys that nonces come from. */
+/**
+ * @module Deals a P-256 key: Shamir shares of the private key, and the subset keys from which nonces are
+ * derived.
+ */
 import { randomBytes } from "node:crypto";
 import { HsmError } from "../../errors.js";
 import { concatBytes, modulo, numberToBytes, randomBelow } from "../math/bytes.js";
@@ -19,10 +22,10 @@ import type { RandomSource } from "../types.js";
 
 export interface P256DealOptions {
   readonly parties: number;
-  /** 2t+1: how many sign. */
+  /** 2t+1: the number of signers. */
   readonly threshold: number;
   readonly random?: RandomSource;
-  /** The private key, where there is one already: in 1 … q−1. */
+  /** An existing private key, in 1 … q−1. */
   readonly secret?: bigint;
 }
 
@@ -32,7 +35,10 @@ export interface DealtP256Key {
   readonly shares: readonly Uint8Array[];
 }
 
-/** Subset keys are new each time. @throws RangeError for a threshold that the scheme does not take, or no private key */
+/**
+ * Always generates fresh subset keys.
+ * @throws RangeError for an unsupported threshold or an invalid private key
+ */
 export function dealP256Key({
   parties,
   threshold,
@@ -65,8 +71,8 @@ export function dealP256Key({
 }
 
 /**
- * The private key out of k parties' shares. Runs where it may be whole.
- * @throws HsmError `ERR_INVALID_KEY_SHARE` for shares that do not make this key
+ * Reconstructs the private key from k shares. Run it only in a dealer process.
+ * @throws HsmError `ERR_INVALID_KEY_SHARE` if the shares do not reconstruct this key
  */
 export function recoverP256Key(group: P256Group, shares: readonly P256Share[]): bigint {
   const { denominator, coefficients } = interpolation(

@@ -1,6 +1,6 @@
 /**
- * @module ECDSA over P-256 as everybody verifies it (FIPS 186-5, section 6): from a digest to the number that is signed, and
- * signatures of digests, for which Node.js wants the message.
+ * @module Standard ECDSA verification over P-256 (FIPS 186-5, section 6) from a digest. Node.js can only
+ * verify from the whole message.
  */
 import { HsmError } from "../../errors.js";
 import { bytesToNumber, numberToBytes } from "../math/bytes.js";
@@ -18,19 +18,25 @@ import {
 /** Bytes of a signature: r ‖ s. */
 export const signatureLength = 64;
 
-/** A signature to verify: of the number that a digest became. */
+/** A signature to verify, and its digest as a scalar. */
 export interface SignedNumber {
   readonly number: bigint;
   readonly signature: Uint8Array;
 }
 
-/** What is signed of a digest: its leftmost 256 bits, or as many as there are, modulo q (RFC 6979, section 2.3.2). */
+/**
+ * The signed scalar: the digest's leftmost 256 bits, or all if it is shorter, modulo q (RFC 6979, section
+ * 2.3.2).
+ */
 export function messageOfDigest(digest: Uint8Array): Uint8Array {
   const number = bytesToNumber(digest.subarray(0, numberLength)) % curveOrder;
   return numberToBytes(number, numberLength);
 }
 
-/** The number in a message. @throws HsmError `ERR_INVALID_ARGUMENT` for bytes that no digest becomes */
+/**
+ * The message as a scalar.
+ * @throws HsmError `ERR_INVALID_ARGUMENT` unless it is 32 bytes and below q
+ */
 export function numberOfMessage(message: Uint8Array): bigint {
   const number = message.length === numberLength ? bytesToNumber(message) : curveOrder;
   if (number < curveOrder) return number;
@@ -38,8 +44,8 @@ export function numberOfMessage(message: Uint8Array): bigint {
 }
 
 /**
- * Which signatures are the key's: r is to be the x of (h·G + r·X)/s. That is r/s times the point X + (h/r)·G, and of such
- * a multiple the x is all that is needed.
+ * Verifies each signature: r must be the x coordinate of (h·G + r·X)/s. That point is (r/s)·(X + (h/r)·G), so
+ * an x-only multiplication suffices.
  */
 export function verifyNumbers(publicKey: Point, signed: readonly SignedNumber[]): boolean[] {
   const halves = signed.map(({ signature }) =>
@@ -62,7 +68,10 @@ export function verifyNumbers(publicKey: Point, signed: readonly SignedNumber[])
   });
 }
 
-/** Whether a signature is of this digest by the key with this point, uncompressed. @throws HsmError `ERR_INVALID_ARGUMENT` */
+/**
+ * Verifies a signature of `digest` under the uncompressed public `point`.
+ * @throws HsmError `ERR_INVALID_ARGUMENT`
+ */
 export function verifyDigest(
   point: Uint8Array,
   digest: Uint8Array,
@@ -76,7 +85,7 @@ export function verifyDigest(
   return verifyNumbers(publicKey, [{ number, signature }])[0] === true;
 }
 
-/** 0, which no half is, for what is out of range. */
+/** r or s. Returns 0, which is never valid, if the value is out of range. */
 function numberOfHalf(signature: Uint8Array, half: 0 | 1): bigint {
   const number = bytesToNumber(signature.subarray(half * numberLength, (half + 1) * numberLength));
   return number < curveOrder ? number : 0n;

@@ -1,7 +1,4 @@
-/**
- * @module What a dealing of a P-256 key says in public, and what it says to each party: in bytes, with every range
- * checked.
- */
+/** @module Encoding and range checks of a P-256 key's public record and key shares. */
 import { HsmError } from "../../errors.js";
 import { bytesToNumber, concatBytes, framedHash } from "../math/bytes.js";
 import { isCommonPoint } from "./common-points.js";
@@ -16,30 +13,30 @@ import {
 import { subsets } from "../rsa/quorum.js";
 import { commitmentTo, type SubsetKey, subsetKeyLength } from "./subset-keys.js";
 
-/** More would have too many subset keys: their number grows with the binomial coefficient of n and t. */
+/** The number of subset keys, n choose t, is too large beyond this. */
 export const maxP256Parties = 9;
 const commitmentLength = 32;
 
-/** What everybody may know of a dealt P-256 key. */
+/** The public values of a dealt P-256 key. */
 export interface P256Group {
-  /** How many sign: 2t+1. */
+  /** The number of signers: 2t+1. */
   readonly threshold: number;
   readonly parties: number;
-  /** t: how many may be stolen, and are strangers to a subset key. */
+  /** t: the number of compromised parties that the key tolerates. Each subset key excludes t parties. */
   readonly maxStolen: number;
   /** X */
   readonly publicKey: Point;
   /** X_i; party i is at index i−1. */
   readonly partyKeys: readonly Point[];
-  /** To the subset keys, by their strangers in lexicographic order. */
+  /** Commitments to the subset keys, in lexicographic order of the excluded parties. */
   readonly commitments: readonly Uint8Array[];
   /** As in the key's proposal. */
   readonly bytes: Uint8Array;
-  /** Of all this: no two dealings have the same. */
+  /** Hash of the whole record, unique to the dealing. */
   readonly hash: Uint8Array;
 }
 
-/** How many of how many can sign: an odd number from 3 on, more than half of at most 9. */
+/** The threshold must be odd, at least 3, and a majority of at most 9 parties. */
 export function isP256Threshold(threshold: number, parties: number): boolean {
   return (
     Number.isInteger(parties) &&
@@ -56,7 +53,7 @@ export function maxStolenOf(threshold: number): number {
   return (threshold - 1) / 2;
 }
 
-/** The strangers of each subset key, in their order. */
+/** The excluded parties of each subset key, in lexicographic order. */
 export function strangersOf(maxStolen: number, parties: number): number[][] {
   const all = Array.from({ length: parties }, (_, i) => i + 1);
   return [...subsets(all, maxStolen)];
@@ -64,7 +61,7 @@ export function strangersOf(maxStolen: number, parties: number): number[][] {
 
 /**
  * X ‖ X_1 ‖ … ‖ X_n ‖ a commitment to each subset key.
- * @throws HsmError `ERR_INVALID_MESSAGE` for what is no such record
+ * @throws HsmError `ERR_INVALID_MESSAGE` for an invalid record
  */
 export function parseP256Group(bytes: Uint8Array, threshold: number, parties: number): P256Group {
   check(isP256Threshold(threshold, parties), "threshold or number of parties");
@@ -100,7 +97,7 @@ export function isP256GroupSound({ publicKey, partyKeys, maxStolen }: P256Group)
   return isCommonPoint(publicKey, published, maxStolen);
 }
 
-/** One party's secrets, which do not print themselves. */
+/** One party's secrets, held in private fields so that they are never printed. */
 export class P256Share {
   readonly index: number;
   readonly #bytes: Uint8Array;
@@ -125,7 +122,10 @@ export class P256Share {
     return bytesToNumber(this.#bytes.subarray(first, first + numberLength));
   }
 
-  /** All that the party is no stranger to. @throws as `secret` */
+  /**
+   * Every subset key that does not exclude this party.
+   * @throws as `secret`
+   */
   get subsetKeys(): readonly SubsetKey[] {
     this.#requirePresent();
     return this.#subsetKeys;
@@ -155,7 +155,10 @@ export function serializeP256Share(
   return concatBytes([magic, Uint8Array.of(party), secret, ...own.map(({ key }) => key)]);
 }
 
-/** Only ranges are checked; `fitsRecord` tells whether it is the right one. @throws HsmError `ERR_INVALID_KEY_SHARE` */
+/**
+ * Checks ranges only; `fitsRecord` verifies the share.
+ * @throws HsmError `ERR_INVALID_KEY_SHARE`
+ */
 export function parseP256Share(bytes: Uint8Array, group: P256Group): P256Share {
   const index = bytes[magic.length] ?? 0;
   const strangers = strangersOf(group.maxStolen, group.parties).filter((of) => !of.includes(index));

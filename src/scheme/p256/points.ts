@@ -1,19 +1,19 @@
 /**
- * @module The curve P-256 (SP 800-186, section 3.2.1.3): multiples of its base point by OpenSSL, which takes the same time
- * for every number, and small sums of public points in `bigint`, whose time depends on them.
+ * @module P-256 arithmetic (SP 800-186, section 3.2.1.3): constant-time multiples of the base point through
+ * OpenSSL, and variable-time `bigint` sums of public points.
  */
 import { createECDH } from "node:crypto";
 import { bytesToNumber, concatBytes, modulo, numberToBytes } from "../math/bytes.js";
 import { inverses } from "../math/inverse.js";
 
-/** q: how many points there are. Secrets, digests and signatures are numbers modulo q. */
+/** q: the group order. Secrets, digests and signatures are scalars modulo q. */
 export const curveOrder = 0xffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551n;
 /** Bytes of a number modulo q, and of a coordinate. */
 export const numberLength = 32;
 /** Bytes of a point: x ‖ y. */
 export const pointLength = 64;
 
-/** p: what coordinates are modulo. */
+/** p */
 const fieldPrime = 0xffffffff00000001000000000000000000000000ffffffffffffffffffffffffn;
 /** y² = x³ − 3x + b */
 const constantB = 0x5ac635d8aa3a93e7b3ebbd55769886bc651d06b0cc53b0f63bce3c3e27d2604bn;
@@ -33,12 +33,12 @@ interface Jacobian {
 
 const openssl = createECDH("prime256v1");
 const harmless = numberToBytes(1n, numberLength);
-/** Says that both coordinates follow. */
+/** The X9.62 prefix of an uncompressed point. */
 const uncompressed = Uint8Array.of(4);
 
 /**
- * The base point times each number, in bytes. The numbers may be secret.
- * @throws Error for one that is not in 1 … q−1
+ * The base point times each scalar, encoded. The scalars may be secret.
+ * @throws Error for a scalar outside 1 … q−1
  */
 export function multiplesOfBase(factors: readonly bigint[]): Uint8Array[] {
   try {
@@ -49,7 +49,7 @@ export function multiplesOfBase(factors: readonly bigint[]): Uint8Array[] {
       return Uint8Array.from(openssl.getPublicKey().subarray(uncompressed.length));
     });
   } finally {
-    // OpenSSL keeps the last one.
+    // OpenSSL retains the last scalar.
     openssl.setPrivateKey(harmless);
   }
 }
@@ -61,7 +61,7 @@ export function multipleX(factor: bigint, { x, y }: Point): bigint {
   return bytesToNumber(openssl.computeSecret(concatBytes([uncompressed, ...coordinates])));
 }
 
-/** The point in the bytes, undefined for what is none. */
+/** Undefined if the bytes do not encode a point on the curve. */
 export function parsePoint(bytes: Uint8Array): Point | undefined {
   if (bytes.length !== pointLength) return undefined;
   const x = bytesToNumber(bytes.subarray(0, numberLength));
@@ -70,12 +70,12 @@ export function parsePoint(bytes: Uint8Array): Point | undefined {
   return isOnCurve({ x, y }) ? { x, y } : undefined;
 }
 
-/** False for nearly every point of which a bit was changed. */
+/** Detects nearly every bit flip in a point. */
 export function isOnCurve({ x, y }: Point): boolean {
   return (y * y - (x * x - 3n) * x - constantB) % fieldPrime === 0n;
 }
 
-/** A public point, and how often it counts: an integer below 2^31, negative ones too. */
+/** A public point and its integer factor, which may be negative. |factor| < 2^31. */
 export interface Term {
   readonly factor: number;
   readonly point: Point;
@@ -97,7 +97,7 @@ export function sumsOf(lists: readonly (readonly Term[])[]): (Point | undefined)
   });
 }
 
-/** Straus' method: one doubling a bit for all terms together. */
+/** Straus' method: all terms share one doubling per bit. */
 function sumOf(terms: readonly Term[]): Jacobian {
   const positive = terms.map(({ factor, point: { x, y } }) =>
     factor < 0 ? { factor: -factor, point: { x, y: -y } } : { factor, point: { x, y } },
@@ -113,7 +113,7 @@ function sumOf(terms: readonly Term[]): Jacobian {
   return sum;
 }
 
-/** Twice the point. None has y = 0, for their number is a prime. */
+/** No point has y = 0, because the group order is prime. */
 function double({ x, y, z }: Jacobian): Jacobian {
   if (z === 0n) return { x, y, z };
   const zz = (z * z) % fieldPrime;

@@ -1,6 +1,6 @@
 /**
- * @module Threshold ECDSA over P-256 as nodes, clients and auditors see every scheme. An odd number of parties signs, 2t+1,
- * and t of them may be stolen: multiplying two shared numbers takes as many again as hiding one.
+ * @module Threshold ECDSA over P-256 behind the `Scheme` interface. It tolerates t compromised parties but
+ * needs 2t+1 signers, because multiplying two shared values doubles the degree of the polynomial.
  */
 import { HsmError } from "../../errors.js";
 import { bytesToNumber, concatBytes, numberToBytes } from "../math/bytes.js";
@@ -39,7 +39,7 @@ export const prss: Scheme = {
   test: { encoding: "ecdsa", hash: "sha256" },
   maxParties: maxP256Parties,
   maxStolen: maxStolenOf,
-  // Of an odd number one less than half may be stolen; one more who signs protects nothing.
+  // An even threshold tolerates no more compromised parties than the odd one below it.
   thresholdFor: (wished) => Math.max(3, wished + ((wished + 1) % 2)),
   open({ threshold, parties, numbers }) {
     const { public: bytes } = numbers;
@@ -74,7 +74,7 @@ function sealable({ group, shares }: DealtP256Key): Dealt {
     secretOf(party) {
       const share = shares[party - 1];
       if (share === undefined) throw new RangeError(`no party ${party}`);
-      // The caller erases what it gets, and may ask again.
+      // A copy, because the caller erases the result and may call again.
       return Uint8Array.from(share);
     },
   };
@@ -85,7 +85,7 @@ function p256KeyOf(key: ThresholdKey): P256Key {
   throw new HsmError("ERR_UNSUPPORTED_MECHANISM", `expected a P-256 key, not ${key.algorithm}`);
 }
 
-/** A party's answers belong to one request: they go together with others' to the same, of however many parties. */
+/** Shares are bound to one request. Any k shares for that request combine, however many parties it asks. */
 export class P256Key implements ThresholdKey {
   readonly algorithm: string = name.algorithm;
   readonly scheme: string = name.scheme;
@@ -117,7 +117,7 @@ export class P256Key implements ThresholdKey {
     return isP256GroupSound(this.group);
   }
 
-  /** A digest of any length, unless its hash says which. */
+  /** Accepts a digest of 1 to 64 bytes. If a hash is named, the length must match it. */
   encode({ encoding, hash, data, salt }: SigningInput): Uint8Array {
     if (encoding !== "ecdsa" || salt !== undefined) {
       throw new HsmError("ERR_UNSUPPORTED_MECHANISM", `unsupported encoding: ${encoding}`);

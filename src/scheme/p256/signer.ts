@@ -1,10 +1,10 @@
 /**
- * @module One party at work for a P-256 key. First it says R_i = k_i·G for each input; from 2t+1 such points follows R, and
- * so r. Then it gives w_i = λ_i·k_i + z_i and v_i = λ_i·(h + r·x_i) + z'_i: values of polynomials of degree 2t that give
- * the signature's s = v/w at 0, and nothing else to who lacks a subset key.
+ * @module A P-256 signer. It first publishes R_i = k_i·G for each input; 2t+1 such points determine R, and so
+ * r. It then outputs w_i = λ_i·k_i + z_i and v_i = λ_i·(h + r·x_i) + z'_i. These are shares of polynomials of
+ * degree 2t that give s = v/w at 0, and reveal nothing else to an adversary who lacks one subset key.
  *
- * Two answers by one nonce to different messages are two equations for the key. So nothing is drawn and nothing is kept:
- * all that the party says of an input follows from its secrets and from what the input's name covers.
+ * Using one nonce for two messages reveals the key. The signer is therefore deterministic and stateless: its
+ * output depends only on its secrets and on the values hashed into the input's name.
  */
 import { hash } from "node:crypto";
 import { HsmError, RoundError } from "../../errors.js";
@@ -25,34 +25,34 @@ import type { Attempt, Round, RoundOpening, Signer } from "../scheme.js";
 import { inputNameLength, type RandomShares, randomShares } from "./subset-keys.js";
 
 /**
- * Raise the number with every change of what a party says in answer to a request: how a digest is truncated, numbers are
- * derived, encoded or computed. Else a node that is asked an old request again, after an upgrade, gives its nonce twice.
+ * Increment this whenever a party's output for a request changes: digest truncation, derivation, encoding or
+ * arithmetic. Otherwise an upgraded node that is sent an old request reuses its nonce.
  */
 const protocol = Buffer.from("thsm/v1 p256-prss 1");
 const nameLength = 32;
 
-/** Some neighbours among a request's inputs. */
+/** A run of consecutive inputs of one request. */
 interface Question {
   readonly messages: readonly Uint8Array[];
   readonly attempt: Attempt;
-  /** The number of the first of them, from 0. */
+  /** The index of the first input within the request, from 0. */
   readonly first: number;
 }
 
-/** A question by its hashes: two that differ in anything have no name in common. */
+/** The hashes that identify a batch. Inputs that differ in anything get different names. */
 interface NamedQuestion {
-  /** Of the key, the request and its parties. */
+  /** Hash of the protocol version, the key, the request and its parties. */
   readonly context: Uint8Array;
-  /** Of the inputs: all that a word or an answer depends on. */
+  /** One hash per input, covering everything that its round message and share depend on. */
   readonly names: readonly Uint8Array[];
-  /** What numbers are drawn by. */
+  /** The PRF inputs from which the random shares are derived. */
   readonly shortNames: readonly Uint8Array[];
 }
 
 export class P256Signer implements Signer {
   readonly #group: P256Group;
   readonly #share: P256Share;
-  /** Why it says nothing any more. */
+  /** Once set, the signer refuses all further work. */
   #fault: HsmError | undefined;
 
   /** Takes over the share. @throws HsmError `ERR_INVALID_KEY_SHARE` unless it fits the record */
@@ -62,7 +62,7 @@ export class P256Signer implements Signer {
     this.#share = share;
   }
 
-  /** A word is the input's name and R_i. Nothing is kept: the rest follows again. */
+  /** A round message is the input's name and R_i. No state is kept: `sign` derives the nonce again. */
   open(messages: readonly Uint8Array[], attempt: Attempt, first: number): RoundOpening[] {
     const named = this.#name({ messages, attempt, first });
     const points = multiplesOfBase(this.#draw(named).map(({ nonce }) => nonce));
@@ -73,9 +73,11 @@ export class P256Signer implements Signer {
   }
 
   /**
-   * Takes words that are authentic: each said by that party, about this request. Some may be missing.
-   * @throws RoundError when too few of them agree; HsmError `ERR_INVALID_KEY_SHARE` for a fault of this party. Then it
-   * stops: one wrong answer gives the key to whoever has stolen another party.
+   * The caller must have authenticated each round message as that party's, for this request. Some may be
+   * missing.
+   * @throws RoundError if too few of them agree; HsmError `ERR_INVALID_KEY_SHARE` for a fault in this party.
+   * The signer then stops for good, because one faulty share reveals the key to an attacker who controls
+   * another party.
    */
   sign(
     messages: readonly Uint8Array[],
@@ -87,14 +89,15 @@ export class P256Signer implements Signer {
     const named = this.#name(question);
     const nonces = this.#commonNonces(named, attempt.parties, rounds);
     const answers = this.#answers(question, this.#draw(named), nonces);
-    // From the question on: with one bit of it wrong, this nonce would serve a message that nobody asked for.
+    // Recompute from the raw inputs: after a bit flip, this nonce would sign a message other than the
+    // requested one.
     const again = this.#answers(question, this.#draw(this.#name(question)), nonces);
     const isSame = Buffer.compare(concatBytes(answers), concatBytes(again)) === 0;
-    // Both rest on the same R, which would serve two as well.
+    // Both computations use the same R, so check it separately. A corrupted R also amounts to nonce reuse.
     if (!isSame || !nonces.every(isOnCurve)) {
       throw this.#stop(damaged("gave different results when a computation was repeated"));
     }
-    // Last, so that these are the very secrets that the answers were made with.
+    // Check last, to cover the secrets that were actually used.
     if (!fitsRecord(this.#group, this.#share)) {
       throw this.#stop(damaged("no longer matches the key's public record"));
     }
@@ -108,7 +111,7 @@ export class P256Signer implements Signer {
   #name({ messages, attempt: { request, parties }, first }: Question): NamedQuestion {
     if (this.#fault !== undefined) throw this.#fault;
     requireParties(this.#group, this.#share.index, parties);
-    // Each has one length from here on.
+    // Ensures that all messages have the same length.
     for (const message of messages) numberOfMessage(message);
     const context = framedHash([
       protocol,
@@ -119,7 +122,8 @@ export class P256Signer implements Signer {
     const names = messages.map((message, i) =>
       hash("sha256", concatBytes([context, Uint8Array.of(first + i), message]), "buffer"),
     );
-    // The number tells inputs of a request apart for certain, the hash different messages in one place.
+    // The index guarantees distinct names within a request. The hash separates different messages at one
+    // index.
     const shortNames = names.map((name, i) =>
       concatBytes([name.subarray(0, inputNameLength - 1), Uint8Array.of(first + i)]),
     );
@@ -164,14 +168,15 @@ export class P256Signer implements Signer {
     return random.map(({ nonce, factor, masks }, i) => {
       const number = numberOfMessage(messages[i] ?? new Uint8Array());
       const r = (nonces[i]?.x ?? 0n) % curveOrder;
-      // Nobody will ever see it: it is as unlikely as guessing the key.
+      // As unlikely as guessing the key.
       if (r === 0n)
         throw new HsmError(
           "ERR_INTERNAL",
           "the nonce for this request gives r = 0: send a new request",
         );
       const w = factor * ((scale * nonce) % curveOrder) + masks[0];
-      // The key's share meets a number that nobody knows before it meets one that others choose.
+      // Multiply the key share by the secret factor first, so that it never meets an attacker-chosen operand
+      // directly.
       const v = factor * number + r * ((factor * secret) % curveOrder) + masks[1];
       return concatBytes([r, w, v].map((one) => numberToBytes(one % curveOrder, numberLength)));
     });
@@ -183,7 +188,7 @@ export class P256Signer implements Signer {
   }
 }
 
-/** Undefined when there is no word, or one that is malformed or about something else. */
+/** Undefined if the round message is missing, malformed or for another input. */
 function pointIn(word: Uint8Array | undefined, name: Uint8Array): Point | undefined {
   if (word?.length !== nameLength + pointLength) return undefined;
   if (Buffer.compare(word.subarray(0, nameLength), name) !== 0) return undefined;

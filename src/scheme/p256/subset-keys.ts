@@ -1,7 +1,7 @@
 /**
- * @module Random numbers that parties share without a word between them (pseudorandom secret sharing: Cramer, Damgård and
- * Ishai, TCC 2005). For every choice of t parties there is a key that all others have. Whoever has stolen t parties
- * lacks one key, and so knows nothing of the numbers.
+ * @module Non-interactive pseudorandom secret sharing (Cramer, Damgård and Ishai, TCC 2005). For every set of
+ * t parties, all other parties share a key. An adversary who controls t parties lacks one key, and so learns
+ * nothing about the shared values.
  */
 import { createCipheriv, createHmac } from "node:crypto";
 import { bytesToNumber, modulo } from "../math/bytes.js";
@@ -9,14 +9,14 @@ import { curveOrder } from "./points.js";
 
 export const subsetKeyLength = 32;
 
-/** Secret: of all parties but these. */
+/** A secret key held by every party except the excluded ones. */
 export interface SubsetKey {
   /** t parties, ascending. */
   readonly strangers: readonly number[];
   readonly key: Uint8Array;
 }
 
-/** One party's shares of four polynomials modulo q, which follow from the keys and a context. Secret. */
+/** One party's secret shares of four polynomials modulo q, derived from the subset keys and a context. */
 export interface RandomShares {
   /** Of two random polynomials of degree t. */
   readonly nonce: bigint;
@@ -25,25 +25,25 @@ export interface RandomShares {
   readonly masks: readonly [bigint, bigint];
 }
 
-/** Bytes that are drawn for a number modulo q: reducing them prefers no number by more than 2^-64. */
+/** Bytes per scalar. The bias after reduction modulo q is at most 2^-64. */
 const drawnLength = 40;
 const polynomials = 4;
 /** Of AES. */
 const blockLength = 16;
 export const inputNameLength = 15;
-/** Contexts are 32 bytes: this is none. */
+/** Cannot collide with a context, which is 32 bytes long. */
 const commitmentLabel = "thsm/v1 p256 subset key";
 
-/** Tells whether parties have the same key, and nothing else of it. */
+/** Lets parties check that they hold the same key, without revealing it. */
 export function commitmentTo(key: Uint8Array): Uint8Array {
   return createHmac("sha256", key).update(commitmentLabel).digest();
 }
 
 /**
- * A party's shares for a signature of each input. `context` is the request's, 32 bytes; `names` are the inputs' in it, 15
- * bytes each: the same keys, context and name give the same numbers. A polynomial is the sum of what each key gives,
- * times a product that is 0 at the key's strangers: Π (j − X). These weights are small, so bytes are summed up as they
- * are, and each number becomes a `bigint` once.
+ * A party's shares for signing each input, deterministic in the keys, the request's `context` (32 bytes) and
+ * the inputs' `names` (15 bytes each). Each polynomial is the sum over all keys of the key's PRF output times
+ * Π (j − X), where j runs over the parties that the key excludes. These weights are small, so the sums are
+ * accumulated bytewise and converted to `bigint` once.
  */
 export function randomShares(
   keys: readonly SubsetKey[],
@@ -52,7 +52,7 @@ export function randomShares(
   names: readonly Uint8Array[],
 ): RandomShares[] {
   const degree = keys[0]?.strangers.length ?? 0;
-  // Two numbers of the polynomials of degree t; t coefficients, of X to X^t, for each of the others.
+  // One value for each polynomial of degree t, and t coefficients (X to X^t) for each mask.
   const powers = Array.from({ length: degree }, (_, i) => party ** (i + 1));
   const drawn = [
     { polynomial: 0, power: 1 },
@@ -87,7 +87,7 @@ export function randomShares(
   return shares;
 }
 
-/** What is encrypted to draw numbers: each block once, a name and a count. */
+/** The PRF's input blocks, all distinct: name ‖ counter. */
 function blocksOf(names: readonly Uint8Array[], perName: number): Uint8Array {
   const blocks = new Uint8Array(names.length * perName * blockLength);
   for (const [input, name] of names.entries()) {
@@ -107,7 +107,7 @@ function streamOf(key: Uint8Array, context: Uint8Array, blocks: Uint8Array): Uin
   return cipher.update(blocks);
 }
 
-/** The number whose bytes, big-endian, are sums: integers of any size and sign. */
+/** Reduces big-endian base-256 digits modulo q. The digits are unnormalised sums of any size and sign. */
 function numberIn(sums: Float64Array, at: number): bigint {
   const bytes = new Uint8Array(drawnLength);
   let carry = 0;

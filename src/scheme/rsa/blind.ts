@@ -1,9 +1,8 @@
 /**
- * @module Decrypting without showing the plaintext. The parties' shares of c^d lie open on their streams,
- * so c^d itself must be worth nothing: the parties are given c' = c·r^e for a random unit r, what they make
- * of it is m·r, uniform whatever m is, and only who knows r takes it off (Chaum, "Blind signatures for
- * untraceable payments", CRYPTO '82). What depends on m is done without branches and look-ups that depend
- * on it: padding oracles have been built from less than an early exit.
+ * @module Ciphertext blinding for threshold decryption (Chaum, "Blind signatures for untraceable payments",
+ * CRYPTO '82). Shares are public on the streams, so the parties receive c' = c·r^e for a random unit r. Their
+ * result m·r is uniform, and only the client knows r. No branch or memory access depends on m, to prevent
+ * padding oracles.
  */
 import { HsmError } from "../../errors.js";
 import { bytesToNumber, numberToBytes, randomBelow } from "../math/bytes.js";
@@ -11,15 +10,18 @@ import { inverse, isCoprime } from "../math/inverse.js";
 import { publicPower } from "../math/modexp.js";
 import type { RandomSource, RsaPublicKey } from "../types.js";
 
-/** A ciphertext that may be shown to anybody, and the way back. */
+/** A blinded ciphertext, and the function that unblinds its decryption. */
 export interface Blinded {
   /** c', as long as the modulus. Public. */
   readonly ciphertext: Uint8Array;
-  /** From c'^d, checked by `combine`, to c^d: the padded plaintext, as long as the modulus. Secret. Once. */
+  /**
+   * Maps c'^d, which `combine` has checked, to the secret padded plaintext c^d, as long as the modulus. Call
+   * it once.
+   */
   readonly unblind: (power: Uint8Array) => Uint8Array;
 }
 
-/** @throws HsmError `ERR_DECRYPT_FAILED` for what is no ciphertext of this key: 0, N and above, another length. */
+/** @throws HsmError `ERR_DECRYPT_FAILED` unless the ciphertext is a unit below N, as long as the modulus */
 export function blind(key: RsaPublicKey, ciphertext: Uint8Array, random: RandomSource): Blinded {
   const { modulus, modulusLength, publicExponent } = key;
   const c = ciphertext.length === modulusLength ? bytesToNumber(ciphertext) : 0n;
@@ -48,9 +50,9 @@ function randomUnit(modulus: bigint, random: RandomSource): readonly [bigint, bi
 }
 
 /**
- * a·b·256^-k mod N for big-endian bytes of the same length k, a and b below an odd N (Montgomery 1985).
- * `bigint` would show by its time whether the product is short, which is the one bit that Manger's attack
- * needs. Here every step is the same for all values; all stay below 2^18.
+ * a·b·256^-k mod N for big-endian numbers of k bytes, with a and b below an odd N (Montgomery 1985). The
+ * timing of `bigint` would reveal whether the product is short, which is the oracle that Manger's attack
+ * needs. Here the steps do not depend on the values, and intermediate values stay below 2^18.
  */
 function montgomeryProduct(a: Uint8Array, b: Uint8Array, modulus: Uint8Array): Uint8Array {
   const k = modulus.length;

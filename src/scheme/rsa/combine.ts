@@ -1,10 +1,10 @@
 /**
- * @module k signature shares become a signature (Shoup 2000, section 3, "Combining shares").
+ * @module Combines k signature shares into a signature (Shoup 2000, section 3, "Combining shares").
  *
- * With D the common denominator of this quorum: w = Π x_i^{2λ_i} = x^{4ΔDK·d}, so w^e = x^{4ΔDK}; with
- * a·4ΔDK + b·e = 1 the signature is y = w^a·x^b. The paper has D = Δ (see `interpolation`) and K = 1 (`sharing.ts`). Of all
- * (a, b) we take the one with the first odd a below 0, which makes b odd and positive: one inverse in
- * all, and both are exponents that OpenSSL's RSA public operation takes.
+ * Let D be the quorum's common denominator. Then w = Π x_i^{2λ_i} = x^{4ΔDK·d}, so w^e = x^{4ΔDK}. With a·4ΔDK
+ * + b·e = 1 the signature is y = w^a·x^b. The paper has D = Δ (see `interpolation`) and K = 1 (`sharing.ts`).
+ * We choose the largest odd negative a, which makes b odd and positive. That needs only one inversion, and
+ * OpenSSL's RSA public operation accepts both exponents.
  */
 import { HsmError } from "../../errors.js";
 import { bytesToNumber, numberToBytes } from "../math/bytes.js";
@@ -35,9 +35,9 @@ export function combine(
 }
 
 /**
- * `combine` for several messages, each with its own k shares; undefined in the place of a signature where the
- * shares make none. All messages share the one inversion, the dearest step after the exponentiations.
- * @throws as `combine`, but for `ERR_COMBINE_FAILED`
+ * `combine` for several messages, each with its own k shares. Gives undefined where the shares do not combine.
+ * All messages share one inversion, the most expensive step after the exponentiations.
+ * @throws as `combine`, except `ERR_COMBINE_FAILED`
  */
 export function combineAll(
   group: GroupKey,
@@ -152,7 +152,7 @@ function computeRecombination(group: GroupKey, quorum: readonly number[]): Recom
   const { denominator, coefficients } = interpolation(quorum, 0);
   const e = group.publicExponent;
   const exponent = 4n * factorial(group.parties) * denominator * multiplierOf(group);
-  // All prime factors of the exponent are up to n, and e has none of these: so the inverse exists.
+  // All prime factors of the exponent are at most n, and none divides e, so the inverse exists.
   let a = (inverse(exponent % e, e) ?? 0n) - e;
   if (a % 2n === 0n) a -= e;
   return { coefficients, a, b: (1n - a * exponent) / e };

@@ -15,7 +15,7 @@ import { hasTopBits, isSafePrime } from "./primes.js";
 import { secretLength } from "./sharing.js";
 import { type GroupKey, publicExponent, type RandomSource } from "../types.js";
 
-/** A fresh key. The shares are secret, one for each party, and to be erased when they are sealed. */
+/** A freshly dealt key. The shares are secret: erase them once they are sealed. */
 export interface DealtKey {
   readonly group: GroupKey;
   /** Party i's share is at index i-1. */
@@ -63,7 +63,7 @@ export function requireThreshold(threshold: number, parties: number): void {
 
 type Terms = Pick<GroupKey, "modulus" | "publicExponent" | "threshold" | "parties" | "sharing">;
 
-/** The shares, and the public record that they fit. The dealers of both kinds end here. */
+/** Builds the key shares and the matching public record. Used by both RSA dealers. */
 export function withRecord(
   terms: Terms,
   shareOf: (party: number) => bigint,

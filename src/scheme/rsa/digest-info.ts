@@ -1,6 +1,6 @@
 /**
- * @module DigestInfo of PKCS #1 (RFC 8017 section 9.2, note 1): the DER that names a digest's hash. There
- * are ten of them, so they are a table and not a parser.
+ * @module PKCS #1 DigestInfo (RFC 8017 section 9.2, note 1). Only ten DER prefixes are valid, so a table
+ * replaces a parser.
  */
 import { concatBytes } from "../math/bytes.js";
 import { hashes as hashNames, type Hash } from "../types.js";
@@ -24,7 +24,7 @@ export const hashLengths: Readonly<Record<Hash, number>> = {
   sha512: 64,
 };
 
-/** Every hash that is taken. Node names them as we do. */
+/** The supported hashes, under their Node.js names. */
 export const hashInfos: Readonly<Record<Hash, HashInfo>> = {
   sha1: hashInfo("06052b0e03021a", hashLengths.sha1),
   sha224: hashInfo(`${nistHashes}04`, hashLengths.sha224),
@@ -39,8 +39,8 @@ export function digestInfo(hash: Hash, digest: Uint8Array): Uint8Array {
 }
 
 /**
- * Hash and digest of a DigestInfo in strict DER, or undefined. Parameters are NULL or absent: RFC 8017
- * section 9.2 has verifiers take both, and applications send both. What is signed has NULL.
+ * Parses a strict DER DigestInfo, or returns undefined. Parameters may be NULL or absent: RFC 8017 section 9.2
+ * has verifiers accept both, and applications send both. The signed encoding always has NULL.
  */
 export function parseDigestInfo(bytes: Uint8Array): { hash: Hash; digest: Uint8Array } | undefined {
   for (const hash of hashNames) {

@@ -1,7 +1,6 @@
 /**
- * @module From a message to the block that is encrypted, and back: EME-PKCS1-v1_5 and EME-OAEP (RFC 8017
- * section 7). Taking a padding off is done with masks: no branch, no index and no exit depends on the block
- * before the answer as a whole is known.
+ * @module Encryption padding: EME-PKCS1-v1_5 and EME-OAEP (RFC 8017 section 7). Decoding uses bit masks, so
+ * that no branch, index or early exit depends on the block until the overall result is known.
  */
 import { createHash, createHmac } from "node:crypto";
 import { HsmError } from "../../errors.js";
@@ -11,14 +10,14 @@ import { mgf1 } from "./mgf1.js";
 import type { Hash, RandomSource } from "../types.js";
 
 export interface OaepOptions {
-  /** Of the label. */
+  /** Hashes the label. */
   readonly hash: Hash;
-  /** Of the mask. */
+  /** The hash for MGF1. */
   readonly maskHash: Hash;
   readonly label: Uint8Array;
 }
 
-/** Bytes of PKCS #1 type 2 padding at least: 00 02, eight that are not zero, 00. */
+/** The minimum length of PKCS #1 type 2 padding: 00 02, eight non-zero bytes, 00. */
 const type2Overhead = 11;
 
 /** 00 02 ‖ random bytes, none zero ‖ 00 ‖ message. @throws HsmError `ERR_INVALID_ARGUMENT` when too long. */
@@ -33,10 +32,10 @@ export function encodeType2(length: number, message: Uint8Array, random: RandomS
 }
 
 /**
- * The message in a type 2 block, or, for a block that is none, a message of random length and content that
- * is always the same for this ciphertext ("implicit rejection", draft-irtf-cfrg-rsa-guidance, as OpenSSL 3.2
- * does it): whoever may ask learns nothing from an answer that is never an error. `secret` must be known to
- * nobody who asks and stay the same for the key.
+ * The message in a type 2 block. For invalid padding, returns a pseudorandom message derived from the
+ * ciphertext, so that there is no error to serve as an oracle ("implicit rejection",
+ * draft-irtf-cfrg-rsa-guidance, as in OpenSSL 3.2). `secret` must be fixed for the key and unknown to anyone
+ * who submits ciphertexts.
  */
 export function decodeType2(
   block: Uint8Array,
@@ -79,7 +78,7 @@ export function encodeOaep(
   return concatBytes([Uint8Array.of(0), xor(seed, mgf1(maskHash, masked, size)), masked]);
 }
 
-/** The message in an OAEP block; undefined, without a reason, for a block that is none. */
+/** The message in an OAEP block. Returns undefined for any invalid block, without distinguishing the cause. */
 export function decodeOaep(
   block: Uint8Array,
   { hash, maskHash, label }: OaepOptions,
@@ -111,7 +110,7 @@ export function decodeOaep(
   return message;
 }
 
-/** A length below k - 10 and k bytes to take that many from, from a pseudorandom function of the ciphertext. */
+/** Derives the substitute from the ciphertext with a PRF: a length below k - 10, and k bytes to take it from. */
 function substituteFor(
   k: number,
   secret: Uint8Array,
@@ -143,7 +142,7 @@ function twoBytes(value: number): Uint8Array {
   return Uint8Array.of((value >> 8) & 0xff, value & 0xff);
 }
 
-// Truth is all ones, falsehood is 0; numbers are below 2^30.
+// Constant-time helpers. True is all ones and false is 0. Operands are below 2^30.
 
 function equal(one: number, other: number): number {
   const difference = one ^ other;

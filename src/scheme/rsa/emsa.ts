@@ -1,7 +1,6 @@
 /**
- * @module From data to the encoded message that is signed: EMSA-PKCS1-v1_5 and EMSA-PSS (RFC 8017
- * section 9), an opaque payload in PKCS #1 type 1 padding (PKCS#11's CKM_RSA_PKCS), or a raw block; and
- * the block that a decryption begins with, which is raw too.
+ * @module Signature encodings: EMSA-PKCS1-v1_5 and EMSA-PSS (RFC 8017 section 9), an opaque payload in PKCS #1
+ * type 1 padding (CKM_RSA_PKCS), and raw blocks for signing or decryption.
  */
 import { createHash } from "node:crypto";
 import { HsmError } from "../../errors.js";
@@ -107,8 +106,8 @@ export function pssSaltOf(
 }
 
 /**
- * The encoded message has one bit less than the modulus. Our keys are of whole bytes; others' are verified too, and
- * with one bit more than that a zero comes before it.
+ * The encoded message is one bit shorter than the modulus. If the modulus has 8j+1 bits, a zero byte precedes
+ * it.
  */
 function pssShape(modulusBits: number): { zeros: number; length: number; topBits: number } {
   const length = Math.ceil((modulusBits - 1) / 8);

@@ -1,4 +1,4 @@
-/** @module The primes of a modulus, for who knows the private exponent. */
+/** @module Factors an RSA modulus, given the private exponent. */
 import { Exponentiator } from "../math/modexp.js";
 import { greatestCommonDivisor } from "../math/polynomial.js";
 
@@ -6,8 +6,8 @@ import { greatestCommonDivisor } from "../math/polynomial.js";
 const maxBases = 128n;
 
 /**
- * p and q by a multiple of λ(N), above 0 (Miller, "Riemann's hypothesis and tests for primality", 1976): one of the roots
- * of 1 on the way to a unit's power is not ±1. Undefined when it is no such multiple.
+ * Finds p and q from a positive multiple of λ(N), through a non-trivial square root of 1 (Miller, "Riemann's
+ * hypothesis and tests for primality", 1976). Undefined if the argument is not such a multiple.
  */
 export function factorsBy(
   modulus: bigint,

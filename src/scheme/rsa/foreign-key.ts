@@ -1,4 +1,7 @@
-/** @module Whether an RSA key that somebody else has made is one, and one that n parties can sign with. */
+/**
+ * @module Checks that an imported RSA key is valid, is not known to be weak, and can be shared among n
+ * parties.
+ */
 import { checkPrimeSync } from "node:crypto";
 import { HsmError, type HsmErrorCode } from "../../errors.js";
 import { bitLength } from "../math/bytes.js";
@@ -9,17 +12,17 @@ import { maxModulusBits, minModulusBits, type RsaPrivateKey } from "../types.js"
 
 export interface DealableOptions {
   readonly parties: number;
-  /** What is shorter is refused, whoever has made it. */
+  /** The minimum size of the modulus. */
   readonly leastBits: number;
 }
 
 const millerRabinRounds = 64;
-/** Modulo each of these the modulus of a "ROCA" key is a power of 65537, as not all numbers are. */
+/** A ROCA modulus is a power of 65537 modulo each of these primes, whereas most numbers are not. */
 const rocaPrimes = [11, 13, 17, 19, 37, 53, 61, 71, 73, 79, 97, 103, 107, 109, 127, 151, 157];
 
 /**
- * @throws HsmError `ERR_INVALID_ARGUMENT` for numbers that are no key or a weak one, `ERR_UNSUPPORTED_MECHANISM` for a
- * size or exponent that these parties cannot sign with
+ * @throws HsmError `ERR_INVALID_ARGUMENT` for an invalid or weak key, `ERR_UNSUPPORTED_MECHANISM` for a size
+ * or exponent that these parties cannot sign with
  */
 export function requireDealable(key: RsaPrivateKey, { parties, leastBits }: DealableOptions): void {
   const { p, q, publicExponent: e } = key;
@@ -48,7 +51,7 @@ export function requireDealable(key: RsaPrivateKey, { parties, leastBits }: Deal
   if (isRoca(modulus)) throw weak("it has the ROCA vulnerability (CVE-2017-15361)");
 }
 
-/** Nemec et al., "The return of Coppersmith's attack", CCS 2017. One good key in 2^27 looks so, too. */
+/** Nemec et al., "The return of Coppersmith's attack", CCS 2017. The false positive rate is 2^-27. */
 function isRoca(modulus: bigint): boolean {
   return rocaPrimes.every((prime) => {
     const rest = Number(modulus % BigInt(prime));

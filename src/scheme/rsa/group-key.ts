@@ -1,6 +1,6 @@
 /**
- * @module The public record of a key: bytes to numbers and back, with every range checked. What Shoup
- * 2000, section 3 calls the public key (N, e) and the verification keys VK, VK_i.
+ * @module Encoding and range checks of an RSA key's public record: the public key (N, e) and the verification
+ * keys VK, VK_i of Shoup 2000, section 3.
  */
 import { HsmError } from "../../errors.js";
 import { isValidThreshold } from "../../util/threshold.js";
@@ -17,13 +17,13 @@ import {
 } from "../types.js";
 
 /**
- * The checked and frozen group key in a public record: N of 1024 to 4096 bits and of a form that a product
- * of two safe primes has; e = 65537; n/2 < k <= n <= 32; v and n keys v_i in (1, N), 0 or ±1 modulo neither
- * factor, all in canonical bytes. Not checked, because nobody can who has not dealt: that N has two safe factors and
- * that v and v_i are squares. For that the dealer is trusted.
- * With a `sharing` N and e are somebody else's: N is odd, of 1024 to 4096 bits, and e is any exponent
- * that n parties can sign with.
- * @throws HsmError `ERR_INVALID_MESSAGE` for whatever is not such a record.
+ * Parses and freezes a public record. Checks that N has 1024 to 4096 bits and the residue of a product of two
+ * safe primes; that e = 65537; that n/2 < k <= n <= 32; and that v and the n keys v_i are canonically encoded,
+ * in (1, N), and not 0 or ±1 modulo either factor. The dealer is trusted that N has two safe factors and that
+ * v and v_i are squares, because only the dealer can check that.
+ * With a `sharing`, the key was imported: N need only be odd, and e is any exponent that n parties can sign
+ * with.
+ * @throws HsmError `ERR_INVALID_MESSAGE` for an invalid record
  */
 export function parseGroupKey(bytes: GroupKeyBytes, sharing?: Sharing): GroupKey {
   const { threshold, parties } = bytes;
@@ -55,7 +55,7 @@ export function parseGroupKey(bytes: GroupKeyBytes, sharing?: Sharing): GroupKey
   const { verificationRoot: rootBytes } = bytes;
   const root = rootBytes === undefined ? undefined : element(rootBytes, "verification root");
   check(root === undefined || root ** 2n % modulus === verificationBase, "verification root");
-  // A party whose v_i is ±1 modulo a factor would have shares that are ±1 there, too, and so are none.
+  // If v_i were ±1 modulo a factor, so would the party's signature shares be, which makes them invalid.
   check(areWhole([verificationBase, ...verificationKeys], modulus), "order of a verification key");
   return Object.freeze({
     modulus,
@@ -76,12 +76,12 @@ export function isModulusSize(bits: number): boolean {
   return Number.isInteger(bits) && bits >= minModulusBits && bits <= maxModulusBits;
 }
 
-/** OpenSSL takes longer ones for short moduli only. */
+/** OpenSSL accepts longer exponents only for short moduli. */
 const maxExponentBytes = 8;
 
 /**
- * Whether n parties can sign with it: `combine` needs the inverse of n!'s factors modulo e, so e has no prime factor up
- * to n. 3 serves two parties, 17 sixteen.
+ * Whether n parties can sign with this exponent. `combine` inverts the factors of n! modulo e, so e must have
+ * no prime factor up to n. For example, 3 allows two parties and 17 allows sixteen.
  */
 export function isExponent(exponent: bigint, parties: number): boolean {
   return (

@@ -1,6 +1,6 @@
 /**
- * @module The dealer of a key that was made elsewhere: shares of n!·d over the integers, see `sharing.ts`. Runs in a
- * process of its own that exits afterwards, like the other one.
+ * @module Deals an imported RSA key as shares of n!·d over the integers (see `sharing.ts`). Like `dealer.ts`,
+ * it runs in a short-lived process.
  */
 import { randomBytes } from "node:crypto";
 import {
@@ -22,16 +22,16 @@ import {
 import { coefficientLimit } from "./sharing.js";
 import type { RsaPrivateKey } from "../types.js";
 
-/** Up to the most parties that there are. */
+/** The primes up to `maxParties`. */
 const smallPrimes = [2n, 3n, 5n, 7n, 11n, 13n, 17n, 19n, 23n, 29n, 31n];
-/** No p-1 is divided by such a power of them. */
+/** In practice, p-1 contains none of these primes to a higher power. */
 const smooth = smallPrimes.reduce((product, prime) => product * prime ** 64n, 1n);
-/** v is whole at the first try, unless p-1 or q-1 has small factors only; then the key is worth nothing. */
+/** The first v passes unless p-1 or q-1 is smooth, in which case the key is insecure anyway. */
 const maxTries = 16;
 
 /**
- * Deals the key that belongs to these numbers, whose ranges `requireDealable` checks.
- * @throws RangeError for a threshold that the scheme does not take, and for numbers that are no key
+ * Deals a key that `requireDealable` has accepted.
+ * @throws RangeError for an unsupported threshold or an invalid key
  */
 export function dealOverIntegers({
   p,
@@ -51,7 +51,7 @@ export function dealOverIntegers({
   const terms = { modulus, publicExponent, threshold, parties, sharing: "integers" } as const;
   const constant = factorial(parties) * privateExponent;
   const polynomial = randomPolynomial(constant, threshold, coefficientLimit(terms), random);
-  // v has no component of a small order: n! is invertible modulo the order of v, as the proof of secrecy needs it.
+  // Remove v's small-order components: the secrecy proof needs n! to be invertible modulo the order of v.
   const exponentiator = new Exponentiator(modulus).setExponent(2n * smooth);
   for (let tries = 0; tries < maxTries; tries++) {
     const base = exponentiator.power(randomUnit(modulus, random));

@@ -1,6 +1,6 @@
 /**
- * @module One party's secret s_i: a value that does not print itself, its check against the public
- * record (Shoup 2000, section 3: v_i = v^{s_i}), and its bytes.
+ * @module A party's secret s_i: a wrapper that cannot be printed, its encoding, and its check against the
+ * public record (Shoup 2000, section 3: v_i = v^{s_i}).
  */
 import { HsmError } from "../../errors.js";
 import { bytesToNumber, concatBytes, numberToBytes } from "../math/bytes.js";
@@ -9,7 +9,6 @@ import { Exponentiator } from "../math/modexp.js";
 import { secretLength, secretLimit } from "./sharing.js";
 import type { GroupKey } from "../types.js";
 
-/** What any attempt to show a secret shows. */
 const redacted = "[redacted]";
 
 /**
@@ -86,8 +85,8 @@ export function serializeKeyShare(share: KeyShare, group: GroupKey): Uint8Array 
 }
 
 /**
- * The share in `bytes`, which must be exactly what `serializeKeyShare` writes for this group. Only
- * ranges are checked; `verifyKeyShare` tells whether it is the right one.
+ * Parses exactly what `serializeKeyShare` writes for this group. Checks ranges only; `verifyKeyShare` verifies
+ * the share.
  * @throws HsmError `ERR_INVALID_KEY_SHARE`
  */
 export function parseKeyShare(bytes: Uint8Array, group: GroupKey): KeyShare {

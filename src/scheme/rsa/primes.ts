@@ -14,7 +14,7 @@ export async function generateSafePrime(bits: number): Promise<bigint> {
         else resolve(found);
       });
     });
-    // OpenSSL sets both bits today (measured, and in bn_prime.c), but documents no such thing.
+    // OpenSSL currently sets both bits (bn_prime.c), but does not document it.
     if (hasTopBits(prime, bits)) return prime;
   }
 }

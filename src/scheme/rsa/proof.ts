@@ -41,9 +41,9 @@ interface Commitment {
 }
 
 /**
- * The proof for one share in bytes: `version 1 ‖ v' ‖ x' ‖ z`, v' and x' as long as N, z 65 bytes longer than s_i.
- * Public. r is secret and used once; z is computed in `bigint`, whose timing depends on sizes only
- * coarsely. `share` must be right: a wrong one gives a proof that does not verify.
+ * The proof for one share: `version 1 ‖ v' ‖ x' ‖ z`. v' and x' are as long as N, and z is 65 bytes longer
+ * than s_i. The proof is public; r is secret and used once. z is computed in `bigint`, whose timing depends
+ * only coarsely on operand sizes. An invalid `share` gives a proof that does not verify.
  */
 export function proveShare(
   group: GroupKey,
@@ -75,8 +75,8 @@ export function proveShare(
 }
 
 /**
- * Whether `proof` shows that `share` is the party's right share of the message:
- * v^z = v'·v_i^c and x̃^z = x'·(x_i²)^c. Any bytes are taken; what is not a proof is false.
+ * Whether `proof` shows that `share` is the party's valid share of the message: v^z = v'·v_i^c and x̃^z =
+ * x'·(x_i²)^c. A malformed proof gives false.
  * @throws HsmError `ERR_INVALID_ARGUMENT` for an encoded message out of range.
  */
 export function verifyShareProof(
@@ -120,7 +120,7 @@ function statementOf(
   };
 }
 
-/** c, by Fiat and Shamir. */
+/** The Fiat-Shamir challenge c. */
 function challengeOf(
   group: GroupKey,
   index: number,

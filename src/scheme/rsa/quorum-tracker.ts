@@ -1,15 +1,15 @@
 /**
- * @module From answers to signatures: range checks, one answer a party, combining the first k,
- * and only when that fails the question who is to blame.
+ * @module Collects one answer per party and combines the first k. It looks for misbehaving parties only if
+ * that fails.
  */
 import { describeError, HsmError } from "../../errors.js";
 import { maxQuorumsTried, subsets } from "./quorum.js";
 import type { Attempt, Judgement, PartyShare, ThresholdKey } from "../scheme.js";
 import type { ProofContext } from "../types.js";
 
-/** What a party said of all inputs: a share of each, in order, and proofs when it gave some. */
+/** A party's answer: one share per input, in order, and optionally their proofs. */
 export interface PartyAnswer {
-  /** Names the answer. */
+  /** Identifies the answer's message. */
   readonly hash: string;
   readonly shares: readonly Uint8Array[];
   readonly proofs?: readonly Uint8Array[];
@@ -43,8 +43,8 @@ export class QuorumTracker {
   #suspects: readonly number[] = [];
 
   /**
-   * `encoded`: the encoded messages of all inputs, in order. With `proof` a share counts only together
-   * with a share proof that holds, if the key's scheme has any.
+   * `encoded`: the encoded messages of all inputs, in order. If `proof` is given and the scheme has share
+   * proofs, every share must come with a valid one.
    */
   constructor(key: ThresholdKey, encoded: readonly Uint8Array[], proof?: ProofContext) {
     this.#key = key;
@@ -65,7 +65,7 @@ export class QuorumTracker {
     return this.#good.has(party) || this.#accused.has(party);
   }
 
-  /** Takes an authentic answer with shares; a second one of the same party counts for nothing. */
+  /** Adds an authenticated answer. Later answers from the same party are ignored. */
   add(party: number, { hash, shares: given, proofs = [] }: PartyAnswer, attempt: Attempt): void {
     if (this.hasAnswered(party)) return;
     try {
@@ -84,9 +84,9 @@ export class QuorumTracker {
   }
 
   /**
-   * Signatures as soon as some k of the contributors agree on all inputs. A wrong share found on the
-   * way is either proven (its party is accused) or, with few shares, only doubtful: colluders'
-   * errors can cancel, so who is wrong may take share proofs to tell. `suspects` says so.
+   * Returns the signatures once some k contributors agree on all inputs. A party whose share is proven invalid
+   * is accused. With few shares, colluders' errors can cancel and only share proofs can decide, so the parties
+   * in doubt go into `suspects`.
    */
   tryCombine(): Combined | undefined {
     this.#suspects = [];
@@ -95,7 +95,7 @@ export class QuorumTracker {
       const tried = this.#combineAll(first);
       if ("signatures" in tried) return tried;
       const verdict = this.#judge(tried.failedInput);
-      // Nobody agrees with enough others yet: more answers are needed.
+      // No consistent quorum yet: more answers are needed.
       if (verdict === undefined) {
         this.#suspects = [...this.#good.keys()];
         return undefined;
@@ -109,14 +109,14 @@ export class QuorumTracker {
     return undefined;
   }
 
-  /** Parties of whom one at least has sent a wrong share, if it is not they who were combined. */
+  /** At least one of these parties sent an invalid share, unless the combined quorum contains colluders. */
   get suspects(): readonly number[] {
     return this.#suspects;
   }
 
   /**
-   * Colluders whose errors cancel in one quorum for one input, and in another for the next, make
-   * every input look good with somebody; some quorum is good for all of them.
+   * Searches for a quorum that works for all inputs. Colluders can make their errors cancel in a different
+   * quorum for each input, so judging a single input is not enough.
    */
   #search(): Combined | undefined {
     let left = maxQuorumsTried;

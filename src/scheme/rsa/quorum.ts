@@ -1,16 +1,16 @@
 /**
- * @module Many signature shares, some of them perhaps wrong: which k make the signature, and who is
- * to blame. Nothing of this is in the paper, which verifies a proof for each share first; here the
- * signature proves the shares, at the price of one public-key operation.
+ * @module Finds k shares that combine, and identifies the invalid ones. The paper verifies a proof for every
+ * share first. Here the signature validates the shares, at the cost of one public-key operation.
  *
- * What a valid signature proves. The shares of a quorum are the values of a polynomial g of degree
- * below k, in the exponent; the signature shows g(0) = f(0) for the dealt f. One wrong share would
- * spoil that, but *two or more colluding parties can choose errors that cancel*. Then the signature
- * is right, their shares are wrong, and an honest share left out looks wrong beside them. Such a
- * g ≠ f meets f in 0 and therefore in at most k-2 honest parties; with at most k-1 wrong parties, no
- * more than 2k-3 shares lie on it. So 2k-2 shares on one polynomial are f's, and what is off it is
- * proven wrong: a false blame takes k parties, who own the key anyway. Below that number the shares
- * that are off are only suspect, and a share proof decides. So it is always where somebody may know the primes.
+ * A quorum's shares define a polynomial g of degree below k in the exponent. A valid signature shows g(0) =
+ * f(0), where f is the dealt polynomial. A single invalid share breaks that, but *two or more colluding
+ * parties can choose errors that cancel*. The signature is then valid, and an honest share outside the quorum
+ * looks wrong.
+ *
+ * Such a g ≠ f meets f at 0, and therefore in at most k-2 honest parties. With at most k-1 corrupt parties, at
+ * most 2k-3 shares lie on g. So 2k-2 shares on one polynomial lie on f, and any share off it is proven
+ * invalid. A false accusation takes k parties, who have the key anyway. With fewer shares, outliers are only
+ * suspects and a share proof decides. That is always so for imported keys, whose primes may be known.
  */
 import { createHash } from "node:crypto";
 import { tryCombine } from "./combine.js";
@@ -26,18 +26,18 @@ export interface QuorumResult {
   readonly signature: Uint8Array;
   /** The k parties whose shares were combined. */
   readonly quorum: number[];
-  /** Parties whose shares are proven wrong, as long as fewer than k parties are bad. */
+  /** Parties whose shares are proven invalid, assuming that fewer than k parties are corrupt. */
   readonly culprits: number[];
   /**
-   * Parties whose shares do not go with the quorum's, where it takes a share proof to tell who of both is
-   * wrong. A party that proves its share right turns the suspicion on the quorum.
+   * Parties whose shares are inconsistent with the quorum's, where only a share proof can show which side is
+   * wrong. If a suspect proves its share, the suspicion moves to the quorum.
    */
   readonly suspects: number[];
 }
 
 /**
- * Most quorums that are tried, so that wrong shares cannot keep a client busy. It is every quorum for up
- * to 11 parties; beyond that a sample, and proofs have to sort the shares first when it finds nothing.
+ * Limits the work that invalid shares can cause a client. Up to 11 parties this covers every quorum. Beyond
+ * that it is a sample, and if the sample fails, share proofs must filter the shares first.
  */
 export const maxQuorumsTried = 500;
 
@@ -59,7 +59,7 @@ export function findQuorum(
     const [signature] = tryCombine(group, [{ x, shares: quorum }]);
     if (signature === undefined) continue;
     const judged = judge(group, distinct, quorum);
-    // Nobody is blamed over a message that has no right shares.
+    // Throws for a message that has no valid shares, so that no party is blamed for it.
     if (judged.culprits.length + judged.suspects.length > 0)
       messageRepresentative(group, encodedMessage);
     return { signature, ...judged };
@@ -108,9 +108,8 @@ function liesOnPolynomial(
 }
 
 /**
- * The first k, and then all k-subsets in lexicographic order, or where these are too many a sample of
- * them. The sample follows from the message, so that an audit repeats it and nobody can plan for it
- * across messages.
+ * Yields the first k shares, then all k-subsets in lexicographic order, or a sample if there are too many. The
+ * message seeds the sample, so an audit can repeat it and an attacker cannot plan for it across messages.
  */
 function* quorums(
   shares: readonly SignatureShare[],

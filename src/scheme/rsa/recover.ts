@@ -1,7 +1,4 @@
-/**
- * @module The dealer's way back: the two primes of a key out of k of its shares. Like the dealer it runs in a
- * process of its own that exits afterwards.
- */
+/** @module Recovers a key's two primes from k shares. Like the dealer, it runs in a short-lived process. */
 import { HsmError } from "../../errors.js";
 import { factorsBy } from "./factors.js";
 import type { KeyShare } from "./key-share.js";
@@ -10,8 +7,8 @@ import { multiplierOf } from "./sharing.js";
 import type { GroupKey } from "../types.js";
 
 /**
- * p and q, p > q, out of the shares of k distinct parties that `verifyKeyShare` has found right.
- * @throws HsmError `ERR_INVALID_KEY_SHARE` when they do not make the key
+ * p and q, p > q, from the shares of k distinct parties, which must have passed `verifyKeyShare`.
+ * @throws HsmError `ERR_INVALID_KEY_SHARE` if they do not reconstruct the key
  */
 export function recoverPrimes(
   group: GroupKey,

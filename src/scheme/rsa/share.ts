@@ -16,9 +16,9 @@ import { provesByOthers } from "./sharing.js";
 import type { GroupKey, RsaPublicKey, SignatureShare } from "../types.js";
 
 /**
- * x, the number that is signed: 0 or ±1 modulo neither factor of N. Only who dealt the key can find another one,
- * and it would make honest parties look guilty: their right shares of it are 0 or ±1 there, too, so they are no
- * shares, or have no proof.
+ * x, the number that is signed. It must not be 0 or ±1 modulo either factor of N. Someone who knows the
+ * factors could use such an x to frame honest parties: their correct shares would be degenerate too, and so
+ * malformed or unprovable.
  * @throws HsmError `ERR_INVALID_ARGUMENT`
  */
 export function messageRepresentative(key: RsaPublicKey, encodedMessage: Uint8Array): bigint {
@@ -26,7 +26,7 @@ export function messageRepresentative(key: RsaPublicKey, encodedMessage: Uint8Ar
   return x;
 }
 
-/** `messageRepresentative` of each, at the price of one: none is taken when one is not. */
+/** `messageRepresentative` for many messages at the cost of one. Throws if any of them is invalid. */
 export function messageRepresentatives(
   key: RsaPublicKey,
   encodedMessages: readonly Uint8Array[],
@@ -40,8 +40,8 @@ export function messageRepresentatives(
 }
 
 /**
- * x with 1 < x < N-1 only, which is cheaper. Enough for whoever makes or verifies a signature, and not for who
- * signs or blames.
+ * A cheaper check of 1 < x < N-1 only. It suffices for combining and verifying, but not for computing shares
+ * or assigning blame.
  * @throws HsmError `ERR_INVALID_ARGUMENT`
  */
 export function numberInRange(key: RsaPublicKey, encodedMessage: Uint8Array): bigint {
@@ -58,10 +58,11 @@ export function smallerOf(group: GroupKey, value: bigint): bigint {
 }
 
 /**
- * Party `index`'s share in `bytes`: exactly as long as N, 1 < x_i <= (N-1)/2. 1 is one, too, where somebody may know
- * the primes: he finds messages whose right share that is. `index` must be the party of the authenticated sender. Whether the share is right, `findQuorum` or `verifyShareProof` tells; with one
- * that is not coprime to N, which takes a factor of N to find, both say no.
- * @throws HsmError `ERR_INVALID_SIGNATURE_SHARE`, with the party as culprit when there is such a party.
+ * Parses a share: exactly as long as N, with 1 < x_i <= (N-1)/2. For an imported key 1 is also allowed,
+ * because anyone who knows the primes can find messages whose correct share is 1. `index` must be the
+ * authenticated sender's party. `findQuorum` or `verifyShareProof` verifies the share. Both reject one that is
+ * not coprime to N, which takes a factor of N to find.
+ * @throws HsmError `ERR_INVALID_SIGNATURE_SHARE`, with the party as culprit if it exists
  */
 export function parseSignatureShare(
   group: GroupKey,

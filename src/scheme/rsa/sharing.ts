@@ -1,18 +1,18 @@
 /**
- * @module What depends on how the parties share d. Shoup shares it modulo m = p'q', which takes safe primes. Ordinary
- * primes have no such m: that of their key has small factors, by which Lagrange's denominators do not divide, and shares
- * modulo it would tell of these factors. So n!·d is shared over the integers, modulo nothing (Rabin, "A simplified
- * approach to threshold and proactive RSA", CRYPTO '98): n! takes all denominators, and coefficients that are long
- * enough hide it. Whoever refreshes shares knows no m either, and so refreshed ones are of n!·d, too.
+ * @module The bounds that depend on how d is shared. Shoup shares d modulo m = p'q', which needs safe primes.
+ * With ordinary primes m has small factors: Lagrange denominators are not invertible, and shares would leak
+ * those factors. So n!·d is shared over the integers (Rabin, "A simplified approach to threshold and proactive
+ * RSA", CRYPTO '98). n! clears all denominators, and long coefficients hide d. A refresh does not know m, so
+ * refreshed shares are also shares of n!·d.
  */
 import { factorial } from "../math/polynomial.js";
 import type { GroupKey } from "../types.js";
 
 type Shape = Pick<GroupKey, "modulus" | "threshold" | "parties" | "sharing" | "verificationRoot">;
 
-/** What k-1 shares tell of d is a statistical distance of 2^-144: with 2^16 dealings of a key still below 2^-128. */
+/** k-1 shares hide d up to a statistical distance of 2^-144, or 2^-128 over 2^16 dealings of one key. */
 const hidingBits = 144n;
-/** A key's shares may be refreshed so often: their length is that of the last time. */
+/** The maximum number of refreshes. Refreshed shares are sized for the last one. */
 export const mostRefreshes: number = 2 ** 16;
 
 /** K: the shares are those of K·d. */
@@ -35,11 +35,12 @@ export function coefficientLimit({ modulus, threshold, parties }: Omit<Shape, "s
 }
 
 /**
- * B: a refresh adds polynomials whose coefficients are below this. Whoever knows k-1 shares before it, and those of any
- * k-1 parties after it, could have seen the same with any other d: polynomials of two such worlds differ in coefficients
- * that are integers and together at most B/2^144. They are the differences of two polynomials like those above; where m
- * is the modulus, each is 0 at 0 and takes back on k-1 parties by how much their shares differ, multiples of n! up to
- * n!·m. Neither depends on how often there was a refresh.
+ * B: the bound on the coefficients of a refresh polynomial. An adversary's view of k-1 shares before a refresh
+ * and any k-1 shares after it is consistent with any other d. The refresh polynomials of the two cases differ
+ * by integer coefficients whose absolute values sum to at most B/2^144. That difference is the difference of
+ * two polynomials like those of `coefficientLimit`. For sharing modulo m, each of the two is 0 at 0 and
+ * cancels the differences between k-1 parties' shares, which are multiples of n! up to n!·m. Neither depends
+ * on the number of earlier refreshes.
  */
 export function refreshLimit({ modulus, sharing, threshold, parties }: Shape): bigint {
   const difference =
@@ -50,9 +51,9 @@ export function refreshLimit({ modulus, sharing, threshold, parties }: Shape): b
 }
 
 /**
- * At least κ, the largest sum over i in C, k-1 of the parties, of (1/i)·Π (1+j)/|i-j| over the other j in C: as large are
- * the coefficients of a polynomial that is 0 at 0 and up to ±1 on C. Each i gets the best j for itself, so that there
- * is no need to try all C. Rounded up.
+ * An upper bound on κ, the maximum over sets C of k-1 parties of Σ_{i in C} (1/i)·Π_{j in C, j≠i} (1+j)/|i-j|.
+ * κ bounds the coefficients of a polynomial that is 0 at 0 and within ±1 on C. Each i is maximised separately,
+ * which avoids enumerating all C. Rounded up.
  */
 export function interpolationBound(parties: number, threshold: number): bigint {
   const name = `${threshold}/${parties}`;
@@ -73,7 +74,7 @@ export function interpolationBound(parties: number, threshold: number): bigint {
   return bound;
 }
 
-/** With many parties one takes milliseconds, and the length of every share depends on it. */
+/** Cached: with many parties a bound takes milliseconds, and every share's length depends on it. */
 const interpolationBounds = new Map<string, bigint>();
 
 /** Above 0. Exact: floating-point numbers would round some bounds down. */
@@ -108,7 +109,7 @@ function plus(one: Fraction, other: Fraction): Fraction {
   };
 }
 
-/** Y: what a party gets of a polynomial with zero at 0 and coefficients below `limit` is below this. */
+/** Y: the bound on a sub-share of a polynomial that is 0 at 0 and has coefficients below `limit`. */
 export function pieceLimit(
   { threshold, parties }: Pick<Shape, "threshold" | "parties">,
   limit: bigint,
@@ -118,7 +119,7 @@ export function pieceLimit(
   return limit * powers;
 }
 
-/** Every s_i is below this. A party knows no m: modulo that s_i < m = (p-1)(q-1)/4 < N/4. */
+/** The bound on every s_i. Parties do not know m, so for sharing modulo m it uses m = (p-1)(q-1)/4 < N/4. */
 export function secretLimit(group: Shape): bigint {
   const { modulus, sharing, parties, threshold, verificationRoot } = group;
   const dealt =
@@ -138,9 +139,9 @@ export function secretLength(group: Shape & Pick<GroupKey, "modulusLength">): nu
 }
 
 /**
- * Whether other parties' shares can prove one wrong. Not with primes that somebody else has chosen and may know: he can
- * deal shares, or find numbers of a small order, by which an honest party's share looks wrong beside the others. What it
- * proves itself is right all the same.
+ * Whether other parties' shares can prove a share invalid. For an imported key they cannot: anyone who knows
+ * the primes can craft shares or small-order elements that make an honest share look inconsistent. An honest
+ * party's own share proof still verifies.
  */
 export function provesByOthers({ sharing }: Pick<Shape, "sharing">): boolean {
   return sharing === undefined;

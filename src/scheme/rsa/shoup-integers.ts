@@ -1,6 +1,6 @@
 /**
- * @module Keys that were made elsewhere, of whatever primes, with Shoup's RSA signatures. All but the dealing is as in
- * `shoup.ts`; where it is not, `sharing.ts` says how.
+ * @module Shoup's RSA signatures for imported keys with arbitrary primes. Only the dealing differs from
+ * `shoup.ts`; see `sharing.ts`.
  */
 import { HsmError } from "../../errors.js";
 import { bitLength, bytesToNumber, concatBytes, numberToBytes } from "../math/bytes.js";

@@ -1,4 +1,4 @@
-/** @module Shoup's RSA signatures as nodes, clients and auditors see every scheme. */
+/** @module Shoup's RSA signatures behind the `Scheme` interface. */
 import { HsmError } from "../../errors.js";
 import { bytesToNumber, concatBytes, numberToBytes } from "../math/bytes.js";
 import { combineAll, verifySignature } from "./combine.js";
@@ -34,12 +34,11 @@ import {
 } from "../types.js";
 import { verifyGroupKey } from "./verify-group.js";
 
-/** The scheme of keys that are shared so. */
 export function schemeNameOf(sharing?: Sharing): SchemeName {
   return { algorithm: "rsa", scheme: sharing === undefined ? "shoup" : `shoup-${sharing}` };
 }
 
-/** Needs no other threads or files to deal a key anew. */
+/** The RSA schemes recover and deal synchronously. */
 export interface RsaScheme extends Scheme {
   recover(key: ThresholdKey, secrets: readonly Uint8Array[]): Uint8Array;
   deal(whole: Uint8Array, parties: number, threshold: number): Dealt;
@@ -97,7 +96,7 @@ export function openShoupKey(
   return new ShoupKey(parseGroupKey(bytes, sharing));
 }
 
-/** A dealt key as everybody above this folder sees it. */
+/** Adapts a dealt RSA key to the scheme-independent interface. */
 export function sealable({ group, shares }: DealtKey): Dealt {
   return {
     record: new ShoupKey(group).record,
@@ -220,7 +219,7 @@ function named<T extends string>(all: readonly T[], wanted: string, what: string
   throw new HsmError("ERR_UNSUPPORTED_MECHANISM", `unsupported ${what}: ${wanted}`);
 }
 
-/** Nothing for what is missing: then a range tells. */
+/** A missing field becomes empty, and then fails its range check. */
 function one(number: PublicRecord["numbers"][string] | undefined): Uint8Array {
   return number instanceof Uint8Array ? number : new Uint8Array();
 }

@@ -1,6 +1,6 @@
 /**
- * @module One party at work: signature shares and their proofs from one key share. Keeps
- * the secret exponent where it can be overwritten.
+ * @module Computes signature shares and their proofs from one RSA key share. Keeps the secret exponent in
+ * erasable memory.
  */
 import { HsmError } from "../../errors.js";
 import { hedgedRandom } from "../../util/hedged-random.js";
@@ -13,7 +13,7 @@ import { proveShare } from "./proof.js";
 import { smallerOf, messageRepresentatives } from "./share.js";
 import type { GroupKey, ProofContext, RandomSource } from "../types.js";
 
-/** Signs and proves with one key share, which stays the caller's and must not be erased before this. */
+/** The caller still owns the key share, and must not erase it while the signer is in use. */
 export class ShareSigner {
   readonly #group: GroupKey;
   readonly #share: KeyShare;
@@ -40,7 +40,7 @@ export class ShareSigner {
     return share;
   }
 
-  /** `sign` for each, or for none when one of them is refused. */
+  /** `sign` for each message. If one is invalid, none is signed. */
   signAll(encodedMessages: readonly Uint8Array[]): Uint8Array[] {
     return this.#values(encodedMessages).map((value) =>
       numberToBytes(value, this.#group.modulusLength),
@@ -72,9 +72,9 @@ export class ShareSigner {
   }
 
   /**
-   * x_i = x^{2Δs_i} mod N, or N minus that. Shares of Δ·d instead of d would give the same x_i by an exponent that is
-   * no longer than N, 4 % sooner at 2048 bits. But the paper's proof makes honest parties' x_i out of a plain RSA
-   * signature and the corrupted parties' s_j; without Δ it would have to take roots.
+   * x_i = ±x^{2Δs_i} mod N. Sharing Δ·d instead of d would give the same x_i with an exponent no longer than
+   * N, 4 % faster at 2048 bits. But the paper's proof simulates honest parties' x_i from a plain RSA signature
+   * and the corrupted parties' s_j. Without Δ the simulator would have to take roots.
    */
   #values(encodedMessages: readonly Uint8Array[]): bigint[] {
     if (this.#erased) throw new HsmError("ERR_KEY_NOT_ACTIVE", "key share is erased");

@@ -1,8 +1,8 @@
 /**
- * @module Whether a dealer's public record holds together (Feldman, "A practical scheme for non-interactive
- * verifiable secret sharing", FOCS '87). The paper has a trusted dealer. Ours is any client, and with shares that
- * are not of one polynomial an honest party's signature share is wrong, however right it is by v_i: the others'
- * would prove it guilty.
+ * @module Checks that a dealer's public record is consistent (Feldman, "A practical scheme for non-interactive
+ * verifiable secret sharing", FOCS '87). The paper trusts the dealer, but here any client can deal. With
+ * shares that are not on one polynomial, a dealer could make an honest party's signature shares look provably
+ * invalid.
  */
 import { modPow } from "bigint-mod-arith";
 import { productOfPowers, publicPower } from "../math/modexp.js";
@@ -12,9 +12,9 @@ import { multiplierOf } from "./sharing.js";
 import type { GroupKey } from "../types.js";
 
 /**
- * Whether the v_i are v^f(i) for one f of degree below k, with f(0) = K·d: each key share that fits its v_i then
- * goes with all others. What is left to the dealer's honesty is that N has two safe factors. Also refuses a prime N.
- * A node runs this for every dealing.
+ * Whether v_i = v^f(i) for one f of degree below k with f(0) = K·d. Key shares that match their v_i are then
+ * mutually consistent. Also rejects a prime N, but the dealer is still trusted that N has two safe factors. A
+ * node runs this for every dealing.
  */
 export function verifyGroupKey(group: GroupKey): boolean {
   const { modulus, publicExponent, threshold, parties, verificationBase: v } = group;
@@ -46,7 +46,10 @@ function isComposite(modulus: bigint): boolean {
   return true;
 }
 
-/** v^(D·f(at)) by the keys of the parties 1 … k, as a quotient: the inverse is dearer than another product. */
+/**
+ * v^(D·f(at)) from the keys of parties 1 … k. Returned as a fraction, because an inversion costs more than a
+ * product.
+ */
 function interpolated(
   group: GroupKey,
   at: number,
