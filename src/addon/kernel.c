@@ -1,9 +1,9 @@
 /*
  * System calls that Node.js lacks, exposed through Node-API:
- * peer(fd) → [pid, uid, gid, …supplementary groups] of a Unix socket's peer (SO_PEERCRED, SO_PEERGROUPS), or
- * undefined if fd is not such a socket;
- * lock(fd, exclusive) → 0, or the errno of a non-blocking flock();
- * conceal(): disables core dumps, and lets only root read this process's memory.
+ *   peer(fd) → [pid, uid, gid, …supplementary groups] of a Unix socket's peer (SO_PEERCRED, SO_PEERGROUPS), or
+ *     undefined if fd is not such a socket;
+ *   lock(fd, exclusive) → 0, or the errno of a non-blocking flock();
+ *   conceal(): disables core dumps, and lets only root read this process's memory.
  */
 #include <errno.h>
 #include <node_api.h>

@@ -15,14 +15,14 @@
 
 #include "lanes.h"
 
-enum { DIGIT_BITS = 52, WIDTH = 8, MOST_VECTORS = 10, MOST_DIGITS = WIDTH * MOST_VECTORS, WIDEST_WINDOW = 5 };
+enum { DIGIT_BITS = 52, WIDTH = 8, MAX_VECTORS = 10, MAX_DIGITS = WIDTH * MAX_VECTORS, WIDEST_WINDOW = 5 };
 static const uint64_t DIGIT = (UINT64_C(1) << DIGIT_BITS) - 1;
 
 __extension__ typedef unsigned __int128 wide;
 
 /* Least significant digit first, followed by at least one zero digit. */
 struct number {
-  _Alignas(64) uint64_t digit[MOST_DIGITS + WIDTH];
+  _Alignas(64) uint64_t digit[MAX_DIGITS + WIDTH];
 };
 
 struct modulus {
@@ -64,7 +64,7 @@ OF_LANES void carry_into(struct number *result, lanes *sum, size_t vectors)
 OF_LANES void multiply_in(size_t vectors, struct number *result, const struct number *a, const struct number *b,
                           const struct modulus *m)
 {
-  lanes sum[MOST_VECTORS + 1];
+  lanes sum[MAX_VECTORS + 1];
   EACH_VECTOR(v) sum[v] = add_low(all(0), load(a->digit + WIDTH * v), all(b->digit[0]));
   sum[vectors] = all(0);
   uint64_t lowest = first(sum[0]);
@@ -94,7 +94,7 @@ WITH_LANES static void multiply(struct number *result, const struct number *a, c
   if (m->digits <= 3 * WIDTH) multiply_in(3, result, a, b, m);
   else if (m->digits <= 5 * WIDTH) multiply_in(5, result, a, b, m);
   else if (m->digits <= 8 * WIDTH) multiply_in(8, result, a, b, m);
-  else multiply_in(MOST_VECTORS, result, a, b, m);
+  else multiply_in(MAX_VECTORS, result, a, b, m);
 }
 
 /* All ones if the value is 0, else 0. The asm barrier keeps the compiler from introducing a branch. */
@@ -148,7 +148,7 @@ static void read_modulus(struct modulus *m, const uint8_t *bytes, size_t length)
 {
   m->digits = montgomery_bits(length) / DIGIT_BITS;
   read_number(&m->n, bytes, length);
-  memcpy(m->rest.digit, m->n.digit + 1, MOST_DIGITS * sizeof(uint64_t));
+  memcpy(m->rest.digit, m->n.digit + 1, MAX_DIGITS * sizeof(uint64_t));
   /* An odd number is its own inverse modulo 8, and each Newton step doubles the number of correct bits. */
   uint64_t inverse = m->n.digit[0];
   for (int bits = 3; bits < DIGIT_BITS; bits *= 2) inverse *= 2 - m->n.digit[0] * inverse;
@@ -159,7 +159,7 @@ bool montgomery_is_possible(void) { return has_lanes(); }
 
 size_t montgomery_bits(size_t length)
 {
-  if (length == 0 || length > (MOST_DIGITS * DIGIT_BITS - 2) / 8) return 0;
+  if (length == 0 || length > (MAX_DIGITS * DIGIT_BITS - 2) / 8) return 0;
   return (8 * length + 2 + DIGIT_BITS - 1) / DIGIT_BITS * DIGIT_BITS;
 }
 

@@ -31,8 +31,8 @@ export class GrowingTree {
    * @throws HsmError `ERR_INVALID_ARGUMENT`
    */
   constructor(size = 0, subtrees: readonly Uint8Array[] = []) {
-    const isWhole = Number.isSafeInteger(size) && size >= 0 && onesOf(size) === subtrees.length;
-    if (!isWhole || subtrees.some(({ length }) => length !== hashLength)) {
+    const isValidSize = Number.isSafeInteger(size) && size >= 0 && onesOf(size) === subtrees.length;
+    if (!isValidSize || subtrees.some(({ length }) => length !== hashLength)) {
       throw new HsmError(
         "ERR_INVALID_ARGUMENT",
         `${subtrees.length} subtrees do not form a tree of ${size} leaves`,

@@ -201,8 +201,8 @@ function rawData({ line, data }: ZoneRecord): Buffer | undefined {
   if (mark !== "\\#") return undefined;
   const text = parts.join("");
   const bytes = Buffer.from(text, "hex");
-  const isWhole = /^\d{1,5}$/.test(length) && bytes.length === Number(length);
-  if (isWhole && text.length === 2 * bytes.length) return bytes;
+  const hasDeclaredLength = /^\d{1,5}$/.test(length) && bytes.length === Number(length);
+  if (hasDeclaredLength && text.length === 2 * bytes.length) return bytes;
   throw malformed(line, `expected ${length.slice(0, 10)} bytes in hexadecimal`);
 }
 
@@ -293,10 +293,10 @@ function nameOf(text: string, origin: string, line: number): string {
   throw malformed(line, "a name is longer than 255 bytes");
 }
 
-function numberOf(text: string, most: number, line: number): number {
+function numberOf(text: string, max: number, line: number): number {
   const number = Number(text);
-  if (/^\d{1,5}$/.test(text) && number <= most) return number;
-  throw malformed(line, `expected a number up to ${most}`);
+  if (/^\d{1,5}$/.test(text) && number <= max) return number;
+  throw malformed(line, `expected a number up to ${max}`);
 }
 
 function algorithmOf(text: string, line: number): number {

@@ -8,7 +8,7 @@ import { maxNameBytes, nameEnd, nameInWire } from "./names.js";
 const headLength = 18;
 /** Between a record's name and its data: type, class, TTL, length. */
 const fieldsLength = 10;
-const internet = 1;
+const classIn = 1;
 const ed25519 = 15;
 
 /**
@@ -39,7 +39,7 @@ export function recordSetFault(
   if (signer.name !== zone) return `an RRset with the signer name ${signer.name}`;
   const [type, ttl] = [data.readUInt16BE(0), data.readUInt32BE(4)];
   let owner: Buffer | undefined;
-  let before: Buffer | undefined;
+  let previous: Buffer | undefined;
   for (let at = signer.end; at < data.length;) {
     const end = nameEnd(data, at);
     if (end === undefined || end + fieldsLength > data.length) return "a truncated RRset";
@@ -49,15 +49,15 @@ export function recordSetFault(
     const isOfSet =
       own.equals(owner ?? own) &&
       data.readUInt16BE(end) === type &&
-      data.readUInt16BE(end + 2) === internet &&
+      data.readUInt16BE(end + 2) === classIn &&
       data.readUInt32BE(end + 4) === ttl;
     if (!isOfSet) return "a list of records that do not form one RRset";
     const record = data.subarray(end + fieldsLength, at);
     // Canonical order, without duplicates. Any other order would have a different signature.
-    if (before !== undefined && before.compare(record) >= 0)
+    if (previous !== undefined && previous.compare(record) >= 0)
       return "an RRset that is not in canonical order";
     owner = own;
-    before = record;
+    previous = record;
   }
   if (owner === undefined) return "an empty RRset";
   const labels = labelsAbove(owner, data.subarray(headLength, signer.end));
@@ -66,7 +66,7 @@ export function recordSetFault(
   if (rules === "0.2.0") return undefined;
   if (owner.length > maxNameBytes)
     return `an RRset whose owner name is longer than ${maxNameBytes} bytes`;
-  const isKnownType = typeRanges.some(([least, most]) => type >= least && type <= most);
+  const isKnownType = typeRanges.some(([min, max]) => type >= min && type <= max);
   return isKnownType ? undefined : `an RRset of the unassigned type ${type}`;
 }
 

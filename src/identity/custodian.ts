@@ -65,8 +65,8 @@ export function inGroups(hex: string): string {
  * The bytes that a custodian signs to approve a restore. They cover the request's hash, and so all its
  * content.
  */
-export function custodianWord(wish: string): Uint8Array {
-  return Buffer.concat([Buffer.from("thsm custodian v1\0"), fromHex(wish, "wish")]);
+export function custodianWord(requestHash: string): Uint8Array {
+  return Buffer.concat([Buffer.from("thsm custodian v1\0"), fromHex(requestHash, "wish")]);
 }
 
 /** Verifies a custodian's signature. `signature`: base64url of 64 bytes. */

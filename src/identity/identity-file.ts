@@ -43,7 +43,7 @@ function hasRecovery(content: IdentityFileContent): boolean {
   return content.recoverySecret !== undefined;
 }
 
-type Tried = (key: Uint8Array) => void;
+type DerivedKeyListener = (key: Uint8Array) => void;
 
 /** An identity file's public fields, and the operations that unlock it. */
 export interface IdentityFile {
@@ -55,7 +55,10 @@ export interface IdentityFile {
    * changes. Slow by design. `onDerived` receives the derived key before the PIN is checked.
    * @throws HsmError `ERR_WRONG_PIN`
    */
-  open(pin: string | Uint8Array, tried?: Tried): Promise<{ key: IdentityKey; ticket: Uint8Array }>;
+  open(
+    pin: string | Uint8Array,
+    onDerived?: DerivedKeyListener,
+  ): Promise<{ key: IdentityKey; ticket: Uint8Array }>;
   /** @throws HsmError `ERR_WRONG_PIN` when the ticket is not (or no longer) this file's. */
   openWithTicket(ticket: Uint8Array): IdentityKey;
   /**
@@ -63,7 +66,7 @@ export interface IdentityFile {
    * @throws HsmError `ERR_WRONG_PIN`, `ERR_INVALID_ARGUMENT` for an invalid new PIN, `ERR_INVALID_CONFIG` if
    * the file cannot be written
    */
-  changePin(oldPin: string, newPin: string, tried?: Tried): Promise<Uint8Array>;
+  changePin(oldPin: string, newPin: string, onDerived?: DerivedKeyListener): Promise<Uint8Array>;
   /** @throws HsmError `ERR_WRONG_PIN` for a wrong code, `ERR_INVALID_ARGUMENT` if the file has no recovery code */
   checkRecoveryCode(recoveryCode: string): Promise<void>;
   /**
@@ -187,16 +190,16 @@ export async function readIdentityFile(path: string): Promise<IdentityFile> {
     name: content.name,
     publicKey,
     pinProtected,
-    async open(pin, tried) {
+    async open(pin, onDerived) {
       const ticket = await derive(pin, content.salt ?? "");
-      tried?.(ticket);
+      onDerived?.(ticket);
       return { key: fromSeed(openWithTicket(ticket)), ticket };
     },
     openWithTicket: (ticket) => fromSeed(openWithTicket(ticket)),
-    async changePin(oldPin, newPin, tried) {
+    async changePin(oldPin, newPin, onDerived) {
       requirePin(newPin);
       const ticket = await derive(oldPin, content.salt ?? "");
-      tried?.(ticket);
+      onDerived?.(ticket);
       const seed = openWithTicket(ticket);
       ticket.fill(0);
       try {

@@ -50,7 +50,7 @@ export class IdentityPublicKey {
    * rechecks every rejection.
    */
   verify(message: Uint8Array, signature: Uint8Array): boolean {
-    if (this.#isPlainlySigned(message, signature)) return true;
+    if (this.#verifiesWithSodium(message, signature)) return true;
     this.#key ??= createPublicKey({
       key: Buffer.concat([spkiPrefix, this.#bytes]),
       format: "der",
@@ -59,15 +59,15 @@ export class IdentityPublicKey {
     return verify(null, message, this.#key, signature);
   }
 
-  #isPlainlySigned(message: Uint8Array, signature: Uint8Array): boolean {
+  #verifiesWithSodium(message: Uint8Array, signature: Uint8Array): boolean {
     const parts = [signature, message, this.#bytes];
     // The native function always reads 64 signature bytes, and accepts only ordinary ArrayBuffers.
     const isPlain = parts.every(
       ({ buffer, length }) => buffer instanceof ArrayBuffer && length > 0,
     );
     if (!isPlain || signature.length !== signatureLength) return false;
-    const places = parts.flatMap(({ buffer, byteOffset, length }) => [buffer, byteOffset, length]);
-    return sodiumFunction("crypto_sign_verify_detached")?.(...places) === true;
+    const args = parts.flatMap(({ buffer, byteOffset, length }) => [buffer, byteOffset, length]);
+    return sodiumFunction("crypto_sign_verify_detached")?.(...args) === true;
   }
 }
 

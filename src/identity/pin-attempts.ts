@@ -19,7 +19,7 @@ const maxDelayMs = 8000;
 const lockMs = 120_000;
 const pollMs = 20;
 /** A process waits this long before it locks again, so that others, which poll every `pollMs`, get a turn. */
-const restMs = 3 * pollMs;
+const yieldMs = 3 * pollMs;
 /** The number of distinct wrong PINs that are remembered. */
 const knownMax = 64;
 
@@ -47,7 +47,7 @@ export class PinAttempts {
   readonly #known = new Set<string>();
   /** Serialises this process's attempts. */
   #last: Promise<unknown> = Promise.resolve();
-  #releasedAt = -restMs;
+  #releasedAt = -yieldMs;
 
   /** @param limit the number of consecutive wrong PINs that locks the PIN */
   constructor(path: string, identityFile: string, limit: number) {
@@ -68,24 +68,24 @@ export class PinAttempts {
    * @throws HsmError `ERR_PIN_LOCKED`, `ERR_UNTRUSTED_FILE`, `ERR_ABORTED`; WrongPinError
    */
   async count<T>(
-    attempt: (tried: (key: Uint8Array) => void) => Promise<T>,
+    attempt: (onDerived: (key: Uint8Array) => void) => Promise<T>,
     signal?: AbortSignal,
   ): Promise<T> {
-    return await this.#alone(async () => {
+    return await this.#exclusively(async () => {
       const { wrong, left } = await this.state();
       if (left === 0) throw this.#locked(wrong);
       await this.#write(wrong + 1);
       if (wrong > 0) await delay(Math.min(firstDelayMs * 2 ** (wrong - 1), maxDelayMs));
-      let mark = "";
+      let keyHash = "";
       try {
         const result = await attempt((key) => {
-          mark = createHash("sha256").update(key).digest("hex");
+          keyHash = createHash("sha256").update(key).digest("hex");
         });
         await this.#write(0);
         return result;
       } catch (error) {
         if (error instanceof HsmError && error.code === "ERR_WRONG_PIN") {
-          if (!this.#isKnown(mark)) {
+          if (!this.#isKnown(keyHash)) {
             throw new WrongPinError(left - 1, `${error.message}; ${leftText(left - 1)}`);
           }
           await this.#write(wrong);
@@ -103,12 +103,12 @@ export class PinAttempts {
    * @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE`
    */
   async requireCounting(): Promise<void> {
-    await this.#alone(async () => await this.#write(await this.#read()));
+    await this.#exclusively(async () => await this.#write(await this.#read()));
   }
 
   /** Runs `action` while no PIN can be tried, then resets the counter. */
   async reset<T>(action: () => Promise<T>): Promise<T> {
-    return await this.#alone(async () => {
+    return await this.#exclusively(async () => {
       const result = await action();
       await this.#write(0);
       return result;
@@ -116,15 +116,15 @@ export class PinAttempts {
   }
 
   /** Whether this wrong PIN was tried before. If not, remembers it. */
-  #isKnown(mark: string): boolean {
-    if (mark === "" || this.#known.has(mark)) return mark !== "";
+  #isKnown(keyHash: string): boolean {
+    if (keyHash === "" || this.#known.has(keyHash)) return keyHash !== "";
     const [oldest] = this.#known;
     if (oldest !== undefined && this.#known.size >= knownMax) this.#known.delete(oldest);
-    this.#known.add(mark);
+    this.#known.add(keyHash);
     return false;
   }
 
-  #alone<T>(action: () => Promise<T>, signal?: AbortSignal): Promise<T> {
+  #exclusively<T>(action: () => Promise<T>, signal?: AbortSignal): Promise<T> {
     const mine = this.#last.then(async () => {
       const release = await this.#lock(signal);
       try {
@@ -145,16 +145,16 @@ export class PinAttempts {
   }
 
   async #lock(signal: AbortSignal | undefined): Promise<Release> {
-    requireWanted(signal);
-    await delay(Math.max(0, this.#releasedAt + restMs - performance.now()));
+    requireNotAborted(signal);
+    await delay(Math.max(0, this.#releasedAt + yieldMs - performance.now()));
     for (const deadline = Date.now() + lockMs; ;) {
-      requireWanted(signal);
+      requireNotAborted(signal);
       try {
         return await lockDirectory(dirname(this.#path), `${basename(this.#path)}.lock`);
       } catch (error) {
         if (!(error instanceof HsmError)) throw this.#cannotCount(error);
         if (error.code !== "ERR_CONFLICT") throw error;
-        if (Date.now() > deadline) throw this.#crowded(error);
+        if (Date.now() > deadline) throw this.#lockTimeout(error);
       }
       await delay(pollMs);
     }
@@ -192,17 +192,17 @@ export class PinAttempts {
   #cannotCount(cause: unknown): HsmError {
     const reason = reasonOf(cause);
     const directory = dirname(this.#path);
-    const way = isMissing(cause)
+    const remedy = isMissing(cause)
       ? `as root, run install -d -m 700 -o ${process.geteuid?.() ?? "USER"} ${directory}`
       : `give this user write access to ${directory}`;
     return new HsmError(
       "ERR_INVALID_CONFIG",
-      `login is impossible because PIN attempts cannot be recorded in ${this.#path}: ${reason}; ${way}, or set pinAttemptsFile in client.toml to a writable location`,
+      `login is impossible because PIN attempts cannot be recorded in ${this.#path}: ${reason}; ${remedy}, or set pinAttemptsFile in client.toml to a writable location`,
       { cause },
     );
   }
 
-  #crowded(cause: HsmError): HsmError {
+  #lockTimeout(cause: HsmError): HsmError {
     return new HsmError(
       "ERR_CONFLICT",
       `other processes have been trying PINs for ${this.#identityFile} for ${lockMs / 1000} s: find the application in the log of thsm-pkcs11d, stop it, and try again`,
@@ -218,7 +218,7 @@ export class PinAttempts {
   }
 }
 
-function requireWanted(signal: AbortSignal | undefined): void {
+function requireNotAborted(signal: AbortSignal | undefined): void {
   if (signal?.aborted === true) {
     throw new HsmError("ERR_ABORTED", "the login was cancelled before the PIN was tried");
   }

@@ -11,7 +11,7 @@ import { isMissing, readIfPresent } from "./secret-file.js";
 
 /** Keeps the handles reachable. Garbage collection would close them and release their locks. */
 const held = new Set<FileHandle>();
-const draftEnd = ".new";
+const draftSuffix = ".new";
 
 export class ProcessFile {
   readonly path: string;
@@ -41,9 +41,9 @@ export class ProcessFile {
       const rest = entry.startsWith(`${name}.`) ? entry.slice(name.length + 1) : "";
       if (!/^[0-9a-f]{16}(\.new)?$/.test(rest)) continue;
       const path = join(directory, entry);
-      const file = await lockFree(path);
+      const file = await lockIfAbandoned(path);
       if (file === undefined) continue;
-      if (rest.endsWith(draftEnd)) {
+      if (rest.endsWith(draftSuffix)) {
         // An unfinished draft.
         await rm(path, { force: true });
         await file.close();
@@ -109,7 +109,7 @@ export async function machineTag(): Promise<string> {
 
 /** Locks the file before giving it its final name, so that no other process takes it for abandoned. */
 async function writeLocked(path: string, text: string): Promise<FileHandle> {
-  const draft = path + draftEnd;
+  const draft = path + draftSuffix;
   const file = await open(draft, "ax+", 0o600);
   try {
     if (!(await tryLock(file.fd, "exclusive"))) throw new Error(`${draft} is locked`);
@@ -124,7 +124,7 @@ async function writeLocked(path: string, text: string): Promise<FileHandle> {
 }
 
 /** Undefined if the file is locked, missing or owned by another user. */
-async function lockFree(path: string): Promise<FileHandle | undefined> {
+async function lockIfAbandoned(path: string): Promise<FileHandle | undefined> {
   let file;
   try {
     file = await open(path, "r+");

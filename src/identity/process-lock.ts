@@ -44,7 +44,7 @@ export async function lockDirectory(directory: string, name: string = "lock"): P
     // Lock the file before it gets its final name, so that it is never seen unlocked.
     file = await open(draft, "r+");
     await lockFile(directory, file, "exclusive");
-    const path = await succeed(directory, name, draft);
+    const path = await takeNextGeneration(directory, name, draft);
     const mine = file;
     held.add(mine);
     return async () => {
@@ -76,7 +76,7 @@ export async function isLocked(directory: string, name: string = "lock"): Promis
 }
 
 /** Makes `draft` the newest generation of a lock that nobody holds, and returns its path. */
-async function succeed(directory: string, name: string, draft: string): Promise<string> {
+async function takeNextGeneration(directory: string, name: string, draft: string): Promise<string> {
   for (;;) {
     const [newest = 0, ...older] = await generations(directory, name);
     if (newest > 0) await requireFree(directory, `${name}.${newest}`);

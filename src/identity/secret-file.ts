@@ -70,14 +70,14 @@ export async function requireSafeDirectory(
   const real = await realpath(directory).catch((cause: unknown) => {
     throw new HsmError("ERR_INVALID_CONFIG", `cannot access directory ${directory}`, { cause });
   });
-  await requireOthersKeptOut(directory, of);
+  await requireNotWorldWritable(directory, of);
   for (let above = dirname(real); ; above = dirname(above)) {
-    await requireOthersKeptOut(above, "files");
+    await requireNotWorldWritable(above, "files");
     if (above === dirname(above)) return;
   }
 }
 
-async function requireOthersKeptOut(directory: string, of: "files" | "a socket"): Promise<void> {
+async function requireNotWorldWritable(directory: string, of: "files" | "a socket"): Promise<void> {
   const { mode } = await stat(directory);
   // The sticky bit protects files, but not a socket: once its daemon removes it, any user can take the name.
   const isSticky = of === "files" && (mode & 0o1000) !== 0;
@@ -101,13 +101,13 @@ function requireOwnersOnly(path: string, stats: Stats): void {
   const self = process.geteuid?.() ?? uid;
   if (uid !== self && uid !== 0) {
     // Root must not take a service's file away from it.
-    const way =
+    const remedy =
       self === 0
         ? ", for example with runuser -u USER"
         : `, or change the owner with chown ${self} ${path}`;
     throw new HsmError(
       "ERR_UNTRUSTED_FILE",
-      `${path} belongs to uid ${uid}, not to uid ${self}: run this command as the file's owner${way}`,
+      `${path} belongs to uid ${uid}, not to uid ${self}: run this command as the file's owner${remedy}`,
     );
   }
 }

@@ -29,7 +29,7 @@ export async function readSettings(path: string): Promise<string> {
       const kind = stats.isDirectory() ? "directory" : "device";
       throw new HsmError("ERR_INVALID_CONFIG", `expected a configuration file, found a ${kind}`);
     }
-    await requireUntouched(path, stats);
+    await requireSafePermissions(path, stats);
     await requireSafeDirectory(dirname(path));
     return decodeText(await readOpenFile(file, path, maxSettingsBytes));
   } finally {
@@ -107,7 +107,7 @@ export function fileProblem(path: string, cause: unknown): string {
   return shown.startsWith(`${path} `) ? shown : `${path}: ${shown}`;
 }
 
-async function requireUntouched(path: string, { mode, uid, gid }: Stats): Promise<void> {
+async function requireSafePermissions(path: string, { mode, uid, gid }: Stats): Promise<void> {
   // Root may inspect any user's configuration. The owner of each secret that it uses is still checked.
   const self = process.geteuid?.() ?? uid;
   if (uid !== self && uid !== 0 && self !== 0) {

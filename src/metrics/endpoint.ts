@@ -31,7 +31,7 @@ export function MetricsAddress(): PropertyDecorator {
 const path = "/metrics";
 /** Generous for a monitor that scrapes four times a minute. */
 const maxConnections = 16;
-const answerMs = 5000;
+const requestTimeoutMs = 5000;
 
 export interface MetricsEndpoint {
   readonly url: string;
@@ -60,8 +60,8 @@ export async function serveMetrics(
       response.writeHead(405, { allow: "GET, HEAD" }).end();
       return;
     }
-    const isOpen = headers.accept?.includes("application/openmetrics-text") === true;
-    const format = isOpen ? "openmetrics" : "prometheus";
+    const wantsOpenMetrics = headers.accept?.includes("application/openmetrics-text") === true;
+    const format = wantsOpenMetrics ? "openmetrics" : "prometheus";
     const text = metricsText([...(await metrics()), ...processMetrics()], format);
     response.writeHead(200, { "content-type": contentTypes[format] }).end(text);
   };
@@ -77,8 +77,8 @@ export async function serveMetrics(
     });
   });
   server.maxConnections = maxConnections;
-  server.requestTimeout = answerMs;
-  server.headersTimeout = answerMs;
+  server.requestTimeout = requestTimeoutMs;
+  server.headersTimeout = requestTimeoutMs;
   await new Promise<void>((resolve, reject) => {
     server.once("error", reject);
     server.listen({ host, port: Number(port) }, resolve);

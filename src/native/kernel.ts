@@ -44,8 +44,8 @@ export function loadAddon(): Addon {
     const module: { exports: Partial<Addon> } = { exports: {} };
     process.dlopen(module, addonFile);
     const { peer, lock, moduleConfig, conceal, montgomeryBits, power } = module.exports;
-    const isWhole = peer && lock && moduleConfig && conceal && montgomeryBits && power;
-    if (!isWhole)
+    const isComplete = peer && lock && moduleConfig && conceal && montgomeryBits && power;
+    if (!isComplete)
       throw new Error(
         `${addonFile} was built for another version of Threshold HSM: run npm run build`,
       );

@@ -1,16 +1,16 @@
 /** @module Loads the optional, faster native libsodium, which `bin/bundle.js` copies beside the programs. */
 
-export type MachineCode = (...parameters: readonly unknown[]) => unknown;
+export type NativeFunction = (...parameters: readonly unknown[]) => unknown;
 
-let loaded: Readonly<Record<string, MachineCode>> | undefined;
+let loaded: Readonly<Record<string, NativeFunction>> | undefined;
 
 /** Looks a function up by its C name. Undefined on an unsupported platform, such as one without glibc. */
-export function sodiumFunction(name: string): MachineCode | undefined {
+export function sodiumFunction(name: string): NativeFunction | undefined {
   loaded ??= load();
   return loaded[name];
 }
 
-function load(): Readonly<Record<string, MachineCode>> {
+function load(): Readonly<Record<string, NativeFunction>> {
   const module = { exports: {} };
   try {
     process.dlopen(

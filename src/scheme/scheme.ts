@@ -233,7 +233,7 @@ export interface Scheme extends SchemeName {
    * The smallest supported threshold that is at least `requested`. Default: `requested`. If the result exceeds
    * the number of nodes, the cluster cannot hold such a key.
    */
-  thresholdFor?(wished: number): number;
+  thresholdFor?(requested: number): number;
   /** @throws HsmError `ERR_INVALID_MESSAGE` for an invalid record */
   open(record: PublicRecord): ThresholdKey;
   /**

@@ -1,16 +1,16 @@
 /** @module A timeout that adapts to recent response times. */
 
-const samples = 64;
+const maxSamples = 64;
 /** With fewer samples, the initial timeout applies. */
-const fewSamples = 8;
-const firstMs = 2000;
-const leastMs = 250;
+const minSamples = 8;
+const initialMs = 2000;
+const minTimeoutMs = 250;
 export const mostPatienceMs = 5000;
 /** The timeout is this multiple of the recent 95th percentile. */
 const lateFactor = 3;
 
 /** The limit below never cuts a wait shorter than this. */
-const leastLimitMs = 1000;
+const minLimitMs = 1000;
 
 /**
  * The longest wait for one attempt. Hostile nodes can raise the timeout by answering slowly, so an attempt
@@ -18,7 +18,7 @@ const leastLimitMs = 1000;
  * 25 s.
  */
 export function waitLimitMs(leftMs: number): number {
-  return Math.min(mostPatienceMs, Math.max(leastLimitMs, leftMs / 4));
+  return Math.min(mostPatienceMs, Math.max(minLimitMs, leftMs / 4));
 }
 
 export class Patience {
@@ -27,13 +27,13 @@ export class Patience {
   /** Records a response time. */
   learn(ms: number): void {
     this.#recent.push(ms);
-    if (this.#recent.length > samples) this.#recent.shift();
+    if (this.#recent.length > maxSamples) this.#recent.shift();
   }
 
   get ms(): number {
-    if (this.#recent.length < fewSamples) return firstMs;
+    if (this.#recent.length < minSamples) return initialMs;
     const sorted = this.#recent.toSorted((a, b) => a - b);
-    const p95 = sorted[Math.floor(sorted.length * 0.95)] ?? firstMs;
-    return Math.min(mostPatienceMs, Math.max(leastMs, lateFactor * p95));
+    const p95 = sorted[Math.floor(sorted.length * 0.95)] ?? initialMs;
+    return Math.min(mostPatienceMs, Math.max(minTimeoutMs, lateFactor * p95));
   }
 }

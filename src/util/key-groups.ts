@@ -1,6 +1,6 @@
 /** @module Summarises lists of keys for messages. */
 
-const mostNamed = 5;
+const maxNamed = 5;
 
 export interface NamedKey {
   readonly keyId: string;
@@ -9,11 +9,11 @@ export interface NamedKey {
 
 /** "keys ksk (0123abcd), zsk (4567cdef) and 3 more" */
 export function keysText(keys: readonly NamedKey[]): string {
-  const names = keys.slice(0, mostNamed).map(({ keyId, label }) => {
+  const names = keys.slice(0, maxNamed).map(({ keyId, label }) => {
     const id = keyId.slice(0, 8);
     return label === undefined ? id : `${label} (${id})`;
   });
-  const more = keys.length > mostNamed ? ` and ${keys.length - mostNamed} more` : "";
+  const more = keys.length > maxNamed ? ` and ${keys.length - maxNamed} more` : "";
   return `${keys.length === 1 ? "key" : "keys"} ${names.join(", ")}${more}`;
 }
 

@@ -13,14 +13,14 @@ export interface SettingText {
   readonly range: string | undefined;
 }
 
-type Words = Readonly<{ sentence: string; byDefault: string | undefined }>;
+type Description = Readonly<{ sentence: string; byDefault: string | undefined }>;
 
-const texts = new WeakMap<object, Map<PropertyKey, Words>>();
+const texts = new WeakMap<object, Map<PropertyKey, Description>>();
 
 /** Describes a setting. `byDefault` describes a default that is derived from something else. */
 export function Setting(sentence: string, byDefault?: string): PropertyDecorator {
   return (prototype, name) => {
-    const own = texts.get(prototype) ?? new Map<PropertyKey, Words>();
+    const own = texts.get(prototype) ?? new Map<PropertyKey, Description>();
     texts.set(prototype, own.set(name, { sentence, byDefault }));
   };
 }
@@ -34,19 +34,19 @@ export function settingsOf(type: new () => object): readonly SettingText[] {
   const settings = Object.entries(new type()).map(([name, value]: [string, unknown]) => {
     const own = checks.filter(({ propertyName }) => propertyName === name);
     const first = (check: string): unknown => own.find((one) => one.name === check)?.constraints[0];
-    const { sentence, byDefault } = wordsOf(type.prototype, name);
+    const { sentence, byDefault } = descriptionOf(type.prototype, name);
     const choices = first("isIn");
-    const least = first("min");
+    const minimum = first("min");
     const range = Array.isArray(choices)
       ? choices.join(", ")
-      : `${String(least)} to ${String(first("max"))}`;
+      : `${String(minimum)} to ${String(first("max"))}`;
     const isOptional = own.some(({ type: kind }) => kind === "conditionalValidation");
     const isGiven = value !== undefined && value !== "" && name !== "version";
     return {
       name,
       sentence,
       byDefault: byDefault ?? (isGiven ? JSON.stringify(value) : isOptional ? "none" : undefined),
-      range: Array.isArray(choices) || least !== undefined ? range : undefined,
+      range: Array.isArray(choices) || minimum !== undefined ? range : undefined,
     };
   });
   const rank = ({ name, byDefault }: SettingText): number =>
@@ -72,10 +72,10 @@ export function optionalSettings(type: new () => object): string {
     .join("");
 }
 
-function wordsOf(prototype: object, name: string): Words {
+function descriptionOf(prototype: object, name: string): Description {
   for (let at: object | null = prototype; at !== null; at = Reflect.getPrototypeOf(at)) {
-    const words = texts.get(at)?.get(name);
-    if (words !== undefined) return words;
+    const description = texts.get(at)?.get(name);
+    if (description !== undefined) return description;
   }
   return { sentence: "", byDefault: undefined };
 }

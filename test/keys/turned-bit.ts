@@ -5,7 +5,7 @@
 import { addScheme, type Signer } from "../../src/scheme/index.js";
 import { frost, FrostKey } from "../../src/scheme/frost/frost.js";
 import { FrostSigner } from "../../src/scheme/frost/signer.js";
-import { P256Share, strangersOf } from "../../src/scheme/p256/group.js";
+import { P256Share, excludedSets } from "../../src/scheme/p256/group.js";
 import { P256Signer } from "../../src/scheme/p256/signer.js";
 import { P256Key, prss } from "../../src/scheme/p256/prss.js";
 import { loadCurve } from "../../src/scheme/frost/sodium.js";
@@ -32,8 +32,8 @@ class TurningP256 extends P256Key {
   override signer(secret: Uint8Array): Signer {
     const [own, party = 0] = [Uint8Array.from(secret), secret[head - 1]];
     const { maxStolen, parties } = this.group;
-    const strangers = strangersOf(maxStolen, parties).filter((of) => !of.includes(party));
-    return turning(new P256Signer(this.group, new P256Share(party, own, strangers)), own, head);
+    const excluded = excludedSets(maxStolen, parties).filter((of) => !of.includes(party));
+    return turning(new P256Signer(this.group, new P256Share(party, own, excluded)), own, head);
   }
 }
 

@@ -2,7 +2,7 @@ import { modInv, modPow } from "bigint-mod-arith";
 import { expect } from "chai";
 import * as fc from "fast-check";
 import { bytesToNumber, numberToBytes, randomBelow, uint32 } from "../../src/scheme/math/bytes.js";
-import { engines, isRight } from "../../src/scheme/math/engines.js";
+import { engines, passesSelfTest } from "../../src/scheme/math/engines.js";
 import { inverse, isCoprime } from "../../src/scheme/math/inverse.js";
 import {
   arithmeticFor,
@@ -184,10 +184,10 @@ describe("scheme/modexp", () => {
   it("trusts an engine only when it is there and right", () => {
     expect(selfCheck()).to.deep.equal({ openssl: true });
     expect(selfCheck()).to.equal(selfCheck());
-    expect(isRight(engines.openssl, modulus, 65537n)).to.equal(true);
-    expect(isRight(() => expect.fail("disabled for FIPS"), modulus, 65537n)).to.equal(false);
+    expect(passesSelfTest(engines.openssl, modulus, 65537n)).to.equal(true);
+    expect(passesSelfTest(() => expect.fail("disabled for FIPS"), modulus, 65537n)).to.equal(false);
     const wrong = { setExponent() {}, power: (base: bigint) => modPow(base, 65537n, modulus) + 1n };
-    expect(isRight(() => wrong, modulus, 65537n)).to.equal(false);
+    expect(passesSelfTest(() => wrong, modulus, 65537n)).to.equal(false);
   });
 
   it("leaves to OpenSSL what is too long for ours", () => {

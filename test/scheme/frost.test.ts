@@ -9,11 +9,16 @@ import * as fc from "fast-check";
 import { RoundError } from "../../src/errors.js";
 import { dealFrostKey, frost, FrostKey } from "../../src/scheme/frost/frost.js";
 import { numberOf, scalarOf } from "../../src/scheme/frost/attempt.js";
-import { addPieces, contributeFrost, isFrostPiece } from "../../src/scheme/frost/refresh.js";
+import { addSubShares, contributeFrost, isFrostSubShare } from "../../src/scheme/frost/refresh.js";
 import { FrostSigner } from "../../src/scheme/frost/signer.js";
 import type { Attempt, Dealt, PublicRecord, Signer } from "../../src/scheme/index.js";
 import { groupOrder, publicPoints } from "../../src/scheme/frost/edwards.js";
-import { loadCurve, openCurve, pointsNow, type Curve } from "../../src/scheme/frost/sodium.js";
+import {
+  loadCurve,
+  openCurve,
+  availablePoints,
+  type Curve,
+} from "../../src/scheme/frost/sodium.js";
 import { fixedRandom } from "../support/keys.js";
 import { frostGroupOf } from "./frost-group.js";
 import { expectCode, fromHex, toHex } from "./support.js";
@@ -139,14 +144,14 @@ describe("Ed25519 by FROST", function () {
   it("refuses a piece of a refresh that is not below the group's order", () => {
     const part = contributeFrost(curve, 2);
     const isPiece = (bytes: Uint8Array): boolean =>
-      isFrostPiece(curve, { parties: 3, threshold: 2 }, 1, part.commitments, bytes);
+      isFrostSubShare(curve, { parties: 3, threshold: 2 }, 1, part.commitments, bytes);
     const piece = part.pieceOf(1);
     expect(isPiece(piece)).to.equal(true);
     // libsodium multiplies both to the committed point.
     for (const excess of [1n << 255n, groupOrder]) {
       const wrong = scalarOf(numberOf(piece) + excess);
       expect(isPiece(wrong)).to.equal(false);
-      expectCode(() => addPieces(curve, scalarOf(1n), [wrong]), "ERR_INVALID_KEY_SHARE");
+      expectCode(() => addSubShares(curve, scalarOf(1n), [wrong]), "ERR_INVALID_KEY_SHARE");
     }
   });
 
@@ -176,7 +181,7 @@ describe("Ed25519 by FROST", function () {
     const all = [point, small, none, point.subarray(1), new Uint8Array()].flatMap(
       (one) => one ?? [],
     );
-    const answers = [curve, pointsNow(), publicPoints].map((points) => {
+    const answers = [curve, availablePoints(), publicPoints].map((points) => {
       const answer = (call: () => unknown): string => {
         try {
           const found = call();

@@ -12,7 +12,7 @@ import {
 } from "../../src/scheme/p256/points.js";
 import { randomShares } from "../../src/scheme/p256/subset-keys.js";
 import { interpolation } from "../../src/scheme/math/polynomial.js";
-import { strangersOf } from "../../src/scheme/p256/group.js";
+import { excludedSets } from "../../src/scheme/p256/group.js";
 import { Chance } from "../support/random.js";
 import { expectCode } from "./support.js";
 
@@ -185,15 +185,15 @@ describe("numbers from subset keys", () => {
     [4, 9],
   ] as const) {
     it(`are shares of polynomials, for ${degree} of ${parties} strangers`, () => {
-      const keys = strangersOf(degree, parties).map((strangers) => ({
-        strangers,
+      const keys = excludedSets(degree, parties).map((excluded) => ({
+        excluded,
         key: randomBytes(32),
       }));
       const context = randomBytes(32);
       const names = [1, 2, 3].map((byte) => new Uint8Array(15).fill(byte));
       const all = Array.from({ length: parties }, (_, i) => i + 1);
       const shares = all.map((party) => {
-        const own = keys.filter(({ strangers }) => !strangers.includes(party));
+        const own = keys.filter(({ excluded }) => !excluded.includes(party));
         return randomShares(own, party, context, names);
       });
       for (const input of [0, 1, 2]) {

@@ -10,7 +10,7 @@ import { numberOfMessage } from "../../src/scheme/p256/ecdsa.js";
 import { inverse } from "../../src/scheme/math/inverse.js";
 import { combineP256, type P256Answer } from "../../src/scheme/p256/answers.js";
 import { dealP256Key } from "../../src/scheme/p256/dealer.js";
-import { P256Share, strangersOf } from "../../src/scheme/p256/group.js";
+import { P256Share, excludedSets } from "../../src/scheme/p256/group.js";
 import { curveOrder, multiplesOfBase, parsePoint, sumsOf } from "../../src/scheme/p256/points.js";
 import { P256Signer } from "../../src/scheme/p256/signer.js";
 import { interpolation } from "../../src/scheme/math/polynomial.js";
@@ -167,12 +167,12 @@ describe("a P-256 nonce", () => {
     const messages = [messageOf("text")];
     const attempt = { request: newRequest(), parties: [1, 2, 3, 4, 5] };
     const words = five.words(messages, attempt);
-    const strangers = strangersOf(1, 5).filter((of) => !of.includes(1));
+    const excluded = excludedSets(1, 5).filter((of) => !of.includes(1));
     // In the middle of x_1, and in a subset key.
     for (const at of [20, 6 + 32 + 40]) {
       for (const isEarly of [true, false]) {
         const bytes = Uint8Array.from(five.dealt.shares[0] ?? []);
-        const signer = new P256Signer(group, new P256Share(1, bytes, strangers));
+        const signer = new P256Signer(group, new P256Share(1, bytes, excluded));
         const flip = (): void => {
           bytes[at] = (bytes[at] ?? 0) ^ 4;
         };
@@ -186,7 +186,7 @@ describe("a P-256 nonce", () => {
         expectCode(() => signer.open(messages, attempt, 0), "ERR_INVALID_KEY_SHARE");
       }
       const damaged = mutated(five.dealt.shares[0] ?? new Uint8Array(), at, 1);
-      const load = (): unknown => new P256Signer(group, new P256Share(1, damaged, strangers));
+      const load = (): unknown => new P256Signer(group, new P256Share(1, damaged, excluded));
       expectCode(load, "ERR_INVALID_KEY_SHARE");
     }
   });

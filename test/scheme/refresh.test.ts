@@ -30,7 +30,7 @@ import { inverse } from "../../src/scheme/math/inverse.js";
 import { evaluate, factorial, randomPolynomial } from "../../src/scheme/math/polynomial.js";
 import {
   interpolationBound,
-  mostRefreshes,
+  maxRefreshes,
   multiplierOf,
   refreshLimit,
   secretLimit,
@@ -38,7 +38,7 @@ import {
 import { shoup, ShoupKey } from "../../src/scheme/rsa/shoup.js";
 import {
   contribute,
-  isPieceOf,
+  isSubShareOf,
   refreshedGroup,
   renewedShare,
 } from "../../src/scheme/rsa/refresh.js";
@@ -271,7 +271,7 @@ describe("scheme/refresh", function () {
     expect(drawn).to.equal(Math.ceil(limit.toString(2).length / 8));
     const longest = secretLimit({ ...group, verificationRoot: 4n });
     const lifted = (multiplierOf({ ...group, verificationRoot: 4n }) * group.modulus) / 4n;
-    const sum = lifted + BigInt(mostRefreshes * 2) * (limit - 1n) * 3n;
+    const sum = lifted + BigInt(maxRefreshes * 2) * (limit - 1n) * 3n;
     expect(sum < longest).to.equal(true);
   });
 
@@ -280,7 +280,7 @@ describe("scheme/refresh", function () {
     const { group, parts } = refreshed(dealing, "wrong");
     const [one, two] = parts as [Contribution, Contribution];
     const check = (party: number, piece: Uint8Array, of = one): boolean =>
-      isPieceOf(dealing.group, party, of.commitments, piece);
+      isSubShareOf(dealing.group, party, of.commitments, piece);
     const piece = one.pieceOf(2);
     expect(check(2, piece)).to.equal(true);
     expect(check(3, piece)).to.equal(false);

@@ -9,7 +9,7 @@ import { elementLength, groupOrder } from "./edwards.js";
 import { inverse } from "../math/inverse.js";
 import { interpolation } from "../math/polynomial.js";
 
-export const wordLength: number = 2 * elementLength;
+export const nonceCommitmentLength: number = 2 * elementLength;
 const context = "FROST-ED25519-SHA512-v1";
 
 /** A key's public values, in wire encoding. */
@@ -26,9 +26,12 @@ export function bindingFactors(
   { publicKey }: Pick<FrostGroup, "publicKey">,
   message: Uint8Array,
   parties: readonly number[],
-  words: readonly Uint8Array[],
+  nonceCommitments: readonly Uint8Array[],
 ): bigint[] {
-  const list = parties.flatMap((party, i) => [identifier(party), words[i] ?? new Uint8Array()]);
+  const list = parties.flatMap((party, i) => [
+    identifier(party),
+    nonceCommitments[i] ?? new Uint8Array(),
+  ]);
   const prefix = [publicKey, hash("msg", message), hash("com", ...list)];
   return parties.map((party) => numberOf(hash("rho", ...prefix, identifier(party))));
 }
@@ -81,10 +84,10 @@ export function signersOf(
   asked: readonly number[],
 ): readonly number[] {
   const signers = [...new Set(asked)].toSorted((one, other) => one - other);
-  const areThere = signers.every(
+  const areInRange = signers.every(
     (party) => Number.isInteger(party) && party > 0 && party <= parties,
   );
-  if (areThere && signers.length === asked.length && signers.length >= threshold) return signers;
+  if (areInRange && signers.length === asked.length && signers.length >= threshold) return signers;
   const text = `expected ${threshold} or more of ${parties} parties, each once, got ${asked.join()}`;
   throw new HsmError("ERR_INVALID_ARGUMENT", text);
 }
@@ -102,19 +105,19 @@ function identifier(party: number): Uint8Array {
   return scalarOf(BigInt(party));
 }
 
-export function hidingOf(word: Uint8Array): Uint8Array {
-  return word.subarray(0, elementLength);
+export function hidingOf(nonceCommitment: Uint8Array): Uint8Array {
+  return nonceCommitment.subarray(0, elementLength);
 }
 
-export function bindingOf(word: Uint8Array): Uint8Array {
-  return word.subarray(elementLength);
+export function bindingOf(nonceCommitment: Uint8Array): Uint8Array {
+  return nonceCommitment.subarray(elementLength);
 }
 
 /** A signature share: R ‖ z_i, followed by all parties' commitments, so that it can be verified on its own. */
 export function shareBytes(
   commitment: Uint8Array,
   response: Uint8Array,
-  words: readonly Uint8Array[],
+  nonceCommitments: readonly Uint8Array[],
 ): Uint8Array {
-  return concatBytes([commitment, response, ...words]);
+  return concatBytes([commitment, response, ...nonceCommitments]);
 }

@@ -61,7 +61,7 @@ export type Term = readonly [scalar: bigint, point: Uint8Array];
  * Whether the terms sum to the identity. The check is cofactorless, so it detects small-order components.
  * False if a point does not decode. Takes milliseconds.
  */
-export function isNothing(terms: readonly Term[]): boolean {
+export function sumsToIdentity(terms: readonly Term[]): boolean {
   const decoded = terms.flatMap(([scalar, bytes]) => {
     const point = decode(bytes);
     if (point === undefined) return [];

@@ -7,10 +7,17 @@ import { createPublicKey, randomBytes, verify, type KeyObject } from "node:crypt
 import { HsmError, InvalidSignatureShareError } from "../../errors.js";
 import { isValidThreshold } from "../../util/threshold.js";
 import { concatBytes, randomBelow } from "../math/bytes.js";
-import { elementLength, groupOrder, isNothing } from "./edwards.js";
-import { wrongShares, type FrostShare } from "./judge.js";
-import { addPieces, contributeFrost, isFrostPiece, refreshedPoints } from "./refresh.js";
-import { numberOf, scalarOf, signersOf, weight, wordLength, type FrostGroup } from "./attempt.js";
+import { elementLength, groupOrder, sumsToIdentity } from "./edwards.js";
+import { invalidShares, type FrostShare } from "./judge.js";
+import { addSubShares, contributeFrost, isFrostSubShare, refreshedPoints } from "./refresh.js";
+import {
+  numberOf,
+  scalarOf,
+  signersOf,
+  weight,
+  nonceCommitmentLength,
+  type FrostGroup,
+} from "./attempt.js";
 import { FrostSigner, isReduced, isSecretOf } from "./signer.js";
 import { evaluate, interpolation, randomPolynomial } from "../math/polynomial.js";
 import type {
@@ -24,7 +31,7 @@ import type {
   SigningInput,
   ThresholdKey,
 } from "../scheme.js";
-import { loadCurve, pointsNow, type Curve } from "./sodium.js";
+import { loadCurve, availablePoints, type Curve } from "./sodium.js";
 import type { RandomSource } from "../types.js";
 
 const name: SchemeName = { algorithm: "ed25519", scheme: "frost" };
@@ -46,9 +53,9 @@ export const frost: Scheme = {
     most: Number.MAX_SAFE_INTEGER,
     contribute: async (key) => contributeFrost(await loadCurve(), frostKeyOf(key).threshold),
     next: (key, commitments) => frostKeyOf(key).refreshed(commitments),
-    renew: (key, secret, pieces) => frostKeyOf(key).renew(secret, pieces),
-    isPiece: async (key, party, commitments, piece) =>
-      isFrostPiece(await loadCurve(), frostKeyOf(key), party, commitments, piece),
+    renew: (key, secret, subShares) => frostKeyOf(key).renew(secret, subShares),
+    isPiece: async (key, party, commitments, subShare) =>
+      isFrostSubShare(await loadCurve(), frostKeyOf(key), party, commitments, subShare),
   },
   /** `whole`: the private scalar, little-endian. */
   async deal(whole, parties, threshold) {
@@ -111,11 +118,12 @@ export class FrostKey implements ThresholdKey {
   constructor(record: PublicRecord) {
     const { threshold, parties, numbers } = record;
     const bytes = numbers["public"];
-    const isWhole =
+    const isWellFormed =
       isValidThreshold(threshold, parties) &&
       bytes instanceof Uint8Array &&
       bytes.length === (parties + 1) * elementLength;
-    if (!isWhole) throw new HsmError("ERR_INVALID_MESSAGE", "ed25519 key: numbers out of range");
+    if (!isWellFormed)
+      throw new HsmError("ERR_INVALID_MESSAGE", "ed25519 key: numbers out of range");
     const points = Array.from({ length: parties + 1 }, (_, i) =>
       bytes.subarray(i * elementLength, (i + 1) * elementLength),
     );
@@ -137,13 +145,13 @@ export class FrostKey implements ThresholdKey {
   isSound(): boolean {
     const { publicKey, verificationKeys } = this.#group;
     const points = [publicKey, ...verificationKeys];
-    if (!points.every((point) => pointsNow().isGenerator(point))) return false;
+    if (!points.every((point) => availablePoints().isGenerator(point))) return false;
     const quorum = Array.from({ length: this.threshold }, (_, i) => i + 1);
     return points.every((point, at) => {
       if (quorum.includes(at)) return true;
       const { denominator, coefficients } = interpolation(quorum, at);
       const others = coefficients.map((one, i) => [-one, points[i + 1] ?? publicKey] as const);
-      return isNothing([[denominator, point], ...others]);
+      return sumsToIdentity([[denominator, point], ...others]);
     });
   }
 
@@ -168,11 +176,13 @@ export class FrostKey implements ThresholdKey {
   parseShare(index: number, bytes: Uint8Array, { parties }: Attempt): FrostShare {
     const signers = signersOf(this.#group, parties);
     const part = (at: number, length: number): Uint8Array => bytes.subarray(at, at + length);
-    const words = signers.map((_, i) => part(2 * elementLength + i * wordLength, wordLength));
+    const words = signers.map((_, i) =>
+      part(2 * elementLength + i * nonceCommitmentLength, nonceCommitmentLength),
+    );
     const response = part(elementLength, elementLength);
     const isInRange =
       signers.includes(index) &&
-      bytes.length === 2 * elementLength + signers.length * wordLength &&
+      bytes.length === 2 * elementLength + signers.length * nonceCommitmentLength &&
       Buffer.from(scalarOf(numberOf(response))).equals(response);
     if (!isInRange) {
       throw new InvalidSignatureShareError(
@@ -205,7 +215,7 @@ export class FrostKey implements ThresholdKey {
     const indices = distinct.map(({ index }) => index);
     const signature = this.#combine(message, distinct);
     if (signature !== undefined) return { signature, quorum: indices, culprits: [], suspects: [] };
-    const culprits = wrongShares(this.#group, message, distinct).map(({ index }) => index);
+    const culprits = invalidShares(this.#group, message, distinct).map(({ index }) => index);
     const views = new Set(distinct.map(({ words }) => Buffer.concat(words).toString("base64url")));
     const suspects = culprits.length === 0 && views.size > 1 ? indices : [];
     if (culprits.length + suspects.length === 0) return undefined;
@@ -261,10 +271,10 @@ export class FrostKey implements ThresholdKey {
    * A party's key share plus its sub-shares.
    * @throws HsmError `ERR_INVALID_KEY_SHARE`
    */
-  async renew(secret: Uint8Array, pieces: readonly Uint8Array[]): Promise<Uint8Array> {
+  async renew(secret: Uint8Array, subShares: readonly Uint8Array[]): Promise<Uint8Array> {
     const curve = await loadCurve();
     const { party, scalar } = this.#parseSecret(curve, secret);
-    const renewed = addPieces(curve, scalar, pieces);
+    const renewed = addSubShares(curve, scalar, subShares);
     try {
       return concatBytes([magic, Uint8Array.of(party), renewed]);
     } finally {
@@ -286,12 +296,12 @@ export class FrostKey implements ThresholdKey {
     const start = secret.subarray(0, magic.length);
     const party = secret[magic.length] ?? 0;
     const scalar = Uint8Array.from(secret.subarray(magic.length + 1));
-    const isWhole =
+    const isWellFormed =
       Buffer.from(magic).equals(start) &&
       party >= 1 &&
       party <= this.parties &&
       scalar.length === elementLength;
-    if (isWhole && isReduced(curve, scalar)) return { party, scalar };
+    if (isWellFormed && isReduced(curve, scalar)) return { party, scalar };
     throw new HsmError("ERR_INVALID_KEY_SHARE", "key share: out of range");
   }
 }

@@ -13,7 +13,7 @@ import {
   type FrostGroup,
 } from "./attempt.js";
 import type { PartyShare } from "../scheme.js";
-import { pointsNow } from "./sodium.js";
+import { availablePoints } from "./sodium.js";
 
 /** A party's answer to one input, in range. */
 export interface FrostShare extends PartyShare {
@@ -31,11 +31,11 @@ interface View {
   readonly commitment: Uint8Array;
 }
 
-export function wrongShares(
+export function invalidShares(
   group: FrostGroup,
   message: Uint8Array,
   shares: readonly FrostShare[],
-  points: Points = pointsNow(),
+  points: Points = availablePoints(),
 ): FrostShare[] {
   // Unless a party misbehaves, all shares carry the same commitments.
   const views = new Map<string, View | undefined>();
@@ -43,7 +43,7 @@ export function wrongShares(
     const name = Buffer.concat(share.words).toString("base64url");
     if (!views.has(name)) views.set(name, viewOf(points, group, message, share));
     const view = views.get(name);
-    return view === undefined || !isRight(points, group, message, share, view);
+    return view === undefined || !isValidShare(points, group, message, share, view);
   });
 }
 
@@ -55,9 +55,9 @@ function viewOf(
   { signers, words }: FrostShare,
 ): View | undefined {
   const factors = bindingFactors(group, message, signers, words);
-  const parts = words.flatMap((word, i) => {
-    const hiding = hidingOf(word);
-    const rest = points.multiply(scalarOf(factors[i] ?? 0n), bindingOf(word));
+  const parts = words.flatMap((nonceCommitment, i) => {
+    const hiding = hidingOf(nonceCommitment);
+    const rest = points.multiply(scalarOf(factors[i] ?? 0n), bindingOf(nonceCommitment));
     return rest !== undefined && points.isGenerator(hiding) ? [points.add(hiding, rest)] : [];
   });
   const [first, ...others] = parts;
@@ -66,7 +66,7 @@ function viewOf(
 }
 
 /** z_i·B = D_i + ρ_i·E_i + λ_i·c·Y_i */
-function isRight(
+function isValidShare(
   points: Points,
   group: FrostGroup,
   message: Uint8Array,

@@ -9,7 +9,7 @@ import { elementLength, type Points } from "./edwards.js";
 import { scalarOf } from "./attempt.js";
 import { isReduced } from "./signer.js";
 import type { Contribution } from "../scheme.js";
-import { pointsNow, type Curve } from "./sodium.js";
+import { availablePoints, type Curve } from "./sodium.js";
 import type { RandomSource } from "../types.js";
 
 /** A dealer's polynomial: k-1 coefficients, and B times each. */
@@ -50,12 +50,12 @@ export function refreshedPoints(
   verificationKeys: readonly Uint8Array[],
   threshold: number,
   commitments: readonly (readonly Uint8Array[])[],
-  points: Points = pointsNow(),
+  points: Points = availablePoints(),
 ): Uint8Array[] {
-  const areRight = commitments.every(
+  const areValid = commitments.every(
     (one) => one.length === threshold - 1 && one.every((point) => points.isGenerator(point)),
   );
-  if (!areRight) throw outOfRange("commitments are out of range");
+  if (!areValid) throw outOfRange("commitments are out of range");
   const sums = Array.from({ length: threshold - 1 }, (_, i) =>
     commitments.flatMap((one) => one[i] ?? []).reduce((sum, one) => points.add(sum, one)),
   );
@@ -91,39 +91,39 @@ function outOfRange(what: string): HsmError {
  * The sum of the scalars.
  * @throws HsmError `ERR_INVALID_KEY_SHARE` for a sub-share that is out of range
  */
-export function addPieces(
+export function addSubShares(
   curve: Curve,
   scalar: Uint8Array,
-  pieces: readonly Uint8Array[],
+  subShares: readonly Uint8Array[],
 ): Uint8Array {
   const one = scalarOf(1n);
-  return pieces.reduce((sum, piece) => {
-    if (!isReduced(curve, piece)) {
+  return subShares.reduce((sum, subShare) => {
+    if (!isReduced(curve, subShare)) {
       sum.fill(0);
       throw new HsmError("ERR_INVALID_KEY_SHARE", "a sub-share is out of range");
     }
-    const next = curve.multiplyAdd(one, piece, sum);
+    const next = curve.multiplyAdd(one, subShare, sum);
     sum.fill(0);
     return next;
   }, scalar);
 }
 
 /** Whether a party's sub-share matches its dealer's commitments. */
-export function isFrostPiece(
+export function isFrostSubShare(
   curve: Curve,
   { parties, threshold }: { readonly parties: number; readonly threshold: number },
   party: number,
   commitments: readonly Uint8Array[],
-  piece: Uint8Array,
+  subShare: Uint8Array,
 ): boolean {
-  const isThere = Number.isInteger(party) && party >= 1 && party <= parties;
+  const isParty = Number.isInteger(party) && party >= 1 && party <= parties;
   // libsodium's base multiplication ignores bit 255 of the sub-share, but its scalar addition does not.
-  if (!isThere || !isReduced(curve, piece) || commitments.length !== threshold - 1) {
+  if (!isParty || !isReduced(curve, subShare) || commitments.length !== threshold - 1) {
     return false;
   }
   try {
     const expected = pointAt(curve, commitments, party);
-    return expected !== undefined && Buffer.from(curve.multiplyBase(piece)).equals(expected);
+    return expected !== undefined && Buffer.from(curve.multiplyBase(subShare)).equals(expected);
   } catch {
     // The sub-share is 0 or invalid, or a commitment is not a point.
     return false;

@@ -17,7 +17,7 @@ import {
   shareBytes,
   signersOf,
   weight,
-  wordLength,
+  nonceCommitmentLength,
   type FrostGroup,
 } from "./attempt.js";
 import type { Attempt, Round, RoundOpening, Signer } from "../scheme.js";
@@ -25,7 +25,7 @@ import type { Curve } from "./sodium.js";
 import type { RandomSource } from "../types.js";
 
 /** d ‖ e ‖ their commitments. */
-const secretLength = 2 * elementLength + wordLength;
+const secretLength = 2 * elementLength + nonceCommitmentLength;
 
 /** The neutral element: y = 1. */
 const neutral = Buffer.alloc(elementLength);
@@ -56,9 +56,9 @@ export class FrostSigner implements Signer {
 
   open(messages: readonly Uint8Array[], attempt: Attempt): RoundOpening[] {
     this.#signersOf(attempt);
-    const room = new Uint8Array(new SharedArrayBuffer(messages.length * secretLength));
+    const storage = new Uint8Array(new SharedArrayBuffer(messages.length * secretLength));
     return messages.map((message, i) => {
-      const secret = room.subarray(i * secretLength, (i + 1) * secretLength);
+      const secret = storage.subarray(i * secretLength, (i + 1) * secretLength);
       // Section 4.1 asks for 32 fresh random bytes. These also differ between the copies of a memory snapshot.
       const random = this.#random ?? hedgedRandom(Buffer.from(attempt.request), message);
       const nonces = [0, elementLength].map((at) => secret.subarray(at, at + elementLength));
@@ -74,12 +74,12 @@ export class FrostSigner implements Signer {
    * `ERR_INVALID_KEY_SHARE` if the key share is corrupted
    */
   sign(messages: readonly Uint8Array[], attempt: Attempt, rounds: readonly Round[]): Uint8Array[] {
-    const taken = rounds.map(({ secret }) => take(secret));
+    const taken = rounds.map(({ secret }) => takeNonces(secret));
     try {
       const signers = this.#signersOf(attempt);
       const shares = messages.map((message, i) => {
         const [own, words] = [taken[i], rounds[i]?.words];
-        if (own === undefined || words === undefined) throw gone();
+        if (own === undefined || words === undefined) throw noncesUnavailable();
         return this.#share(message, signers, own, words);
       });
       // Check last, to cover the value that was used. Shares made with a flipped bit would leak that bit.
@@ -159,8 +159,8 @@ export class FrostSigner implements Signer {
    */
   #part(word: Uint8Array, factor: bigint, party: number): Uint8Array {
     const hiding = hidingOf(word);
-    const isWhole = word.length === wordLength && this.#curve.isGenerator(hiding);
-    const rest = isWhole ? this.#curve.multiply(scalarOf(factor), bindingOf(word)) : undefined;
+    const isWellFormed = word.length === nonceCommitmentLength && this.#curve.isGenerator(hiding);
+    const rest = isWellFormed ? this.#curve.multiply(scalarOf(factor), bindingOf(word)) : undefined;
     if (rest !== undefined) return this.#curve.add(hiding, rest);
     throw new RoundError([party], `party ${party} sent an invalid commitment`);
   }
@@ -175,8 +175,8 @@ export function isSecretOf(
 ): boolean {
   const expected = verificationKeys[party - 1] ?? new Uint8Array();
   // libsodium refuses to multiply by 0.
-  const isThere = secret.some((byte) => byte !== 0) && isReduced(curve, secret);
-  return isThere && Buffer.from(curve.multiplyBase(secret)).equals(expected);
+  const isValidScalar = secret.some((byte) => byte !== 0) && isReduced(curve, secret);
+  return isValidScalar && Buffer.from(curve.multiplyBase(secret)).equals(expected);
 }
 
 /**
@@ -199,14 +199,14 @@ export function isReduced(curve: Curve, scalar: Uint8Array): boolean {
  * Copies the nonces and zeroes the original.
  * @throws RoundError if they were already taken
  */
-function take(secret: Uint8Array): Uint8Array {
+function takeNonces(secret: Uint8Array): Uint8Array {
   const own = Uint8Array.from(secret);
   secret.fill(0);
-  if (own.length !== secretLength || own.every((byte) => byte === 0)) throw gone();
+  if (own.length !== secretLength || own.every((byte) => byte === 0)) throw noncesUnavailable();
   return own;
 }
 
-function gone(): RoundError {
+function noncesUnavailable(): RoundError {
   return new RoundError(
     [],
     "the nonces for this request are no longer available: send a new request",

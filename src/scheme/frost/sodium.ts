@@ -28,7 +28,7 @@ export function loadCurve(): Promise<Curve> {
 }
 
 /** For public values, synchronously. Without native libsodium it is slow until the WebAssembly has loaded. */
-export function pointsNow(): Points {
+export function availablePoints(): Points {
   loaded ??= pointsOf(sodiumFunction);
   if (loaded !== undefined) return loaded;
   loadCurve().then(
@@ -40,20 +40,20 @@ export function pointsNow(): Points {
 
 /** Uses the functions that `native` provides, and WebAssembly for the rest. Both give the same results. */
 export async function openCurve(native: Finder<Primitive | undefined>): Promise<Curve> {
-  const everywhere = await webAssembly();
-  const pick = (name: string): Primitive => native(name) ?? everywhere(name);
+  const wasm = await webAssembly();
+  const pick = (name: string): Primitive => native(name) ?? wasm(name);
   const points = pointsOf(pick);
   if (points === undefined) throw new Error("libsodium has no Ed25519");
   const base = pick("crypto_scalarmult_ed25519_base_noclamp");
-  const multiplyScalars = everywhere("crypto_core_ed25519_scalar_mul");
-  const addScalars = everywhere("crypto_core_ed25519_scalar_add");
-  const reduce = everywhere("crypto_core_ed25519_scalar_reduce");
+  const multiplyScalars = wasm("crypto_core_ed25519_scalar_mul");
+  const addScalars = wasm("crypto_core_ed25519_scalar_add");
+  const reduce = wasm("crypto_core_ed25519_scalar_reduce");
   return {
     ...points,
-    multiplyBase: (scalar) => made(base, scalar),
+    multiplyBase: (scalar) => callPrimitive(base, scalar),
     multiplyAdd(a, b, c) {
-      const product = made(multiplyScalars, a, b);
-      const sum = made(addScalars, product, c);
+      const product = callPrimitive(multiplyScalars, a, b);
+      const sum = callPrimitive(addScalars, product, c);
       product.fill(0);
       return sum;
     },
@@ -75,18 +75,18 @@ function pointsOf(find: Finder<Primitive | undefined>): Points | undefined {
   return {
     multiply(scalar, point) {
       const out = new Uint8Array(elementLength);
-      const isWhole = areElements([scalar, point]);
-      return isWhole && multiply(out, scalar, point) === 0 ? out : undefined;
+      const isWellFormed = areElements([scalar, point]);
+      return isWellFormed && multiply(out, scalar, point) === 0 ? out : undefined;
     },
-    add: (one, other) => made(add, one, other),
+    add: (one, other) => callPrimitive(add, one, other),
     isGenerator: (point) => areElements([point]) && Boolean(isValid(point)),
   };
 }
 
-function made(primitive: Primitive, ...inputs: readonly Uint8Array[]): Uint8Array {
+function callPrimitive(primitive: Primitive, ...inputs: readonly Uint8Array[]): Uint8Array {
   const out = new Uint8Array(elementLength);
-  const isMade = areElements(inputs) && (primitive(out, ...inputs) ?? 0) === 0;
-  if (!isMade) throw new RangeError("invalid point or scalar");
+  const succeeded = areElements(inputs) && (primitive(out, ...inputs) ?? 0) === 0;
+  if (!succeeded) throw new RangeError("invalid point or scalar");
   return out;
 }
 
@@ -99,25 +99,25 @@ function areElements(all: readonly Uint8Array[]): boolean {
 async function webAssembly(): Promise<(name: string) => Primitive> {
   const { default: instantiate } = await import("libsodium-sumo");
   const sodium = await instantiate();
-  const find = (name: string): ((...places: readonly number[]) => number) => {
+  const find = (name: string): ((...addresses: readonly number[]) => number) => {
     const found = sodium[`_${name}`];
     if (found === undefined) throw new Error(`libsodium has no ${name}`);
     return found;
   };
-  const room = find("malloc")(8 * elementLength);
+  const scratch = find("malloc")(8 * elementLength);
   return (name) => {
     const run = find(name);
     return (out, ...inputs) => {
-      let end = room;
-      const places = [out, ...inputs].map((bytes) => {
-        const place = end;
-        sodium.HEAPU8.set(bytes, place);
+      let end = scratch;
+      const addresses = [out, ...inputs].map((bytes) => {
+        const address = end;
+        sodium.HEAPU8.set(bytes, address);
         end += bytes.length;
-        return place;
+        return address;
       });
-      const status = run(...places);
-      out.set(sodium.HEAPU8.subarray(room, room + out.length));
-      sodium.HEAPU8.fill(0, room, end);
+      const status = run(...addresses);
+      out.set(sodium.HEAPU8.subarray(scratch, scratch + out.length));
+      sodium.HEAPU8.fill(0, scratch, end);
       return status;
     };
   };

@@ -42,10 +42,10 @@ function ifmaEngine(modulus: bigint): Engine {
     setExponent(next) {
       // Timing reveals the length. Pad a possibly secret exponent to whole words, as OpenSSL does.
       const bytes = lengthOf(next);
-      const shown = bytes <= wordBytes ? bytes : wordBytes * Math.ceil(bytes / wordBytes);
-      const before = exponent;
-      exponent = numberToBytes(next, shown);
-      before.fill(0);
+      const paddedLength = bytes <= wordBytes ? bytes : wordBytes * Math.ceil(bytes / wordBytes);
+      const previous = exponent;
+      exponent = numberToBytes(next, paddedLength);
+      previous.fill(0);
     },
     power(base) {
       const number = numberToBytes(base, length);
@@ -96,7 +96,7 @@ function bigintEngine(modulus: bigint): Engine {
 }
 
 /** Whether the engine can be constructed for this N, and agrees with `bigint-mod-arith` on one power. */
-export function isRight(
+export function passesSelfTest(
   make: (modulus: bigint) => Engine,
   modulus: bigint,
   exponent: bigint,

@@ -43,7 +43,7 @@ export function isCoprime(value: bigint, modulus: bigint): boolean {
  * Whether no value is 0, 1 or -1 modulo a factor of `modulus`. If N is a product of safe primes, the square of
  * any such value generates the whole group of squares.
  */
-export function areWhole(values: readonly bigint[], modulus: bigint): boolean {
+export function areNonDegenerate(values: readonly bigint[], modulus: bigint): boolean {
   const product = values.reduce(
     (all, value) => (((all * value) % modulus) * ((value * value - 1n) % modulus)) % modulus,
     1n,

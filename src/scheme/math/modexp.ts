@@ -5,7 +5,7 @@
 import { modPow } from "bigint-mod-arith";
 import { constants, createPublicKey, publicEncrypt, type KeyObject } from "node:crypto";
 import { bytesToNumber, numberToBytes } from "./bytes.js";
-import { engines, isRight, lengthOf, type Arithmetic, type Engine } from "./engines.js";
+import { engines, passesSelfTest, lengthOf, type Arithmetic, type Engine } from "./engines.js";
 
 /**
  * Raises many bases to one exponent, which may be secret, modulo an odd N. Reuse the object: construction can
@@ -39,13 +39,13 @@ export class Exponentiator {
 }
 
 /** Cached per modulus, because creating these objects costs more than using them. */
-interface Kept {
+interface ModulusCache {
   /** OpenSSL's RSA "keys" by exponent. */
   readonly rsa: Map<bigint, KeyObject>;
   /** For all other exponents. Created on first use. */
   readonly others: Partial<Record<Arithmetic, Exponentiator>>;
 }
-const kept = new WeakMap<Modulus, Kept>();
+const caches = new WeakMap<Modulus, ModulusCache>();
 const maxRsaKeys = 64;
 
 interface Modulus {
@@ -64,10 +64,10 @@ export function publicPower(
   arithmetic: Arithmetic = arithmeticFor(key.modulusLength),
 ): bigint {
   if (exponent === 1n) return base;
-  let cached = kept.get(key);
+  let cached = caches.get(key);
   if (cached === undefined) {
     cached = { rsa: new Map(), others: {} };
-    kept.set(key, cached);
+    caches.set(key, cached);
   }
   // OpenSSL refuses longer RSA exponents for large moduli, and even ones are no RSA exponents.
   if (arithmetic !== "openssl" || exponent % 2n === 0n || exponent >> 64n > 0n) {
@@ -121,7 +121,7 @@ export function arithmeticFor(length: number): Arithmetic {
   if (arithmetic === undefined) {
     // Any odd number of that length will do, and an exponent that takes the widest windows.
     const modulus = ((256n ** BigInt(length) / 11n) * 10n) | 1n;
-    if (isRight(engines.ifma, modulus, 7n ** 30n)) arithmetic = "ifma";
+    if (passesSelfTest(engines.ifma, modulus, 7n ** 30n)) arithmetic = "ifma";
     else arithmetic = selfCheck().openssl ? "openssl" : "bigint";
     chosen.set(length, arithmetic);
   }
@@ -132,17 +132,17 @@ let checked: { openssl: boolean } | undefined;
 
 /** Whether OpenSSL's exponentiations work here and agree with `bigint-mod-arith`. Computed once. */
 export function selfCheck(): { openssl: boolean } {
-  checked ??= { openssl: isOpensslRight() };
+  checked ??= { openssl: passesOpensslTest() };
   return checked;
 }
 
-function isOpensslRight(): boolean {
+function passesOpensslTest(): boolean {
   // Any odd composite will do: a product of two Mersenne primes, and an exponent longer than it.
   const key = { modulus: (2n ** 521n - 1n) * (2n ** 607n - 1n), modulusLength: 141 };
   const [base, short] = [key.modulus / 3n, 65537n];
   try {
     return (
-      isRight(engines.openssl, key.modulus, key.modulus << 7n) &&
+      passesSelfTest(engines.openssl, key.modulus, key.modulus << 7n) &&
       publicPower(key, base, short, "openssl") === modPow(base, short, key.modulus)
     );
   } catch {

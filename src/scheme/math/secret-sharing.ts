@@ -18,12 +18,16 @@ export interface SharedSecret {
 }
 
 /** The whole result is secret. */
-export function shareSecret(threshold: number, people: number, random: RandomSource): SharedSecret {
+export function shareSecret(
+  threshold: number,
+  custodians: number,
+  random: RandomSource,
+): SharedSecret {
   const constant = randomBelow(prime, random);
   const polynomial = randomPolynomial(constant, threshold, prime, random);
   return {
     secret: numberToBytes(constant, partLength),
-    parts: Array.from({ length: people }, (_, i) =>
+    parts: Array.from({ length: custodians }, (_, i) =>
       numberToBytes(evaluate(polynomial, i + 1, prime), partLength),
     ),
   };

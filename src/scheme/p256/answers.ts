@@ -65,8 +65,8 @@ export function combineP256(
   };
   const fractions = answers.map((some) => {
     const [r] = some.map((one) => one.r);
-    const isWhole = some.length >= group.threshold && some.every((one) => one.r === r);
-    if (r === undefined || !isWhole) return { r: 0n, numerator: 0n, denominator: 0n };
+    const isComplete = some.length >= group.threshold && some.every((one) => one.r === r);
+    if (r === undefined || !isComplete) return { r: 0n, numerator: 0n, denominator: 0n };
     const coefficients = weightsOf(some.map(({ index }) => index));
     const sum = (of: "numerator" | "denominator"): bigint =>
       some.reduce((total, one, i) => total + one[of] * (coefficients[i] ?? 0n), 0n);
@@ -88,8 +88,8 @@ export function combineP256(
       ),
     ),
   }));
-  const isRight = verifyNumbers(group.publicKey, signed);
-  return signed.map(({ signature }, i) => (isRight[i] === true ? signature : undefined));
+  const isValid = verifyNumbers(group.publicKey, signed);
+  return signed.map(({ signature }, i) => (isValid[i] === true ? signature : undefined));
 }
 
 /**
@@ -111,7 +111,7 @@ export function judgeP256(
   const agreed = all.filter((one) => one.r === r);
   const culprits = partiesOf(all.filter((one) => one.r !== r));
 
-  const right = rightAnswers(group, agreed);
+  const proven = provenAnswers(group, agreed);
   let found: { readonly signature: Uint8Array; readonly quorum: number[] } | undefined;
   const cleared = new Set<P256Answer>();
   for (const quorum of subsets(agreed, threshold)) {
@@ -119,7 +119,7 @@ export function judgeP256(
     const [signature] = combineP256(group, [message], [quorum]);
     if (signature === undefined) continue;
     found ??= { signature, quorum: partiesOf(quorum) };
-    if (right !== undefined) break;
+    if (proven !== undefined) break;
     // A share on the quorum's polynomials could replace any member of the quorum.
     for (const one of agreed) if (isOnPolynomials(quorum, one)) cleared.add(one);
   }
@@ -127,7 +127,7 @@ export function judgeP256(
     const nothing = { signature: undefined, quorum: [], suspects: [] };
     return culprits.length === 0 ? undefined : { ...nothing, culprits };
   }
-  const off = partiesOf(agreed.filter((one) => !(right ?? [...cleared]).includes(one)));
+  const off = partiesOf(agreed.filter((one) => !(proven ?? [...cleared]).includes(one)));
   return all.length > 3 * maxStolen
     ? { ...found, culprits: ascending([...culprits, ...off]), suspects: [] }
     : { ...found, culprits, suspects: off };
@@ -137,7 +137,7 @@ export function judgeP256(
  * The shares on one polynomial, if there are enough to prove it correct. This exposes a corrupt party that
  * preserved s, even though every quorum with that party yields the signature.
  */
-function rightAnswers(
+function provenAnswers(
   { threshold, maxStolen }: P256Group,
   answers: readonly P256Answer[],
 ): readonly P256Answer[] | undefined {

@@ -9,7 +9,7 @@ import { interpolation, leastCommonMultiple } from "../math/polynomial.js";
 import { subsets } from "../rsa/quorum.js";
 
 /** A party's points, one per input. */
-export interface Published {
+export interface PartyPoints {
   readonly party: number;
   readonly points: readonly Point[];
 }
@@ -22,7 +22,7 @@ export function scaleOf(parties: readonly number[], degree: number): number {
   // With exactly 2t+1 parties, only windows of consecutive parties are interpolated.
   const isExact = parties.length === 2 * degree + 1;
   const denominators = isExact
-    ? neighbours(parties, degree).map((some) => interpolation(some, 0).denominator)
+    ? windowsOf(parties, degree).map((some) => interpolation(some, 0).denominator)
     : parties.map((i) =>
         parties.reduce((product, j) => (j === i ? product : product * BigInt(j - i)), 1n),
       );
@@ -30,7 +30,7 @@ export function scaleOf(parties: readonly number[], degree: number): number {
 }
 
 /** Every window of t+1 consecutive items. */
-function neighbours<T>(list: readonly T[], degree: number): (readonly T[])[] {
+function windowsOf<T>(list: readonly T[], degree: number): (readonly T[])[] {
   return Array.from({ length: list.length - degree }, (_, i) => list.slice(i, i + degree + 1));
 }
 
@@ -41,24 +41,24 @@ function neighbours<T>(list: readonly T[], degree: number): (readonly T[])[] {
  * polynomials
  */
 export function commonPoints(
-  published: readonly Published[],
+  published: readonly PartyPoints[],
   own: number,
   degree: number,
   scale: number,
 ): readonly Point[] | undefined {
   // A party that was paused has lost its own round message. That says nothing about its key share.
   if (!published.some(({ party }) => party === own)) return undefined;
-  let believed = published;
-  while (believed.length > 2 * degree) {
-    const found = valuesAtZero(believed, degree, scale);
+  let candidates = published;
+  while (candidates.length > 2 * degree) {
+    const found = valuesAtZero(candidates, degree, scale);
     const failed = found.indexOf(undefined);
     if (failed < 0) {
-      if (believed.some(({ party }) => party === own)) return found.filter(isThere);
+      if (candidates.some(({ party }) => party === own)) return found.filter(isDefined);
       const text =
         "the values that this node derives from its key share are inconsistent with those of the other nodes";
       throw new HsmError("ERR_INVALID_KEY_SHARE", text);
     }
-    believed = largestAgreement(believed, failed, degree, scale);
+    candidates = largestAgreement(candidates, failed, degree, scale);
   }
   return undefined;
 }
@@ -66,7 +66,7 @@ export function commonPoints(
 /** Whether all points are on one polynomial, and `point` is its value at 0. */
 export function isCommonPoint(
   point: Point,
-  published: readonly Published[],
+  published: readonly PartyPoints[],
   degree: number,
 ): boolean {
   const scale = scaleOf(
@@ -80,12 +80,12 @@ export function isCommonPoint(
 
 /** All parties that lie on one polynomial with some 2t+1 for this input. Empty if no 2t+1 agree. */
 function largestAgreement(
-  published: readonly Published[],
+  published: readonly PartyPoints[],
   input: number,
   degree: number,
   scale: number,
-): readonly Published[] {
-  const agree = (some: readonly Published[]): boolean => {
+): readonly PartyPoints[] {
+  const agree = (some: readonly PartyPoints[]): boolean => {
     const one = some.map(({ party, points }) => ({
       party,
       points: points.slice(input, input + 1),
@@ -105,11 +105,11 @@ function largestAgreement(
  * Comparing all windows therefore checks every party's point, and computes the result redundantly.
  */
 function valuesAtZero(
-  published: readonly Published[],
+  published: readonly PartyPoints[],
   degree: number,
   scale: number,
 ): (Point | undefined)[] {
-  const windows = neighbours(published, degree).map((some) => {
+  const windows = windowsOf(published, degree).map((some) => {
     const parties = some.map(({ party }) => party);
     const { denominator, coefficients } = interpolation(parties, 0);
     const times = scale / Number(denominator);
@@ -136,6 +136,6 @@ function isSame(one: Point | undefined, other: Point | undefined): boolean {
   return one !== undefined && one.x === other?.x && one.y === other.y;
 }
 
-function isThere<T>(value: T | undefined): value is T {
+function isDefined<T>(value: T | undefined): value is T {
   return value !== undefined;
 }

@@ -8,12 +8,12 @@ import { concatBytes, modulo, numberToBytes, randomBelow } from "../math/bytes.j
 import { inverse } from "../math/inverse.js";
 import {
   isP256Threshold,
-  maxStolenOf,
+  maxCompromisedOf,
   type P256Group,
   type P256Share,
   parseP256Group,
   serializeP256Share,
-  strangersOf,
+  excludedSets,
 } from "./group.js";
 import { curveOrder, multiplesOfBase, numberLength, pointLength } from "./points.js";
 import { evaluate, interpolation, randomPolynomial } from "../math/polynomial.js";
@@ -49,11 +49,11 @@ export function dealP256Key({
     throw new RangeError(`P-256 keys do not support a threshold of ${threshold} of ${parties}`);
   }
   if (secret <= 0n || secret >= curveOrder) throw new RangeError("not a valid P-256 private key");
-  const maxStolen = maxStolenOf(threshold);
+  const maxStolen = maxCompromisedOf(threshold);
   const polynomial = randomPolynomial(secret, maxStolen + 1, curveOrder, random);
   const values = Array.from({ length: parties }, (_, i) => evaluate(polynomial, i + 1, curveOrder));
-  const subsetKeys = strangersOf(maxStolen, parties).map((strangers) => ({
-    strangers,
+  const subsetKeys = excludedSets(maxStolen, parties).map((excluded) => ({
+    excluded,
     key: Uint8Array.from(random(subsetKeyLength)),
   }));
   const record = concatBytes([

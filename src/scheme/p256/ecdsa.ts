@@ -56,7 +56,7 @@ export function verifyNumbers(publicKey: Point, signed: readonly SignedNumber[])
   const inverted = inverses(halves.flat(), curveOrder);
   const shifts = signed.map(({ number }, i) => (number * (inverted[2 * i] ?? 0n)) % curveOrder);
   const shifted = sumsOf(
-    multiplesOrNothing(shifts).map((multiple) => [
+    multiplesOrInfinity(shifts).map((multiple) => [
       { factor: 1, point: publicKey },
       ...(multiple === undefined ? [] : [{ factor: 1, point: multiple }]),
     ]),
@@ -91,7 +91,7 @@ function numberOfHalf(signature: Uint8Array, half: 0 | 1): bigint {
   return number < curveOrder ? number : 0n;
 }
 
-function multiplesOrNothing(factors: readonly bigint[]): (Point | undefined)[] {
+function multiplesOrInfinity(factors: readonly bigint[]): (Point | undefined)[] {
   const multiples = multiplesOfBase(factors.map((factor) => (factor === 0n ? 1n : factor)));
   return multiples.map((bytes, i) => (factors[i] === 0n ? undefined : parsePoint(bytes)));
 }

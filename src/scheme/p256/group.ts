@@ -49,12 +49,12 @@ export function isP256Threshold(threshold: number, parties: number): boolean {
 }
 
 /** t, where 2t+1 sign. */
-export function maxStolenOf(threshold: number): number {
+export function maxCompromisedOf(threshold: number): number {
   return (threshold - 1) / 2;
 }
 
 /** The excluded parties of each subset key, in lexicographic order. */
-export function strangersOf(maxStolen: number, parties: number): number[][] {
+export function excludedSets(maxStolen: number, parties: number): number[][] {
   const all = Array.from({ length: parties }, (_, i) => i + 1);
   return [...subsets(all, maxStolen)];
 }
@@ -65,8 +65,8 @@ export function strangersOf(maxStolen: number, parties: number): number[][] {
  */
 export function parseP256Group(bytes: Uint8Array, threshold: number, parties: number): P256Group {
   check(isP256Threshold(threshold, parties), "threshold or number of parties");
-  const maxStolen = maxStolenOf(threshold);
-  const keys = strangersOf(maxStolen, parties).length;
+  const maxStolen = maxCompromisedOf(threshold);
+  const keys = excludedSets(maxStolen, parties).length;
   const end = pointLength * (parties + 1);
   check(bytes.length === end + commitmentLength * keys, "length");
   const points = Array.from({ length: parties + 1 }, (_, i) => {
@@ -105,12 +105,12 @@ export class P256Share {
   #erased = false;
 
   /** Takes over `bytes`, as `serializeP256Share` writes them. */
-  constructor(index: number, bytes: Uint8Array, strangers: readonly (readonly number[])[]) {
+  constructor(index: number, bytes: Uint8Array, excluded: readonly (readonly number[])[]) {
     this.index = index;
     this.#bytes = bytes;
     const first = magic.length + 1 + numberLength;
-    this.#subsetKeys = strangers.map((ofKey, i) => ({
-      strangers: ofKey,
+    this.#subsetKeys = excluded.map((ofKey, i) => ({
+      excluded: ofKey,
       key: bytes.subarray(first + i * subsetKeyLength, first + (i + 1) * subsetKeyLength),
     }));
   }
@@ -151,7 +151,7 @@ export function serializeP256Share(
   secret: Uint8Array,
   subsetKeys: readonly SubsetKey[],
 ): Uint8Array {
-  const own = subsetKeys.filter(({ strangers }) => !strangers.includes(party));
+  const own = subsetKeys.filter(({ excluded }) => !excluded.includes(party));
   return concatBytes([magic, Uint8Array.of(party), secret, ...own.map(({ key }) => key)]);
 }
 
@@ -161,26 +161,26 @@ export function serializeP256Share(
  */
 export function parseP256Share(bytes: Uint8Array, group: P256Group): P256Share {
   const index = bytes[magic.length] ?? 0;
-  const strangers = strangersOf(group.maxStolen, group.parties).filter((of) => !of.includes(index));
-  const length = magic.length + 1 + numberLength + strangers.length * subsetKeyLength;
-  const isWhole =
+  const excluded = excludedSets(group.maxStolen, group.parties).filter((of) => !of.includes(index));
+  const length = magic.length + 1 + numberLength + excluded.length * subsetKeyLength;
+  const isWellFormed =
     index >= 1 &&
     index <= group.parties &&
     bytes.length === length &&
     magic.every((byte, i) => bytes[i] === byte);
-  const share = new P256Share(index, Uint8Array.from(bytes), strangers);
-  if (isWhole && share.secret > 0n && share.secret < curveOrder) return share;
+  const share = new P256Share(index, Uint8Array.from(bytes), excluded);
+  if (isWellFormed && share.secret > 0n && share.secret < curveOrder) return share;
   share.erase();
   throw new HsmError("ERR_INVALID_KEY_SHARE", "key share does not belong to this P-256 key");
 }
 
 /** Whether the share is what the dealer committed to: x_i·G = X_i, and each subset key. */
 export function fitsRecord(group: P256Group, share: P256Share): boolean {
-  const all = strangersOf(group.maxStolen, group.parties).map(String);
+  const all = excludedSets(group.maxStolen, group.parties).map(String);
   return (
     hasSecretOf(group, share) &&
-    share.subsetKeys.every(({ strangers, key }) => {
-      const commitment = group.commitments[all.indexOf(String(strangers))];
+    share.subsetKeys.every(({ excluded, key }) => {
+      const commitment = group.commitments[all.indexOf(String(excluded))];
       return commitment !== undefined && Buffer.compare(commitmentTo(key), commitment) === 0;
     })
   );

@@ -32,7 +32,7 @@ interface Jacobian {
 }
 
 const openssl = createECDH("prime256v1");
-const harmless = numberToBytes(1n, numberLength);
+const dummyScalar = numberToBytes(1n, numberLength);
 /** The X9.62 prefix of an uncompressed point. */
 const uncompressed = Uint8Array.of(4);
 
@@ -50,7 +50,7 @@ export function multiplesOfBase(factors: readonly bigint[]): Uint8Array[] {
     });
   } finally {
     // OpenSSL retains the last scalar.
-    openssl.setPrivateKey(harmless);
+    openssl.setPrivateKey(dummyScalar);
   }
 }
 

@@ -12,7 +12,7 @@ import {
   fitsRecord,
   isP256GroupSound,
   maxP256Parties,
-  maxStolenOf,
+  maxCompromisedOf,
   type P256Group,
   parseP256Group,
   parseP256Share,
@@ -38,9 +38,9 @@ export const prss: Scheme = {
   ...name,
   test: { encoding: "ecdsa", hash: "sha256" },
   maxParties: maxP256Parties,
-  maxStolen: maxStolenOf,
+  maxStolen: maxCompromisedOf,
   // An even threshold tolerates no more compromised parties than the odd one below it.
-  thresholdFor: (wished) => Math.max(3, wished + ((wished + 1) % 2)),
+  thresholdFor: (requested) => Math.max(3, requested + ((requested + 1) % 2)),
   open({ threshold, parties, numbers }) {
     const { public: bytes } = numbers;
     const record = bytes instanceof Uint8Array ? bytes : new Uint8Array();

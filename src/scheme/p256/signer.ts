@@ -9,7 +9,7 @@
 import { hash } from "node:crypto";
 import { HsmError, RoundError } from "../../errors.js";
 import { concatBytes, framedHash, numberToBytes } from "../math/bytes.js";
-import { commonPoints, type Published, scaleOf } from "./common-points.js";
+import { commonPoints, type PartyPoints, scaleOf } from "./common-points.js";
 import { numberOfMessage } from "./ecdsa.js";
 import { fitsRecord, type P256Group, type P256Share } from "./group.js";
 import {
@@ -32,7 +32,7 @@ const protocol = Buffer.from("thsm/v1 p256-prss 1");
 const nameLength = 32;
 
 /** A run of consecutive inputs of one request. */
-interface Question {
+interface InputBatch {
   readonly messages: readonly Uint8Array[];
   readonly attempt: Attempt;
   /** The index of the first input within the request, from 0. */
@@ -40,7 +40,7 @@ interface Question {
 }
 
 /** The hashes that identify a batch. Inputs that differ in anything get different names. */
-interface NamedQuestion {
+interface NamedBatch {
   /** Hash of the protocol version, the key, the request and its parties. */
   readonly context: Uint8Array;
   /** One hash per input, covering everything that its round message and share depend on. */
@@ -85,13 +85,13 @@ export class P256Signer implements Signer {
     rounds: readonly Round[],
     first: number,
   ): Uint8Array[] {
-    const question = { messages, attempt, first };
-    const named = this.#name(question);
+    const batch = { messages, attempt, first };
+    const named = this.#name(batch);
     const nonces = this.#commonNonces(named, attempt.parties, rounds);
-    const answers = this.#answers(question, this.#draw(named), nonces);
+    const answers = this.#answers(batch, this.#draw(named), nonces);
     // Recompute from the raw inputs: after a bit flip, this nonce would sign a message other than the
     // requested one.
-    const again = this.#answers(question, this.#draw(this.#name(question)), nonces);
+    const again = this.#answers(batch, this.#draw(this.#name(batch)), nonces);
     const isSame = Buffer.compare(concatBytes(answers), concatBytes(again)) === 0;
     // Both computations use the same R, so check it separately. A corrupted R also amounts to nonce reuse.
     if (!isSame || !nonces.every(isOnCurve)) {
@@ -108,7 +108,7 @@ export class P256Signer implements Signer {
     this.#share.erase();
   }
 
-  #name({ messages, attempt: { request, parties }, first }: Question): NamedQuestion {
+  #name({ messages, attempt: { request, parties }, first }: InputBatch): NamedBatch {
     if (this.#fault !== undefined) throw this.#fault;
     requireParties(this.#group, this.#share.index, parties);
     // Ensures that all messages have the same length.
@@ -130,17 +130,17 @@ export class P256Signer implements Signer {
     return { context, names, shortNames };
   }
 
-  #draw({ context, shortNames }: NamedQuestion): RandomShares[] {
+  #draw({ context, shortNames }: NamedBatch): RandomShares[] {
     const { subsetKeys, index } = this.#share;
     return randomShares(subsetKeys, index, context, shortNames);
   }
 
   #commonNonces(
-    { names }: NamedQuestion,
+    { names }: NamedBatch,
     parties: readonly number[],
     rounds: readonly Round[],
   ): readonly Point[] {
-    const published = parties.flatMap((party, at): Published[] => {
+    const published = parties.flatMap((party, at): PartyPoints[] => {
       const points = names.flatMap((name, i) => pointIn(rounds[i]?.words[at], name) ?? []);
       return points.length === names.length ? [{ party, points }] : [];
     });
@@ -159,7 +159,7 @@ export class P256Signer implements Signer {
 
   /** `r ‖ w_i ‖ v_i` for each input. */
   #answers(
-    { messages, attempt }: Question,
+    { messages, attempt }: InputBatch,
     random: readonly RandomShares[],
     nonces: readonly Point[],
   ): Uint8Array[] {

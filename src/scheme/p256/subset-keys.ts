@@ -12,7 +12,7 @@ export const subsetKeyLength = 32;
 /** A secret key held by every party except the excluded ones. */
 export interface SubsetKey {
   /** t parties, ascending. */
-  readonly strangers: readonly number[];
+  readonly excluded: readonly number[];
   readonly key: Uint8Array;
 }
 
@@ -51,7 +51,7 @@ export function randomShares(
   context: Uint8Array,
   names: readonly Uint8Array[],
 ): RandomShares[] {
-  const degree = keys[0]?.strangers.length ?? 0;
+  const degree = keys[0]?.excluded.length ?? 0;
   // One value for each polynomial of degree t, and t coefficients (X to X^t) for each mask.
   const powers = Array.from({ length: degree }, (_, i) => party ** (i + 1));
   const drawn = [
@@ -62,9 +62,9 @@ export function randomShares(
   ];
   const blocks = blocksOf(names, (drawn.length * drawnLength) / blockLength);
   const sums = new Float64Array(names.length * polynomials * drawnLength);
-  for (const { strangers, key } of keys) {
+  for (const { excluded, key } of keys) {
     const stream = streamOf(key, context, blocks);
-    const weight = strangers.reduce((product, stranger) => product * (stranger - party), 1);
+    const weight = excluded.reduce((product, j) => product * (j - party), 1);
     let next = 0;
     for (let input = 0; input < names.length; input++) {
       for (const { polynomial, power } of drawn) {

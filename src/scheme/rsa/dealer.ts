@@ -61,15 +61,18 @@ export function requireThreshold(threshold: number, parties: number): void {
   throw new RangeError(`expected n/2 < k <= n, got ${threshold} of ${parties}`);
 }
 
-type Terms = Pick<GroupKey, "modulus" | "publicExponent" | "threshold" | "parties" | "sharing">;
+type KeyParameters = Pick<
+  GroupKey,
+  "modulus" | "publicExponent" | "threshold" | "parties" | "sharing"
+>;
 
 /** Builds the key shares and the matching public record. Used by both RSA dealers. */
 export function withRecord(
-  terms: Terms,
+  parameters: KeyParameters,
   shareOf: (party: number) => bigint,
   verificationBase: bigint,
 ): DealtKey {
-  const { modulus, parties } = terms;
+  const { modulus, parties } = parameters;
   const secrets = Array.from({ length: parties }, (_, i) => shareOf(i + 1));
   const exponentiator = new Exponentiator(modulus);
   const verificationKeys = secrets.map((secret) =>
@@ -78,7 +81,7 @@ export function withRecord(
   exponentiator.erase();
   const modulusBits = bitLength(modulus);
   const group = Object.freeze({
-    ...terms,
+    ...parameters,
     modulusBits,
     modulusLength: Math.ceil(modulusBits / 8),
     verificationBase,

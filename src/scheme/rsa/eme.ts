@@ -22,7 +22,7 @@ const type2Overhead = 11;
 
 /** 00 02 ‖ random bytes, none zero ‖ 00 ‖ message. @throws HsmError `ERR_INVALID_ARGUMENT` when too long. */
 export function encodeType2(length: number, message: Uint8Array, random: RandomSource): Uint8Array {
-  requireRoom(message, length - type2Overhead);
+  requireFits(message, length - type2Overhead);
   const block = new Uint8Array(length);
   block[1] = 0x02;
   const end = length - message.length - 1;
@@ -68,7 +68,7 @@ export function encodeOaep(
   random: RandomSource,
 ): Uint8Array {
   const size = hashInfos[hash].length;
-  requireRoom(message, length - 2 * size - 2);
+  requireFits(message, length - 2 * size - 2);
   const data = new Uint8Array(length - size - 1);
   data.set(createHash(hash).update(label).digest());
   data[data.length - message.length - 1] = 0x01;
@@ -172,10 +172,10 @@ function nonZeroByte(random: RandomSource): number {
   }
 }
 
-function requireRoom(message: Uint8Array, most: number): void {
-  if (message.length <= most) return;
+function requireFits(message: Uint8Array, maxLength: number): void {
+  if (message.length <= maxLength) return;
   throw new HsmError(
     "ERR_INVALID_ARGUMENT",
-    `expected at most ${most} bytes, got ${message.length}`,
+    `expected at most ${maxLength} bytes, got ${message.length}`,
   );
 }

@@ -73,8 +73,8 @@ function encodePss(
   modulusBits: number,
 ): Uint8Array {
   const { zeros, length, topBits } = pssShape(modulusBits);
-  const most = length - digest.length - 2;
-  check(salt.length <= most, `at most ${most} bytes of salt, got ${salt.length}`);
+  const maxSaltLength = length - digest.length - 2;
+  check(salt.length <= maxSaltLength, `at most ${maxSaltLength} bytes of salt, got ${salt.length}`);
   const h = createHash(hash).update(new Uint8Array(8)).update(digest).update(salt).digest();
   const block = new Uint8Array(length - h.length - 1);
   block[block.length - salt.length - 1] = 0x01;

@@ -30,25 +30,28 @@ export function requireDealable(key: RsaPrivateKey, { parties, leastBits }: Deal
   const bits = bitLength(modulus);
   if (!isModulusSize(bits)) {
     const range = `${minModulusBits} to ${maxModulusBits} bits`;
-    throw unfit(`its modulus has ${bits} bits; supported sizes are ${range}`);
+    throw unsupportedKey(`its modulus has ${bits} bits; supported sizes are ${range}`);
   }
   if (bits < leastBits) {
-    throw unfit(
+    throw unsupportedKey(
       `its modulus has ${bits} bits, fewer than ${leastBits}: use --allow-short, or roll the key over`,
     );
   }
-  if (e < 3n || e % 2n === 0n) throw wrong("its public exponent is invalid");
+  if (e < 3n || e % 2n === 0n) throw invalidKey("its public exponent is invalid");
   if (!isExponent(e, parties)) {
-    throw unfit(`with public exponent ${e}, ${mostPartiesOf(e)}, but the cluster has ${parties}`);
+    throw unsupportedKey(
+      `with public exponent ${e}, ${partyLimitText(e)}, but the cluster has ${parties}`,
+    );
   }
   const isKey = [p, q].every((one) => checkPrimeSync(one, { checks: millerRabinRounds }));
-  if (!isKey) throw wrong("one of its factors is not prime");
+  if (!isKey) throw invalidKey("one of its factors is not prime");
   if (!isCoprime(e, exponentOfGroup(key)))
-    throw wrong("its public exponent is not valid for its primes");
+    throw invalidKey("its public exponent is not valid for its primes");
   // Fermat's method factors moduli of close primes (FIPS 186-5, A.1.3; also refuses p = q).
   const distance = p > q ? p - q : q - p;
-  if (distance >> BigInt(Math.floor(bits / 2) - 100) === 0n) throw weak("its primes are too close");
-  if (isRoca(modulus)) throw weak("it has the ROCA vulnerability (CVE-2017-15361)");
+  if (distance >> BigInt(Math.floor(bits / 2) - 100) === 0n)
+    throw weakKey("its primes are too close");
+  if (isRoca(modulus)) throw weakKey("it has the ROCA vulnerability (CVE-2017-15361)");
 }
 
 /** Nemec et al., "The return of Coppersmith's attack", CCS 2017. The false positive rate is 2^-27. */
@@ -64,26 +67,26 @@ function isRoca(modulus: bigint): boolean {
   });
 }
 
-function mostPartiesOf(exponent: bigint): string {
-  let most = 1;
-  while (isExponent(exponent, most + 1)) most++;
-  return most < 2 ? "no cluster can sign" : `at most ${most} nodes can sign`;
+function partyLimitText(exponent: bigint): string {
+  let maxParties = 1;
+  while (isExponent(exponent, maxParties + 1)) maxParties++;
+  return maxParties < 2 ? "no cluster can sign" : `at most ${maxParties} nodes can sign`;
 }
 
-function weak(what: string): HsmError {
-  return wrong(
-    `${what}, so the private key can be computed from the public key: roll the key over`,
+function weakKey(reason: string): HsmError {
+  return invalidKey(
+    `${reason}, so the private key can be computed from the public key: roll the key over`,
   );
 }
 
-function wrong(what: string): HsmError {
-  return fault("ERR_INVALID_ARGUMENT", what);
+function invalidKey(reason: string): HsmError {
+  return importError("ERR_INVALID_ARGUMENT", reason);
 }
 
-function unfit(what: string): HsmError {
-  return fault("ERR_UNSUPPORTED_MECHANISM", what);
+function unsupportedKey(reason: string): HsmError {
+  return importError("ERR_UNSUPPORTED_MECHANISM", reason);
 }
 
-function fault(code: HsmErrorCode, what: string): HsmError {
-  return new HsmError(code, `this key cannot be imported: ${what}`);
+function importError(code: HsmErrorCode, reason: string): HsmError {
+  return new HsmError(code, `this key cannot be imported: ${reason}`);
 }

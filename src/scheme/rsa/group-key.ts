@@ -5,7 +5,7 @@
 import { HsmError } from "../../errors.js";
 import { isValidThreshold } from "../../util/threshold.js";
 import { bitLength, bytesToNumber, numberToBytes } from "../math/bytes.js";
-import { areWhole, isCoprime } from "../math/inverse.js";
+import { areNonDegenerate, isCoprime } from "../math/inverse.js";
 import { factorial } from "../math/polynomial.js";
 import {
   type GroupKey,
@@ -31,15 +31,18 @@ export function parseGroupKey(bytes: GroupKeyBytes, sharing?: Sharing): GroupKey
   check(modulusLength <= maxModulusBits / 8 && (bytes.modulus[0] ?? 0) !== 0, "modulus");
   const modulus = bytesToNumber(bytes.modulus);
   const modulusBits = bitLength(modulus);
-  const isOurs = sharing === undefined;
+  const isGenerated = sharing === undefined;
   check(isModulusSize(modulusBits), "modulus");
   // A safe prime above 7 is 11 modulo 12.
-  check(isOurs ? modulus % 12n === 1n : modulus % 2n === 1n, "modulus");
+  check(isGenerated ? modulus % 12n === 1n : modulus % 2n === 1n, "modulus");
   check(isValidThreshold(threshold, parties), "threshold or number of parties");
   const { length, 0: first } = bytes.publicExponent;
   check(length <= maxExponentBytes && first !== 0, "exponent");
   const publicExponent = bytesToNumber(bytes.publicExponent);
-  check(isOurs ? publicExponent === ourExponent : isExponent(publicExponent, parties), "exponent");
+  check(
+    isGenerated ? publicExponent === ourExponent : isExponent(publicExponent, parties),
+    "exponent",
+  );
 
   check(bytes.verificationKeys.length === parties, "number of verification keys");
   const element = (encoded: Uint8Array, name: string): bigint => {
@@ -56,7 +59,10 @@ export function parseGroupKey(bytes: GroupKeyBytes, sharing?: Sharing): GroupKey
   const root = rootBytes === undefined ? undefined : element(rootBytes, "verification root");
   check(root === undefined || root ** 2n % modulus === verificationBase, "verification root");
   // If v_i were ±1 modulo a factor, so would the party's signature shares be, which makes them invalid.
-  check(areWhole([verificationBase, ...verificationKeys], modulus), "order of a verification key");
+  check(
+    areNonDegenerate([verificationBase, ...verificationKeys], modulus),
+    "order of a verification key",
+  );
   return Object.freeze({
     modulus,
     modulusBits,
@@ -66,7 +72,7 @@ export function parseGroupKey(bytes: GroupKeyBytes, sharing?: Sharing): GroupKey
     parties,
     verificationBase,
     verificationKeys: Object.freeze(verificationKeys),
-    ...(isOurs ? {} : { sharing }),
+    ...(isGenerated ? {} : { sharing }),
     ...(root === undefined ? {} : { verificationRoot: root }),
   });
 }

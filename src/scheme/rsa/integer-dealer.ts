@@ -11,7 +11,7 @@ import {
   withRecord,
 } from "./dealer.js";
 import { isExponent } from "./group-key.js";
-import { areWhole, inverse } from "../math/inverse.js";
+import { areNonDegenerate, inverse } from "../math/inverse.js";
 import { Exponentiator } from "../math/modexp.js";
 import {
   evaluate,
@@ -48,15 +48,15 @@ export function dealOverIntegers({
   const modulus = p * q;
   const privateExponent = inverse(publicExponent, exponentOfGroup({ p, q }));
   if (privateExponent === undefined) throw new RangeError("public exponent has no inverse");
-  const terms = { modulus, publicExponent, threshold, parties, sharing: "integers" } as const;
+  const parameters = { modulus, publicExponent, threshold, parties, sharing: "integers" } as const;
   const constant = factorial(parties) * privateExponent;
-  const polynomial = randomPolynomial(constant, threshold, coefficientLimit(terms), random);
+  const polynomial = randomPolynomial(constant, threshold, coefficientLimit(parameters), random);
   // Remove v's small-order components: the secrecy proof needs n! to be invertible modulo the order of v.
   const exponentiator = new Exponentiator(modulus).setExponent(2n * smooth);
   for (let tries = 0; tries < maxTries; tries++) {
     const base = exponentiator.power(randomUnit(modulus, random));
-    const dealt = withRecord(terms, (party) => evaluate(polynomial, party), base);
-    if (areWhole([base, ...dealt.group.verificationKeys], modulus)) return dealt;
+    const dealt = withRecord(parameters, (party) => evaluate(polynomial, party), base);
+    if (areNonDegenerate([base, ...dealt.group.verificationKeys], modulus)) return dealt;
   }
   throw new RangeError("p - 1 and q - 1 have only small factors");
 }

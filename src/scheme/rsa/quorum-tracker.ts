@@ -29,7 +29,7 @@ export interface Accusation {
   readonly reason: string;
 }
 
-interface Contribution {
+interface ParsedAnswer {
   readonly hash: string;
   readonly shares: readonly PartyShare[];
 }
@@ -37,7 +37,7 @@ interface Contribution {
 export class QuorumTracker {
   readonly #key: ThresholdKey;
   readonly #encoded: readonly Uint8Array[];
-  readonly #good = new Map<number, Contribution>();
+  readonly #good = new Map<number, ParsedAnswer>();
   readonly #accused = new Map<number, Accusation>();
   readonly #proof: ProofContext | undefined;
   #suspects: readonly number[] = [];
@@ -130,10 +130,10 @@ export class QuorumTracker {
 
   #combineAll(quorum: readonly number[]): Combined | { readonly failedInput: number } {
     const shares = this.#encoded.map((_, input) => this.#sharesOf(input, quorum));
-    const made = this.#key.combineAll(this.#encoded, shares);
-    const failedInput = made.indexOf(undefined);
+    const results = this.#key.combineAll(this.#encoded, shares);
+    const failedInput = results.indexOf(undefined);
     if (failedInput >= 0) return { failedInput };
-    const signatures = made.filter((signature) => signature !== undefined);
+    const signatures = results.filter((signature) => signature !== undefined);
     return { signatures, quorum: quorum.toSorted((a, b) => a - b) };
   }
 

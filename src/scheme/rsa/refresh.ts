@@ -13,12 +13,18 @@ import { randomBytes } from "node:crypto";
 import { HsmError } from "../../errors.js";
 import { bytesToNumber, numberToBytes } from "../math/bytes.js";
 import { isParty } from "./group-key.js";
-import { areWhole, isCoprime } from "../math/inverse.js";
+import { areNonDegenerate, isCoprime } from "../math/inverse.js";
 import { KeyShare, parseKeyShare, serializeKeyShare } from "./key-share.js";
 import { Exponentiator, productOfPowers } from "../math/modexp.js";
 import { evaluate, randomPolynomial } from "../math/polynomial.js";
 import type { Contribution, Refresh } from "../scheme.js";
-import { mostRefreshes, multiplierOf, pieceLimit, refreshLimit, secretLength } from "./sharing.js";
+import {
+  maxRefreshes,
+  multiplierOf,
+  subShareLimit,
+  refreshLimit,
+  secretLength,
+} from "./sharing.js";
 import type { GroupKey, RandomSource } from "../types.js";
 
 /**
@@ -36,7 +42,7 @@ export function contribute(group: GroupKey, random: RandomSource = randomBytes):
   exponentiator.erase();
   return {
     commitments,
-    pieceOf: (party) => numberToBytes(evaluate(polynomial, party), pieceLength(group)),
+    pieceOf: (party) => numberToBytes(evaluate(polynomial, party), subShareLength(group)),
     erase() {
       polynomial = [];
     },
@@ -67,9 +73,9 @@ export function refreshedGroup(
     return (lifted * powerAt(sums, i + 1, modulus)) % modulus;
   });
   // The last dealer has seen the others' commitments, and could choose its own to cancel v_i.
-  const without = verificationKeys.findIndex((key) => !areWhole([key], modulus));
-  if (without >= 0) {
-    throw new HsmError("ERR_INVALID_MESSAGE", `party ${without + 1} would have no share`);
+  const degenerate = verificationKeys.findIndex((key) => !areNonDegenerate([key], modulus));
+  if (degenerate >= 0) {
+    throw new HsmError("ERR_INVALID_MESSAGE", `party ${degenerate + 1} would have no share`);
   }
   return Object.freeze({
     ...next,
@@ -82,11 +88,11 @@ export function refreshedGroup(
 export function renewedShare(
   group: GroupKey,
   secret: Uint8Array,
-  pieces: readonly Uint8Array[],
+  subShares: readonly Uint8Array[],
 ): Uint8Array {
-  const numbers = pieces.map((piece) => pieceIn(group, piece));
-  const isWhole = numbers.length === group.threshold && !numbers.includes(undefined);
-  if (!isWhole) throw new HsmError("ERR_INVALID_KEY_SHARE", "a sub-share is out of range");
+  const numbers = subShares.map((subShare) => parseSubShare(group, subShare));
+  const isComplete = numbers.length === group.threshold && !numbers.includes(undefined);
+  if (!isComplete) throw new HsmError("ERR_INVALID_KEY_SHARE", "a sub-share is out of range");
   const next = { ...group, verificationRoot: rootOf(group) };
   const share = parseKeyShare(secret, group);
   try {
@@ -102,13 +108,13 @@ export function renewedShare(
 }
 
 /** @see Refresh.isPiece */
-export function isPieceOf(
+export function isSubShareOf(
   group: GroupKey,
   party: number,
   commitments: readonly Uint8Array[],
-  piece: Uint8Array,
+  subShare: Uint8Array,
 ): boolean {
-  const number = pieceIn(group, piece);
+  const number = parseSubShare(group, subShare);
   if (number === undefined || !isParty(group, party)) return false;
   const { modulus } = group;
   const exponentiator = new Exponentiator(modulus).setExponent(number);
@@ -123,11 +129,12 @@ export function refreshOf(
   recordOf: (group: GroupKey) => ReturnType<Refresh["next"]>,
 ): Refresh {
   return {
-    most: mostRefreshes,
+    most: maxRefreshes,
     contribute: (key) => contribute(groupOf(key)),
     next: (key, commitments) => recordOf(refreshedGroup(groupOf(key), commitments)),
-    renew: (key, secret, pieces) => renewedShare(groupOf(key), secret, pieces),
-    isPiece: (key, party, commitments, piece) => isPieceOf(groupOf(key), party, commitments, piece),
+    renew: (key, secret, subShares) => renewedShare(groupOf(key), secret, subShares),
+    isPiece: (key, party, commitments, subShare) =>
+      isSubShareOf(groupOf(key), party, commitments, subShare),
   };
 }
 
@@ -135,14 +142,14 @@ function rootOf({ verificationRoot, verificationBase }: GroupKey): bigint {
   return verificationRoot ?? verificationBase;
 }
 
-function pieceLength(group: GroupKey): number {
-  return Math.ceil(pieceLimit(group, refreshLimit(group)).toString(16).length / 2);
+function subShareLength(group: GroupKey): number {
+  return Math.ceil(subShareLimit(group, refreshLimit(group)).toString(16).length / 2);
 }
 
-function pieceIn(group: GroupKey, piece: Uint8Array): bigint | undefined {
-  const number = bytesToNumber(piece);
+function parseSubShare(group: GroupKey, subShare: Uint8Array): bigint | undefined {
+  const number = bytesToNumber(subShare);
   const isInRange =
-    piece.length === pieceLength(group) && number < pieceLimit(group, refreshLimit(group));
+    subShare.length === subShareLength(group) && number < subShareLimit(group, refreshLimit(group));
   return isInRange ? number : undefined;
 }
 

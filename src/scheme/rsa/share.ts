@@ -11,7 +11,7 @@
 import { HsmError, InvalidSignatureShareError } from "../../errors.js";
 import { bytesToNumber } from "../math/bytes.js";
 import { isParty } from "./group-key.js";
-import { areWhole } from "../math/inverse.js";
+import { areNonDegenerate } from "../math/inverse.js";
 import { provesByOthers } from "./sharing.js";
 import type { GroupKey, RsaPublicKey, SignatureShare } from "../types.js";
 
@@ -32,7 +32,7 @@ export function messageRepresentatives(
   encodedMessages: readonly Uint8Array[],
 ): bigint[] {
   const all = encodedMessages.map((message) => numberInRange(key, message));
-  if (!areWhole(all, key.modulus)) {
+  if (!areNonDegenerate(all, key.modulus)) {
     const text = "encoded message is 0 or ±1 modulo a factor of the modulus";
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
@@ -73,8 +73,8 @@ export function parseSignatureShare(
     throw new InvalidSignatureShareError([], `party ${index} is not in 1…${group.parties}`);
   }
   const value = bytes.length === group.modulusLength ? bytesToNumber(bytes) : 0n;
-  const least = provesByOthers(group) ? 2n : 1n;
-  if (value < least || value !== smallerOf(group, value)) {
+  const minimum = provesByOthers(group) ? 2n : 1n;
+  if (value < minimum || value !== smallerOf(group, value)) {
     throw new InvalidSignatureShareError([index], `signature share of party ${index} is malformed`);
   }
   return { index, value };

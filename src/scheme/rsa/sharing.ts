@@ -13,7 +13,7 @@ type Shape = Pick<GroupKey, "modulus" | "threshold" | "parties" | "sharing" | "v
 /** k-1 shares hide d up to a statistical distance of 2^-144, or 2^-128 over 2^16 dealings of one key. */
 const hidingBits = 144n;
 /** The maximum number of refreshes. Refreshed shares are sized for the last one. */
-export const mostRefreshes: number = 2 ** 16;
+export const maxRefreshes: number = 2 ** 16;
 
 /** K: the shares are those of K·d. */
 export function multiplierOf({
@@ -110,7 +110,7 @@ function plus(one: Fraction, other: Fraction): Fraction {
 }
 
 /** Y: the bound on a sub-share of a polynomial that is 0 at 0 and has coefficients below `limit`. */
-export function pieceLimit(
+export function subShareLimit(
   { threshold, parties }: Pick<Shape, "threshold" | "parties">,
   limit: bigint,
 ): bigint {
@@ -125,10 +125,10 @@ export function secretLimit(group: Shape): bigint {
   const dealt =
     sharing === undefined
       ? multiplierOf(group) * (modulus / 4n + 1n)
-      : factorial(parties) * modulus + pieceLimit(group, coefficientLimit(group));
+      : factorial(parties) * modulus + subShareLimit(group, coefficientLimit(group));
   if (verificationRoot === undefined) return dealt;
-  const pieces = BigInt(mostRefreshes * threshold);
-  return dealt + pieces * pieceLimit(group, refreshLimit(group));
+  const subShares = BigInt(maxRefreshes * threshold);
+  return dealt + subShares * subShareLimit(group, refreshLimit(group));
 }
 
 /** Bytes that hold every s_i. */

@@ -85,13 +85,13 @@ export function openShoupKey(
 ): ShoupKey {
   const { modulus, publicExponent, verificationBase, verificationKeys, verificationRoot } = numbers;
   const bytes = {
-    modulus: one(modulus),
-    publicExponent: one(publicExponent),
+    modulus: bytesOrEmpty(modulus),
+    publicExponent: bytesOrEmpty(publicExponent),
     threshold,
     parties,
-    verificationBase: one(verificationBase),
+    verificationBase: bytesOrEmpty(verificationBase),
     verificationKeys: verificationKeys instanceof Uint8Array ? [] : (verificationKeys ?? []),
-    ...(verificationRoot === undefined ? {} : { verificationRoot: one(verificationRoot) }),
+    ...(verificationRoot === undefined ? {} : { verificationRoot: bytesOrEmpty(verificationRoot) }),
   };
   return new ShoupKey(parseGroupKey(bytes, sharing));
 }
@@ -220,6 +220,6 @@ function named<T extends string>(all: readonly T[], wanted: string, what: string
 }
 
 /** A missing field becomes empty, and then fails its range check. */
-function one(number: PublicRecord["numbers"][string] | undefined): Uint8Array {
+function bytesOrEmpty(number: PublicRecord["numbers"][string] | undefined): Uint8Array {
   return number instanceof Uint8Array ? number : new Uint8Array();
 }

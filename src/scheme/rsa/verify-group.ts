@@ -33,7 +33,7 @@ export function verifyGroupKey(group: GroupKey): boolean {
 
 /** Moduli that have passed `isComposite`, the oldest first. All dealings of a key have the same one. */
 const composites = new Set<bigint>();
-const mostComposites = 4096;
+const maxComposites = 4096;
 
 /** The test takes about 30 ms at 2048 bits, and 200 ms at 4096, so its result is remembered. */
 function isComposite(modulus: bigint): boolean {
@@ -41,7 +41,7 @@ function isComposite(modulus: bigint): boolean {
   // OpenSSL tests every modulus for primality, which takes seconds if it is prime. So this test must not use OpenSSL.
   if (modPow(2n, modulus - 1n, modulus) === 1n) return false;
   const [oldest = modulus] = composites;
-  if (composites.size >= mostComposites) composites.delete(oldest);
+  if (composites.size >= maxComposites) composites.delete(oldest);
   composites.add(modulus);
   return true;
 }
