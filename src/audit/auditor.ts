@@ -1,4 +1,4 @@
-/** @module auditor.toml, and an auditor's connection: reads everything that is kept, writes nothing. */
+/** @module Reads auditor.toml, and opens the audit log read-only. */
 import { dirname, join } from "node:path";
 import { connect, type NatsConnection } from "nats";
 import { HsmError, reasonOf } from "../errors.js";
@@ -20,36 +20,36 @@ class AuditorConfig extends MemberConfig {}
 export interface HistoryOptions {
   /** Path of auditor.toml. */
   readonly configFile: string;
-  /** A directory that was exported before, instead of the cluster's streams. */
+  /** An export to read instead of the cluster's streams. */
   readonly exportDir?: string;
-  /** A scratch server with a replayed history, likewise. Nobody logs in there. */
+  /** A scratch server with a replayed audit log, to read instead. It needs no login. */
   readonly server?: string;
-  /** Exports from before rotations, oldest first: they and the source are one history. */
+  /** Exports from earlier rotations, oldest first. They are joined with the source. */
   readonly with?: readonly string[];
   readonly log?: Logger;
 }
 
-/** A history to audit, and the cluster whose members it must be from. */
+/** An audit log, and the cluster whose members must have signed it. */
 export interface OpenHistory {
   readonly source: HistorySource;
   readonly cluster: Cluster;
-  /** The auditor's bookmark in a file, if there is one yet. @see readBookmark */
+  /** Opens the auditor's bookmark file, which need not exist yet. @see readBookmark */
   bookmark(path: string): Promise<OpenBookmark>;
   close(): Promise<void>;
 }
 
 export interface OpenBookmark {
-  /** What the last audit left; undefined at the first. */
+  /** The previous audit's mark. Undefined for the first audit. */
   readonly mark: Mark | undefined;
   readonly remember: (mark: Mark) => void;
-  /** Signs and writes what was remembered. */
+  /** Signs and writes the mark that was passed to `remember`. */
   save(): Promise<void>;
 }
 
 const connectMs = 10_000;
 
 /**
- * Opens the history that an auditor may read.
+ * Opens the audit log for an auditor.
  * @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE`, `ERR_BROKER_UNREACHABLE`
  */
 export async function openHistory(options: HistoryOptions): Promise<OpenHistory> {
@@ -74,7 +74,7 @@ async function openSource(options: HistoryOptions): Promise<OpenHistory> {
   }
   if (server !== undefined) {
     const scratch = await connectScratch(server);
-    // What was on its way when the copy was made never arrives there.
+    // Messages that were in flight when the copy was taken never arrive there.
     const source = { ...liveHistory(scratch), isLive: false };
     return { source, cluster, bookmark, close: () => scratch.close() };
   }
@@ -83,7 +83,7 @@ async function openSource(options: HistoryOptions): Promise<OpenHistory> {
   return { source, cluster, bookmark, close: () => connection.close() };
 }
 
-/** The streams themselves, for as long as somebody looks at them. */
+/** A connection for following the live streams. */
 export interface LiveStreams {
   readonly connection: NatsConnection;
   readonly cluster: Cluster;
@@ -96,7 +96,10 @@ export async function openLive(configFile: string): Promise<LiveStreams> {
   return { connection, cluster: auditor.cluster };
 }
 
-/** A server without members and permissions, for study. @throws HsmError `ERR_BROKER_UNREACHABLE` */
+/**
+ * Connects without a login to a server that is used for analysis.
+ * @throws HsmError `ERR_BROKER_UNREACHABLE`
+ */
 export async function connectScratch(server: string): Promise<NatsConnection> {
   try {
     const connection = await connect({ servers: server, timeout: connectMs, reconnect: false });
@@ -112,7 +115,7 @@ async function openBookmark(
   owner: Bookkeeper,
   identityFile: string,
 ): Promise<OpenBookmark> {
-  // Opened first: an audit of hours must not end in "no identity".
+  // Open the identity first, so that a missing one fails before an audit of several hours.
   const key = (await readIdentityFile(identityFile)).openUnprotected();
   let remembered: Mark | undefined;
   return {

@@ -1,12 +1,11 @@
 /**
- * @module The audit: what a recorded history proves, and answers to questions about it. This is its public face.
+ * @module The audit's interface: verification of the audit log, and queries on it.
  *
- * The way of an entry: auditor.ts opens the history of an auditor.toml; history/sources.ts reads its streams or an
- * export, history/merge.ts puts their entries in one order. checks/verify.ts takes each through the checks: admit.ts
- * opens it by itself, audit.ts holds it against all others, signings.ts joins requests, answers and results,
- * arithmetic.ts judges the shares of each signing, and tell-signing.ts says what is wrong with it. checkpoints/ compares
- * the requests with what nodes swore to. What does not fit becomes one of checks/findings.ts; questions/ makes stories,
- * lists and numbers of what does.
+ * auditor.ts opens the log, and history/ reads and merges its streams. checks/verify.ts drives the checks:
+ * admit.ts validates each entry, audit.ts compares it with the others, signings.ts joins requests, answers and
+ * results, arithmetic.ts verifies shares, and signing-findings.ts reports faults. checkpoints/ compares the
+ * requests with the signed Merkle roots. checks/findings.ts lists the finding codes. questions/ builds
+ * explanations, lists and statistics.
  */
 export {
   connectScratch,

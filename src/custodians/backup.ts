@@ -1,6 +1,7 @@
 /**
- * @module A backup: one key, sealed so that any m of its c custodians open it together. The key is encrypted by a random
- * secret; each custodian has a part of that, sealed to him. It says in clear what it is of, and who can open it.
+ * @module The backup file of one key, which any m of its c custodians can open together. A random secret
+ * encrypts the key, and one part of that secret is sealed to each custodian. A cleartext header describes the
+ * key and the custodians.
  */
 import {
   createCipheriv,
@@ -50,11 +51,11 @@ import {
 } from "../validation/validators.js";
 import type { CustodianKey } from "./custodian-key.js";
 
-/** What a backup says in clear. */
+/** The cleartext header. */
 export class BackupHead {
   @Equals(1) readonly version: number = 1;
   @Equals("thsm-key-backup") readonly type: string = "thsm-key-backup";
-  /** Makes it another one each time. */
+  /** Makes every backup unique. */
   @IsRandomId() readonly nonce!: string;
   @IsKeyId() readonly key!: string;
   @IsCount() readonly epoch!: number;
@@ -71,7 +72,7 @@ export class BackupHead {
   @IsInt() @Min(1) @Max(maxInputs) readonly maxInputs!: number;
   @IsIn(["on-failure", "always"]) readonly proofs!: "on-failure" | "always";
   @MayBeAbsent() @IsText(1024) readonly zone?: string;
-  /** It was made elsewhere. */
+  /** The key was imported. */
   @MayBeAbsent() @Equals(true) readonly imported?: true;
   @MayBeAbsent() @IsNameList() readonly clients?: string[];
   @IsAbsentUnless("ratePeriodSeconds") @IsInt() @Min(1) @Max(1e9) readonly rateLimit?: number;
@@ -80,7 +81,7 @@ export class BackupHead {
   @Min(1)
   @Max(31_536_000)
   readonly ratePeriodSeconds?: number;
-  /** Who made it, and when. */
+  /** The client that created the backup. */
   @IsName() readonly client!: string;
   @IsTime() readonly time!: string;
   @IsOpening() readonly opening!: number;
@@ -95,27 +96,30 @@ class SealedPart {
 
 /** The whole file. */
 export class Backup extends BackupHead {
-  /** SHA-256 of each custodian's part: shows whether he has the right one. */
+  /** A SHA-256 commitment to each custodian's part, which detects a wrong part. */
   @IsList(/^[0-9a-f]{64}$/, 2, maxCustodians, 64) readonly commitments!: string[];
-  /** Of each custodian, by HPKE. */
+  /** One part per custodian, sealed with HPKE. */
   @IsArray() @ArrayMinSize(2) @ArrayMaxSize(maxCustodians) readonly parts!: SealedPart[];
-  /** The key, by AES-256-GCM with its tag; always as long. */
+  /** The key, padded to a fixed length and encrypted with AES-256-GCM, followed by the tag. */
   @Matches(canonical) @MaxLength(4096) readonly ciphertext!: string;
 }
 
-/** What a backup is of: its head without what is made for it. */
+/** The header fields that the caller supplies to describe the key. */
 export type BackupSubject = Omit<
   BackupHead,
   "version" | "type" | "nonce" | "time" | "opening" | "custodians" | "custodianKeys"
 >;
 
-/** Longer than any key: its length tells nothing. */
+/** Longer than any key, so that the ciphertext's length reveals nothing. */
 const paddedLength = 2048;
 const tagLength = 16;
-/** Each key of the cipher serves once. */
+/** A fixed nonce is safe because each cipher key is used once. */
 const cipherNonce = Buffer.alloc(12);
 
-/** The file's bytes, which everybody may see. `whole`: the key as its scheme deals it; the caller erases it. */
+/**
+ * Returns the file's bytes, which are not secret. `privateKey` is in its scheme's format; the caller erases
+ * it.
+ */
 export async function sealBackup(
   whole: Uint8Array,
   subject: BackupSubject,
@@ -157,7 +161,7 @@ export async function sealBackup(
   }
 }
 
-/** @throws HsmError `ERR_INVALID_ARGUMENT` for what is no backup, or a damaged one */
+/** @throws HsmError `ERR_INVALID_ARGUMENT` for a damaged backup, or another kind of file */
 export function readBackup(bytes: Uint8Array): Backup {
   const { parts, ...rest } = validated(Backup, parseJson(bytes), "ERR_INVALID_ARGUMENT");
   const sealed = parts.map((one) => validated(SealedPart, one, "ERR_INVALID_ARGUMENT"));
@@ -173,7 +177,7 @@ export function readBackup(bytes: Uint8Array): Backup {
   );
 }
 
-/** SHA-256 of the file: what is on record, and what sha256sum says of it. */
+/** SHA-256 of the file, as recorded in THSM_KEY and as printed by sha256sum. */
 export function backupHash(bytes: Uint8Array): string {
   return createHash("sha256").update(bytes).digest("hex");
 }
@@ -190,8 +194,9 @@ export function dnskeysIn(backup: BackupHead): Dnskey[] {
 }
 
 /**
- * A custodian's own part, secret.
- * @throws HsmError `ERR_UNKNOWN_KEY` for a backup that he has no part of, `ERR_INVALID_KEY_SHARE` for a part that is damaged
+ * Decrypts the custodian's part. The result is secret.
+ * @throws HsmError `ERR_UNKNOWN_KEY` if the backup has no part for this custodian, `ERR_INVALID_KEY_SHARE` for
+ * a damaged part
  */
 export async function openPart(custodian: CustodianKey, backup: Backup): Promise<Uint8Array> {
   const index = backup.custodianKeys.indexOf(custodian.key);
@@ -205,7 +210,7 @@ export async function openPart(custodian: CustodianKey, backup: Backup): Promise
   return part;
 }
 
-/** @throws HsmError `ERR_INVALID_KEY_SHARE` naming whose part is wrong */
+/** @throws HsmError `ERR_INVALID_KEY_SHARE` naming the custodian whose part is wrong */
 export function requirePart(backup: Backup, index: number, part: Uint8Array): void {
   const isRight =
     part.length === partLength && commitmentTo(backup, index, part) === backup.commitments[index];
@@ -215,8 +220,8 @@ export function requirePart(backup: Backup, index: number, part: Uint8Array): vo
 }
 
 /**
- * The key as its scheme deals it, secret, out of as many parts as it takes, by their custodians' indices from 0 on.
- * @throws HsmError `ERR_INVALID_KEY_SHARE` when they do not open it
+ * Decrypts the private key, in its scheme's format. `parts` maps zero-based custodian indices to their parts.
+ * @throws HsmError `ERR_INVALID_KEY_SHARE` if the parts do not open the backup
  */
 export function openBackup(backup: Backup, parts: ReadonlyMap<number, Uint8Array>): Uint8Array {
   const chosen = [...parts].slice(0, backup.opening);
@@ -238,7 +243,7 @@ export function openBackup(backup: Backup, parts: ReadonlyMap<number, Uint8Array
   }
 }
 
-/** Nobody looks into it until it is needed. */
+/** Tests a new backup, because it is not opened again until it is needed. */
 function requireOpens(backup: Backup, parts: readonly Uint8Array[], whole: Uint8Array): void {
   const opened = openBackup(
     backup,
@@ -262,11 +267,11 @@ function cipherKey(head: BackupHead, secret: Uint8Array): Uint8Array {
 }
 
 /**
- * SHA-256 of all that is said in clear. Parts and key open with that very text only: who shows a custodian another label, or
- * another public key, gets nothing from him.
+ * SHA-256 of the header. The parts and the key decrypt only with this exact header, so an attacker who shows a
+ * custodian a different label or public key obtains nothing.
  */
 function bindingOf(head: BackupHead): Uint8Array {
-  // What is absent leaves no trace, so that later versions may have more fields.
+  // Absent fields do not affect the hash, so that later versions can add fields.
   const fields = Object.keys(new BackupHead()).map((name) => [name, Reflect.get(head, name)]);
   return createHash("sha256")
     .update(JSON.stringify(Object.fromEntries(fields)))

@@ -1,6 +1,6 @@
 /**
- * @module A custodian's secret: a key that signs his word, and one that his parts of backups are sealed to. Both come from
- * one seed.
+ * @module Derives a custodian's two keys from one seed: a signing key for approvals, and a key that opens
+ * sealed parts.
  */
 import { hkdfSync } from "node:crypto";
 import { custodianWord, type Custodian } from "../identity/custodian.js";
@@ -9,9 +9,9 @@ import { IdentityKey, seedLength } from "../identity/identity-key.js";
 import { createSealingKey, type SealingKey } from "../streams/sealing.js";
 
 export interface CustodianKey extends Custodian {
-  /** Signs that he gives his part for the wish with this hash: base64url. */
+  /** Signs the approval of the restore request with this hash. Returns base64url. */
   vouch(wish: string): string;
-  /** Signs an answer, so that nobody who carries it changes it: base64url. */
+  /** Signs an answer, so that it cannot be changed in transit. Returns base64url. */
   sign(answer: Uint8Array): string;
   readonly openSealed: SealingKey["openSealed"];
 }

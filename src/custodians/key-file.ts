@@ -1,6 +1,7 @@
 /**
- * @module A custodian's two files. NAME.custodian.key has his secret, under a code that was made for it and that he keeps
- * elsewhere: what people choose themselves can be guessed by who has the file. NAME.custodian.toml is public.
+ * @module A custodian's two files. NAME.custodian.toml is public. NAME.custodian.key holds the seed, encrypted
+ * under a generated code that is kept separately: a chosen password could be guessed by anyone who has the
+ * file.
  */
 import { randomBytes } from "node:crypto";
 import { access, constants, mkdir, stat } from "node:fs/promises";
@@ -36,7 +37,7 @@ class KeyFile {
   /** 16 and 12 bytes, base64url. */
   @Matches(/^[\w-]{21}[AQgw]$/) readonly salt!: string;
   @Matches(/^[\w-]{16}$/) readonly nonce!: string;
-  /** The seed by AES-256-GCM, with its tag. */
+  /** The seed, encrypted with AES-256-GCM, followed by the tag. */
   @Matches(/^[\w-]{64}$/) readonly secret!: string;
 }
 
@@ -49,9 +50,9 @@ export interface CreatedCustodian extends Custodian {
 }
 
 /**
- * Creates `dir` if it is missing. `keep`: has the code before there is a file that it opens.
- * @throws HsmError `ERR_CONFLICT` when there is one of this name already, `ERR_INVALID_ARGUMENT` if `dir` is not a
- * writable directory; what `keep` throws
+ * Creates `dir` if it is missing. `keep` receives the code before the key file is written.
+ * @throws HsmError `ERR_CONFLICT` if the key file exists, `ERR_INVALID_ARGUMENT` if `dir` is not a writable
+ * directory; and any error from `keep`
  */
 export async function createCustodian(
   dir: string,
@@ -75,7 +76,7 @@ export async function createCustodian(
     await keep(code);
     const text = `# Public. Compare its fingerprint with the custodian: thsm custodian show\nversion = 1\nname = "${name}"\nkey = "${key}"\n`;
     await writeFileDurably(publicFile, text, 0o644);
-    // The last one: with it there is a custodian.
+    // Written last, because this file's existence marks the custodian as created.
     await writeSecretFile(keyFile, `${JSON.stringify(content, undefined, 2)}\n`);
     return { name, key, fingerprint, keyFile, publicFile, code };
   } finally {
@@ -105,15 +106,15 @@ async function requireNothingAt(path: string): Promise<void> {
     );
 }
 
-/** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` where somebody else could have put his own key there */
+/** @throws HsmError `ERR_INVALID_CONFIG`, or `ERR_UNTRUSTED_FILE` if another user could have replaced the key */
 export async function readCustodian(publicFile: string): Promise<Custodian> {
   const { name, key } = await readConfig(PublicFile, publicFile);
   return { name, key };
 }
 
 /**
- * `askCode`: for what opens the file.
- * @throws HsmError `ERR_INVALID_CONFIG`, `ERR_WRONG_PIN` for another code
+ * `askCode` prompts for the code that decrypts the file.
+ * @throws HsmError `ERR_INVALID_CONFIG`, or `ERR_WRONG_PIN` for a wrong code
  */
 export async function openCustodian(
   keyFile: string,
@@ -144,7 +145,7 @@ export async function openCustodian(
   }
 }
 
-/** Whoever may read it: on a stick that any machine can use, no file belongs to anybody. His code keeps the secret. */
+/** Checks no permissions, because files on removable media have no reliable owner. The code protects the seed. */
 async function readKeyFile(path: string): Promise<KeyFile> {
   const bytes = await readSavedFile(path, "key file").catch((cause: unknown) => {
     throw new HsmError("ERR_INVALID_CONFIG", `cannot read ${path}: ${reasonOf(cause)}`, { cause });

@@ -1,6 +1,7 @@
 /**
- * @module How custodians take part in a restore without speaking to NATS: a file goes to them that has the wishes and the
- * backups, and one comes back from each with his parts, sealed to the process that waits for them.
+ * @module The files with which custodians take part in a restore without connecting to NATS. A request file
+ * carries the signed restore requests and the backups. Each custodian returns an answer file with their parts,
+ * sealed to the waiting process.
  */
 import { createHash } from "node:crypto";
 import { HsmError } from "../errors.js";
@@ -24,7 +25,7 @@ import {
 import { backupHash, openPart, readBackup, type Backup } from "./backup.js";
 import type { CustodianKey } from "./custodian-key.js";
 
-/** Most keys of a request. */
+/** The maximum number of keys in a request. */
 const maxRestores = 1000;
 
 class RequestFile {
@@ -35,16 +36,16 @@ class RequestFile {
 
 class AskedFile {
   @Matches(/^[0-9a-f]{32}$/) readonly key!: string;
-  /** The signed `redeal-wished`, exactly as it was said, and its signature. */
+  /** The exact payload of the signed `redeal-wished` event. */
   @IsString() readonly payload!: string;
   @IsString() readonly signature!: string;
-  /** The file's text. */
+  /** The text of the backup file. */
   @IsString() readonly backup!: string;
 }
 
 /** One key that is to be restored. */
 export interface AskedRestore {
-  /** Hash of the wish: stands for all that it says. */
+  /** Hash of the `redeal-wished` message, which covers all its terms. */
   readonly hash: string;
   readonly wish: RedealWished;
   readonly backup: Backup;
@@ -52,7 +53,7 @@ export interface AskedRestore {
 
 export interface RestoreRequest {
   readonly restores: readonly AskedRestore[];
-  /** The same on the screen of who asks, and on that of each custodian. */
+  /** Shown to the requester and to each custodian, who compare it. */
   readonly fingerprint: string;
 }
 
@@ -76,7 +77,7 @@ export function requestText(
 export function readRequest(bytes: Uint8Array): RestoreRequest {
   const { restores } = validated(RequestFile, parseJson(bytes), "ERR_INVALID_ARGUMENT");
   const asked = restores.map((one) => askedIn(validated(AskedFile, one, "ERR_INVALID_ARGUMENT")));
-  // They are said once, for all keys.
+  // The custodian is shown these terms only once, for all keys.
   if (new Set(asked.map(({ wish }) => termsOf(wish))).size > 1) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
@@ -90,7 +91,7 @@ function termsOf({ client, reason, parties, identities }: RedealWished): string 
   return JSON.stringify([client, reason, parties, identities]);
 }
 
-/** Of the wishes' hashes. */
+/** `hashes` are those of the `redeal-wished` messages. */
 export function requestFingerprint(hashes: readonly string[]): string {
   return inGroups(createHash("sha256").update(hashes.join()).digest("hex"));
 }
@@ -117,31 +118,31 @@ class AnswerFile {
   @Matches(memberName) readonly custodian!: string;
   @Matches(custodianKey) readonly key!: string;
   @IsArray() @ArrayMinSize(1) @ArrayMaxSize(maxRestores) readonly parts!: object[];
-  /** His over `parts`. */
+  /** The custodian's signature over `parts`. */
   @Matches(/^[A-Za-z0-9_-]{85}[AQgw]$/) readonly signature!: string;
 }
 
 /** A custodian's part of one backup. */
 export class GivenPart implements Sealed {
-  /** Hash of the wish that it is given for. */
+  /** Hash of the restore request that the part is released for. */
   @IsMessageHash() readonly wish!: string;
-  /** His signature over that. */
+  /** The custodian's signature over that hash. */
   @Matches(/^[A-Za-z0-9_-]{85}[AQgw]$/) readonly signature!: string;
   @Matches(/^[\w-]{43}$/) readonly enc!: string;
   @Matches(canonical) readonly ciphertext!: string;
 }
 
 export interface RestoreAnswer {
-  /** As he calls himself. */
+  /** The name that the custodian claims. */
   readonly custodian: string;
   readonly key: string;
   readonly parts: readonly GivenPart[];
 }
 
 /**
- * A custodian's answer to a request that he has approved: his part of each backup that he has one of. `onFault` hears of
- * backups that do not open; the others are answered for all the same.
- * @throws HsmError as `openPart` when there is none to answer for; `ERR_EXPIRED`
+ * Builds a custodian's answer to an approved request, with a part for each backup that lists the custodian. A
+ * backup that does not open is reported to `onFault` and skipped.
+ * @throws HsmError as `openPart` if no part opens; `ERR_EXPIRED`
  */
 export async function answerText(
   custodian: CustodianKey,
@@ -199,7 +200,7 @@ function answerBytes(parts: readonly object[]): Uint8Array {
   return Buffer.from(`thsm restore v1 answer\0${JSON.stringify(parts)}`, "utf8");
 }
 
-/** HPKE's `info`: binds a part to the wish that it was given for. */
+/** HPKE's `info`: binds a part to its restore request and custodian. */
 export function answerInfo(wish: string, custodian: string): Uint8Array {
   return Buffer.from(`thsm restore v1\0${wish}\0${custodian}`, "utf8");
 }

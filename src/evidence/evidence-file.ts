@@ -1,4 +1,4 @@
-/** @module Evidence in a file: a misbehaviour event's payload, or only its `node` and `messages`. */
+/** @module Reads evidence from a file: a misbehaviour event's payload, or only its `node` and `messages`. */
 import { HsmError, reasonOf } from "../errors.js";
 import { IsName } from "../streams/fields.js";
 import { IsCarriedList, unpack, type CarriedMessage } from "../streams/carried.js";
@@ -21,7 +21,7 @@ export async function readEvidence(path: string): Promise<EvidenceInFile> {
   try {
     const plain = parseJson(await readSmallFile(path));
     const fields = Object.entries(typeof plain === "object" && plain !== null ? plain : {});
-    // What the event says besides is its client's opinion.
+    // The event's other fields are only the client's claims.
     const wanted = Object.fromEntries(
       fields.filter(([field]) => field === "node" || field === "messages"),
     );

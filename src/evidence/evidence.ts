@@ -1,7 +1,6 @@
 /**
- * @module What signed messages prove against a node, to somebody who has cluster.toml and nothing else. The
- * arithmetic is the audit's. What stands on shares also stands on the key's record: on what its dealer
- * proposed and the accused node itself accepted.
+ * @module Decides what signed messages prove against a node, given only cluster.toml. It uses the same checks
+ * as an audit. A proof about shares also needs the key's proposal and the accused node's acceptance of it.
  */
 import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
@@ -18,20 +17,20 @@ import { judge } from "./recombine.js";
 import { judgeWords } from "./round-messages.js";
 import { jobOfInput, sameTerms, type PartyShares, type SigningJob } from "./signing-job.js";
 
-/** What can be proven of a node. */
+/** The kinds of provable misbehaviour. */
 export type Guilt =
   | "wrong-share"
-  /** A share proof that does not hold, or none where one is due. */
+  /** A share proof is invalid, or a required one is missing. */
   | "wrong-proof"
-  /** Not as many shares as inputs. */
+  /** The number of shares differs from the number of inputs. */
   | "wrong-terms"
-  /** Shares that rest on what another node has not said. */
+  /** Shares are based on a round message that its sender did not sign. */
   | "false-words"
-  /** Different things said to others about one request. */
+  /** Equivocation: conflicting round messages for one request. */
   | "two-words"
-  /** Two messages with one number. */
+  /** Two messages have the same chain number. */
   | "chain-fork"
-  /** A message that does not follow the one before it. */
+  /** A message does not link to its predecessor. */
   | "chain-broken";
 
 export interface Weighed {
@@ -40,12 +39,12 @@ export interface Weighed {
   readonly guilt: Guilt | undefined;
   /** One sentence for a person: what is proven, or why nothing is. */
   readonly text: string;
-  /** Hashes of the node's messages that show it; of all of its messages when nothing is proven. */
+  /** Hashes of the node's messages that prove it. If nothing is proven, the hashes of all its messages. */
   readonly shown: readonly string[];
   /** Set if the proof holds only while at most this many nodes are hostile. See `limitOfProof`. */
   readonly maxHostile?: number;
   readonly key: string | undefined;
-  /** What was looked at, in its order. */
+  /** The messages that were examined, in order. */
   readonly messages: readonly Looked[];
 }
 
@@ -69,7 +68,7 @@ export function limitOfProof(
   return { maxHostile, unless: `, unless at least ${maxHostile + 1} other nodes collude` };
 }
 
-/** What the messages prove against a node. Never throws for what they are. */
+/** Decides what the messages prove against a node. Invalid messages prove nothing, and cause no exception. */
 export function weigh(cluster: Cluster, node: string, messages: readonly SignedMessage[]): Weighed {
   let exhibits: Exhibits | undefined;
   try {
@@ -96,7 +95,7 @@ export function weigh(cluster: Cluster, node: string, messages: readonly SignedM
   }
 }
 
-/** A node numbers its messages 1, 2, 3 …, each naming the one before: signed, so it convicts itself. */
+/** A node numbers, links and signs its messages, so they alone prove a fork or a broken link. */
 export function chainVerdict(links: readonly NodeLink[], node: string): Conviction | undefined {
   const byNumber = new Map<number, NodeLink>();
   for (const link of links) {
@@ -151,7 +150,7 @@ function shareVerdict(cluster: Cluster, exhibits: Exhibits, node: string): Convi
   return arithmeticVerdict(answers, own, node, key);
 }
 
-/** By what the nodes told each other before they signed: shares that go with it were judged each by itself. */
+/** Checks the round messages in the answers. The caller has already checked each share against them. */
 function wordsVerdict(
   cluster: Cluster,
   answers: readonly BoundAnswer[],
@@ -176,7 +175,7 @@ function wordsVerdict(
   return undefined;
 }
 
-/** What an answer shows by itself, without the proofs' arithmetic. */
+/** Finds faults that show in a single answer, without verifying share proofs. */
 function plainVerdict(
   { body, request, hash }: BoundAnswer,
   node: string,
@@ -237,7 +236,7 @@ function arithmeticVerdict(
     }
     if (suspects.includes(party)) off ??= index;
   }
-  // Proofs cost forty times as much: only where they decide.
+  // A proof costs forty times as much to verify, so verify only those that decide the outcome.
   const proven = own.find(({ body: { proofs } }) => proofs !== undefined);
   if (proven !== undefined) {
     const answer = provenOf(proven);
@@ -252,7 +251,7 @@ function arithmeticVerdict(
     }
     return undefined;
   }
-  // An honest node's share can be off, too, where somebody knew the primes: its own proof would have held.
+  // An attacker who knows the primes can make an honest share look wrong, but not if others have valid proofs.
   if (off === undefined || key.provesByOthers === false) return undefined;
   const others = provenOthers(answers, party, { ...base, answers: [] }, off);
   if (others.length < key.threshold) return undefined;
@@ -266,7 +265,7 @@ function arithmeticVerdict(
   };
 }
 
-/** Threshold many other parties whose shares of an input are proven right. */
+/** Up to k other parties whose shares for an input have valid proofs. */
 function provenOthers(
   answers: readonly BoundAnswer[],
   party: number,

@@ -1,6 +1,6 @@
 /**
- * @module The messages of a proof against a node, each verified to be its sender's and in its place: what they
- * say of links, requests, answers and the key.
+ * @module Verifies and indexes the messages in the evidence against a node: chain links, requests, answers and
+ * the key.
  */
 import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
@@ -45,7 +45,7 @@ export interface NodeLink {
   readonly prev: string;
 }
 
-/** Everything that the messages say, each verified to be its sender's. */
+/** The contents of the evidence. Each message's sender is verified. */
 export class Exhibits {
   readonly links: NodeLink[] = [];
   readonly looked: Looked[] = [];
@@ -53,7 +53,7 @@ export class Exhibits {
   readonly #requests = new Map<string, SignRequest>();
   readonly #shares: { hash: string; body: ShareMessage }[] = [];
 
-  /** @throws HsmError for a message that is not its sender's, or out of place */
+  /** @throws HsmError for a message with a wrong sender, or one that is out of order */
   constructor(cluster: Cluster, node: string, messages: readonly SignedMessage[]) {
     this.#lives = new KeyLives(cluster);
     for (const [index, message] of messages.entries()) this.#take(cluster, node, message, index);
@@ -73,8 +73,8 @@ export class Exhibits {
   }
 
   /**
-   * A later dealing's record says all that its shares are judged by, and the node has accepted it: here it stands for the
-   * key, as a first one does.
+   * Treats a later dealing as the key's first one. Its record has all values needed to verify its shares, and
+   * the node has accepted it.
    */
   #takeKey(message: SignedMessage, index: number): void {
     const event = readKeyEvent(message);
@@ -89,7 +89,7 @@ export class Exhibits {
     }
   }
 
-  /** The key that the shares are of, as the node accepted it. @throws HsmError without that */
+  /** The key as the node accepted it. @throws HsmError if the evidence lacks the acceptance */
   key(node: string): { record: KeyRecord; key: ThresholdKey } {
     const [record] = this.#lives.all();
     const party = record === undefined ? 0 : record.dealing.parties.indexOf(node) + 1;

@@ -1,7 +1,7 @@
 /**
- * @module What THSM_AUDIT says of the nodes: each client's newest word on each node, and each operator's. An
- * operator's settles what stands before it in the stream and is dated before it: whoever keeps the streams may store
- * an old one again. Nobody is believed: a culprit is who is proven one.
+ * @module Tracks each client's newest report on each node in THSM_AUDIT, and operators' clearances. A
+ * clearance cancels only reports that are both stored and dated before it, because a NATS administrator can
+ * store an old one again. A node counts as a culprit only if the evidence proves it.
  */
 import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
@@ -13,7 +13,7 @@ import type { StreamReader } from "../streams/read.js";
 import { formatSubject, streamNames } from "../streams/subjects.js";
 import { weigh } from "./evidence.js";
 
-/** What holds against a node. */
+/** A report against a node that is neither withdrawn nor cleared. */
 export interface StandingBlame {
   readonly node: string;
   readonly verdict: Exclude<BlameVerdict, "withdrawn">;
@@ -24,7 +24,10 @@ export interface StandingBlame {
   readonly seq: number;
 }
 
-/** How long evidence of one who has shown some is left alone; doubles each time that it proves nothing. */
+/**
+ * After checking a client's evidence, wait this long before checking more. It doubles whenever evidence proves
+ * nothing.
+ */
 const firstRestMs = 60_000;
 const mostRestMs = 3_600_000;
 
@@ -33,11 +36,11 @@ type Withdrawn = Omit<StandingBlame, "verdict"> & { readonly verdict: "withdrawn
 export class Ledger {
   readonly #cluster: Cluster;
   readonly #now: () => number;
-  /** By `client node`: proofs cost time on the thread that signs, and nobody may take all of it. */
+  /** By `client node`. Evidence is checked on the signing thread, so a client must not be able to occupy it. */
   readonly #rests = new Map<string, { ms: number; untilMs: number }>();
   /** By `client node`. */
   readonly #blames = new Map<string, StandingBlame | Withdrawn>();
-  /** Node → words of operators, without those that another one is behind and dated after. */
+  /** Node → its clearances, except those superseded by one that is both stored and dated later. */
   readonly #cleared = new Map<string, { readonly seq: number; readonly ms: number }[]>();
 
   constructor(cluster: Cluster, now: () => number = Date.now) {
@@ -46,8 +49,8 @@ export class Ledger {
   }
 
   /**
-   * Takes a message of a `blame` or `clear` subject; returns its node. What is ours is taken at once.
-   * @throws HsmError for a message that is not its sender's, or malformed
+   * Applies a message of a `blame` or `clear` subject, and returns its node. `isOurs` skips the cooldown.
+   * @throws HsmError for a malformed message or a wrong sender
    */
   apply(message: StoredMessage, isOurs = false): string | undefined {
     const body = readAuditEvent(message);
@@ -59,7 +62,7 @@ export class Ledger {
       if (known !== undefined && (known.seq >= seq || dateOf(body) < dateOf(known.body))) {
         return undefined;
       }
-      // It is read again later.
+      // A later read picks the message up again.
       if (body.messages !== undefined && !isOurs && this.#isResting(name)) return undefined;
       this.#blames.set(name, { node: body.node, ...this.#judge(name, body), body, seq });
       return body.node;
@@ -76,7 +79,7 @@ export class Ledger {
     return undefined;
   }
 
-  /** What holds against the node, what is proven first. */
+  /** The open reports against the node, proven ones first. */
   of(node: string): StandingBlame[] {
     const cleared = this.#cleared.get(node) ?? [];
     return [...this.#blames.values()]
@@ -105,7 +108,7 @@ export class Ledger {
   }
 }
 
-/** What the event carries, without what is no message. */
+/** The event's evidence, without malformed messages. */
 export function messagesOf({ messages = [] }: Misbehaviour): SignedMessage[] {
   return messages.flatMap((one) => {
     try {
@@ -121,7 +124,7 @@ function dateOf({ time }: { readonly time: string }): number {
   return Date.parse(time);
 }
 
-/** Where everybody has a word on each node. */
+/** All `blame` and `clear` subjects of the cluster. */
 export function ledgerSubjects(cluster: Cluster): string[] {
   const of = (role: string): string[] =>
     cluster.members.filter((one) => one.role === role).map(({ name }) => name);
@@ -131,7 +134,10 @@ export function ledgerSubjects(cluster: Cluster): string[] {
   ]);
 }
 
-/** The newest word on each subject: a direct get each, side by side. Returns the subjects of messages that are nobody's word. */
+/**
+ * Reads the newest message of each subject by parallel direct gets. Returns the subjects whose message is
+ * invalid.
+ */
 export async function readLedger(
   ledger: Ledger,
   subjects: readonly string[],

@@ -1,13 +1,13 @@
-/** @module Whom a result names: its client's own word, which is believed as far as the record proves it. */
+/** @module Formats the nodes that a result blames. These are the client's claims, and need separate proof. */
 
-/** Of nodes: those that the client has proven guilty, those that it suspects, and hashes of the messages that show it. */
+/** The nodes that the client reports as culprits or suspects, and the hashes of the evidence. */
 export interface Named {
   readonly culprits?: readonly string[];
   readonly suspects?: readonly string[];
   readonly evidence?: readonly string[];
 }
 
-/** To be put behind what a result says of its signatures; empty when it names nobody. */
+/** A suffix for the description of a result. Empty if it blames no node. */
 export function namedText({ culprits = [], suspects = [] }: Named): string {
   const lists = [
     ...(culprits.length === 0 ? [] : [`CULPRIT ${culprits.join(",")}`]),

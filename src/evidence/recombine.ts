@@ -1,6 +1,6 @@
 /**
- * @module The arithmetic of an audit: recorded shares, made into signatures again. Plain values in and out, so
- * that it can run on any thread. It is nearly all of an audit's cost.
+ * @module Recombines recorded shares into signatures, which is nearly all of an audit's cost. Inputs and
+ * outputs are plain values, so that it can run on any thread.
  */
 import { HsmError } from "../errors.js";
 import { toBase64url } from "../util/encoding.js";
@@ -9,23 +9,23 @@ import type { PartyShare } from "../scheme/index.js";
 import { recordedQuorums } from "./recorded-quorum.js";
 import { bytesOf, setsOf, type PartyShares, type SigningJob } from "./signing-job.js";
 
-/** What came out. Lists are party indices without repeats. */
+/** The outcome for one signing. `culprits`, `suspects` and `wrongProofs` list distinct party indices. */
 export interface Verdict {
-  /** Why no encoded message can be made of the request; the rest is then empty. */
+  /** Why the request's inputs cannot be encoded. If set, the other fields are empty. */
   readonly unencodable?: string;
-  /** Signatures that verify under the public key: recorded ones, or recombined where none are. */
+  /** The number of valid signatures: recorded ones, or recombined ones if there is no result. */
   readonly valid: number;
-  /** Signatures that were made again from the shares. */
+  /** The number of signatures recombined from the shares. */
   readonly recombined: number;
-  /** Those of them that no result has, base64url. */
+  /** Recombined signatures of a request without a result, base64url. */
   readonly unrecorded: readonly string[];
-  /** Further signatures that no result has: with an elliptic key, each complete attempt makes its own. */
+  /** Further unrecorded signatures: with an elliptic-curve key, each complete attempt produces a different one. */
   readonly surplus: readonly string[];
   /** Recorded signatures that do not verify: input numbers from 1. */
   readonly wrongSignatures: readonly number[];
-  /** Inputs whose recorded signature is not what the recorded quorum's shares make. */
+  /** Inputs whose recorded signature differs from the one that the recorded quorum's shares produce. */
   readonly otherQuorum: readonly number[];
-  /** Inputs with k shares that should go together, of which no k make a signature. Another attempt may have signed them. */
+  /** Inputs with at least k compatible shares, of which no k combine. Another attempt may have signed them. */
   readonly inconsistent: readonly number[];
   /** Request hashes of the attempts with such shares, for keys whose attempts do not mix. */
   readonly spoiled: readonly string[];
@@ -40,7 +40,10 @@ export function judge(job: SigningJob): Verdict {
   return verdict;
 }
 
-/** `judge` for several signings: what is in order is cheaper together, what is not changes no other's verdict. */
+/**
+ * `judge` for several signings. Valid ones are cheaper in a batch, and an invalid one affects no other
+ * verdict.
+ */
 export function judgeAll(jobs: readonly SigningJob[]): Verdict[] {
   const messages = jobs.map((job) => unlessRefused(() => encodedInputs(job.terms, job.key)));
   const inOrder = recordedQuorums(jobs, messages);
@@ -119,7 +122,7 @@ function judgeInput(job: SigningJob, index: number, encoded: Uint8Array, tally: 
   let isUndecided = false;
   const judgements = setsOf(job).flatMap((answers) => {
     const shares = sharesOf(job, answers, index, encoded, tally);
-    // The recorded quorum comes first, and is the one that is tried first.
+    // Put the recorded quorum first, so that it is tried first.
     const inOrder = shares.toSorted(
       (one, other) => Number(wanted.includes(other.index)) - Number(wanted.includes(one.index)),
     );
@@ -170,7 +173,7 @@ function sharesOf(
       share = key.parseShare(party, bytes ?? new Uint8Array(), attempt);
     } catch (error) {
       if (!(error instanceof HsmError)) throw error;
-      // Of some messages there are no right shares: then nobody is to blame.
+      // Some messages have no valid shares at all, and then no node is to blame.
       key.requireSignable(encoded);
       tally.culprits.add(party);
       return [];

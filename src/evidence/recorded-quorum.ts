@@ -1,12 +1,12 @@
 /**
- * @module The usual case, at the least price: the answers are the recorded quorum's, without proofs, and make the
- * recorded signatures. Then all is right, and there is nobody to judge.
+ * @module The fast path of an audit: the answers are exactly the recorded quorum's, have no proofs, and
+ * combine to the recorded signatures.
  */
 import { HsmError } from "../errors.js";
 import type { PartyShare, ThresholdKey } from "../scheme/index.js";
 import { bytesOf, setsOf, type SigningJob } from "./signing-job.js";
 
-/** An input whose recorded signature its quorum's shares should make. */
+/** An input whose quorum's shares should combine to the recorded signature. */
 interface Candidate {
   readonly at: number;
   readonly index: number;
@@ -16,8 +16,8 @@ interface Candidate {
 }
 
 /**
- * The inputs of each job that are the usual case. All inputs of a key are combined together, because that
- * shares an inversion. `messages`: what is signed, where there is something.
+ * For each job, the inputs that pass the fast path. All inputs of a key are combined together to share one
+ * modular inversion. `messages` has each job's encoded inputs, or its encoding error.
  */
 export function recordedQuorums(
   jobs: readonly SigningJob[],
@@ -73,7 +73,7 @@ function sharesOf({ key, answers }: SigningJob, index: number): PartyShare[] | u
   }
 }
 
-/** Nothing when one of the messages is out of the modulus' range: then each is looked at by itself. */
+/** Returns nothing if a message is out of range for the modulus. Each input then takes the slow path. */
 function combined(
   key: ThresholdKey,
   candidates: readonly Candidate[],

@@ -1,7 +1,7 @@
 /**
- * @module What nodes told each other before they signed together, as their answers show it. An answer carries the words
- * that it rests on, and who signed them. So nobody can tell two nodes different things unseen, nor say that he was told
- * what he was not.
+ * @module Checks the round messages that nodes exchanged before signing. An answer carries the round messages
+ * that it is based on, with their senders' signatures. This exposes equivocation and fabricated round
+ * messages.
  */
 import { HsmError } from "../errors.js";
 import { toBase64url } from "../util/encoding.js";
@@ -10,11 +10,11 @@ import type { ThresholdKey } from "../scheme/index.js";
 import { bootOf } from "../streams/rounds.js";
 import { bytesOf, type PartyShares } from "./signing-job.js";
 
-/** An answer to a request for which nodes spoke to each other. */
+/** An answer to a request that needed a round between the nodes. */
 export interface WordedAnswer extends PartyShares {
   /** Hash of the answer's message. */
   readonly hash: string;
-  /** One of each party that was asked, ascending. */
+  /** One receipt for each party that was asked, in ascending party order. */
   readonly heard?: readonly string[] | undefined;
 }
 
@@ -22,7 +22,7 @@ export interface WordsVerdict {
   readonly party: number;
   readonly node: string;
   readonly guilt: "false-words" | "two-words";
-  /** If not, the node was perhaps started anew in between, and does not know what it had said. */
+  /** False if a restart can explain it: the node may have forgotten its first round message. */
   readonly isProven: boolean;
   readonly text: string;
   /** Hashes of the answers that show it. */
@@ -35,7 +35,10 @@ interface Saying {
   readonly shown: string;
 }
 
-/** Whom the answers to one request convict by the words that they carry. `nodes`: party i's is the i-th. */
+/**
+ * Finds misbehaviour in the round messages of the answers to one request. `nodes` lists the nodes in party
+ * order.
+ */
 export function judgeWords(
   cluster: Cluster,
   key: ThresholdKey,
@@ -70,7 +73,7 @@ export function judgeWords(
   return verdicts;
 }
 
-/** Two different things that one party has said, of one process if there are such. */
+/** Finds two conflicting round messages of one party, preferring two from the same process. */
 function contradiction(
   sayings: readonly Saying[],
 ): Omit<WordsVerdict, "party" | "node"> | undefined {
@@ -91,7 +94,7 @@ function contradiction(
   };
 }
 
-/** For each party asked its words, one an input. Undefined when there is something else in the place of a share. */
+/** Each asked party's round messages, one per input. Undefined if a share is malformed. */
 function wordsIn(
   key: ThresholdKey,
   { party, shares, attempt }: PartyShares,

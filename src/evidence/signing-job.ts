@@ -1,7 +1,4 @@
-/**
- * @module What an audit computes of one signing: the request's terms, the shares, the recorded result. Plain
- * values, so that they can go to any thread.
- */
+/** @module The input for verifying one signing: the request's terms, the shares and the recorded result. */
 import { HsmError } from "../errors.js";
 import { fromBase64url } from "../util/encoding.js";
 import type { Terms } from "../keys/inputs.js";
@@ -10,20 +7,20 @@ import type { SignRequest } from "../streams/requests.js";
 
 export interface PartyShares {
   readonly party: number;
-  /** One an input, base64url. */
+  /** One per input, base64url. */
   readonly shares: readonly string[];
   readonly proofs?: readonly string[];
-  /** Which request they answer. */
+  /** The request that these shares answer. */
   readonly attempt: Attempt;
 }
 
 export interface SigningJob {
   readonly key: ThresholdKey;
   readonly terms: Terms;
-  /** One of each party. */
+  /** One per party, or one per party and attempt if the key's attempts do not mix. */
   readonly answers: readonly PartyShares[];
   readonly result?: { readonly quorum: readonly number[]; readonly signatures: readonly string[] };
-  /** Without it only the recorded signatures are verified. */
+  /** If false, only the recorded signatures are verified. */
   readonly recombine: boolean;
 }
 
@@ -55,7 +52,7 @@ export function jobOfInput(job: SigningJob, index: number): SigningJob {
   };
 }
 
-/** The answers whose shares may go together: all, or those to one attempt. */
+/** Groups the answers whose shares can be combined: all together, or by attempt. */
 export function setsOf({ key, answers }: SigningJob): (readonly PartyShares[])[] {
   if (key.mixesAttempts) return [answers];
   const sets = new Map<string, PartyShares[]>();
@@ -66,7 +63,7 @@ export function setsOf({ key, answers }: SigningJob): (readonly PartyShares[])[]
   return [...sets.values()];
 }
 
-/** Undefined for a text that nobody writes; the empty text is no bytes. */
+/** Undefined for text that is not canonical base64url. Empty text gives zero bytes. */
 export function bytesOf(text: string): Uint8Array | undefined {
   try {
     return fromBase64url(text, "number");

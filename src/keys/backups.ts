@@ -1,4 +1,4 @@
-/** @module The rules of a key's backups: who may say that there is one, and who can open it. Everybody applies them. */
+/** @module The rules for a key's backups: which client may record one, and which custodians can open it. */
 import { keysOf, type Custodian } from "../identity/custodian.js";
 import type { KeyBackedUp } from "../streams/backups.js";
 import type { RedealWished } from "../streams/redeals.js";
@@ -6,7 +6,7 @@ import { wasActivated, type DealingRecord } from "./dealing.js";
 import type { KeyRecord, RedealRecord } from "./key-life.js";
 import { baseless, conflict, stranger, type KeyRefusal } from "./refusal.js";
 
-/** People who can open a key together: any `opening` of them. */
+/** A custodian set: any `opening` of these custodians can open the backup together. */
 export interface Guard {
   readonly custodians: readonly Custodian[];
   readonly opening: number;
@@ -15,12 +15,12 @@ export interface Guard {
 export interface BackupRecord extends Guard {
   /** SHA-256 of the file. */
   readonly hash: string;
-  /** During which it was made, by the hash of its proposal. */
+  /** The proposal hash of the dealing during which the backup was created. */
   readonly dealing: string;
   readonly time: string;
 }
 
-/** Who shall be able to open the key, by a wish or a backup's event; undefined for a wish without custodians. */
+/** The custodian set of a redeal request or a backup event. Undefined for a request without custodians. */
 export function guardOf(
   named: Partial<Pick<RedealWished, "custodians" | "custodianKeys" | "opening">>,
 ): Guard | undefined {
@@ -36,7 +36,7 @@ export function guardOf(
   };
 }
 
-/** The other way. */
+/** The inverse of `guardOf`. */
 export function guardFields({
   custodians,
   opening,
@@ -48,12 +48,12 @@ export function guardFields({
   };
 }
 
-/** What is wrong with a choice of custodians. */
+/** Why the custodian set is invalid, or undefined if it is valid. */
 export function guardFault({ custodians, opening }: Guard): string | undefined {
   if (custodians.some(({ name, key }) => name === "" || key === "")) {
     return "each custodian needs a name and a key";
   }
-  // He would count as two, or open the other's part.
+  // A custodian with a duplicate key would count twice, or could open another custodian's part.
   const keys = custodians.flatMap(keysOf);
   if (new Set(keys).size < keys.length) return "two custodians have the same key";
   return opening > custodians.length
@@ -76,7 +76,7 @@ export function recordBackup(before: KeyRecord, event: KeyBackedUp): KeyRecord |
   if (known !== undefined) {
     return known.hash === event.backup ? before : conflict("this dealing has another backup");
   }
-  // One of a dealing that was given up meanwhile may exist, and opens the key all the same.
+  // A backup of an abandoned dealing is still recorded, because its file may exist and opens the key.
   if (wasActivated(dealing.state)) {
     return conflict("a backup must be recorded before its dealing is activated");
   }
@@ -88,7 +88,7 @@ export function recordBackup(before: KeyRecord, event: KeyBackedUp): KeyRecord |
   return { ...before, backups: [...backups, { ...guard, hash, dealing: dealing.hash, time }] };
 }
 
-/** Whom the holders have given the key to: it is not enough that somebody wished it. */
+/** The custodian set that the holders approved and released their shares for. A request alone is not enough. */
 function approvedIn(redeal: RedealRecord | undefined): Guard | undefined {
   if (redeal?.wish.type !== "redeal-wished" || redeal.approved.size < redeal.needed)
     return undefined;
@@ -96,17 +96,18 @@ function approvedIn(redeal: RedealRecord | undefined): Guard | undefined {
 }
 
 /**
- * The backup that the key has now: the newest one whose dealing became active, for then its file was written. Undefined
- * for a key that nobody but its nodes can bring back.
+ * The newest backup whose dealing was activated, which implies that its file was written. Undefined if the key
+ * has no such backup.
  */
 export function presentBackup(record: KeyRecord): BackupRecord | undefined {
   return record.backups.findLast((one) => isFinished(record, one));
 }
 
 /**
- * The record by which a backup file is restored, out of those that list its hash, the newest first. A key that was restored as
- * a new one lists its source. A failed attempt at that also does, and any client can copy the hash into a record of its own.
- * Neither may hide the file's own key, or make the file count as unused.
+ * Chooses the record from which a backup file is restored. `records` are those that list the file's hash,
+ * newest first. There can be several: a key restored under a new id lists its source, so does a failed attempt
+ * at that, and any client can copy the hash into its own record. Neither of the last two may hide the file's
+ * own key or make the file count as unused.
  */
 export function recordOfBackup(
   records: readonly KeyRecord[],

@@ -1,6 +1,6 @@
 /**
- * @module One sharing of a key among its parties, and what they may say of it. A key's first dealing and the later ones
- * live by the same rules; only the names of the events differ.
+ * @module One sharing of a key among its parties, and the rules for the parties' events on it. The first
+ * dealing and later ones follow the same rules, with different event names.
  */
 import type { Proposal, ReadyEvent } from "../streams/key-event.js";
 import type { KeyEvent, KeyProposed } from "../streams/keys.js";
@@ -8,7 +8,7 @@ import type { KeyRedealt } from "../streams/redeals.js";
 import type { KeyRefreshed, RefreshedRejected } from "../streams/refreshes.js";
 import { conflict, stranger, type KeyRefusal } from "./refusal.js";
 
-/** `retired`: a later one is in its place, and its holders erase their shares. */
+/** `retired`: a later dealing has replaced it, and its holders erase their shares. */
 export type DealingState = "proposed" | "active" | "retired" | "abandoned";
 
 /** Whether a dealing signs now or has signed. `undefined` stands for a dealing that is not recorded. */
@@ -17,22 +17,22 @@ export function wasActivated(state: DealingState | undefined): boolean {
 }
 
 /**
- * One sharing of a key among its parties. A key may be dealt anew, to others even, and stays the key that it is; its
- * shares, and all that is checked by them, are of one dealing.
+ * One sharing of a key among its parties. A redeal keeps the key, even if the parties change. Shares and their
+ * verification values belong to one dealing.
  */
 export interface DealingRecord {
-  /** Hash of the message that proposed it: stands for the dealing in every later event, and names what is kept of it. */
+  /** Hash of the proposal message. It identifies the dealing in later events and in storage. */
   readonly hash: string;
-  /** How it came to be: by a dealer of a new key, by one who had k shares, or by its holders themselves. */
+  /** The origin: key generation, a redeal from k shares, or a refresh by the holders. */
   readonly kind: Dealing["type"];
-  /** 0, 1, 2 …; no two dealings of a key have the same, not even one that was given up. */
+  /** 0, 1, 2 …; unique among a key's dealings, including abandoned ones. */
   readonly epoch: number;
-  /** Hash of the dealing that it was made from. Undefined for a key's first dealing. */
+  /** Hash of the dealing that this one derives from. Undefined for a key's first dealing. */
   readonly base: string | undefined;
-  /** It was made from a backup, without the approval of the holders of `base`. */
+  /** It was restored from a backup, without the approval of the holders of `base`. */
   readonly isRestored: boolean;
   readonly state: DealingState;
-  /** What kind of dealing has taken its place, once it is retired. */
+  /** The kind of dealing that replaced it, once it is retired. */
   readonly retiredBy?: DealingRecord["kind"];
   readonly proposal: Proposal;
   readonly threshold: number;
@@ -41,22 +41,22 @@ export interface DealingRecord {
   /** Each party's newest `ready`. */
   readonly ready: ReadonlyMap<number, ReadyEvent>;
   readonly accepted: ReadonlySet<number>;
-  /** Party → why it does not take part, for good. */
+  /** Party → the reason for its rejection, which is final. */
   readonly rejected: ReadonlyMap<number, string>;
-  /** Parties that keep to the key's zone, if it has one. */
+  /** Parties that enforce the key's zone restriction, if it has one. */
   readonly knowZone: ReadonlySet<number>;
-  /** Of shares that are refreshed: party → what it says of the dealers' pieces. */
+  /** For a refresh: party → its complaint about the dealers' sub-shares. */
   readonly complaints: ReadonlyMap<number, Complaint>;
-  /** Parties that sign since it became active, ascending. */
+  /** Parties that hold a share of the activated dealing, ascending. */
   readonly holders: readonly number[];
-  /** Parties that know it to be active, and have read their shares back from their disks. */
+  /** Parties that have seen the activation and read their shares back from disk. */
   readonly confirmed: ReadonlySet<number>;
   readonly erased: ReadonlySet<number>;
-  /** Nodes that an approved re-deal has declared lost: nobody waits for what they erase. */
+  /** Nodes that an approved redeal has declared lost. Their erasure is not awaited. */
   readonly lost: readonly string[];
 }
 
-/** Dealers whose pieces did not come to a party, or were wrong, as it says. */
+/** The dealers whose sub-shares a party reports as missing or invalid. */
 export interface Complaint {
   readonly missing: readonly number[];
   readonly wrong: readonly number[];
@@ -66,12 +66,13 @@ function complaintOf({ missing = [], wrong = [] }: RefreshedRejected): Complaint
   return { missing, wrong };
 }
 
-/** What begins a dealing: its public record. */
+/** The event that starts a dealing and carries its public record. */
 export type Dealing = KeyProposed | KeyRedealt | KeyRefreshed;
 
 /**
- * How a request names the dealing whose shares it asks for, beside the epoch. A client that has not dealt a key, and a
- * broker, could have a node accept two dealings under one number: what it signed with one would look wrong beside the other.
+ * The dealing hash that a request must name beside the epoch; only refreshed dealings need one. A client other
+ * than the dealer, colluding with NATS, could make a node accept two dealings with one epoch. The node's
+ * shares from one would then look invalid under the other.
  */
 export function requestedDealing({
   proposal,
@@ -86,7 +87,7 @@ export function isDealing(event: { readonly type: string }): event is Dealing {
 
 export type PartyKeyEvent = Extract<KeyEvent, { party: number }>;
 
-/** What a party says, whichever dealing it speaks of. */
+/** The type of a party's event, independent of the kind of dealing. */
 export type Word = "ready" | "accepted" | "rejected" | "zone-known" | "confirmed" | "erased";
 
 const words = {
@@ -139,7 +140,7 @@ export function newDealing(
   };
 }
 
-/** The dealing after a party's event; the same object when that is legal but says nothing new. */
+/** The dealing after a party's event. Returns the same object if the event is legal but changes nothing. */
 export function afterParty(
   dealing: DealingRecord,
   key: { readonly isDestroyed: boolean; readonly wasDestroyed: boolean },
@@ -151,7 +152,7 @@ export function afterParty(
   if (parties[party - 1] !== node) return stranger(`${node} is not party ${party} of this key`);
   const word = wordOf(event);
   if (word === "erased") {
-    // It was shown that the dealing had failed, whatever is on record: no activation can count on it.
+    // The node saw the dealing fail, whatever the log says now, so no activation may count on it.
     const hasGivenUp = epoch > 0 && !confirmed.has(party);
     // A receipt may also arrive after the key was revived.
     const isLive = !isOver && !key.isDestroyed;
@@ -164,7 +165,7 @@ export function afterParty(
         erased: new Set([...erased, party]),
       };
     }
-    // A party that has withdrawn in time erases, whatever becomes of the key.
+    // A party that has withdrawn in time may erase its share in any state of the key.
     if (erased.has(party)) return dealing;
     if (isLive && !rejected.has(party)) return conflict(`the key is ${state}`);
     return { ...dealing, erased: new Set([...erased, party]) };
@@ -183,7 +184,7 @@ export function afterParty(
       ? dealing
       : { ...dealing, confirmed: new Set([...confirmed, party]) };
   }
-  // So is a holder's withdrawal after the activation.
+  // A holder's withdrawal after the activation is also just a late event.
   if (holders.includes(party)) return dealing;
   if ("sealingKey" in event) {
     return state === "active"
@@ -203,7 +204,8 @@ export function afterParty(
   return {
     ...dealing,
     accepted: new Set([...accepted, party]),
-    // With a minimum below the number of parties, some are late: they hold a share and may sign.
+    // If the minimum is below the number of parties, a party may accept late. It then holds a share and may
+    // sign.
     holders: state === "active" ? ascending([...holders, party]) : holders,
   };
 }
@@ -212,7 +214,7 @@ function without(parties: ReadonlySet<number>, party: number): Set<number> {
   return new Set([...parties].filter((one) => one !== party));
 }
 
-/** The nodes that may still have a share, or a part in one that is dealt. */
+/** The nodes that may still store a share of this dealing, whether it is active or not. */
 export function nodesWithShare(dealing: DealingRecord): string[] {
   const { parties, accepted, holders, erased, lost } = dealing;
   return parties.filter((node, index) => {
@@ -222,7 +224,7 @@ export function nodesWithShare(dealing: DealingRecord): string[] {
   });
 }
 
-/** Those for whom all wait before older shares are erased: they have not said that theirs of this dealing are on disk. */
+/** The nodes that have not confirmed that their shares are on disk. Older shares are kept until all have. */
 export function unconfirmedNodes({ epoch, parties, confirmed }: DealingRecord): string[] {
   return epoch === 0 ? [] : parties.filter((_, i) => !confirmed.has(i + 1));
 }

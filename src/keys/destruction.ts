@@ -11,7 +11,7 @@ import type { KeyRecord } from "./key-life.js";
 import { fallBack } from "./redeal-life.js";
 import { baseless, conflict, stranger, type KeyRefusal } from "./refusal.js";
 
-/** A node reports that it keeps shares for which it has a cause of erasure. */
+/** A node's report that it still keeps shares which it has a reason to erase. */
 export interface Retention {
   readonly node: string;
   /** Hash of a `destroyed` event, or of the dealing that was replaced. */
@@ -32,7 +32,7 @@ export function destroy(
   const { state, others, redeals, refreshes, lastDecision } = before;
   if (state === "destroyed") return before;
   if (state !== "active") return conflict(`the key is ${state}`);
-  // Its sender had not seen a later decision, such as `kept`. That is a race and no offence.
+  // The sender had not seen a later decision, such as `kept`. That is a race, not misbehaviour.
   const isStale = (decisionBefore(event) ?? lastDecision) !== lastDecision;
   if (isStale || mistakesForSessionKey(before, event))
     return { ...before, destroyer: event.client };
@@ -115,7 +115,7 @@ export function retentionOf(record: KeyRecord, node: string, id: string): Retent
   return record.retentions.find((one) => one.node === node && one.id === id);
 }
 
-/** Of two times in RFC 3339. */
+/** The later of two RFC 3339 times. */
 export function later(one: string | undefined, other: string): string {
   return one !== undefined && Date.parse(one) > Date.parse(other) ? one : other;
 }

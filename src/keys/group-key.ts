@@ -1,4 +1,4 @@
-/** @module The checked public numbers of a recorded key: what nodes sign with, and clients and auditors verify by. */
+/** @module The validated public values of a recorded key, which nodes use to sign and others use to verify. */
 import { HsmError } from "../errors.js";
 import { fromBase64url, toBase64url } from "../util/encoding.js";
 import {
@@ -13,12 +13,12 @@ import type { Proposal } from "../streams/key-event.js";
 import type { KeyRefreshed } from "../streams/refreshes.js";
 import type { PublicNumbers, RsaNumbers } from "./public-key.js";
 
-/** Whether this version can do more with a key than follow its life. */
+/** Whether this version implements the key's scheme. If not, it can only track the key's life cycle. */
 export function isKnownScheme(proposal: Proposal): boolean {
   return schemeOf(proposal) !== undefined;
 }
 
-/** Whether the key was made elsewhere, and others may know it. RSA keys have a scheme of their own then. */
+/** Whether the key was imported, so that others may know it. Imported RSA keys have their own scheme. */
 export function isFromElsewhere({ algorithm, scheme, imported }: Proposal): boolean {
   if (imported === true) return true;
   return algorithm === shoupIntegers.algorithm && scheme === shoupIntegers.scheme;
@@ -32,7 +32,7 @@ export function hasNewSize(proposal: Proposal): boolean {
   return !isWholeBytes || !(isFromElsewhere(proposal) || modulusSizes.includes(8 * modulus.length));
 }
 
-/** How many nodes may be stolen, and the key stays secret. None for all that this version knows of a later scheme. */
+/** How many compromised nodes the key tolerates. 0 for a scheme that this version does not know. */
 export function mayBeStolen(
   proposal: Pick<Proposal, "algorithm" | "scheme" | "threshold">,
 ): number {
@@ -42,9 +42,10 @@ export function mayBeStolen(
 }
 
 /**
- * Keep the result: it costs as much as some signatures, and what is computed for a dealing is found by this object.
- * @throws HsmError `ERR_UNSUPPORTED_MECHANISM` for a key of a later version's scheme, `ERR_INVALID_MESSAGE` when its
- * numbers are those of no dealing
+ * Cache the result: it costs as much as several signatures, and per-dealing precomputation is keyed by this
+ * object.
+ * @throws HsmError `ERR_UNSUPPORTED_MECHANISM` for an unknown scheme, `ERR_INVALID_MESSAGE` if the public
+ * values are not those of a valid dealing
  */
 export function thresholdKeyOf(proposal: Proposal): ThresholdKey {
   const { algorithm, scheme, threshold, parties } = proposal;
@@ -59,8 +60,8 @@ export function thresholdKeyOf(proposal: Proposal): ThresholdKey {
 }
 
 /**
- * The public key of an elliptic key, as its standard writes it; undefined for an RSA key, and for one that this version
- * knows nothing of.
+ * An elliptic-curve public key in its standard encoding. Undefined for RSA, an unknown scheme or invalid
+ * values.
  */
 export function pointOf(
   proposal: Proposal,
@@ -75,10 +76,7 @@ export function pointOf(
   }
 }
 
-/**
- * The public key as a DNSKEY record has it, base64url; of an RSA key the modulus alone. Undefined for a key that this
- * version knows nothing of.
- */
+/** The public key as in a DNSKEY record, base64url; for RSA, only the modulus. Undefined for an unknown scheme. */
 export function dnskeyNameOf(proposal: Proposal): string | undefined {
   const { algorithm, modulus } = proposal;
   if (algorithm === "rsa") return modulus;
@@ -96,7 +94,7 @@ function numberIn(
   return proposal[field];
 }
 
-/** What signatures of a dealt key are verified by, whatever its scheme. */
+/** The public key that verifies a dealt key's signatures, for any scheme. */
 export function publicNumbersOf({ point, record: { numbers } }: ThresholdKey): PublicNumbers {
   if (point !== undefined) return { point };
   const { modulus, publicExponent } = numbers;
@@ -109,7 +107,7 @@ export function publicNumbersOf({ point, record: { numbers } }: ThresholdKey): P
   );
 }
 
-/** The other way: a dealt key's numbers as its proposal has them. */
+/** Encodes a dealt key's public values as proposal fields: the inverse of `thresholdKeyOf`. */
 export function proposedNumbers({ numbers }: PublicRecord): Readonly<Record<string, unknown>> {
   return Object.fromEntries(
     Object.entries(numbers).map(([field, value]) => [
@@ -119,7 +117,7 @@ export function proposedNumbers({ numbers }: PublicRecord): Readonly<Record<stri
   );
 }
 
-/** Whether the proposal has the numbers of this record, and no others. */
+/** Whether the proposal has exactly the public values of this record. */
 export function followsFrom(proposal: Proposal, record: PublicRecord): boolean {
   const expected = proposedNumbers(record);
   return numberFields.every(
@@ -136,7 +134,7 @@ const numberFields = [
   "public",
 ] as const;
 
-/** What an RSA key's signatures are verified by, as programs know it: big-endian bytes; empty for other keys. */
+/** An RSA public key as big-endian bytes. Both fields are empty for other algorithms. */
 export function rsaPublicKeyOf({ modulus, publicExponent }: Proposal): RsaNumbers {
   return { modulus: bytesOf(modulus), publicExponent: bytesOf(publicExponent) };
 }

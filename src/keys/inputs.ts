@@ -1,16 +1,17 @@
-/** @module What exactly is signed when a request asks for it: the same for nodes, and for auditors years later. */
+/** @module Encodes the inputs of a request. Nodes and auditors must derive the same bytes, even years apart. */
 import { fromHex } from "../util/encoding.js";
 import type { ThresholdKey } from "../scheme/index.js";
 import type { SignRequest } from "../streams/requests.js";
 
-/** What a request asks to be signed. */
+/** The fields of a request that determine what is signed. */
 export type Terms = Pick<
   SignRequest,
   "key" | "epoch" | "dealing" | "algorithm" | "scheme" | "encoding" | "hash" | "inputs" | "salts"
 >;
 
 /**
- * One message an input: built from a digest of the hash's length, or what the key's policy allows instead of one.
+ * Encodes one message per input. An input is a digest of the hash's length, or other data that the key's
+ * policy allows.
  * @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_UNSUPPORTED_MECHANISM`, `ERR_INVALID_MESSAGE`
  */
 export function encodedInputs(

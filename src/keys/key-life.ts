@@ -1,8 +1,7 @@
 /**
- * @module The rules of a key's life: a state and an event in, the next state or a refusal out. Pure,
- * and the only place that decides: nodes, clients and auditors apply the same events by these rules,
- * so they agree on every key without asking anybody. What they read may differ only in what no rule
- * looks at, such as other parties' `ready`.
+ * @module The key life cycle as a pure state machine: a record and an event give the next record or a refusal.
+ * Nodes, clients and auditors all apply these rules to the same events, so they agree on every key without
+ * coordination. A reader may skip only events that no rule depends on, such as other parties' `ready`.
  */
 import type { Cluster } from "../identity/cluster.js";
 import type { Proposal } from "../streams/key-event.js";
@@ -45,35 +44,35 @@ export { isRefusal, type KeyRefusal } from "./refusal.js";
 export const keyStates = ["proposed", "active", "abandoned", "destroyed"] as const;
 export type KeyState = (typeof keyStates)[number];
 
-/** What the stream says of one key. Plain data, never changed: each event makes a new one. */
+/** The state of one key according to THSM_KEY. It is immutable: each event produces a new record. */
 export interface KeyRecord {
   readonly keyId: string;
-  /** Hash of its first proposal: names the key in every client's decision on it. */
+  /** Hash of the first proposal. Clients' decisions identify the key by it. */
   readonly hash: string;
   /** RFC 3339, by its first dealer's clock. */
   readonly createdAt: string;
   /** The public record of `dealing`. */
   readonly proposal: Proposal;
   /**
-   * The proposer may use the token. Nodes accept nothing else; one who has left the token since
-   * proposed rightly if enough nodes accepted then.
+   * The proposer may use the token; nodes accept no other proposal. If the proposer has left the token since,
+   * the acceptance by enough nodes shows that it was authorised then.
    */
   readonly isAuthorised: boolean;
   readonly state: KeyState;
-  /** The names that it goes by now. */
+  /** The current label. */
   readonly label: string;
   /** CKA_ID, lower-case hex. */
   readonly id: string;
-  /** The public half's own names; those that are absent it shares with the private one. */
+  /** The public key object's own label and id. An absent one is shared with the private key. */
   readonly publicNames: { readonly label?: string; readonly id?: string };
   readonly isPublicRemoved: boolean;
-  /** Of a session key: the program and session that it belongs to. */
+  /** For a session key: the application and session that own it. */
   readonly owner: string | undefined;
   /** It is or was a session key. Releases up to 0.2.0 take it for one even after it has become permanent. */
   readonly wasBound: boolean;
-  /** The clients for whom it is gone already. */
+  /** The clients that have scheduled its deletion, and no longer see it. */
   readonly letGo: ReadonlySet<string>;
-  /** When any client of the token destroys it, as a session key or because it was let go. */
+  /** When any client of the token destroys it: the end of a session key's lease, or the scheduled deletion. */
   readonly ends: string | undefined;
   /** Only a node's administrator erases its share, also after `destroyed`. */
   readonly isUndestroyable: boolean;
@@ -86,24 +85,24 @@ export interface KeyRecord {
   /** The client that last destroyed the key, or tried to. Nodes of release 0.2.0 also obey a destruction that is stale. */
   readonly destroyer: string | undefined;
   readonly retentions: readonly Retention[];
-  /** The one that signs: of those that became active, the newest. */
+  /** The dealing that signs: the newest one that was activated. */
   readonly dealing: DealingRecord;
-  /** All others, by epoch: those before it, those that were given up, and one that is being dealt. */
+  /** The other dealings by epoch: earlier ones, abandoned ones, and any in progress. */
   readonly others: readonly DealingRecord[];
   /** The highest epoch that a client has claimed for a dealing without having the key. */
   readonly claimedEpoch: number;
   /** Redeal requests, including ended ones. Of those that nobody approved, only each client's newest remain. */
   readonly redeals: readonly RedealRecord[];
-  /** Attempts to refresh its shares, those that are over too. */
+  /** Refresh attempts, including ended ones. */
   readonly refreshes: readonly RefreshRecord[];
-  /** Clients that can follow when its shares are refreshed: they have said so once. */
+  /** Clients that have announced that they support refreshes of this key. */
   readonly followers: ReadonlySet<string>;
-  /** Files that custodians can open, the newest last. Each opens the key, whatever has become of its dealing. */
+  /** The backups, newest last. Each opens the key, regardless of the state of its dealing. */
   readonly backups: readonly BackupRecord[];
 }
 
 export type Members = Pick<Cluster, "find" | "mayUse">;
-/** What changes neither whether the key signs nor who holds it. */
+/** Events that change neither whether the key signs nor which nodes hold it. */
 type Care =
   | KeyRelabelled
   | PublicRelabelled
@@ -117,17 +116,17 @@ type Decision = Exclude<
   { node: string } | KeyProposed | KeyBackedUp | RedealEvent | RefreshEvent
 >;
 
-/** Records from before proposals said when they expire. */
+/** Applies to old proposals, which have no `expires` field. */
 const unstatedLifetimeMs = 120_000;
 
-/** From when on a proposal that is not active is nobody's: any client of the token may abandon it. */
+/** The time from which any client of the token may abandon a proposal that is not active. */
 export function expiryOf({ expires, time }: Proposal): number {
   return expires === undefined ? Date.parse(time) + unstatedLifetimeMs : Date.parse(expires);
 }
 
 /**
- * The key after an event whose sender is verified. The same object when the event is legal but says
- * nothing new. `hash`: of the event's message.
+ * The key after an event whose sender is verified. Returns the same object if the event is legal but changes
+ * nothing. `hash` is the hash of the event's message.
  */
 export function advanceKey(
   members: Members,
@@ -148,29 +147,29 @@ export function advanceKey(
   return event.proposal === before.hash ? decide(members, before, event, hash) : baseless();
 }
 
-/** The key as the parties of one of its dealings see it: whether they sign with their shares of it, and by which record. */
+/** The key as the parties of one of its dealings see it: with that dealing's state and public record. */
 export function recordIn(record: KeyRecord, dealing: DealingRecord): KeyRecord {
   if (dealing === record.dealing) return record;
   const { proposal, epoch } = dealing;
-  // Who still has a share that a later one has replaced answers those who ask for it.
+  // A node that still has a replaced share answers requests for it.
   const state = dealing.state === "retired" ? "active" : dealing.state;
   return {
     ...record,
     dealing,
     proposal,
-    // A later one is dealt by who had the holders' approval, whatever else he may do.
+    // A later dealing needed the holders' approval, so its dealer's token rights do not matter.
     isAuthorised: record.isAuthorised || epoch > 0,
     state: isDead(record) ? record.state : state,
   };
 }
 
-/** The same for the dealing whose proposal has this hash. */
+/** Like `recordIn`, for the dealing with this proposal hash. */
 export function recordInDealing(record: KeyRecord, hash: string): KeyRecord | undefined {
   const dealing = dealingsOf(record).find((one) => one.hash === hash);
   return dealing && recordIn(record, dealing);
 }
 
-/** Its dealings, by epoch. */
+/** All dealings of the key, by epoch. */
 export function dealingsOf({ dealing, others }: KeyRecord): DealingRecord[] {
   return [dealing, ...others].toSorted((one, other) => one.epoch - other.epoch);
 }
@@ -234,7 +233,7 @@ function byParty(before: KeyRecord, event: PartyKeyEvent): KeyRecord | KeyRefusa
   const isSettled = next.state === "active" && next.confirmed.size === next.parties.length;
   const after = dealings.map((one): DealingRecord => {
     if (one === dealing) return next;
-    // From now on nobody needs what came before it.
+    // All parties have confirmed the new dealing, so earlier ones are no longer needed.
     const isPast = isSettled && one.epoch < next.epoch && one.state === "active";
     return isPast ? { ...one, state: "retired", retiredBy: next.kind } : one;
   });
@@ -244,11 +243,11 @@ function byParty(before: KeyRecord, event: PartyKeyEvent): KeyRecord | KeyRefusa
 }
 
 /**
- * Each kind of dealing has words of its own, for earlier releases to skip those that they do not know. That a share is
- * gone is said in the words of what took its place.
+ * Whether the event type applies to this kind of dealing. Each kind has its own event types, so that earlier
+ * releases can skip unknown ones. An erasure uses the event type of the dealing that replaced the share.
  */
 function isSaidOf({ kind }: DealingRecord, event: PartyKeyEvent): boolean {
-  // That came later, and has one name for all.
+  // This event was added later, and has one name for all kinds.
   if (event.type === "zone-known") return true;
   const [first] = event.type.split("-");
   const spokenOf = first === event.type ? "proposed" : first;
@@ -269,7 +268,7 @@ function decide(
     }
     if (event.type === "destroyed") return destroy(before, event, hash);
     if (event.type === "revived") return revive(before, event, hash);
-    // What belongs to a key from its first moment on is said before it is active.
+    // The proposer sets attributes that must hold from the start before it activates the key.
     const isEarly = ["public-relabelled", "bound", "undestroyable"].includes(event.type);
     if (state !== "active" && !(state === "proposed" && isProposer && isEarly)) {
       return conflict(`the key is ${state}`);
@@ -296,7 +295,7 @@ function decide(
   if (!isBacked || event.accepted.length < proposal.minimum) {
     return conflict("fewer parties accepted than the proposal requires");
   }
-  // Who accepted while the dealer decided holds a share like the others.
+  // A party that accepted while the dealer was deciding is also a holder.
   const holders = ascending(dealing.accepted);
   return { ...before, state: "active", dealing: { ...dealing, state: "active", holders } };
 }
@@ -319,7 +318,7 @@ function careFor(before: KeyRecord, event: Care, hash: string): KeyRecord | KeyR
       if (state !== "proposed") return conflict(`the key is ${state}`);
       return { ...before, isUndestroyable: true };
     case "bound":
-      // Nobody makes a session key of one that others may rely on.
+      // An active key that others may rely on must not become a session key.
       if (state === "active" && owner !== event.owner)
         return conflict("the key does not belong to that PKCS#11 session");
       if (event.ends === neverEnds) {
@@ -335,13 +334,13 @@ function careFor(before: KeyRecord, event: Care, hash: string): KeyRecord | KeyR
     case "let-go": {
       if (owner !== undefined) return conflict("the key is a session key");
       if (later(keptAt, event.time) !== event.time) return before;
-      // Who lets go later does not put off what the first one said.
+      // A later `let-go` does not postpone the deletion.
       const isFirst = ends === undefined || event.ends < ends;
       const all = new Set([...letGo, event.client]);
       return { ...before, letGo: all, ends: isFirst ? event.ends : ends, lastDecision: hash };
     }
     case "kept": {
-      // The broker may deliver the `let-go` that it cancels only later.
+      // NATS may deliver the `let-go` that this event cancels after it.
       const kept = { ...before, keptAt: later(keptAt, event.time) };
       if (letGo.size === 0) return kept;
       return { ...kept, letGo: new Set(), ends: undefined, lastDecision: hash };

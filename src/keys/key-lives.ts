@@ -1,4 +1,4 @@
-/** @module Every key that THSM_KEY tells of: its messages, verified and applied by the rules of key-life. */
+/** @module Verifies the messages of THSM_KEY and applies them to all keys, by the rules of `key-life.ts`. */
 import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import type { StoredMessage, verifyMessage } from "../streams/envelope.js";
@@ -17,7 +17,7 @@ import {
 import { isUsable } from "./redeal-life.js";
 import { TokenMembers } from "./token-members.js";
 
-/** An event that was legal, and the key as it is after it. */
+/** A legal event, and the key's record after it. */
 export interface KeyChange {
   readonly event: KeyEvent;
   /** Undefined for an event that concerns no key. */
@@ -39,7 +39,10 @@ interface Provisional {
 
 export interface KeyLivesOptions {
   readonly verify?: typeof verifyMessage | undefined;
-  /** Whether the reader needs a node's event, by what that claims. It does not pay for checking the others. */
+  /**
+   * Whether the reader needs a node's event, judged by its unverified fields. Other events are skipped
+   * unverified.
+   */
   readonly needs?: (type: string, node: unknown) => boolean;
   /** Called when a node's first announcement has changed how a key's earlier events are judged. */
   readonly onRejudged?: (record: KeyRecord) => void;
@@ -81,8 +84,9 @@ export class KeyLives {
   }
 
   /**
-   * For what concerns no existing key: whether the client is in the token today, or by most nodes' announcements at this
-   * position. So the objects and proposals of a client stay valid after it has left.
+   * For events that concern no existing key: whether the client is in the token according to cluster.toml, or
+   * to a majority of the nodes' announcements so far. A client's objects and proposals thus stay valid after
+   * it leaves.
    */
   mayUse(client: string, token: string): boolean {
     if (this.#cluster.mayUse(client, token)) return true;
@@ -102,8 +106,8 @@ export class KeyLives {
   }
 
   /**
-   * Applies the next message of the stream. Undefined where `open` is.
-   * @throws HsmError what `open` and `take` throw, for a message that changes nothing
+   * Applies the next message of the stream. Returns undefined if `open` does.
+   * @throws HsmError as `open` and `take` do; the message then changes nothing
    */
   apply(message: StoredMessage): KeyChange | undefined {
     const event = this.open(message);
@@ -111,7 +115,7 @@ export class KeyLives {
   }
 
   /**
-   * The event of a message, its sender verified. Undefined for a type of a later version, and for one that is not needed.
+   * Parses a message and verifies its sender. Returns undefined for an unknown or unneeded event type.
    * @throws HsmError `ERR_INVALID_MESSAGE`, `ERR_INVALID_SIGNATURE`, `ERR_UNKNOWN_SENDER`
    */
   open(message: StoredMessage): KeyEvent | undefined {
@@ -127,9 +131,9 @@ export class KeyLives {
   }
 
   /**
-   * Applies an event that was opened.
-   * @throws HsmError for one by somebody who may not say so (`ERR_UNKNOWN_SENDER`), of no known
-   * proposal (`ERR_UNKNOWN_KEY`) or out of turn (`ERR_CONFLICT`)
+   * Applies an event that `open` returned.
+   * @throws HsmError `ERR_UNKNOWN_SENDER` for an unauthorised sender, `ERR_UNKNOWN_KEY` for an unknown
+   * proposal, `ERR_CONFLICT` for an event that is out of order
    */
   take(event: KeyEvent, hash: string): KeyChange {
     const record = this.judge(event, hash);

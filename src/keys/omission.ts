@@ -60,7 +60,7 @@ export class OmissionFilter {
     this.#kept = new Set(omission.keep?.map(keySubject));
   }
 
-  /** Verifies no signature: a log that lies here only omits messages, which it could do anyway. */
+  /** Verifies no signature: a forged entry can only cause omissions, which the log's owner could make anyway. */
   omits(message: StoredMessage): boolean {
     // This entry is the only sign that the log continues with another history.
     const startsHistory = message.seq <= this.#lastSeq;

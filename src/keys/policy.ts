@@ -1,4 +1,4 @@
-/** @module What a key may be used for, as its proposal says: nodes refuse by it, and auditors judge nodes by it. */
+/** @module A key's usage policy, as stated in its proposal. Nodes enforce it, and auditors check that they did. */
 import { createHash } from "node:crypto";
 import { absolute } from "../dns/names.js";
 import { recordSetFault, type ZoneRules } from "../dns/signed-data.js";
@@ -10,10 +10,11 @@ import { requestedDealing } from "./dealing.js";
 import type { KeyRecord } from "./key-life.js";
 
 /**
- * Why a policy does not say what it allows; undefined for one that does. Ciphertexts are blinded, so a key
- * that decrypts makes the signature of anything for whoever asks: a restriction on what it signs beside that
- * would be a lie. A checkpoint is worth something because its key signs nothing that anybody asks for. Of a digest nobody
- * can see which zone it is of.
+ * Why a policy is inconsistent, or undefined if it is valid.
+ *
+ * - Ciphertexts are blinded, so a key that decrypts can be made to sign anything.
+ * - A checkpoint is trustworthy only if its key signs no data that a client chooses.
+ * - A digest does not reveal its zone, so only Ed25519 can enforce a zone restriction.
  */
 export function policyFault(encodings: readonly string[], zone?: string): string | undefined {
   if (zone !== undefined) {
@@ -33,8 +34,8 @@ export function policyFault(encodings: readonly string[], zone?: string): string
 }
 
 /**
- * Why the key does not sign this for whoever asks; undefined when it does. Whether it is active, and whether the client
- * may use its token, are other questions.
+ * Why the key's policy forbids this request, or undefined if it allows it. The caller checks that the key is
+ * active and that the client may use its token.
  */
 export function policyObstacle(
   request: Pick<
@@ -51,7 +52,7 @@ export function policyObstacle(
     return `the key has algorithm ${proposal.algorithm} and scheme ${proposal.scheme}, not ${algorithm} and ${scheme}`;
   }
   if (kind === "test") {
-    // The one thing that a key signs before it is active: a digest that means nothing else.
+    // Before activation a key signs only the test digest, which has no other meaning.
     const test = testOf(proposal);
     const isTest =
       client === proposal.client &&
@@ -68,7 +69,7 @@ export function policyObstacle(
       : `the key does not sign ${encoding}`;
   }
   if (hash !== undefined && !proposal.hashes.includes(hash)) return `the key does not sign ${hash}`;
-  // Nobody else has digests of that length, and a key that signs no SHA-1 shall not do so unnamed.
+  // ECDSA requests need not name their hash, but only SHA-1 has digests of this length.
   const isSha1 = encoding === "ecdsa" && inputs.some((input) => input.length === 2 * 20);
   if (isSha1 && !proposal.hashes.includes("sha1")) return "the key does not sign sha1";
   return inputs.length > proposal.maxInputs
@@ -76,7 +77,7 @@ export function policyObstacle(
     : undefined;
 }
 
-/** `policyObstacle` of the key's zone, if it has one. Nodes of earlier releases do not know it, and cannot be judged by it. */
+/** Like `policyObstacle`, for the zone restriction. It is separate because earlier releases do not enforce it. */
 export function zoneObstacle(
   { kind, inputs }: Pick<SignRequest, "kind" | "inputs">,
   proposal: Pick<Proposal, "zone">,
@@ -90,7 +91,7 @@ export function zoneObstacle(
   return undefined;
 }
 
-/** The same of one message. */
+/** Like `zoneObstacle`, for one message. */
 export function zoneFault(
   message: Uint8Array,
   { zone }: Pick<Proposal, "zone">,
@@ -100,7 +101,7 @@ export function zoneFault(
   return fault && `the key signs only RRsets of ${zone}, and this is ${fault}`;
 }
 
-/** How the test digest is signed: as the key's scheme has it. */
+/** The encoding and hash with which the key's scheme signs the test digest. */
 export function testOf(proposal: Proposal): Scheme["test"] {
   return schemeOf(proposal)?.test ?? { encoding: "" };
 }

@@ -1,4 +1,4 @@
-/** @module A public key in the forms that others know: OpenSSL's DER, node:crypto's object, and a zone's DNSKEY. */
+/** @module Converts a public key to DER, to a node:crypto object and to a DNSKEY. */
 import { createPublicKey, type JsonWebKey, type KeyObject } from "node:crypto";
 import { rsaKeyData, type Dnskey } from "../dns/dnskey.js";
 import { fromBase64url, toBase64url } from "../util/encoding.js";
@@ -17,15 +17,12 @@ export function publicKeyDer(key: PublicNumbers): Uint8Array {
   return publicKeyObject(key).export({ type: "spki", format: "der" });
 }
 
-/** The key as node:crypto knows it, which throws for a point that is on no curve. A `KeyInfo` will do. */
+/** Also accepts a `KeyInfo`. node:crypto throws for a point that is not on the curve. */
 export function publicKeyObject(key: PublicNumbers): KeyObject {
   return createPublicKey({ key: jwkOf(key), format: "jwk" });
 }
 
-/**
- * Its DNSKEY as a KSK. An RSA key's algorithm follows from the hashes that it may sign: RSASHA512 when none but that, else
- * RSASHA256.
- */
+/** The key's DNSKEY as a KSK. An RSA key gets RSASHA512 if it may sign only SHA-512, and otherwise RSASHA256. */
 export function dnskeyOf(key: KeyObject, hashes: readonly string[]): Dnskey {
   const { n, e, x = "", y = "" } = key.export({ format: "jwk" });
   if (n === undefined || e === undefined) {

@@ -1,7 +1,7 @@
 /**
- * @module Decides what to append to THSM_KEY so that it tells the history that the nodes have logged. Pure. Signatures
- * prove who said an event, but not where it stood, and up to k−1 logs may be truncated, reordered or padded. So the
- * order counts as far as k logs agree on it, and beyond that only if it changes no key.
+ * @module Plans what to append to THSM_KEY so that it matches the nodes' key logs. Signatures prove an event's
+ * sender but not its position, and up to k−1 logs may be truncated, reordered or padded. So the order counts
+ * as far as k logs agree on it, and beyond that only if it changes no key.
  */
 import { isDeepStrictEqual } from "node:util";
 import { HsmError, unlessRefused } from "../errors.js";
@@ -42,7 +42,7 @@ interface Log {
   readonly name: string;
   readonly items: readonly Item[];
   readonly hashes: ReadonlySet<string>;
-  /** By this log alone. */
+  /** The keys according to this log alone. */
   readonly keys: Keys;
 }
 
@@ -208,7 +208,10 @@ function agreedOrder(logs: readonly Log[], quorum: number): Set<Item> {
   }
 }
 
-/** A key that one log shows in use must not end on the word of fewer than k logs, nor without a warning. */
+/**
+ * If one log shows a key in use, ending the key takes the support of k logs. A remaining conflict gives a
+ * warning.
+ */
 function checkEndings(keys: Keys, logs: readonly Log[], quorum: number): string[] {
   return [...keys.values()].flatMap((record) => {
     const { keyId, state, ends, owner, lastDecision } = record;

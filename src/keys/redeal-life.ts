@@ -1,8 +1,7 @@
 /**
- * @module The rules of a key's next dealing: who may wish for it, who has to approve, when shares may leave their nodes, and
- * from when on the new ones sign. Out of a backup it is the same, with custodians in the holders' place. Everybody applies
- * them, as those of `key-life.ts`. None of them looks at what cluster.toml says of tokens today: a client that has left its
- * token must not take the key's present shares with it.
+ * @module The rules for a redeal: who may request it, who must approve, when nodes may release their shares,
+ * and when the new shares sign. A restore follows the same rules, with custodians in place of holders. No rule
+ * depends on current token membership, so that a dealing stays valid after its client has left the token.
  */
 import { custodianWord, hasSigned } from "../identity/custodian.js";
 import { isValidThreshold } from "../util/threshold.js";
@@ -33,28 +32,28 @@ import {
 import type { KeyRecord, Members } from "./key-life.js";
 import { baseless, conflict, stranger, type KeyRefusal } from "./refusal.js";
 
-/** A wish to deal a key anew, and how far it has come. */
+/** A redeal request and its progress. */
 export interface RedealRecord {
-  /** Of its `redeal-proposed`: names it, and all that was approved with it. */
+  /** Hash of the request. It identifies the redeal and the terms that were approved. */
   readonly hash: string;
   readonly wish: Wish;
-  /** The backup that the key comes out of; undefined where its holders give their shares. */
+  /** The backup to restore from. Undefined if the holders release their shares. */
   readonly backup: BackupRecord | undefined;
   /**
-   * How many holders have to approve: k, or all of them when fewer nodes shall sign than now, or when custodians shall be
-   * able to open the key. None where it comes out of a backup.
+   * How many holders must approve. This is k, or all holders if the request lowers the threshold or names
+   * custodians or clients. It is 0 for a restore.
    */
   readonly needed: number;
-  /** Nodes and clients that know of it. */
+  /** Nodes and clients that have acknowledged the request. */
   readonly seen: ReadonlySet<string>;
   readonly approved: ReadonlySet<string>;
-  /** Holders whose shares have left, or are about to. */
+  /** Holders that have released their shares, or are about to. */
   readonly released: ReadonlySet<string>;
-  /** Custodians who have given their parts of the backup, by their keys. */
+  /** The keys of the custodians who have released their parts of the backup. */
   readonly vouched: ReadonlySet<string>;
-  /** Hash of the dealing that came of it. */
+  /** Hash of the resulting dealing. */
   readonly dealing: string | undefined;
-  /** Why it is over; undefined while it is not. */
+  /** Why it ended. Undefined while it is open. */
   readonly end: string | undefined;
 }
 
@@ -86,7 +85,7 @@ function isWish(event: KeyEvent): event is Wish {
   return event.type === "redeal-proposed" || event.type === "redeal-wished";
 }
 
-/** The dealing that a wish is about: whose holders are asked. */
+/** The dealing that a request starts from, whose holders must approve. */
 export function baseOf({ dealing, others }: KeyRecord, { proposal }: Wish): DealingRecord {
   return others.find(({ hash }) => hash === proposal) ?? dealing;
 }
@@ -96,23 +95,23 @@ export function holderNames({ parties, holders }: DealingRecord): string[] {
 }
 
 /**
- * The holders whose operators are asked. Who is declared lost is not: whoever has stolen a node could keep its share of use by
- * refusing for ever.
+ * The holders whose administrators are asked to approve. Nodes declared lost are excluded: otherwise an
+ * attacker with a stolen node could keep its share valid by vetoing every redeal.
  */
 export function askedHolders(record: KeyRecord, wish: Wish): string[] {
   const { lost = [] } = wish;
   return holderNames(baseOf(record, wish)).filter((node) => !lost.includes(node));
 }
 
-/** How far ahead a wish may expire: an approval must not lie about for ever. */
+/** The longest lifetime of a redeal request, so that an approval does not stay usable indefinitely. */
 export const longestWishMs: number = 30 * 86_400_000;
 
-/** Whether nobody can approve it any more, by the clock that says it is `now`. */
+/** Whether the request can no longer be approved at time `now`. */
 export function isExpired({ wish }: Pick<RedealRecord, "wish">, now: number): boolean {
   return now >= Date.parse(wish.expires);
 }
 
-/** Whether nobody finishes it any more: it has expired, or what was dealt for it has. */
+/** Whether the request or its dealing has expired, so that the redeal cannot finish. */
 export function isOverdue(
   { others }: Pick<KeyRecord, "others">,
   redeal: RedealRecord,
@@ -149,7 +148,7 @@ function propose(
   const { restores, guard } = custodyIn(wish);
   const fault = guard && guardFault(guard);
   if (fault !== undefined) return conflict(fault);
-  // One that never went with a dealing that signed was perhaps never approved, or is somebody's own.
+  // A backup whose dealing was never activated may be unapproved, or forged by a client.
   const backup = backups.find((one) => one.hash === restores && isFinished(before, one));
   if (
     restores !== undefined &&
@@ -171,7 +170,7 @@ function propose(
     released: new Set(),
     vouched: new Set(),
     dealing: undefined,
-    // Two may wish at once: the second one has not seen what the first one did.
+    // With two concurrent requests, the second may name a dealing that the first has replaced.
     end:
       base === dealing || (backup === undefined && canReplace(before, base, lost))
         ? undefined
@@ -232,7 +231,7 @@ export function clientsIn(wish: Wish): string[] | undefined {
   return wish.type === "redeal-wished" ? wish.clients : undefined;
 }
 
-/** What a wish has to do with custodians. */
+/** The backup that a request restores from, and the custodian set that it names. */
 export function custodyIn(wish: Wish): { restores?: string; guard?: Guard } {
   if (wish.type === "redeal-proposed") return {};
   const { restores } = wish;
@@ -265,10 +264,10 @@ function byNode(before: KeyRecord, redeal: RedealRecord, event: NodeStep): KeyRe
   const isHolder = askedHolders(before, wish).includes(node);
   const isAsked = isHolder || (type === "redeal-seen" && wish.parties.includes(node));
   if (!isAsked) return stranger(`${node} has no share of this key`);
-  // What comes too late has no effect, and is no offence: it was under way.
+  // A late event was in flight. It has no effect, and is not misbehaviour.
   if (end !== undefined || isExpired(redeal, Date.parse(event.time))) return before;
   if (type === "redeal-seen") return after(before, redeal, { seen: new Set([...seen, node]) });
-  // Its custodians could open the key without it as well.
+  // The custodians could open the backup without the nodes, so nodes have no vote.
   if (redeal.backup !== undefined)
     return conflict("a restore is approved by custodians, not by nodes");
   if (type === "redeal-vetoed") {
@@ -314,7 +313,7 @@ function deal(before: KeyRecord, event: KeyRedealt, hash: string): KeyRecord | K
   const { wish, released, backup, vouched, dealing, end } = redeal;
   if (event.client !== wish.client)
     return stranger(`only ${wish.client}, which requested the redeal, may deal the key`);
-  // Two may deal at once: the second one has not seen the first one's epoch.
+  // With two concurrent dealers, the second has not seen the first one's epoch.
   if (dealing === hash || event.epoch < firstFreeEpoch(before)) return before;
   const fault = differenceOf(before, wish, event, clientsIn(wish));
   if (fault !== undefined) return conflict(fault);
@@ -329,7 +328,7 @@ function deal(before: KeyRecord, event: KeyRedealt, hash: string): KeyRecord | K
     return after({ ...before, claimedEpoch: event.epoch }, redeal, { dealing: hash });
   }
   if (end !== undefined) {
-    // It was under way when the wish ended. What its parties say of it is no offence either.
+    // The dealing was in flight when the request ended. Record it, so that its parties' events are legal.
     const others = [...before.others, { ...next, state: "abandoned" as const }];
     return dealing === undefined ? after({ ...before, others }, redeal, { dealing: hash }) : before;
   }
@@ -358,7 +357,7 @@ export function firstFreeEpoch({ dealing, others }: KeyRecord): number {
  */
 const highestSkippedEpoch = 1_000_000;
 
-/** What a dealing has of its own. In all else it is the key that it was. */
+/** The fields that may differ between dealings. All others belong to the key and must not change. */
 const ownFields: ReadonlySet<string> = new Set([
   "type",
   "redeal",
@@ -376,7 +375,7 @@ const ownFields: ReadonlySet<string> = new Set([
   "expires",
 ]);
 
-/** Why the event is not the next dealing of this key that was wished for. */
+/** Why the event is not the requested next dealing of this key, or undefined if it is. */
 export function differenceOf(
   before: KeyRecord,
   wish: Pick<DealingRecord, "threshold" | "parties">,
@@ -419,7 +418,7 @@ function activate(before: KeyRecord, event: RedealtActivated): KeyRecord | KeyRe
   return takeOver(before, next, redeal.wish.lost);
 }
 
-/** `next` signs from now on. Whatever else was under way with the key's shares is over. */
+/** Activates `next`, and ends all other open redeals and refreshes. */
 export function takeOver(
   before: KeyRecord,
   next: DealingRecord,
@@ -437,9 +436,10 @@ export function takeOver(
 }
 
 /**
- * Too few of the present dealing's holders have their shares: the one before it signs again. All of its shares are there
- * until all of the next one have confirmed. It takes a broker that hides an activation from nodes until they give it up.
- * A dealing that a restore has retired also qualifies while k nodes keep its shares, because the restore may be staged.
+ * Reactivates the previous dealing when too few holders of the present one have their shares. That happens if
+ * NATS hides an activation until nodes abandon the dealing. The previous shares still exist, because they are
+ * erased only after all new ones are confirmed. A dealing retired by a restore also qualifies while k nodes
+ * keep its shares, because the restore may be forged.
  */
 export function fallBack(before: KeyRecord): KeyRecord {
   const last = before.others
@@ -467,7 +467,10 @@ function reinstated(record: KeyRecord, dealing: DealingRecord): DealingRecord {
   return isKept ? { ...rest, state: "active", holders, lost: [] } : dealing;
 }
 
-/** `next` signs from now on; all others are in `others`. Whatever else was under way with the key's shares is over. */
+/**
+ * Makes `next` the signing dealing, and ends all open redeals and refreshes. `before.others` must hold all
+ * other dealings.
+ */
 function signingWith(before: KeyRecord, next: DealingRecord): KeyRecord {
   const others = before.others
     .filter(({ hash }) => hash !== next.hash)
@@ -486,7 +489,7 @@ function signingWith(before: KeyRecord, next: DealingRecord): KeyRecord {
   };
 }
 
-/** Ends a wish; what was dealt for it and does not sign yet is given up. */
+/** Ends a request and abandons its dealing. */
 function finish(before: KeyRecord, redeal: RedealRecord, end: string): KeyRecord {
   const others = before.others.map((one): DealingRecord =>
     one.hash === redeal.dealing ? { ...one, state: "abandoned" } : one,

@@ -1,8 +1,8 @@
 /**
- * @module The rules by which a key's holders refresh their shares: who may say what of an attempt, when it has failed, and
- * from when on the new shares sign. Everybody applies them, as those of `key-life.ts`. Whether a record follows from what
- * the dealers have committed to is arithmetic: its holders look at that before they accept, and an audit does. None of
- * the rules looks at what cluster.toml says today; nodes take part only for a client of the token.
+ * @module The rules for a refresh: who may publish each event, when an attempt has failed, and when the new
+ * shares sign. Holders and audits check separately that the new public record matches the dealers'
+ * commitments. No rule depends on the current cluster.toml; nodes themselves take part only for a client of
+ * the token.
  */
 import type { KeyEvent } from "../streams/keys.js";
 import type {
@@ -21,20 +21,20 @@ import type { KeyRecord } from "./key-life.js";
 import { differenceOf, firstFreeEpoch, takeOver } from "./redeal-life.js";
 import { baseless, conflict, stranger, type KeyRefusal } from "./refusal.js";
 
-/** An attempt to refresh a key's shares, and how far it has come. */
+/** A refresh attempt and its progress. */
 export interface RefreshRecord {
-  /** Of its `refresh-proposed`: names it. */
+  /** Hash of the `refresh-proposed` message, which identifies the attempt. */
   readonly hash: string;
   readonly wish: RefreshProposed;
-  /** Party → its one-time key. Empty when it is over, as are the commitments. */
+  /** Party → its one-time key. This map and `dealt` are cleared when the attempt ends. */
   readonly ready: ReadonlyMap<number, string>;
   /** Dealer → its commitments. */
   readonly dealt: ReadonlyMap<number, readonly string[]>;
-  /** All dealers have committed themselves: a next dealing may follow. */
+  /** All dealers have published their commitments, so the new dealing may follow. */
   readonly isDealt: boolean;
-  /** Hash of the dealing that came of it. */
+  /** Hash of the resulting dealing. */
   readonly dealing: string | undefined;
-  /** Why it is over; undefined while it is not. */
+  /** Why it ended. Undefined while it is open. */
   readonly end: string | undefined;
 }
 
@@ -45,14 +45,17 @@ export function isRefreshStep(event: KeyEvent): event is Step {
 }
 
 /**
- * Attempts that are under way. There may be several, one a client: nobody can keep others from it by an attempt that he
- * leaves open. The first one whose shares sign is the last.
+ * The open attempts. Each client may have one, so that no client can block others by leaving an attempt open.
+ * The first activation ends them all.
  */
 export function openRefreshes({ refreshes }: Pick<KeyRecord, "refreshes">): RefreshRecord[] {
   return refreshes.filter(({ end }) => end === undefined);
 }
 
-/** How often its shares were refreshed, or were to be, since somebody has dealt it: they grow a little each time. */
+/**
+ * The number of refreshed dealings, including failed ones, since the key was last dealt. Shares grow with
+ * each.
+ */
 export function refreshCount({ dealing, others }: Pick<KeyRecord, "dealing" | "others">): number {
   const all = [dealing, ...others];
   const dealt = all.filter(
@@ -96,7 +99,7 @@ function propose(before: KeyRecord, wish: RefreshProposed, hash: string): KeyRec
     dealing: undefined,
     end: obstacleTo(before, base),
   };
-  // Whoever asks again has seen the process go that asked before.
+  // A client's new request implies that the process behind its earlier one is gone.
   const free = openRefreshes(before)
     .filter((one) => one.wish.client === wish.client)
     .reduce((so, one) => finish(so, one, "the same client requested another refresh"), before);
@@ -105,7 +108,7 @@ function propose(before: KeyRecord, wish: RefreshProposed, hash: string): KeyRec
 }
 
 function obstacleTo({ dealing }: KeyRecord, base: DealingRecord): string | undefined {
-  // Two may wish at once: the second one has not seen what the first one did.
+  // With two concurrent requests, the second may name a dealing that the first has replaced.
   if (base !== dealing) return "another operation changed the key's shares first";
   return base.holders.length < base.parties.length
     ? "not all parties of the key hold a share: run thsm key redeal"
@@ -122,7 +125,7 @@ function byNode(
   const base = [before.dealing, ...before.others].find(({ hash }) => hash === wish.proposal);
   const party = (base?.parties.indexOf(node) ?? -1) + 1;
   if (base === undefined || party === 0) return stranger(`${node} has no share of this key`);
-  // What comes too late has no effect, and is no offence: it was under way.
+  // A late event was in flight. It has no effect, and is not misbehaviour.
   if (end !== undefined) return before;
   if (event.type === "refresh-refused") return finish(before, refresh, `${node}: ${event.reason}`);
   if (event.type === "refresh-ready") {
@@ -131,7 +134,7 @@ function byNode(
     if (known === undefined) {
       return after(before, refresh, { ready: new Map([...ready, [party, event.sealingKey]]) });
     }
-    // It has started anew, and cannot open what was sealed to the first one; or it is two.
+    // The node has restarted and cannot open what was sealed to its first key, or it runs twice.
     return finish(before, refresh, `${node} announced two different one-time keys`);
   }
   if (!wish.dealers.includes(party)) return stranger(`${node} is not a dealer of this refresh`);
@@ -160,7 +163,7 @@ function byClient(
       ? before
       : { ...before, followers: new Set([...before.followers, client]) };
   }
-  // When the client is gone, any holder ends it.
+  // If the client is gone, any holder can end the attempt with `refresh-refused`.
   if (client !== refresh.wish.client)
     return stranger(`only ${refresh.wish.client}, which requested the refresh, may cancel it`);
   return refresh.end === undefined ? finish(before, refresh, event.reason) : before;
@@ -181,7 +184,7 @@ function deal(
   if (fault !== undefined) return conflict(fault);
   const next = newDealing(event, hash, wish.proposal);
   if (end !== undefined) {
-    // It was under way when the attempt ended. What its parties say of it is no offence either.
+    // The dealing was in flight when the attempt ended. Record it, so that its parties' events are legal.
     const others = [...before.others, { ...next, state: "abandoned" as const }];
     return dealing === undefined
       ? after({ ...before, others }, refresh, { dealing: hash })
@@ -205,7 +208,7 @@ function activate(before: KeyRecord, event: RefreshedActivated): KeyRecord | Key
   return tidied(takeOver(before, next));
 }
 
-/** Ends an attempt; what was dealt for it and does not sign yet is given up. */
+/** Ends an attempt, and abandons its dealing unless that is active. */
 function finish(before: KeyRecord, refresh: RefreshRecord, end: string): KeyRecord {
   const others = before.others.map((one): DealingRecord =>
     one.hash === refresh.dealing && one.state === "proposed" ? { ...one, state: "abandoned" } : one,
@@ -213,10 +216,13 @@ function finish(before: KeyRecord, refresh: RefreshRecord, end: string): KeyReco
   return tidied(after({ ...before, others }, refresh, { end }));
 }
 
-/** What comes late is about one of these. */
+/** How many ended attempts are kept, so that their late events are still recognised. */
 const rememberedEnds = 16;
 
-/** A key is refreshed for years: of attempts that are over the last ones are remembered, and what served them is not. */
+/**
+ * Bounds the record over years of refreshes: keeps only the newest ended attempts, without keys and
+ * commitments.
+ */
 function tidied(record: KeyRecord): KeyRecord {
   const ended = record.refreshes.filter(({ end }) => end !== undefined);
   const forgotten = new Set(ended.slice(0, -rememberedEnds));

@@ -1,4 +1,4 @@
-/** @module Why a key event changes nothing: one shape for all rules of a key's life. */
+/** @module The reasons for which the life-cycle rules refuse a key event. */
 import type { HsmErrorCode } from "../errors.js";
 
 export interface KeyRefusal {
@@ -10,17 +10,17 @@ export function isRefusal(outcome: object): outcome is KeyRefusal {
   return "code" in outcome;
 }
 
-/** Out of turn, or with what does not fit the record. */
+/** The event is out of order, or contradicts the record. */
 export function conflict(reason: string): KeyRefusal {
   return { code: "ERR_CONFLICT", reason };
 }
 
-/** Not its sender's to say. */
+/** The sender may not publish this event. */
 export function stranger(reason: string): KeyRefusal {
   return { code: "ERR_UNKNOWN_SENDER", reason };
 }
 
-/** About something that is not on record. */
+/** The event refers to something that is not recorded. */
 export function baseless(): KeyRefusal {
   return { code: "ERR_UNKNOWN_KEY", reason: "it refers to an unknown proposal" };
 }

@@ -53,10 +53,10 @@ class NodeAnnouncements {
   }
 }
 
-/** The nodes that hold a key decide who may decide about it. */
+/** The holders of a key vote on which clients may manage it. */
 export type Electorate = Pick<DealingRecord, "parties" | "threshold">;
 
-/** As `NodeSettings.members` has them. */
+/** The token members in the format of `NodeSettings.members`. */
 export function membersOf({ tokens }: Pick<Cluster, "tokens">): string[] {
   const all = tokens.flatMap(({ name, clients }) => clients.map((client) => `${name}/${client}`));
   return [...new Set(all)].toSorted();
@@ -95,7 +95,10 @@ export class TokenMembers {
     return firsts.filter((at) => at < position).length >= threshold;
   }
 
-  /** Whether a node served this client rightly with message `n` of its chain: it listed the client then, as k nodes once did. */
+  /**
+   * Whether message `n` of the node's chain was allowed to answer this client: the node listed the client
+   * then, and k nodes did at some time.
+   */
   wasServedRightly(
     client: string,
     token: string,

@@ -1,7 +1,4 @@
-/**
- * @module A connection of any member, by its own configuration file: for those who watch, and for the
- * operator's word.
- */
+/** @module Connects to NATS as any member, from its configuration file. Observers and operators use it. */
 import type { NatsConnection } from "nats";
 import { HsmError } from "../errors.js";
 import { readCluster, type Cluster, type Role } from "../identity/cluster.js";
@@ -40,14 +37,14 @@ export interface OpenMember {
   readonly tls: TlsFiles | undefined;
 }
 
-/** Whom to connect to, and for how long to try, where not as usual. */
+/** Overrides for the servers and the connection timeout. */
 export interface Reach {
   readonly servers?: readonly string[];
   readonly timeoutMs?: number;
 }
 
 /**
- * Logs in as the member whose file this is. The caller closes the connection.
+ * Logs in as the member that the file configures. The caller closes the connection.
  * @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE`, `ERR_BROKER_UNREACHABLE`
  */
 export async function openMember(configFile: string, reach: Reach = {}): Promise<OpenMember> {
@@ -57,7 +54,7 @@ export async function openMember(configFile: string, reach: Reach = {}): Promise
   return { name, role, cluster, connection, identityFile, tls: cluster.tlsOf(config) };
 }
 
-/** A member's configuration, read. */
+/** A member's parsed configuration. */
 export interface MemberFile {
   readonly config: MemberConfig;
   readonly cluster: Cluster;

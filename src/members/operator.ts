@@ -1,4 +1,4 @@
-/** @module An operator's word in THSM_AUDIT. */
+/** @module Publishes an operator's signed events in THSM_AUDIT. */
 import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { readIdentityFile } from "../identity/identity-file.js";

@@ -1,4 +1,4 @@
-/** @module Whose word a note with a checkpoint is, by what cluster.toml says of the cluster. */
+/** @module Reads checkpoint notes, and checks their origin and signers against cluster.toml. */
 import {
   isSignedBy,
   nodeNoteKey,
@@ -11,7 +11,10 @@ import { HsmError, reasonOf } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { normalizedText, readSmallFile } from "../../util/small-file.js";
 
-/** A checkpoint in a file, whosever. @throws HsmError `ERR_INVALID_ARGUMENT` */
+/**
+ * Reads a checkpoint file without verifying its signatures.
+ * @throws HsmError `ERR_INVALID_ARGUMENT`
+ */
 export async function readCheckpoint(path: string): Promise<Note> {
   try {
     return parseNote(normalizedText(await readSmallFile(path)));
@@ -20,7 +23,7 @@ export async function readCheckpoint(path: string): Promise<Note> {
   }
 }
 
-/** @throws HsmError `ERR_INVALID_ARGUMENT` for what is no checkpoint of this cluster */
+/** @throws HsmError `ERR_INVALID_ARGUMENT` unless the note is a checkpoint of this cluster */
 export function checkpointIn({ name }: Cluster, { text }: Note): Checkpoint {
   const checkpoint = parseCheckpoint(text);
   const origin = originOf(name);
@@ -31,7 +34,7 @@ export function checkpointIn({ name }: Cluster, { text }: Note): Checkpoint {
   );
 }
 
-/** The nodes whose signature lines are right. */
+/** The nodes with a valid signature on the note. */
 export function signedBy(cluster: Cluster, note: Note): string[] {
   return cluster.members
     .filter(({ role }) => role === "node")

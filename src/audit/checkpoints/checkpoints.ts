@@ -1,10 +1,9 @@
 /**
- * @module Checkpoints against the stream: the tree over THSM_REQ as it is read, and every root that a node has
- * signed of it, in the history itself or in a file that was kept elsewhere. A history that was cut at the same
- * moment in all streams shows against such a file, and against nothing else.
+ * @module Builds the Merkle tree over THSM_REQ and compares it with every checkpoint, whether in the audit log
+ * or in a saved file. Only a saved checkpoint reveals that all streams were truncated at the same moment.
  *
- * Memory: 32 bytes a request. A node's checkpoint is compared as soon as the requests are there that it is over,
- * and forgotten: there are many in a year.
+ * Memory is 32 bytes per request. A node's checkpoint is compared and dropped as soon as its requests have
+ * been read.
  */
 import { clusterNoteKey, isSignedBy, keysNamedIn } from "../../checkpoint/checkpoint.js";
 import { GrowingTree } from "../../checkpoint/merkle.js";
@@ -20,7 +19,7 @@ import type { FindingCode, Reporter } from "../checks/findings.js";
 import type { KeyHistory } from "../checks/key-history.js";
 import { StreamLeaves } from "./stream-leaves.js";
 
-/** Somebody's word of a root: in the history at `seq`, or in a file. */
+/** A claimed root, from the audit log at `seq` or from a file. */
 interface Claim {
   readonly size: number;
   readonly root: string;
@@ -31,7 +30,7 @@ interface Claim {
   readonly ms?: number;
 }
 
-/** Roots that nodes may still name: those of the sizes that others named last. */
+/** How many recent roots are cached, because other nodes may sign the same sizes. */
 const rememberedRoots = 1024;
 
 export class CheckpointCheck {
@@ -40,20 +39,20 @@ export class CheckpointCheck {
   readonly #keys: Pick<KeyHistory, "get">;
   readonly #kept: readonly Note[];
   readonly #leaves = new StreamLeaves();
-  /** Over the first of them, up to the largest size that was named. */
+  /** Covers the leaves up to the largest checkpoint size so far. */
   readonly #tree = new GrowingTree();
   /** Size → root in hex, the oldest first. */
   readonly #roots = new Map<number, string>();
-  /** What could not be compared yet. */
+  /** Claims that cannot be compared yet. */
   readonly #claims: Claim[] = [];
-  /** Node's name and text of the kept checkpoints that nodes have signed, until the event is there. */
+  /** `node text` for each signature on a saved checkpoint whose event has not been read yet. */
   readonly #unrecorded: Set<string>;
-  /** Whose roots could not be compared, for want of the first requests: told once, as there are many in a year. */
+  /** Signers whose roots cannot be compared because the first requests are missing. Each is reported only once. */
   readonly #incomparable = new Set<string | undefined>();
-  /** Node → when it last signed a root that THSM_REQ has. */
+  /** Node → when it last signed a root that matches THSM_REQ. */
   readonly #vouched = new Map<string, number>();
 
-  /** `kept`: checkpoints from elsewhere. */
+  /** `kept` are the saved checkpoints. */
   constructor(
     cluster: Cluster,
     keys: Pick<KeyHistory, "get">,
@@ -69,7 +68,7 @@ export class CheckpointCheck {
     );
   }
 
-  /** An entry of THSM_REQ, in order; `hash` is undefined for what is no message of ours. */
+  /** Adds the next entry of THSM_REQ. `hash` is undefined for a malformed entry. */
   entry(seq: number, hash: string | undefined): void {
     this.#leaves.entry(seq, hash);
   }
@@ -113,7 +112,7 @@ export class CheckpointCheck {
     }
   }
 
-  /** Undefined when it cannot be told now: the requests are not there yet, or others have long named larger sizes. */
+  /** Undefined if the requests have not been read yet, or if the root is no longer cached. */
   #rootOf(size: number): string | undefined {
     const known = this.#roots.get(size);
     if (known !== undefined || size < this.#tree.size || size > this.#leaves.size) return known;
@@ -125,10 +124,7 @@ export class CheckpointCheck {
     return root;
   }
 
-  /**
-   * Up to when so many nodes vouch that THSM_REQ has what it had: nothing that they have seen is gone. To be asked after
-   * `finish`.
-   */
+  /** The latest time up to which this many nodes attest that THSM_REQ has lost nothing. Call it after `finish`. */
   vouchedMs(nodes: number): number {
     return [...this.#vouched.values()].toSorted((one, other) => other - one)[nodes - 1] ?? 0;
   }
@@ -169,7 +165,7 @@ export class CheckpointCheck {
     }
   }
 
-  /** The cluster's keys that have signed. @throws HsmError when one is named that has not, or that is none */
+  /** The cluster keys that signed the note. @throws HsmError for an unknown key or an invalid signature */
   #keysOf(note: Note): string[] {
     const { name } = this.#cluster;
     const named = keysNamedIn(note, name);

@@ -1,7 +1,6 @@
 /**
- * @module Proofs for whoever has a checkpoint and not the stream: that a request is under it, or that a newer
- * checkpoint has all that an older one is over. A proof is a file that says everything, verified with
- * cluster.toml alone, or with standard tools (docs/verify.md).
+ * @module Inclusion and consistency proofs, for a verifier who has a checkpoint but not the stream. A proof is
+ * a self-contained file that can be verified with cluster.toml alone, or with standard tools (docs/verify.md).
  */
 import { leafOfMessage } from "../../checkpoint/checkpoint.js";
 import {
@@ -28,21 +27,24 @@ const longestNote = 64 * 1024;
 const IsNote = (): PropertyDecorator => (target, key) => {
   for (const decorate of [IsString(), MaxLength(longestNote)]) decorate(target, key);
 };
-/** Hashes, base64, the lowest of the tree first. A tree of 2^53 leaves is 53 high; consistency takes one more. */
+/**
+ * Base64 hashes, from the leaf upwards. A tree of 2^53 leaves has height 53, and a consistency proof needs one
+ * more.
+ */
 const IsPath = (): PropertyDecorator => IsList(/^[A-Za-z0-9+/]{43}=$/, 0, 54, 44);
 
-/** The request at `seq` is under the checkpoint. */
+/** Proves that the checkpoint covers the request at `seq`. */
 class InclusionProof {
   @Equals(1) readonly version: number = 1;
   @Equals("inclusion") readonly type = "inclusion";
   @IsNote() readonly checkpoint!: string;
   @IsInt() @Min(1) readonly seq!: number;
-  /** The request, as signed: one. */
+  /** Exactly one message: the signed request. */
   @IsCarriedList() readonly messages!: CarriedMessage[];
   @IsPath() readonly proof!: string[];
 }
 
-/** The newer checkpoint has all that the older one is over. */
+/** Proves that the newer checkpoint extends the older one. */
 class ConsistencyProof {
   @Equals(1) readonly version: number = 1;
   @Equals("consistency") readonly type = "consistency";
@@ -62,9 +64,9 @@ export interface ProofVerdict {
 }
 
 /**
- * @param which - a request's id, or its number in THSM_REQ
- * @throws HsmError `ERR_AUDIT_MISMATCH` when the history is not what the checkpoint is over,
- *   `ERR_INVALID_ARGUMENT` for a request that is not under it
+ * @param which - a request's id, or its sequence number in THSM_REQ
+ * @throws HsmError `ERR_AUDIT_MISMATCH` if the audit log does not match the checkpoint, `ERR_INVALID_ARGUMENT`
+ * if the checkpoint does not cover the request
  */
 export async function proveInclusion(
   source: HistorySource,
@@ -94,7 +96,7 @@ export async function proveInclusion(
   return whole(cluster, proof);
 }
 
-/** @throws HsmError `ERR_AUDIT_MISMATCH` when the history is not what the checkpoints are over */
+/** @throws HsmError `ERR_AUDIT_MISMATCH` if the audit log does not match the checkpoints */
 export async function proveConsistency(
   source: HistorySource,
   cluster: Cluster,
@@ -153,7 +155,7 @@ export function checkProof(cluster: Cluster, proof: Proof, witnesses: number): P
   }
 }
 
-/** What a proof proves, as far as its notes are signed. */
+/** The proven statement. It holds only if the notes are validly signed. */
 interface Proven {
   readonly text: string;
   readonly notes: readonly Note[];
@@ -216,7 +218,7 @@ async function readLeaves(
   return { leaves, found };
 }
 
-/** No proof leaves this module that does not hold. */
+/** Verifies a new proof before it is returned. */
 function whole(cluster: Cluster, proof: Proof): Proof {
   const { holds, text } = checkProof(cluster, proof, 1);
   if (holds) return proof;

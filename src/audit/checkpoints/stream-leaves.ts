@@ -1,22 +1,22 @@
 /**
- * @module The leaves of the tree over THSM_REQ, as the stream is read: 32 bytes a request. Missing entries cost nothing,
- * however many: a sequence number is anybody's word.
+ * @module Stores the Merkle leaves of THSM_REQ in 32 bytes per request. Missing entries take no memory,
+ * because sequence numbers are untrusted and a gap may have any size.
  */
 import { leafOfMessage, leafOfNothing } from "../../checkpoint/checkpoint.js";
 import { hashLength, type GrowingTree } from "../../checkpoint/merkle.js";
 
 const leavesPerChunk = 4096;
 
-/** Leaves that are there, one behind the other. */
+/** A range of consecutive leaves that are present. */
 interface Run {
-  /** In the stream, from 0. */
+  /** The zero-based index of its first leaf in the stream. */
   readonly first: number;
-  /** Among all that are there. */
+  /** The index of that leaf in storage. */
   readonly at: number;
 }
 
 export class StreamLeaves {
-  // Chunks, because one block that grows is copied again and again, and part of it is unused.
+  // Chunks avoid the copying and the unused space of one growing buffer.
   readonly #chunks: Buffer[] = [];
   readonly #runs: Run[] = [{ first: 0, at: 0 }];
   #size = 0;
@@ -26,12 +26,12 @@ export class StreamLeaves {
     return this.#size;
   }
 
-  /** Whether the first entry is missing, and with it what every root is made of. */
+  /** Whether the first entry is missing, which every root depends on. */
   get lacksBeginning(): boolean {
     return this.#runs[1]?.at === 0;
   }
 
-  /** An entry, in order; `hash` is undefined for what is no message of ours. Missing ones are nothing. */
+  /** Adds the next entry. `hash` is undefined for a malformed entry, which gets the same leaf as a missing one. */
   entry(seq: number, hash: string | undefined): void {
     if (seq <= this.#size) return;
     if (seq - 1 > this.#size) this.#runs.push({ first: seq - 1, at: this.#count });
@@ -47,7 +47,10 @@ export class StreamLeaves {
     return this.#from(index).leaf;
   }
 
-  /** Lets the tree over the first leaves grow until it has `size`. @throws RangeError beyond the end */
+  /**
+   * Appends leaves to `tree` until it has `size` leaves.
+   * @throws RangeError beyond the end
+   */
   grow(tree: GrowingTree, size: number): void {
     while (tree.size < size) {
       const { leaf, count } = this.#from(tree.size);
@@ -55,7 +58,7 @@ export class StreamLeaves {
     }
   }
 
-  /** The leaf at `index`, and how many there are of it in a row at least. */
+  /** The leaf at `index`, and a lower bound on how often it repeats from there. */
   #from(index: number): { readonly leaf: Uint8Array; readonly count: number } {
     if (index >= this.#size) throw new RangeError(`no leaf ${index}`);
     let [low, high] = [0, this.#runs.length];

@@ -1,6 +1,6 @@
 /**
- * @module The newest checkpoint that enough nodes have signed: what to keep elsewhere. A history has many
- * checkpoints; those are remembered that may still find witnesses.
+ * @module Finds the newest checkpoint that enough nodes have signed, so that it can be saved outside the
+ * cluster.
  */
 import { isSignedBy, nodeNoteKey } from "../../checkpoint/checkpoint.js";
 import { formatNote, parseNote, type Note } from "../../checkpoint/note.js";
@@ -11,7 +11,7 @@ import type { Entry } from "../../streams/read.js";
 import { checkpointIn } from "./checkpoint-note.js";
 import type { HistorySource } from "../history/sources.js";
 
-/** Checkpoints that too few have signed so far. A node may be so many intervals behind the others. */
+/** How many checkpoints may wait for more signatures. A node may lag by this many intervals. */
 const mostOpen = 1024;
 
 interface Signed {
@@ -27,8 +27,8 @@ interface Candidate {
 }
 
 /**
- * The newest checkpoint on which `threshold` nodes agree, as the bytes of one note with the lines of all of them.
- * @throws HsmError `ERR_QUORUM_NOT_REACHED` when there is none; says how far each node is
+ * The newest checkpoint that `threshold` nodes have signed, as one note with all their signatures.
+ * @throws HsmError `ERR_QUORUM_NOT_REACHED` if there is none; the message shows each node's progress
  */
 export async function witnessedCheckpoint(
   source: HistorySource,
@@ -82,7 +82,7 @@ function signedIn(cluster: Cluster, entry: Entry): Signed | undefined {
     const isOwn = note.signatures.length === 1 && isSignedBy(note, key);
     return isOwn ? { node: body.node, size, note } : undefined;
   } catch (error) {
-    // Anybody's bytes: the audit tells of them, here they are nobody's checkpoint.
+    // Skip invalid messages. The audit reports them.
     if (error instanceof HsmError) return undefined;
     throw error;
   }

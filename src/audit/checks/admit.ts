@@ -1,7 +1,7 @@
 /**
- * @module From an entry of a stream to a message that its sender answers for: signature, shape,
- * agreement of payload and subject, and the sender's right to it. The signature is the dear part: it is
- * verified between `open` and `admit`, by another thread if there is one.
+ * @module Validates a stream entry: its signature, its format, that payload and subject agree, and that the
+ * sender may publish it. The signature is the expensive part, so the caller verifies it between `open` and
+ * `admit`, possibly on another thread.
  */
 import { HsmError } from "../../errors.js";
 import type { Cluster, Member } from "../../identity/cluster.js";
@@ -34,9 +34,9 @@ export interface Read<B> {
   readonly body: B;
 }
 
-/** Whose chain: one for a node, one for each session of a client. */
+/** The owner of a hash chain: a node, or one session of a client. */
 export interface ChainOwner {
-  /** As findings tell it; no two owners have the same. */
+  /** A unique name, as used in findings. */
   readonly name: string;
   readonly whose: { readonly node: string } | { readonly client: string };
 }
@@ -57,14 +57,14 @@ export type Admitted = { readonly link: ChainLink | undefined } & (
   | ({ readonly kind: "unknown" } & Read<undefined>)
 );
 
-/** An entry with all that can be said of it before its signature is verified. */
+/** A parsed entry whose signature is not verified yet. */
 export interface Opened {
   readonly stream: KeptStream;
   readonly entry: Entry;
-  /** Who says to have signed it; undefined for what nobody can have. */
+  /** The claimed signer and signature. Undefined if the entry is malformed or its signer is unknown. */
   readonly claim: SignatureClaim | undefined;
   readonly admitted: Admitted | undefined;
-  /** Why it is not admitted, whatever the signature. */
+  /** Why the entry is rejected even if its signature is valid. */
   readonly obstacle: HsmError | undefined;
 }
 
@@ -82,7 +82,7 @@ export function open(cluster: Cluster, stream: KeptStream, entry: Entry): Opened
   }
 }
 
-/** The admitted message; undefined, and a finding, for an entry that nobody answers for. */
+/** Returns the admitted message. For an invalid entry, reports a finding and returns undefined. */
 export function admit(
   { stream, entry, claim, admitted, obstacle }: Opened,
   isSigned: boolean,
@@ -145,7 +145,7 @@ type Chained = { readonly n: number; readonly prev: string } & (
 
 function linkOf(body: Chained): ChainLink {
   const { n, prev } = body;
-  // An answer names client and session too, whom it answers.
+  // Test for the node first, because an answer also names the client and session.
   if ("node" in body) {
     const { node } = body;
     return { owner: { name: `node ${node}`, whose: { node } }, n, prev };
@@ -154,7 +154,7 @@ function linkOf(body: Chained): ChainLink {
   return { owner: { name: `client ${client} in session ${session}`, whose: { client } }, n, prev };
 }
 
-/** Events of later versions have their place in their chain all the same. */
+/** An event of a later version still has its place in the hash chain. */
 function unknown(message: StoredMessage, sender: Member): Admitted {
   const plain = parseJson(message.payload);
   const fields = new Map<string, unknown>(Object.entries(plain ?? {}));
@@ -191,7 +191,7 @@ function requireSender(sender: Member, { kind, message, body }: Admitted): void 
 }
 
 function namedByBody(body: object = {}): Pick<Member, "role" | "name"> {
-  // A share names the client too, whom it answers; a blame and its settlement name the node.
+  // An answer also names its client, and a misbehaviour report or a clearance also names the node.
   const isNode = Object.hasOwn(body, "node") && Reflect.get(body, "type") !== "misbehaviour";
   const role = Object.hasOwn(body, "operator") ? "operator" : isNode ? "node" : "client";
   return { role, name: String(Reflect.get(body, role)) };

@@ -1,4 +1,4 @@
-/** @module A thread of an audit: signatures of messages, and the arithmetic of signings. */
+/** @module The audit's worker thread, which verifies message signatures and recombines shares. */
 import { openKey, type PublicRecord, type ThresholdKey } from "../../scheme/index.js";
 import { verifyClaims } from "./claims.js";
 import { judgeAll, type Verdict } from "../../evidence/recombine.js";
@@ -16,7 +16,7 @@ export type ArithmeticTask =
       readonly jobs: readonly (Omit<SigningJob, "key"> & { readonly key: number })[];
     };
 
-/** What a dealing's arithmetic needs is kept with the one object that stands for it. */
+/** Cached, because a dealing's precomputation is keyed by its key object. */
 const known = new Map<number, ThresholdKey>();
 const maxKnown = 1024;
 

@@ -1,6 +1,6 @@
 /**
- * @module Where the arithmetic of an audit is done: on this thread, or on others. Everything else of an
- * audit is bookkeeping in the order of the streams, on one thread.
+ * @module Runs an audit's cryptography, on the calling thread or on workers. The rest of an audit is
+ * bookkeeping in stream order on one thread.
  */
 import { fileURLToPath } from "node:url";
 import type { Cluster } from "../../identity/cluster.js";
@@ -13,17 +13,17 @@ import { judgeAll, type Verdict } from "../../evidence/recombine.js";
 import type { SigningJob } from "../../evidence/signing-job.js";
 
 export interface Arithmetic {
-  /** Batches of messages that may be under way before the first is waited for. */
+  /** How many message batches may be in flight before the oldest is awaited. */
   readonly batchesAhead: number;
-  /** Tasks of judging likewise. A batch of messages makes many, or a part of one. */
+  /** The same limit for `judge` tasks. A message batch may produce many tasks, or only part of one. */
   readonly judgingAhead: number;
-  /** Whether each claim is true; no claim is not. */
+  /** Whether each signature is valid. An undefined claim gives false. */
   verify(claims: readonly (SignatureClaim | undefined)[]): boolean[] | Promise<boolean[]>;
   judge(jobs: readonly SigningJob[]): Verdict[] | Promise<Verdict[]>;
   close(): Promise<void>;
 }
 
-/** On `threads` others beside this one; with one or less, on this one. */
+/** Starts `threads` workers. With one or fewer, the work runs on the calling thread. */
 export function openArithmetic(cluster: Cluster, threads: number): Arithmetic {
   return threads <= 1 ? ownThread : new Threads(cluster, threads);
 }
@@ -46,14 +46,14 @@ class Threads implements Arithmetic {
   readonly #identities: readonly string[];
   readonly #pool: ThreadPool<ArithmeticTask, boolean[] | Verdict[]>;
   readonly #underWay = new Set<Promise<unknown>>();
-  /** Each dealing has one such object: its threads know it by a number. */
+  /** Each dealing has one key object, which the workers know by a number. */
   readonly #numbers = new WeakMap<ThresholdKey, number>();
   #keys = 0;
 
   constructor(cluster: Cluster, threads: number) {
-    // What is under way for long moves to the part of the heap that is rarely collected, and gathers there.
+    // Keep this small: long-lived batches move to the old generation of the heap and pile up there.
     this.batchesAhead = 2 * threads;
-    // No thread may be without work while this one reads the next batch.
+    // Enough to keep every worker busy while this thread reads the next batch.
     this.judgingAhead = 8 * threads;
     this.#cluster = cluster;
     this.#identities = cluster.members.map(({ identity }) => identity.text);
@@ -62,7 +62,7 @@ class Threads implements Arithmetic {
       name: "runTask",
       minThreads: threads,
       maxThreads: threads,
-      // One in work and one so that no thread waits for us.
+      // One running task and one queued, so that no worker waits for this thread.
       concurrentTasksPerWorker: 2,
       resourceLimits: { maxOldGenerationSizeMb: 64, maxYoungGenerationSizeMb: 4 },
     });
@@ -77,7 +77,7 @@ class Threads implements Arithmetic {
 
   async judge(jobs: readonly SigningJob[]): Promise<Verdict[]> {
     const records = new Map<number, PublicRecord>();
-    // Only what is looked at goes over.
+    // Send only the fields that the worker reads.
     const plain = jobs.map(({ key, terms, answers, result, recombine }) => {
       const number = this.#numberOf(key);
       if (!records.has(number)) records.set(number, key.record);
@@ -107,7 +107,7 @@ class Threads implements Arithmetic {
   }
 
   async close(): Promise<void> {
-    // An answer that comes after the pool's end is an error there, which nobody handles.
+    // A result that arrives after the pool is destroyed would raise an unhandled error.
     await Promise.allSettled(this.#underWay);
     await this.#pool.destroy();
   }

@@ -1,4 +1,4 @@
-/** @module What an audit tells: messages, signings and findings as it goes, and a summary at its end. */
+/** @module The output of an audit: messages, signings and findings as it runs, and a summary at the end. */
 import type { AuditEvent } from "../../streams/audit-events.js";
 import type { StoredMessage } from "../../streams/envelope.js";
 import type { KeyEvent } from "../../streams/keys.js";
@@ -11,7 +11,7 @@ import type { Verdict } from "../../evidence/recombine.js";
 import type { Signing } from "./signing.js";
 import type { KeptStream } from "../../streams/subjects.js";
 
-/** A message that its sender answers for, in its place. */
+/** A verified message and its stream. */
 export interface AuditedEvent {
   readonly stream: KeptStream;
   readonly message: StoredMessage;
@@ -19,7 +19,7 @@ export interface AuditedEvent {
   readonly body: SignRequest | ShareMessage | KeyEvent | TokenObjectEvent | AuditEvent | undefined;
 }
 
-/** What an audit tells: a message, a signing with all that belongs to it, or what is wrong. */
+/** A message, a signing with its verdict, or a finding. */
 export type AuditItem =
   | { readonly type: "event"; readonly event: AuditedEvent }
   | { readonly type: "signing"; readonly signing: Signing; readonly verdict: Verdict | undefined }
@@ -35,7 +35,7 @@ export interface ChainHead extends ChainEnd {
   readonly node: string;
 }
 
-/** What was looked at. */
+/** The totals of an audit. */
 export interface AuditSummary {
   /** Entries of each stream, and its first and last sequence number. */
   readonly streams: Readonly<Record<KeptStream, { messages: number; first: number; last: number }>>;
@@ -45,19 +45,19 @@ export interface AuditSummary {
   readonly results: number;
   /** Signatures that verify under their key. */
   readonly signaturesValid: number;
-  /** Signatures that were made again from the recorded shares. */
+  /** Signatures recombined from the recorded shares. */
   readonly signaturesRecombined: number;
   /** Messages stored again with the same bytes: harmless. */
   readonly repeats: number;
-  /** Findings left to the next audit: what they miss may have been stored meanwhile. */
+  /** Findings deferred to the next audit, because the missing message may have been in flight. */
   readonly inFlight: number;
   /** Findings that the scope leaves out. */
   readonly outOfScope: number;
-  /** Checks that need entries which an operator let go of: name their export. */
+  /** Checks skipped because they need entries that a rotation purged. Add the export to run them. */
   readonly notJudged: number;
-  /** Inputs whose signatures the scope leaves out: nobody verified them. */
+  /** Inputs whose signatures were not verified, because they are out of scope or use an unknown scheme. */
   readonly notVerified: number;
-  /** Inputs whose signatures an earlier audit verified, by its bookmark. */
+  /** Inputs whose signatures an earlier audit verified, according to its bookmark. */
   readonly verifiedBefore: number;
   readonly chainHeads: readonly ChainHead[];
   readonly findings: number;

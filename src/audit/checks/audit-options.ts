@@ -1,31 +1,31 @@
-/** @module What an audit is asked to look at, and how. */
+/** @module The options of an audit. */
 import type { Note } from "../../checkpoint/note.js";
 import type { Mark } from "../history/positions.js";
 import type { AuditScope } from "./scope.js";
 
 export interface AuditOptions {
-  /** Whether the shares of each result are combined again. Default true. It is most of the work. */
+  /** Whether to recombine the shares of each result, which is most of the work. Default true. */
   readonly recombine?: boolean;
   /**
-   * What an earlier audit of this cluster left. The history must begin with what that one saw; signatures that
-   * it verified are not verified again, everything else is.
+   * The mark of an earlier audit of this cluster. The log must begin with the entries that it read. Signatures
+   * that it verified are skipped; all other checks run again.
    */
   readonly bookmark?: Mark;
-  /** Takes what this audit leaves for the next one, when it has come to its end. */
+  /** Receives the mark for the next audit when this one completes. */
   readonly onMark?: (mark: Mark) => void;
-  /** What is to be told of. Every message is read and checked all the same. Default: everything. */
+  /** Limits what is reported. Every message is still read and checked. Default: everything. */
   readonly scope?: AuditScope;
-  /** Checkpoints that were kept elsewhere: the history must still hold all that they are over. */
+  /** Saved checkpoints. The log must still contain every request that they cover. */
   readonly checkpoints?: readonly Note[];
   /** Whether every admitted message is an item too. Default false. */
   readonly events?: boolean;
   /** Whether every judged signing is an item too. Default false. */
   readonly signings?: boolean;
   /**
-   * How far streams may lag behind each other without harm: inputs of complete signings that are held
-   * in memory, 2 to 4 kB each. Default 4000.
+   * How many inputs of complete signings stay in memory, at 2 to 4 kB each. This is how far one stream may lag
+   * behind another. Default 4000.
    */
   readonly heldInputs?: number;
-  /** Inputs of signings that are held, complete or not, before the oldest is judged by what there is. */
+  /** How many inputs of all signings may be in memory before the oldest is judged, even if incomplete. */
   readonly openInputs?: number;
 }

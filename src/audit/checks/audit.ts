@@ -1,7 +1,6 @@
 /**
- * @module The state of one audit: what every check knows so far, fed with the entries of the streams in order.
- * Signatures of messages and the arithmetic of signings are done elsewhere; what came out comes in again
- * in the same order, so that the same history always tells the same.
+ * @module The state of one audit, which passes each entry to all checks. Cryptography runs elsewhere, and its
+ * results return in the original order, so that the same log always gives the same report.
  */
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
@@ -31,7 +30,7 @@ import { keptStreams, type KeptStream } from "../../streams/subjects.js";
 const defaultHeldInputs = 4000;
 const defaultOpenInputs = 20_000;
 
-/** What one audit knows. Fed with entries in order; tells findings as it goes. */
+/** Takes entries in order, and produces findings as it goes. */
 export class Audit {
   readonly #cluster: Cluster;
   readonly #bounds: HistoryBounds;
@@ -62,7 +61,7 @@ export class Audit {
   readonly #positions: Positions | undefined;
   readonly #again: Record<KeptStream, number[]> = byStream(() => []);
 
-  /** `nowMs`: when the bounds were looked up, if the streams go on. */
+  /** `nowMs` is when the bounds were read. Pass it only for live streams. */
   constructor(cluster: Cluster, bounds: HistoryBounds, options: AuditOptions, nowMs?: number) {
     this.#cluster = cluster;
     this.#bounds = bounds;
@@ -101,19 +100,19 @@ export class Audit {
     return { done: this.seen, total };
   }
 
-  /** What there is to tell since the last call. */
+  /** The items produced since the last call. */
   takeItems(): readonly AuditItem[] {
     return this.#told.takeItems();
   }
 
-  /** The signings since the last call to which nothing will be added. They are to be concluded. */
+  /** The signings that became final since the last call. The caller must pass each to `conclude`. */
   takeSettled(): readonly Signing[] {
     const settled = this.#settled;
     if (settled.length > 0) this.#settled = [];
     return settled;
   }
 
-  /** Whether an earlier audit verified the entry's signature. Asked once for each entry, in order. */
+  /** Whether an earlier audit verified the entry's signature. Call it once per entry, in order. */
   takeKnown({ stream, entry }: Opened): boolean {
     return this.#positions?.takeKnown(stream, entry.seq) === true;
   }
@@ -145,7 +144,7 @@ export class Audit {
     this.#apply(admitted);
   }
 
-  /** The work that a signing is; undefined when there is nothing to compute with, or nobody asked for it. */
+  /** The job that verifies a signing. Undefined if it is out of scope, already verified, or has no usable key. */
   jobOf(signing: Signing): SigningJob | undefined {
     const request = signing.attempts[0]?.body;
     if (request === undefined) return undefined;
@@ -164,9 +163,10 @@ export class Audit {
     return jobOf(signing, key, recombine);
   }
 
-  /** Whether an earlier audit has judged a signing, and nothing of it is new or was wrong. */
+  /** Whether an earlier audit verified all messages of the signing and found nothing wrong. */
   #isJudged({ attempts, answers, closing }: Signing, recombine: boolean): boolean {
-    // The tests of keys are what activations rest on; what is not closed is told by what its shares make.
+    // Always verify tests, because activations depend on them, and open requests, whose outcome only shares
+    // show.
     if (closing === undefined || attempts[0]?.body.kind === "test") return false;
     const isAtSeat = attempts.some(({ seat, body }) => seat !== body.rid);
     if (isAtSeat && this.#positions?.knowsSeats !== true) return false;
@@ -178,7 +178,7 @@ export class Audit {
     return this.#positions?.areJudged(entries, recombine) === true;
   }
 
-  /** Takes the verdict on a signing, undefined when there was no job. */
+  /** Records the verdict on a signing. `verdict` is undefined if there was no job. */
   conclude(signing: Signing, verdict: Verdict | undefined): void {
     const request = signing.attempts[0]?.body;
     if (request === undefined) return;
@@ -188,7 +188,7 @@ export class Audit {
     const before = this.#told.reports;
     const context = { cluster: this.#cluster, blames: this.#blames, report: this.#report };
     if (isAsked) tellSigning(signing, key, verdict, context);
-    // What is not closed is judged again anyhow.
+    // A signing without a closing event is verified again anyway.
     const { seq } = signing.attempts[0] ?? {};
     const isToRemember = this.#told.reports > before && signing.closing !== undefined;
     if (isToRemember && seq !== undefined) this.#again.THSM_REQ.push(seq);
@@ -203,7 +203,7 @@ export class Audit {
     }
   }
 
-  /** After the last entry: everything that is still held is settled. */
+  /** Call this after the last entry. It finalises all signings that are still in memory. */
   finish(): void {
     for (const stream of keptStreams) this.#sequences[stream].finish();
     this.#positions?.finish((stream) => this.#sequences[stream].beginning === "let-go");
@@ -211,8 +211,9 @@ export class Audit {
   }
 
   /**
-   * After the last verdict: what only the whole history shows.
-   * @throws HsmError `ERR_INVALID_ARGUMENT` when it has nothing of what was asked for: nobody may take that for clean
+   * Call this after the last verdict. It runs the checks that need the whole log.
+   * @throws HsmError `ERR_INVALID_ARGUMENT` if the log lacks the scope's key or session, which must not pass
+   * as clean
    */
   close(damage: readonly Damage[] = []): void {
     for (const { stream, text } of damage) {
@@ -245,7 +246,7 @@ export class Audit {
     }
   }
 
-  /** What the next audit may rely on; undefined when this one was not asked for it, or lacks an export. */
+  /** The mark for the next audit. Undefined if none was requested, or if a needed export is missing. */
   mark(): Mark | undefined {
     const read = this.#positions?.mark();
     if (read === undefined) return undefined;
@@ -360,7 +361,7 @@ export class Audit {
         return;
       case "node-started":
       case "ignored":
-        // Their place in the chain is all there is to check.
+        // Only their chain links need checking.
         return;
       case "misbehaviour":
       case "node-cleared":

@@ -1,4 +1,4 @@
-/** @module What clients say of nodes, as far as the messages that they show prove it; and what operators cleared. */
+/** @module Checks clients' misbehaviour reports against their evidence, and tracks operators' clearances. */
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { Misbehaviour, NodeCleared } from "../../streams/audit-events.js";
@@ -13,9 +13,9 @@ import type { FindingCode, Reporter } from "./findings.js";
 export class Blames {
   readonly #cluster: Cluster;
   readonly #report: Reporter;
-  /** `node request-hash` of answers that nodes signed, whether a stream has them or not. */
+  /** `node request-hash` for each signed answer in the evidence, whether or not a stream has it. */
   readonly #answers = new Set<string>();
-  /** Node → the newest entry that proves it guilty, and those that cleared it. */
+  /** Node → the newest entry that proves its misbehaviour. */
   readonly #proven = new Map<string, number>();
   readonly #cleared = new Map<string, number[]>();
   readonly #seen = new Set<string>();
@@ -25,7 +25,7 @@ export class Blames {
     this.#report = report;
   }
 
-  /** "repeat" for bytes that were stored before: an old word, stored again, settles or proves nothing new. */
+  /** Returns "repeat" for a message that was stored before. A copy clears and proves nothing new. */
   add(event: Read<Misbehaviour | NodeCleared>): "new" | "repeat" {
     const { hash } = event.message;
     if (this.#seen.has(hash)) return "repeat";
@@ -57,7 +57,7 @@ export class Blames {
     const messages = messagesOf(body);
     this.#remember(node, messages);
     const said = `client ${client} at ${time} (${code}: ${text})`;
-    // What is taken back was reported as what it was, a suspicion.
+    // The withdrawn report has already been listed as a suspicion.
     if (verdict === "withdrawn") return;
     if (verdict === "suspect") {
       tell("AUDIT_NODE_SUSPECT", `node ${node} is suspected by ${said}`, client);
@@ -69,7 +69,7 @@ export class Blames {
       const kind = maxHostile === undefined ? "AUDIT_NODE_CULPRIT" : "AUDIT_NODE_SUSPECT";
       tell(kind, `${proven}; the evidence was recorded by ${said}`, client);
     }
-    // Too large a proof stays in the streams, and the audit finds there what it is about.
+    // Evidence that is too large to attach stays in the streams, where the audit checks it anyway.
     else if (body.messages === undefined) {
       tell(
         "AUDIT_NODE_SUSPECT",
@@ -84,7 +84,7 @@ export class Blames {
       );
   }
 
-  /** Whether messages that some client shows prove the node guilty, and no operator settled that before this entry. */
+  /** Whether a client's evidence proves misbehaviour by the node that no operator cleared before entry `seq`. */
   isProven(node: string, seq: number): boolean {
     const settled = (this.#cleared.get(node) ?? []).filter((one) => one < seq);
     return (this.#proven.get(node) ?? 0) > Math.max(0, ...settled);

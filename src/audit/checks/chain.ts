@@ -1,8 +1,7 @@
 /**
- * @module Hash chains: a node's over everything it publishes, whichever stream holds it, and a session's over
- * its events. Numbers 1, 2, 3 …, each message naming the hash of the one before. Fed in any order, because no
- * order across streams can be trusted. Costs 4 bytes a message: a second message of a number must be told
- * from a repeat.
+ * @module Checks one hash chain: a node's across all streams, or a session's. Messages are numbered from 1 and
+ * name their predecessor's hash. They may arrive in any order, because order across streams is untrusted. Each
+ * message costs 4 bytes, to distinguish a fork from a repeat.
  */
 import { chainStart, type StoredMessage } from "../../streams/envelope.js";
 import type { ChainLink, ChainOwner } from "./admit.js";
@@ -10,7 +9,7 @@ import type { FindingCode, Reporter } from "./findings.js";
 import { Marks } from "./marks.js";
 import { Runs } from "./runs.js";
 
-/** Numbers without a gap, from `first` on. */
+/** A range of consecutive chain numbers that starts at `first`. */
 class Run {
   readonly first: number;
   readonly prev: string;
@@ -33,7 +32,7 @@ class Run {
     return this.#marks.count;
   }
 
-  /** Hash of the run's last message. */
+  /** Hash of the last message. */
   get last(): string {
     return this.#last;
   }
@@ -47,7 +46,7 @@ class Run {
     this.#last = hash;
   }
 
-  /** Takes over the run that begins where this one ends. */
+  /** Appends the segment that begins where this one ends. */
   join(after: Run): void {
     this.#marks.appendAll(after.#marks);
     this.#last = after.#last;
@@ -65,7 +64,7 @@ export class Chain {
   readonly #report: Reporter;
   /** They do not overlap. */
   readonly #runs = new Runs<Run>();
-  /** The highest number that each stream has shown. */
+  /** The highest chain number seen in each stream. */
   readonly #highest = new Map<string, number>();
 
   constructor(owner: ChainOwner, report: Reporter) {
@@ -73,7 +72,7 @@ export class Chain {
     this.#report = report;
   }
 
-  /** "repeat": the same bytes are in the chain already. "fork": other bytes with this number are. */
+  /** Returns "repeat" if the chain already has this message, and "fork" if it has another with this number. */
   add(
     { n, prev }: Pick<ChainLink, "n" | "prev">,
     message: StoredMessage,
@@ -140,7 +139,7 @@ export class Chain {
     run.append(message.hash);
     if (after?.first !== run.end) return;
     this.#link(after.prev, message.hash, after.first, after.message);
-    // Only the shorter to the longer: that bounds the copying, whatever the order.
+    // Append only the shorter segment to the longer, which bounds the copying for any input order.
     if (after.count > run.count) return;
     this.#runs.remove(after);
     run.join(after);
@@ -165,7 +164,7 @@ export class Chain {
     { stream, seq }: Pick<StoredMessage, "stream" | "seq">,
     what: string,
   ): void {
-    // What has been admitted from a stream has its name.
+    // An admitted message always has a stream name.
     if (stream === "") throw new TypeError("message of no stream");
     this.#report({
       code,

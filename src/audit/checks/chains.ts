@@ -1,4 +1,4 @@
-/** @module All hash chains of a history, by who signs them. */
+/** @module All hash chains of an audit log, by owner. */
 import type { StoredMessage } from "../../streams/envelope.js";
 import type { ChainLink, ChainOwner } from "./admit.js";
 import type { ChainHead } from "./audit-items.js";

@@ -1,6 +1,6 @@
 /**
- * @module Claims of signatures on their way to another thread: one block of bytes that changes hands. Each is
- * `member 2 ‖ length 2 ‖ signature 64 ‖ signed bytes`.
+ * @module Packs signatures into one buffer that can be transferred to a worker. Each record is `member 2 ‖
+ * length 2 ‖ signature 64 ‖ signed bytes`.
  */
 import type { Member } from "../../identity/cluster.js";
 import { IdentityPublicKey } from "../../identity/identity-key.js";
@@ -10,7 +10,7 @@ import type { SignatureClaim } from "../../streams/envelope.js";
 const headLength = 4;
 const signatureLength = 64;
 
-/** The claims of which there are any, in a block of its own. */
+/** Packs the defined claims into a new buffer. */
 export function packClaims(
   members: readonly Member[],
   claims: readonly (SignatureClaim | undefined)[],
@@ -30,7 +30,7 @@ export function packClaims(
   return new Uint8Array(packed.buffer);
 }
 
-/** Whether each of the packed claims is true. `identities`: the members' public keys as text. */
+/** Whether each packed signature is valid. `identities` are the members' public keys as text. */
 export function verifyClaims(identities: readonly string[], packed: Uint8Array): boolean[] {
   const bytes = Buffer.from(packed.buffer, packed.byteOffset, packed.length);
   const verified: boolean[] = [];

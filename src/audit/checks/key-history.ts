@@ -1,7 +1,6 @@
 /**
- * @module The life of every key as THSM_KEY tells it, by the rules that nodes and clients act on, and
- * what an auditor has to say beyond them: steps that were not their sender's to take, records that no
- * dealer can have made, answers that no honest node gives.
+ * @module Replays THSM_KEY with the life-cycle rules that nodes and clients use. It also reports unauthorised
+ * events, invalid public records, and events that no honest node publishes.
  */
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
@@ -28,18 +27,18 @@ import type { FindingCode, Reporter } from "./findings.js";
 
 type Activation = Read<KeyActivated | RedealtActivated | RefreshedActivated>;
 
-/** A key of the history in one of its dealings, and of that what an audit has to know beside the record. */
+/** One dealing of a key, with the extra state that an audit needs. */
 export interface AuditedKey {
   /** As the dealing's parties see it. */
   readonly record: KeyRecord;
   dealing: DealingRecord;
-  /** Undefined for a key of a later version's scheme: its life can be judged, its signatures cannot. */
+  /** Undefined for an unknown scheme. The audit then checks the key's life cycle, but not its signatures. */
   readonly key: ThresholdKey | undefined;
   activation: Activation | undefined;
   /** Party → number of the event in its node's chain. */
   readonly acceptedAt: Map<number, number>;
   readonly erasedAt: Map<number, number>;
-  /** From when on a party keeps to the key's zone. */
+  /** Party → the chain number from which it enforces the zone restriction. */
   readonly zoneKnownAt: Map<number, number>;
 }
 
@@ -47,7 +46,7 @@ export class KeyHistory {
   readonly #cluster: Cluster;
   readonly #report: Reporter;
   readonly #lives: KeyLives;
-  /** Those whose numbers a dealer can have made: by dealing, the hash of its proposal. */
+  /** The dealings with valid public values, by proposal hash. */
   readonly #dealings = new Map<string, AuditedKey>();
   readonly #seen = new Set<string>();
 
@@ -62,8 +61,8 @@ export class KeyHistory {
   }
 
   /**
-   * The key in its present dealing, or in that of an epoch if there is one; in that which a request names if it names one:
-   * undefined when that is not on record.
+   * Finds a dealing of the key. If `named` is given, returns the dealing with that hash or undefined.
+   * Otherwise returns the dealing of `epoch`, or else the present one.
    */
   get(key: string, epoch?: number, named?: string): AuditedKey | undefined {
     const record = this.record(key);
@@ -77,12 +76,12 @@ export class KeyHistory {
     return this.#dealings.get(wanted.hash);
   }
 
-  /** What nodes and clients see. */
+  /** The record as nodes and clients see it. */
   record(key: string): KeyRecord | undefined {
     return this.#lives.get(key);
   }
 
-  /** Every activation, with its key: whether the test signature is there, the signings tell. */
+  /** Every activation. The caller checks that each has a test signature. */
   *activations(): Generator<Activation> {
     for (const { activation } of this.#dealings.values())
       if (activation !== undefined) yield activation;
@@ -103,7 +102,10 @@ export class KeyHistory {
     return isMember || this.#lives.wasServedRightly(client, record, node, n);
   }
 
-  /** "repeat" for bytes that were stored before: they are no offence twice, but a node's event may count only now. */
+  /**
+   * Returns "repeat" for a message that was stored before. It is not reported twice, but a node's event may
+   * take effect only now.
+   */
   add(event: Read<KeyEvent>): "new" | "repeat" {
     const { message, body } = event;
     const isRepeat = this.#seen.has(message.hash);
@@ -126,7 +128,7 @@ export class KeyHistory {
     return "new";
   }
 
-  /** Returns what is wrong though the rules take it. */
+  /** Returns a fault that the life-cycle rules do not detect, if there is one. */
   #take(
     event: Read<KeyEvent>,
     before: KeyRecord | undefined,
@@ -164,7 +166,7 @@ export class KeyHistory {
     }
   }
 
-  /** Returns what is wrong with a proposal though it has the right shape. */
+  /** Registers a dealing. Returns why its well-formed proposal is invalid, if it is. */
   #register(record: KeyRecord): string | undefined {
     const { keyId, proposal, dealing, isAuthorised } = record;
     const isKnown = isKnownScheme(proposal);
@@ -181,7 +183,7 @@ export class KeyHistory {
       dealing,
       key,
       ...nothing,
-      // Made when asked for: a key that is refreshed for years has too many dealings to do so at each event.
+      // Computed on demand: after years of refreshes, there are too many dealings to update at each event.
       get record() {
         return recordIn(records.get(keyId) ?? record, this.dealing);
       },
@@ -190,7 +192,7 @@ export class KeyHistory {
     return hadRight ? undefined : `the client may not use token ${proposal.token}`;
   }
 
-  /** What is wrong with the record of refreshed shares: everybody can compute it. */
+  /** Recomputes the public record of a refresh from the commitments, and reports a mismatch. */
   #inventionOf(before: KeyRecord, body: Dealing): string | undefined {
     const refresh = before.refreshes.find(
       ({ hash }) => body.type === "refreshed" && hash === body.refresh,
@@ -232,7 +234,7 @@ export class KeyHistory {
   }
 }
 
-/** Where it is kept when parties said so. */
+/** The map that stores the chain numbers of this kind of event. */
 function numbersOf(
   { acceptedAt, erasedAt, zoneKnownAt }: AuditedKey,
   word: Word,
@@ -242,7 +244,7 @@ function numbersOf(
   return word === "zone-known" ? zoneKnownAt : undefined;
 }
 
-/** Decisions and receipts that two may give at once, or one again. */
+/** Decisions and receipts that two members may publish concurrently, or one may repeat. */
 const mayRepeat: ReadonlySet<KeyEvent["type"]> = new Set<KeyEvent["type"]>([
   "abandoned",
   "destroyed",
@@ -261,13 +263,13 @@ function bytesOf(commitments: readonly string[] = []): Uint8Array[] {
   return commitments.map((one) => fromBase64url(one, "commitment"));
 }
 
-/** The key as it is for the parties of the dealing that was proposed by this message. */
+/** The key as seen by the parties of the dealing with this proposal hash. */
 function dealt(record: KeyRecord, hash: string): KeyRecord {
   const dealing = record.others.find((one) => one.hash === hash);
   return dealing === undefined ? record : recordIn(record, dealing);
 }
 
-/** What changes nothing for anybody, and yet no honest node says. */
+/** Detects events that have no effect, but that no honest node publishes. */
 function oddAnswer(before: KeyRecord, body: KeyEvent): string | undefined {
   if (!("party" in body)) return undefined;
   const dealing: DealingRecord | undefined = dealingsOf(before).find(

@@ -1,7 +1,7 @@
 /**
- * @module Many message hashes in little memory: a list of four bytes of each, made of the whole hash with factors that
- * nobody knows beforehand. Another message is taken for the same in one audit of 2^32. Who makes two whose hashes
- * agree in the lower 12 bits of all eight words, which takes 2^48 tries, has that in one audit of 2^20.
+ * @module Stores message hashes as 4-byte tags, computed from the whole hash with secret random factors. Two
+ * messages collide with probability 2^-32 per audit. An attacker who spends 2^48 tries on two hashes that
+ * agree in the low 12 bits of all eight words raises that to 2^-20.
  */
 import { getRandomValues } from "node:crypto";
 
@@ -14,7 +14,7 @@ const hashBytes = Buffer.from(hashWords.buffer);
 const secretFactors = getRandomValues(new Uint32Array(hashWords.length));
 
 export class Marks {
-  // Chunks, because one block that grows is copied again and again, and half of it is unused.
+  // Chunks avoid the copying and the unused space of one growing array.
   readonly #chunks: Uint32Array[] = [];
   #count = 0;
 
@@ -52,7 +52,7 @@ export class Marks {
   }
 }
 
-/** Four bytes of a message hash. */
+/** The 4-byte tag of a message hash. */
 export function markOf(hash: string): number {
   hashBytes.write(hash, "hex");
   let sum = 0;

@@ -1,14 +1,14 @@
 /**
- * @module What of a history is so new that what belongs to it may not be stored yet. The server says so of a stream's end
- * (`StreamBounds.settled`), and could say it of everything, to hide what it took away. So it is believed only of
- * the last minutes, by the clocks of those who signed, and by ours where the streams themselves are read: a cluster may
- * sign once a year.
+ * @module Decides which entries are so recent that related messages may still be in flight. The server reports
+ * this too (`StreamBounds.settled`), but could exaggerate it to hide deletions. So it is trusted only for the
+ * last minutes, by the signers' clocks. Live streams also use the local clock, because a cluster may sign only
+ * once a year.
  */
 import type { Admitted } from "./admit.js";
 import { byStream } from "../history/sources.js";
 import { keptStreams, type KeptStream } from "../../streams/subjects.js";
 
-/** Two looks at the streams take seconds; clocks differ. */
+/** Allows for reading the bounds twice, which takes seconds, and for clock skew. */
 const recentMs = 120_000;
 
 export class Recent {
@@ -18,7 +18,7 @@ export class Recent {
   /** The last entry that is not recent. */
   readonly #settled = byStream(() => 0);
 
-  /** `nowMs`: for streams that go on; a copy of them does not say when it was made. */
+  /** Pass `nowMs` only for live streams. An export does not record when it was taken. */
   constructor(nowMs = 0) {
     this.#newestMs = nowMs;
   }
@@ -26,10 +26,10 @@ export class Recent {
   see(stream: KeptStream, { body, message }: Admitted): void {
     if (body === undefined) return;
     const before = this.#newestMs;
-    // A request does not say when it was made, only until when it is valid, which is soon after.
+    // A request has no creation time, but it expires soon after it is created.
     const isRequest = "inputs" in body;
     const ms = Date.parse(isRequest ? body.expires : body.time);
-    // A clock that is ahead of ours must not make everybody else's words old.
+    // A clock that runs ahead must not make all other messages look old.
     const signedMs = Math.min(ms, Date.now());
     if (!isRequest) this.#newestMs = Math.max(before, signedMs);
     const second = Math.floor(signedMs / 1000);
@@ -42,7 +42,7 @@ export class Recent {
     if (Math.floor(before / 1000) < Math.floor(this.#newestMs / 1000)) this.#forget();
   }
 
-  /** Up to here the stream has what it will ever have. */
+  /** The last entry whose related messages can no longer be in flight. */
   settled(stream: KeptStream): number {
     this.#forget();
     return this.#settled[stream];

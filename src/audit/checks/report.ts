@@ -1,6 +1,4 @@
-/**
- * @module What an audit tells: a text for people, an object for programs, an outcome for scripts.
- */
+/** @module Formats the outcome of an audit as text, as JSON and as an exit code. */
 import { oneLine } from "../../util/one-line.js";
 import type { Finding } from "./findings.js";
 import type { AuditSummary } from "./audit-items.js";
@@ -10,17 +8,17 @@ import { keptStreams } from "../../streams/subjects.js";
 export const auditExitCodes = {
   /** Everything was checked and nothing found; there may be notes. */
   clean: 0,
-  /** The history or cluster.toml cannot be read: it is not known whether anything is wrong. */
+  /** The audit log or cluster.toml cannot be read, so the outcome is unknown. */
   unchecked: 2,
   findings: 3,
 } as const;
 
-/** The exit code of an audit that came to its end. */
+/** The exit code of a completed audit. */
 export function auditExitCode({ findings }: Pick<AuditSummary, "findings">): 0 | 3 {
   return findings === 0 ? auditExitCodes.clean : auditExitCodes.findings;
 }
 
-/** One line for a finding, whatever its senders wrote. */
+/** Formats a finding as one line, even if a sender's text has control characters. */
 export function formatFinding({ code, severity, stream, seq, text }: Finding): string {
   const what = severity === "note" ? "note" : "FINDING";
   return oneLine(`${what} ${code} ${stream} ${seq.join(",")}: ${text}`);

@@ -1,15 +1,15 @@
 /**
- * @module Runs of numbers in their order, found and put in place at a price that hardly grows with how many there are:
- * whoever keeps a stream can put it in any order, and must not make an audit last for days.
+ * @module A sorted set of number ranges with fast lookup and insertion. A NATS administrator can reorder a
+ * stream arbitrarily, and that must not make an audit take days.
  */
 
 const mostInBlock = 512;
 
 export class Runs<R extends { readonly first: number }> {
-  /** None is empty but the first. */
+  /** Only the first block can be empty. */
   readonly #blocks: R[][] = [[]];
 
-  /** The last run that starts at or before `n`, and the one behind it. */
+  /** The last run that starts at or before `n`, and the next one. */
   around(n: number): { readonly before: R | undefined; readonly after: R | undefined } {
     const [at, place] = this.#find(n);
     const block = this.#blocks[at];

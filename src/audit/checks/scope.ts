@@ -1,6 +1,6 @@
 /**
- * @module What of a history somebody wants to know. A scope narrows what is told and which signatures are
- * verified, never what is read: chains, sessions and keys are whole or not, whatever the question.
+ * @module The scope of an audit. It limits what is reported and which signatures are verified. Everything is
+ * still read, because chains, sessions and keys can only be checked as a whole.
  */
 import type { FindingFacts } from "./findings.js";
 import type { Signing } from "./signing.js";
@@ -13,11 +13,11 @@ export interface AuditScope {
   readonly session?: string;
   /** A key's id. */
   readonly key?: string;
-  /** Ids of requests, their escalations' too. What is found of no request in particular is told all the same. */
+  /** Request ids, including those of later attempts. Findings that name no request are still reported. */
   readonly requests?: ReadonlySet<string>;
 }
 
-/** Whether a finding, or an event, is to be told. What cannot be said to lie outside is. */
+/** Whether a finding or event is reported. It is, unless it is known to be out of scope. */
 export function isInScope(
   scope: AuditScope | undefined,
   facts: Pick<FindingFacts, "key" | "session" | "rid" | "time">,
@@ -28,12 +28,12 @@ export function isInScope(
   return facts.time === undefined || isWithin(scope, facts.time);
 }
 
-/** A node answers no request that expires later than this from then on (`maxRequestLifetimeMs`). */
+/** A node answers no request that expires further ahead than this (`maxRequestLifetimeMs`). */
 const longestRequestMs = 600_000;
 
 /**
- * When something happened to a request, by the clock of who says so, but not far from when the request expired: nodes have
- * looked at that. Otherwise nobody who asks for a day would ever see what its sender has put into another century.
+ * The time that a sender claims for an event, or the request's expiry if the two are far apart. Nodes have
+ * checked the expiry. Otherwise a sender could hide an event from every time filter by misdating it.
  */
 export function timeNear(
   { expires }: { readonly expires: string },

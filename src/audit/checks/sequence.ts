@@ -1,13 +1,13 @@
 /**
- * @module A stream's sequence numbers: 1, 2, 3 … to the end. The streams deny deletion; what an operator let go of is
- * missing all the same, and its export is to be named.
+ * @module Checks that a stream's sequence numbers have no gaps. Streams deny deletion. Entries that a rotation
+ * purged are also reported, together with the export that has them.
  */
 import type { Rotated } from "../../streams/audit-events.js";
 import type { Reporter } from "./findings.js";
 import type { StreamBounds } from "../history/sources.js";
 import type { KeptStream } from "../../streams/subjects.js";
 
-/** Exports that are not named leave a few; whoever keeps the streams could leave millions. */
+/** Omitted exports cause a few gaps, but a NATS administrator could cause millions. */
 const mostGaps = 1000;
 
 export class SequenceCheck {
@@ -15,7 +15,7 @@ export class SequenceCheck {
   readonly #last: number;
   readonly #report: Reporter;
   #next = 1;
-  /** First and last of what is missing, told when it is known what operators exported. */
+  /** The gaps. They are reported at the end, when all rotations are known. */
   readonly #gaps: [from: number, to: number][] = [];
   #rotated: { readonly exported: number; readonly event: Rotated } | undefined;
 
@@ -41,7 +41,7 @@ export class SequenceCheck {
     this.#next = Math.max(this.#next, seq + 1);
   }
 
-  /** What an operator signed that it let go of. */
+  /** Records an operator's signed rotation. */
   rotated(event: Rotated): void {
     for (const one of event.letGo) {
       const [stream, , last] = one.split(" ");
@@ -51,7 +51,7 @@ export class SequenceCheck {
     }
   }
 
-  /** Whether the stream's beginning is missing, and whether an operator signed for all of that. */
+  /** Whether the stream's first entries are missing, and whether a signed rotation covers all of them. */
   get beginning(): "there" | "let-go" | "missing" {
     const [first] = this.#gaps;
     if (first?.[0] !== 1) return "there";
@@ -73,7 +73,7 @@ export class SequenceCheck {
         ? `, but operator ${operator} had exported only up to entry ${exported} before the rotation at ${time}`
         : `: operator ${operator} purged them at ${time}; ${exports}`;
     }
-    // An export that was not named leaves a gap like this, and so does whoever deletes.
+    // An omitted export and a deletion leave the same kind of gap.
     return exported < to
       ? undefined
       : `: operator ${operator} recorded at ${time} that they were exported; ${exports}`;

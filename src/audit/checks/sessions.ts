@@ -1,10 +1,10 @@
 /**
- * @module Sessions: opened once, requests 1, 2, 3 … without gap or repeat, closed with their number.
- * Order across streams cannot be trusted, so all of this is judged at the end.
+ * @module Checks that each session is opened once, numbers its requests from 1 without gaps or repeats, and is
+ * closed with the right count. Order across streams is untrusted, so the checks run at the end.
  *
- * A request that is missing was removed, or never stored: in an outage 0.1.0 gave up requests, and their numbers to
- * others although both were stored. Checkpoints tell which: what k nodes have seen in THSM_REQ cannot be gone while
- * the roots fit that they signed later.
+ * A missing request was removed or never stored. During an outage, 0.1.0 gave up requests and reused their
+ * numbers, although both might be stored. Checkpoints distinguish the cases: if later roots from k nodes
+ * match, nothing was removed.
  */
 import type { SessionClosed, SessionOpened, SigningFailure } from "../../streams/audit-events.js";
 import type { SignRequest } from "../../streams/requests.js";
@@ -13,9 +13,9 @@ import type { Read } from "./admit.js";
 import type { FindingCode, FindingFacts, Reporter } from "./findings.js";
 import { closingFacts } from "./signing-facts.js";
 
-/** How long a client tried to have a request stored after it had given up the call: later none comes. */
+/** How long a client kept trying to store a request after the call had failed. */
 const recordMs = 600_000;
-/** Of a call whose request was not acknowledged. After others the client knew it to be stored. */
+/** Failure codes of a request that NATS did not acknowledge. With any other code, the request was stored. */
 const unacknowledged: ReadonlySet<string> = new Set([
   "ERR_ABORTED",
   "ERR_BROKER",
@@ -29,19 +29,19 @@ interface Session {
   readonly client: string;
   opened?: { readonly seq: number } & Pick<SessionOpened, "token" | "application" | "time">;
   closed?: { readonly seq: number; readonly requests: number };
-  /** Requests 1…`upTo` are there. */
+  /** Requests 1 to `upTo` have been read. */
   upTo: number;
-  /** Those beyond → where. */
+  /** Later request numbers → their entries in THSM_REQ. */
   readonly ahead: Map<number, number>;
-  /** Where its first stored request is. */
+  /** The entry of its first stored request. */
   firstAt: number;
-  /** Tokens of the keys that were asked for → where the first such request is. */
+  /** Token of a requested key → the entry of the first such request. */
   readonly tokens: Map<string, number>;
-  /** The largest threshold of those keys: so many nodes that agree are not all liars. */
+  /** The largest threshold of those keys. This many nodes include an honest one. */
   threshold: number;
-  /** When it was last heard of, by the client's clock. */
+  /** The time of its last activity, by the client's clock. */
   lastMs: number;
-  /** What is wrong unless the nodes vouch for THSM_REQ. */
+  /** Findings that become notes if the nodes' checkpoints show that THSM_REQ is intact. */
   readonly doubtful: FindingFacts[];
 }
 
@@ -68,7 +68,7 @@ export class Sessions {
     return [...this.#sessions.values()].some((session) => session.id === id);
   }
 
-  /** `terms`: of the request's key, if there is such a key. */
+  /** `terms` describes the request's key, if that exists. */
   request({ message, body }: Read<SignRequest>, terms: KeyTerms | undefined): void {
     const session = this.#of(body);
     const token = terms?.token;
@@ -113,7 +113,7 @@ export class Sessions {
     else this.#report(facts);
   }
 
-  /** `vouchedMs`: up to when so many nodes vouch that nothing is gone of THSM_REQ. */
+  /** `attestedMs` gives the time up to which that many nodes attest that THSM_REQ has lost nothing. */
   finish(vouchedMs: (nodes: number) => number): void {
     for (const session of this.#sessions.values()) {
       const { opened, closed } = session;
@@ -163,7 +163,7 @@ export class Sessions {
   }
 
   #of({ client, session: id }: { readonly client: string; readonly session: string }): Session {
-    // A session is one client's: the same id of two clients is two sessions.
+    // Session ids are unique only per client.
     const name = `${client} ${id}`;
     let session = this.#sessions.get(name);
     if (session === undefined) {

@@ -1,13 +1,13 @@
 /**
- * @module What stays of a request once it is judged: that its id is taken, by which message, and who may still answer. About 26
- * bytes each, because a history has millions: a hash table with open addressing. Ids are kept as eight bytes of a
- * hash with a secret, so that no client can choose two that meet; by chance two of a million do in one audit of
- * thirty million, and then one request more counts as stored twice.
+ * @module Remembers each judged request: its id, its message, and the parties that may still answer. A log has
+ * millions, so this is an open-addressing hash table of about 26 bytes per request. Ids are stored as 8 bytes
+ * of a keyed hash, so clients cannot choose collisions. With a million requests, one audit in thirty million
+ * has a chance collision, and reports a false duplicate.
  */
 import { hash, randomBytes } from "node:crypto";
 import { markOf } from "./marks.js";
 
-/** Hash of client and request id 8 ‖ parties that have not answered 4 ‖ whether an event closed it 1 ‖ mark of the message 4 */
+/** Layout: hash of client and request id 8 ‖ parties that have not answered 4 ‖ closed flag 1 ‖ message tag 4 */
 const recordLength = 17;
 const idLength = 8;
 const owedAt = 8;
@@ -15,7 +15,7 @@ const closedAt = 12;
 const markAt = 13;
 const recordsPerChunk = 2048;
 
-/** A request id is one client's: another's with the same letters is another request. */
+/** Request ids are unique only per client. */
 interface Name {
   readonly client: string;
   readonly rid: string;
@@ -28,7 +28,7 @@ export class Settled {
   #slots = new Uint32Array(1024);
   #count = 0;
 
-  /** `message`: its hash. `owed`: parties that were asked and have not answered. */
+  /** `message` is the request's hash. `owed` lists the parties that were asked and have not answered. */
   add(name: Name, message: string, isClosed: boolean, owed: readonly number[]): void {
     if (3 * (this.#count + 1) > 2 * this.#slots.length) this.#grow();
     if (this.#count % recordsPerChunk === 0) {
@@ -47,12 +47,12 @@ export class Settled {
     return this.#find(name) !== undefined;
   }
 
-  /** Whether this very message is the request. */
+  /** Whether the request has this message hash. */
   isOf(name: Name, message: string): boolean {
     return this.#find(name)?.readUInt32LE(markAt) === markOf(message);
   }
 
-  /** Whether an event had closed the request; from now on one has. */
+  /** Marks the request as closed, and returns whether it already was. */
   close(name: Name): boolean {
     const record = this.#find(name);
     const wasClosed = record?.readUInt8(closedAt) === 1;
@@ -60,7 +60,7 @@ export class Settled {
     return wasClosed;
   }
 
-  /** Whether the party had not answered when the request was let go; now it has. */
+  /** Marks the party as having answered, and returns whether its answer was outstanding. */
   takeOwed(name: Name, party: number): boolean {
     const record = this.#find(name);
     const owed = record?.readUInt32LE(owedAt) ?? 0;
@@ -79,7 +79,7 @@ export class Settled {
     return hash("sha256", `${this.#secret} ${client} ${rid}`, "buffer").subarray(0, idLength);
   }
 
-  /** Where the id is, or would go. */
+  /** The slot that has the id, or the empty slot where it belongs. */
   #slotOf(id: Buffer): number {
     const mask = this.#slots.length - 1;
     let slot = id.readUInt32LE() & mask;

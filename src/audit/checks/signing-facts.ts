@@ -1,4 +1,4 @@
-/** @module What findings say of a request, an answer or an event that closes one: who, which, when. */
+/** @module Builds findings about a request, an answer or a closing event. */
 import type { SigningFailure, SigningResult } from "../../streams/audit-events.js";
 import type { StoredMessage } from "../../streams/envelope.js";
 import type { SignRequest } from "../../streams/requests.js";

@@ -1,4 +1,4 @@
-/** @module From the arithmetic of one signing to what is told of it. */
+/** @module Turns the verdict on one signing into findings. */
 import type { Cluster } from "../../identity/cluster.js";
 import type { SigningResult } from "../../streams/audit-events.js";
 import type { Blames } from "./blames.js";
@@ -13,7 +13,7 @@ import type { Signing } from "./signing.js";
 
 type About = Pick<FindingFacts, "client" | "key" | "rid" | "session" | "time">;
 
-/** The work that a signing is; undefined when there is nothing to compute with. */
+/** The job that verifies a signing. Undefined if the request or a usable key is missing. */
 export function jobOf(
   signing: Signing,
   key: AuditedKey | undefined,
@@ -27,7 +27,8 @@ export function jobOf(
     terms,
     answers: signing.answers,
     ...(result === undefined ? {} : { result }),
-    // A key's test is what its activation rests on. Of others without a result only the shares tell what was signed.
+    // Always recombine tests, because activations depend on them. Without a result, only shares show what was
+    // signed.
     recombine: recombine || terms.kind === "test" || result === undefined,
   };
 }
@@ -37,7 +38,6 @@ export function isSigned(signing: Signing, verdict: Verdict): boolean {
   return verdict.valid === signing.attempts[0]?.body.inputs.length;
 }
 
-/** What telling takes beside the signing. */
 export interface TellingContext {
   readonly cluster: Cluster;
   readonly blames: Blames;
@@ -89,7 +89,7 @@ export function tellSigning(
   }
   for (const hash of verdict.spoiled) {
     const together = signing.answers.filter(({ attempt }) => attempt.request === hash);
-    // A node that another attempt has convicted explains this one too.
+    // A culprit found in another attempt explains this one too.
     if (together.some(({ party }) => verdict.culprits.includes(party))) continue;
     const nodes = together.map(({ node }) => node).join(", ");
     const text = `${subject} has an attempt whose shares do not combine to a signature: at least one of ${nodes} sent an invalid share`;
@@ -147,7 +147,7 @@ function tellResult(facts: ResultFacts): void {
   } else if (missing.length > 0) {
     for (const party of missing) {
       const node = parties[party - 1] ?? String(party);
-      // Only what the node signed shows that it is to blame, and not the client.
+      // Blame the node rather than the client only if the evidence has the node's signed share.
       const isShown = signing.attempts.some(({ hash }) => blames.answered(node, hash));
       const why = isShown ? "; the client has the share, signed by the node" : "";
       tell(
@@ -168,7 +168,7 @@ function tellResult(facts: ResultFacts): void {
   }
 }
 
-/** Where shares do not go together because nodes were told different things: who did that. */
+/** If shares are inconsistent because of conflicting round messages, identifies the sender. */
 function wordsOf(
   { attempts, answers }: Signing,
   key: AuditedKey | undefined,
@@ -226,8 +226,8 @@ function tellShares(
 }
 
 /**
- * A culprit is who is proven one, by its shares or by what clients show of it, not who is called one. Of an answer that
- * cannot be judged it is told by itself what is wrong with it.
+ * Reports a result that names a culprit without proof from the shares or from clients' evidence. An answer
+ * that cannot be verified is skipped, because it has its own finding.
  */
 function tellFalseBlame(
   { answers, attempts, closing }: Signing,

@@ -1,7 +1,4 @@
-/**
- * @module One signing, joined from the streams: a request with its escalations, the answers of the nodes,
- * and the event that closes it. And whether an answer fits the request that it names.
- */
+/** @module Checks whether a signing is complete, and whether an answer matches the request that it names. */
 import { policyObstacle, zoneObstacle } from "../../keys/policy.js";
 import type { SigningFailure, SigningResult } from "../../streams/audit-events.js";
 import type { StoredMessage } from "../../streams/envelope.js";
@@ -13,26 +10,26 @@ import type { AuditedKey, KeyHistory } from "./key-history.js";
 import { timeNear } from "./scope.js";
 import type { PartyShares } from "../../evidence/signing-job.js";
 
-/** What is kept of a message: enough to find it again. */
+/** Enough to find a message again. */
 export type MessageReference = Pick<StoredMessage, "seq" | "hash">;
 
 export interface AuditedAttempt extends MessageReference {
-  /** By which it is held. */
+  /** Its key in the map of attempts. */
   readonly name: string;
   readonly body: SignRequest;
   readonly signing: Signing;
-  /** The last word of its subject, which its answers have too: where their client looks for them. */
+  /** The last token of its subject. Answers must use the same one, because the client reads them there. */
   readonly seat: string;
   /**
-   * The nodes that have answered this attempt, refusals included → which copy of it is over, as they said, 0 for any other
-   * answer: what is stored again may still be in time.
+   * The nodes that answered or refused → the entry of the request copy that they refused as expired, or 0 for
+   * any other answer. A node may still answer another copy in time.
    */
   readonly answered: Map<string, number>;
 }
 
 export interface AuditedAnswer extends PartyShares, MessageReference {
   readonly node: string;
-  /** As the answer has it. */
+  /** The receipts of the round messages, copied from the answer. */
   readonly heard?: readonly string[] | undefined;
 }
 
@@ -45,25 +42,22 @@ export interface Signing {
   /** The first usable answer of each party. */
   readonly answers: AuditedAnswer[];
   closing?: Closing;
-  /** Whether it waits in the line of what is complete. */
+  /** Whether it is in the queue of complete signings. */
   queued: boolean;
-  /** Whether it was let go, to be judged. */
+  /** Whether it is final and has been passed on for verification. */
   settled: boolean;
 }
 
-/** Whether everything that is expected of it has come. */
+/** Whether all expected messages have been read. */
 export function isComplete({ attempts, closing }: Signing, { record }: AuditedKey): boolean {
-  // Only an application's wish is closed by an event.
+  // Only a `sign` request has a closing event.
   if (closing === undefined && attempts[0]?.body.kind === "sign") return false;
   return attempts.every(({ body, answered }) =>
     body.parties.every((party) => answered.has(record.dealing.parties[party - 1] ?? "")),
   );
 }
 
-/**
- * Whether the shares of an answer can be judged as an answer to this request. Everything that is wrong
- * with it is reported, also what does not keep its shares from being judged.
- */
+/** Reports every fault of an answer, and returns whether its shares can be verified against this request. */
 export function checkAnswer(
   attempt: AuditedAttempt,
   keys: KeyHistory,
@@ -100,7 +94,7 @@ export function checkAnswer(
     return false;
   }
   if (body.shares === undefined) return false;
-  // Of a later version's scheme: what makes a right answer is not known here.
+  // This version cannot check answers for an unknown scheme.
   if (key !== undefined && key.key === undefined) return false;
   const kind = request.kind === "explain" ? "explanation" : "shares";
   if (body.kind !== kind || body.shares.length !== request.inputs.length) {
@@ -134,7 +128,7 @@ export function checkAnswer(
   return true;
 }
 
-/** About an answer to an attempt. */
+/** Builds a finding about an answer to an attempt. */
 export function answerFacts(
   code: FindingCode,
   { seq, body: request }: AuditedAttempt,

@@ -1,14 +1,12 @@
 /**
- * @module The join of requests, answers and results by request id. Messages may come in any order across
- * streams: what comes before the request that it names waits for it.
+ * @module Joins requests, answers and results by request id. Streams may interleave in any order, so a message
+ * that precedes its request waits for it. Memory is bounded as follows.
  *
- * Memory: a signing is held whole until it is closed and everybody who was asked has answered, and then
- * for `heldInputs` inputs more, because another stream may lag (a late escalation, say). Afterwards
- * about 26 bytes of a request stay, to know its id again. A signing that never completes (a silent node, a
- * crashed client) is held until `openInputs` are; then it is judged by what there is. Of a node that
- * answers even later it is noted that nobody looked at its shares; who asks for the request by its id (`kept`) gets
- * them judged. As many inputs wait for requests that are not there; then what has waited longest counts as answering
- * none.
+ * - A complete signing stays for `heldInputs` further inputs, because another stream may lag.
+ * - An incomplete one is judged as it is once `openInputs` inputs are in memory.
+ * - A judged request keeps about 26 bytes. A later answer is reported as not verified, unless the request is
+ * in `kept`.
+ * - Up to `openInputs` inputs wait for their requests. Beyond that, the oldest are reported as having none.
  */
 import type { SigningFailure, SigningResult } from "../../streams/audit-events.js";
 import type { SignRequest } from "../../streams/requests.js";
@@ -35,13 +33,13 @@ type Named = Pick<SignRequest, "client" | "rid">;
 export interface SigningsOptions {
   readonly keys: KeyHistory;
   readonly report: Reporter;
-  /** Inputs of complete signings that are held. */
+  /** The limit on inputs of complete signings in memory. */
   readonly heldInputs: number;
-  /** Inputs of all signings that are held, and of what waits for its request. */
+  /** The limit on inputs of all signings in memory, and separately on inputs of waiting messages. */
   readonly openInputs: number;
-  /** Ids of requests that are held to the end, to be judged with whatever comes late. */
+  /** Ids of requests that stay in memory until the end, so that late messages are included. */
   readonly kept?: ReadonlySet<string> | undefined;
-  /** Takes a signing to which nothing will be added. */
+  /** Receives each signing when it is final. */
   readonly onSettled: (signing: Signing) => void;
   /** Takes the failure of a request that is not stored. */
   readonly onUnstored: (failure: Read<SigningFailure>) => void;
@@ -49,14 +47,14 @@ export interface SigningsOptions {
 
 export class Signings {
   readonly #options: SigningsOptions;
-  /** Every attempt that is held, by `nameOf`, and by `doubleOf` when another request has its id; so are the others. */
+  /** The attempts in memory, by `nameOf`. A request that reuses an id is stored by `duplicateNameOf`. */
   readonly #attempts = new Map<string, AuditedAttempt>();
   readonly #settled = new Settled();
-  /** Where requests are stored again → marks of their hashes. */
+  /** Entries that repeat an earlier request → the tags of their hashes. */
   readonly #copies = new Map<number, number>();
   /** The last request that was read. */
   #readTo = 0;
-  /** Answers that say to be to entries which were not read yet. */
+  /** Answers that refer to entries which have not been read yet. */
   readonly #unplaced: { readonly body: ShareMessage; readonly tell: () => void }[] = [];
   readonly #waiting: WaitingRoom;
   /** Complete signings, oldest first. */
@@ -71,8 +69,8 @@ export class Signings {
   }
 
   /**
-   * The next entry of THSM_REQ. Whether this very message is stored already: somebody has published it again, and all that
-   * follows from it is who may answer it there.
+   * Takes the next entry of THSM_REQ, and returns whether it is a copy of an earlier one. A copy only allows
+   * answers to refer to this entry.
    */
   takeCopy({ message: { hash, seq }, body }: Read<SignRequest>): boolean {
     const { client, of } = body;
@@ -95,7 +93,7 @@ export class Signings {
       report(
         requestFacts("AUDIT_REQUEST_DUPLICATE", read, "has the same id as an earlier request"),
       );
-      // Whoever answers it has done no wrong.
+      // A node that answers it is not at fault.
       this.#begin(read, doubleOf(read.body, read.message.hash));
       return;
     }
@@ -127,7 +125,7 @@ export class Signings {
       return;
     }
     if (isOver && isKnown && attempt?.seq !== body.reqSeq) {
-      // Who has forgotten its answer to the first copy says of a later one that its time is over.
+      // A node that has forgotten its answer to the first copy refuses a later copy as expired.
       if (this.#isCopy(body)) return;
       if (body.reqSeq > this.#readTo) {
         this.#wait(placeName(body.reqSeq), { kind: "share", ...read });
@@ -182,12 +180,12 @@ export class Signings {
     this.#queue(signing);
   }
 
-  /** Whether the message that an answer names stands again where the answer says. */
+  /** Whether the entry that an answer refers to is a copy of its request. */
   #isCopy({ reqSeq, request }: ShareMessage): boolean {
     return this.#copies.get(reqSeq) === markOf(request);
   }
 
-  /** Whether the request is where the answer says: there, or stored again. */
+  /** Checks that the entry which the answer refers to is the request or a copy of it. */
   #checkPlace(attempt: AuditedAttempt, read: Read<ShareMessage>): void {
     const { body } = read;
     const { reqSeq } = body;
@@ -223,7 +221,7 @@ export class Signings {
     else {
       const wrong = wrongTerms(attempt.body, body);
       if (wrong !== undefined) {
-        // It closes nothing: another event may, and is judged.
+        // This event does not close the request, so a later one still can.
         report(closingFacts("AUDIT_RESULT_WRONG_TERMS", read, wrong));
         return;
       }
@@ -233,7 +231,7 @@ export class Signings {
     }
   }
 
-  /** Settles what is left, complete or not, and reports what has waited in vain. */
+  /** Finalises all remaining signings, and reports messages whose requests never appeared. */
   finish(): void {
     for (const { body, tell } of this.#unplaced) if (!this.#isCopy(body)) tell();
     const what = "but that request is not stored";
@@ -259,7 +257,7 @@ export class Signings {
     this.#letGo();
   }
 
-  /** What never completes (a silent node, a crashed client) must not fill the memory: the oldest goes. */
+  /** Evicts the oldest signings, so that incomplete ones (a silent node, a crashed client) cannot fill memory. */
   #letGo(): void {
     for (const { signing } of this.#attempts.values()) {
       if (this.#heldInputs <= this.#options.openInputs) return;
@@ -271,7 +269,7 @@ export class Signings {
     return this.#options.kept?.has(attempts[0]?.body.rid ?? "") === true;
   }
 
-  /** A request that refers to an earlier one: an escalation, or the wish for an explanation. */
+  /** Handles a request that refers to an earlier one: a further attempt, or a request for share proofs. */
   #follow(read: Read<SignRequest>, of: string): void {
     const { report } = this.#options;
     const { kind, client, session, attempt } = read.body;
@@ -279,7 +277,7 @@ export class Signings {
     const first = this.#attempts.get(name);
     if (first === undefined) {
       if (!this.#settled.has({ client, rid: of })) this.#wait(name, { kind: "request", ...read });
-      // An explanation may be asked for at any time.
+      // Share proofs may be requested at any time.
       else if (kind === "explain") this.#begin(read);
       else {
         report(
@@ -331,7 +329,7 @@ export class Signings {
     }
   }
 
-  /** Reports what has waited in vain. */
+  /** Reports messages whose requests did not appear. */
   #giveUp(gone: readonly Waiting[], what: string): void {
     const { report, onUnstored } = this.#options;
     for (const one of gone) {
@@ -358,7 +356,7 @@ export class Signings {
       if (oldest === undefined) return;
       this.#inLine -= inputsOf(oldest);
       oldest.queued = false;
-      // An escalation that came meanwhile may have made it incomplete again.
+      // A further attempt may have made it incomplete again.
       if (!oldest.settled && this.#isComplete(oldest)) this.#settle(oldest);
     }
   }
@@ -388,12 +386,12 @@ export class Signings {
   }
 }
 
-/** What waits for an entry of THSM_REQ, whatever it is. */
+/** The key under which messages wait for a specific entry of THSM_REQ. */
 function placeName(seq: number): string {
   return `entry ${seq}`;
 }
 
-/** Request ids are public: another client's request with the same one is another request. */
+/** Includes the client, because request ids are public and another client can reuse one. */
 function nameOf({ client, rid }: Named): string {
   return `${client}.${rid}`;
 }
@@ -406,7 +404,7 @@ function inputsOf({ attempts }: Signing): number {
   return attempts[0]?.body.inputs.length ?? 0;
 }
 
-/** What of a result is not its request's. */
+/** How a closing event differs from its request, if it does. */
 function wrongTerms(
   request: SignRequest,
   body: SigningResult | SigningFailure,

@@ -1,8 +1,8 @@
-/** @module Numbers about a history of any length in memory that does not grow with it. */
+/** @module Counters and histograms that use bounded memory for a log of any length. */
 
 /**
- * A record for each name, for at most `limit` of them: names are chosen by those who are audited. What
- * has no record is only counted.
+ * Keeps one record per name, up to `limit`, because the audited members choose the names. Further names are
+ * only counted.
  */
 export class Tally<T> {
   readonly #records = new Map<string, T>();
@@ -13,7 +13,7 @@ export class Tally<T> {
     this.#limit = limit;
   }
 
-  /** The name's record, made at its first time; undefined when there is no room for it. */
+  /** Returns the name's record, creating it if needed. Undefined if the limit is reached. */
   of(name: string, make: () => T): T | undefined {
     let record = this.#records.get(name);
     if (record !== undefined) return record;
@@ -38,17 +38,17 @@ export class Tally<T> {
     return this.values();
   }
 
-  /** How often there was no room. */
+  /** How often a name was dropped because of the limit. */
   get left(): number {
     return this.#left;
   }
 }
 
-/** Each bucket is 2 % wider than the one before: so exact are percentiles. */
+/** Each bucket is 2 % wider than the previous one, which sets the precision of percentiles. */
 const growth = Math.log(1.02);
 const mostBuckets = 2000;
 
-/** How long things took. */
+/** A histogram of durations. */
 export class Durations {
   readonly #counts = new Map<number, number>();
   #total = 0;
@@ -69,7 +69,7 @@ export class Durations {
     return this.#longest;
   }
 
-  /** So long or shorter took the given part of all, within 2 %. */
+  /** The duration that the fraction `part` of all samples does not exceed, within 2 %. */
   percentileMs(part: number): number {
     let left = Math.ceil(this.#total * part);
     for (const [bucket, count] of this.#sorted()) {

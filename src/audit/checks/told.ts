@@ -1,4 +1,7 @@
-/** @module What an audit has told: findings within its scope, and how many of each code. */
+/**
+ * @module Collects an audit's output: it defers findings that may be premature, applies the scope, and counts
+ * by code.
+ */
 import type { AuditItem, AuditSummary } from "./audit-items.js";
 import {
   isAbsence,
@@ -14,7 +17,7 @@ import type { SequenceCheck } from "./sequence.js";
 import type { HistoryBounds } from "../history/sources.js";
 import type { KeptStream } from "../../streams/subjects.js";
 
-/** So many messages are never on their way at once. */
+/** More messages than this are never in flight at once. */
 const mostUnsettled = 10_000;
 
 /** Whether any stream lacks its first entries, and whether an operator signed for all of them. */
@@ -26,9 +29,9 @@ export class Told {
   readonly #byCode = new Map<FindingCode, number>();
   readonly #totals = { finding: 0, note: 0 };
   readonly #recent: Recent;
-  /** What may be missing only because it was on its way, by the server's word. */
+  /** Findings whose missing message may have been in flight, according to the server. */
   #unsettled: FindingFacts[] = [];
-  /** What may be missing only because an operator let go of it. */
+  /** Findings whose missing message may have been purged by a rotation. */
   #older: FindingFacts[] = [];
   #items: AuditItem[] = [];
   #reports = 0;
@@ -50,7 +53,7 @@ export class Told {
     this.#recent = new Recent(nowMs);
   }
 
-  /** Of all that was reported, told or not. */
+  /** The number of reports, including deferred and out-of-scope ones. */
   get reports(): number {
     return this.#reports;
   }
@@ -67,7 +70,7 @@ export class Told {
     if (this.#unsettled.length > mostUnsettled) this.#tellUnsettled(() => true);
   };
 
-  /** Every message that its sender answers for. */
+  /** Call this with every verified message. */
   see(stream: KeptStream, admitted: Admitted): void {
     this.#recent.see(stream, admitted);
   }
@@ -77,7 +80,7 @@ export class Told {
     this.#tellUnsettled(
       ({ stream, seq }) => stream === "THSM_DEAL" || (seq[0] ?? 0) <= this.#recent.settled(stream),
     );
-    // The gap itself is told, and which export it needs; with that, what is wrong besides comes to light.
+    // The gap itself is reported, with the export that it needs. An audit with that export runs these checks.
     if (this.#beginning() === "let-go") this.#notJudged = this.#older.length;
     else for (const facts of this.#older) this.#tell(facts);
     this.#older = [];
@@ -87,7 +90,7 @@ export class Told {
     this.#items.push(item);
   }
 
-  /** What there is to tell since the last call. */
+  /** The items produced since the last call. */
   takeItems(): readonly AuditItem[] {
     const items = this.#items;
     if (items.length > 0) this.#items = [];
@@ -119,7 +122,10 @@ export class Told {
     this.add({ type: "finding", finding });
   }
 
-  /** What lacks something is kept back while the streams' beginnings are missing, for an operator may have signed for that. */
+  /**
+   * Defers a finding about a missing message if a stream lacks its first entries, because a rotation may
+   * explain it.
+   */
   #tellUnlessOlder(facts: FindingFacts): void {
     const isToWait = this.#older.length < mostUnsettled && this.#beginning() !== "there";
     if (isToWait && mayRestOnOlder(facts.code)) this.#older.push(facts);

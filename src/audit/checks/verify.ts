@@ -1,9 +1,9 @@
 /**
- * @module The audit: one pass over a recorded history, every message checked by itself and against the
- * others. First THSM_KEY, which says what keys there are; then requests, shares and results side by side.
+ * @module Runs an audit in one pass: first THSM_KEY, which defines the keys, then requests, shares and results
+ * together.
  *
- * The way of an entry: sources → merge → admit.open → (signature) → Audit.see → … → (arithmetic) →
- * Audit.conclude. What stands in brackets may run on other threads, several batches at a time.
+ * An entry passes through sources → merge → admit.open → (signature) → Audit.see → … → (arithmetic) →
+ * Audit.conclude. The steps in parentheses may run on workers, several batches at a time.
  */
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
@@ -20,10 +20,10 @@ import type { Signing } from "./signing.js";
 import type { HistorySource } from "../history/sources.js";
 
 export interface VerifyOptions extends AuditOptions {
-  /** Threads that do the arithmetic. Default 1: all on the caller's. */
+  /** The number of threads for cryptography. Default 1, which uses the caller's thread. */
   readonly threads?: number;
   readonly signal?: AbortSignal;
-  /** Called now and then with the entries that were read, and how many there are. */
+  /** Called periodically with the number of entries read, and the total. */
   readonly onProgress?: (progress: VerifyProgress) => void;
 }
 
@@ -31,9 +31,8 @@ const entriesPerBatch = 64;
 const inputsPerBatch = 32;
 
 /**
- * Verifies a history; yields what it finds, and returns the summary.
- * @throws HsmError `ERR_ABORTED`, and what the source throws when it cannot be read: the history is
- * then neither clean nor not
+ * Verifies an audit log, yields its findings, and returns the summary.
+ * @throws HsmError `ERR_ABORTED`, or the source's read error; the outcome is then unknown
  */
 export async function* verifyHistory(
   source: HistorySource,
@@ -49,9 +48,8 @@ export async function* verifyHistory(
 }
 
 /**
- * Verifies a history like `verifyHistory`, and yields beside the findings what `options` asks for: each
- * message that its sender answers for, and each signing with its requests, answers, end and verdict.
- * Within a stream messages come in order; a finding comes after the message that shows it.
+ * Like `verifyHistory`, but also yields each verified message and each signing with its verdict, if `options`
+ * asks for them. Messages are in order within a stream. A finding follows the message that shows it.
  */
 export async function* replayHistory(
   source: HistorySource,
@@ -74,7 +72,7 @@ export async function* replayHistory(
         yield* audit.takeItems();
       }
     }
-    // What is recorded of keys is taken before what is signed with them, for batches keep their order.
+    // Batches keep their order, so key events are applied before the signings that use the keys.
     await run.drain();
     audit.finish();
     await run.drain();
@@ -89,13 +87,13 @@ export async function* replayHistory(
   }
 }
 
-/** Batches on their way through the arithmetic: first in, first out. */
+/** Passes batches through the cryptographic checks, first in, first out. */
 class Run {
   readonly #audit: Audit;
   readonly #arithmetic: Arithmetic;
   readonly #opened: {
     readonly batch: readonly Opened[];
-    /** Whose signatures an earlier audit verified. */
+    /** For each entry, whether an earlier audit verified its signature. */
     readonly known: readonly boolean[];
     readonly signed: boolean[] | Promise<boolean[]>;
   }[] = [];
@@ -121,7 +119,7 @@ class Run {
     while (this.#opened.length > this.#arithmetic.batchesAhead) await this.#see();
   }
 
-  /** Until nothing is under way any more. */
+  /** Waits until no batch is in flight. */
   async drain(): Promise<void> {
     while (this.#opened.length > 0) await this.#see();
     this.#collect();
@@ -173,7 +171,7 @@ class Run {
   }
 }
 
-/** It is awaited in its turn; until then a failure must not count as unhandled. */
+/** The promise is awaited later. Until then, its rejection must not count as unhandled. */
 function handled<T>(value: T | Promise<T>): T | Promise<T> {
   if (value instanceof Promise) value.catch(() => undefined);
   return value;

@@ -1,6 +1,6 @@
 /**
- * @module What came before the request that it names waits here, by that request. A node or client that makes up
- * requests must not fill the memory: what has waited longest goes first.
+ * @module Holds messages that precede their request. The oldest are evicted first, so that references to
+ * invented requests cannot fill memory.
  */
 import type { SigningFailure, SigningResult } from "../../streams/audit-events.js";
 import type { SignRequest } from "../../streams/requests.js";
@@ -13,12 +13,12 @@ export type Waiting =
   | ({ readonly kind: "closing" } & Read<SigningResult | SigningFailure>);
 
 export class WaitingRoom {
-  /** By the name of the request that is waited for, the oldest first. */
+  /** By the name of the awaited request, oldest first. */
   readonly #waiting = new Map<string, Waiting[]>();
   readonly #limit: number;
   #inputs = 0;
 
-  /** `limit`: inputs that what waits may have together. */
+  /** `limit` is the total number of inputs that waiting messages may have. */
   constructor(limit: number) {
     this.#limit = limit;
   }
@@ -35,7 +35,7 @@ export class WaitingRoom {
     return this.#waiting.get(name)?.some(({ message }) => message.hash === hash) === true;
   }
 
-  /** What waits for a request; it waits no more. */
+  /** Removes and returns the messages that wait for a request. */
   take(name: string): Waiting[] {
     const taken = this.#waiting.get(name) ?? [];
     this.#waiting.delete(name);
@@ -43,7 +43,7 @@ export class WaitingRoom {
     return taken;
   }
 
-  /** What has waited longest, when there is no room for all; nothing when there is. */
+  /** Removes and returns the oldest request's messages if the limit is exceeded. */
   takeOverflow(): Waiting[] {
     const [oldest] = this.#waiting.keys();
     return oldest === undefined || this.#inputs <= this.#limit ? [] : this.take(oldest);
@@ -54,7 +54,7 @@ export class WaitingRoom {
   }
 }
 
-/** At least 1: what has none takes room too. */
+/** A message without inputs counts as 1, because it also takes memory. */
 function inputsOf({ kind, body }: Waiting): number {
   if (kind === "request") return body.inputs.length;
   if (kind === "share") return body.shares?.length ?? 1;

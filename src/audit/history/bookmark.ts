@@ -1,7 +1,7 @@
 /**
- * @module A bookmark: an auditor's signed word how far it has read and what it saw there, in a file of two
- * lines, a JSON object and a signature. Whoever can change the file but has not the auditor's identity
- * key cannot make a later audit skip anything.
+ * @module A bookmark is an auditor's signed record of what it has read: one line of JSON and one with a
+ * signature. An attacker who can edit the file but lacks the auditor's identity key cannot make a later audit
+ * skip anything.
  */
 import { rename, unlink, writeFile } from "node:fs/promises";
 import { HsmError } from "../../errors.js";
@@ -27,7 +27,7 @@ import {
 
 const domain = "thsm/v1 bookmark\0";
 const maxAgain = 100_000;
-/** Among the streams, where auditors of earlier versions pass over a name that they do not know. */
+/** These fields are stored inside `streams`, where earlier versions ignore unknown names. */
 const seatsField = "seats";
 const firstsField = "firsts";
 
@@ -57,7 +57,7 @@ class AgainFields {
   @IsArray() @ArrayMaxSize(maxAgain) @IsInt({ each: true }) readonly seqs!: number[];
 }
 
-/** Whose bookmark it is. */
+/** The owner of a bookmark. */
 export interface Bookkeeper {
   readonly cluster: Cluster;
   readonly auditor: string;
@@ -109,7 +109,7 @@ export async function readBookmark(
   return { ...mark, firsts: byStream((stream) => firsts[stream]) };
 }
 
-/** Replaces the file at once: a crash leaves the old bookmark or the new one. */
+/** Replaces the file atomically: a crash leaves the old bookmark or the new one. */
 export async function writeBookmark(
   path: string,
   mark: Mark,

@@ -1,6 +1,4 @@
-/**
- * @module What may be let go of the streams once it is exported. THSM_KEY is kept whole.
- */
+/** @module Plans which exported entries a rotation may purge. THSM_KEY is never purged. */
 import { jetstreamManager, type JetStreamManager } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
 import { HsmError, reasonOf } from "../../errors.js";
@@ -15,27 +13,27 @@ export const rotatedStreams = ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"] as const;
 export type RotatedStream = (typeof rotatedStreams)[number];
 
 export interface KeepOptions {
-  /** What is younger than the newest exported entry by less than this stays. */
+  /** Entries within this time of the newest exported entry are kept. */
   readonly keepMs: number;
-  /** So many of the newest exported entries stay, however old. */
+  /** This many of the newest exported entries are kept, regardless of age. */
   readonly keepMessages: number;
-  /** Nodes that never come back: requests that they have not seen need not wait for them. */
+  /** Lost nodes. Requests may be purged although these nodes have not read them. */
   readonly without?: readonly string[];
 }
 
-/** What is let go of a stream: entries up to `upTo`, 0 for none. */
+/** The entries to purge from a stream: up to `upTo`, or none if it is 0. */
 export interface Cut {
   readonly stream: RotatedStream;
   readonly upTo: number;
   /** The last entry that the export has. */
   readonly exported: number;
-  /** Why not more. */
+  /** The limit that prevents purging more. */
   readonly heldBy: string;
 }
 
 /**
- * What may go: nothing that the export lacks, that a node has not seen, or that tells of a node that nobody has
- * cleared. `connection`: the provisioner's.
+ * Plans the purge. It keeps entries that are not exported, requests that a node has not read, and reports
+ * against a node that is not cleared. `connection` must be the provisioner's.
  * @throws HsmError `ERR_BROKER`
  */
 export async function planCuts(
@@ -67,7 +65,7 @@ export async function planCuts(
     }
     if (stream === "THSM_AUDIT") {
       const ledger = await ledgerOf(exported, cluster);
-      // Nobody asks a retired one, whatever is said of it.
+      // Reports against retired nodes do not matter, because clients never ask those nodes.
       for (const { name } of cluster.parties) {
         for (const { seq } of ledger.of(name)) {
           limits.push([
@@ -93,7 +91,7 @@ async function newestOf(source: HistorySource, stream: KeptStream): Promise<numb
   return newestMs;
 }
 
-/** The last entry before the first one that is younger. */
+/** The last entry before the first one that is newer than `ms`. */
 async function oldUntil(source: HistorySource, stream: KeptStream, ms: number): Promise<number> {
   let until = 0;
   for await (const entry of source.entries(stream)) {
@@ -114,7 +112,7 @@ async function ackedBy(manager: JetStreamManager, node: string): Promise<number>
   }
 }
 
-/** What clients go by: it must stay where they read it. */
+/** Clients read these reports from the stream, so open ones must not be purged. */
 async function ledgerOf(source: HistorySource, cluster: Cluster): Promise<Ledger> {
   const ledger = new Ledger(cluster);
   for await (const entry of source.entries("THSM_AUDIT")) {

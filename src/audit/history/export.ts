@@ -1,7 +1,7 @@
 /**
- * @module A history written to a directory, and put back from one. `bounds.json` comes first and says what is
- * to be written, `manifest.json` comes last and says that all is there; an export that was interrupted goes on
- * where it was. The same history gives the same bytes.
+ * @module Exports an audit log to a directory, and imports it. `bounds.json` is written first and fixes the
+ * range; `manifest.json` is written last and marks the export as complete. An interrupted export resumes, and
+ * the same log always gives the same bytes.
  */
 import { createHash, hash } from "node:crypto";
 import { createReadStream, createWriteStream } from "node:fs";
@@ -28,10 +28,10 @@ import type { VerifyProgress } from "../checks/audit-items.js";
 import { keptStreams, type KeptStream } from "../../streams/subjects.js";
 import { Equals, IsInt, IsObject, Matches, Min } from "../../validation/validators.js";
 
-/** What an export has of a stream. */
+/** The manifest's entry for one stream. */
 class StreamDigest {
   @IsInt() @Min(0) readonly entries!: number;
-  /** Of the lines, unpacked. */
+  /** Of the uncompressed file. */
   @Matches(/^[0-9a-f]{64}$/) readonly sha256!: string;
 }
 
@@ -43,16 +43,15 @@ class ManifestFile {
 export type Manifest = Readonly<Record<KeptStream, StreamDigest>>;
 
 export interface ExportOptions {
-  /** Pack the files with gzip. */
+  /** Compress the files with gzip. */
   readonly compress?: boolean;
   readonly onProgress?: (progress: VerifyProgress) => void;
 }
 
 /**
- * Writes a history into `directory`, which is made if need be. One that was begun is finished as it was begun:
- * what has been stored since is left to the next export.
- * @throws HsmError `ERR_INVALID_ARGUMENT` for a directory with a whole export, `ERR_AUDIT_MISMATCH` for one that
- * was begun from another history
+ * Exports an audit log to `directory`, creating it if needed. A resumed export keeps its original bounds.
+ * @throws HsmError `ERR_INVALID_ARGUMENT` if the directory has a complete export, `ERR_AUDIT_MISMATCH` if it
+ * has a partial export of another log
  */
 export async function writeHistory(
   source: HistorySource,
@@ -84,9 +83,9 @@ export async function writeHistory(
 }
 
 /**
- * Puts an export back into `target`, unpacked, as `exportedHistory` and `writeHistory` read it.
- * @throws HsmError `ERR_AUDIT_MISMATCH` for files that are not what the manifest says,
- * `ERR_INVALID_ARGUMENT` for an export that was not finished or cannot be read
+ * Verifies an export and copies it, uncompressed, to `target`.
+ * @throws HsmError `ERR_AUDIT_MISMATCH` if a file does not match the manifest, `ERR_INVALID_ARGUMENT` for an
+ * incomplete or unreadable export
  */
 export async function importHistory(directory: string, target: string): Promise<Manifest> {
   const manifest = await readManifest(directory);
@@ -112,15 +111,15 @@ export async function importHistory(directory: string, target: string): Promise<
 }
 
 /**
- * An export as it is to be audited: with what its manifest says of it. Numbers and times are the server's word, which
- * no member has signed.
+ * Opens an export so that an audit also checks it against its manifest. No member signs sequence numbers or
+ * storage times, so only the manifest protects them.
  */
 export function checkedExport(directory: string): HistorySource {
   return { ...exportedHistory(directory), damage: () => damageOf(directory) };
 }
 
 async function damageOf(directory: string): Promise<Damage[]> {
-  // One that was not finished has none yet.
+  // An incomplete export has no manifest.
   if (!(await exists(manifestOf(directory)))) return [];
   const manifest = await readManifest(directory);
   const found: Damage[] = [];
@@ -135,7 +134,7 @@ async function damageOf(directory: string): Promise<Damage[]> {
   return found;
 }
 
-/** What an export says that it has. @throws HsmError `ERR_INVALID_ARGUMENT` */
+/** @throws HsmError `ERR_INVALID_ARGUMENT` */
 export async function readManifest(directory: string): Promise<Manifest> {
   const file = manifestOf(directory);
   try {
@@ -153,8 +152,8 @@ export async function readManifest(directory: string): Promise<Manifest> {
 }
 
 /**
- * SHA-256 of the manifest itself, which stands for all that was exported.
- * @throws HsmError `ERR_AUDIT_MISMATCH` for a manifest of something else
+ * SHA-256 of the manifest, which identifies the whole export.
+ * @throws HsmError `ERR_AUDIT_MISMATCH` if the files do not match the manifest
  */
 export async function manifestDigest(directory: string): Promise<string> {
   const manifest = await readManifest(directory);
@@ -203,7 +202,7 @@ async function* linesFrom(
   }
 }
 
-/** Cuts what was written last and not whole. Returns the sequence number to go on with. */
+/** Truncates a partial last line, and returns the sequence number to resume from. */
 async function keptUntil(part: string, { source, stream }: StreamJob): Promise<number> {
   if (!(await exists(part))) return 1;
   const { end, line } = await lastLine(part);
@@ -218,7 +217,7 @@ async function keptUntil(part: string, { source, stream }: StreamJob): Promise<n
   return seq + 1;
 }
 
-/** Where the last whole line of a file ends, and the line. */
+/** The last complete line of a file, and the offset of its end. */
 async function lastLine(file: string): Promise<{ end: number; line: string | undefined }> {
   let at = 0;
   let end = 0;
@@ -254,7 +253,10 @@ async function digestOf(input: AsyncIterable<Buffer>): Promise<StreamDigest> {
   return tally.digest();
 }
 
-/** A stream's file, unpacked, as long as it is what the manifest promises: a packed one may have no end. */
+/**
+ * Yields a stream's uncompressed file, and stops once it exceeds the manifest: a gzip file could expand
+ * without limit.
+ */
 async function* promisedLines(
   directory: string,
   stream: KeptStream,
@@ -282,11 +284,11 @@ async function* promisedLines(
   throw new HsmError("ERR_AUDIT_MISMATCH", text);
 }
 
-/** What has been read of a stream's file. */
+/** Counts and hashes the lines of a file. */
 class Tally {
   readonly #hash = createHash("sha256");
   entries = 0;
-  /** Bytes of the line that has not ended yet. */
+  /** The length of the current, unfinished line. */
   begun = 0;
 
   add(chunk: Buffer): void {
@@ -305,7 +307,7 @@ class Tally {
   }
 }
 
-/** All of a small file, or nothing of it. */
+/** Writes a small file atomically. */
 async function writeWhole(file: string, content: string | Uint8Array): Promise<void> {
   const part = `${file}.part`;
   await writeFile(part, content, { flush: true });

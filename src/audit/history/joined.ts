@@ -1,7 +1,6 @@
 /**
- * @module Several parts of one history, read as one: exports from before rotations, and what the streams still
- * hold. Parts overlap; where they have the same number they must have the same bytes, or both are told, and the
- * audit finds a number twice.
+ * @module Reads exports from earlier rotations and the current streams as one audit log. Parts may overlap. If
+ * two differ at the same sequence number, both entries are yielded and the audit reports the duplicate.
  */
 import type { Entry } from "../../streams/read.js";
 import { formatEntry } from "../../streams/entry-line.js";

@@ -1,7 +1,7 @@
 /**
- * @module Several streams read side by side, in the order of the server's time stamps. Nobody vouches for
- * those, and nothing depends on them but how much has to be held in memory until it can be joined: what lies further
- * apart than an audit holds is told apart.
+ * @module Merges streams by the server's timestamps. These are unauthenticated, and affect only how long
+ * messages stay in memory. Related messages that are further apart than the audit's memory limit are reported
+ * separately.
  */
 import type { Entry } from "../../streams/read.js";
 import type { HistorySource } from "./sources.js";
@@ -16,7 +16,7 @@ interface Reader {
   readonly stream: KeptStream;
   readonly entries: AsyncIterator<Entry>;
   head: Entry | undefined;
-  /** Of `head`; Infinity behind the end. */
+  /** The time of `head`, or Infinity after the last entry. */
   timeMs: number;
 }
 
@@ -50,7 +50,7 @@ async function advance(reader: Reader): Promise<void> {
   reader.timeMs = reader.head === undefined ? Infinity : timeOf(reader.head);
 }
 
-/** An entry that has no time goes at once. */
+/** An entry without a time sorts first. */
 function timeOf(entry: Entry): number {
   return "message" in entry ? Date.parse(entry.message.time) || 0 : 0;
 }

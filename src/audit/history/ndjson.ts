@@ -1,7 +1,6 @@
 /**
- * @module A history in a directory: `bounds.json`, and one file a stream, `<stream>.ndjson` or `.ndjson.gz`, with
- * one object a line: {seq, time, subject, payload, signature}. The same history gives the same bytes.
- * Nothing in it needs protection: an audit trusts it no more than it trusts a server.
+ * @module Reads an export: `bounds.json`, and one `<stream>.ndjson` or `.ndjson.gz` per stream, with one {seq,
+ * time, subject, payload, signature} per line. An audit trusts an export no more than it trusts a server.
  */
 import { createReadStream, existsSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -72,12 +71,12 @@ export async function readBounds(file: string): Promise<HistoryBounds> {
   }
 }
 
-/** A stream's file. */
+/** The path of a stream's uncompressed file. */
 export function fileOf(directory: string, stream: KeptStream): string {
   return join(directory, `${stream}.ndjson`);
 }
 
-/** A stream's lines, out of whichever file it has. A file that is not there fails when it is read. */
+/** Opens a stream's file, compressed or not. A missing file fails when it is read. */
 export function openLines(
   directory: string,
   stream: KeptStream,
@@ -90,7 +89,7 @@ export function openLines(
   }
   requireFile(packed);
   const unpacked = createGunzip();
-  // An error of the one is an error of the other; both are closed with the reader.
+  // The pipeline forwards errors to the reader, and closes both streams with it.
   pipeline(createReadStream(packed), unpacked, () => undefined);
   return { file: packed, input: unpacked };
 }
@@ -101,7 +100,7 @@ export async function readExported(file: string): Promise<Buffer> {
   return await readSmallFile(file);
 }
 
-/** Whoever filled the directory may have put a pipe there, which would be waited for without an end. */
+/** The directory is untrusted, and reading a named pipe would block indefinitely. */
 function requireFile(path: string): void {
   if (statSync(path, { throwIfNoEntry: false })?.isFile() !== false) return;
   throw new HsmError("ERR_INVALID_ARGUMENT", `${path} is not a regular file`);

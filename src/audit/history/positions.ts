@@ -1,6 +1,6 @@
 /**
- * @module How far each stream was read, and a digest of every entry up to there: equal digests are equal
- * histories, byte for byte. An audit makes it for the next one, and compares it with the last one's.
+ * @module Tracks how far each stream was read, with a running digest of its entries. An audit compares the
+ * digests with the previous audit's, and saves them for the next.
  */
 import { hash } from "node:crypto";
 import type { Entry } from "../../streams/read.js";
@@ -14,17 +14,17 @@ export interface Position {
   readonly digest: string;
 }
 
-/** What an audit leaves for the next one. */
+/** The state that an audit saves for the next one. */
 export interface Mark {
   readonly time: string;
-  /** Whether signatures were made again from their shares. */
+  /** Whether signatures were recombined from their shares. */
   readonly recombined: boolean;
-  /** Whether it could read requests at seats. What it could not read it has not judged. */
+  /** Whether that audit could read requests in subject slots. If not, it has not verified them. */
   readonly knowsSeats: boolean;
   readonly streams: Readonly<Record<KeptStream, Position>>;
   /** The entry at which each digest starts. Absent in a mark of release 0.2.0 or earlier, and then taken as 1. */
   readonly firsts?: Readonly<Record<KeptStream, number>>;
-  /** Entries whose signatures do not hold, and requests with something wrong: to be looked at again. */
+  /** Entries with invalid signatures, and requests with findings. The next audit checks them again. */
   readonly again: Readonly<Record<KeptStream, readonly number[]>>;
 }
 
@@ -55,7 +55,7 @@ export class Positions {
     if (end !== undefined && this.#seqs[stream] < end.seq && entry.seq > end.seq) {
       this.#defer(stream, entry.seq, `entry ${end.seq} is missing`);
     }
-    // It has the number of one that was verified, and is another.
+    // This entry would otherwise pass as the verified one with the same number.
     if (end !== undefined && entry.seq <= this.#seqs[stream]) {
       this.#differs(
         stream,
@@ -72,7 +72,7 @@ export class Positions {
     }
   }
 
-  /** `isKnown`, for every entry in the stream's order: what comes behind its place was not there. */
+  /** Like `isKnown`, but call it for every entry in order. An entry that is out of order is never known. */
   takeKnown(stream: KeptStream, seq: number): boolean {
     if (this.#taken[stream] === 0) this.#firsts[stream] = seq;
     const isInOrder = seq > this.#taken[stream];
@@ -80,13 +80,13 @@ export class Positions {
     return isInOrder && this.isKnown(stream, seq);
   }
 
-  /** Whether the last audit saw this entry and found its signature to hold. */
+  /** Whether the previous audit verified this entry's signature. */
   isKnown(stream: KeptStream, seq: number): boolean {
     if (this.#startsLater(stream)) return false;
     return seq <= (this.#before?.streams[stream].seq ?? 0) && !this.#again[stream].has(seq);
   }
 
-  /** Whether the last audit saw all of these entries, and made signatures again if that is asked for. */
+  /** Whether the previous audit verified all these entries, and recombined their shares if `recombine` is set. */
   areJudged(
     entries: Readonly<Partial<Record<KeptStream, readonly number[]>>>,
     recombine: boolean,
@@ -97,7 +97,7 @@ export class Positions {
     );
   }
 
-  /** Whether the last audit could read requests at seats. */
+  /** Whether the previous audit could read requests in subject slots. */
   get knowsSeats(): boolean {
     return this.#before?.knowsSeats === true;
   }

@@ -1,6 +1,6 @@
 /**
- * @module A recorded history published to a scratch server, to be studied with whatever reads streams. Subjects,
- * payloads, signatures, order and sequence numbers are the recorded ones; the server's times are new.
+ * @module Replays an audit log to a scratch server, for analysis with NATS tools. Subjects, payloads,
+ * signatures, order and sequence numbers are preserved; the server's timestamps are new.
  */
 import {
   jetstream,
@@ -18,19 +18,19 @@ import { byStream, filters, type HistorySource } from "./sources.js";
 import { keptStreams, type KeptStream } from "../../streams/subjects.js";
 
 export interface PublishOptions {
-  /** Delete the streams that the server has, with all that is in them. */
+  /** Delete the server's existing streams, with their messages. */
   readonly force?: boolean;
   readonly onProgress?: (progress: VerifyProgress) => void;
 }
 
-/** Messages under way. */
+/** The maximum number of messages in flight. */
 const window = 64;
-/** Missing entries that are left out; each is stored and deleted again. */
+/** The limit on missing entries. Skipping one takes a publish and a delete. */
 const mostMissing = 10_000;
 
 /**
- * Makes the streams on a server, without the limits of those that sign, and fills them.
- * @throws HsmError `ERR_CONFLICT` for a server that has such streams with something in them, `ERR_BROKER`
+ * Creates the streams on a server, without the production limits, and fills them.
+ * @throws HsmError `ERR_CONFLICT` if the server already has messages in these streams, `ERR_BROKER`
  */
 export async function publishHistory(
   source: HistorySource,
@@ -38,7 +38,7 @@ export async function publishHistory(
   { force = false, onProgress }: PublishOptions = {},
 ): Promise<void> {
   const manager = await jetstreamManager(connection, { timeout: 5000 });
-  // Looked at first: nothing is deleted when another one is in the way.
+  // Check all streams first, so that a conflict deletes nothing.
   for (const stream of keptStreams) await requireFree(manager, stream, force);
   for (const stream of keptStreams) await makeEmpty(manager, stream);
   const bounds = await source.bounds();
@@ -67,7 +67,7 @@ async function requireFree(
   );
 }
 
-/** The number of the last message that the stream ever had; undefined for no stream. */
+/** The stream's last sequence number. Undefined if the stream does not exist. */
 async function lastOf(manager: JetStreamManager, stream: KeptStream): Promise<number | undefined> {
   try {
     return (await manager.streams.info(stream)).state.last_seq;
@@ -87,7 +87,7 @@ async function makeEmpty(manager: JetStreamManager, stream: KeptStream): Promise
   }
 }
 
-/** Puts entries where they were. */
+/** Publishes entries at their original sequence numbers. */
 class Filler {
   readonly #connection: NatsConnection;
   readonly #manager: JetStreamManager;
@@ -117,7 +117,7 @@ class Filler {
     if (seq === next) return;
     await this.settle();
     if (next === 1) {
-      // A stream whose beginning is gone: an empty one begins where one says.
+      // Purging an empty stream sets its first sequence number.
       await this.#try(`start ${stream} at entry ${seq}`, () =>
         this.#manager.streams.purge(stream, { seq }),
       );
@@ -154,18 +154,18 @@ class Filler {
         `entry ${seq} of ${stream} was stored as entry ${ack.seq}`,
       );
     });
-    // Awaited in its turn; until then a failure must not count as unhandled.
+    // The promise is awaited later. Until then, its rejection must not count as unhandled.
     pending.catch(() => undefined);
     this.#underWay.push(pending);
   }
 
   #send(stream: KeptStream, entry: Entry): Promise<{ seq: number; duplicate: boolean }> {
     const js = jetstream(this.#connection, { timeout: 10_000 });
-    // What was no message is none again; nobody kept its bytes.
+    // The bytes of a malformed entry were not kept, so publish a placeholder.
     if (!("message" in entry)) return js.publish(filters[stream].replace(">", "no.message"));
     const { subject, payload, hash } = entry.message;
     const headers = messageHeaders(entry.message);
-    // Stored again with the same bytes: the server would drop it as a repeat of the same minute.
+    // The server would drop a repeated message as a duplicate.
     if (this.#said.has(hash)) headers.delete("Nats-Msg-Id");
     this.#said.add(hash);
     return js.publish(subject, payload, { headers });

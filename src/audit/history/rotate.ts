@@ -1,10 +1,10 @@
 /**
- * @module Room in full streams: what has been exported is let go, oldest first. The streams stay what they are,
- * with their numbers, so that nodes and clients notice nothing. What is let go can be told apart from what was
- * stolen: it is in the export, and the operator signs for it.
+ * @module Frees space by purging exported entries, oldest first. Sequence numbers stay, so nodes and clients
+ * are unaffected. A rotation differs from tampering because the export has the entries and the operator signs
+ * for it.
  *
- * Streams refuse purge and deletion. What is left is a smaller limit for a moment (`max_msgs`, `discard: old`),
- * for which the provisioner needs a permission that it has not by default.
+ * Streams deny purge and deletion, so a rotation briefly lowers their limit (`max_msgs`, `discard: old`). The
+ * provisioner does not have the permission for that by default.
  */
 import {
   DiscardPolicy,
@@ -23,17 +23,17 @@ import { formatSubject, streamNames } from "../../streams/subjects.js";
 import type { Operator } from "../../members/operator.js";
 import { rotatedStreams, type Cut, type RotatedStream } from "./cuts.js";
 
-/** What is done to the streams, step by step. */
+/** The progress of a rotation. */
 export type RotationStep =
   | { readonly type: "recorded"; readonly seq: number }
-  /** The server takes the stream's old entries away; until it is "let-go" it would do so with more. */
+  /** The lower limit is in force. Until the "let-go" step, each new message drops another old one. */
   | { readonly type: "shrunk"; readonly stream: RotatedStream }
   | ({ readonly type: "let-go"; readonly first: number; readonly dropped: number } & Cut);
 
 /**
- * Records that these entries go, as the operator's word, and lets them go. May be done again after any
- * interruption. `manifest`: SHA-256 of the export's; `connection`: the provisioner's.
- * @throws HsmError `ERR_BROKER` when the server refuses, `ERR_AUDIT_MISMATCH` when more is gone than was exported
+ * Records the operator's signed rotation, and purges the entries. It can be repeated after any interruption.
+ * `manifest` is the SHA-256 of the export's manifest. `connection` must be the provisioner's.
+ * @throws HsmError `ERR_BROKER` if the server refuses, `ERR_AUDIT_MISMATCH` if more was purged than exported
  */
 export async function* rotate(
   cuts: readonly Cut[],
@@ -41,7 +41,7 @@ export async function* rotate(
   operator: Operator,
   connection: NatsConnection,
 ): AsyncGenerator<RotationStep> {
-  // Nothing is said that then is not allowed.
+  // This also tests the permission, so that no rotation is recorded that the server then refuses.
   for (const cut of cuts) await makeUsual(connection, cut.stream);
   const going = cuts.filter(({ upTo }) => upTo > 0);
   const said = going.map(({ stream, upTo, exported }) => `${stream} ${upTo} ${exported}`);
@@ -52,7 +52,7 @@ export async function* rotate(
       yield { type: "recorded", seq: await record(operator, said, manifest) };
     } catch (error) {
       if (!(error instanceof HsmError && error.code === "ERR_STREAM_FULL")) throw error;
-      // No room even for that.
+      // THSM_AUDIT is too full even for this event, so purge it first.
       for (const cut of ofAudit) yield* cutStream(connection, cut);
       rest = cuts.filter((cut) => !ofAudit.includes(cut));
       yield { type: "recorded", seq: await record(operator, said, manifest) };
@@ -62,8 +62,8 @@ export async function* rotate(
 }
 
 /**
- * To be asked before an export of hours: whether the provisioner may change the streams. Returns how many bytes they hold.
- * @throws HsmError `ERR_BROKER` that says what to allow
+ * Checks that the provisioner may change the streams, before a long export. Returns their total size in bytes.
+ * @throws HsmError `ERR_BROKER` naming the missing permission
  */
 export async function readyToRotate(connection: NatsConnection): Promise<number> {
   let bytes = 0;
@@ -74,7 +74,7 @@ export async function readyToRotate(connection: NatsConnection): Promise<number>
   return bytes;
 }
 
-/** A rotation that goes on where it was interrupted has said so already. */
+/** Publishes the `rotated` event, unless an interrupted run has already done so. */
 async function record(operator: Operator, letGo: string[], manifest: string): Promise<number> {
   const { name, say } = operator;
   const subject = { kind: "operator-audit", operator: name } as const;
@@ -84,7 +84,7 @@ async function record(operator: Operator, letGo: string[], manifest: string): Pr
   return (await say(subject, { ...body, time: new Date().toISOString() })).seq;
 }
 
-/** Where the operator's newest word stands, if it says the same. */
+/** The sequence number of the operator's newest event, if it records the same rotation. */
 async function lastSaid(
   { cluster, reader }: Operator,
   subject: string,
@@ -125,7 +125,7 @@ async function* cutStream(connection: NatsConnection, cut: Cut): AsyncGenerator<
   yield { type: "let-go", ...cut, first: state.first_seq, dropped };
 }
 
-/** As streams are, whatever an interrupted rotation has left. */
+/** Restores the stream's normal limits, also after an interrupted rotation. */
 async function makeUsual(connection: NatsConnection, stream: RotatedStream): Promise<void> {
   const { config } = await infoOf(connection, stream);
   await update(connection, stream, {

@@ -1,6 +1,6 @@
 /**
- * @module Where a history comes from: the streams themselves, read with an auditor's credentials, or
- * (`ndjson.ts`) a directory that was exported from them.
+ * @module The interface for reading an audit log, and its implementation for live streams. `ndjson.ts` reads
+ * exports.
  */
 import { jetstreamManager } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
@@ -24,12 +24,12 @@ export function byStream<T>(of: (stream: KeptStream) => T): Record<KeptStream, T
   };
 }
 
-/** What of a stream is looked at. All three are the server's word. */
+/** The range of a stream that an audit reads. All three values come from the server, and are untrusted. */
 export interface StreamBounds {
   readonly first: number;
   /**
-   * Whatever a message up to here relies on was stored before the audit looked at `last` of the
-   * other streams. Beyond it, something missing may just not have been stored yet (see `recent.ts`).
+   * Everything that a message up to here depends on was stored before the audit read `last` of the other
+   * streams. For later messages, a dependency may still be in flight (see `recent.ts`).
    */
   readonly settled: number;
   readonly last: number;
@@ -39,13 +39,13 @@ export type HistoryBounds = Readonly<Record<KeptStream, StreamBounds>>;
 
 /** A recorded history. */
 export interface HistorySource {
-  /** Whether it is read where it is written: what was on its way minutes ago has arrived. */
+  /** Whether these are the live streams, where a message that was in flight minutes ago must have arrived. */
   readonly isLive?: boolean;
   /** What `entries` will yield; the same on every call. */
   bounds(): Promise<HistoryBounds>;
   /** The stream's entries in order of storage, from number `from` on, unverified. Missing ones are left out. */
   entries(stream: KeptStream, from?: number): AsyncIterable<Entry>;
-  /** What shows that the copy is not as it was made. Of a line that is nobody's signed word, nothing else would. */
+  /** Differences between a copy and its manifest. No other check detects changes to unsigned data. */
   damage?(): Promise<readonly Damage[]>;
 }
 
@@ -82,8 +82,8 @@ async function findBounds(
   connection: NatsConnection,
   reader: StreamReader,
 ): Promise<HistoryBounds> {
-  // One look at all streams, and then another: what any message of the first look relies on was
-  // stored before it, so the second one includes it.
+  // Read the ends twice. Whatever a message within the first bounds depends on was stored before it, and so is
+  // within the second bounds.
   const settled = await look(connection, reader);
   const last = await look(connection, reader);
   const of = (stream: KeptStream): StreamBounds => ({
@@ -116,7 +116,8 @@ async function endsOf(
     const { state } = await manager.streams.info(stream);
     return { first: Math.max(1, state.first_seq), last: state.last_seq };
   } catch {
-    // Without the permission for STREAM.INFO a deleted end looks like the end: the last message there is.
+    // Without the STREAM.INFO permission, use the last stored message. This cannot detect deleted final
+    // entries.
     return { first: 1, last: await reader.lastSeq(stream, filters[stream]) };
   }
 }

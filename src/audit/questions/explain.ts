@@ -1,6 +1,6 @@
 /**
- * @module The story of one signing, out of verified messages only: who asked, when, through which program,
- * which nodes were asked, what each did, who made the signatures, and what is wrong with it.
+ * @module Reconstructs a signing from verified messages: who requested it, what each node did, and any
+ * findings.
  */
 import type { Cluster } from "../../identity/cluster.js";
 import type { AuditedEvent } from "../checks/audit-items.js";
@@ -15,14 +15,14 @@ import { replayHistory, type VerifyOptions } from "../checks/verify.js";
 import { Who } from "./who.js";
 import type { KeptStream } from "../../streams/subjects.js";
 
-/** One message of a signing, in its place. */
+/** One message of a signing. */
 export interface Step {
   readonly stream: KeptStream;
   readonly seq: number;
   readonly hash: string;
-  /** When the server says that it stored it. */
+  /** The storage time, by the server's clock. */
   readonly stored: string;
-  /** Signed by. */
+  /** The signer. */
   readonly by: string;
   readonly text: string;
 }
@@ -30,10 +30,10 @@ export interface Step {
 /** What one node did in one signing. */
 export interface NodePart {
   readonly node: string;
-  /** Of each request: its number, and when this node answered after it was stored, by the server's clock. */
+  /** For each attempt: its number, and the delay until this node answered, by the server's clock. */
   readonly asked: readonly { readonly attempt: number; readonly answeredAfterMs?: number }[];
   readonly did: "shares" | "refusal" | "silence";
-  /** Of a refusal. */
+  /** Set for a refusal. */
   readonly code?: string;
   readonly reason?: string;
   /** Whether its shares are in the signatures. */
@@ -44,7 +44,7 @@ export interface SigningStory {
   readonly client: string;
   readonly rid: string;
   readonly session: string;
-  /** As the session's program called itself. */
+  /** The name that the application reported. */
   readonly application?: string;
   readonly token?: string;
   readonly key: string;
@@ -62,9 +62,9 @@ export interface SigningStory {
   /** Nodes whose shares were combined. */
   readonly quorum: readonly string[];
   readonly elapsedMs?: number;
-  /** Base64, with whether each verifies under the public key: those of the result, or else what the stored shares make. */
+  /** The result's signatures, or else those recombined from the stored shares, in base64. */
   readonly signatures: readonly { readonly signature: string; readonly isValid: boolean }[];
-  /** How many were made again from the stored shares. */
+  /** How many signatures were recombined from the stored shares. */
   readonly recombined: number;
   /** Nodes whose shares are proven wrong. */
   readonly culprits: readonly string[];
@@ -75,15 +75,15 @@ export interface SigningStory {
 
 export interface Explanation {
   readonly stories: readonly SigningStory[];
-  /** Findings of the history that name no request: gaps, forged messages. All of them when there are no stories. */
+  /** Findings that name no request, such as gaps and forged messages. If there are no stories, all findings. */
   readonly otherFindings: readonly Finding[];
-  /** Of what was asked about, that which no signing of the history answers. */
+  /** The questions that match no signing. */
   readonly unknown: readonly Question[];
 }
 
 /**
- * Explains every signing that the questions are about; no stories when the history has none.
- * @throws HsmError what reading throws
+ * Explains every signing that matches a question.
+ * @throws HsmError if the audit log cannot be read
  */
 export async function explainSignings(
   source: HistorySource,
@@ -106,7 +106,7 @@ export async function explainSignings(
     }
   };
   const { targets, unknown } = await findTargets(source, questions, unrecorded);
-  // Who says that nobody asked for a signature says how whole the record is.
+  // "No such signing" is only meaningful together with the findings on the log's integrity.
   if (targets.length === 0) return { stories: [], otherFindings: history, unknown };
   const tellers = targets.map((target) => new Teller(target));
   const who = new Who();
@@ -200,7 +200,7 @@ class Teller {
     return true;
   }
 
-  /** Undefined when none of its requests was signed by its client. */
+  /** Undefined if none of its requests has a valid client signature. */
   story(who: Who): SigningStory | undefined {
     const signing = this.#signing;
     const first = signing?.attempts[0]?.body;

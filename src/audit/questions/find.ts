@@ -1,6 +1,6 @@
 /**
- * @module Where in the streams a signing is that somebody asks about: a first look, without verifying
- * anything, that tells the second one what to verify.
+ * @module Locates the signings that match a query. This first pass verifies nothing; it selects what the
+ * second pass verifies.
  */
 import { HsmError } from "../../errors.js";
 import type { SigningResult } from "../../streams/audit-events.js";
@@ -22,16 +22,15 @@ export interface Unrecorded {
   readonly made: readonly string[];
 }
 
-/** What a look for signings finds. */
 export interface Found {
   readonly targets: readonly Target[];
-  /** Questions that no signing of the history answers. */
+  /** Questions that match no signing. */
   readonly unknown: readonly Question[];
 }
 
 /**
- * Every signing that a question is about: the same data may have been signed twice. `unrecorded` looks for signatures that
- * no result has: it takes much longer. It tells with each request which of them that one made.
+ * Finds every signing that matches a question; the same data may have been signed twice. `unrecorded` is the
+ * much slower search for signatures that no result has. It yields each request with the matching signatures.
  */
 export async function findTargets(
   source: HistorySource,
@@ -55,7 +54,7 @@ export async function findTargets(
       }
     }
   }
-  // Few requests have others that follow them.
+  // This map stays small, because few requests have further attempts.
   const escalations = new Map<string, string[]>();
   for await (const { client, rid, of } of requestsOf(source)) {
     const root = nameOf(client, of ?? rid);
@@ -81,7 +80,7 @@ async function* resultsWith(
 ): AsyncGenerator<SigningResult> {
   for await (const entry of source.entries("THSM_AUDIT")) {
     if (!("message" in entry)) continue;
-    // Most entries are others': a search of bytes is cheaper than reading them.
+    // Most entries do not match, and a byte search is cheaper than parsing.
     const bytes = Buffer.from(entry.message.payload);
     if (!signatures.some((signature) => bytes.includes(signature))) continue;
     const body = readable(() => readAuditEvent(entry.message));
@@ -97,7 +96,7 @@ async function* requestsOf(source: HistorySource): AsyncGenerator<SignRequest> {
   }
 }
 
-/** What is no message of ours is the verification's to tell. */
+/** Skips malformed messages. The verification reports them. */
 function readable<T>(read: () => T): T | undefined {
   try {
     return read();

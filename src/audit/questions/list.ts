@@ -13,13 +13,13 @@ import { Who } from "./who.js";
 
 /** One signing. */
 export interface SigningLine {
-  /** When it ended, by its client's clock; when it expired, if it has no end. */
+  /** When it ended, by the client's clock, or its expiry if it has no closing event. */
   readonly time: string;
   readonly client: string;
   readonly application?: string;
   readonly session: string;
   readonly rid: string;
-  /** Where THSM_REQ has its first request. */
+  /** The entry of its first request in THSM_REQ. */
   readonly seq: number;
   readonly key: string;
   readonly label: string;
@@ -28,14 +28,14 @@ export interface SigningLine {
   readonly hash?: string;
   readonly inputs: number;
   readonly attempts: number;
-  /** Nodes that were asked, in the order in which they were. */
+  /** The nodes that were asked, in order. */
   readonly asked: readonly string[];
   /** Nodes whose shares were combined. */
   readonly quorum: readonly string[];
   readonly outcome: "signed" | "failed" | "open" | "wrong";
   readonly code?: string;
   readonly elapsedMs?: number;
-  /** Nodes that its client says to have found out over it. */
+  /** The nodes that the client blames in its result. */
   readonly culprits?: readonly string[];
   readonly suspects?: readonly string[];
 }
@@ -44,7 +44,7 @@ export interface ListFilter {
   readonly client?: string;
   /** A node that was asked. */
   readonly node?: string;
-  /** Only what did not end with signatures that verify. */
+  /** Only signings that did not end with valid signatures. */
   readonly failures?: boolean;
 }
 
@@ -52,7 +52,7 @@ export type ListItem =
   | { readonly type: "signing"; readonly line: SigningLine }
   | { readonly type: "finding"; readonly finding: Finding };
 
-/** Signings about in the order of their ends; findings as `verifyHistory` tells them. */
+/** Yields signings roughly in order of completion, and the findings of `verifyHistory`. */
 export async function* listSignings(
   source: HistorySource,
   cluster: Cluster,
@@ -63,7 +63,7 @@ export async function* listSignings(
   for await (const item of replayed) {
     if (item.type === "event") who.see(item.event);
     else if (item.type === "finding") yield item;
-    // The tests of keys are judged whatever is asked for.
+    // Key tests are verified even when out of scope, so filter them here.
     else if (isSigningInScope(options.scope, item.signing)) {
       const line = lineOf(item.signing, item.verdict, who);
       if (line === undefined || line.client !== (client ?? line.client)) continue;
@@ -73,7 +73,7 @@ export async function* listSignings(
   }
 }
 
-/** One line for a terminal, whatever its senders wrote. */
+/** Formats a signing as one line, even if a sender's text has control characters. */
 export function formatSigningLine(line: SigningLine): string {
   const { time, client, label, key, kind, encoding, hash, inputs, asked, quorum, attempts } = line;
   const ended = {
@@ -101,7 +101,7 @@ function lineOf(
   const result = body?.type === "result" ? body : undefined;
   const application = who.session(first.body)?.application;
   const asked = attempts.flatMap((attempt) => who.parties(first.body, attempt.body.parties));
-  // The test of a key has no event that ends it: its signature is what its shares make.
+  // A key test has no closing event, so its shares decide the outcome.
   const isTested = kind !== "sign" && verdict?.valid === inputs.length;
   const isRight = verdict !== undefined && verdict.wrongSignatures.length === 0;
   const closed = result === undefined ? "failed" : isRight ? "signed" : "wrong";

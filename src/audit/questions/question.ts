@@ -1,6 +1,6 @@
 /**
- * @module What a person asks about: a request id, a signature in base64, or an RRSIG record as a zone file
- * or `dig` shows it.
+ * @module Parses an audit query: a request id, a signature in base64, or an RRSIG record from a zone file or
+ * `dig`.
  */
 import { fromDer } from "../../util/ecdsa-der.js";
 import { HsmError } from "../../errors.js";
@@ -18,15 +18,15 @@ export type Question =
 const ridForm = /^[A-Za-z0-9_-]{22}$/;
 const base64Form = /^[A-Za-z0-9+/_-]{86,1400}={0,2}$/;
 
-/** What an RRSIG's data begins with, as `dig +short` shows it: type, algorithm, labels, TTL, two times, a key tag. */
+/** The start of RRSIG data, as `dig +short` prints it: type, algorithm, labels, TTL, two times and a key tag. */
 const rdataForm =
   /^(?=[a-z][\w-]*\s+(?:\d+|[a-z][\w-]+)\s+\d+\s+\d+\s+\d{5,14}\s+\d{5,14}\s+\d+\s)/gim;
-/** Copied without its name, a record still has the signature. */
+/** A record that was copied without its owner name. */
 const namelessForm = /^(?=(?:RRSIG|TYPE46)\s)/gim;
 
 /**
- * The first thing that a text asks about.
- * @throws HsmError `ERR_INVALID_ARGUMENT` for what is none of the three
+ * The first question in a text.
+ * @throws HsmError `ERR_INVALID_ARGUMENT` if the text has no request id, signature or RRSIG
  */
 export async function parseQuestion(text: string): Promise<Question> {
   const [first] = await parseQuestions(text);
@@ -35,8 +35,8 @@ export async function parseQuestion(text: string): Promise<Question> {
 }
 
 /**
- * All that a text asks about: of several RRSIG records each, for one that nobody asked for may stand beside others.
- * @throws HsmError `ERR_INVALID_ARGUMENT` for what is none of the three
+ * All questions in a text. Every RRSIG counts, because an unauthorised one may appear among legitimate ones.
+ * @throws HsmError `ERR_INVALID_ARGUMENT` if the text has no request id, signature or RRSIG
  */
 export async function parseQuestions(text: string): Promise<Question[]> {
   const trimmed = text.trim();
@@ -63,12 +63,12 @@ export async function parseQuestions(text: string): Promise<Question[]> {
   );
 }
 
-/** A signature by an algorithm with which this cluster signs nothing: somebody else's business. */
+/** Whether the question is an RRSIG with an algorithm that the cluster does not support. */
 export function isForeign(question: Question): boolean {
   return "rrsig" in question && !isOurs(question.rrsig?.algorithm ?? 0);
 }
 
-/** As it is told to the person who asked. */
+/** Describes a question for the user. */
 export function nameQuestion(question: Question): string {
   if ("rid" in question) return `request ${question.rid}`;
   const { rrsig, signature } = question;

@@ -1,11 +1,11 @@
-/** @module What `Statistics` keeps of keys, programs, nodes, blames and hours: records for pages and programs. */
+/** @module The record types of `Statistics`, for the HTML and JSON reports. */
 import type { Misbehaviour } from "../../streams/audit-events.js";
 import type { KeyEvent } from "../../streams/keys.js";
 import type { KeptStream } from "../../streams/subjects.js";
 
 /** What is counted of keys and applications alike. */
 export interface SigningCounts {
-  /** Wishes of applications; a request and its escalations are one. */
+  /** Applications' requests. All attempts of a request count as one. */
   requests: number;
   /** Signatures that verify. */
   signatures: number;
@@ -18,36 +18,35 @@ export interface KeyStatistics extends SigningCounts {
   readonly client: string;
   readonly token: string;
   readonly label: string;
-  /** As its proposal has it. */
   readonly algorithm: string;
-  /** Of an RSA key. */
+  /** The modulus size of an RSA key. */
   readonly bits: number;
   readonly threshold: number;
   /** Nodes; party i is the i-th. */
   readonly parties: readonly string[];
-  /** Its life, a record for each kind of step. */
+  /** Its life cycle, with one record per event type. */
   readonly life: Map<KeyEvent["type"], KeyStep>;
 }
 
-/** As it is on record; a step that was nobody's to take is a finding. */
+/** The recorded events of one type. Unauthorised ones are included, and also reported as findings. */
 export interface KeyStep {
   readonly by: Set<string>;
-  /** The newest one's, by its sender's clock. */
+  /** The time of the newest event, by its sender's clock. */
   time: string;
-  /** The newest one's entry of THSM_KEY. */
+  /** The newest event's entry in THSM_KEY. */
   seq: number;
 }
 
 export interface ApplicationStatistics extends SigningCounts {
   readonly client: string;
-  /** As the program calls itself, without its process id. */
+  /** The name that the application reported, without its process id. */
   readonly application: string;
   sessions: number;
 }
 
 export interface NodeStatistics {
   readonly node: string;
-  /** Requests and escalations that named it. */
+  /** Attempts that were addressed to it. */
   asked: number;
   answered: number;
   refused: number;
@@ -56,7 +55,7 @@ export interface NodeStatistics {
   starts: number;
 }
 
-/** What clients said of nodes, by client, node and kind. */
+/** Clients' reports on nodes, grouped by client, node, verdict and code. */
 export interface BlameStatistics {
   readonly node: string;
   readonly client: string;
@@ -66,16 +65,16 @@ export interface BlameStatistics {
   /** Entries of THSM_AUDIT. */
   readonly first: number;
   last: number;
-  /** The newest one's sentence. */
+  /** The text of the newest report. */
   text: string;
 }
 
-/** Refusals of a node, or failures of a client, of one code. */
+/** A node's refusals or a client's failures with one error code. */
 export interface CodeStatistics {
   readonly by: string;
   readonly code: string;
   count: number;
-  /** The newest one's entry and sentence. */
+  /** The entry of the newest occurrence, which `text` also describes. */
   seq: number;
   text: string;
 }
@@ -88,7 +87,7 @@ export interface HourStatistics {
   readonly bytes: Record<KeptStream, number>;
 }
 
-/** An operator's word on a node. */
+/** An operator's clearance of a node. */
 export interface Clearing {
   readonly node: string;
   readonly operator: string;

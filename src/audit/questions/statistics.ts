@@ -1,6 +1,6 @@
 /**
- * @module What a history amounts to: who signed how much with which key, how fast, and who contributed. Fed
- * with the items of `replayHistory`, which were verified; keeps sums only, so that memory does not grow with it.
+ * @module Aggregates the verified items of `replayHistory` by key, application, node and hour, in bounded
+ * memory.
  */
 import type {
   AuditEvent,
@@ -31,7 +31,7 @@ import type {
 import { Durations, Tally } from "../checks/tallies.js";
 
 export const hourMs = 3_600_000;
-/** Eleven years. Times are what members say: one who lies must not fill the memory. */
+/** Eleven years. Members choose the timestamps, and false ones must not fill memory. */
 const mostHours = 100_000;
 const mostSessions = 100_000;
 const mostClearings = 1000;
@@ -48,7 +48,7 @@ export class Statistics {
   readonly failures: Tally<CodeStatistics> = new Tally();
   readonly hours: Tally<HourStatistics> = new Tally(mostHours);
   readonly clearings: Clearing[] = [];
-  /** Attempts that requests took → how many requests took so many. */
+  /** Number of attempts → how many requests needed that many. */
   readonly attempts: Map<number, number> = new Map();
   /** Key and epoch → its nodes, by party. */
   readonly #parties = new Tally<readonly string[]>(mostDealings);
@@ -67,19 +67,19 @@ export class Statistics {
   /** Requests for share proofs. */
   explanations = 0;
 
-  /** `nodes`: those of the cluster, told of even if they never say anything. */
+  /** `nodes` are the cluster's nodes, which are listed even if they published nothing. */
   constructor(nodes: readonly string[], scope: AuditScope = {}) {
     this.#scope = scope;
     for (const node of nodes) this.#node(node);
   }
 
-  /** Takes an event or a signing; findings are others' to tell. */
+  /** Adds an event or a signing. Findings are ignored. */
   add(item: AuditItem): void {
     if (item.type === "event") this.#event(item.event);
     else if (item.type === "signing") this.#signing(item.signing, item.verdict);
   }
 
-  /** Plain figures; names are not changed within a version of the report. */
+  /** Field names are stable within a version of the report. */
   toJSON(): object {
     const { requests, signatures, decryptions, failed, open, tests, explanations } = this;
     const { latency, applications, nodes, blames, refusals, failures, hours, clearings } = this;
@@ -118,7 +118,7 @@ export class Statistics {
     const hour = this.#hour(Date.parse(time));
     if (hour !== undefined) hour.bytes[stream] += payload.length;
     if (body === undefined || "inputs" in body || "object" in body) return;
-    // Sessions that were opened before the time that is asked for may sign in it; keys are whole.
+    // Sessions and keys ignore the scope, because earlier ones may sign within it.
     if ("type" in body && body.type === "session-opened") this.#opened(body);
     else if ("proposal" in body) this.#keyEvent(body, message);
     else if ("type" in body && isDealing(body)) {
@@ -227,7 +227,7 @@ export class Statistics {
     }
   }
 
-  /** Names of nodes are members' names, or were verified to be. */
+  /** Node names are verified member names, so their number is bounded. */
   #node(node: string): NodeStatistics {
     const make = (): NodeStatistics => {
       return { node, asked: 0, answered: 0, refused: 0, combined: 0, starts: 0 };

@@ -1,4 +1,4 @@
-/** @module A signing's story for a person. */
+/** @module Formats the explanation of a signing for a terminal. */
 import { oneLine } from "../../util/one-line.js";
 import { formatFinding } from "../checks/report.js";
 import type { NodePart, SigningStory } from "./explain.js";

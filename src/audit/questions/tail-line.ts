@@ -14,7 +14,7 @@ export interface TailLine {
   readonly time: string;
   readonly stream: KeptStream;
   readonly seq: number;
-  /** "request", "shares", "refusal", "explanation", an event's type, "unknown", or "junk" for what nobody answers for. */
+  /** "request", "shares", "refusal", "explanation", an event's type, "unknown", or "junk" for an invalid entry. */
   readonly type: string;
   readonly client?: string;
   readonly application?: string;
@@ -22,7 +22,7 @@ export interface TailLine {
   readonly rid?: string;
   readonly key?: string;
   readonly label?: string;
-  /** The node that says it, or of which it is said. */
+  /** The node that sent the message, or that it is about. */
   readonly node?: string;
   /** Nodes that were asked, or whose shares were combined. */
   readonly nodes?: readonly string[];
@@ -31,7 +31,7 @@ export interface TailLine {
   readonly text: string;
 }
 
-/** What a message's own words do not say. */
+/** Names that are looked up in other messages. */
 export interface TailContext {
   readonly label: string | undefined;
   /** By party, from 1. */
@@ -39,7 +39,7 @@ export interface TailContext {
   readonly application: string | undefined;
 }
 
-/** What of a message says whom and what it concerns. */
+/** The fields of a message that identify what it is about. */
 export interface Concerned {
   readonly client?: string;
   readonly session?: string;
@@ -48,7 +48,7 @@ export interface Concerned {
   readonly node?: string;
 }
 
-/** A message that its sender answers for. */
+/** The line for a verified message. */
 export function tailLine(
   stream: KeptStream,
   admitted: Admitted,
@@ -75,7 +75,7 @@ export function tailLine(
   };
 }
 
-/** What stands there and is no message of anybody's, with the reason. */
+/** The line for an invalid entry, with the reason. */
 export function junkLine(
   { stream, seq, code, text }: FindingFacts & { readonly stream: KeptStream },
   time: string,
@@ -84,7 +84,7 @@ export function junkLine(
   return { time, stream, seq: at, type: "junk", isFailure: true, text: `JUNK (${code}) ${text}` };
 }
 
-/** One line for a terminal: whatever a sender wrote into it, it stays one line. */
+/** Formats one line for a terminal, even if a sender's text has control characters. */
 export function formatTailLine(line: TailLine): string {
   const { time, client, application, key, label, node, text, rid, session } = line;
   const id = key?.slice(0, 8);

@@ -1,6 +1,6 @@
 /**
- * @module The streams as they grow. Every message is read by direct get and verified; what the server
- * delivers by itself is only a bell.
+ * @module Follows the live streams. Every message is read by direct get and verified; subscriptions only
+ * trigger a read.
  */
 import type { NatsConnection } from "nats";
 import { HsmError } from "../../errors.js";
@@ -24,34 +24,33 @@ export interface TailFilter {
   readonly client?: string;
   readonly session?: string;
   readonly key?: string;
-  /** A node that says it, of which it is said, that was asked or took part. */
+  /** A node that sent the message, is its topic, was asked or took part. */
   readonly node?: string;
   /** Only what went wrong. */
   readonly failures?: boolean;
 }
 
 export interface TailOptions extends TailFilter {
-  /** Begin with so many messages that are stored already. */
+  /** Start with this many already stored messages. */
   readonly last: number;
-  /** Ends it. */
   readonly signal: AbortSignal;
-  /** The server does not answer: told once, until it answers again. */
+  /** Called once when the server stops answering, and not again until it has answered. */
   readonly onSilence?: (error: HsmError) => void;
 }
 
-/** A share has no bell behind its storing, and a bell may be lost. */
+/** Polling is needed because storing a share sends no notification, and notifications can be lost. */
 const pollMs = 1000;
-/** Whatever a message relies on stands in a later stream of these: its end is read later. */
+/** A message depends only on streams later in this list, whose ends are therefore read later. */
 const effectsFirst = ["THSM_AUDIT", "THSM_SHARE", "THSM_REQ", "THSM_KEY"] as const;
-/** Names are looked up again when so many are known. */
+/** A name cache is cleared when it reaches this size. */
 const mostNames = 4096;
-/** Junk that is passed over on the way to a name, and events of a key on the way to a later dealing. */
+/** How many entries a lookup reads at most: `mostJunk` for a name, `mostEvents` for a later dealing. */
 const mostJunk = 8;
 const mostEvents = 1000;
 
 /**
- * Each message, in its stream's order, for as long as `signal` allows; over reconnects, without a gap.
- * What nobody answers for is told whatever the filter: it may be about anything.
+ * Yields each message in stream order until `signal` aborts, without gaps across reconnects. Invalid entries
+ * bypass the filter, because their fields cannot be trusted.
  * @throws HsmError when the login may not read
  */
 export async function* tailHistory(
@@ -109,12 +108,12 @@ class Tail {
     }
     const lines: TailLine[] = [];
     for (const entry of entries) lines.push(await this.#line(entry));
-    // From here on nothing can fail: it is told once.
+    // Advance only after the last step that can fail, so that each line is yielded exactly once.
     Object.assign(this.#told, ends);
     yield* lines;
   }
 
-  /** What was stored since. */
+  /** The messages stored since the last call. */
   async *next(): AsyncGenerator<TailLine> {
     const ends = await this.#ends();
     for (const stream of effectsFirst) {
@@ -181,7 +180,7 @@ class Tail {
     return { label: named?.label, parties: named?.parties ?? [], application };
   }
 
-  /** What the key is called, and who holds it in an epoch. */
+  /** The key's label, and its parties in an epoch. */
   async #key(
     key: string,
     epoch: number,
@@ -210,7 +209,7 @@ class Tail {
     return found && remember(this.#applications, id, found.application);
   }
 
-  /** The first message on a subject that is what `pick` looks for. */
+  /** The first result of `pick` among the verified messages on a subject. */
   async #first<T>(
     stream: KeptStream,
     subject: string,
@@ -230,7 +229,7 @@ class Tail {
   }
 }
 
-/** Rings when something was stored, when it is time to look anyway, and at the end. */
+/** Wakes the reader when a message is stored, at each poll interval, and on abort. */
 class Bell {
   readonly #close: () => void;
   #hasRung = false;
@@ -268,7 +267,7 @@ function remember<T>(names: Map<string, T>, id: string, name: T): T {
   return name;
 }
 
-/** 0 for a message that speaks of no dealing in particular. */
+/** 0 for a message that names no epoch. */
 function epochIn({ body }: Admitted): number {
   return body !== undefined && "epoch" in body ? body.epoch : 0;
 }

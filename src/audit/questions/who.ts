@@ -1,4 +1,4 @@
-/** @module Who is who in a history: the names that people know keys and sessions by. */
+/** @module Looks up key labels, party names and application names in an audit log. */
 import { isDealing } from "../../keys/dealing.js";
 import { dnskeyNameOf } from "../../keys/group-key.js";
 import type { SessionOpened } from "../../streams/audit-events.js";
@@ -11,7 +11,7 @@ interface Dealt {
   readonly epoch: number;
 }
 
-/** Fed with the events of a replay, in order. A session costs some hundred bytes. */
+/** Takes the events of a replay in order. A session costs a few hundred bytes. */
 export class Who {
   readonly #keys = new Map<string, Proposal>();
   /** By key and epoch. */
@@ -38,7 +38,7 @@ export class Who {
     return this.#dealings.get(dealingName(of));
   }
 
-  /** By its public key as a DNSKEY record has it, base64url; of an RSA key the modulus alone. */
+  /** Finds a key by its public key in the format of `dnskeyNameOf`. */
   keyOf(publicKey: string): Proposal | undefined {
     return [...this.#keys.values()].find((one) => this.#publicKeyOf(one) === publicKey);
   }
@@ -52,7 +52,7 @@ export class Who {
     return this.#sessions.get(sessionName(of));
   }
 
-  /** Names of a dealing's parties; "party 3" where nobody knows. */
+  /** The node names of a dealing's parties, or for example "party 3" if unknown. */
   parties(of: Dealt, parties: readonly number[]): string[] {
     const names = this.dealing(of)?.parties;
     return parties.map((party) => names?.[party - 1] ?? `party ${party}`);
@@ -63,7 +63,7 @@ function dealingName({ key, epoch }: Dealt): string {
   return `${key} ${epoch}`;
 }
 
-/** Ids of sessions are their clients' own: two clients may use the same one. */
+/** Session ids are unique only per client. */
 function sessionName({ client, session }: { client: string; session: string }): string {
   return `${client}.${session}`;
 }

@@ -1,6 +1,6 @@
 /**
- * @module A signed zone against the log: every RRSIG by an algorithm that the cluster has must be a
- * signature that one of its clients recorded; what the log has beyond the zone is what signers do all day, and is counted.
+ * @module Compares a signed zone with the audit log. Every RRSIG with a supported algorithm must be a recorded
+ * signature. Recorded signatures that are not in the zone are normal, and are only counted.
  */
 import { hash } from "node:crypto";
 import { HsmError } from "../../errors.js";
@@ -24,7 +24,7 @@ import { Who } from "./who.js";
 import { readZone } from "./zone-file.js";
 import { ForeignKeys, selectorOf } from "./zone-foreign.js";
 
-/** An RRSIG that the log does not have, or has as one that does not verify. */
+/** An RRSIG that is not recorded, or is recorded but invalid. */
 export interface ZoneFinding extends Omit<Rrsig, "signature"> {
   readonly code: "ZONE_SIGNATURE_NOT_RECORDED" | "ZONE_SIGNATURE_WRONG";
   /** Id of the cluster's key that the RRSIG names, if no other key in the zone has the same name, algorithm and tag. */
@@ -33,14 +33,14 @@ export interface ZoneFinding extends Omit<Rrsig, "signature"> {
   readonly text: string;
 }
 
-/** What zone and log know of one key. */
+/** The totals for one key. */
 export interface ZoneKeyReport {
   readonly key: string;
   readonly label: string;
-  /** Tags of its DNSKEY records; none when the zone publishes it no more. */
+  /** Tags of its DNSKEY records. Empty if the zone no longer publishes the key. */
   readonly keyTags: readonly number[];
   readonly inZone: number;
-  /** Recorded signatures that the zone has not: replaced since, never published, or of something else. */
+  /** Recorded signatures that are not in the zone: replaced, never published, or over other data. */
   readonly elsewhere: { readonly count: number; readonly first?: string; readonly last?: string };
   /** Requests that ended without signatures. */
   readonly failed: number;
@@ -52,13 +52,13 @@ export interface ZoneReport {
   readonly matched: number;
   /** RRSIGs that verify under one of the `foreignKeyFiles`. */
   readonly foreign: number;
-  /** RRSIGs of algorithms that no cluster signs with. */
+  /** RRSIGs with algorithms that the cluster does not support. */
   readonly otherAlgorithms: number;
-  /** How many of them each algorithm has, by its name. */
+  /** The same count by algorithm name. */
   readonly others: Readonly<Record<string, number>>;
   readonly findings: readonly ZoneFinding[];
   readonly keys: readonly ZoneKeyReport[];
-  /** What is wrong with the history itself; `verifyHistory` tells it. */
+  /** The number of findings in the audit log itself. `verifyHistory` lists them. */
   readonly historyFindings: number;
 }
 
@@ -77,7 +77,7 @@ interface KeyTally {
   failed: number;
 }
 
-/** @throws HsmError `ERR_INVALID_ARGUMENT` for no signed zone file, and what reading the history throws */
+/** @throws HsmError `ERR_INVALID_ARGUMENT` unless the file is a signed zone, and any error from reading the log */
 export async function auditZone(
   file: string,
   source: HistorySource,
@@ -90,7 +90,7 @@ export async function auditZone(
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   const log = new Log(zone);
-  // The recorded signatures are what counts; whether shares make them again `verifyHistory` tells.
+  // Only the recorded signatures matter here. `verifyHistory` recombines their shares.
   const wanted = { ...options, recombine: false, events: true, signings: true } as const;
   for await (const item of replayHistory(source, cluster, wanted)) log.see(item);
   return log.report();
@@ -146,7 +146,7 @@ async function read(file: string, foreignKeys: ForeignKeys): Promise<Zone> {
   return { rrsigs, others, wanted, keys, foreignKeys, foreign };
 }
 
-/** What the log says of the zone's signatures. */
+/** Matches the audit log against the zone's signatures. */
 class Log {
   readonly #zone: Zone;
   readonly #who = new Who();
@@ -167,7 +167,7 @@ class Log {
       const request = signing.attempts[0]?.body;
       if (request?.kind !== "sign") return;
       const tally = this.#tallyOf(request.key);
-      // Its client may have died between the answer to its program and the record.
+      // The client may have crashed after returning the signature and before recording the result.
       const unrecorded = [...(verdict?.unrecorded ?? []), ...(verdict?.surplus ?? [])];
       const made = unrecorded.flatMap((one) => this.#zone.wanted.get(nameOf(one)) ?? []);
       for (const record of made) record.state = "found";
@@ -232,7 +232,10 @@ class Log {
     ];
   }
 
-  /** Which key the RRSIG claims to be of. Its signature is not verified here, and key tags collide. */
+  /**
+   * The key that the RRSIG names. This is only a claim: the signature is not verified here, and key tags
+   * collide.
+   */
   #claimOf(rrsig: Omit<Rrsig, "signature">): { key?: string; whose: string } {
     const { signer, algorithm, keyTag, covered } = rrsig;
     const published = this.#zone.keys.get(selectorOf(signer, algorithm, keyTag));
@@ -311,7 +314,7 @@ export function formatZoneReport(report: ZoneReport): string {
   return lines.map(oneLine).join("\n");
 }
 
-/** Shorter than a signature: a zone may have millions. */
+/** A short digest saves memory, because a zone may have millions of signatures. */
 function nameOf(signature: string): string {
   return hash("sha256", signature, "base64url").slice(0, 22);
 }
