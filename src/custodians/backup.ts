@@ -121,7 +121,7 @@ const cipherNonce = Buffer.alloc(12);
  * it.
  */
 export async function sealBackup(
-  whole: Uint8Array,
+  privateKey: Uint8Array,
   subject: BackupSubject,
   { custodians, opening }: Guard,
 ): Promise<Uint8Array> {
@@ -147,14 +147,14 @@ export async function sealBackup(
         sealTo(sealingKeyOf(one), partInfo(head, i), parts[i] ?? new Uint8Array()),
       ),
     );
-    padded.writeUInt16BE(whole.length);
-    padded.set(whole, 2);
+    padded.writeUInt16BE(privateKey.length);
+    padded.set(privateKey, 2);
     const cipher = createCipheriv("aes-256-gcm", cipherKey(head, secret), cipherNonce);
     const text = Buffer.concat([cipher.update(padded), cipher.final(), cipher.getAuthTag()]);
     const commitments = parts.map((part, i) => commitmentTo(head, i, part));
     const file = Object.assign(head, { commitments, parts: sealed, ciphertext: toBase64url(text) });
     const bytes = Buffer.from(`${JSON.stringify(file, undefined, 1)}\n`, "utf8");
-    requireOpens(readBackup(bytes), parts, whole);
+    requireOpens(readBackup(bytes), parts, privateKey);
     return bytes;
   } finally {
     for (const one of [secret, padded, ...parts]) one.fill(0);
@@ -233,9 +233,9 @@ export function openBackup(backup: Backup, parts: ReadonlyMap<number, Uint8Array
     }).setAuthTag(text.subarray(-tagLength));
     const padded = decipher.update(text.subarray(0, -tagLength));
     decipher.final();
-    const whole = Uint8Array.from(padded.subarray(2, 2 + padded.readUInt16BE()));
+    const privateKey = Uint8Array.from(padded.subarray(2, 2 + padded.readUInt16BE()));
     padded.fill(0);
-    return whole;
+    return privateKey;
   } catch (cause) {
     throw new HsmError("ERR_INVALID_KEY_SHARE", "the backup is damaged", { cause });
   } finally {
@@ -244,12 +244,12 @@ export function openBackup(backup: Backup, parts: ReadonlyMap<number, Uint8Array
 }
 
 /** Tests a new backup, because it is not opened again until it is needed. */
-function requireOpens(backup: Backup, parts: readonly Uint8Array[], whole: Uint8Array): void {
+function requireOpens(backup: Backup, parts: readonly Uint8Array[], privateKey: Uint8Array): void {
   const opened = openBackup(
     backup,
     new Map(parts.toReversed().map((part, i) => [parts.length - 1 - i, part])),
   );
-  const isSame = timingSafeEqual(opened, whole);
+  const isSame = timingSafeEqual(opened, privateKey);
   opened.fill(0);
   if (!isSame) throw new HsmError("ERR_INTERNAL", "the new backup failed its decryption test");
 }

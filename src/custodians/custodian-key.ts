@@ -10,7 +10,7 @@ import { createSealingKey, type SealingKey } from "../streams/sealing.js";
 
 export interface CustodianKey extends Custodian {
   /** Signs the approval of the restore request with this hash. Returns base64url. */
-  vouch(wish: string): string;
+  signApproval(requestHash: string): string;
   /** Signs an answer, so that it cannot be changed in transit. Returns base64url. */
   sign(answer: Uint8Array): string;
   readonly openSealed: SealingKey["openSealed"];
@@ -18,21 +18,21 @@ export interface CustodianKey extends Custodian {
 
 /** `seed`: 32 secret bytes, which the caller erases. */
 export async function custodianOf(name: string, seed: Uint8Array): Promise<CustodianKey> {
-  const [forWords, forParts] = ["words", "parts"].map(
+  const [signingSeed, sealingSeed] = ["words", "parts"].map(
     (purpose) =>
       new Uint8Array(hkdfSync("sha256", seed, "", `thsm custodian v1 ${purpose}`, seedLength)),
   );
-  if (forWords === undefined || forParts === undefined) throw new TypeError("unreachable");
-  const identity = new IdentityKey(forWords);
-  const sealing = await createSealingKey(forParts);
-  for (const secret of [forWords, forParts]) secret.fill(0);
+  if (signingSeed === undefined || sealingSeed === undefined) throw new TypeError("unreachable");
+  const identity = new IdentityKey(signingSeed);
+  const sealing = await createSealingKey(sealingSeed);
+  for (const secret of [signingSeed, sealingSeed]) secret.fill(0);
   const publicKeys = [identity.publicKey.text, sealing.publicKey].map((key) =>
     fromBase64url(key, "key"),
   );
   return {
     name,
     key: toBase64url(Buffer.concat(publicKeys)),
-    vouch: (wish) => toBase64url(identity.sign(custodianWord(wish))),
+    signApproval: (requestHash) => toBase64url(identity.sign(custodianWord(requestHash))),
     sign: (answer) => toBase64url(identity.sign(answer)),
     openSealed: (sealed, info) => sealing.openSealed(sealed, info),
   };

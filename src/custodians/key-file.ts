@@ -68,9 +68,9 @@ export async function createCustodian(
   try {
     const { key } = await custodianOf(name, seed);
     const salt = toBase64url(randomBytes(16));
-    const underCode = await deriveKey(normalizedRecoveryCode(code), salt, cost);
-    const sealed = sealSeed(seed, salt, underCode, boundTo({ name, key }));
-    underCode.fill(0);
+    const wrappingKey = await deriveKey(normalizedRecoveryCode(code), salt, cost);
+    const sealed = sealSeed(seed, salt, wrappingKey, associatedData({ name, key }));
+    wrappingKey.fill(0);
     const content = { version: 1, type: "thsm-custodian-key", name, key, ...cost, ...sealed };
     const fingerprint = custodianFingerprint({ key });
     await keep(code);
@@ -95,11 +95,11 @@ async function requireDirectory(dir: string): Promise<void> {
 }
 
 async function requireNothingAt(path: string): Promise<void> {
-  const isThere = await stat(path).then(
+  const exists = await stat(path).then(
     () => true,
     () => false,
   );
-  if (isThere)
+  if (exists)
     throw new HsmError(
       "ERR_CONFLICT",
       `${path} already exists and was not overwritten, because backups may depend on it`,
@@ -122,14 +122,14 @@ export async function openCustodian(
 ): Promise<CustodianKey> {
   const file = await readKeyFile(keyFile);
   const code = normalizedRecoveryCode(await askCode(file.name));
-  let underCode;
+  let wrappingKey;
   try {
-    underCode = await deriveKey(code, file.salt, file);
+    wrappingKey = await deriveKey(code, file.salt, file);
   } catch (cause) {
     throw asHsmError(cause, "ERR_INVALID_CONFIG", `${keyFile}: invalid scrypt parameters`);
   }
-  const seed = openSeed(file, underCode, boundTo(file));
-  underCode.fill(0);
+  const seed = openSeed(file, wrappingKey, associatedData(file));
+  wrappingKey.fill(0);
   if (seed === undefined) {
     throw new HsmError("ERR_WRONG_PIN", `wrong code for the key of custodian ${file.name}`);
   }
@@ -157,6 +157,6 @@ async function readKeyFile(path: string): Promise<KeyFile> {
   }
 }
 
-function boundTo({ name, key }: Custodian): Buffer {
+function associatedData({ name, key }: Custodian): Buffer {
   return Buffer.from(`thsm custodian v1\0${name}\0${key}`, "utf8");
 }

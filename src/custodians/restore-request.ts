@@ -34,7 +34,7 @@ class RequestFile {
   @IsArray() @ArrayMinSize(1) @ArrayMaxSize(maxRestores) readonly restores!: object[];
 }
 
-class AskedFile {
+class RestoreEntry {
   @Matches(/^[0-9a-f]{32}$/) readonly key!: string;
   /** The exact payload of the signed `redeal-wished` event. */
   @IsString() readonly payload!: string;
@@ -76,9 +76,11 @@ export function requestText(
 /** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_MESSAGE` for one that was changed or damaged */
 export function readRequest(bytes: Uint8Array): RestoreRequest {
   const { restores } = validated(RequestFile, parseJson(bytes), "ERR_INVALID_ARGUMENT");
-  const asked = restores.map((one) => askedIn(validated(AskedFile, one, "ERR_INVALID_ARGUMENT")));
+  const asked = restores.map((one) =>
+    parseRestore(validated(RestoreEntry, one, "ERR_INVALID_ARGUMENT")),
+  );
   // The custodian is shown these terms only once, for all keys.
-  if (new Set(asked.map(({ wish }) => termsOf(wish))).size > 1) {
+  if (new Set(asked.map(({ wish: request }) => termsOf(request))).size > 1) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
       "the keys in the request differ in client, reason or nodes",
@@ -96,20 +98,20 @@ export function requestFingerprint(hashes: readonly string[]): string {
   return inGroups(createHash("sha256").update(hashes.join()).digest("hex"));
 }
 
-function askedIn({ key, payload, signature, backup: text }: AskedFile): AskedRestore {
+function parseRestore({ key, payload, signature, backup: text }: RestoreEntry): AskedRestore {
   const subject = formatSubject({ kind: "key", key });
   const bytes = Buffer.from(payload, "utf8");
   const message = assembleMessage(streamNames.keys, subject, bytes, signature);
-  const wish = readKeyEvent(message);
+  const request = readKeyEvent(message);
   const file = Buffer.from(text, "utf8");
   const backup = readBackup(file);
-  if (wish?.type !== "redeal-wished" || wish.restores !== backupHash(file)) {
+  if (request?.type !== "redeal-wished" || request.restores !== backupHash(file)) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
       "the request does not match the backup that it contains",
     );
   }
-  return { hash: message.hash, wish, backup };
+  return { hash: message.hash, wish: request, backup };
 }
 
 class AnswerFile {
@@ -153,16 +155,16 @@ export async function answerText(
   const own = restores.filter(({ backup }) => backup.custodianKeys.includes(custodian.key));
   const parts: object[] = [];
   let fault: unknown;
-  for (const { hash, wish, backup } of own.length === 0 ? restores : own) {
-    if (now >= Date.parse(wish.expires)) {
-      const text = `the request expired at ${wish.expires}, according to this machine's clock`;
+  for (const { hash, wish: request, backup } of own.length === 0 ? restores : own) {
+    if (now >= Date.parse(request.expires)) {
+      const text = `the request expired at ${request.expires}, according to this machine's clock`;
       throw new HsmError("ERR_EXPIRED", text);
     }
     try {
       const part = await openPart(custodian, backup);
-      const sealed = await sealTo(wish.sealingKey, answerInfo(hash, custodian.key), part);
+      const sealed = await sealTo(request.sealingKey, answerInfo(hash, custodian.key), part);
       part.fill(0);
-      parts.push({ wish: hash, signature: custodian.vouch(hash), ...sealed });
+      parts.push({ wish: hash, signature: custodian.signApproval(hash), ...sealed });
     } catch (error) {
       fault ??= error;
       onFault(backup, error);
@@ -187,8 +189,8 @@ export function readAnswer(bytes: Uint8Array): RestoreAnswer {
   const file = validated(AnswerFile, parseJson(bytes), "ERR_INVALID_ARGUMENT");
   const { custodian, key } = file;
   const parts = file.parts.map((one) => validated(GivenPart, one, "ERR_INVALID_ARGUMENT"));
-  const isSigned = parts.every(({ wish, signature }) =>
-    hasSigned({ key }, custodianWord(wish), signature),
+  const isSigned = parts.every(({ wish: request, signature }) =>
+    hasSigned({ key }, custodianWord(request), signature),
   );
   if (isSigned && hasSigned({ key }, answerBytes(file.parts), file.signature)) {
     return { custodian, key, parts };
@@ -201,6 +203,6 @@ function answerBytes(parts: readonly object[]): Uint8Array {
 }
 
 /** HPKE's `info`: binds a part to its restore request and custodian. */
-export function answerInfo(wish: string, custodian: string): Uint8Array {
-  return Buffer.from(`thsm restore v1\0${wish}\0${custodian}`, "utf8");
+export function answerInfo(request: string, custodian: string): Uint8Array {
+  return Buffer.from(`thsm restore v1\0${request}\0${custodian}`, "utf8");
 }

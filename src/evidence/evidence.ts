@@ -12,7 +12,13 @@ import { readKeyEvent } from "../streams/open.js";
 import type { SignRequest } from "../streams/requests.js";
 import type { ShareMessage } from "../streams/shares.js";
 import { streamNames } from "../streams/subjects.js";
-import { Exhibits, unfit, type BoundAnswer, type NodeLink, type Looked } from "./exhibits.js";
+import {
+  Exhibits,
+  invalidEvidence,
+  type BoundAnswer,
+  type NodeLink,
+  type ExaminedMessage,
+} from "./exhibits.js";
 import { judge } from "./recombine.js";
 import { judgeWords } from "./round-messages.js";
 import { jobOfInput, sameTerms, type PartyShares, type SigningJob } from "./signing-job.js";
@@ -45,10 +51,10 @@ export interface Weighed {
   readonly maxHostile?: number;
   readonly key: string | undefined;
   /** The messages that were examined, in order. */
-  readonly messages: readonly Looked[];
+  readonly messages: readonly ExaminedMessage[];
 }
 
-interface Conviction {
+interface ProvenFault {
   readonly guilt: Guilt;
   readonly text: string;
   readonly shown: readonly string[];
@@ -80,7 +86,7 @@ export function weigh(cluster: Cluster, node: string, messages: readonly SignedM
       text: `the messages prove nothing against node ${node}`,
       shown: exhibits.links.map(({ hash }) => hash),
     };
-    return { node, key, messages: exhibits.looked, ...(verdict ?? nothing) };
+    return { node, key, messages: exhibits.examined, ...(verdict ?? nothing) };
   } catch (error) {
     if (!(error instanceof HsmError)) throw error;
     const text = `the messages prove nothing against node ${node}: ${error.message}`;
@@ -90,13 +96,13 @@ export function weigh(cluster: Cluster, node: string, messages: readonly SignedM
       text,
       shown: [],
       key: undefined,
-      messages: exhibits?.looked ?? [],
+      messages: exhibits?.examined ?? [],
     };
   }
 }
 
 /** A node numbers, links and signs its messages, so they alone prove a fork or a broken link. */
-export function chainVerdict(links: readonly NodeLink[], node: string): Conviction | undefined {
+export function chainVerdict(links: readonly NodeLink[], node: string): ProvenFault | undefined {
   const byNumber = new Map<number, NodeLink>();
   for (const link of links) {
     const other = byNumber.get(link.n);
@@ -124,17 +130,17 @@ export function chainVerdict(links: readonly NodeLink[], node: string): Convicti
   return undefined;
 }
 
-function shareVerdict(cluster: Cluster, exhibits: Exhibits, node: string): Conviction | undefined {
+function shareVerdict(cluster: Cluster, exhibits: Exhibits, node: string): ProvenFault | undefined {
   const { record, key } = exhibits.key(node);
   const answers = exhibits.answers(record);
   const [first] = answers;
   if (first === undefined) return undefined;
   if (!answers.every(({ request }) => sameTerms(first.request, request))) {
-    throw unfit("the requests do not ask for the same signatures");
+    throw invalidEvidence("the requests do not ask for the same signatures");
   }
   const own = answers.filter(({ body }) => body.node === node);
   for (const answer of own) {
-    const plain = plainVerdict(answer, node, record, key);
+    const plain = singleAnswerVerdict(answer, node, record, key);
     if (plain !== undefined) return plain;
   }
   const two = own.find(
@@ -146,26 +152,26 @@ function shareVerdict(cluster: Cluster, exhibits: Exhibits, node: string): Convi
     const text = `node ${node} sent two different shares for the same inputs`;
     return { guilt: "wrong-share", text, shown: [own[0].hash, two.hash] };
   }
-  if (key.wordsOf !== undefined) return wordsVerdict(cluster, answers, node, record, key);
+  if (key.wordsOf !== undefined) return roundVerdict(cluster, answers, node, record, key);
   return arithmeticVerdict(answers, own, node, key);
 }
 
 /** Checks the round messages in the answers. The caller has already checked each share against them. */
-function wordsVerdict(
+function roundVerdict(
   cluster: Cluster,
   answers: readonly BoundAnswer[],
   node: string,
   { dealing }: KeyRecord,
   key: ThresholdKey,
-): Conviction | undefined {
+): ProvenFault | undefined {
   for (const asked of new Set(answers.map(({ body }) => body.request))) {
     const together = answers.filter(({ body }) => body.request === asked);
-    const worded = together.map((one) => ({
-      ...bareOf(one),
+    const roundAnswers = together.map((one) => ({
+      ...withoutProofs(one),
       hash: one.hash,
       heard: one.body.heard,
     }));
-    const found = judgeWords(cluster, key, dealing.parties, worded).find(
+    const found = judgeWords(cluster, key, dealing.parties, roundAnswers).find(
       (one) => one.isProven && one.node === node,
     );
     if (found === undefined) continue;
@@ -176,12 +182,12 @@ function wordsVerdict(
 }
 
 /** Finds faults that show in a single answer, without verifying share proofs. */
-function plainVerdict(
+function singleAnswerVerdict(
   { body, request, hash }: BoundAnswer,
   node: string,
   { proposal }: KeyRecord,
   key: ThresholdKey,
-): Conviction | undefined {
+): ProvenFault | undefined {
   const shown = [hash];
   const about = `node ${node} answered request ${request.rid} of client ${request.client}`;
   const { shares = [], proofs, party } = body;
@@ -213,16 +219,16 @@ function arithmeticVerdict(
   own: readonly BoundAnswer[],
   node: string,
   key: ThresholdKey,
-): Conviction | undefined {
+): ProvenFault | undefined {
   const [mine] = own;
   if (mine === undefined) return undefined;
   const { request, body, hash } = mine;
   const { party } = body;
   const base = { key, terms: request, recombine: true } as const;
-  const bare = answers.map(bareOf);
+  const bare = answers.map(withoutProofs);
   const indices = [...request.inputs.keys()];
   const about = `node ${node} answered request ${request.rid} of client ${request.client}`;
-  let off: number | undefined;
+  let suspectInput: number | undefined;
   for (const index of indices) {
     const { culprits, suspects } = judge(jobOfInput({ ...base, answers: bare }, index));
     if (culprits.includes(party)) {
@@ -234,13 +240,13 @@ function arithmeticVerdict(
         ...(maxHostile === undefined ? {} : { maxHostile }),
       };
     }
-    if (suspects.includes(party)) off ??= index;
+    if (suspects.includes(party)) suspectInput ??= index;
   }
   // A proof costs forty times as much to verify, so verify only those that decide the outcome.
   const proven = own.find(({ body: { proofs } }) => proofs !== undefined);
   if (proven !== undefined) {
-    const answer = provenOf(proven);
-    for (const index of off === undefined ? indices : [off]) {
+    const answer = withProofs(proven);
+    for (const index of suspectInput === undefined ? indices : [suspectInput]) {
       const job = jobOfInput({ ...base, answers: [answer] }, index);
       if (!judge(job).wrongProofs.includes(party)) continue;
       return {
@@ -252,15 +258,15 @@ function arithmeticVerdict(
     return undefined;
   }
   // An attacker who knows the primes can make an honest share look wrong, but not if others have valid proofs.
-  if (off === undefined || key.provesByOthers === false) return undefined;
-  const others = provenOthers(answers, party, { ...base, answers: [] }, off);
+  if (suspectInput === undefined || key.provesByOthers === false) return undefined;
+  const others = provenOthers(answers, party, { ...base, answers: [] }, suspectInput);
   if (others.length < key.threshold) return undefined;
   const last = bare.filter((one) => one.party === party).slice(0, 1);
-  const together = judge(jobOfInput({ ...base, answers: [...others, ...last] }, off));
+  const together = judge(jobOfInput({ ...base, answers: [...others, ...last] }, suspectInput));
   if (![...together.culprits, ...together.suspects].includes(party)) return undefined;
   return {
     guilt: "wrong-share",
-    text: `${about} with an invalid share for input ${off + 1}, as the share proofs of ${others.length} other nodes show`,
+    text: `${about} with an invalid share for input ${suspectInput + 1}, as the share proofs of ${others.length} other nodes show`,
     shown: [hash],
   };
 }
@@ -278,18 +284,18 @@ function provenOthers(
     if (of === party || proofs === undefined || found.has(of)) continue;
     if (found.size === base.key.threshold) break;
     const { culprits, wrongProofs } = judge(
-      jobOfInput({ ...base, answers: [provenOf(answer)] }, index),
+      jobOfInput({ ...base, answers: [withProofs(answer)] }, index),
     );
-    if (culprits.length === 0 && wrongProofs.length === 0) found.set(of, bareOf(answer));
+    if (culprits.length === 0 && wrongProofs.length === 0) found.set(of, withoutProofs(answer));
   }
   return [...found.values()];
 }
 
-function provenOf(answer: BoundAnswer): PartyShares {
-  return { ...bareOf(answer), proofs: answer.body.proofs ?? [] };
+function withProofs(answer: BoundAnswer): PartyShares {
+  return { ...withoutProofs(answer), proofs: answer.body.proofs ?? [] };
 }
 
-function bareOf({ body, request }: BoundAnswer): PartyShares {
+function withoutProofs({ body, request }: BoundAnswer): PartyShares {
   const { party, shares = [] } = body;
   return { party, shares, attempt: attemptOf(request, body) };
 }

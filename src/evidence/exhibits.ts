@@ -23,7 +23,7 @@ import { SignRequest } from "../streams/requests.js";
 import { ShareMessage } from "../streams/shares.js";
 import { streamNames } from "../streams/subjects.js";
 
-export interface Looked {
+export interface ExaminedMessage {
   readonly stream: string;
   readonly subject: string;
   readonly hash: string;
@@ -48,7 +48,7 @@ export interface NodeLink {
 /** The contents of the evidence. Each message's sender is verified. */
 export class Exhibits {
   readonly links: NodeLink[] = [];
-  readonly looked: Looked[] = [];
+  readonly examined: ExaminedMessage[] = [];
   readonly #lives: KeyLives;
   readonly #requests = new Map<string, SignRequest>();
   readonly #shares: { hash: string; body: ShareMessage }[] = [];
@@ -64,7 +64,7 @@ export class Exhibits {
     const body = read(message);
     const role = roleOf(body);
     const { name } = verifySender(cluster, message, body, role);
-    this.looked.push({ stream, subject, hash, by: `${role} ${name}`, time: timeOf(body) });
+    this.examined.push({ stream, subject, hash, by: `${role} ${name}`, time: timeOf(body) });
     if ("prev" in body && "node" in body && body.node === node)
       this.links.push({ hash, n: body.n, prev: body.prev });
     if (stream === streamNames.keys) this.#takeKey(message, index);
@@ -82,8 +82,8 @@ export class Exhibits {
       const { ...record } = event;
       this.#lives.take({ ...record, type: "proposed" }, message.hash);
     } else if (event?.type === "redealt-accepted" || event?.type === "refreshed-accepted") {
-      const { ...word } = event;
-      this.#lives.take({ ...word, type: "accepted" }, message.hash);
+      const { ...acceptance } = event;
+      this.#lives.take({ ...acceptance, type: "accepted" }, message.hash);
     } else {
       this.#lives.apply({ ...message, seq: index + 1, time: "" });
     }
@@ -94,7 +94,7 @@ export class Exhibits {
     const [record] = this.#lives.all();
     const party = record === undefined ? 0 : record.dealing.parties.indexOf(node) + 1;
     if (record === undefined || !record.dealing.accepted.has(party)) {
-      throw unfit(`there is no record of a key that node ${node} accepted`);
+      throw invalidEvidence(`there is no record of a key that node ${node} accepted`);
     }
     return { record, key: thresholdKeyOf(record.proposal) };
   }
@@ -114,7 +114,9 @@ export class Exhibits {
         request.dealing === requestedDealing(dealing) &&
         dealing.parties[body.party - 1] === body.node;
       if (!fits)
-        throw unfit(`the answer ${hash} does not match the requests and the key in the evidence`);
+        throw invalidEvidence(
+          `the answer ${hash} does not match the requests and the key in the evidence`,
+        );
       return [{ hash, body, request }];
     });
   }
@@ -128,11 +130,11 @@ function read(message: SignedMessage): Body {
   if (stream === streamNames.shares) return readShare(message);
   if (stream === streamNames.keys) return readKeyEvent(message) ?? unknownEvent();
   if (stream === streamNames.audit) return readAuditEvent(message) ?? unknownEvent();
-  throw unfit("one message does not belong to a stream of the audit log");
+  throw invalidEvidence("one message does not belong to a stream of the audit log");
 }
 
 function unknownEvent(): never {
-  throw unfit("one event has a type that is unknown to this version");
+  throw invalidEvidence("one event has a type that is unknown to this version");
 }
 
 function roleOf(body: Body): "node" | "client" | "operator" {
@@ -145,6 +147,6 @@ function timeOf(body: Body): string | undefined {
   return "time" in body ? body.time : undefined;
 }
 
-export function unfit(text: string): HsmError {
+export function invalidEvidence(text: string): HsmError {
   return new HsmError("ERR_INVALID_MESSAGE", text);
 }

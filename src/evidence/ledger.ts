@@ -28,8 +28,8 @@ export interface StandingBlame {
  * After checking a client's evidence, wait this long before checking more. It doubles whenever evidence proves
  * nothing.
  */
-const firstRestMs = 60_000;
-const mostRestMs = 3_600_000;
+const firstCooldownMs = 60_000;
+const maxCooldownMs = 3_600_000;
 
 type Withdrawn = Omit<StandingBlame, "verdict"> & { readonly verdict: "withdrawn" };
 
@@ -37,7 +37,7 @@ export class Ledger {
   readonly #cluster: Cluster;
   readonly #now: () => number;
   /** By `client node`. Evidence is checked on the signing thread, so a client must not be able to occupy it. */
-  readonly #rests = new Map<string, { ms: number; untilMs: number }>();
+  readonly #cooldowns = new Map<string, { ms: number; untilMs: number }>();
   /** By `client node`. */
   readonly #blames = new Map<string, StandingBlame | Withdrawn>();
   /** Node → its clearances, except those superseded by one that is both stored and dated later. */
@@ -63,7 +63,7 @@ export class Ledger {
         return undefined;
       }
       // A later read picks the message up again.
-      if (body.messages !== undefined && !isOurs && this.#isResting(name)) return undefined;
+      if (body.messages !== undefined && !isOurs && this.#isCoolingDown(name)) return undefined;
       this.#blames.set(name, { node: body.node, ...this.#judge(name, body), body, seq });
       return body.node;
     }
@@ -89,8 +89,8 @@ export class Ledger {
       .toSorted((a, b) => (a.verdict < b.verdict ? -1 : a.verdict > b.verdict ? 1 : b.seq - a.seq));
   }
 
-  #isResting(name: string): boolean {
-    return (this.#rests.get(name)?.untilMs ?? 0) > this.#now();
+  #isCoolingDown(name: string): boolean {
+    return (this.#cooldowns.get(name)?.untilMs ?? 0) > this.#now();
   }
 
   #judge(name: string, body: Misbehaviour): { verdict: BlameVerdict; maxHostile?: number } {
@@ -99,9 +99,9 @@ export class Ledger {
     if (!claimsProof) return { verdict };
     const { guilt, maxHostile } = weigh(this.#cluster, body.node, messagesOf(body));
     if (body.messages !== undefined) {
-      const before = guilt === undefined ? this.#rests.get(name)?.ms : undefined;
-      const ms = before === undefined ? firstRestMs : Math.min(mostRestMs, 2 * before);
-      this.#rests.set(name, { ms, untilMs: this.#now() + ms });
+      const before = guilt === undefined ? this.#cooldowns.get(name)?.ms : undefined;
+      const ms = before === undefined ? firstCooldownMs : Math.min(maxCooldownMs, 2 * before);
+      this.#cooldowns.set(name, { ms, untilMs: this.#now() + ms });
     }
     if (maxHostile !== undefined) return { verdict: "suspect", maxHostile };
     return { verdict: guilt === undefined ? "suspect" : "culprit" };

@@ -36,7 +36,7 @@ export interface Verdict {
 
 /** Judges the shares and signatures of one signing. */
 export function judge(job: SigningJob): Verdict {
-  const [verdict = new Tally().result()] = judgeAll([job]);
+  const [verdict = new VerdictBuilder().result()] = judgeAll([job]);
   return verdict;
 }
 
@@ -50,10 +50,10 @@ export function judgeAll(jobs: readonly SigningJob[]): Verdict[] {
   return jobs.map((job, at) => {
     const encoded = messages[at];
     if (encoded === undefined || encoded instanceof HsmError) return unencodable(encoded);
-    const tally = new Tally();
+    const tally = new VerdictBuilder();
     const refused = unlessRefused(() => {
       for (const [index, message] of encoded.entries()) {
-        if (inOrder[at]?.has(index) === true) tally.isRight();
+        if (inOrder[at]?.has(index) === true) tally.countValid();
         else judgeInput(job, index, message, tally);
       }
     });
@@ -62,7 +62,7 @@ export function judgeAll(jobs: readonly SigningJob[]): Verdict[] {
 }
 
 function unencodable(error: HsmError | undefined): Verdict {
-  return { ...new Tally().result(), unencodable: error?.message ?? "" };
+  return { ...new VerdictBuilder().result(), unencodable: error?.message ?? "" };
 }
 
 function unlessRefused<T>(of: () => T): T | HsmError {
@@ -74,7 +74,7 @@ function unlessRefused<T>(of: () => T): T | HsmError {
   }
 }
 
-class Tally {
+class VerdictBuilder {
   valid = 0;
   recombined = 0;
   readonly unrecorded: string[] = [];
@@ -87,7 +87,7 @@ class Tally {
   readonly suspects = new Set<number>();
   readonly wrongProofs = new Set<number>();
 
-  isRight(): void {
+  countValid(): void {
     this.valid++;
     this.recombined++;
   }
@@ -109,7 +109,12 @@ class Tally {
   }
 }
 
-function judgeInput(job: SigningJob, index: number, encoded: Uint8Array, tally: Tally): void {
+function judgeInput(
+  job: SigningJob,
+  index: number,
+  encoded: Uint8Array,
+  tally: VerdictBuilder,
+): void {
   const { key, result } = job;
   const text = result?.signatures[index];
   const recorded = text === undefined ? undefined : bytesOf(text);
@@ -138,15 +143,15 @@ function judgeInput(job: SigningJob, index: number, encoded: Uint8Array, tally: 
     for (const party of culprits) tally.culprits.add(party);
     for (const party of suspects) tally.suspects.add(party);
   }
-  const made = judgements.flatMap(({ signature, quorum }) =>
+  const combined = judgements.flatMap(({ signature, quorum }) =>
     signature === undefined ? [] : [{ signature: toBase64url(signature), quorum }],
   );
-  const isWanted = ({ quorum }: (typeof made)[number]): boolean =>
+  const isWanted = ({ quorum }: (typeof combined)[number]): boolean =>
     quorum.every((party) => wanted.includes(party));
   // With an elliptic key a message has many valid signatures, so only the bytes show that these shares made this one.
-  const candidates = isValid ? made.filter(({ signature }) => signature === text) : made;
+  const candidates = isValid ? combined.filter(({ signature }) => signature === text) : combined;
   const found = candidates.find(isWanted) ?? candidates[0];
-  tally.surplus.push(...made.filter((one) => one !== found).map(({ signature }) => signature));
+  tally.surplus.push(...combined.filter((one) => one !== found).map(({ signature }) => signature));
   if (found !== undefined) tally.recombined++;
   if (result === undefined) {
     if (found === undefined) return;
@@ -164,7 +169,7 @@ function sharesOf(
   answers: readonly PartyShares[],
   index: number,
   encoded: Uint8Array,
-  tally: Tally,
+  tally: VerdictBuilder,
 ): PartyShare[] {
   return answers.flatMap(({ party, shares, proofs, attempt }) => {
     const bytes = bytesOf(shares[index] ?? "");

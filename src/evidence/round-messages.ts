@@ -11,14 +11,14 @@ import { bootOf } from "../streams/rounds.js";
 import { bytesOf, type PartyShares } from "./signing-job.js";
 
 /** An answer to a request that needed a round between the nodes. */
-export interface WordedAnswer extends PartyShares {
+export interface RoundAnswer extends PartyShares {
   /** Hash of the answer's message. */
   readonly hash: string;
   /** One receipt for each party that was asked, in ascending party order. */
   readonly heard?: readonly string[] | undefined;
 }
 
-export interface WordsVerdict {
+export interface RoundVerdict {
   readonly party: number;
   readonly node: string;
   readonly guilt: "false-words" | "two-words";
@@ -29,7 +29,7 @@ export interface WordsVerdict {
   readonly shown: readonly string[];
 }
 
-interface Saying {
+interface RoundMessage {
   readonly boot: string;
   readonly words: string;
   readonly shown: string;
@@ -43,30 +43,30 @@ export function judgeWords(
   cluster: Cluster,
   key: ThresholdKey,
   nodes: readonly string[],
-  answers: readonly WordedAnswer[],
-): WordsVerdict[] {
+  answers: readonly RoundAnswer[],
+): RoundVerdict[] {
   if (key.wordsOf === undefined) return [];
-  const verdicts: WordsVerdict[] = [];
-  const sayings = new Map<number, Saying[]>();
+  const verdicts: RoundVerdict[] = [];
+  const messages = new Map<number, RoundMessage[]>();
   for (const answer of answers) {
     const { party, attempt, hash, heard = [] } = answer;
     const { request } = attempt;
     const asked = attempt.parties.toSorted((one, other) => one - other);
-    for (const [at, words] of (wordsIn(key, answer) ?? []).entries()) {
+    for (const [at, words] of (roundMessagesIn(key, answer) ?? []).entries()) {
       const [by = 0, receipt = ""] = [asked[at], heard[at]];
       const node = nodes[by - 1] ?? "";
       const boot = bootOf(cluster, { node, request, words: [...words] }, receipt);
       if (boot !== undefined) {
-        const saying = { boot, words: words.join(), shown: hash };
-        sayings.set(by, [...(sayings.get(by) ?? []), saying]);
+        const message = { boot, words: words.join(), shown: hash };
+        messages.set(by, [...(messages.get(by) ?? []), message]);
         continue;
       }
       const text = `based its shares on round messages that node ${node} did not sign`;
-      const liar = { party, node: nodes[party - 1] ?? "" };
-      verdicts.push({ ...liar, guilt: "false-words", isProven: true, text, shown: [hash] });
+      const sender = { party, node: nodes[party - 1] ?? "" };
+      verdicts.push({ ...sender, guilt: "false-words", isProven: true, text, shown: [hash] });
     }
   }
-  for (const [party, all] of sayings) {
+  for (const [party, all] of messages) {
     const found = contradiction(all);
     if (found !== undefined) verdicts.push({ party, node: nodes[party - 1] ?? "", ...found });
   }
@@ -75,10 +75,10 @@ export function judgeWords(
 
 /** Finds two conflicting round messages of one party, preferring two from the same process. */
 function contradiction(
-  sayings: readonly Saying[],
-): Omit<WordsVerdict, "party" | "node"> | undefined {
-  const pairs = sayings.flatMap((one) =>
-    sayings.flatMap((other) => (one.words === other.words ? [] : [[one, other] as const])),
+  messages: readonly RoundMessage[],
+): Omit<RoundVerdict, "party" | "node"> | undefined {
+  const pairs = messages.flatMap((one) =>
+    messages.flatMap((other) => (one.words === other.words ? [] : [[one, other] as const])),
   );
   const proof = pairs.find(([one, other]) => one.boot === other.boot);
   const [one, other] = proof ?? pairs[0] ?? [];
@@ -95,7 +95,7 @@ function contradiction(
 }
 
 /** Each asked party's round messages, one per input. Undefined if a share is malformed. */
-function wordsIn(
+function roundMessagesIn(
   key: ThresholdKey,
   { party, shares, attempt }: PartyShares,
 ): (readonly string[])[] | undefined {

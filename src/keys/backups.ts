@@ -4,7 +4,7 @@ import type { KeyBackedUp } from "../streams/backups.js";
 import type { RedealWished } from "../streams/redeals.js";
 import { wasActivated, type DealingRecord } from "./dealing.js";
 import type { KeyRecord, RedealRecord } from "./key-life.js";
-import { baseless, conflict, stranger, type KeyRefusal } from "./refusal.js";
+import { unknownProposal, conflict, unauthorised, type KeyRefusal } from "./refusal.js";
 
 /** A custodian set: any `opening` of these custodians can open the backup together. */
 export interface Guard {
@@ -66,9 +66,11 @@ export function recordBackup(before: KeyRecord, event: KeyBackedUp): KeyRecord |
   const { backups, redeals } = before;
   const dealing = dealingWith(before, event.proposal);
   const guard = guardOf(event);
-  if (dealing === undefined || guard === undefined) return baseless();
+  if (dealing === undefined || guard === undefined) return unknownProposal();
   if (event.client !== dealing.proposal.client) {
-    return stranger(`only ${dealing.proposal.client}, which dealt the key, may record its backup`);
+    return unauthorised(
+      `only ${dealing.proposal.client}, which dealt the key, may record its backup`,
+    );
   }
   const fault = guardFault(guard);
   if (fault !== undefined) return conflict(fault);
@@ -81,7 +83,7 @@ export function recordBackup(before: KeyRecord, event: KeyBackedUp): KeyRecord |
     return conflict("a backup must be recorded before its dealing is activated");
   }
   const redeal = redeals.find((one) => one.dealing === dealing.hash);
-  if (dealing.epoch > 0 && textOf(approvedIn(redeal)) !== textOf(guard)) {
+  if (dealing.epoch > 0 && textOf(approvedCustodians(redeal)) !== textOf(guard)) {
     return conflict("the key's holders approved other custodians, or none");
   }
   const { backup: hash, time } = event;
@@ -89,7 +91,7 @@ export function recordBackup(before: KeyRecord, event: KeyBackedUp): KeyRecord |
 }
 
 /** The custodian set that the holders approved and released their shares for. A request alone is not enough. */
-function approvedIn(redeal: RedealRecord | undefined): Guard | undefined {
+function approvedCustodians(redeal: RedealRecord | undefined): Guard | undefined {
   if (redeal?.wish.type !== "redeal-wished" || redeal.approved.size < redeal.needed)
     return undefined;
   return redeal.released.size > 0 ? guardOf(redeal.wish) : undefined;

@@ -6,7 +6,7 @@ import type { Proposal, ReadyEvent } from "../streams/key-event.js";
 import type { KeyEvent, KeyProposed } from "../streams/keys.js";
 import type { KeyRedealt } from "../streams/redeals.js";
 import type { KeyRefreshed, RefreshedRejected } from "../streams/refreshes.js";
-import { conflict, stranger, type KeyRefusal } from "./refusal.js";
+import { conflict, unauthorised, type KeyRefusal } from "./refusal.js";
 
 /** `retired`: a later dealing has replaced it, and its holders erase their shares. */
 export type DealingState = "proposed" | "active" | "retired" | "abandoned";
@@ -90,7 +90,7 @@ export type PartyKeyEvent = Extract<KeyEvent, { party: number }>;
 /** The type of a party's event, independent of the kind of dealing. */
 export type Word = "ready" | "accepted" | "rejected" | "zone-known" | "confirmed" | "erased";
 
-const words = {
+const partyEventTypes = {
   ready: "ready",
   accepted: "accepted",
   rejected: "rejected",
@@ -108,7 +108,7 @@ const words = {
 } as const satisfies Record<PartyKeyEvent["type"], Word>;
 
 export function wordOf({ type }: Pick<PartyKeyEvent, "type">): Word {
-  return words[type];
+  return partyEventTypes[type];
 }
 
 export function newDealing(
@@ -148,14 +148,14 @@ export function afterParty(
 ): DealingRecord | KeyRefusal {
   const { party, node } = event;
   const { state, epoch, parties, accepted, rejected, ready, holders, confirmed, erased } = dealing;
-  const isOver = state === "abandoned" || state === "retired";
-  if (parties[party - 1] !== node) return stranger(`${node} is not party ${party} of this key`);
-  const word = wordOf(event);
-  if (word === "erased") {
+  const hasEnded = state === "abandoned" || state === "retired";
+  if (parties[party - 1] !== node) return unauthorised(`${node} is not party ${party} of this key`);
+  const eventType = wordOf(event);
+  if (eventType === "erased") {
     // The node saw the dealing fail, whatever the log says now, so no activation may count on it.
     const hasGivenUp = epoch > 0 && !confirmed.has(party);
     // A receipt may also arrive after the key was revived.
-    const isLive = !isOver && !key.isDestroyed;
+    const isLive = !hasEnded && !key.isDestroyed;
     if (isLive && (hasGivenUp || key.wasDestroyed) && !erased.has(party)) {
       return {
         ...dealing,
@@ -172,13 +172,13 @@ export function afterParty(
   }
   // A late event on a dealing that is over changes nothing, and is not misbehaviour: it was
   // in flight when the decision was stored. Events on a destroyed key count, because it may be revived.
-  if (isOver) return dealing;
-  if (word === "zone-known") {
+  if (hasEnded) return dealing;
+  if (eventType === "zone-known") {
     return dealing.knowZone.has(party)
       ? dealing
       : { ...dealing, knowZone: new Set([...dealing.knowZone, party]) };
   }
-  if (word === "confirmed") {
+  if (eventType === "confirmed") {
     if (!holders.includes(party)) return conflict(`party ${party} holds no active share`);
     return confirmed.has(party)
       ? dealing

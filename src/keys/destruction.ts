@@ -9,7 +9,7 @@ import type { KeyDestroyed } from "../streams/keys.js";
 import type { DealingRecord } from "./dealing.js";
 import type { KeyRecord } from "./key-life.js";
 import { fallBack } from "./redeal-life.js";
-import { baseless, conflict, stranger, type KeyRefusal } from "./refusal.js";
+import { unknownProposal, conflict, unauthorised, type KeyRefusal } from "./refusal.js";
 
 /** A node's report that it still keeps shares which it has a reason to erase. */
 export interface Retention {
@@ -61,7 +61,7 @@ export function mistakesForSessionKey(
 }
 
 export function revive(before: KeyRecord, event: KeyRevived, hash: string): KeyRecord | KeyRefusal {
-  if (!before.destructions.includes(event.after)) return baseless();
+  if (!before.destructions.includes(event.after)) return unknownProposal();
   // Two clients may revive a key at once.
   if (before.state !== "destroyed" || event.after !== before.lastDecision) return before;
   return (
@@ -99,9 +99,9 @@ export function retain(
   const { node, id, time } = event;
   const dealings = [before.dealing, ...before.others];
   const isKnown = before.destructions.includes(id) || dealings.some(({ hash }) => hash === id);
-  if (event.proposal !== before.hash || !isKnown) return baseless();
+  if (event.proposal !== before.hash || !isKnown) return unknownProposal();
   if (!dealings.some(({ parties }) => parties.includes(node))) {
-    return stranger(`${node} has no share of this key`);
+    return unauthorised(`${node} has no share of this key`);
   }
   const isClosed = event.type === "closed";
   const known = retentionOf(before, node, id);

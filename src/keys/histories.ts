@@ -12,7 +12,7 @@ import { dealingsOf, type KeyRecord } from "./key-life.js";
 import { KeyLives } from "./key-lives.js";
 
 /** Bounds the work for a forged log. */
-const mostHistories = 32;
+const maxHistories = 32;
 
 /** One key in one history. */
 interface Version {
@@ -59,7 +59,7 @@ function historiesIn(log: readonly StoredMessage[]): StoredMessage[][] {
     while (last !== undefined && last.message.seq >= message.seq) last = last.before;
     last = { message, before: last };
   }
-  return [...ends, last].slice(-mostHistories).map((end) => {
+  return [...ends, last].slice(-maxHistories).map((end) => {
     const history: StoredMessage[] = [];
     for (let link = end; link !== undefined; link = link.before) history.push(link.message);
     return history.toReversed();

@@ -33,7 +33,7 @@ import { destroy, later, retain, revive, type Retention } from "./destruction.js
 import { policyFault } from "./policy.js";
 import { advanceRedeal, fallBack, isRedealStep, type RedealRecord } from "./redeal-life.js";
 import { advanceRefresh, isRefreshStep, type RefreshRecord } from "./refresh-life.js";
-import { baseless, conflict, isRefusal, stranger, type KeyRefusal } from "./refusal.js";
+import { unknownProposal, conflict, isRefusal, unauthorised, type KeyRefusal } from "./refusal.js";
 
 export type { BackupRecord } from "./backups.js";
 export type { DealingRecord } from "./dealing.js";
@@ -103,7 +103,7 @@ export interface KeyRecord {
 
 export type Members = Pick<Cluster, "find" | "mayUse">;
 /** Events that change neither whether the key signs nor which nodes hold it. */
-type Care =
+type AttributeEvent =
   | KeyRelabelled
   | PublicRelabelled
   | PublicRemoved
@@ -137,14 +137,14 @@ export function advanceKey(
   if (event.type === "proposed") {
     return before === undefined ? propose(members, event, hash) : conflict("the key id is taken");
   }
-  if (before === undefined) return baseless();
-  if ("party" in event) return byParty(before, event);
+  if (before === undefined) return unknownProposal();
+  if ("party" in event) return applyPartyEvent(before, event);
   if (isRedealStep(event)) return advanceRedeal(members, before, event, hash);
   if (isRefreshStep(event)) return advanceRefresh(before, event, hash);
   if (event.type === "backed-up") return recordBackup(before, event);
-  if (event.type === "node-settings") return baseless();
+  if (event.type === "node-settings") return unknownProposal();
   if ("node" in event) return retain(before, event);
-  return event.proposal === before.hash ? decide(members, before, event, hash) : baseless();
+  return event.proposal === before.hash ? decide(members, before, event, hash) : unknownProposal();
 }
 
 /** The key as the parties of one of its dealings see it: with that dealing's state and public record. */
@@ -218,11 +218,11 @@ function propose(members: Members, event: KeyProposed, hash: string): KeyRecord 
   };
 }
 
-function byParty(before: KeyRecord, event: PartyKeyEvent): KeyRecord | KeyRefusal {
+function applyPartyEvent(before: KeyRecord, event: PartyKeyEvent): KeyRecord | KeyRefusal {
   const dealings = dealingsOf(before);
   const dealing = dealings.find(({ hash }) => hash === event.proposal);
-  if (dealing === undefined) return baseless();
-  if (!isSaidOf(dealing, event)) {
+  if (dealing === undefined) return unknownProposal();
+  if (!appliesTo(dealing, event)) {
     return conflict(`${event.type} does not apply to epoch ${dealing.epoch}`);
   }
   const isDestroyed = before.state === "destroyed";
@@ -246,12 +246,12 @@ function byParty(before: KeyRecord, event: PartyKeyEvent): KeyRecord | KeyRefusa
  * Whether the event type applies to this kind of dealing. Each kind has its own event types, so that earlier
  * releases can skip unknown ones. An erasure uses the event type of the dealing that replaced the share.
  */
-function isSaidOf({ kind }: DealingRecord, event: PartyKeyEvent): boolean {
+function appliesTo({ kind }: DealingRecord, event: PartyKeyEvent): boolean {
   // This event was added later, and has one name for all kinds.
   if (event.type === "zone-known") return true;
   const [first] = event.type.split("-");
-  const spokenOf = first === event.type ? "proposed" : first;
-  return spokenOf === kind || (wordOf(event) === "erased" && spokenOf !== "proposed");
+  const eventKind = first === event.type ? "proposed" : first;
+  return eventKind === kind || (wordOf(event) === "erased" && eventKind !== "proposed");
 }
 
 function decide(
@@ -264,7 +264,7 @@ function decide(
   const isProposer = event.client === proposal.client;
   if (event.type !== "activated" && event.type !== "abandoned") {
     if (!members.mayUse(event.client, proposal.token)) {
-      return stranger(`${event.client} may not use token ${proposal.token}`);
+      return unauthorised(`${event.client} may not use token ${proposal.token}`);
     }
     if (event.type === "destroyed") return destroy(before, event, hash);
     if (event.type === "revived") return revive(before, event, hash);
@@ -273,13 +273,13 @@ function decide(
     if (state !== "active" && !(state === "proposed" && isProposer && isEarly)) {
       return conflict(`the key is ${state}`);
     }
-    return careFor(before, event, hash);
+    return applyAttribute(before, event, hash);
   }
   if (event.type === "abandoned") {
     const isOverdue =
       Date.parse(event.time) >= expiryOf(proposal) && members.mayUse(event.client, proposal.token);
     if (!isProposer && !isOverdue) {
-      return stranger(
+      return unauthorised(
         `only ${proposal.client}, which proposed the key, may abandon it before the proposal expires`,
       );
     }
@@ -289,7 +289,7 @@ function decide(
       : conflict(`the key is ${state}`);
   }
   if (!isProposer)
-    return stranger(`only ${proposal.client}, which proposed the key, may activate it`);
+    return unauthorised(`only ${proposal.client}, which proposed the key, may activate it`);
   if (state !== "proposed") return conflict(`the key is ${state}`);
   const isBacked = event.accepted.every((party) => dealing.accepted.has(party));
   if (!isBacked || event.accepted.length < proposal.minimum) {
@@ -300,7 +300,11 @@ function decide(
   return { ...before, state: "active", dealing: { ...dealing, state: "active", holders } };
 }
 
-function careFor(before: KeyRecord, event: Care, hash: string): KeyRecord | KeyRefusal {
+function applyAttribute(
+  before: KeyRecord,
+  event: AttributeEvent,
+  hash: string,
+): KeyRecord | KeyRefusal {
   const { label, id, publicNames, owner, letGo, ends, state, keptAt } = before;
   switch (event.type) {
     case "relabelled":

@@ -26,7 +26,7 @@ export interface OmittedKey {
 }
 
 /** More than a client publishes on one key in years of daily refreshes. */
-const mostOnOlderSubject = 5000;
+const maxOnOlderSubject = 5000;
 const wholeKeyId = /^[0-9a-f]{32}$/;
 
 interface SubjectState {
@@ -77,7 +77,7 @@ export class OmissionFilter {
     const { type, label } = isCovered ? claimsOf(message) : {};
     const state = this.#subjects.get(subject) ?? { isNew: isCovered, label, count: 0 };
     this.#subjects.set(subject, state);
-    const isExcess = isCovered && ++state.count > mostOnOlderSubject;
+    const isExcess = isCovered && ++state.count > maxOnOlderSubject;
     if (state.isNew ? type === "activated" : isExcess) this.#note(subject, state);
     return state.isNew || isExcess;
   }

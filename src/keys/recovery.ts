@@ -47,7 +47,7 @@ interface Log {
 }
 
 /** Anyone can repeat a message. Beyond this many copies, only those that change a key are kept. */
-const mostCopies = 8;
+const maxCopies = 8;
 const leaveOut =
   "Nothing was published. Ask the nodes' administrators which is true, and repeat the command without the false or outdated files";
 
@@ -85,18 +85,18 @@ export function planRecovery(
   // What only the store has was published after everything in the logs.
   const wanted = keysAfter(new Set([...merged, ...store]));
   const present = hashesOf(store);
-  const isWhole =
+  const isComplete =
     merged.every(({ object, message }) => object !== undefined || present.has(message.hash)) &&
     isDeepStrictEqual(keysAfter(store), wanted);
   const append = missingFrom(store, merged).filter(
-    ({ object }) => !isWhole || object !== undefined,
+    ({ object }) => !isComplete || object !== undefined,
   );
   const keys = keysAfter([...store, ...append]);
-  const spoilt = firstDifference(wanted, keys);
-  if (spoilt !== undefined) {
+  const mismatched = firstDifference(wanted, keys);
+  if (mismatched !== undefined) {
     throw new HsmError(
       "ERR_CONFLICT",
-      `THSM_KEY holds later events that would precede the missing ones: key ${nameOf(spoilt)} would be ${fateOf(keys.get(spoilt.keyId))}, but should be ${fateOf(wanted.get(spoilt.keyId))}. ` +
+      `THSM_KEY holds later events that would precede the missing ones: key ${nameOf(mismatched)} would be ${describeState(keys.get(mismatched.keyId))}, but should be ${describeState(wanted.get(mismatched.keyId))}. ` +
         "Nothing was published. Stop all nodes and clients, move the store of every NATS server aside, run thsm provision, and repeat this command",
     );
   }
@@ -145,7 +145,7 @@ function itemReader(
       const before = event && lives.get(event.key);
       if (event !== undefined) lives.judge(event, message.hash);
       const hasChanged = event !== undefined && lives.get(event.key) !== before;
-      if (count < mostCopies || hasChanged) items.push((copies[count] ??= { ...copies[0] }));
+      if (count < maxCopies || hasChanged) items.push((copies[count] ??= { ...copies[0] }));
     }
     return { items, invalid };
   };
@@ -182,7 +182,9 @@ function merge(
   for (const { keys } of versions) {
     const disputed = firstDifference(first?.keys ?? keys, keys);
     if (disputed === undefined) continue;
-    const claims = logs.map((log) => `${fateOf(log.keys.get(disputed.keyId))} by ${log.name}`);
+    const claims = logs.map(
+      (log) => `${describeState(log.keys.get(disputed.keyId))} by ${log.name}`,
+    );
     throw new HsmError(
       "ERR_CONFLICT",
       `the files disagree about the order of events, and fewer than ${quorum} support one order: key ${nameOf(disputed)} is ${claims.join("; ")}. ${leaveOut}`,
@@ -221,7 +223,7 @@ function checkEndings(keys: Keys, logs: readonly Log[], quorum: number): string[
       return own?.state === "active" && endsEarlier(record, own);
     });
     if (objectors.length === 0) return [];
-    const fate = `key ${nameOf(record)} is ${fateOf(record)}`;
+    const fate = `key ${nameOf(record)} is ${describeState(record)}`;
     const witnesses = logs.filter(({ hashes }) => hashes.has(lastDecision));
     if (witnesses.length < quorum) {
       throw new HsmError(
@@ -247,7 +249,7 @@ function endingsInStore(keys: Keys, logged: Keys): string[] {
   return [...keys.values()].flatMap((record) => {
     const own = logged.get(record.keyId);
     if (own?.state !== "active" || own.owner !== undefined || !endsEarlier(record, own)) return [];
-    return `key ${nameOf(record)} is ${fateOf(record)} by the store alone: if you need it, run thsm key keep ${record.keyId} before you start the nodes`;
+    return `key ${nameOf(record)} is ${describeState(record)} by the store alone: if you need it, run thsm key keep ${record.keyId} before you start the nodes`;
   });
 }
 
@@ -264,7 +266,7 @@ function lostDealings(keys: Keys, items: readonly Item[]): string[] {
     const { state } = dealingsOf(record).find(({ hash }) => hash === event.proposal) ?? {};
     if (wasActivated(state)) continue;
     warnings.add(
-      `key ${nameOf(record)} is ${fateOf(record)}, but its nodes have confirmed shares that this history lacks: erase nothing, and try their other key logs`,
+      `key ${nameOf(record)} is ${describeState(record)}, but its nodes have confirmed shares that this history lacks: erase nothing, and try their other key logs`,
     );
   }
   return [...warnings];
@@ -290,12 +292,13 @@ function missingFrom(store: readonly Item[], wanted: readonly Item[]): Item[] {
 
 function firstDifference(one: Keys, other: Keys): KeyRecord | undefined {
   return [...one.values(), ...other.values()].find(
-    ({ keyId }) => !isDeepStrictEqual(essenceOf(one.get(keyId)), essenceOf(other.get(keyId))),
+    ({ keyId }) =>
+      !isDeepStrictEqual(signingStateOf(one.get(keyId)), signingStateOf(other.get(keyId))),
   );
 }
 
 /** What decides whether, how and for how long a key signs. Nodes repeat their receipts by themselves. */
-function essenceOf(record: KeyRecord | undefined): unknown[] {
+function signingStateOf(record: KeyRecord | undefined): unknown[] {
   if (record === undefined || record.state === "proposed" || record.state === "abandoned")
     return [];
   const { hash, state, dealing, lastDecision, ends, label, id, isUndestroyable, backups } = record;
@@ -313,7 +316,7 @@ function essenceOf(record: KeyRecord | undefined): unknown[] {
   ];
 }
 
-export function fateOf(record: KeyRecord | undefined): string {
+export function describeState(record: KeyRecord | undefined): string {
   if (record?.state !== "active") return record?.state ?? "unknown";
   const { epoch, parties, holders } = record.dealing;
   const nodes = holders.map((party) => parties[party - 1]).join(" ");

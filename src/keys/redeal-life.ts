@@ -30,7 +30,7 @@ import {
   type DealingRecord,
 } from "./dealing.js";
 import type { KeyRecord, Members } from "./key-life.js";
-import { baseless, conflict, stranger, type KeyRefusal } from "./refusal.js";
+import { unknownProposal, conflict, unauthorised, type KeyRefusal } from "./refusal.js";
 
 /** A redeal request and its progress. */
 export interface RedealRecord {
@@ -58,10 +58,10 @@ export interface RedealRecord {
 }
 
 export type Wish = RedealProposed | RedealWished;
-type Step = Exclude<RedealEvent, { party: number }>;
-type NodeStep = RedealSeen | RedealApproved | RedealVetoed | RedealReleased;
+type RedealStep = Exclude<RedealEvent, { party: number }>;
+type NodeRedealStep = RedealSeen | RedealApproved | RedealVetoed | RedealReleased;
 
-export function isRedealStep(event: KeyEvent): event is Step {
+export function isRedealStep(event: KeyEvent): event is RedealStep {
   return !("party" in event) && event.type.startsWith("redeal");
 }
 
@@ -69,19 +69,21 @@ export function isRedealStep(event: KeyEvent): event is Step {
 export function advanceRedeal(
   members: Members,
   before: KeyRecord,
-  event: Step,
+  event: RedealStep,
   hash: string,
 ): KeyRecord | KeyRefusal {
-  if (isWish(event)) return propose(members, before, event, hash);
+  if (isRedealRequest(event)) return propose(members, before, event, hash);
   if (event.type === "redealt") return deal(before, event, hash);
   if (event.type === "redealt-activated") return activate(before, event);
   const redeal = before.redeals.find((one) => one.hash === event.proposal);
-  if (redeal === undefined) return baseless();
-  if (event.type === "redeal-vouched") return vouch(before, redeal, event);
-  return "node" in event ? byNode(before, redeal, event) : byClient(members, before, redeal, event);
+  if (redeal === undefined) return unknownProposal();
+  if (event.type === "redeal-vouched") return applyCustodianApproval(before, redeal, event);
+  return "node" in event
+    ? applyNodeEvent(before, redeal, event)
+    : applyClientEvent(members, before, redeal, event);
 }
 
-function isWish(event: KeyEvent): event is Wish {
+function isRedealRequest(event: KeyEvent): event is Wish {
   return event.type === "redeal-proposed" || event.type === "redeal-wished";
 }
 
@@ -98,17 +100,17 @@ export function holderNames({ parties, holders }: DealingRecord): string[] {
  * The holders whose administrators are asked to approve. Nodes declared lost are excluded: otherwise an
  * attacker with a stolen node could keep its share valid by vetoing every redeal.
  */
-export function askedHolders(record: KeyRecord, wish: Wish): string[] {
-  const { lost = [] } = wish;
-  return holderNames(baseOf(record, wish)).filter((node) => !lost.includes(node));
+export function askedHolders(record: KeyRecord, request: Wish): string[] {
+  const { lost = [] } = request;
+  return holderNames(baseOf(record, request)).filter((node) => !lost.includes(node));
 }
 
 /** The longest lifetime of a redeal request, so that an approval does not stay usable indefinitely. */
 export const longestWishMs: number = 30 * 86_400_000;
 
 /** Whether the request can no longer be approved at time `now`. */
-export function isExpired({ wish }: Pick<RedealRecord, "wish">, now: number): boolean {
-  return now >= Date.parse(wish.expires);
+export function isExpired({ wish: request }: Pick<RedealRecord, "wish">, now: number): boolean {
+  return now >= Date.parse(request.expires);
 }
 
 /** Whether the request or its dealing has expired, so that the redeal cannot finish. */
@@ -124,17 +126,17 @@ export function isOverdue(
 function propose(
   members: Members,
   before: KeyRecord,
-  wish: Wish,
+  request: Wish,
   hash: string,
 ): KeyRecord | KeyRefusal {
   const { state, dealing, others, redeals, backups } = before;
   if (redeals.some((one) => one.hash === hash)) return before;
   if (state !== "active") return conflict(`the key is ${state}`);
-  const base = [dealing, ...others].find((one) => one.hash === wish.proposal);
-  if (base === undefined) return baseless();
-  const unknown = wish.parties.find((node) => members.find("node", node) === undefined);
+  const base = [dealing, ...others].find((one) => one.hash === request.proposal);
+  if (base === undefined) return unknownProposal();
+  const unknown = request.parties.find((node) => members.find("node", node) === undefined);
   if (unknown !== undefined) return conflict(`the cluster has no node ${unknown}`);
-  const { threshold, parties, identities, lost = [] } = wish;
+  const { threshold, parties, identities, lost = [] } = request;
   const isSharing = parties.length >= 2 && isValidThreshold(threshold, parties.length);
   if (!isSharing || identities.length !== parties.length) {
     return conflict("its threshold, parties and identities are inconsistent");
@@ -145,24 +147,24 @@ function propose(
     return conflict(
       `${other} cannot be declared lost: it holds no share, or it is one of the new holders`,
     );
-  const { restores, guard } = custodyIn(wish);
+  const { restores, guard } = custodyIn(request);
   const fault = guard && guardFault(guard);
   if (fault !== undefined) return conflict(fault);
   // A backup whose dealing was never activated may be unapproved, or forged by a client.
   const backup = backups.find((one) => one.hash === restores && isFinished(before, one));
   if (
     restores !== undefined &&
-    (backup === undefined || guard !== undefined || clientsIn(wish) !== undefined)
+    (backup === undefined || guard !== undefined || clientsIn(request) !== undefined)
   ) {
     return conflict(
       "it restores from an unknown backup, or changes the custodians or clients during a restore",
     );
   }
-  const isWidening = guard !== undefined || clientsIn(wish) !== undefined;
+  const isWidening = guard !== undefined || clientsIn(request) !== undefined;
   const approvals = approvalsFor(base, dealing, threshold, isWidening);
   const redeal: RedealRecord = {
     hash,
-    wish,
+    wish: request,
     backup,
     needed: backup === undefined ? approvals : 0,
     seen: new Set(),
@@ -174,9 +176,9 @@ function propose(
     end:
       base === dealing || (backup === undefined && canReplace(before, base, lost))
         ? undefined
-        : overtaken,
+        : supersededReason,
   };
-  return { ...before, redeals: withoutOldRequests([...redeals, redeal], wish.client) };
+  return { ...before, redeals: withoutOldRequests([...redeals, redeal], request.client) };
 }
 
 /** How many requests without any approval a key remembers for each client. */
@@ -188,13 +190,14 @@ const rememberedRequests = 16;
  */
 function withoutOldRequests(redeals: readonly RedealRecord[], client: string): RedealRecord[] {
   const unapproved = redeals.filter(
-    ({ wish, approved, vouched }) => wish.client === client && approved.size + vouched.size === 0,
+    ({ wish: request, approved, vouched }) =>
+      request.client === client && approved.size + vouched.size === 0,
   );
   const forgotten = unapproved.slice(0, -rememberedRequests);
   return redeals.filter((one) => !forgotten.includes(one));
 }
 
-const overtaken = "another operation changed the key's shares first";
+const supersededReason = "another operation changed the key's shares first";
 
 /** Whether an earlier dealing may be the base of a redeal: without the lost nodes it has a quorum, and the present one has none. */
 export function canReplace(
@@ -227,46 +230,50 @@ export function approvalsFor(
 }
 
 /** The clients that may sign after the redeal. Undefined if they stay the same. */
-export function clientsIn(wish: Wish): string[] | undefined {
-  return wish.type === "redeal-wished" ? wish.clients : undefined;
+export function clientsIn(request: Wish): string[] | undefined {
+  return request.type === "redeal-wished" ? request.clients : undefined;
 }
 
 /** The backup that a request restores from, and the custodian set that it names. */
-export function custodyIn(wish: Wish): { restores?: string; guard?: Guard } {
-  if (wish.type === "redeal-proposed") return {};
-  const { restores } = wish;
-  const guard = guardOf(wish);
+export function custodyIn(request: Wish): { restores?: string; guard?: Guard } {
+  if (request.type === "redeal-proposed") return {};
+  const { restores } = request;
+  const guard = guardOf(request);
   return {
     ...(restores === undefined ? {} : { restores }),
     ...(guard === undefined ? {} : { guard }),
   };
 }
 
-function vouch(
+function applyCustodianApproval(
   before: KeyRecord,
   redeal: RedealRecord,
   { client, custodian, signature, time }: RedealVouched,
 ): KeyRecord | KeyRefusal {
-  const { hash, wish, backup, vouched, end } = redeal;
-  if (client !== wish.client)
-    return stranger(`only ${wish.client}, which requested the restore, may publish this`);
+  const { hash, wish: request, backup, vouched, end } = redeal;
+  if (client !== request.client)
+    return unauthorised(`only ${request.client}, which requested the restore, may publish this`);
   const known = backup?.custodians.find(({ key }) => key === custodian);
   if (known === undefined) return conflict("it names no custodian of the backup");
   if (!hasSigned(known, custodianWord(hash), signature))
     return conflict(`${known.name} has not signed this`);
   if (end !== undefined || isExpired(redeal, Date.parse(time))) return before;
-  return after(before, redeal, { vouched: new Set([...vouched, custodian]) });
+  return withRedeal(before, redeal, { vouched: new Set([...vouched, custodian]) });
 }
 
-function byNode(before: KeyRecord, redeal: RedealRecord, event: NodeStep): KeyRecord | KeyRefusal {
+function applyNodeEvent(
+  before: KeyRecord,
+  redeal: RedealRecord,
+  event: NodeRedealStep,
+): KeyRecord | KeyRefusal {
   const { node, type } = event;
-  const { wish, needed, approved, released, seen, end } = redeal;
-  const isHolder = askedHolders(before, wish).includes(node);
-  const isAsked = isHolder || (type === "redeal-seen" && wish.parties.includes(node));
-  if (!isAsked) return stranger(`${node} has no share of this key`);
+  const { wish: request, needed, approved, released, seen, end } = redeal;
+  const isHolder = askedHolders(before, request).includes(node);
+  const isAsked = isHolder || (type === "redeal-seen" && request.parties.includes(node));
+  if (!isAsked) return unauthorised(`${node} has no share of this key`);
   // A late event was in flight. It has no effect, and is not misbehaviour.
   if (end !== undefined || isExpired(redeal, Date.parse(event.time))) return before;
-  if (type === "redeal-seen") return after(before, redeal, { seen: new Set([...seen, node]) });
+  if (type === "redeal-seen") return withRedeal(before, redeal, { seen: new Set([...seen, node]) });
   // The custodians could open the backup without the nodes, so nodes have no vote.
   if (redeal.backup !== undefined)
     return conflict("a restore is approved by custodians, not by nodes");
@@ -274,63 +281,65 @@ function byNode(before: KeyRecord, redeal: RedealRecord, event: NodeStep): KeyRe
     return finish(before, redeal, `the administrator of ${node} refused it`);
   }
   if (type === "redeal-approved") {
-    return after(before, redeal, { approved: new Set([...approved, node]) });
+    return withRedeal(before, redeal, { approved: new Set([...approved, node]) });
   }
   if (!approved.has(node) || approved.size < needed) {
     return conflict("the node released its share before enough holders had approved");
   }
-  return after(before, redeal, { released: new Set([...released, node]) });
+  return withRedeal(before, redeal, { released: new Set([...released, node]) });
 }
 
-function byClient(
+function applyClientEvent(
   members: Members,
   before: KeyRecord,
   redeal: RedealRecord,
   event: RedealKnown | RedealEnded,
 ): KeyRecord | KeyRefusal {
   const { client } = event;
-  const { wish, seen, end } = redeal;
+  const { wish: request, seen, end } = redeal;
   if (end !== undefined) return before;
   if (event.type === "redeal-known") {
-    return after(before, redeal, { seen: new Set([...seen, client]) });
+    return withRedeal(before, redeal, { seen: new Set([...seen, client]) });
   }
   const mayEnd =
-    client === wish.client ||
+    client === request.client ||
     (isOverdue(before, redeal, Date.parse(event.time)) &&
       members.mayUse(client, before.proposal.token));
   if (!mayEnd) {
-    return stranger(
-      `only ${wish.client}, which requested the redeal, may cancel it before it expires`,
+    return unauthorised(
+      `only ${request.client}, which requested the redeal, may cancel it before it expires`,
     );
   }
-  const by = client === wish.client ? "" : `client ${client}: `;
+  const by = client === request.client ? "" : `client ${client}: `;
   return finish(before, redeal, `${by}${event.reason}`);
 }
 
 function deal(before: KeyRecord, event: KeyRedealt, hash: string): KeyRecord | KeyRefusal {
   const redeal = before.redeals.find((one) => one.hash === event.redeal);
-  if (redeal === undefined) return baseless();
-  const { wish, released, backup, vouched, dealing, end } = redeal;
-  if (event.client !== wish.client)
-    return stranger(`only ${wish.client}, which requested the redeal, may deal the key`);
+  if (redeal === undefined) return unknownProposal();
+  const { wish: request, released, backup, vouched, dealing, end } = redeal;
+  if (event.client !== request.client)
+    return unauthorised(`only ${request.client}, which requested the redeal, may deal the key`);
   // With two concurrent dealers, the second has not seen the first one's epoch.
   if (dealing === hash || event.epoch < firstFreeEpoch(before)) return before;
-  const fault = differenceOf(before, wish, event, clientsIn(wish));
+  const fault = differenceOf(before, request, event, clientsIn(request));
   if (fault !== undefined) return conflict(fault);
-  const next = newDealing(event, hash, wish.proposal, backup !== undefined);
+  const next = newDealing(event, hash, request.proposal, backup !== undefined);
   const isBacked =
     backup === undefined
-      ? released.size >= baseOf(before, wish).threshold
+      ? released.size >= baseOf(before, request).threshold
       : vouched.size >= backup.opening;
   if (end !== undefined && !isBacked) {
     // Any client can publish this without an approval, so it must not take the epoch of an approved dealing.
     if (dealing !== undefined || event.epoch !== nextEpoch(before)) return before;
-    return after({ ...before, claimedEpoch: event.epoch }, redeal, { dealing: hash });
+    return withRedeal({ ...before, claimedEpoch: event.epoch }, redeal, { dealing: hash });
   }
   if (end !== undefined) {
     // The dealing was in flight when the request ended. Record it, so that its parties' events are legal.
     const others = [...before.others, { ...next, state: "abandoned" as const }];
-    return dealing === undefined ? after({ ...before, others }, redeal, { dealing: hash }) : before;
+    return dealing === undefined
+      ? withRedeal({ ...before, others }, redeal, { dealing: hash })
+      : before;
   }
   if (dealing !== undefined) return conflict("the request already has a dealing");
   if (!isBacked) {
@@ -338,7 +347,7 @@ function deal(before: KeyRecord, event: KeyRedealt, hash: string): KeyRecord | K
       backup === undefined ? "holders released their shares" : "custodians released their parts";
     return conflict(`the stream does not show that enough ${givers}`);
   }
-  return after({ ...before, others: [...before.others, next] }, redeal, { dealing: hash });
+  return withRedeal({ ...before, others: [...before.others, next] }, redeal, { dealing: hash });
 }
 
 /** The epoch that a client gives the key's next dealing. Releases up to 0.2.0 accept no other. */
@@ -378,7 +387,7 @@ const ownFields: ReadonlySet<string> = new Set([
 /** Why the event is not the requested next dealing of this key, or undefined if it is. */
 export function differenceOf(
   before: KeyRecord,
-  wish: Pick<DealingRecord, "threshold" | "parties">,
+  request: Pick<DealingRecord, "threshold" | "parties">,
   event: KeyRedealt | KeyRefreshed,
   clients?: readonly string[],
 ): string | undefined {
@@ -387,7 +396,7 @@ export function differenceOf(
     clients === undefined ? before.proposal : Object.assign({}, before.proposal, { clients });
   const next = nextEpoch(before);
   if (epoch > Math.max(next, highestSkippedEpoch)) return `its epoch is ${epoch}, and not ${next}`;
-  if (threshold !== wish.threshold || parties.join() !== wish.parties.join()) {
+  if (threshold !== request.threshold || parties.join() !== request.parties.join()) {
     return "its holders approved other parties, or another threshold";
   }
   if (minimum !== parties.length) return "it does not require all parties to accept";
@@ -407,9 +416,11 @@ function fieldText(of: object, name: string): string {
 function activate(before: KeyRecord, event: RedealtActivated): KeyRecord | KeyRefusal {
   const next = before.others.find(({ hash }) => hash === event.proposal);
   const redeal = before.redeals.find(({ dealing }) => dealing === event.proposal);
-  if (redeal === undefined) return baseless();
+  if (redeal === undefined) return unknownProposal();
   if (event.client !== redeal.wish.client) {
-    return stranger(`only ${redeal.wish.client}, which dealt the key, may activate the dealing`);
+    return unauthorised(
+      `only ${redeal.wish.client}, which dealt the key, may activate the dealing`,
+    );
   }
   if (before.state !== "active" || next?.state !== "proposed") return before;
   if (next.accepted.size < next.parties.length) {
@@ -477,7 +488,7 @@ function signingWith(before: KeyRecord, next: DealingRecord): KeyRecord {
     .map((one): DealingRecord => (one.state === "proposed" ? { ...one, state: "abandoned" } : one));
   const ended = <T extends Pick<RedealRecord, "dealing" | "end">>(one: T): T =>
     one.end === undefined
-      ? { ...one, end: one.dealing === next.hash ? "it is done" : overtaken }
+      ? { ...one, end: one.dealing === next.hash ? "it is done" : supersededReason }
       : one;
   return {
     ...before,
@@ -494,10 +505,14 @@ function finish(before: KeyRecord, redeal: RedealRecord, end: string): KeyRecord
   const others = before.others.map((one): DealingRecord =>
     one.hash === redeal.dealing ? { ...one, state: "abandoned" } : one,
   );
-  return after({ ...before, others }, redeal, { end });
+  return withRedeal({ ...before, others }, redeal, { end });
 }
 
-function after(before: KeyRecord, redeal: RedealRecord, change: Partial<RedealRecord>): KeyRecord {
+function withRedeal(
+  before: KeyRecord,
+  redeal: RedealRecord,
+  change: Partial<RedealRecord>,
+): KeyRecord {
   const redeals = before.redeals.map((one) =>
     one.hash === redeal.hash ? { ...redeal, ...change } : one,
   );

@@ -19,7 +19,7 @@ import type {
 import { newDealing, type DealingRecord } from "./dealing.js";
 import type { KeyRecord } from "./key-life.js";
 import { differenceOf, firstFreeEpoch, takeOver } from "./redeal-life.js";
-import { baseless, conflict, stranger, type KeyRefusal } from "./refusal.js";
+import { unknownProposal, conflict, unauthorised, type KeyRefusal } from "./refusal.js";
 
 /** A refresh attempt and its progress. */
 export interface RefreshRecord {
@@ -38,9 +38,9 @@ export interface RefreshRecord {
   readonly end: string | undefined;
 }
 
-type Step = Exclude<RefreshEvent, { party: number }>;
+type RefreshStep = Exclude<RefreshEvent, { party: number }>;
 
-export function isRefreshStep(event: KeyEvent): event is Step {
+export function isRefreshStep(event: KeyEvent): event is RefreshStep {
   return !("party" in event) && event.type.startsWith("refresh");
 }
 
@@ -68,46 +68,58 @@ export function refreshCount({ dealing, others }: Pick<KeyRecord, "dealing" | "o
 /** @see advanceKey */
 export function advanceRefresh(
   before: KeyRecord,
-  event: Step,
+  event: RefreshStep,
   hash: string,
 ): KeyRecord | KeyRefusal {
   if (event.type === "refresh-proposed") return propose(before, event, hash);
   if (event.type === "refreshed-activated") return activate(before, event);
   const name = event.type === "refreshed" ? event.refresh : event.proposal;
   const refresh = before.refreshes.find((one) => one.hash === name);
-  if (refresh === undefined) return baseless();
+  if (refresh === undefined) return unknownProposal();
   if (event.type === "refreshed") return deal(before, refresh, event, hash);
-  return "node" in event ? byNode(before, refresh, event) : byClient(before, refresh, event);
+  return "node" in event
+    ? applyNodeEvent(before, refresh, event)
+    : applyClientEvent(before, refresh, event);
 }
 
-function propose(before: KeyRecord, wish: RefreshProposed, hash: string): KeyRecord | KeyRefusal {
+function propose(
+  before: KeyRecord,
+  request: RefreshProposed,
+  hash: string,
+): KeyRecord | KeyRefusal {
   const { state, dealing, others, refreshes } = before;
   if (refreshes.some((one) => one.hash === hash)) return before;
   if (state !== "active") return conflict(`the key is ${state}`);
-  const base = [dealing, ...others].find((one) => one.hash === wish.proposal);
-  if (base === undefined) return baseless();
+  const base = [dealing, ...others].find((one) => one.hash === request.proposal);
+  if (base === undefined) return unknownProposal();
   const { parties, threshold } = base;
-  if (wish.dealers.length !== threshold || wish.dealers.some((party) => party > parties.length)) {
+  if (
+    request.dealers.length !== threshold ||
+    request.dealers.some((party) => party > parties.length)
+  ) {
     return conflict(`a refresh needs ${threshold} of the key's parties as dealers`);
   }
   const refresh: RefreshRecord = {
     hash,
-    wish,
+    wish: request,
     ready: new Map(),
     dealt: new Map(),
     isDealt: false,
     dealing: undefined,
-    end: obstacleTo(before, base),
+    end: refusalReason(before, base),
   };
   // A client's new request implies that the process behind its earlier one is gone.
   const free = openRefreshes(before)
-    .filter((one) => one.wish.client === wish.client)
-    .reduce((so, one) => finish(so, one, "the same client requested another refresh"), before);
-  const followers = new Set([...free.followers, wish.client]);
-  return tidied({ ...free, followers, refreshes: [...free.refreshes, refresh] });
+    .filter((one) => one.wish.client === request.client)
+    .reduce(
+      (record, one) => finish(record, one, "the same client requested another refresh"),
+      before,
+    );
+  const followers = new Set([...free.followers, request.client]);
+  return pruned({ ...free, followers, refreshes: [...free.refreshes, refresh] });
 }
 
-function obstacleTo({ dealing }: KeyRecord, base: DealingRecord): string | undefined {
+function refusalReason({ dealing }: KeyRecord, base: DealingRecord): string | undefined {
   // With two concurrent requests, the second may name a dealing that the first has replaced.
   if (base !== dealing) return "another operation changed the key's shares first";
   return base.holders.length < base.parties.length
@@ -115,16 +127,16 @@ function obstacleTo({ dealing }: KeyRecord, base: DealingRecord): string | undef
     : undefined;
 }
 
-function byNode(
+function applyNodeEvent(
   before: KeyRecord,
   refresh: RefreshRecord,
   event: RefreshReady | RefreshRefused | RefreshDealt,
 ): KeyRecord | KeyRefusal {
   const { node } = event;
-  const { ready, dealt, wish, end } = refresh;
-  const base = [before.dealing, ...before.others].find(({ hash }) => hash === wish.proposal);
+  const { ready, dealt, wish: request, end } = refresh;
+  const base = [before.dealing, ...before.others].find(({ hash }) => hash === request.proposal);
   const party = (base?.parties.indexOf(node) ?? -1) + 1;
-  if (base === undefined || party === 0) return stranger(`${node} has no share of this key`);
+  if (base === undefined || party === 0) return unauthorised(`${node} has no share of this key`);
   // A late event was in flight. It has no effect, and is not misbehaviour.
   if (end !== undefined) return before;
   if (event.type === "refresh-refused") return finish(before, refresh, `${node}: ${event.reason}`);
@@ -132,12 +144,15 @@ function byNode(
     const known = ready.get(party);
     if (known === event.sealingKey) return before;
     if (known === undefined) {
-      return after(before, refresh, { ready: new Map([...ready, [party, event.sealingKey]]) });
+      return withRefresh(before, refresh, {
+        ready: new Map([...ready, [party, event.sealingKey]]),
+      });
     }
     // The node has restarted and cannot open what was sealed to its first key, or it runs twice.
     return finish(before, refresh, `${node} announced two different one-time keys`);
   }
-  if (!wish.dealers.includes(party)) return stranger(`${node} is not a dealer of this refresh`);
+  if (!request.dealers.includes(party))
+    return unauthorised(`${node} is not a dealer of this refresh`);
   if (ready.size < base.parties.length) return conflict("not all its parties are ready");
   const { commitments } = event;
   if (commitments.length !== base.threshold - 1)
@@ -145,14 +160,17 @@ function byNode(
   const known = dealt.get(party);
   if (known === undefined) {
     const all = new Map([...dealt, [party, commitments]]);
-    return after(before, refresh, { dealt: all, isDealt: all.size === wish.dealers.length });
+    return withRefresh(before, refresh, {
+      dealt: all,
+      isDealt: all.size === request.dealers.length,
+    });
   }
   return known.join() === commitments.join()
     ? before
     : finish(before, refresh, `${node} published two different commitments`);
 }
 
-function byClient(
+function applyClientEvent(
   before: KeyRecord,
   refresh: RefreshRecord,
   event: RefreshKnown | RefreshEnded,
@@ -165,7 +183,7 @@ function byClient(
   }
   // If the client is gone, any holder can end the attempt with `refresh-refused`.
   if (client !== refresh.wish.client)
-    return stranger(`only ${refresh.wish.client}, which requested the refresh, may cancel it`);
+    return unauthorised(`only ${refresh.wish.client}, which requested the refresh, may cancel it`);
   return refresh.end === undefined ? finish(before, refresh, event.reason) : before;
 }
 
@@ -175,37 +193,41 @@ function deal(
   event: KeyRefreshed,
   hash: string,
 ): KeyRecord | KeyRefusal {
-  const { wish, isDealt, dealing, end } = refresh;
-  if (event.client !== wish.client)
-    return stranger(`only ${wish.client}, which requested the refresh, may publish its dealing`);
+  const { wish: request, isDealt, dealing, end } = refresh;
+  if (event.client !== request.client)
+    return unauthorised(
+      `only ${request.client}, which requested the refresh, may publish its dealing`,
+    );
   if (!isDealt) return conflict("not all dealers have published their commitments");
   if (dealing === hash || event.epoch < firstFreeEpoch(before)) return before;
   const fault = differenceOf(before, before.dealing, event);
   if (fault !== undefined) return conflict(fault);
-  const next = newDealing(event, hash, wish.proposal);
+  const next = newDealing(event, hash, request.proposal);
   if (end !== undefined) {
     // The dealing was in flight when the attempt ended. Record it, so that its parties' events are legal.
     const others = [...before.others, { ...next, state: "abandoned" as const }];
     return dealing === undefined
-      ? after({ ...before, others }, refresh, { dealing: hash })
+      ? withRefresh({ ...before, others }, refresh, { dealing: hash })
       : before;
   }
   if (dealing !== undefined) return conflict("the refresh already has a dealing");
-  return after({ ...before, others: [...before.others, next] }, refresh, { dealing: hash });
+  return withRefresh({ ...before, others: [...before.others, next] }, refresh, { dealing: hash });
 }
 
 function activate(before: KeyRecord, event: RefreshedActivated): KeyRecord | KeyRefusal {
   const next = before.others.find(({ hash }) => hash === event.proposal);
   const refresh = before.refreshes.find(({ dealing }) => dealing === event.proposal);
-  if (refresh === undefined) return baseless();
+  if (refresh === undefined) return unknownProposal();
   if (event.client !== refresh.wish.client) {
-    return stranger(`only ${refresh.wish.client}, which requested the refresh, may activate it`);
+    return unauthorised(
+      `only ${refresh.wish.client}, which requested the refresh, may activate it`,
+    );
   }
   if (before.state !== "active" || next?.state !== "proposed") return before;
   if (next.accepted.size < next.parties.length) {
     return conflict("not all its parties have accepted their shares");
   }
-  return tidied(takeOver(before, next));
+  return pruned(takeOver(before, next));
 }
 
 /** Ends an attempt, and abandons its dealing unless that is active. */
@@ -213,7 +235,7 @@ function finish(before: KeyRecord, refresh: RefreshRecord, end: string): KeyReco
   const others = before.others.map((one): DealingRecord =>
     one.hash === refresh.dealing && one.state === "proposed" ? { ...one, state: "abandoned" } : one,
   );
-  return tidied(after({ ...before, others }, refresh, { end }));
+  return pruned(withRefresh({ ...before, others }, refresh, { end }));
 }
 
 /** How many ended attempts are kept, so that their late events are still recognised. */
@@ -223,7 +245,7 @@ const rememberedEnds = 16;
  * Bounds the record over years of refreshes: keeps only the newest ended attempts, without keys and
  * commitments.
  */
-function tidied(record: KeyRecord): KeyRecord {
+function pruned(record: KeyRecord): KeyRecord {
   const ended = record.refreshes.filter(({ end }) => end !== undefined);
   const forgotten = new Set(ended.slice(0, -rememberedEnds));
   const refreshes = record.refreshes.flatMap((one): RefreshRecord[] => {
@@ -234,7 +256,7 @@ function tidied(record: KeyRecord): KeyRecord {
   return { ...record, refreshes };
 }
 
-function after(
+function withRefresh(
   before: KeyRecord,
   refresh: RefreshRecord,
   change: Partial<RefreshRecord>,

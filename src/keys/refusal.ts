@@ -16,11 +16,11 @@ export function conflict(reason: string): KeyRefusal {
 }
 
 /** The sender may not publish this event. */
-export function stranger(reason: string): KeyRefusal {
+export function unauthorised(reason: string): KeyRefusal {
   return { code: "ERR_UNKNOWN_SENDER", reason };
 }
 
 /** The event refers to something that is not recorded. */
-export function baseless(): KeyRefusal {
+export function unknownProposal(): KeyRefusal {
   return { code: "ERR_UNKNOWN_KEY", reason: "it refers to an unknown proposal" };
 }

@@ -18,9 +18,9 @@ interface Announcement {
  * A compromised node can announce without end, and every reader keeps what it accepts. An honest node announces only when
  * the tokens or the deletion delay in its configuration change.
  */
-const mostAnnouncements = 2000;
+const maxAnnouncements = 2000;
 /** Counts each client that joins or leaves a token. */
-const mostChanges = 50_000;
+const maxChanges = 50_000;
 
 /** All announcements of one node, stored as differences. */
 class NodeAnnouncements {
@@ -34,11 +34,11 @@ class NodeAnnouncements {
   /** Returns false if the announcement exceeds a limit. */
   add(settings: NodeSettings, storedAt: number): boolean {
     const index = this.all.length;
-    if (index >= mostAnnouncements) return false;
+    if (index >= maxAnnouncements) return false;
     const changed = new Set(this.newest?.members);
     for (const member of new Set(settings.members))
       if (!changed.delete(member)) changed.add(member);
-    if (this.#changeCount + changed.size > mostChanges) return false;
+    if (this.#changeCount + changed.size > maxChanges) return false;
     for (const member of changed)
       this.#changes.set(member, [...(this.#changes.get(member) ?? []), index]);
     this.#changeCount += changed.size;
@@ -83,7 +83,7 @@ export class TokenMembers {
     this.#announcements.set(node, own);
     if (own.add(settings, position)) return undefined;
     return conflict(
-      `${node} has exceeded the limit of ${mostAnnouncements} announcements or ${mostChanges} changes of token membership; replace the node`,
+      `${node} has exceeded the limit of ${maxAnnouncements} announcements or ${maxChanges} changes of token membership; replace the node`,
     );
   }
 

@@ -38,7 +38,7 @@ export interface OpenMember {
 }
 
 /** Overrides for the servers and the connection timeout. */
-export interface Reach {
+export interface ConnectOverrides {
   readonly servers?: readonly string[];
   readonly timeoutMs?: number;
 }
@@ -47,9 +47,12 @@ export interface Reach {
  * Logs in as the member that the file configures. The caller closes the connection.
  * @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE`, `ERR_BROKER_UNREACHABLE`
  */
-export async function openMember(configFile: string, reach: Reach = {}): Promise<OpenMember> {
+export async function openMember(
+  configFile: string,
+  overrides: ConnectOverrides = {},
+): Promise<OpenMember> {
   const { config, cluster, role } = await readMember(configFile);
-  const connection = await connectMember({ config, cluster }, silentLogger, reach);
+  const connection = await connectMember({ config, cluster }, silentLogger, overrides);
   const { name, identityFile } = config;
   return { name, role, cluster, connection, identityFile, tls: cluster.tlsOf(config) };
 }
@@ -64,16 +67,16 @@ export interface MemberFile {
 export function connectMember(
   { config, cluster }: MemberFile,
   log: Logger,
-  reach: Reach = {},
+  overrides: ConnectOverrides = {},
 ): Promise<NatsConnection> {
   const { name, loginFile } = config;
   return connectBus({
-    servers: reach.servers ?? cluster.servers,
+    servers: overrides.servers ?? cluster.servers,
     name,
     loginFile,
     tls: cluster.tlsOf(config),
     log,
-    timeoutMs: reach.timeoutMs ?? connectMs,
+    timeoutMs: overrides.timeoutMs ?? connectMs,
   });
 }
 

@@ -6,12 +6,12 @@ import { Blames } from "../../src/audit/checks/blames.js";
 import type { FindingFacts } from "../../src/audit/checks/findings.js";
 import type { AuditedKey } from "../../src/audit/checks/key-history.js";
 import type { Signing } from "../../src/audit/checks/signing.js";
-import { jobOf, tellSigning } from "../../src/audit/checks/signing-findings.js";
+import { jobOf, reportSigning } from "../../src/audit/checks/signing-findings.js";
 import { BlameBook } from "../../src/client/blame/blame-book.js";
 import { weigh } from "../../src/evidence/evidence.js";
 import { Ledger } from "../../src/evidence/ledger.js";
 import { judge, type Verdict } from "../../src/evidence/recombine.js";
-import type { WordedAnswer } from "../../src/evidence/round-messages.js";
+import type { RoundAnswer } from "../../src/evidence/round-messages.js";
 import { toBase64url, toHex } from "../../src/util/encoding.js";
 import { silentLogger } from "../../src/log.js";
 import { frost } from "../../src/scheme/frost/frost.js";
@@ -49,7 +49,7 @@ class Parties {
   }
 
   /** With `secondBoot`, the last party hears other words of the first, signed by that process. */
-  answer(parties: number[], request = anyHash(), secondBoot?: string): WordedAnswer[] {
+  answer(parties: number[], request = anyHash(), secondBoot?: string): RoundAnswer[] {
     const attempt = { request, parties };
     const speak = (party: number, boot = "a".repeat(22)) => {
       const [opening] = this.#signers[party - 1]?.open?.([this.#message], attempt, 0) ?? [];
@@ -71,7 +71,7 @@ class Parties {
 
   /** What the audit makes of a signing. */
   audit(
-    answers: readonly WordedAnswer[],
+    answers: readonly RoundAnswer[],
     signature?: string,
   ): { verdict: Verdict; findings: FindingFacts[] } {
     const body = { kind: "sign", encoding: this.encoding, inputs: [toHex(data)] };
@@ -90,7 +90,7 @@ class Parties {
     if (job === undefined) throw new Error("no job");
     const [verdict, findings] = [judge(job), [] as FindingFacts[]];
     const report = (one: FindingFacts): void => void findings.push(one);
-    tellSigning(signing, key, verdict, {
+    reportSigning(signing, key, verdict, {
       cluster: fiveNodes,
       blames: new Blames(fiveNodes, report),
       report,
@@ -98,17 +98,17 @@ class Parties {
     return { verdict, findings };
   }
 
-  signatureOf(answers: readonly WordedAnswer[]): string {
+  signatureOf(answers: readonly RoundAnswer[]): string {
     return this.audit(answers).verdict.unrecorded[0] ?? expect.fail("no signature");
   }
 }
 
 /** Flips a bit in one byte of the shares of the `liars`. */
 function spoil(
-  answers: readonly WordedAnswer[],
+  answers: readonly RoundAnswer[],
   liars: readonly number[],
   at: number,
-): WordedAnswer[] {
+): RoundAnswer[] {
   const flip = (share: string): string =>
     toBase64url(Buffer.from(share, "base64url").map((byte, i) => (i === at ? byte ^ 1 : byte)));
   return answers.map((one) =>

@@ -69,7 +69,7 @@ describe("the custodians of a key", () => {
   };
   const vouched = (wish: StoredMessage, who = 0, more: object = {}): StoredMessage => {
     const one = people[who];
-    const said = { custodian: one?.key, signature: one?.vouch(wish.hash), ...more };
+    const said = { custodian: one?.key, signature: one?.signApproval(wish.hash), ...more };
     return byClient("redeal-vouched", wish.hash, said);
   };
 
@@ -171,10 +171,10 @@ describe("the custodians of a key", () => {
     expect(after(...both, dealt).others).to.have.length(1);
 
     const other = wishFor(first.hash, { restores: backup, reason: "another" });
-    const signature = people[0]?.vouch(other.hash);
+    const signature = people[0]?.signApproval(other.hash);
     await refused("ERR_CONFLICT", [...made, wish], vouched(wish, 0, { signature }));
     const stranger = await custodianOf("anna", Buffer.alloc(32, 9));
-    const said = { custodian: stranger.key, signature: stranger.vouch(wish.hash) };
+    const said = { custodian: stranger.key, signature: stranger.signApproval(wish.hash) };
     await refused("ERR_CONFLICT", [...made, wish], vouched(wish, 0, said));
     // No holder is asked, and none can refuse: a thief would.
     for (const type of ["redeal-approved", "redeal-released", "redeal-vetoed"]) {

@@ -50,7 +50,7 @@ export class CheckpointCheck {
   /** Signers whose roots cannot be compared because the first requests are missing. Each is reported only once. */
   readonly #incomparable = new Set<string | undefined>();
   /** Node → when it last signed a root that matches THSM_REQ. */
-  readonly #vouched = new Map<string, number>();
+  readonly #attestedAt = new Map<string, number>();
 
   /** `kept` are the saved checkpoints. */
   constructor(
@@ -92,7 +92,11 @@ export class CheckpointCheck {
       else this.#compare(claim, root);
     } catch (error) {
       const why = reasonOf(error);
-      this.#tell("AUDIT_CHECKPOINT_BAD", { ...where, size, root: "" }, `is invalid: ${why}`);
+      this.#reportFinding(
+        "AUDIT_CHECKPOINT_BAD",
+        { ...where, size, root: "" },
+        `is invalid: ${why}`,
+      );
     }
   }
 
@@ -104,7 +108,7 @@ export class CheckpointCheck {
     for (const claim of claims.toSorted((one, other) => one.size - other.size)) {
       if (claim.size > this.#leaves.size) {
         const what = `covers ${claim.size} requests, but THSM_REQ has only ${this.#leaves.size}: the stream was truncated`;
-        this.#tell("AUDIT_CHECKPOINT_BEYOND_STREAM", claim, what);
+        this.#reportFinding("AUDIT_CHECKPOINT_BEYOND_STREAM", claim, what);
         continue;
       }
       this.#leaves.grow(tree, claim.size);
@@ -125,14 +129,15 @@ export class CheckpointCheck {
   }
 
   /** The latest time up to which this many nodes attest that THSM_REQ has lost nothing. Call it after `finish`. */
-  vouchedMs(nodes: number): number {
-    return [...this.#vouched.values()].toSorted((one, other) => other - one)[nodes - 1] ?? 0;
+  attestedMs(nodes: number): number {
+    return [...this.#attestedAt.values()].toSorted((one, other) => other - one)[nodes - 1] ?? 0;
   }
 
   #compare(claim: Claim, root: string): void {
     const { node, ms = 0 } = claim;
     if (root === claim.root) {
-      if (node !== undefined) this.#vouched.set(node, Math.max(ms, this.#vouched.get(node) ?? 0));
+      if (node !== undefined)
+        this.#attestedAt.set(node, Math.max(ms, this.#attestedAt.get(node) ?? 0));
       return;
     }
     if (this.#leaves.lacksBeginning) {
@@ -140,7 +145,7 @@ export class CheckpointCheck {
       this.#incomparable.add(node);
     }
     const what = `has the root ${claim.root} for ${claim.size} requests, but THSM_REQ has the root ${root}`;
-    this.#tell("AUDIT_CHECKPOINT_WRONG_ROOT", claim, what);
+    this.#reportFinding("AUDIT_CHECKPOINT_WRONG_ROOT", claim, what);
   }
 
   #readKept(note: Note): Claim | undefined {
@@ -156,11 +161,11 @@ export class CheckpointCheck {
       for (const node of signers) {
         if (!this.#unrecorded.has(`${node} ${note.text}`)) continue;
         const what = `of ${size} requests is signed by node ${node}, but THSM_AUDIT has no such checkpoint from that node`;
-        this.#tell("AUDIT_CHECKPOINT_NOT_RECORDED", { ...claim, node }, what);
+        this.#reportFinding("AUDIT_CHECKPOINT_NOT_RECORDED", { ...claim, node }, what);
       }
       return { ...claim, size, root: hexOf(root) };
     } catch (error) {
-      this.#tell("AUDIT_CHECKPOINT_BAD", claim, `is invalid: ${reasonOf(error)}`);
+      this.#reportFinding("AUDIT_CHECKPOINT_BAD", claim, `is invalid: ${reasonOf(error)}`);
       return undefined;
     }
   }
@@ -188,7 +193,7 @@ export class CheckpointCheck {
     return named;
   }
 
-  #tell(code: FindingCode, { seq, node, who }: Claim, what: string): void {
+  #reportFinding(code: FindingCode, { seq, node, who }: Claim, what: string): void {
     this.#report({
       code,
       stream: "THSM_AUDIT",

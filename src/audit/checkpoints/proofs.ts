@@ -93,7 +93,7 @@ export async function proveInclusion(
     messages: [carry(message)],
     proof: base64(inclusionProof(seq - 1, size, (index) => leaves.at(index))),
   };
-  return whole(cluster, proof);
+  return selfChecked(cluster, proof);
 }
 
 /** @throws HsmError `ERR_AUDIT_MISMATCH` if the audit log does not match the checkpoints */
@@ -116,7 +116,7 @@ export async function proveConsistency(
     newer: formatNote(newer),
     proof: base64(consistencyProof(from, to, (index) => leaves.at(index))),
   };
-  return whole(cluster, proof);
+  return selfChecked(cluster, proof);
 }
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` for a file that cannot be read, or holds no proof */
@@ -219,7 +219,7 @@ async function readLeaves(
 }
 
 /** Verifies a new proof before it is returned. */
-function whole(cluster: Cluster, proof: Proof): Proof {
+function selfChecked(cluster: Cluster, proof: Proof): Proof {
   const { holds, text } = checkProof(cluster, proof, 1);
   if (holds) return proof;
   throw mismatch(

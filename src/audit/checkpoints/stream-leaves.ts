@@ -8,7 +8,7 @@ import { hashLength, type GrowingTree } from "../../checkpoint/merkle.js";
 const leavesPerChunk = 4096;
 
 /** A range of consecutive leaves that are present. */
-interface Run {
+interface LeafRange {
   /** The zero-based index of its first leaf in the stream. */
   readonly first: number;
   /** The index of that leaf in storage. */
@@ -18,7 +18,7 @@ interface Run {
 export class StreamLeaves {
   // Chunks avoid the copying and the unused space of one growing buffer.
   readonly #chunks: Buffer[] = [];
-  readonly #runs: Run[] = [{ first: 0, at: 0 }];
+  readonly #runs: LeafRange[] = [{ first: 0, at: 0 }];
   #size = 0;
   #count = 0;
 

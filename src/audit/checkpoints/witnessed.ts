@@ -12,7 +12,7 @@ import { checkpointIn } from "./checkpoint-note.js";
 import type { HistorySource } from "../history/sources.js";
 
 /** How many checkpoints may wait for more signatures. A node may lag by this many intervals. */
-const mostOpen = 1024;
+const maxOpen = 1024;
 
 interface Signed {
   readonly node: string;
@@ -55,7 +55,7 @@ export async function witnessedCheckpoint(
       for (const [other, { size: smaller }] of open) if (smaller <= size) open.delete(other);
     }
     const [oldest = ""] = open.keys();
-    if (open.size > mostOpen) open.delete(oldest);
+    if (open.size > maxOpen) open.delete(oldest);
   }
   const { text, lines } = newest;
   if (text !== "") return formatNote({ text, signatures: [...lines.values()] });

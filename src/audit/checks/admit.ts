@@ -65,7 +65,7 @@ export interface Opened {
   readonly claim: SignatureClaim | undefined;
   readonly admitted: Admitted | undefined;
   /** Why the entry is rejected even if its signature is valid. */
-  readonly obstacle: HsmError | undefined;
+  readonly rejection: HsmError | undefined;
 }
 
 export function open(cluster: Cluster, stream: KeptStream, entry: Entry): Opened {
@@ -75,21 +75,21 @@ export function open(cluster: Cluster, stream: KeptStream, entry: Entry): Opened
     claim = signatureClaim(cluster, entry.message);
     const admitted = read(stream, entry.message, claim.member);
     requireSender(claim.member, admitted);
-    return { stream, entry, claim, admitted, obstacle: undefined };
+    return { stream, entry, claim, admitted, rejection: undefined };
   } catch (error) {
     if (!(error instanceof HsmError)) throw error;
-    return { stream, entry, claim, admitted: undefined, obstacle: error };
+    return { stream, entry, claim, admitted: undefined, rejection: error };
   }
 }
 
 /** Returns the admitted message. For an invalid entry, reports a finding and returns undefined. */
 export function admit(
-  { stream, entry, claim, admitted, obstacle }: Opened,
+  { stream, entry, claim, admitted, rejection }: Opened,
   isSigned: boolean,
   report: Reporter,
 ): Admitted | undefined {
   const isForged = claim !== undefined && !isSigned && "message" in entry;
-  const wrong = isForged ? notSigned(entry.message, claim.member) : obstacle;
+  const wrong = isForged ? notSigned(entry.message, claim.member) : rejection;
   if (wrong !== undefined) {
     const where = "message" in entry ? `stored at ${entry.message.time}` : "not a valid message";
     report({

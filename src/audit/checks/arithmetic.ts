@@ -45,7 +45,7 @@ class Threads implements Arithmetic {
   readonly #cluster: Cluster;
   readonly #identities: readonly string[];
   readonly #pool: ThreadPool<ArithmeticTask, boolean[] | Verdict[]>;
-  readonly #underWay = new Set<Promise<unknown>>();
+  readonly #inFlight = new Set<Promise<unknown>>();
   /** Each dealing has one key object, which the workers know by a number. */
   readonly #numbers = new WeakMap<ThresholdKey, number>();
   #keys = 0;
@@ -108,17 +108,17 @@ class Threads implements Arithmetic {
 
   async close(): Promise<void> {
     // A result that arrives after the pool is destroyed would raise an unhandled error.
-    await Promise.allSettled(this.#underWay);
+    await Promise.allSettled(this.#inFlight);
     await this.#pool.destroy();
   }
 
   async #run(task: ArithmeticTask, transferList?: ArrayBuffer[]): Promise<boolean[] | Verdict[]> {
     const running = this.#pool.run(task, transferList === undefined ? {} : { transferList });
-    this.#underWay.add(running);
+    this.#inFlight.add(running);
     try {
       return await running;
     } finally {
-      this.#underWay.delete(running);
+      this.#inFlight.delete(running);
     }
   }
 }

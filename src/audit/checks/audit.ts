@@ -23,8 +23,8 @@ import { Sessions } from "./sessions.js";
 import type { Signing } from "./signing.js";
 import { Signings } from "./signings.js";
 import { byStream, type Damage, type HistoryBounds } from "../history/sources.js";
-import { Told, type Beginning } from "./told.js";
-import { isSigned, jobOf, tellSigning } from "./signing-findings.js";
+import { AuditOutput, type Beginning } from "./audit-output.js";
+import { isSigned, jobOf, reportSigning } from "./signing-findings.js";
 import { keptStreams, type KeptStream } from "../../streams/subjects.js";
 
 const defaultHeldInputs = 4000;
@@ -48,7 +48,7 @@ export class Audit {
   readonly #checkpoints: CheckpointCheck;
   /** Test signatures that verify: request id → key. */
   readonly #tested = new Map<string, string>();
-  readonly #told: Told;
+  readonly #output: AuditOutput;
   readonly #report: Reporter;
   #settled: Signing[] = [];
   #requests = 0;
@@ -66,8 +66,8 @@ export class Audit {
     this.#cluster = cluster;
     this.#bounds = bounds;
     this.#options = options;
-    this.#told = new Told(bounds, options.scope, nowMs, () => this.#beginning());
-    const { report } = this.#told;
+    this.#output = new AuditOutput(bounds, options.scope, nowMs, () => this.#beginning());
+    const { report } = this.#output;
     this.#report = report;
     const isMarked = options.bookmark !== undefined || options.onMark !== undefined;
     this.#positions = isMarked ? new Positions(options.bookmark, report) : undefined;
@@ -102,7 +102,7 @@ export class Audit {
 
   /** The items produced since the last call. */
   takeItems(): readonly AuditItem[] {
-    return this.#told.takeItems();
+    return this.#output.takeItems();
   }
 
   /** The signings that became final since the last call. The caller must pass each to `conclude`. */
@@ -128,7 +128,7 @@ export class Audit {
     }
     const admitted = admit(opened, hasTrueClaim, this.#report);
     if (admitted === undefined) return;
-    this.#told.see(stream, admitted);
+    this.#output.see(stream, admitted);
     const { link, message } = admitted;
     const isRepeat =
       link === undefined
@@ -139,7 +139,7 @@ export class Audit {
       return;
     }
     if (this.#options.events === true) {
-      this.#told.add({ type: "event", event: { stream, message, body: admitted.body } });
+      this.#output.add({ type: "event", event: { stream, message, body: admitted.body } });
     }
     this.#apply(admitted);
   }
@@ -185,15 +185,15 @@ export class Audit {
     if (signing.closing?.body.type === "result") this.#results++;
     const key = this.#keys.get(request.key, request.epoch, request.dealing);
     const isAsked = verdict !== undefined || isSigningInScope(this.#options.scope, signing);
-    const before = this.#told.reports;
+    const before = this.#output.reports;
     const context = { cluster: this.#cluster, blames: this.#blames, report: this.#report };
-    if (isAsked) tellSigning(signing, key, verdict, context);
+    if (isAsked) reportSigning(signing, key, verdict, context);
     // A signing without a closing event is verified again anyway.
     const { seq } = signing.attempts[0] ?? {};
-    const isToRemember = this.#told.reports > before && signing.closing !== undefined;
+    const isToRemember = this.#output.reports > before && signing.closing !== undefined;
     if (isToRemember && seq !== undefined) this.#again.THSM_REQ.push(seq);
     if (this.#options.signings === true && isAsked) {
-      this.#told.add({ type: "signing", signing, verdict });
+      this.#output.add({ type: "signing", signing, verdict });
     }
     if (verdict === undefined) return;
     this.#valid += verdict.valid;
@@ -220,7 +220,7 @@ export class Audit {
       this.#report({ code: "AUDIT_EXPORT_DAMAGED", stream, seq: [], text });
     }
     this.#checkpoints.finish();
-    this.#sessions.finish((nodes) => this.#checkpoints.vouchedMs(nodes));
+    this.#sessions.finish((nodes) => this.#checkpoints.attestedMs(nodes));
     this.#chainHeads = this.#chains.finish();
     for (const { message, body } of this.#keys.activations()) {
       const isOfLaterScheme = this.#keys.get(body.key)?.key === undefined;
@@ -235,7 +235,7 @@ export class Audit {
         text: `client ${body.client} activated key ${body.key} at ${body.time}, but the shares for its test request ${body.rid} do not combine to a valid signature`,
       });
     }
-    this.#told.finish();
+    this.#output.finish();
     const { key, session } = this.#options.scope ?? {};
     if (key !== undefined && this.#keys.get(key) === undefined) {
       const text = `the audit log has no key ${key}: specify the key id that thsm key list shows`;
@@ -276,7 +276,7 @@ export class Audit {
       notVerified: this.#notVerified,
       verifiedBefore: this.#verifiedBefore,
       chainHeads: this.#chainHeads,
-      ...this.#told.summary(),
+      ...this.#output.summary(),
       durationMs: Math.round(performance.now() - this.#started),
     };
   }

@@ -35,7 +35,7 @@ export class Blames {
   }
 
   #take({ message, body }: Read<Misbehaviour | NodeCleared>): void {
-    const tell = (code: FindingCode, text: string, client?: string): void =>
+    const reportFinding = (code: FindingCode, text: string, client?: string): void =>
       this.#report({
         code,
         stream: streamNames.audit,
@@ -47,7 +47,7 @@ export class Blames {
     if (body.type === "node-cleared") {
       this.#cleared.set(body.node, [...(this.#cleared.get(body.node) ?? []), message.seq]);
       const why = body.reason === undefined ? "" : `: ${body.reason}`;
-      tell(
+      reportFinding(
         "AUDIT_NODE_CLEARED",
         `operator ${body.operator} cleared node ${body.node} at ${body.time}${why}`,
       );
@@ -56,30 +56,30 @@ export class Blames {
     const { client, node, verdict, code, text, time } = body;
     const messages = messagesOf(body);
     this.#remember(node, messages);
-    const said = `client ${client} at ${time} (${code}: ${text})`;
+    const origin = `client ${client} at ${time} (${code}: ${text})`;
     // The withdrawn report has already been listed as a suspicion.
     if (verdict === "withdrawn") return;
     if (verdict === "suspect") {
-      tell("AUDIT_NODE_SUSPECT", `node ${node} is suspected by ${said}`, client);
+      reportFinding("AUDIT_NODE_SUSPECT", `node ${node} is suspected by ${origin}`, client);
       return;
     }
     const { guilt, text: proven, maxHostile } = weigh(this.#cluster, node, messages);
     if (guilt !== undefined) {
       this.#proven.set(node, message.seq);
       const kind = maxHostile === undefined ? "AUDIT_NODE_CULPRIT" : "AUDIT_NODE_SUSPECT";
-      tell(kind, `${proven}; the evidence was recorded by ${said}`, client);
+      reportFinding(kind, `${proven}; the evidence was recorded by ${origin}`, client);
     }
     // Evidence that is too large to attach stays in the streams, where the audit checks it anyway.
     else if (body.messages === undefined) {
-      tell(
+      reportFinding(
         "AUDIT_NODE_SUSPECT",
-        `node ${node} was reported as a culprit, without evidence, by ${said}`,
+        `node ${node} was reported as a culprit, without evidence, by ${origin}`,
         client,
       );
     } else
-      tell(
+      reportFinding(
         "AUDIT_FALSE_BLAME",
-        `node ${node} was reported as a culprit by ${said}, but ${proven}`,
+        `node ${node} was reported as a culprit by ${origin}, but ${proven}`,
         client,
       );
   }

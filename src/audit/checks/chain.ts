@@ -6,15 +6,15 @@
 import { chainStart, type StoredMessage } from "../../streams/envelope.js";
 import type { ChainLink, ChainOwner } from "./admit.js";
 import type { FindingCode, Reporter } from "./findings.js";
-import { Marks } from "./marks.js";
+import { HashTags } from "./marks.js";
 import { Runs } from "./runs.js";
 
 /** A range of consecutive chain numbers that starts at `first`. */
-class Run {
+class Segment {
   readonly first: number;
   readonly prev: string;
   readonly message: Pick<StoredMessage, "stream" | "seq">;
-  readonly #marks = new Marks();
+  readonly #marks = new HashTags();
   #last = "";
 
   constructor(first: number, prev: string, message: Pick<StoredMessage, "stream" | "seq">) {
@@ -47,7 +47,7 @@ class Run {
   }
 
   /** Appends the segment that begins where this one ends. */
-  join(after: Run): void {
+  join(after: Segment): void {
     this.#marks.appendAll(after.#marks);
     this.#last = after.#last;
   }
@@ -63,7 +63,7 @@ export class Chain {
   readonly #owner: ChainOwner;
   readonly #report: Reporter;
   /** They do not overlap. */
-  readonly #runs = new Runs<Run>();
+  readonly #runs = new Runs<Segment>();
   /** The highest chain number seen in each stream. */
   readonly #highest = new Map<string, number>();
 
@@ -80,7 +80,7 @@ export class Chain {
     const { before, after } = this.#runs.around(n);
     if (before !== undefined && n < before.end) {
       if (before.isAt(n, message.hash)) return "repeat";
-      this.#tell(
+      this.#reportFinding(
         "AUDIT_CHAIN_FORK",
         message,
         `signed two different messages with the chain number ${n}`,
@@ -88,7 +88,7 @@ export class Chain {
       return "fork";
     }
     if (n < 1) {
-      this.#tell(
+      this.#reportFinding(
         "AUDIT_CHAIN_BROKEN",
         message,
         `gave a message the chain number ${n}, but chain numbers start at 1`,
@@ -99,7 +99,7 @@ export class Chain {
     const highest = this.#highest.get(message.stream) ?? 0;
     if (n < highest) {
       const what = `has its message ${n} stored after its message ${highest}`;
-      this.#tell("AUDIT_CHAIN_ORDER", message, what);
+      this.#reportFinding("AUDIT_CHAIN_ORDER", message, what);
     } else this.#highest.set(message.stream, n);
     return "new";
   }
@@ -107,13 +107,17 @@ export class Chain {
   /** Reports what is missing. Undefined when nothing was added. */
   finish(): ChainEnd | undefined {
     let expected = 1;
-    let newest: Run | undefined;
+    let newest: Segment | undefined;
     for (const run of this.#runs) {
       if (run.first > expected) {
         const last = run.first - 1;
         const which =
           last === expected ? `message ${last} is` : `messages ${expected} to ${last} are`;
-        this.#tell("AUDIT_CHAIN_GAP", run.message, `has a gap in its hash chain: ${which} missing`);
+        this.#reportFinding(
+          "AUDIT_CHAIN_GAP",
+          run.message,
+          `has a gap in its hash chain: ${which} missing`,
+        );
       }
       expected = run.end;
       newest = run;
@@ -123,7 +127,7 @@ export class Chain {
   }
 
   #insert(
-    { before, after }: ReturnType<Runs<Run>["around"]>,
+    { before, after }: ReturnType<Runs<Segment>["around"]>,
     n: number,
     prev: string,
     message: StoredMessage,
@@ -133,7 +137,7 @@ export class Chain {
     if (run?.end === n) {
       this.#link(prev, run.last, n, message);
     } else {
-      run = new Run(n, prev, { stream: message.stream, seq: message.seq });
+      run = new Segment(n, prev, { stream: message.stream, seq: message.seq });
       this.#runs.insert(run);
     }
     run.append(message.hash);
@@ -152,14 +156,14 @@ export class Chain {
     message: Pick<StoredMessage, "stream" | "seq">,
   ): void {
     if (prev === expected) return;
-    this.#tell(
+    this.#reportFinding(
       "AUDIT_CHAIN_BROKEN",
       message,
       `broke its hash chain: message ${n} does not link to the stored message ${n - 1}`,
     );
   }
 
-  #tell(
+  #reportFinding(
     code: Extract<FindingCode, `AUDIT_CHAIN_${string}`>,
     { stream, seq }: Pick<StoredMessage, "stream" | "seq">,
     what: string,

@@ -121,7 +121,7 @@ export function isAbsence(code: FindingCode): boolean {
 }
 
 /** Codes that a rotation can explain. THSM_KEY is never purged, so codes that depend only on it are excluded. */
-const letGo: ReadonlySet<FindingCode> = new Set<FindingCode>([
+const explainedByRotation: ReadonlySet<FindingCode> = new Set<FindingCode>([
   "AUDIT_CHAIN_GAP",
   "AUDIT_SESSION_NOT_OPENED",
   "AUDIT_SESSION_GAP",
@@ -134,8 +134,8 @@ const letGo: ReadonlySet<FindingCode> = new Set<FindingCode>([
   "AUDIT_CHECKPOINT_WRONG_ROOT",
 ]);
 
-export function mayRestOnOlder(code: FindingCode): boolean {
-  return letGo.has(code);
+export function mayBeDueToRotation(code: FindingCode): boolean {
+  return explainedByRotation.has(code);
 }
 
 export function toFinding(facts: FindingFacts): Finding {

@@ -114,16 +114,16 @@ export class KeyHistory {
     const after = this.#lives.judge(body, message.hash);
     if (after === undefined) return isRepeat ? "repeat" : "new";
     const wrong = isRefusal(after) ? after.reason : this.#take(event, before, after);
-    if (before !== undefined && !isRefusal(after)) this.#tellUnusedShares(event, before, after);
+    if (before !== undefined && !isRefusal(after)) this.#reportUnusedShares(event, before, after);
     if (isRepeat) return "repeat";
     if (wrong !== undefined) {
-      this.#tell("AUDIT_KEY_EVENT_ILLEGAL", event, `but the event is invalid: ${wrong}`);
+      this.#reportFinding("AUDIT_KEY_EVENT_ILLEGAL", event, `but the event is invalid: ${wrong}`);
     } else if (body.type === "proposed" && !isKnownScheme(body)) {
       const { algorithm, scheme } = body;
       const what = `with algorithm ${algorithm} and scheme ${scheme}, which this version does not support: the key's signatures are not verified`;
-      this.#tell("AUDIT_UNKNOWN_EVENT", event, what);
+      this.#reportFinding("AUDIT_UNKNOWN_EVENT", event, what);
     } else if (before === after && mayRepeat.has(body.type)) {
-      this.#tell("AUDIT_KEY_EVENT_REPEATED", event, "which had already been recorded");
+      this.#reportFinding("AUDIT_KEY_EVENT_REPEATED", event, "which had already been recorded");
     }
     return "new";
   }
@@ -138,24 +138,27 @@ export class KeyHistory {
     this.#updateDealings(after);
     if (before === undefined) return this.#register(after);
     if (isDealing(body) && after !== before) {
-      return this.#register(dealt(after, event.message.hash)) ?? this.#inventionOf(before, body);
+      return (
+        this.#register(recordInNewDealing(after, event.message.hash)) ??
+        this.#refreshFault(before, body)
+      );
     }
     this.#remember(event);
-    return oddAnswer(before, body);
+    return dishonestEventFault(before, body);
   }
 
   /** A requester who obtains the shares and never deals may have wanted only the key. */
-  #tellUnusedShares(event: Read<KeyEvent>, before: KeyRecord, after: KeyRecord): void {
+  #reportUnusedShares(event: Read<KeyEvent>, before: KeyRecord, after: KeyRecord): void {
     if (before.redeals === after.redeals) return;
     const open = new Set(
       before.redeals.filter(({ end }) => end === undefined).map(({ hash }) => hash),
     );
-    for (const { hash, end, released, dealing, wish } of after.redeals) {
+    for (const { hash, end, released, dealing, wish: request } of after.redeals) {
       const hasEnded = end !== undefined && open.has(hash);
       if (!hasEnded || dealing === after.dealing.hash) continue;
-      if (released.size < baseOf(after, wish).threshold) continue;
-      const what = `which ended a redeal after ${[...released].join(", ")} had released their shares to client ${wish.client}`;
-      this.#tell("AUDIT_SHARES_RELEASED_UNUSED", event, what);
+      if (released.size < baseOf(after, request).threshold) continue;
+      const what = `which ended a redeal after ${[...released].join(", ")} had released their shares to client ${request.client}`;
+      this.#reportFinding("AUDIT_SHARES_RELEASED_UNUSED", event, what);
     }
   }
 
@@ -193,7 +196,7 @@ export class KeyHistory {
   }
 
   /** Recomputes the public record of a refresh from the commitments, and reports a mismatch. */
-  #inventionOf(before: KeyRecord, body: Dealing): string | undefined {
+  #refreshFault(before: KeyRecord, body: Dealing): string | undefined {
     const refresh = before.refreshes.find(
       ({ hash }) => body.type === "refreshed" && hash === body.refresh,
     );
@@ -221,7 +224,7 @@ export class KeyHistory {
     }
   }
 
-  #tell(code: FindingCode, { message, body }: Read<KeyEvent>, what: string): void {
+  #reportFinding(code: FindingCode, { message, body }: Read<KeyEvent>, what: string): void {
     const [role, name] = "node" in body ? ["node", body.node] : ["client", body.client];
     this.#report({
       code,
@@ -237,11 +240,11 @@ export class KeyHistory {
 /** The map that stores the chain numbers of this kind of event. */
 function numbersOf(
   { acceptedAt, erasedAt, zoneKnownAt }: AuditedKey,
-  word: Word,
+  eventType: Word,
 ): Map<number, number> | undefined {
-  if (word === "accepted") return acceptedAt;
-  if (word === "erased") return erasedAt;
-  return word === "zone-known" ? zoneKnownAt : undefined;
+  if (eventType === "accepted") return acceptedAt;
+  if (eventType === "erased") return erasedAt;
+  return eventType === "zone-known" ? zoneKnownAt : undefined;
 }
 
 /** Decisions and receipts that two members may publish concurrently, or one may repeat. */
@@ -264,26 +267,26 @@ function bytesOf(commitments: readonly string[] = []): Uint8Array[] {
 }
 
 /** The key as seen by the parties of the dealing with this proposal hash. */
-function dealt(record: KeyRecord, hash: string): KeyRecord {
+function recordInNewDealing(record: KeyRecord, hash: string): KeyRecord {
   const dealing = record.others.find((one) => one.hash === hash);
   return dealing === undefined ? record : recordIn(record, dealing);
 }
 
 /** Detects events that have no effect, but that no honest node publishes. */
-function oddAnswer(before: KeyRecord, body: KeyEvent): string | undefined {
+function dishonestEventFault(before: KeyRecord, body: KeyEvent): string | undefined {
   if (!("party" in body)) return undefined;
   const dealing: DealingRecord | undefined = dealingsOf(before).find(
     ({ hash }) => hash === body.proposal,
   );
   if (dealing === undefined) return undefined;
-  const word = wordOf(body);
-  if (word === "accepted") {
+  const eventType = wordOf(body);
+  if (eventType === "accepted") {
     if (dealing.accepted.has(body.party)) return "the node had already answered this dealing";
     const wasReady =
       dealing.kind === "refreshed" || dealing.ready.has(body.party) || dealing.state !== "proposed";
     return wasReady ? undefined : "the node had not announced that it was ready for a share";
   }
-  if (word === "rejected" && dealing.rejected.has(body.party)) {
+  if (eventType === "rejected" && dealing.rejected.has(body.party)) {
     return "the node had already answered this dealing";
   }
   return undefined;

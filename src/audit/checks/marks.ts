@@ -13,7 +13,7 @@ const hashWords = new Uint32Array(8);
 const hashBytes = Buffer.from(hashWords.buffer);
 const secretFactors = getRandomValues(new Uint32Array(hashWords.length));
 
-export class Marks {
+export class HashTags {
   // Chunks avoid the copying and the unused space of one growing array.
   readonly #chunks: Uint32Array[] = [];
   #count = 0;
@@ -30,7 +30,7 @@ export class Marks {
     this.#add(markOf(hash));
   }
 
-  appendAll(other: Marks): void {
+  appendAll(other: HashTags): void {
     for (let index = 0; index < other.#count; index++) this.#add(other.#at(index));
   }
 

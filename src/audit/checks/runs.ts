@@ -3,7 +3,7 @@
  * stream arbitrarily, and that must not make an audit take days.
  */
 
-const mostInBlock = 512;
+const maxInBlock = 512;
 
 export class Runs<R extends { readonly first: number }> {
   /** Only the first block can be empty. */
@@ -20,7 +20,7 @@ export class Runs<R extends { readonly first: number }> {
     const [at, place] = this.#find(run.first);
     const block = this.#blocks[at] ?? [];
     block.splice(place + 1, 0, run);
-    if (block.length > mostInBlock) this.#blocks.splice(at + 1, 0, block.splice(mostInBlock / 2));
+    if (block.length > maxInBlock) this.#blocks.splice(at + 1, 0, block.splice(maxInBlock / 2));
   }
 
   remove(run: R): void {

@@ -37,10 +37,10 @@ const longestRequestMs = 600_000;
  */
 export function timeNear(
   { expires }: { readonly expires: string },
-  said: string | undefined = expires,
+  claimed: string | undefined = expires,
 ): string {
-  const isNear = Math.abs(Date.parse(said) - Date.parse(expires)) <= longestRequestMs;
-  return isNear ? said : expires;
+  const isNear = Math.abs(Date.parse(claimed) - Date.parse(expires)) <= longestRequestMs;
+  return isNear ? claimed : expires;
 }
 
 /** Whether a signing's signatures are to be verified. Its time is when it was closed, or expired. */

@@ -8,7 +8,7 @@ import type { StreamBounds } from "../history/sources.js";
 import type { KeptStream } from "../../streams/subjects.js";
 
 /** Omitted exports cause a few gaps, but a NATS administrator could cause millions. */
-const mostGaps = 1000;
+const maxGaps = 1000;
 
 export class SequenceCheck {
   readonly #stream: KeptStream;
@@ -27,7 +27,7 @@ export class SequenceCheck {
 
   see(seq: number): void {
     if (seq > this.#next) {
-      if (this.#gaps.length < mostGaps) this.#gaps.push([this.#next, seq - 1]);
+      if (this.#gaps.length < maxGaps) this.#gaps.push([this.#next, seq - 1]);
       else this.#missing(this.#next, seq - 1);
     }
     if (seq < this.#next) {
@@ -59,11 +59,11 @@ export class SequenceCheck {
   }
 
   finish(): void {
-    for (const [from, to] of this.#gaps) this.#missing(from, to, this.#whoExported(from, to));
+    for (const [from, to] of this.#gaps) this.#missing(from, to, this.#describeExport(from, to));
     if (this.#next <= this.#last) this.#missing(this.#next, this.#last);
   }
 
-  #whoExported(from: number, to: number): string | undefined {
+  #describeExport(from: number, to: number): string | undefined {
     if (this.#rotated === undefined) return undefined;
     const { exported, event } = this.#rotated;
     const { operator, time, manifest } = event;

@@ -93,7 +93,7 @@ export class Sessions {
     const known = body.type === "session-opened" ? session.opened : session.closed;
     if (known !== undefined) {
       const what = `has a second ${body.type} event, dated ${body.time}`;
-      this.#tell("AUDIT_SESSION_DUPLICATE", "THSM_AUDIT", seq, session, what);
+      this.#reportFinding("AUDIT_SESSION_DUPLICATE", "THSM_AUDIT", seq, session, what);
     } else if (body.type === "session-opened") {
       const { token, application, time } = body;
       session.opened = { seq, token, application, time };
@@ -114,51 +114,56 @@ export class Sessions {
   }
 
   /** `attestedMs` gives the time up to which that many nodes attest that THSM_REQ has lost nothing. */
-  finish(vouchedMs: (nodes: number) => number): void {
+  finish(attestedMs: (nodes: number) => number): void {
     for (const session of this.#sessions.values()) {
       const { opened, closed } = session;
-      const tell = (code: FindingCode, stream: StreamName, seq: number, what: string): void =>
-        this.#tell(code, stream, seq, session, what);
+      const reportFinding = (
+        code: FindingCode,
+        stream: StreamName,
+        seq: number,
+        what: string,
+      ): void => this.#reportFinding(code, stream, seq, session, what);
 
       if (opened === undefined) {
         const what = "has no session-opened event";
-        if (closed !== undefined) tell("AUDIT_SESSION_NOT_OPENED", "THSM_AUDIT", closed.seq, what);
-        else tell("AUDIT_SESSION_NOT_OPENED", "THSM_REQ", session.firstAt, what);
+        if (closed !== undefined)
+          reportFinding("AUDIT_SESSION_NOT_OPENED", "THSM_AUDIT", closed.seq, what);
+        else reportFinding("AUDIT_SESSION_NOT_OPENED", "THSM_REQ", session.firstAt, what);
       } else {
         for (const [token, seq] of session.tokens) {
           if (token === opened.token) continue;
           const what = `was opened for token ${opened.token} but used a key of token ${token}`;
-          tell("AUDIT_SESSION_WRONG_TOKEN", "THSM_REQ", seq, what);
+          reportFinding("AUDIT_SESSION_WRONG_TOKEN", "THSM_REQ", seq, what);
         }
       }
       this.#finishNumbers(session);
-      const isVouched =
-        session.threshold > 0 && vouchedMs(session.threshold) > session.lastMs + recordMs;
+      const isAttested =
+        session.threshold > 0 && attestedMs(session.threshold) > session.lastMs + recordMs;
       for (const facts of session.doubtful) {
-        this.#report(isVouched ? { ...facts, code: "AUDIT_SESSION_OUTAGE" } : facts);
+        this.#report(isAttested ? { ...facts, code: "AUDIT_SESSION_OUTAGE" } : facts);
       }
       if (opened !== undefined && closed === undefined) {
         const what = `is still open; ${opened.application} opened it at ${opened.time}`;
-        tell("AUDIT_SESSION_OPEN", "THSM_AUDIT", opened.seq, what);
+        reportFinding("AUDIT_SESSION_OPEN", "THSM_AUDIT", opened.seq, what);
       }
     }
   }
 
   #finishNumbers(session: Session): void {
     const { closed, upTo, ahead, doubtful } = session;
-    const tell = (...[stream, seq, what]: [StreamName, number, string]): void =>
+    const reportFinding = (...[stream, seq, what]: [StreamName, number, string]): void =>
       void doubtful.push(factsOf("AUDIT_SESSION_GAP", stream, seq, session, what));
     let expected = upTo + 1;
     for (const [seq, at] of [...ahead].toSorted(([one], [other]) => one - other)) {
       const last = seq - 1;
       const which = last === expected ? `request ${last}` : `requests ${expected} to ${last}`;
-      if (last >= expected) tell("THSM_REQ", at, `is missing ${which}`);
+      if (last >= expected) reportFinding("THSM_REQ", at, `is missing ${which}`);
       expected = seq + 1;
     }
     const found = expected - 1;
     if (closed !== undefined && closed.requests !== found) {
       const what = `was closed after ${closed.requests} requests, but the last stored request is number ${found}`;
-      tell("THSM_AUDIT", closed.seq, what);
+      reportFinding("THSM_AUDIT", closed.seq, what);
     }
   }
 
@@ -174,7 +179,7 @@ export class Sessions {
     return session;
   }
 
-  #tell(...facts: Parameters<typeof factsOf>): void {
+  #reportFinding(...facts: Parameters<typeof factsOf>): void {
     this.#report(factsOf(...facts));
   }
 }

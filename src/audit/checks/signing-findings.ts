@@ -7,7 +7,7 @@ import type { AuditedKey } from "./key-history.js";
 import { limitOfProof } from "../../evidence/evidence.js";
 import type { Verdict } from "../../evidence/recombine.js";
 import { timeNear } from "./scope.js";
-import { judgeWords, type WordsVerdict } from "../../evidence/round-messages.js";
+import { judgeWords, type RoundVerdict } from "../../evidence/round-messages.js";
 import type { SigningJob } from "../../evidence/signing-job.js";
 import type { Signing } from "./signing.js";
 
@@ -38,18 +38,18 @@ export function isSigned(signing: Signing, verdict: Verdict): boolean {
   return verdict.valid === signing.attempts[0]?.body.inputs.length;
 }
 
-export interface TellingContext {
+export interface ReportContext {
   readonly cluster: Cluster;
   readonly blames: Blames;
   readonly report: Reporter;
 }
 
 /** Reports what is wrong with a settled signing. */
-export function tellSigning(
+export function reportSigning(
   signing: Signing,
   key: AuditedKey | undefined,
   verdict: Verdict | undefined,
-  { cluster, blames, report }: TellingContext,
+  { cluster, blames, report }: ReportContext,
 ): void {
   const request = signing.attempts[0];
   if (request === undefined) return;
@@ -80,7 +80,7 @@ export function tellSigning(
   const result = resultOf(signing);
   const isOfLaterScheme = key !== undefined && key.key === undefined;
   if (result !== undefined && !isOfLaterScheme) {
-    tellResult({ signing, key, result, verdict, blames, about, report });
+    reportResult({ signing, key, result, verdict, blames, about, report });
   }
   if (verdict === undefined) return;
   if (verdict.unencodable !== undefined && signing.answers.length > 0) {
@@ -101,10 +101,10 @@ export function tellSigning(
     const text = `${subject} has shares from ${nodes}, but no quorum of them combines to a signature of input ${verdict.inconsistent.join(", ")}`;
     report({ ...atRequest, code: "AUDIT_SUSPECT_SHARE", text });
   }
-  const words = wordsOf(signing, key, verdict, cluster);
+  const roundVerdicts = roundVerdictsOf(signing, key, verdict, cluster);
   const { unless = "" } = (key?.key && limitOfProof(key.key)) ?? {};
-  tellShares(signing, verdict, { words, unless }, about, report);
-  if (result !== undefined) tellFalseBlame(signing, verdict, result, { blames, about, report });
+  reportShares(signing, verdict, { roundVerdicts, unless }, about, report);
+  if (result !== undefined) reportFalseBlame(signing, verdict, result, { blames, about, report });
 }
 
 interface ResultFacts {
@@ -117,10 +117,10 @@ interface ResultFacts {
   readonly report: Reporter;
 }
 
-function tellResult(facts: ResultFacts): void {
+function reportResult(facts: ResultFacts): void {
   const { signing, key, result, verdict, blames, about, report } = facts;
   const seq = signing.closing?.seq ?? 0;
-  const tell = (code: FindingCode, what: string, node?: string): void =>
+  const reportFinding = (code: FindingCode, what: string, node?: string): void =>
     report({
       ...about,
       ...(node === undefined ? {} : { node }),
@@ -130,7 +130,7 @@ function tellResult(facts: ResultFacts): void {
       text: `the result of request ${result.rid} that client ${result.client} recorded at ${result.time} ${what}`,
     });
   if (key === undefined || verdict?.unencodable !== undefined) {
-    tell(
+    reportFinding(
       "AUDIT_RESULT_WITHOUT_QUORUM",
       "is invalid: the key does not exist, or the input cannot be signed",
     );
@@ -140,7 +140,7 @@ function tellResult(facts: ResultFacts): void {
   const { threshold, parties } = key.record.dealing;
   const missing = quorum.filter((party) => signing.answers.every((one) => one.party !== party));
   if (quorum.length !== threshold) {
-    tell(
+    reportFinding(
       "AUDIT_RESULT_WITHOUT_QUORUM",
       `names ${quorum.length} parties, but the threshold is ${threshold}`,
     );
@@ -150,31 +150,34 @@ function tellResult(facts: ResultFacts): void {
       // Blame the node rather than the client only if the evidence has the node's signed share.
       const isShown = signing.attempts.some(({ hash }) => blames.answered(node, hash));
       const why = isShown ? "; the client has the share, signed by the node" : "";
-      tell(
+      reportFinding(
         "AUDIT_RESULT_WITHOUT_QUORUM",
         `names node ${node}, whose shares are not stored${why}`,
         isShown ? node : undefined,
       );
     }
   } else if (verdict !== undefined && verdict.otherQuorum.length > 0) {
-    tell(
+    reportFinding(
       "AUDIT_RESULT_WITHOUT_QUORUM",
       "names nodes whose stored shares do not combine to its signatures",
     );
   }
   const wrong = verdict?.wrongSignatures ?? [];
   if (wrong.length > 0) {
-    tell("AUDIT_RESULT_WRONG_SIGNATURE", `has an invalid signature for input ${wrong.join(", ")}`);
+    reportFinding(
+      "AUDIT_RESULT_WRONG_SIGNATURE",
+      `has an invalid signature for input ${wrong.join(", ")}`,
+    );
   }
 }
 
 /** If shares are inconsistent because of conflicting round messages, identifies the sender. */
-function wordsOf(
+function roundVerdictsOf(
   { attempts, answers }: Signing,
   key: AuditedKey | undefined,
   { suspects }: Verdict,
   cluster: Cluster,
-): readonly WordsVerdict[] | undefined {
+): readonly RoundVerdict[] | undefined {
   const scheme = key?.key;
   if (suspects.length === 0 || scheme?.wordsOf === undefined) return undefined;
   const nodes = key?.record.dealing.parties ?? [];
@@ -188,14 +191,14 @@ function wordsOf(
   );
 }
 
-function tellShares(
+function reportShares(
   { answers }: Signing,
   { culprits, suspects, wrongProofs }: Verdict,
-  { words, unless }: { words: readonly WordsVerdict[] | undefined; unless: string },
+  { roundVerdicts, unless }: { roundVerdicts: readonly RoundVerdict[] | undefined; unless: string },
   about: About,
   report: Reporter,
 ): void {
-  const tell = (party: number, code: FindingCode, what: string): void => {
+  const reportFinding = (party: number, code: FindingCode, what: string): void => {
     const answer = answers.find((one) => one.party === party);
     if (answer === undefined) return;
     const { node, seq } = answer;
@@ -207,29 +210,34 @@ function tellShares(
   );
   const nodes = [...new Set(right.map(({ node }) => node))].join(", ");
   for (const party of culprits) {
-    tell(party, "AUDIT_WRONG_SHARE", `an invalid share, as the shares of ${nodes} prove${unless}`);
+    reportFinding(
+      party,
+      "AUDIT_WRONG_SHARE",
+      `an invalid share, as the shares of ${nodes} prove${unless}`,
+    );
   }
-  for (const { node, text, shown, isProven } of words ?? []) {
+  for (const { node, text, shown, isProven } of roundVerdicts ?? []) {
     const seq = answers.flatMap((one) => (shown.includes(one.hash) ? [one.seq] : []));
     const what = `node ${node} ${text}: request ${about.rid} of client ${about.client}`;
     const code = isProven ? "AUDIT_FALSE_WORDS" : "AUDIT_SUSPECT_SHARE";
     report({ ...about, code, stream: "THSM_SHARE", seq, node, text: what });
   }
-  for (const party of words === undefined ? suspects : []) {
-    tell(
+  for (const party of roundVerdicts === undefined ? suspects : []) {
+    reportFinding(
       party,
       "AUDIT_SUSPECT_SHARE",
       `a share that is inconsistent with those of ${nodes}; a share proof or more shares are needed to identify the invalid one`,
     );
   }
-  for (const party of wrongProofs) tell(party, "AUDIT_WRONG_PROOF", "an invalid share proof");
+  for (const party of wrongProofs)
+    reportFinding(party, "AUDIT_WRONG_PROOF", "an invalid share proof");
 }
 
 /**
  * Reports a result that names a culprit without proof from the shares or from clients' evidence. An answer
  * that cannot be verified is skipped, because it has its own finding.
  */
-function tellFalseBlame(
+function reportFalseBlame(
   { answers, attempts, closing }: Signing,
   { culprits, suspects, wrongProofs, recombined }: Verdict,
   { culprits: blamed = [], client, rid, time }: SigningResult,

@@ -66,31 +66,41 @@ export function checkAnswer(
 ): boolean {
   const request = attempt.body;
   const key = keys.get(request.key, request.epoch, request.dealing);
-  const tell = (code: FindingCode, what: string): void =>
+  const reportFinding = (code: FindingCode, what: string): void =>
     report(answerFacts(code, attempt, { message, body }, what));
 
   if (body.request !== attempt.hash) {
-    tell(
+    reportFinding(
       "AUDIT_SHARE_WRONG_REQUEST_HASH",
       "with a request hash that does not match the stored request",
     );
     return false;
   }
   if (seatOf(message) !== attempt.seat) {
-    tell("AUDIT_SHARE_WRONG_TERMS", "on a subject that the client does not read answers from");
+    reportFinding(
+      "AUDIT_SHARE_WRONG_TERMS",
+      "on a subject that the client does not read answers from",
+    );
   }
   if (key !== undefined && key.record.dealing.parties[body.party - 1] !== body.node) {
-    tell("AUDIT_SHARE_WRONG_PARTY", `as party ${body.party}, which is not its party index`);
+    reportFinding(
+      "AUDIT_SHARE_WRONG_PARTY",
+      `as party ${body.party}, which is not its party index`,
+    );
     return false;
   }
-  if (!request.parties.includes(body.party)) tell("AUDIT_SHARE_NOT_ASKED", "without being asked");
+  if (!request.parties.includes(body.party))
+    reportFinding("AUDIT_SHARE_NOT_ASKED", "without being asked");
   if (
     body.key !== request.key ||
     body.epoch !== request.epoch ||
     body.client !== request.client ||
     body.session !== request.session
   ) {
-    tell("AUDIT_SHARE_WRONG_TERMS", "with a different key, epoch or session than the request");
+    reportFinding(
+      "AUDIT_SHARE_WRONG_TERMS",
+      "with a different key, epoch or session than the request",
+    );
     return false;
   }
   if (body.shares === undefined) return false;
@@ -98,33 +108,36 @@ export function checkAnswer(
   if (key !== undefined && key.key === undefined) return false;
   const kind = request.kind === "explain" ? "explanation" : "shares";
   if (body.kind !== kind || body.shares.length !== request.inputs.length) {
-    tell(
+    reportFinding(
       "AUDIT_SHARE_WRONG_TERMS",
       `with the wrong kind or number of shares (${body.shares.length}, of kind ${body.kind})`,
     );
     return false;
   }
   if (body.proofs === undefined && needsProofs(request, key)) {
-    tell("AUDIT_WRONG_PROOF", "without the required share proofs");
+    reportFinding("AUDIT_WRONG_PROOF", "without the required share proofs");
   }
   if (Date.parse(body.time) > Date.parse(request.expires)) {
-    tell("AUDIT_SHARE_AFTER_EXPIRY", `after the request had expired at ${request.expires}`);
+    reportFinding(
+      "AUDIT_SHARE_AFTER_EXPIRY",
+      `after the request had expired at ${request.expires}`,
+    );
   }
   if (key === undefined) {
     const what =
       request.dealing === undefined
         ? "a key that was never proposed"
         : "shares of a dealing that is not recorded";
-    tell("AUDIT_SIGNED_WITH_INACTIVE_KEY", `with ${what}`);
+    reportFinding("AUDIT_SIGNED_WITH_INACTIVE_KEY", `with ${what}`);
     return false;
   }
   if (!keys.mayServe(request.client, key.record, body)) {
-    tell(
+    reportFinding(
       "AUDIT_SHARE_AGAINST_POLICY",
       `although the client may not use token ${key.record.proposal.token}`,
     );
   }
-  checkKeyUse(request, key, body, tell);
+  checkKeyUse(request, key, body, reportFinding);
   return true;
 }
 
@@ -162,16 +175,19 @@ function checkKeyUse(
   request: SignRequest,
   key: AuditedKey,
   { party, n }: ShareMessage,
-  tell: (code: FindingCode, what: string) => void,
+  reportFinding: (code: FindingCode, what: string) => void,
 ): void {
   const { record, acceptedAt, erasedAt, zoneKnownAt } = key;
   const { kind } = request;
-  const keepsToZone = n > (zoneKnownAt.get(party) ?? Infinity);
-  const obstacle =
+  const enforcesZone = n > (zoneKnownAt.get(party) ?? Infinity);
+  const violation =
     policyObstacle(request, record) ??
-    (keepsToZone ? zoneObstacle(request, record.proposal, "0.2.0") : undefined);
-  if (obstacle !== undefined) {
-    tell("AUDIT_SHARE_AGAINST_POLICY", `although the key's policy does not allow it: ${obstacle}`);
+    (enforcesZone ? zoneObstacle(request, record.proposal, "0.2.0") : undefined);
+  if (violation !== undefined) {
+    reportFinding(
+      "AUDIT_SHARE_AGAINST_POLICY",
+      `although the key's policy does not allow it: ${violation}`,
+    );
   }
   // A test comes before activation, and the key may be abandoned after it.
   const isOfKey = request.epoch === record.dealing.epoch;
@@ -180,9 +196,9 @@ function checkKeyUse(
     const why = wasActive
       ? "before it had accepted its share"
       : `although epoch ${request.epoch} of the key was never active`;
-    tell("AUDIT_SIGNED_WITH_INACTIVE_KEY", why);
+    reportFinding("AUDIT_SIGNED_WITH_INACTIVE_KEY", why);
   }
   if (n > (erasedAt.get(party) ?? Infinity)) {
-    tell("AUDIT_SHARE_AFTER_ERASED", "after it had confirmed that its share was erased");
+    reportFinding("AUDIT_SHARE_AFTER_ERASED", "after it had confirmed that its share was erased");
   }
 }

@@ -28,7 +28,7 @@ import {
 } from "./signing.js";
 import { WaitingRoom, type Waiting } from "./waiting.js";
 
-type Named = Pick<SignRequest, "client" | "rid">;
+type RequestName = Pick<SignRequest, "client" | "rid">;
 
 export interface SigningsOptions {
   readonly keys: KeyHistory;
@@ -55,11 +55,11 @@ export class Signings {
   /** The last request that was read. */
   #readTo = 0;
   /** Answers that refer to entries which have not been read yet. */
-  readonly #unplaced: { readonly body: ShareMessage; readonly tell: () => void }[] = [];
+  readonly #unplaced: { readonly body: ShareMessage; readonly reportMismatch: () => void }[] = [];
   readonly #waiting: WaitingRoom;
   /** Complete signings, oldest first. */
-  readonly #line: Signing[] = [];
-  #inLine = 0;
+  readonly #completeQueue: Signing[] = [];
+  #queuedInputs = 0;
   /** Inputs of all signings that are held. */
   #heldInputs = 0;
 
@@ -94,7 +94,7 @@ export class Signings {
         requestFacts("AUDIT_REQUEST_DUPLICATE", read, "has the same id as an earlier request"),
       );
       // A node that answers it is not at fault.
-      this.#begin(read, doubleOf(read.body, read.message.hash));
+      this.#begin(read, duplicateNameOf(read.body, read.message.hash));
       return;
     }
     if (kind !== "explain" && (attempt === 1) !== (of === undefined)) {
@@ -117,14 +117,14 @@ export class Signings {
     const { message, body } = read;
     const name = nameOf(body);
     const attempt = this.#attemptOf(body, body.request);
-    const isOver = body.kind === "refusal" && body.code === "ERR_EXPIRED";
+    const isExpired = body.kind === "refusal" && body.code === "ERR_EXPIRED";
     const isKnown = attempt !== undefined || this.#settled.has(body);
     const isOther = attempt !== undefined && attempt.hash !== body.request;
     if (isOther && body.reqSeq > this.#readTo) {
       this.#wait(placeName(body.reqSeq), { kind: "share", ...read });
       return;
     }
-    if (isOver && isKnown && attempt?.seq !== body.reqSeq) {
+    if (isExpired && isKnown && attempt?.seq !== body.reqSeq) {
       // A node that has forgotten its answer to the first copy refuses a later copy as expired.
       if (this.#isCopy(body)) return;
       if (body.reqSeq > this.#readTo) {
@@ -148,15 +148,15 @@ export class Signings {
       return;
     }
     const { signing, answered } = attempt;
-    const copyThatIsOver = answered.get(body.node);
-    if (copyThatIsOver === 0 || copyThatIsOver === body.reqSeq) {
+    const expiredCopy = answered.get(body.node);
+    if (expiredCopy === 0 || expiredCopy === body.reqSeq) {
       report(
         shareFacts("AUDIT_SHARE_DUPLICATE", read, "a second time and with a different answer"),
       );
     }
     const isUsable = checkAnswer(attempt, keys, read, report);
     if (body.request === attempt.hash) this.#checkPlace(attempt, read);
-    answered.set(body.node, isOver ? body.reqSeq : 0);
+    answered.set(body.node, isExpired ? body.reqSeq : 0);
     if (isUsable && body.shares !== undefined) {
       const { party, node, shares, heard, proofs } = body;
       const mixesAttempts = keys.get(body.key, body.epoch, attempt.body.dealing)?.key
@@ -191,13 +191,13 @@ export class Signings {
     const { reqSeq } = body;
     if (reqSeq === attempt.seq || this.#isCopy(body)) return;
     const { report, openInputs } = this.#options;
-    const tell = (): void => {
+    const reportMismatch = (): void => {
       const there = reqSeq <= this.#readTo ? "a different request" : "not stored";
       const what = `and referred to entry ${reqSeq} of THSM_REQ, which is ${there}`;
       report(answerFacts("AUDIT_SHARE_WRONG_REQUEST_HASH", attempt, read, what));
     };
-    if (reqSeq <= this.#readTo || this.#unplaced.length >= openInputs) tell();
-    else this.#unplaced.push({ body, tell });
+    if (reqSeq <= this.#readTo || this.#unplaced.length >= openInputs) reportMismatch();
+    else this.#unplaced.push({ body, reportMismatch });
   }
 
   /** A result, or the failure of a request. */
@@ -233,7 +233,8 @@ export class Signings {
 
   /** Finalises all remaining signings, and reports messages whose requests never appeared. */
   finish(): void {
-    for (const { body, tell } of this.#unplaced) if (!this.#isCopy(body)) tell();
+    for (const { body, reportMismatch } of this.#unplaced)
+      if (!this.#isCopy(body)) reportMismatch();
     const what = "but that request is not stored";
     this.#giveUp(
       this.#waiting.all().filter(({ kind }) => kind === "request"),
@@ -244,9 +245,11 @@ export class Signings {
   }
 
   /** The attempt with this hash, or else the first with its id. */
-  #attemptOf(named: Named, hash: string): AuditedAttempt | undefined {
+  #attemptOf(named: RequestName, hash: string): AuditedAttempt | undefined {
     const first = this.#attempts.get(nameOf(named));
-    return first?.hash === hash ? first : (this.#attempts.get(doubleOf(named, hash)) ?? first);
+    return first?.hash === hash
+      ? first
+      : (this.#attempts.get(duplicateNameOf(named, hash)) ?? first);
   }
 
   #begin(read: Read<SignRequest>, name?: string): void {
@@ -254,11 +257,11 @@ export class Signings {
     this.#join(read, signing, name);
     if (this.#isKept(signing)) return;
     this.#heldInputs += inputsOf(signing);
-    this.#letGo();
+    this.#evict();
   }
 
   /** Evicts the oldest signings, so that incomplete ones (a silent node, a crashed client) cannot fill memory. */
-  #letGo(): void {
+  #evict(): void {
     for (const { signing } of this.#attempts.values()) {
       if (this.#heldInputs <= this.#options.openInputs) return;
       if (!this.#isKept(signing)) this.#settle(signing);
@@ -349,12 +352,12 @@ export class Signings {
   #queue(signing: Signing): void {
     if (signing.queued || this.#isKept(signing) || !this.#isComplete(signing)) return;
     signing.queued = true;
-    this.#line.push(signing);
-    this.#inLine += inputsOf(signing);
-    while (this.#inLine > this.#options.heldInputs) {
-      const oldest = this.#line.shift();
+    this.#completeQueue.push(signing);
+    this.#queuedInputs += inputsOf(signing);
+    while (this.#queuedInputs > this.#options.heldInputs) {
+      const oldest = this.#completeQueue.shift();
       if (oldest === undefined) return;
-      this.#inLine -= inputsOf(oldest);
+      this.#queuedInputs -= inputsOf(oldest);
       oldest.queued = false;
       // A further attempt may have made it incomplete again.
       if (!oldest.settled && this.#isComplete(oldest)) this.#settle(oldest);
@@ -392,11 +395,11 @@ function placeName(seq: number): string {
 }
 
 /** Includes the client, because request ids are public and another client can reuse one. */
-function nameOf({ client, rid }: Named): string {
+function nameOf({ client, rid }: RequestName): string {
   return `${client}.${rid}`;
 }
 
-function doubleOf(named: Named, hash: string): string {
+function duplicateNameOf(named: RequestName, hash: string): string {
   return `${nameOf(named)} ${hash}`;
 }
 

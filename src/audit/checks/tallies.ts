@@ -46,7 +46,7 @@ export class Tally<T> {
 
 /** Each bucket is 2 % wider than the previous one, which sets the precision of percentiles. */
 const growth = Math.log(1.02);
-const mostBuckets = 2000;
+const maxBuckets = 2000;
 
 /** A histogram of durations. */
 export class Durations {
@@ -55,7 +55,7 @@ export class Durations {
   #longest = 0;
 
   add(ms: number): void {
-    const bucket = Math.min(mostBuckets, Math.ceil(Math.log(Math.max(1, ms)) / growth));
+    const bucket = Math.min(maxBuckets, Math.ceil(Math.log(Math.max(1, ms)) / growth));
     this.#counts.set(bucket, (this.#counts.get(bucket) ?? 0) + 1);
     this.#total++;
     this.#longest = Math.max(this.#longest, ms);

@@ -61,21 +61,21 @@ export async function* replayHistory(
   try {
     const nowMs = source.isLive === true ? Date.now() : undefined;
     const audit = new Audit(cluster, await source.bounds(), options, nowMs);
-    const run = new Run(audit, arithmetic);
+    const pipeline = new Pipeline(audit, arithmetic);
     for (const streams of [["THSM_KEY"], ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"]] as const) {
       for await (const batch of inBatches(merge(source, streams))) {
         if (options.signal?.aborted === true) {
           throw new HsmError("ERR_ABORTED", "the audit was stopped");
         }
-        await run.take(batch.map(({ stream, entry }) => open(cluster, stream, entry)));
+        await pipeline.take(batch.map(({ stream, entry }) => open(cluster, stream, entry)));
         options.onProgress?.(audit.progress);
         yield* audit.takeItems();
       }
     }
     // Batches keep their order, so key events are applied before the signings that use the keys.
-    await run.drain();
+    await pipeline.drain();
     audit.finish();
-    await run.drain();
+    await pipeline.drain();
     audit.close((await source.damage?.()) ?? []);
     yield* audit.takeItems();
     options.onProgress?.(audit.progress);
@@ -88,7 +88,7 @@ export async function* replayHistory(
 }
 
 /** Passes batches through the cryptographic checks, first in, first out. */
-class Run {
+class Pipeline {
   readonly #audit: Audit;
   readonly #arithmetic: Arithmetic;
   readonly #opened: {

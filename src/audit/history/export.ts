@@ -66,7 +66,7 @@ export async function writeHistory(
   const boundsFile = join(directory, "bounds.json");
   if (!(await exists(boundsFile))) {
     const found = await source.bounds();
-    await writeWhole(boundsFile, `${JSON.stringify(found, undefined, 2)}\n`);
+    await writeAtomically(boundsFile, `${JSON.stringify(found, undefined, 2)}\n`);
   }
   const bounds = await readBounds(boundsFile);
   const total = keptStreams.reduce((sum, stream) => sum + bounds[stream].last, 0);
@@ -97,7 +97,7 @@ export async function importHistory(directory: string, target: string): Promise<
   for (const stream of keptStreams) {
     const part = partOf(target, stream);
     try {
-      const lines = promisedLines(directory, stream, manifest[stream]);
+      const lines = verifiedLines(directory, stream, manifest[stream]);
       await pipeline(lines, createWriteStream(part, { flush: true }));
     } catch (error) {
       await rm(part, { force: true });
@@ -105,8 +105,11 @@ export async function importHistory(directory: string, target: string): Promise<
     }
     await rename(part, fileOf(target, stream));
   }
-  await writeWhole(join(target, "bounds.json"), await readExported(join(directory, "bounds.json")));
-  await writeWhole(manifestOf(target), await readExported(manifestOf(directory)));
+  await writeAtomically(
+    join(target, "bounds.json"),
+    await readExported(join(directory, "bounds.json")),
+  );
+  await writeAtomically(manifestOf(target), await readExported(manifestOf(directory)));
   return manifest;
 }
 
@@ -125,7 +128,7 @@ async function damageOf(directory: string): Promise<Damage[]> {
   const found: Damage[] = [];
   for (const stream of keptStreams) {
     try {
-      for await (const _ of promisedLines(directory, stream, manifest[stream]));
+      for await (const _ of verifiedLines(directory, stream, manifest[stream]));
     } catch (error) {
       if (!(error instanceof HsmError && error.code === "ERR_AUDIT_MISMATCH")) throw error;
       found.push({ stream, text: error.message });
@@ -158,7 +161,7 @@ export async function readManifest(directory: string): Promise<Manifest> {
 export async function manifestDigest(directory: string): Promise<string> {
   const manifest = await readManifest(directory);
   for (const stream of keptStreams) {
-    for await (const _ of promisedLines(directory, stream, manifest[stream]));
+    for await (const _ of verifiedLines(directory, stream, manifest[stream]));
   }
   return hash("sha256", await readExported(manifestOf(directory)), "hex");
 }
@@ -176,7 +179,7 @@ async function writeStream(job: StreamJob, onSeq: (seq: number) => void): Promis
   const plain = fileOf(directory, stream);
   if ((await exists(plain)) || (await exists(`${plain}.gz`))) return;
   const part = partOf(directory, stream);
-  const from = await keptUntil(part, job);
+  const from = await resumePoint(part, job);
   const lines = Readable.from(linesFrom(job, from, onSeq));
   await pipeline(lines, createWriteStream(part, { flags: "a", flush: true }));
   if (!compress) {
@@ -203,7 +206,7 @@ async function* linesFrom(
 }
 
 /** Truncates a partial last line, and returns the sequence number to resume from. */
-async function keptUntil(part: string, { source, stream }: StreamJob): Promise<number> {
+async function resumePoint(part: string, { source, stream }: StreamJob): Promise<number> {
   if (!(await exists(part))) return 1;
   const { end, line } = await lastLine(part);
   await truncate(part, end);
@@ -244,11 +247,11 @@ async function writeManifest(directory: string): Promise<void> {
     streams[stream] = await digestOf(openLines(directory, stream).input);
   }
   const text = JSON.stringify({ version: 1, streams }, undefined, 2);
-  await writeWhole(manifestOf(directory), `${text}\n`);
+  await writeAtomically(manifestOf(directory), `${text}\n`);
 }
 
 async function digestOf(input: AsyncIterable<Buffer>): Promise<StreamDigest> {
-  const tally = new Tally();
+  const tally = new LineDigest();
   for await (const chunk of input) tally.add(chunk);
   return tally.digest();
 }
@@ -257,13 +260,13 @@ async function digestOf(input: AsyncIterable<Buffer>): Promise<StreamDigest> {
  * Yields a stream's uncompressed file, and stops once it exceeds the manifest: a gzip file could expand
  * without limit.
  */
-async function* promisedLines(
+async function* verifiedLines(
   directory: string,
   stream: KeptStream,
   { entries, sha256 }: StreamDigest,
 ): AsyncGenerator<Buffer> {
   const { file, input } = openLines(directory, stream);
-  const tally = new Tally();
+  const tally = new LineDigest();
   try {
     for await (const chunk of input as AsyncIterable<Buffer>) {
       tally.add(chunk);
@@ -285,7 +288,7 @@ async function* promisedLines(
 }
 
 /** Counts and hashes the lines of a file. */
-class Tally {
+class LineDigest {
   readonly #hash = createHash("sha256");
   entries = 0;
   /** The length of the current, unfinished line. */
@@ -308,7 +311,7 @@ class Tally {
 }
 
 /** Writes a small file atomically. */
-async function writeWhole(file: string, content: string | Uint8Array): Promise<void> {
+async function writeAtomically(file: string, content: string | Uint8Array): Promise<void> {
   const part = `${file}.part`;
   await writeFile(part, content, { flush: true });
   await rename(part, file);

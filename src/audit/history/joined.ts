@@ -55,12 +55,12 @@ async function* joinedEntries(
     for (;;) {
       const next = Math.min(...heads.map((head) => head?.seq ?? Infinity));
       if (next === Infinity) return;
-      const told = new Set<string>();
+      const yielded = new Set<string>();
       for (const [index, head] of heads.entries()) {
         if (head?.seq !== next) continue;
         const line = formatEntry(head);
-        if (!told.has(line)) yield head;
-        told.add(line);
+        if (!yielded.has(line)) yield head;
+        yielded.add(line);
         await advance(index);
       }
     }

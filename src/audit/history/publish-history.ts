@@ -26,7 +26,7 @@ export interface PublishOptions {
 /** The maximum number of messages in flight. */
 const window = 64;
 /** The limit on missing entries. Skipping one takes a publish and a delete. */
-const mostMissing = 10_000;
+const maxMissing = 10_000;
 
 /**
  * Creates the streams on a server, without the production limits, and fills them.
@@ -92,8 +92,8 @@ class Filler {
   readonly #connection: NatsConnection;
   readonly #manager: JetStreamManager;
   readonly #next = byStream(() => 1);
-  readonly #said = new Set<string>();
-  readonly #underWay: Promise<void>[] = [];
+  readonly #published = new Set<string>();
+  readonly #inFlight: Promise<void>[] = [];
   #missing = 0;
 
   constructor(connection: NatsConnection, manager: JetStreamManager) {
@@ -104,7 +104,7 @@ class Filler {
   async put(stream: KeptStream, entry: Entry): Promise<void> {
     await this.skipTo(stream, entry.seq);
     this.#publish(stream, entry);
-    while (this.#underWay.length >= window) await this.#underWay.shift();
+    while (this.#inFlight.length >= window) await this.#inFlight.shift();
   }
 
   /** Leaves out the numbers that are missing. */
@@ -125,8 +125,8 @@ class Filler {
       return;
     }
     this.#missing += seq - next;
-    if (this.#missing > mostMissing) {
-      const text = `${stream} lacks entries ${next} to ${seq - 1}, and a replay can skip at most ${mostMissing} missing entries; if other exports have them, join the exports first: thsm audit export --offline EXPORT --with OTHER... JOINED`;
+    if (this.#missing > maxMissing) {
+      const text = `${stream} lacks entries ${next} to ${seq - 1}, and a replay can skip at most ${maxMissing} missing entries; if other exports have them, join the exports first: thsm audit export --offline EXPORT --with OTHER... JOINED`;
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }
     while (this.#next[stream] < seq) {
@@ -140,7 +140,7 @@ class Filler {
   }
 
   async settle(): Promise<void> {
-    while (this.#underWay.length > 0) await this.#underWay.shift();
+    while (this.#inFlight.length > 0) await this.#inFlight.shift();
   }
 
   #publish(stream: KeptStream, entry: Entry): void {
@@ -156,7 +156,7 @@ class Filler {
     });
     // The promise is awaited later. Until then, its rejection must not count as unhandled.
     pending.catch(() => undefined);
-    this.#underWay.push(pending);
+    this.#inFlight.push(pending);
   }
 
   #send(stream: KeptStream, entry: Entry): Promise<{ seq: number; duplicate: boolean }> {
@@ -166,8 +166,8 @@ class Filler {
     const { subject, payload, hash } = entry.message;
     const headers = messageHeaders(entry.message);
     // The server would drop a repeated message as a duplicate.
-    if (this.#said.has(hash)) headers.delete("Nats-Msg-Id");
-    this.#said.add(hash);
+    if (this.#published.has(hash)) headers.delete("Nats-Msg-Id");
+    this.#published.add(hash);
     return js.publish(subject, payload, { headers });
   }
 

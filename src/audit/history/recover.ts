@@ -7,7 +7,7 @@ import { HsmError, reasonOf } from "../../errors.js";
 import { revived } from "../../keys/destruction.js";
 import { oneHistory } from "../../keys/histories.js";
 import type { Omission } from "../../keys/omission.js";
-import { fateOf, planRecovery } from "../../keys/recovery.js";
+import { describeState, planRecovery } from "../../keys/recovery.js";
 import { openMember, type OpenMember } from "../../members/member.js";
 import { readAck } from "../../streams/acks.js";
 import type { StoredMessage } from "../../streams/envelope.js";
@@ -126,7 +126,7 @@ async function recover(
         (one) =>
           one.state === "active" || (one.state === "destroyed" && revived(one) !== undefined),
       )
-      .map((one) => ({ keyId: one.keyId, label: one.label, fate: fateOf(one) })),
+      .map((one) => ({ keyId: one.keyId, label: one.label, fate: describeState(one) })),
     warnings,
   };
 }

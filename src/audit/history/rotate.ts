@@ -42,20 +42,20 @@ export async function* rotate(
   connection: NatsConnection,
 ): AsyncGenerator<RotationStep> {
   // This also tests the permission, so that no rotation is recorded that the server then refuses.
-  for (const cut of cuts) await makeUsual(connection, cut.stream);
+  for (const cut of cuts) await restoreLimits(connection, cut.stream);
   const going = cuts.filter(({ upTo }) => upTo > 0);
-  const said = going.map(({ stream, upTo, exported }) => `${stream} ${upTo} ${exported}`);
+  const recorded = going.map(({ stream, upTo, exported }) => `${stream} ${upTo} ${exported}`);
   const ofAudit = cuts.filter(({ stream }) => stream === streamNames.audit);
   let rest = cuts;
-  if (said.length > 0) {
+  if (recorded.length > 0) {
     try {
-      yield { type: "recorded", seq: await record(operator, said, manifest) };
+      yield { type: "recorded", seq: await record(operator, recorded, manifest) };
     } catch (error) {
       if (!(error instanceof HsmError && error.code === "ERR_STREAM_FULL")) throw error;
       // THSM_AUDIT is too full even for this event, so purge it first.
       for (const cut of ofAudit) yield* cutStream(connection, cut);
       rest = cuts.filter((cut) => !ofAudit.includes(cut));
-      yield { type: "recorded", seq: await record(operator, said, manifest) };
+      yield { type: "recorded", seq: await record(operator, recorded, manifest) };
     }
   }
   for (const cut of rest) yield* cutStream(connection, cut);
@@ -68,7 +68,7 @@ export async function* rotate(
 export async function readyToRotate(connection: NatsConnection): Promise<number> {
   let bytes = 0;
   for (const stream of rotatedStreams) {
-    await makeUsual(connection, stream);
+    await restoreLimits(connection, stream);
     bytes += (await infoOf(connection, stream)).state.bytes;
   }
   return bytes;
@@ -79,13 +79,13 @@ async function record(operator: Operator, letGo: string[], manifest: string): Pr
   const { name, say } = operator;
   const subject = { kind: "operator-audit", operator: name } as const;
   const body = { version: formatVersion, type: "rotated", operator: name, letGo, manifest };
-  const said = await lastSaid(operator, formatSubject(subject), body);
-  if (said !== undefined) return said;
+  const recorded = await findRecorded(operator, formatSubject(subject), body);
+  if (recorded !== undefined) return recorded;
   return (await say(subject, { ...body, time: new Date().toISOString() })).seq;
 }
 
 /** The sequence number of the operator's newest event, if it records the same rotation. */
-async function lastSaid(
+async function findRecorded(
   { cluster, reader }: Operator,
   subject: string,
   { letGo, manifest }: Pick<Rotated, "letGo" | "manifest">,
@@ -113,7 +113,7 @@ async function* cutStream(connection: NatsConnection, cut: Cut): AsyncGenerator<
       await update(connection, stream, { ...brief, max_msgs: last - upTo });
       yield { type: "shrunk", stream };
     } finally {
-      await makeUsual(connection, stream);
+      await restoreLimits(connection, stream);
     }
   }
   const { state } = await infoOf(connection, stream);
@@ -126,7 +126,7 @@ async function* cutStream(connection: NatsConnection, cut: Cut): AsyncGenerator<
 }
 
 /** Restores the stream's normal limits, also after an interrupted rotation. */
-async function makeUsual(connection: NatsConnection, stream: RotatedStream): Promise<void> {
+async function restoreLimits(connection: NatsConnection, stream: RotatedStream): Promise<void> {
   const { config } = await infoOf(connection, stream);
   await update(connection, stream, {
     discard: DiscardPolicy.New,

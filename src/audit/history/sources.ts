@@ -84,8 +84,8 @@ async function findBounds(
 ): Promise<HistoryBounds> {
   // Read the ends twice. Whatever a message within the first bounds depends on was stored before it, and so is
   // within the second bounds.
-  const settled = await look(connection, reader);
-  const last = await look(connection, reader);
+  const settled = await readEnds(connection, reader);
+  const last = await readEnds(connection, reader);
   const of = (stream: KeptStream): StreamBounds => ({
     first: last[stream].first,
     settled: settled[stream].last,
@@ -96,7 +96,7 @@ async function findBounds(
 
 type Ends = Record<KeptStream, { first: number; last: number }>;
 
-async function look(connection: NatsConnection, reader: StreamReader): Promise<Ends> {
+async function readEnds(connection: NatsConnection, reader: StreamReader): Promise<Ends> {
   const of = (stream: KeptStream) => endsOf(connection, reader, stream);
   return {
     THSM_KEY: await of("THSM_KEY"),

@@ -12,7 +12,7 @@ import type { Verdict } from "../../evidence/recombine.js";
 import type { Signing } from "../checks/signing.js";
 import type { HistorySource } from "../history/sources.js";
 import { replayHistory, type VerifyOptions } from "../checks/verify.js";
-import { Who } from "./who.js";
+import { NameIndex } from "./name-index.js";
 import type { KeptStream } from "../../streams/subjects.js";
 
 /** One message of a signing. */
@@ -108,30 +108,30 @@ export async function explainSignings(
   const { targets, unknown } = await findTargets(source, questions, unrecorded);
   // "No such signing" is only meaningful together with the findings on the log's integrity.
   if (targets.length === 0) return { stories: [], otherFindings: history, unknown };
-  const tellers = targets.map((target) => new Teller(target));
-  const who = new Who();
+  const builders = targets.map((target) => new StoryBuilder(target));
+  const names = new NameIndex();
   const otherFindings: Finding[] = [];
   const requests = new Set(targets.flatMap((target) => [...target.requests]));
   const scope = { requests };
   const wanted = { ...options, scope, events: true, signings: true } as const;
   for await (const item of replayHistory(source, cluster, wanted)) {
     if (item.type === "event") {
-      who.see(item.event);
-      for (const teller of tellers) teller.event(item.event, who);
+      names.see(item.event);
+      for (const builder of builders) builder.event(item.event, names);
     } else if (item.type === "signing") {
-      for (const teller of tellers) teller.signing(item.signing, item.verdict);
+      for (const builder of builders) builder.signing(item.signing, item.verdict);
     } else {
       const { finding } = item;
-      const isTaken = tellers.filter((teller) => teller.finding(finding)).length > 0;
+      const isTaken = builders.filter((builder) => builder.finding(finding)).length > 0;
       if (!isTaken && finding.severity === "finding") otherFindings.push(finding);
     }
   }
-  const stories = tellers.flatMap((teller) => teller.story(who) ?? []);
+  const stories = builders.flatMap((builder) => builder.story(names) ?? []);
   return { stories, otherFindings, unknown };
 }
 
 /** Collects what belongs to one signing. */
-class Teller {
+class StoryBuilder {
   readonly #target: Target;
   readonly #steps: Step[] = [];
   readonly #findings: Finding[] = [];
@@ -148,7 +148,7 @@ class Teller {
     this.#target = target;
   }
 
-  event({ stream, message, body }: AuditedEvent, who: Who): void {
+  event({ stream, message, body }: AuditedEvent, names: NameIndex): void {
     const { client, requests } = this.#target;
     if (body === undefined || !("rid" in body) || body.rid === undefined) return;
     if (body.client !== client || !requests.has(body.rid)) return;
@@ -158,7 +158,7 @@ class Teller {
       this.#steps.push({ stream, seq, hash, stored, by, text });
     };
     if ("inputs" in body) {
-      const nodes = who.parties(body, body.parties).join(", ");
+      const nodes = names.parties(body, body.parties).join(", ");
       const what = { sign: "signature", test: "test signature", explain: "share proof" }[body.kind];
       this.#askedMs.set(body.rid, storedMs);
       const text =
@@ -174,7 +174,7 @@ class Teller {
       const what = kind === "refusal" ? `refused: ${reason} (${code})` : `answered with ${sent}`;
       step(`node ${node}`, what);
     } else if (body.type === "result") {
-      const quorum = who.parties(body, body.quorum).join(", ");
+      const quorum = names.parties(body, body.quorum).join(", ");
       const signed = `signed with the shares of ${quorum} in ${body.elapsedMs} ms`;
       step(`client ${client}`, `${signed}${namedText(body)}`);
     } else if (body.type === "failure") {
@@ -201,18 +201,18 @@ class Teller {
   }
 
   /** Undefined if none of its requests has a valid client signature. */
-  story(who: Who): SigningStory | undefined {
+  story(names: NameIndex): SigningStory | undefined {
     const signing = this.#signing;
     const first = signing?.attempts[0]?.body;
     if (signing === undefined || first === undefined) return undefined;
     const { client, rid, session, key, kind, encoding, hash, inputs } = first;
-    const { application, token } = who.session(first) ?? {};
-    const { label } = who.key(key) ?? {};
-    const { threshold } = who.dealing(first) ?? {};
+    const { application, token } = names.session(first) ?? {};
+    const { label } = names.key(key) ?? {};
+    const { threshold } = names.dealing(first) ?? {};
     const closing = signing.closing?.body;
     const result = closing?.type === "result" ? closing : undefined;
     const failure = closing?.type === "failure" ? closing : undefined;
-    const quorum = who.parties(first, result?.quorum ?? []);
+    const quorum = names.parties(first, result?.quorum ?? []);
     const wrong = this.#verdict?.wrongSignatures ?? [];
     return {
       client,
@@ -229,7 +229,7 @@ class Teller {
       inputs,
       outcome: result !== undefined ? "signed" : failure !== undefined ? "failed" : "open",
       ...(failure === undefined ? {} : { code: failure.code, reason: failure.reason }),
-      nodes: this.#parts(signing, who, quorum),
+      nodes: this.#parts(signing, names, quorum),
       quorum,
       ...(result === undefined ? {} : { elapsedMs: result.elapsedMs }),
       signatures: (result?.signatures ?? this.#verdict?.unrecorded ?? []).map(
@@ -239,18 +239,18 @@ class Teller {
         }),
       ),
       recombined: this.#verdict?.recombined ?? 0,
-      culprits: who.parties(first, this.#verdict?.culprits ?? []),
+      culprits: names.parties(first, this.#verdict?.culprits ?? []),
       steps: this.#steps.toSorted((one, other) => (one.stored < other.stored ? -1 : 1)),
       findings: this.#findings,
     };
   }
 
-  #parts({ attempts }: Signing, who: Who, quorum: readonly string[]): NodePart[] {
-    const nodes = new Set(attempts.flatMap(({ body }) => who.parties(body, body.parties)));
+  #parts({ attempts }: Signing, names: NameIndex, quorum: readonly string[]): NodePart[] {
+    const nodes = new Set(attempts.flatMap(({ body }) => names.parties(body, body.parties)));
     return [...nodes].map((node) => {
       const answers = this.#answers.get(node) ?? [];
       const asked = attempts
-        .filter(({ body }) => who.parties(body, body.parties).includes(node))
+        .filter(({ body }) => names.parties(body, body.parties).includes(node))
         .map(({ body: { attempt, rid } }) => {
           const answer = answers.find((one) => one.rid === rid);
           const afterMs = (answer?.storedMs ?? 0) - (this.#askedMs.get(rid) ?? 0);

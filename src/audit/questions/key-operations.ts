@@ -123,22 +123,22 @@ function describeLife(record: KeyRecord): Entry[] {
 }
 
 function describeRedeal(record: KeyRecord, redeal: RedealRecord): Described {
-  const { wish, backup, approved, released, vouched, end } = redeal;
+  const { wish: request, backup, approved, released, vouched, end } = redeal;
   const custodians = (backup?.custodians ?? []).filter(({ key }) => vouched.has(key));
   const names = custodians.map(({ name }) => name);
   const sources = backup === undefined ? [...released] : names;
   const what = backup === undefined ? "their shares" : "their parts of the backup";
   const dealing = dealingsOf(record).find(({ hash }) => hash === redeal.dealing);
   const outcome = wasActivated(dealing?.state)
-    ? `The key then signed with ${wish.threshold} of ${wish.parties.join(", ")}.`
+    ? `The key then signed with ${request.threshold} of ${request.parties.join(", ")}.`
     : end === undefined
       ? "The operation has not finished."
       : `The operation ended without new shares: ${end}.`;
   const sentences = [
-    ...(sources.length === 0 ? [] : [`${sources.join(", ")} gave ${what} to ${wish.client}.`]),
+    ...(sources.length === 0 ? [] : [`${sources.join(", ")} gave ${what} to ${request.client}.`]),
     outcome,
-    ...(wish.lost === undefined ? [] : [`Declared lost: ${wish.lost.join(", ")}.`]),
-    `Stated reason: ${wish.reason}`,
+    ...(request.lost === undefined ? [] : [`Declared lost: ${request.lost.join(", ")}.`]),
+    `Stated reason: ${request.reason}`,
   ];
   return {
     kind: backup === undefined ? "redeal" : "restore",

@@ -9,7 +9,7 @@ import { isSigningInScope } from "../checks/scope.js";
 import type { Signing } from "../checks/signing.js";
 import type { HistorySource } from "../history/sources.js";
 import { replayHistory, type VerifyOptions } from "../checks/verify.js";
-import { Who } from "./who.js";
+import { NameIndex } from "./name-index.js";
 
 /** One signing. */
 export interface SigningLine {
@@ -58,14 +58,14 @@ export async function* listSignings(
   cluster: Cluster,
   { client, node, failures, ...options }: VerifyOptions & ListFilter = {},
 ): AsyncGenerator<ListItem> {
-  const who = new Who();
+  const names = new NameIndex();
   const replayed = replayHistory(source, cluster, { ...options, events: true, signings: true });
   for await (const item of replayed) {
-    if (item.type === "event") who.see(item.event);
+    if (item.type === "event") names.see(item.event);
     else if (item.type === "finding") yield item;
     // Key tests are verified even when out of scope, so filter them here.
     else if (isSigningInScope(options.scope, item.signing)) {
-      const line = lineOf(item.signing, item.verdict, who);
+      const line = lineOf(item.signing, item.verdict, names);
       if (line === undefined || line.client !== (client ?? line.client)) continue;
       if (node !== undefined && !line.asked.includes(node)) continue;
       if (failures !== true || line.outcome !== "signed") yield { type: "signing", line };
@@ -92,15 +92,15 @@ export function formatSigningLine(line: SigningLine): string {
 function lineOf(
   { attempts, closing }: Signing,
   verdict: Verdict | undefined,
-  who: Who,
+  names: NameIndex,
 ): SigningLine | undefined {
   const [first] = attempts;
   if (first === undefined) return undefined;
   const { client, session, rid, key, kind, encoding, hash, inputs, expires } = first.body;
   const body = closing?.body;
   const result = body?.type === "result" ? body : undefined;
-  const application = who.session(first.body)?.application;
-  const asked = attempts.flatMap((attempt) => who.parties(first.body, attempt.body.parties));
+  const application = names.session(first.body)?.application;
+  const asked = attempts.flatMap((attempt) => names.parties(first.body, attempt.body.parties));
   // A key test has no closing event, so its shares decide the outcome.
   const isTested = kind !== "sign" && verdict?.valid === inputs.length;
   const isRight = verdict !== undefined && verdict.wrongSignatures.length === 0;
@@ -113,21 +113,21 @@ function lineOf(
     rid,
     seq: first.seq,
     key,
-    label: who.key(key)?.label ?? "",
+    label: names.key(key)?.label ?? "",
     kind,
     encoding,
     ...(hash === undefined ? {} : { hash }),
     inputs: inputs.length,
     attempts: attempts.length,
     asked: [...new Set(asked)],
-    quorum: result === undefined ? [] : who.parties(first.body, result.quorum),
+    quorum: result === undefined ? [] : names.parties(first.body, result.quorum),
     outcome: body === undefined ? (isTested ? "signed" : "open") : closed,
     ...(body?.type === "failure" ? { code: body.code } : {}),
-    ...(result === undefined ? {} : saidBy(result)),
+    ...(result === undefined ? {} : reportedFields(result)),
   };
 }
 
-function saidBy({
+function reportedFields({
   elapsedMs,
   culprits,
   suspects,

@@ -32,10 +32,10 @@ import { Durations, Tally } from "../checks/tallies.js";
 
 export const hourMs = 3_600_000;
 /** Eleven years. Members choose the timestamps, and false ones must not fill memory. */
-const mostHours = 100_000;
-const mostSessions = 100_000;
-const mostClearings = 1000;
-const mostDealings = 20_000;
+const maxHours = 100_000;
+const maxSessions = 100_000;
+const maxClearings = 1000;
+const maxDealings = 20_000;
 
 export class Statistics {
   readonly #scope: AuditScope;
@@ -46,16 +46,16 @@ export class Statistics {
   readonly blames: Tally<BlameStatistics> = new Tally();
   readonly refusals: Tally<CodeStatistics> = new Tally();
   readonly failures: Tally<CodeStatistics> = new Tally();
-  readonly hours: Tally<HourStatistics> = new Tally(mostHours);
+  readonly hours: Tally<HourStatistics> = new Tally(maxHours);
   readonly clearings: Clearing[] = [];
   /** Number of attempts → how many requests needed that many. */
   readonly attempts: Map<number, number> = new Map();
   /** Key and epoch → its nodes, by party. */
-  readonly #parties = new Tally<readonly string[]>(mostDealings);
+  readonly #parties = new Tally<readonly string[]>(maxDealings);
   /** Later dealings, by the hashes of their messages. */
-  readonly #redealt = new Tally<Proposal>(mostDealings);
+  readonly #redealt = new Tally<Proposal>(maxDealings);
   /** Session → its application. */
-  readonly #sessions = new Tally<ApplicationStatistics | undefined>(mostSessions);
+  readonly #sessions = new Tally<ApplicationStatistics | undefined>(maxSessions);
   requests = 0;
   signatures = 0;
   decryptions = 0;
@@ -123,10 +123,10 @@ export class Statistics {
     else if ("proposal" in body) this.#keyEvent(body, message);
     else if ("type" in body && isDealing(body)) {
       this.#keyEvent(body, message);
-    } else if (isInScope(this.#scope, body)) this.#said(body, seq);
+    } else if (isInScope(this.#scope, body)) this.#countEvent(body, seq);
   }
 
-  #said(body: ShareMessage | Exclude<AuditEvent, SessionOpened>, seq: number): void {
+  #countEvent(body: ShareMessage | Exclude<AuditEvent, SessionOpened>, seq: number): void {
     if (!("type" in body)) this.#refusal(body, seq);
     else if (body.type === "node-started") this.#node(body.node).starts++;
     else if (body.type === "misbehaviour") this.#blame(body, seq);
@@ -151,7 +151,7 @@ export class Statistics {
   }
 
   #cleared({ node, operator, time, reason = "" }: NodeCleared, seq: number): void {
-    if (this.clearings.length < mostClearings) {
+    if (this.clearings.length < maxClearings) {
       this.clearings.push({ node, operator, time, reason, seq });
     }
   }

@@ -40,7 +40,7 @@ export interface TailContext {
 }
 
 /** The fields of a message that identify what it is about. */
-export interface Concerned {
+export interface MessageTopic {
   readonly client?: string;
   readonly session?: string;
   readonly rid?: string;
@@ -52,11 +52,11 @@ export interface Concerned {
 export function tailLine(
   stream: KeptStream,
   admitted: Admitted,
-  { client, session, rid, key, node }: Concerned,
+  { client, session, rid, key, node }: MessageTopic,
   names: TailContext,
 ): TailLine {
   const { time, seq } = admitted.message;
-  const { type, text, isFailure = false, parties } = saying(admitted, names);
+  const { type, text, isFailure = false, parties } = describe(admitted, names);
   return {
     time,
     stream,
@@ -100,14 +100,14 @@ export function formatTailLine(line: TailLine): string {
   return oneLine(parts.filter((part) => part !== undefined).join(" "));
 }
 
-interface Saying {
+interface Description {
   readonly type: string;
   readonly text: string;
   readonly isFailure?: boolean;
   readonly parties?: readonly number[];
 }
 
-function saying(admitted: Admitted, names: TailContext): Saying {
+function describe(admitted: Admitted, names: TailContext): Description {
   if (admitted.kind === "request") {
     const { kind, encoding, hash, inputs, parties, attempt } = admitted.body;
     const what = [kind, encoding, hash].filter(Boolean).join(" ");

@@ -15,7 +15,7 @@ import { byStream, filters } from "../history/sources.js";
 import {
   junkLine,
   tailLine,
-  type Concerned,
+  type MessageTopic,
   type TailContext,
   type TailLine,
 } from "./tail-line.js";
@@ -43,10 +43,10 @@ const pollMs = 1000;
 /** A message depends only on streams later in this list, whose ends are therefore read later. */
 const effectsFirst = ["THSM_AUDIT", "THSM_SHARE", "THSM_REQ", "THSM_KEY"] as const;
 /** A name cache is cleared when it reaches this size. */
-const mostNames = 4096;
-/** How many entries a lookup reads at most: `mostJunk` for a name, `mostEvents` for a later dealing. */
-const mostJunk = 8;
-const mostEvents = 1000;
+const maxNames = 4096;
+/** How many entries a lookup reads at most: `maxJunk` for a name, `maxEvents` for a later dealing. */
+const maxJunk = 8;
+const maxEvents = 1000;
 
 /**
  * Yields each message in stream order until `signal` aborts, without gaps across reconnects. Invalid entries
@@ -59,7 +59,7 @@ export async function* tailHistory(
   options: TailOptions,
 ): AsyncGenerator<TailLine> {
   const tail = new Tail(connection, cluster);
-  const bell = new Bell(connection, options.signal);
+  const wakeup = new Wakeup(connection, options.signal);
   let last: number | undefined = options.last;
   let isSilent = false;
   try {
@@ -77,17 +77,17 @@ export async function* tailHistory(
         if (!isSilent && !options.signal.aborted) options.onSilence?.(error);
         isSilent = true;
       }
-      await bell.rung();
+      await wakeup.wait();
     }
   } finally {
-    bell.close();
+    wakeup.close();
   }
 }
 
 class Tail {
   readonly #reader: StreamReader;
   readonly #cluster: Cluster;
-  readonly #told = byStream(() => 0);
+  readonly #yieldedUpTo = byStream(() => 0);
   readonly #keys = new Map<string, Pick<TailContext, "label" | "parties">>();
   readonly #applications = new Map<string, string>();
 
@@ -109,7 +109,7 @@ class Tail {
     const lines: TailLine[] = [];
     for (const entry of entries) lines.push(await this.#line(entry));
     // Advance only after the last step that can fail, so that each line is yielded exactly once.
-    Object.assign(this.#told, ends);
+    Object.assign(this.#yieldedUpTo, ends);
     yield* lines;
   }
 
@@ -117,24 +117,24 @@ class Tail {
   async *next(): AsyncGenerator<TailLine> {
     const ends = await this.#ends();
     for (const stream of effectsFirst) {
-      if (ends[stream] >= this.#told[stream]) continue;
-      const text = `${stream} now ends at entry ${ends[stream]}, but had reached entry ${this.#told[stream]}`;
+      if (ends[stream] >= this.#yieldedUpTo[stream]) continue;
+      const text = `${stream} now ends at entry ${ends[stream]}, but had reached entry ${this.#yieldedUpTo[stream]}`;
       const seq = [ends[stream]];
-      this.#told[stream] = ends[stream];
+      this.#yieldedUpTo[stream] = ends[stream];
       yield junkLine({ code: "AUDIT_ROLLED_BACK", stream, seq, text }, new Date().toISOString());
     }
-    for await (const one of this.#between({ ...this.#told }, ends)) {
+    for await (const one of this.#between({ ...this.#yieldedUpTo }, ends)) {
       const line = await this.#line(one);
-      this.#told[one.stream] = one.entry.seq;
+      this.#yieldedUpTo[one.stream] = one.entry.seq;
       yield line;
     }
-    Object.assign(this.#told, ends);
+    Object.assign(this.#yieldedUpTo, ends);
   }
 
   async #ends(): Promise<Record<KeptStream, number>> {
     const ends = byStream(() => 0);
     for (const stream of effectsFirst) {
-      ends[stream] = await this.#reader.lastSeq(stream, filters[stream], this.#told[stream]);
+      ends[stream] = await this.#reader.lastSeq(stream, filters[stream], this.#yieldedUpTo[stream]);
     }
     return ends;
   }
@@ -152,8 +152,8 @@ class Tail {
     let junk: FindingFacts | undefined;
     const admitted = this.#verified(stream, entry, (facts) => (junk = facts));
     if (admitted !== undefined) {
-      const concerned = concernedBy(admitted);
-      return tailLine(stream, admitted, concerned, await this.#names(concerned, epochIn(admitted)));
+      const topic = topicOf(admitted);
+      return tailLine(stream, admitted, topic, await this.#names(topic, epochIn(admitted)));
     }
     const time = "message" in entry ? entry.message.time : new Date().toISOString();
     const facts = junk ?? { code: "AUDIT_BAD_MESSAGE", seq: [entry.seq], text: "unreadable" };
@@ -171,7 +171,7 @@ class Tail {
     return admit(opened, isSigned, report);
   }
 
-  async #names({ client, session, key }: Concerned, epoch: number): Promise<TailContext> {
+  async #names({ client, session, key }: MessageTopic, epoch: number): Promise<TailContext> {
     const named = key === undefined ? undefined : await this.#key(key, epoch);
     const application =
       client === undefined || session === undefined
@@ -193,8 +193,8 @@ class Tail {
       const isRecord = kind === "key" && isDealing(body);
       return isRecord && body.epoch === epoch ? body : undefined;
     };
-    const most = epoch === 0 ? mostJunk : mostEvents;
-    const found = await this.#first("THSM_KEY", subject, pick, most);
+    const limit = epoch === 0 ? maxJunk : maxEvents;
+    const found = await this.#first("THSM_KEY", subject, pick, limit);
     return found && remember(this.#keys, name, found);
   }
 
@@ -214,10 +214,10 @@ class Tail {
     stream: KeptStream,
     subject: string,
     pick: (admitted: Admitted) => T | undefined,
-    most = mostJunk,
+    limit = maxJunk,
   ): Promise<T | undefined> {
     let from = 1;
-    for (let tries = 0; tries < most; tries++) {
+    for (let tries = 0; tries < limit; tries++) {
       const entry = await this.#reader.nextEntry(stream, subject, from);
       if (entry === undefined) return undefined;
       const admitted = this.#verified(stream, entry);
@@ -230,30 +230,32 @@ class Tail {
 }
 
 /** Wakes the reader when a message is stored, at each poll interval, and on abort. */
-class Bell {
+class Wakeup {
   readonly #close: () => void;
-  #hasRung = false;
+  #isPending = false;
   #wake: (() => void) | undefined;
 
   constructor(connection: NatsConnection, signal: AbortSignal) {
-    const ring = (): void => {
-      this.#hasRung = true;
+    const notify = (): void => {
+      this.#isPending = true;
       this.#wake?.();
     };
     const subjects = ["thsm.v1.stored.>", allShares];
-    const bells = subjects.map((subject) => connection.subscribe(subject, { callback: ring }));
-    const timer = setInterval(ring, pollMs);
-    signal.addEventListener("abort", ring);
+    const subscriptions = subjects.map((subject) =>
+      connection.subscribe(subject, { callback: notify }),
+    );
+    const timer = setInterval(notify, pollMs);
+    signal.addEventListener("abort", notify);
     this.#close = () => {
       clearInterval(timer);
-      signal.removeEventListener("abort", ring);
-      for (const bell of bells) bell.unsubscribe();
+      signal.removeEventListener("abort", notify);
+      for (const subscription of subscriptions) subscription.unsubscribe();
     };
   }
 
-  async rung(): Promise<void> {
-    if (!this.#hasRung) await new Promise<void>((resolve) => (this.#wake = resolve));
-    this.#hasRung = false;
+  async wait(): Promise<void> {
+    if (!this.#isPending) await new Promise<void>((resolve) => (this.#wake = resolve));
+    this.#isPending = false;
   }
 
   close(): void {
@@ -262,7 +264,7 @@ class Bell {
 }
 
 function remember<T>(names: Map<string, T>, id: string, name: T): T {
-  if (names.size >= mostNames) names.clear();
+  if (names.size >= maxNames) names.clear();
   names.set(id, name);
   return name;
 }
@@ -272,9 +274,9 @@ function epochIn({ body }: Admitted): number {
   return body !== undefined && "epoch" in body ? body.epoch : 0;
 }
 
-function concernedBy({ body }: Admitted): Concerned {
+function topicOf({ body }: Admitted): MessageTopic {
   const fields = new Map<string, unknown>(Object.entries(body ?? {}));
-  const of = (name: keyof Concerned): Concerned => {
+  const of = (name: keyof MessageTopic): MessageTopic => {
     const value = fields.get(name);
     return typeof value === "string" ? { [name]: value } : {};
   };

@@ -20,7 +20,7 @@ import {
 import { keyRrsetTypes } from "../../dns/verify-rrsig.js";
 import type { HistorySource } from "../history/sources.js";
 import { replayHistory, type VerifyOptions } from "../checks/verify.js";
-import { Who } from "./who.js";
+import { NameIndex } from "./name-index.js";
 import { readZone } from "./zone-file.js";
 import { ForeignKeys, selectorOf } from "./zone-foreign.js";
 
@@ -89,7 +89,7 @@ export async function auditZone(
     const text = `${file} has no RRSIG: specify the signed zone file, not the unsigned one`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
-  const log = new Log(zone);
+  const log = new ZoneMatcher(zone);
   // Only the recorded signatures matter here. `verifyHistory` recombines their shares.
   const wanted = { ...options, recombine: false, events: true, signings: true } as const;
   for await (const item of replayHistory(source, cluster, wanted)) log.see(item);
@@ -147,9 +147,9 @@ async function read(file: string, foreignKeys: ForeignKeys): Promise<Zone> {
 }
 
 /** Matches the audit log against the zone's signatures. */
-class Log {
+class ZoneMatcher {
   readonly #zone: Zone;
-  readonly #who = new Who();
+  readonly #names = new NameIndex();
   readonly #tallies = new Map<string, KeyTally>();
   #historyFindings = 0;
 
@@ -158,7 +158,7 @@ class Log {
   }
 
   see(item: AuditItem): void {
-    if (item.type === "event") this.#who.see(item.event);
+    if (item.type === "event") this.#names.see(item.event);
     else if (item.type === "finding") {
       if (item.finding.severity === "finding") this.#historyFindings++;
     } else {
@@ -196,7 +196,7 @@ class Log {
   report(): ZoneReport {
     const { rrsigs, others, wanted, foreign, foreignKeys } = this.#zone;
     for (const { file, keyTag, publicKey } of foreignKeys.all) {
-      const own = this.#who.keyOf(publicKey);
+      const own = this.#names.keyOf(publicKey);
       if (own === undefined) continue;
       // Otherwise the signatures of a stolen key would pass.
       const text = `key ${keyTag} in ${file} is the cluster's key ${own.key}, not a foreign key: remove it from the file`;
@@ -243,7 +243,7 @@ class Log {
       return { whose: `a tag that ${published.size} keys in the zone share` };
     }
     const [only] = published?.keys() ?? [];
-    const key = only === undefined ? undefined : this.#who.keyOf(only)?.key;
+    const key = only === undefined ? undefined : this.#names.keyOf(only)?.key;
     if (key !== undefined) return { key, whose: `which is the tag of the cluster's key ${key}` };
     if (this.#zone.foreignKeys.isNamedBy(rrsig)) {
       const isChecked = rsaAlgorithms.has(algorithm) || keyRrsetTypes.has(covered);
@@ -260,7 +260,7 @@ class Log {
   #keys(): ZoneKeyReport[] {
     const all = [...this.#zone.keys.values()].flatMap((same) => [...same.values()]);
     const published = all.flatMap(({ publicKey, keyTag }) => {
-      const proposal = this.#who.keyOf(publicKey);
+      const proposal = this.#names.keyOf(publicKey);
       return proposal === undefined ? [] : [{ key: proposal.key, keyTag }];
     });
     const inUse = [...this.#tallies].filter(([, { inZone }]) => inZone > 0).map(([key]) => key);
@@ -268,7 +268,7 @@ class Log {
       const { inZone, elsewhere, first, last, failed } = this.#tallyOf(key);
       return {
         key,
-        label: this.#who.key(key)?.label ?? "",
+        label: this.#names.key(key)?.label ?? "",
         keyTags: published.filter((one) => one.key === key).map(({ keyTag }) => keyTag),
         inZone,
         elsewhere: {

@@ -5,7 +5,7 @@
 import type { AuditItem, AuditSummary } from "./audit-items.js";
 import {
   isAbsence,
-  mayRestOnOlder,
+  mayBeDueToRotation,
   toFinding,
   type FindingCode,
   type FindingFacts,
@@ -18,12 +18,12 @@ import type { HistoryBounds } from "../history/sources.js";
 import type { KeptStream } from "../../streams/subjects.js";
 
 /** More messages than this are never in flight at once. */
-const mostUnsettled = 10_000;
+const maxDeferred = 10_000;
 
 /** Whether any stream lacks its first entries, and whether an operator signed for all of them. */
 export type Beginning = SequenceCheck["beginning"];
 
-export class Told {
+export class AuditOutput {
   readonly #bounds: HistoryBounds;
   readonly #scope: AuditScope | undefined;
   readonly #byCode = new Map<FindingCode, number>();
@@ -32,7 +32,7 @@ export class Told {
   /** Findings whose missing message may have been in flight, according to the server. */
   #unsettled: FindingFacts[] = [];
   /** Findings whose missing message may have been purged by a rotation. */
-  #older: FindingFacts[] = [];
+  #maybePurged: FindingFacts[] = [];
   #items: AuditItem[] = [];
   #reports = 0;
   #inFlight = 0;
@@ -63,11 +63,11 @@ export class Told {
     this.#reports++;
     const bounds = stream === "THSM_DEAL" ? undefined : this.#bounds[stream];
     if (!isAbsence(code) || (seq[0] ?? 0) <= (bounds?.settled ?? 0)) {
-      this.#tellUnlessOlder(facts);
+      this.#emitUnlessPurged(facts);
       return;
     }
     this.#unsettled.push(facts);
-    if (this.#unsettled.length > mostUnsettled) this.#tellUnsettled(() => true);
+    if (this.#unsettled.length > maxDeferred) this.#flushUnsettled(() => true);
   };
 
   /** Call this with every verified message. */
@@ -77,13 +77,13 @@ export class Told {
 
   /** After the last report. */
   finish(): void {
-    this.#tellUnsettled(
+    this.#flushUnsettled(
       ({ stream, seq }) => stream === "THSM_DEAL" || (seq[0] ?? 0) <= this.#recent.settled(stream),
     );
     // The gap itself is reported, with the export that it needs. An audit with that export runs these checks.
-    if (this.#beginning() === "let-go") this.#notJudged = this.#older.length;
-    else for (const facts of this.#older) this.#tell(facts);
-    this.#older = [];
+    if (this.#beginning() === "let-go") this.#notJudged = this.#maybePurged.length;
+    else for (const facts of this.#maybePurged) this.#emit(facts);
+    this.#maybePurged = [];
   }
 
   add(item: AuditItem): void {
@@ -111,7 +111,7 @@ export class Told {
     };
   }
 
-  #tell(facts: FindingFacts): void {
+  #emit(facts: FindingFacts): void {
     if (!isInScope(this.#scope, facts)) {
       this.#outOfScope++;
       return;
@@ -126,17 +126,17 @@ export class Told {
    * Defers a finding about a missing message if a stream lacks its first entries, because a rotation may
    * explain it.
    */
-  #tellUnlessOlder(facts: FindingFacts): void {
-    const isToWait = this.#older.length < mostUnsettled && this.#beginning() !== "there";
-    if (isToWait && mayRestOnOlder(facts.code)) this.#older.push(facts);
-    else this.#tell(facts);
+  #emitUnlessPurged(facts: FindingFacts): void {
+    const isToWait = this.#maybePurged.length < maxDeferred && this.#beginning() !== "there";
+    if (isToWait && mayBeDueToRotation(facts.code)) this.#maybePurged.push(facts);
+    else this.#emit(facts);
   }
 
-  #tellUnsettled(isSettled: (facts: FindingFacts) => boolean): void {
+  #flushUnsettled(isSettled: (facts: FindingFacts) => boolean): void {
     const all = this.#unsettled;
     this.#unsettled = [];
     for (const facts of all) {
-      if (isSettled(facts)) this.#tellUnlessOlder(facts);
+      if (isSettled(facts)) this.#emitUnlessPurged(facts);
       else this.#inFlight++;
     }
   }

@@ -6,13 +6,13 @@ import type { Proposal } from "../../streams/key-event.js";
 import type { AuditedEvent } from "../checks/audit-items.js";
 
 /** Which dealing of a key a request is for. */
-interface Dealt {
+interface DealingId {
   readonly key: string;
   readonly epoch: number;
 }
 
 /** Takes the events of a replay in order. A session costs a few hundred bytes. */
-export class Who {
+export class NameIndex {
   readonly #keys = new Map<string, Proposal>();
   /** By key and epoch. */
   readonly #dealings = new Map<string, Proposal>();
@@ -34,7 +34,7 @@ export class Who {
     return this.#keys.get(id);
   }
 
-  dealing(of: Dealt): Proposal | undefined {
+  dealing(of: DealingId): Proposal | undefined {
     return this.#dealings.get(dealingName(of));
   }
 
@@ -53,13 +53,13 @@ export class Who {
   }
 
   /** The node names of a dealing's parties, or for example "party 3" if unknown. */
-  parties(of: Dealt, parties: readonly number[]): string[] {
+  parties(of: DealingId, parties: readonly number[]): string[] {
     const names = this.dealing(of)?.parties;
     return parties.map((party) => names?.[party - 1] ?? `party ${party}`);
   }
 }
 
-function dealingName({ key, epoch }: Dealt): string {
+function dealingName({ key, epoch }: DealingId): string {
   return `${key} ${epoch}`;
 }
 
