@@ -4,7 +4,7 @@
  */
 import type { Custodian } from "../identity/custodian.js";
 import type { PinState } from "../identity/pin-attempts.js";
-import { keyStates, type KeyState } from "../keys/key-life.js";
+import { keyStates, type KeyState } from "../keys/key-record.js";
 import {
   encodings,
   hashes,

@@ -33,7 +33,7 @@ import type {
 import { softwareVersion } from "../package.js";
 import { endsOf } from "../streams/certificates.js";
 import { isConnected, obstacleOf } from "../streams/connection.js";
-import type { KeyRecord } from "../keys/key-life.js";
+import type { KeyRecord } from "../keys/key-record.js";
 import type { ObjectStored } from "../streams/objects.js";
 import { openBus, type Bus } from "./bus.js";
 import type { ReadyClientConfig } from "./config.js";

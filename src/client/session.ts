@@ -7,7 +7,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { HsmError } from "../errors.js";
 import { toBase64url } from "../util/encoding.js";
 import { blind, hashLengths, rsaKeyOf, type ThresholdKey } from "../scheme/index.js";
-import type { KeyRecord } from "../keys/key-life.js";
+import type { KeyRecord } from "../keys/key-record.js";
 import { testOf, zoneFault } from "../keys/policy.js";
 import { holderNames } from "../keys/redeal-life.js";
 import { connectedForMs, isConnected } from "../streams/connection.js";

@@ -7,7 +7,7 @@ import type { Cluster } from "../identity/cluster.js";
 import type { Attempt, ThresholdKey } from "../scheme/index.js";
 import type { SignedMessage } from "../streams/envelope.js";
 import { mayBeStolen } from "../keys/group-key.js";
-import type { KeyRecord } from "../keys/key-life.js";
+import type { KeyRecord } from "../keys/key-record.js";
 import { readKeyEvent } from "../streams/open.js";
 import type { SignRequest } from "../streams/requests.js";
 import type { ShareMessage } from "../streams/shares.js";

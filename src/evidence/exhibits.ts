@@ -6,7 +6,7 @@ import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { isDealing, requestedDealing } from "../keys/dealing.js";
 import { thresholdKeyOf } from "../keys/group-key.js";
-import type { KeyRecord } from "../keys/key-life.js";
+import type { KeyRecord } from "../keys/key-record.js";
 import { KeyLives } from "../keys/key-lives.js";
 import type { ThresholdKey } from "../scheme/index.js";
 import type { AuditEvent } from "../streams/audit-events.js";

@@ -1,24 +1,10 @@
 /** @module The rules for a key's backups: which client may record one, and which custodians can open it. */
-import { keysOf, type Custodian } from "../identity/custodian.js";
+import { keysOf } from "../identity/custodian.js";
 import type { KeyBackedUp } from "../streams/backups.js";
 import type { RedealWished } from "../streams/redeals.js";
 import { wasActivated, type DealingRecord } from "./dealing.js";
-import type { KeyRecord, RedealRecord } from "./key-life.js";
+import type { BackupRecord, Guard, KeyRecord, RedealRecord } from "./key-record.js";
 import { unknownProposal, conflict, unauthorised, type KeyRefusal } from "./refusal.js";
-
-/** A custodian set: any `opening` of these custodians can open the backup together. */
-export interface Guard {
-  readonly custodians: readonly Custodian[];
-  readonly opening: number;
-}
-
-export interface BackupRecord extends Guard {
-  /** SHA-256 of the file. */
-  readonly hash: string;
-  /** The proposal hash of the dealing during which the backup was created. */
-  readonly dealing: string;
-  readonly time: string;
-}
 
 /** The custodian set of a redeal request or a backup event. Undefined for a request without custodians. */
 export function guardOf(

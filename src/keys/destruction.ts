@@ -7,22 +7,9 @@ import {
 } from "../streams/erasures.js";
 import type { KeyDestroyed } from "../streams/keys.js";
 import type { DealingRecord } from "./dealing.js";
-import type { KeyRecord } from "./key-life.js";
+import type { KeyRecord, Retention } from "./key-record.js";
 import { fallBack } from "./redeal-life.js";
 import { unknownProposal, conflict, unauthorised, type KeyRefusal } from "./refusal.js";
-
-/** A node's report that it still keeps shares which it has a reason to erase. */
-export interface Retention {
-  readonly node: string;
-  /** Hash of a `destroyed` event, or of the dealing that was replaced. */
-  readonly id: string;
-  /** By the node's clock. */
-  readonly time: string;
-  /** Undefined if only the node's administrator erases them. */
-  readonly seconds: number | undefined;
-  /** The node's disk records that this cause never erases a share. */
-  readonly isClosed: boolean;
-}
 
 export function destroy(
   before: KeyRecord,

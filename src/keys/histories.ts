@@ -8,7 +8,8 @@ import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { claimedSender, type StoredMessage } from "../streams/envelope.js";
 import { parseSubject } from "../streams/subjects.js";
-import { dealingsOf, type KeyRecord } from "./key-life.js";
+import { dealingsOf } from "./key-life.js";
+import type { KeyRecord } from "./key-record.js";
 import { KeyLives } from "./key-lives.js";
 
 /** Bounds the work for a forged log. */

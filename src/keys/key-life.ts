@@ -3,7 +3,6 @@
  * Nodes, clients and auditors all apply these rules to the same events, so they agree on every key without
  * coordination. A reader may skip only events that no rule depends on, such as other parties' `ready`.
  */
-import type { Cluster } from "../identity/cluster.js";
 import type { Proposal } from "../streams/key-event.js";
 import {
   neverEnds,
@@ -28,80 +27,17 @@ import {
   type DealingRecord,
   type PartyKeyEvent,
 } from "./dealing.js";
-import { recordBackup, type BackupRecord } from "./backups.js";
-import { destroy, later, retain, revive, type Retention } from "./destruction.js";
+import { recordBackup } from "./backups.js";
+import type { KeyRecord, Members } from "./key-record.js";
+import { destroy, later, retain, revive } from "./destruction.js";
 import { policyFault } from "./policy.js";
-import { advanceRedeal, fallBack, isRedealStep, type RedealRecord } from "./redeal-life.js";
-import { advanceRefresh, isRefreshStep, type RefreshRecord } from "./refresh-life.js";
+import { advanceRedeal, fallBack, isRedealStep } from "./redeal-life.js";
+import { advanceRefresh, isRefreshStep } from "./refresh-life.js";
 import { unknownProposal, conflict, isRefusal, unauthorised, type KeyRefusal } from "./refusal.js";
 
-export type { BackupRecord } from "./backups.js";
 export type { DealingRecord } from "./dealing.js";
-export type { RedealRecord } from "./redeal-life.js";
-export type { RefreshRecord } from "./refresh-life.js";
 export { isRefusal, type KeyRefusal } from "./refusal.js";
 
-export const keyStates = ["proposed", "active", "abandoned", "destroyed"] as const;
-export type KeyState = (typeof keyStates)[number];
-
-/** The state of one key according to THSM_KEY. It is immutable: each event produces a new record. */
-export interface KeyRecord {
-  readonly keyId: string;
-  /** Hash of the first proposal. Clients' decisions identify the key by it. */
-  readonly hash: string;
-  /** RFC 3339, by its first dealer's clock. */
-  readonly createdAt: string;
-  /** The public record of `dealing`. */
-  readonly proposal: Proposal;
-  /**
-   * The proposer may use the token; nodes accept no other proposal. If the proposer has left the token since,
-   * the acceptance by enough nodes shows that it was authorised then.
-   */
-  readonly isAuthorised: boolean;
-  readonly state: KeyState;
-  /** The current label. */
-  readonly label: string;
-  /** CKA_ID, lower-case hex. */
-  readonly id: string;
-  /** The public key object's own label and id. An absent one is shared with the private key. */
-  readonly publicNames: { readonly label?: string; readonly id?: string };
-  readonly isPublicRemoved: boolean;
-  /** For a session key: the application and session that own it. */
-  readonly owner: string | undefined;
-  /** It is or was a session key. Releases up to 0.2.0 take it for one even after it has become permanent. */
-  readonly wasBound: boolean;
-  /** The clients that have scheduled its deletion, and no longer see it. */
-  readonly letGo: ReadonlySet<string>;
-  /** When any client of the token destroys it: the end of a session key's lease, or the scheduled deletion. */
-  readonly ends: string | undefined;
-  /** Only a node's administrator erases its share, also after `destroyed`. */
-  readonly isUndestroyable: boolean;
-  /** Hash of the newest decision on the key's lifetime, at first of its proposal. A `destroyed` event names it. */
-  readonly lastDecision: string;
-  /** When a client last cancelled the key's deletion. A `let-go` with an earlier time was delayed on its way. */
-  readonly keptAt: string | undefined;
-  /** Hashes of the `destroyed` events that counted, the newest last. */
-  readonly destructions: readonly string[];
-  /** The client that last destroyed the key, or tried to. Nodes of release 0.2.0 also obey a destruction that is stale. */
-  readonly destroyer: string | undefined;
-  readonly retentions: readonly Retention[];
-  /** The dealing that signs: the newest one that was activated. */
-  readonly dealing: DealingRecord;
-  /** The other dealings by epoch: earlier ones, abandoned ones, and any in progress. */
-  readonly others: readonly DealingRecord[];
-  /** The highest epoch that a client has claimed for a dealing without having the key. */
-  readonly claimedEpoch: number;
-  /** Redeal requests, including ended ones. Of those that nobody approved, only each client's newest remain. */
-  readonly redeals: readonly RedealRecord[];
-  /** Refresh attempts, including ended ones. */
-  readonly refreshes: readonly RefreshRecord[];
-  /** Clients that have announced that they support refreshes of this key. */
-  readonly followers: ReadonlySet<string>;
-  /** The backups, newest last. Each opens the key, regardless of the state of its dealing. */
-  readonly backups: readonly BackupRecord[];
-}
-
-export type Members = Pick<Cluster, "find" | "mayUse">;
 /** Events that change neither whether the key signs nor which nodes hold it. */
 type AttributeEvent =
   | KeyRelabelled

@@ -7,13 +7,8 @@ import type { KeyEvent } from "../streams/keys.js";
 import { readKeyEvent, verifySender } from "../streams/open.js";
 import { majorityOf } from "../util/threshold.js";
 import { parseJson } from "../validation/validate.js";
-import {
-  advanceKey,
-  isRefusal,
-  type DealingRecord,
-  type KeyRecord,
-  type KeyRefusal,
-} from "./key-life.js";
+import { advanceKey, isRefusal, type DealingRecord, type KeyRefusal } from "./key-life.js";
+import type { KeyRecord } from "./key-record.js";
 import { isUsable } from "./redeal-life.js";
 import { TokenMembers } from "./token-members.js";
 

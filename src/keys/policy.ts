@@ -7,7 +7,7 @@ import { schemeOf, type Scheme } from "../scheme/index.js";
 import type { Proposal } from "../streams/key-event.js";
 import type { SignRequest } from "../streams/requests.js";
 import { requestedDealing } from "./dealing.js";
-import type { KeyRecord } from "./key-life.js";
+import type { KeyRecord } from "./key-record.js";
 
 /**
  * Why a policy is inconsistent, or undefined if it is valid.

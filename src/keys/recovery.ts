@@ -10,7 +10,8 @@ import { verifyMessage, type StoredMessage } from "../streams/envelope.js";
 import { maxKeyPayloadBytes, type KeyEvent } from "../streams/keys.js";
 import { parseSubject, streamNames } from "../streams/subjects.js";
 import { wasActivated, wordOf } from "./dealing.js";
-import { dealingsOf, type KeyRecord } from "./key-life.js";
+import { dealingsOf } from "./key-life.js";
+import type { KeyRecord } from "./key-record.js";
 import { KeyLives } from "./key-lives.js";
 
 /** A node's key log, or THSM_KEY of an export. It is not trusted. */

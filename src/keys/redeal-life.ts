@@ -12,16 +12,15 @@ import type {
   RedealEnded,
   RedealEvent,
   RedealKnown,
-  RedealProposed,
   RedealReleased,
   RedealSeen,
   RedealtActivated,
   RedealVetoed,
   RedealVouched,
-  RedealWished,
 } from "../streams/redeals.js";
 import type { KeyRefreshed } from "../streams/refreshes.js";
-import { guardFault, guardOf, isFinished, type BackupRecord, type Guard } from "./backups.js";
+import { guardFault, guardOf, isFinished } from "./backups.js";
+import type { Guard, KeyRecord, Members, RedealRecord, Wish } from "./key-record.js";
 import {
   ascending,
   newDealing,
@@ -29,35 +28,8 @@ import {
   wasActivated,
   type DealingRecord,
 } from "./dealing.js";
-import type { KeyRecord, Members } from "./key-life.js";
 import { unknownProposal, conflict, unauthorised, type KeyRefusal } from "./refusal.js";
 
-/** A redeal request and its progress. */
-export interface RedealRecord {
-  /** Hash of the request. It identifies the redeal and the terms that were approved. */
-  readonly hash: string;
-  readonly wish: Wish;
-  /** The backup to restore from. Undefined if the holders release their shares. */
-  readonly backup: BackupRecord | undefined;
-  /**
-   * How many holders must approve. This is k, or all holders if the request lowers the threshold or names
-   * custodians or clients. It is 0 for a restore.
-   */
-  readonly needed: number;
-  /** Nodes and clients that have acknowledged the request. */
-  readonly seen: ReadonlySet<string>;
-  readonly approved: ReadonlySet<string>;
-  /** Holders that have released their shares, or are about to. */
-  readonly released: ReadonlySet<string>;
-  /** The keys of the custodians who have released their parts of the backup. */
-  readonly vouched: ReadonlySet<string>;
-  /** Hash of the resulting dealing. */
-  readonly dealing: string | undefined;
-  /** Why it ended. Undefined while it is open. */
-  readonly end: string | undefined;
-}
-
-export type Wish = RedealProposed | RedealWished;
 type RedealStep = Exclude<RedealEvent, { party: number }>;
 type NodeRedealStep = RedealSeen | RedealApproved | RedealVetoed | RedealReleased;
 

@@ -17,26 +17,9 @@ import type {
   RefreshRefused,
 } from "../streams/refreshes.js";
 import { newDealing, type DealingRecord } from "./dealing.js";
-import type { KeyRecord } from "./key-life.js";
+import type { KeyRecord, RefreshRecord } from "./key-record.js";
 import { differenceOf, firstFreeEpoch, takeOver } from "./redeal-life.js";
 import { unknownProposal, conflict, unauthorised, type KeyRefusal } from "./refusal.js";
-
-/** A refresh attempt and its progress. */
-export interface RefreshRecord {
-  /** Hash of the `refresh-proposed` message, which identifies the attempt. */
-  readonly hash: string;
-  readonly wish: RefreshProposed;
-  /** Party → its one-time key. This map and `dealt` are cleared when the attempt ends. */
-  readonly ready: ReadonlyMap<number, string>;
-  /** Dealer → its commitments. */
-  readonly dealt: ReadonlyMap<number, readonly string[]>;
-  /** All dealers have published their commitments, so the new dealing may follow. */
-  readonly isDealt: boolean;
-  /** Hash of the resulting dealing. */
-  readonly dealing: string | undefined;
-  /** Why it ended. Undefined while it is open. */
-  readonly end: string | undefined;
-}
 
 type RefreshStep = Exclude<RefreshEvent, { party: number }>;
 

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { HsmError, reasonOf } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { isMissing } from "../identity/secret-file.js";
-import type { KeyRecord } from "../keys/key-life.js";
+import type { KeyRecord } from "../keys/key-record.js";
 import { KeyLives } from "../keys/key-lives.js";
 import { silentLogger } from "../log.js";
 import { claimedSender, type StoredMessage } from "../streams/envelope.js";

@@ -5,7 +5,7 @@ import type { NatsConnection } from "nats";
 import { Blames } from "../../src/audit/checks/blames.js";
 import type { FindingFacts } from "../../src/audit/checks/findings.js";
 import type { AuditedKey } from "../../src/audit/checks/key-history.js";
-import type { Signing } from "../../src/audit/checks/signing.js";
+import type { Signing } from "../../src/audit/checks/signing-record.js";
 import { jobOf, reportSigning } from "../../src/audit/checks/signing-findings.js";
 import { BlameBook } from "../../src/client/blame/blame-book.js";
 import { weigh } from "../../src/evidence/evidence.js";

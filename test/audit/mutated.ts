@@ -4,7 +4,7 @@ import type { Finding, FindingCode } from "../../src/audit/checks/findings.js";
 import { KeyHistory } from "../../src/audit/checks/key-history.js";
 import type { Mark } from "../../src/audit/history/positions.js";
 import type { Verdict } from "../../src/evidence/recombine.js";
-import type { Signing } from "../../src/audit/checks/signing.js";
+import type { Signing } from "../../src/audit/checks/signing-record.js";
 import { replayHistory, type VerifyOptions } from "../../src/audit/checks/verify.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import { readKeyEvent } from "../../src/streams/open.js";

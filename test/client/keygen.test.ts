@@ -18,7 +18,8 @@ import { dealAndActivate, type KeygenContext } from "../../src/client/keygen/key
 import { Session } from "../../src/client/session.js";
 import { custodianOf } from "../../src/custodians/custodian-key.js";
 import { HsmError } from "../../src/errors.js";
-import type { DealingRecord, KeyRecord } from "../../src/keys/key-life.js";
+import type { DealingRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import { silentLogger } from "../../src/log.js";
 import {
   privateKeyBytes,

@@ -2,7 +2,7 @@
 import { expect } from "chai";
 import { planOf } from "../../src/client/redeal/plan.js";
 import { proposedNumbers } from "../../src/keys/group-key.js";
-import type { KeyRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
 import { dealOverIntegers } from "../../src/scheme/index.js";
 import { ShoupKey } from "../../src/scheme/rsa/shoup.js";

@@ -5,7 +5,7 @@ import { Complaints } from "../../src/client/refresh/complaints.js";
 import { toBase64url } from "../../src/util/encoding.js";
 import type { Complaint } from "../../src/keys/dealing.js";
 import { thresholdKeyOf } from "../../src/keys/group-key.js";
-import type { KeyRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
 import { bytesToNumber, numberToBytes } from "../../src/scheme/math/bytes.js";
 import { schemeOf } from "../../src/scheme/index.js";

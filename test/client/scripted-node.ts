@@ -18,7 +18,7 @@ import { consume } from "../../src/streams/consume.js";
 import { messageHeaders, signMessage, type SignedMessage } from "../../src/streams/envelope.js";
 import { StreamFollower } from "../../src/streams/follow.js";
 import { thresholdKeyOf } from "../../src/keys/group-key.js";
-import type { KeyRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
 import { readRequest, readSealedShare } from "../../src/streams/open.js";
 import { Publisher } from "../../src/streams/publish.js";

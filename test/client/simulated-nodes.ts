@@ -15,7 +15,7 @@ import { HsmError, RoundError } from "../../src/errors.js";
 import { Cluster } from "../../src/identity/cluster.js";
 import { fromBase64url, toBase64url, toHex } from "../../src/util/encoding.js";
 import { IdentityKey } from "../../src/identity/identity-key.js";
-import type { KeyRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import { silentLogger } from "../../src/log.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import { requireTimely } from "../../src/node/signing/policy.js";

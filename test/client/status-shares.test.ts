@@ -6,7 +6,7 @@ import { exclusionOf, findingsOfMembers } from "../../src/client/status/members.
 import { sharesOf, unfinishedWork } from "../../src/client/status/shares.js";
 import { clusterFaultsOf } from "../../src/client/status/streams.js";
 import { findingsOf } from "../../src/client/status/warnings.js";
-import type { KeyRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
 import { mostListedKeys, type NodeHealthReport, type ShareGaps } from "../../src/streams/beats.js";
 import { clusterDigest, grantOf } from "../../src/streams/cluster-digest.js";

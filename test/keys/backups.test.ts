@@ -3,7 +3,7 @@ import { expect } from "chai";
 import { custodianOf, type CustodianKey } from "../../src/custodians/custodian-key.js";
 import { presentBackup, recordOfBackup } from "../../src/keys/backups.js";
 import { oneHistory } from "../../src/keys/histories.js";
-import type { KeyRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
 import type { HsmErrorCode } from "../../src/errors.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";

@@ -3,7 +3,7 @@ import { expect } from "chai";
 import type { Bus } from "../../src/client/bus.js";
 import { resultOf } from "../../src/client/keys/destroy.js";
 import { endSessionKey, makePermanent } from "../../src/client/keys/session-keys.js";
-import type { KeyRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
 import { HsmError } from "../../src/errors.js";
 import { signMessage, type StoredMessage } from "../../src/streams/envelope.js";

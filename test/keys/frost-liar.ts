@@ -5,7 +5,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import type { NatsConnection } from "nats";
 import { fromBase64url, fromHex, toBase64url } from "../../src/util/encoding.js";
-import type { KeyRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import { silentLogger } from "../../src/log.js";
 import { KeyStore } from "../../src/node/keys/key-store.js";
 import type { Signer, ThresholdKey } from "../../src/scheme/index.js";

@@ -6,7 +6,7 @@ import { open } from "../../src/audit/checks/admit.js";
 import { KeyHistory } from "../../src/audit/checks/key-history.js";
 import { HsmError } from "../../src/errors.js";
 import { oneHistory } from "../../src/keys/histories.js";
-import type { KeyRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
 import { planRecovery } from "../../src/keys/recovery.js";
 import { silentLogger } from "../../src/log.js";

@@ -3,7 +3,7 @@ import * as fc from "fast-check";
 import { HsmError, type HsmErrorCode } from "../../src/errors.js";
 import { SealedShare } from "../../src/streams/deals.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
-import type { KeyRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
 import { createSealingKey, sealShare } from "../../src/streams/sealing.js";
 import { failure } from "../support/errors.js";

@@ -8,7 +8,7 @@ import { silentLogger } from "../../src/log.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import { KeyDirectory } from "../../src/node/keys/key-directory.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
-import type { KeyRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
 import { readKeyEvent, verifySender } from "../../src/streams/open.js";
 import { memoryCluster, storedMessage, type MemberName } from "../node/memory-cluster.js";

@@ -3,7 +3,7 @@ import { expect } from "chai";
 import * as fc from "fast-check";
 import { HsmError, type HsmErrorCode } from "../../src/errors.js";
 import { nodesWithShare } from "../../src/keys/dealing.js";
-import type { KeyRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyLives } from "../../src/keys/key-lives.js";
 import { refreshCount } from "../../src/keys/refresh-life.js";
 import { silentLogger } from "../../src/log.js";

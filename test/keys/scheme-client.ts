@@ -6,7 +6,7 @@ import { readClientConfig } from "../../src/client/config.js";
 import { IdentityLock } from "../../src/client/identity-lock.js";
 import { dealAndActivate, type KeygenContext } from "../../src/client/keygen/keygen.js";
 import { Session } from "../../src/client/session.js";
-import type { KeyRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import { silentLogger } from "../../src/log.js";
 import type { Dealt, Scheme } from "../../src/scheme/index.js";
 import { signMessage } from "../../src/streams/envelope.js";

@@ -5,7 +5,7 @@
 import { createHash } from "node:crypto";
 import { expect } from "chai";
 import { liveHistory } from "../../src/audit/history/sources.js";
-import type { KeyRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import { auditedSource } from "../audit/audited.js";
 import { spawnNodeWith, startHarness, type Harness } from "../node/harness.js";
 import { eventually } from "../support/eventually.js";

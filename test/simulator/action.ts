@@ -1,5 +1,5 @@
 /** @module What a step of a run is made of. To extend the simulator, add an action to one of the tables in `plan.ts`. */
-import type { KeyRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import type { SimulatedClient } from "./client.js";
 import type { Dice } from "./dice.js";
 import type { World } from "./world.js";

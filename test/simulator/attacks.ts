@@ -1,6 +1,7 @@
 /** @module What the attacker does with the clients and nodes that it owns. It reads THSM_KEY through an honest client's records. */
 import { guardFields } from "../../src/keys/backups.js";
-import { dealingsOf, type KeyRecord } from "../../src/keys/key-life.js";
+import { dealingsOf } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import { nextEpoch } from "../../src/keys/redeal-life.js";
 import { chainStart, type SignedMessage } from "../../src/streams/envelope.js";
 import { reasonAfter, settingsKey } from "../../src/streams/erasures.js";

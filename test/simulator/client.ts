@@ -4,7 +4,7 @@ import { ExpiringKeys } from "../../src/client/keys/expiring-keys.js";
 import { KeyRecords } from "../../src/client/keys/key-records.js";
 import { OverdueKeys } from "../../src/client/keygen/overdue-keys.js";
 import type { Cluster } from "../../src/identity/cluster.js";
-import type { KeyRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import type { SignedMessage } from "../../src/streams/envelope.js";
 import { Link } from "./link.js";
 import { identityOf, keyEvent } from "./members.js";

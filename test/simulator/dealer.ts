@@ -1,9 +1,10 @@
 /** @module Scripted honest clients that generate, refresh, redeal and restore keys, with the events of the real commands. */
 import { randomBytes } from "node:crypto";
 import { HsmError } from "../../src/errors.js";
-import { guardFields, presentBackup, type Guard } from "../../src/keys/backups.js";
+import { guardFields, presentBackup } from "../../src/keys/backups.js";
+import type { Guard, KeyRecord } from "../../src/keys/key-record.js";
 import { proposedNumbers } from "../../src/keys/group-key.js";
-import { dealingsOf, type DealingRecord, type KeyRecord } from "../../src/keys/key-life.js";
+import { dealingsOf, type DealingRecord } from "../../src/keys/key-life.js";
 import { nextEpoch } from "../../src/keys/redeal-life.js";
 import { signMessage } from "../../src/streams/envelope.js";
 import { createSealingKey, sealShare } from "../../src/streams/sealing.js";

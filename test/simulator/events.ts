@@ -1,8 +1,8 @@
 /** @module Fields of key events that both honest clients and the attacker write. */
 import { hash as digestOf } from "node:crypto";
 import type { Custodian } from "../../src/identity/custodian.js";
-import type { Guard } from "../../src/keys/backups.js";
-import type { DealingRecord, KeyRecord } from "../../src/keys/key-life.js";
+import type { Guard, KeyRecord } from "../../src/keys/key-record.js";
+import type { DealingRecord } from "../../src/keys/key-life.js";
 import { token } from "./members.js";
 import { dealNumbers, schemeName } from "./scheme.js";
 import { dealLifetimeMs } from "./surroundings.js";

@@ -3,7 +3,7 @@ import { destroyKey } from "../../src/client/keys/destroy.js";
 import { decide } from "../../src/client/keygen/key-decisions.js";
 import { awaitRevival, reviveKey } from "../../src/client/keys/revive.js";
 import { presentBackup } from "../../src/keys/backups.js";
-import type { KeyRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import { canReplace, holderNames } from "../../src/keys/redeal-life.js";
 import { pickClient, pickKey, type Actions } from "./action.js";
 import { order } from "./administrator.js";

@@ -5,7 +5,7 @@
  * The recovery may instead refuse and ask which history is true, but only if honest nodes have read different ones. Shares of dealings that
  * were never activated are gone, because each of them weakens a later refresh.
  */
-import type { KeyRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import { canReplace, holderNames } from "../../src/keys/redeal-life.js";
 import type { SimulatedClient } from "./client.js";
 import { Dealer } from "./dealer.js";

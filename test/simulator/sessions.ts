@@ -1,7 +1,7 @@
 /** @module What daemons do with session keys. */
 import { decide } from "../../src/client/keygen/key-decisions.js";
 import { endSessionKey, makePermanent } from "../../src/client/keys/session-keys.js";
-import type { KeyRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import { pickKey, type Actions } from "./action.js";
 import type { SimulatedClient } from "./client.js";
 import type { Dice } from "./dice.js";

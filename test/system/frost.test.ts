@@ -3,7 +3,7 @@ import { createPublicKey, randomBytes, verify } from "node:crypto";
 import { expect } from "chai";
 import { liveHistory } from "../../src/audit/history/sources.js";
 import { toHex } from "../../src/util/encoding.js";
-import type { KeyRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import { frost } from "../../src/scheme/frost/frost.js";
 import type { SignRequest } from "../../src/streams/requests.js";
 import { auditedSource } from "../audit/audited.js";

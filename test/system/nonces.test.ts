@@ -10,7 +10,7 @@ import { expect } from "chai";
 import { fromBase64url, toHex } from "../../src/util/encoding.js";
 import { thresholdKeyOf } from "../../src/keys/group-key.js";
 import { encodedInputs } from "../../src/keys/inputs.js";
-import type { KeyRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import { frost } from "../../src/scheme/frost/frost.js";
 import { prss } from "../../src/scheme/p256/prss.js";
 import type { SignRequest } from "../../src/streams/requests.js";

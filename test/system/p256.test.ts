@@ -8,7 +8,7 @@ import { liveHistory } from "../../src/audit/history/sources.js";
 import type { DestroyResult } from "../../src/client/api.js";
 import { destroyKey } from "../../src/client/keys/destroy.js";
 import { Dealer } from "../../src/client/keygen/dealer.js";
-import type { KeyRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import { prss } from "../../src/scheme/p256/prss.js";
 import { auditedSource } from "../audit/audited.js";
 import {

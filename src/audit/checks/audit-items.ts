@@ -8,7 +8,7 @@ import type { ShareMessage } from "../../streams/shares.js";
 import type { ChainEnd } from "./chain.js";
 import type { Finding, FindingCode } from "./findings.js";
 import type { Verdict } from "../../evidence/recombine.js";
-import type { Signing } from "./signing.js";
+import type { Signing } from "./signing-record.js";
 import type { KeptStream } from "../../streams/subjects.js";
 
 /** A verified message and its stream. */

@@ -20,7 +20,7 @@ import { isSigningInScope } from "./scope.js";
 import { SequenceCheck } from "./sequence.js";
 import { describePurge } from "./purge-text.js";
 import { Sessions } from "./sessions.js";
-import type { Signing } from "./signing.js";
+import type { Signing } from "./signing-record.js";
 import { Signings } from "./signings.js";
 import { byStream, type Damage, type HistoryBounds } from "../history/sources.js";
 import { AuditOutput, type Beginning } from "./audit-output.js";

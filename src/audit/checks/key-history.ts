@@ -13,7 +13,8 @@ import {
   type DealingRecord,
   type Word,
 } from "../../keys/dealing.js";
-import { dealingsOf, isRefusal, recordIn, type KeyRecord } from "../../keys/key-life.js";
+import { dealingsOf, isRefusal, recordIn } from "../../keys/key-life.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import { KeyLives } from "../../keys/key-lives.js";
 import { baseOf } from "../../keys/redeal-life.js";
 import type { Proposal } from "../../streams/key-event.js";

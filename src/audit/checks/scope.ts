@@ -3,7 +3,7 @@
  * still read, because chains, sessions and keys can only be checked as a whole.
  */
 import type { FindingFacts } from "./findings.js";
-import type { Signing } from "./signing.js";
+import type { Signing } from "./signing-record.js";
 
 export interface AuditScope {
   /** Times by the senders' clocks, as `Date.parse` takes them, both included. */

@@ -9,7 +9,7 @@ import type { Verdict } from "../../evidence/recombine.js";
 import { timeNear } from "./scope.js";
 import { judgeWords, type RoundVerdict } from "../../evidence/round-messages.js";
 import type { SigningJob } from "../../evidence/signing-job.js";
-import type { Signing } from "./signing.js";
+import type { Signing } from "./signing-record.js";
 
 type About = Pick<FindingFacts, "client" | "key" | "rid" | "session" | "time">;
 

@@ -18,14 +18,8 @@ import type { AuditedKey, KeyHistory } from "./key-history.js";
 import { markOf } from "./marks.js";
 import { Settled } from "./settled.js";
 import { closingFacts, requestFacts, shareFacts } from "./signing-facts.js";
-import {
-  answerFacts,
-  checkAnswer,
-  isComplete,
-  seatOf,
-  type AuditedAttempt,
-  type Signing,
-} from "./signing.js";
+import { answerFacts, checkAnswer, isComplete, seatOf } from "./signing.js";
+import type { AuditedAttempt, Signing } from "./signing-record.js";
 import { WaitingRoom, type Waiting } from "./waiting.js";
 
 type RequestName = Pick<SignRequest, "client" | "rid">;

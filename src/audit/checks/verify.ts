@@ -16,7 +16,7 @@ import type { Finding } from "./findings.js";
 import { merge, type StreamEntry } from "../history/merge.js";
 import type { Verdict } from "../../evidence/recombine.js";
 import type { SigningJob } from "../../evidence/signing-job.js";
-import type { Signing } from "./signing.js";
+import type { Signing } from "./signing-record.js";
 import type { HistorySource } from "../history/sources.js";
 
 export interface VerifyOptions extends AuditOptions {

@@ -9,7 +9,7 @@ import { findTargets, type Target, type Unrecorded } from "./find.js";
 import { namedText } from "../../evidence/named.js";
 import type { Question } from "./question.js";
 import type { Verdict } from "../../evidence/recombine.js";
-import type { Signing } from "../checks/signing.js";
+import type { Signing } from "../checks/signing-record.js";
 import type { HistorySource } from "../history/sources.js";
 import { replayHistory, type VerifyOptions } from "../checks/verify.js";
 import { NameIndex } from "./name-index.js";

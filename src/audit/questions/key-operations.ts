@@ -5,7 +5,8 @@
 import type { Cluster } from "../../identity/cluster.js";
 import { wasActivated } from "../../keys/dealing.js";
 import { dnskeyNameOf, isFromElsewhere } from "../../keys/group-key.js";
-import { dealingsOf, isRefusal, type KeyRecord, type RedealRecord } from "../../keys/key-life.js";
+import { dealingsOf, isRefusal } from "../../keys/key-life.js";
+import type { KeyRecord, RedealRecord } from "../../keys/key-record.js";
 import { KeyLives } from "../../keys/key-lives.js";
 import type { KeyEvent } from "../../streams/keys.js";
 import type { AuditedEvent } from "../checks/audit-items.js";

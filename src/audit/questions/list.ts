@@ -6,7 +6,7 @@ import type { Finding } from "../checks/findings.js";
 import type { Verdict } from "../../evidence/recombine.js";
 import { namedText } from "../../evidence/named.js";
 import { isSigningInScope } from "../checks/scope.js";
-import type { Signing } from "../checks/signing.js";
+import type { Signing } from "../checks/signing-record.js";
 import type { HistorySource } from "../history/sources.js";
 import { replayHistory, type VerifyOptions } from "../checks/verify.js";
 import { NameIndex } from "./name-index.js";

@@ -16,7 +16,7 @@ import type { ShareMessage } from "../../streams/shares.js";
 import type { AuditedEvent, AuditItem } from "../checks/audit-items.js";
 import type { Verdict } from "../../evidence/recombine.js";
 import { isInScope, type AuditScope } from "../checks/scope.js";
-import type { Signing } from "../checks/signing.js";
+import type { Signing } from "../checks/signing-record.js";
 import { byStream } from "../history/sources.js";
 import type {
   ApplicationStatistics,

@@ -8,7 +8,7 @@ import { toBase64url } from "../../util/encoding.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { SignedMessage } from "../../streams/envelope.js";
 import { mayBeStolen } from "../../keys/group-key.js";
-import type { KeyRecord } from "../../keys/key-life.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import type { Answer, Collector } from "../signing/collector.js";
 import type { KeyRecords } from "../keys/key-records.js";
 import { weigh } from "../../evidence/evidence.js";

@@ -5,7 +5,7 @@
 import type { BackupSubject } from "../../custodians/backup.js";
 import type { GivenPart } from "../../custodians/restore-request.js";
 import type { HsmErrorCode } from "../../errors.js";
-import type { Guard } from "../../keys/backups.js";
+import type { Guard } from "../../keys/key-record.js";
 import type { PublicRecord, SchemeName } from "../../scheme/index.js";
 import type { SealedShare } from "../../streams/deals.js";
 import type { Addressee } from "../../streams/sealing.js";

@@ -3,7 +3,8 @@
  * enough nodes have accepted.
  */
 import { HsmError } from "../../errors.js";
-import { recordInDealing, type DealingRecord, type KeyRecord } from "../../keys/key-life.js";
+import { recordInDealing, type DealingRecord } from "../../keys/key-life.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import { oneLine } from "../../util/one-line.js";
 import { clusterDigest } from "../../streams/cluster-digest.js";
 import { parseFault } from "../../streams/faults.js";

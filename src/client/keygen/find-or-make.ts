@@ -4,7 +4,7 @@
  */
 import { randomBytes } from "node:crypto";
 import type { Cluster } from "../../identity/cluster.js";
-import type { KeyRecord } from "../../keys/key-life.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import { modulusSizes } from "../../scheme/index.js";
 import { majorityOf } from "../../util/threshold.js";
 import type { CallOptions, GenerateKeyOptions, KeyInfo } from "../api.js";

@@ -4,7 +4,7 @@ import { signMessage } from "../../streams/envelope.js";
 import { reasonAfter } from "../../streams/erasures.js";
 import { formatVersion } from "../../streams/fields.js";
 import { later } from "../../keys/destruction.js";
-import type { KeyRecord } from "../../keys/key-life.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import type { KeyEvent, KeyProposed } from "../../streams/keys.js";
 import type { KeyRedealt, RedealProposed } from "../../streams/redeals.js";
 import type { KeyRefreshed, RefreshProposed } from "../../streams/refreshes.js";

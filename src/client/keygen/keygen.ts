@@ -5,7 +5,7 @@
 import { describeError, HsmError, reasonOf } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { fromHex } from "../../util/encoding.js";
-import type { KeyRecord } from "../../keys/key-life.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import { testDigest } from "../../keys/policy.js";
 import { keySubject, streamNames } from "../../streams/subjects.js";
 import type { KeygenProgress } from "../api.js";

@@ -2,7 +2,7 @@
  * @module Abandons expired proposals, whose dealer has presumably died. Every client of the token does this, so
  * that no key stays proposed indefinitely.
  */
-import type { KeyRecord } from "../../keys/key-life.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import { expiryOf } from "../../keys/key-life.js";
 import type { Bus } from "../bus.js";
 import { abandon } from "./key-decisions.js";

@@ -3,7 +3,7 @@
  * of the token does this.
  */
 import { describeError } from "../../errors.js";
-import type { KeyRecord } from "../../keys/key-life.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import type { Bus } from "../bus.js";
 import { decideDestruction } from "../keygen/key-decisions.js";
 

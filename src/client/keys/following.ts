@@ -2,7 +2,7 @@
  * @module Acknowledges other clients' redeals and refreshes of this client's keys, and cancels expired redeals.
  */
 import { describeError } from "../../errors.js";
-import type { KeyRecord, RedealRecord } from "../../keys/key-life.js";
+import type { KeyRecord, RedealRecord } from "../../keys/key-record.js";
 import { isOverdue } from "../../keys/redeal-life.js";
 import { openRefreshes } from "../../keys/refresh-life.js";
 import type { Bus } from "../bus.js";

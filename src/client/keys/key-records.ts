@@ -16,7 +16,8 @@ import {
 import { publicKeyDer } from "../../keys/public-key.js";
 import { isDealing, nodesWithShare, wordOf } from "../../keys/dealing.js";
 import { isFinished, presentBackup } from "../../keys/backups.js";
-import { recordInDealing, type DealingRecord, type KeyRecord } from "../../keys/key-life.js";
+import { recordInDealing, type DealingRecord } from "../../keys/key-life.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import { KeyLives } from "../../keys/key-lives.js";
 import type { Logger } from "../../log.js";
 import { keyAlgorithms, type ThresholdKey } from "../../scheme/index.js";

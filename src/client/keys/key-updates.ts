@@ -4,7 +4,7 @@
  */
 import { toHex } from "../../util/encoding.js";
 import { formatVersion } from "../../streams/fields.js";
-import type { KeyRecord } from "../../keys/key-life.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import { keyEvents } from "../../streams/keys.js";
 import { validated } from "../../validation/validate.js";
 import type { CallOptions, KeyBond, KeyHalf, Names } from "../api.js";

@@ -1,7 +1,7 @@
 /** @module Cancels the destruction of a key whose nodes still hold their shares, and waits until each has recorded that. */
 import { HsmError } from "../../errors.js";
 import { retentionOf, revived } from "../../keys/destruction.js";
-import type { KeyRecord } from "../../keys/key-life.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import { holderNames } from "../../keys/redeal-life.js";
 import type { CallOptions } from "../api.js";
 import type { Bus } from "../bus.js";

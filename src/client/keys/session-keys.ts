@@ -1,6 +1,6 @@
 /** @module The two ways in which a key stops being a session key. If they race, the order of THSM_KEY decides. */
 import { HsmError } from "../../errors.js";
-import type { KeyRecord } from "../../keys/key-life.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import { holderNames } from "../../keys/redeal-life.js";
 import { neverEnds } from "../../streams/keys.js";
 import type { CallOptions, Names } from "../api.js";

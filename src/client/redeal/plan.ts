@@ -2,16 +2,11 @@
 import { backupHash, type Backup } from "../../custodians/backup.js";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { guardFields, type Guard } from "../../keys/backups.js";
+import { guardFields } from "../../keys/backups.js";
+import type { Guard, KeyRecord, Wish } from "../../keys/key-record.js";
 import { proposedNumbers, thresholdKeyOf } from "../../keys/group-key.js";
-import { recordIn, type KeyRecord } from "../../keys/key-life.js";
-import {
-  approvalsFor,
-  canReplace,
-  holderNames,
-  nextEpoch,
-  type Wish,
-} from "../../keys/redeal-life.js";
+import { recordIn } from "../../keys/key-life.js";
+import { approvalsFor, canReplace, holderNames, nextEpoch } from "../../keys/redeal-life.js";
 import { isValidThreshold, schemeOf, type PublicRecord } from "../../scheme/index.js";
 import { formatVersion } from "../../streams/fields.js";
 import { RedealProposed, RedealWished } from "../../streams/redeals.js";

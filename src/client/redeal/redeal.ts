@@ -6,7 +6,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { describeError, HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import type { RedealRecord } from "../../keys/key-life.js";
+import type { RedealRecord } from "../../keys/key-record.js";
 import { longestWishMs } from "../../keys/redeal-life.js";
 import type { SealedShare } from "../../streams/deals.js";
 import { signMessage, type SignedMessage } from "../../streams/envelope.js";

@@ -7,7 +7,7 @@ import { readSavedFile } from "../../custodians/saved-file.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { guardText } from "../../identity/custodian.js";
 import { guardOf, isFinished, recordOfBackup } from "../../keys/backups.js";
-import type { KeyRecord } from "../../keys/key-life.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import type { RedealResult, RestoreOptions } from "../api.js";
 import { restoreAsNew, type RestoreContext } from "./restore-as-new.js";
 import type { OpenedBackup } from "./plan.js";

@@ -5,7 +5,8 @@
 import { HsmError, reasonOf } from "../../errors.js";
 import { fromBase64url } from "../../util/encoding.js";
 import { proposedNumbers } from "../../keys/group-key.js";
-import type { DealingRecord, KeyRecord, RefreshRecord } from "../../keys/key-life.js";
+import type { DealingRecord } from "../../keys/key-life.js";
+import type { KeyRecord, RefreshRecord } from "../../keys/key-record.js";
 import { isExpired, nextEpoch } from "../../keys/redeal-life.js";
 import { refreshCount } from "../../keys/refresh-life.js";
 import { schemeOf, type Refresh, type ThresholdKey } from "../../scheme/index.js";

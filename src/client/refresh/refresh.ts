@@ -6,7 +6,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { describeError, HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { DealingRecord } from "../../keys/dealing.js";
-import type { KeyRecord, RefreshRecord } from "../../keys/key-life.js";
+import type { KeyRecord, RefreshRecord } from "../../keys/key-record.js";
 import { formatVersion } from "../../streams/fields.js";
 import { keySubject, streamNames } from "../../streams/subjects.js";
 import type { RefreshOptions, RefreshProgress, RefreshResult } from "../api.js";

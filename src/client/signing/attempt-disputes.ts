@@ -1,7 +1,7 @@
 /** @module The disputes that the answers to a failed attempt imply, and the charge for a dispute that lasts. */
 import { judgeWords } from "../../evidence/round-messages.js";
 import type { Cluster } from "../../identity/cluster.js";
-import type { KeyRecord } from "../../keys/key-life.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import type { SignedMessage } from "../../streams/envelope.js";
 import type { Charge } from "../blame/blame-book.js";
 import type { Answer } from "./collector.js";

@@ -5,7 +5,7 @@
 import { setMaxListeners } from "node:events";
 import { describeError, HsmError, reasonOf } from "../../errors.js";
 import { toBase64url } from "../../util/encoding.js";
-import type { KeyRecord } from "../../keys/key-life.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import type { SigningInput, ThresholdKey } from "../../scheme/index.js";
 import type { RequestKind } from "../../streams/requests.js";
 import { inquire, type Incident } from "../blame/inquiry.js";

@@ -9,7 +9,7 @@ import { HsmError } from "../../errors.js";
 import { fromBase64url, toBase64url, toHex } from "../../util/encoding.js";
 import { requestedDealing } from "../../keys/dealing.js";
 import { mayBeStolen } from "../../keys/group-key.js";
-import type { KeyRecord } from "../../keys/key-life.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import { mostPatienceMs, waitLimitMs } from "../../util/adaptive-timeout.js";
 import {
   QuorumTracker,

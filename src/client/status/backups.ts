@@ -1,7 +1,7 @@
 /** @module What `thsm status` reports on backups: the custodians of each key, and restores in progress. */
 import { custodianText } from "../../identity/custodian.js";
 import { presentBackup } from "../../keys/backups.js";
-import type { KeyRecord } from "../../keys/key-life.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import { isExpired } from "../../keys/redeal-life.js";
 
 /** A set of custodians, `opening` of whom can restore keys without the nodes. */

@@ -1,5 +1,5 @@
 /** @module The notes of `thsm status` on the deletion delay, and on destroyed keys that can still be revived. Pure. */
-import type { KeyRecord } from "../../keys/key-life.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import { resultOf } from "../keys/destroy.js";
 import { needsOf } from "./health.js";
 

@@ -5,7 +5,7 @@
 import type { Cluster } from "../../identity/cluster.js";
 import { presentBackup } from "../../keys/backups.js";
 import { hasNewSize } from "../../keys/group-key.js";
-import type { KeyRecord } from "../../keys/key-life.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import { holderNames } from "../../keys/redeal-life.js";
 import { mostListedKeys, shareCauses, type NodeHealthReport } from "../../streams/beats.js";
 import { clusterDigest, grantOf } from "../../streams/cluster-digest.js";

@@ -1,5 +1,5 @@
 /** @module What `thsm status` reports on members: the nodes' own faults, their cluster.toml, and the asking client. Pure. */
-import type { KeyRecord } from "../../keys/key-life.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import { clusterDigest } from "../../streams/cluster-digest.js";
 import { ownFaults, refusesExpiry, type MarginView } from "./margins.js";
 import type { StatusFinding } from "./findings.js";

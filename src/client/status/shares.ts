@@ -1,7 +1,7 @@
 /** @module What `thsm status` reports on keys and shares: lost quorums, unusable shares and unfinished work. Pure. */
 import type { Cluster } from "../../identity/cluster.js";
 import { keysText, type NamedKey } from "../../util/key-groups.js";
-import type { KeyRecord } from "../../keys/key-life.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import { isExpired } from "../../keys/redeal-life.js";
 import { openRefreshes } from "../../keys/refresh-life.js";
 import { majorityOf } from "../../util/threshold.js";

@@ -8,7 +8,7 @@ import { endingFiles, endingServers } from "../../streams/certificates.js";
 import { greetings, type Greeting } from "../../streams/greetings.js";
 import { nodesWithShare, unconfirmedNodes } from "../../keys/dealing.js";
 import { retentionOf } from "../../keys/destruction.js";
-import type { KeyRecord, KeyState } from "../../keys/key-life.js";
+import type { KeyRecord, KeyState } from "../../keys/key-record.js";
 import { KeyLives } from "../../keys/key-lives.js";
 import { StreamReader } from "../../streams/read.js";
 import { clusterDigest } from "../../streams/cluster-digest.js";

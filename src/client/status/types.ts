@@ -1,6 +1,6 @@
 /** @module The result of `clusterStatus`, which `thsm status --json` prints. */
 import type { Role } from "../../identity/cluster.js";
-import type { KeyState } from "../../keys/key-life.js";
+import type { KeyState } from "../../keys/key-record.js";
 import type { KeyGuard } from "./backups.js";
 import type { StatusFinding } from "./findings.js";
 import type { Standing } from "./health.js";

@@ -7,13 +7,8 @@ import type { Cluster } from "../../identity/cluster.js";
 import { wordOf, type DealingRecord, type Word } from "../../keys/dealing.js";
 import { thresholdKeyOf } from "../../keys/group-key.js";
 import { mistakesForSessionKey } from "../../keys/destruction.js";
-import {
-  dealingsOf,
-  isDead,
-  recordIn,
-  type KeyRecord,
-  type KeyState,
-} from "../../keys/key-life.js";
+import { dealingsOf, isDead, recordIn } from "../../keys/key-life.js";
+import type { KeyRecord, KeyState } from "../../keys/key-record.js";
 import { KeyLives } from "../../keys/key-lives.js";
 import { isRedealStep } from "../../keys/redeal-life.js";
 import { isRefreshStep } from "../../keys/refresh-life.js";

@@ -10,7 +10,7 @@ import { custodianFingerprint } from "../../identity/custodian.js";
 import { identityFingerprint, NodeConsole, type ShownRedeal } from "../../identity/console.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import type { DealingRecord } from "../../keys/dealing.js";
-import type { KeyRecord } from "../../keys/key-life.js";
+import type { KeyRecord, RedealRecord } from "../../keys/key-record.js";
 import {
   askedHolders,
   baseOf,
@@ -19,7 +19,6 @@ import {
   holderNames,
   isExpired,
   longestWishMs,
-  type RedealRecord,
 } from "../../keys/redeal-life.js";
 import type { Logger } from "../../log.js";
 import { messageHeaders, signMessage, type SignedMessage } from "../../streams/envelope.js";

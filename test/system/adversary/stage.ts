@@ -12,7 +12,7 @@ import type { HsmClient } from "../../../src/client/index.js";
 import { readCluster, type Cluster } from "../../../src/identity/cluster.js";
 import { silentLogger } from "../../../src/log.js";
 import { connectBus } from "../../../src/streams/connection.js";
-import type { KeyRecord } from "../../../src/keys/key-life.js";
+import type { KeyRecord } from "../../../src/keys/key-record.js";
 import { KeyLives } from "../../../src/keys/key-lives.js";
 import { StreamReader } from "../../../src/streams/read.js";
 import { allKeys, streamNames } from "../../../src/streams/subjects.js";
