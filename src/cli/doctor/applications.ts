@@ -12,15 +12,15 @@ import { ownerOf } from "./trust.js";
 
 export interface Application {
   readonly name: string;
-  /** Where its token and module are configured. */
+  /** The file that configures the application's token and module. */
   readonly configFile?: string;
   readonly user: Owner;
   readonly running?: Running | undefined;
   readonly restart?: string;
   readonly module?: string;
-  /** Of Knot: the zones that it signs with this keystore, each with its final dot. */
+  /** Knot only: the zones that it signs with this keystore, each with its final dot. */
   readonly zones?: readonly string[];
-  /** Undefined: the first one in pkcs11.conf. */
+  /** If undefined, the first token in pkcs11.conf is used. */
   readonly token?: string | undefined;
   /** The path of a PIN file, or the PIN itself. */
   readonly pin: string | Pin | undefined;
@@ -29,7 +29,7 @@ export interface Application {
 export const knotConfig = "/etc/knot/knot.conf";
 const supported = ["rsasha256", "rsasha512", "ecdsap256sha256", "ed25519"];
 
-/** The application that reads this PIN file is taken to be its group's user, if the group may read it. */
+/** Guesses which application reads a PIN file. If the file is group-readable, its user is that group's user. */
 export async function readerOf(pinFile: string): Promise<Application> {
   const found = await stat(pinFile).catch(() => undefined);
   const byGroup = found && (found.mode & 0o040) !== 0 ? userOfGroup(found.gid) : undefined;
@@ -120,7 +120,7 @@ export async function knotOf(
   });
 }
 
-/** The items of Knot's simplified YAML. The key "" has an item's section. */
+/** Parses Knot's simplified YAML into items. Each item stores its section's name under the key "". */
 function parseKnot(text: string): Map<string, string>[] {
   const items: Map<string, string>[] = [];
   let section = "";

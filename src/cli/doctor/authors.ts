@@ -6,8 +6,9 @@ import type { Round } from "./round.js";
 import { anybody, asAuthor, authorsOf, namesOf, routeTo, statOf } from "./trust.js";
 
 /**
- * The file's untrusted author, else the current user. `namer` is the reader of the configuration that names this one.
- * With several authors, each could act with another's rights: that is reported, and the result is undefined.
+ * Returns the file's author (the untrusted user who can modify it), or else the current user. `namer` is the
+ * reader of the configuration that refers to this file. If there are several authors, each could act with
+ * another's rights, so this reports a finding and returns undefined.
  */
 export function readerFor(round: Round, path: string, namer?: Owner): Owner | undefined {
   const inherited = namer?.isAuthor === true ? [namer.uid] : [];

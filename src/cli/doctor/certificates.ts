@@ -9,7 +9,7 @@ import type { Round } from "./round.js";
 export const renewal = "thsm cluster renew --dir ./cluster";
 const maxKeyBytes = 1 << 20;
 
-/** `folder` is where the admin workstation has the certificates. Returns whether a connection can succeed. */
+/** Returns whether a connection can succeed. `folder` holds the certificates on the admin workstation. */
 export async function lookAtCertificates(
   round: Round,
   files: TlsFiles,
@@ -32,7 +32,7 @@ export async function lookAtCertificates(
     round.find("CERTIFICATE_WRONG", text, fetch(certFile));
     return false;
   }
-  // While a CA is replaced, its file has several.
+  // During a CA rollover, the CA file contains several certificates.
   if (!authorities.some(({ publicKey }) => own.verify(publicKey))) {
     const text = `${certFile} was not issued by the CA in ${caFile}, so TLS connections would fail; if the CA is the right one, copy the certificate from ${folder} instead`;
     round.find("CERTIFICATE_CA", text, fetch(caFile));

@@ -104,7 +104,10 @@ async function lookAtCustodians(
   round.find("SETTING_WRONG", `${path}: ${fault}, so no key can be generated`, edit(path));
 }
 
-/** pinSource must be private. A file that looks like another application's gets a second file, not a chmod or a chown. */
+/**
+ * pinSource must be private. If another application seems to use the file, the finding suggests a second file
+ * instead of a chmod or chown.
+ */
 async function lookAtPinSource(
   round: Round,
   { path, owner }: Member,
@@ -121,7 +124,7 @@ async function lookAtPinSource(
   if (found.uid === owner.uid && (found.mode & 0o077) === 0) return file;
   const own = join(dirname(path), "pin");
   const text = `pinSource in ${path} must belong to ${owner.name} and have mode 600, but ${file} is shared with another user, who may need it`;
-  // The PIN is typed, because a copy would hand over whichever file pinSource names.
+  // The PIN must be typed, because a copy command would disclose any file that pinSource names.
   const write =
     authorsOf(dirname(path)).length === 0
       ? `install -m 600 -o ${word(owner.name)} /dev/stdin`

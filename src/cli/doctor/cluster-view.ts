@@ -1,4 +1,8 @@
-/** @module Every warning of `thsm status` as a finding, with what to type. */
+/**
+ * Converts each warning of `thsm status` into a finding with a suggested command.
+ *
+ * @module
+ */
 import {
   clusterStatus,
   type ClusterStatus,
@@ -86,7 +90,7 @@ function relay(round: Round, finding: StatusFinding, status: ClusterStatus): voi
   const { code, text, node, keys: [key = "KEY"] = [] } = finding;
   const stream = Object.values(streamNames).find((name) => text.startsWith(name)) ?? text;
   const has = (one: DoctorCode): boolean => round.findings.some((found) => found.code === one);
-  // These have been reported, with more detail.
+  // Other checks have already reported these in more detail.
   if (code === "clock-off" || code === "node-blamed") return;
   if (code === "server-away" && has("SERVER_AWAY")) return;
   if (code === "client-without-token" && has("TOKEN_WRONG")) return;
@@ -123,7 +127,7 @@ function relay(round: Round, finding: StatusFinding, status: ClusterStatus): voi
   }
 }
 
-/** When most of the others agree, the clock that is wrong is ours. */
+/** If most nodes appear to be off, this machine's clock is the wrong one. */
 function lookAtClocks(round: Round, nodes: readonly NodeStatus[]): void {
   const heard = nodes.filter(({ clockMs }) => clockMs !== undefined);
   const off = heard.filter(({ clockMs = 0 }) => Math.abs(clockMs) > mostClockMs);

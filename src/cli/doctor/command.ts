@@ -1,4 +1,8 @@
-/** @module `thsm doctor`: what is wrong on this machine, and what to type. */
+/**
+ * `thsm doctor`: diagnoses problems on this machine and suggests a command for each.
+ *
+ * @module
+ */
 import type { Command } from "commander";
 import { oneLine } from "../../client/index.js";
 import { print, type GlobalOptions } from "../context.js";

@@ -1,20 +1,22 @@
 /**
- * @module Suggested commands that change a file. Root pastes them into a shell, so an untrusted user must not be able to
- * aim one at somebody else's file, even by replacing a path after the doctor has run.
+ * Suggested commands that change a file. Root pastes them into a shell, so an untrusted user must not be able
+ * to redirect one to another user's file, even by replacing a path after the doctor has run.
+ *
+ * @module
  */
 import { basename, dirname, join, resolve } from "node:path";
 import { oneLine } from "../../util/one-line.js";
 import { groupName, userWith, type Owner } from "./owner.js";
 import { namesOf, routeTo, statOf } from "./trust.js";
 
-/** The packages, and not a configuration, assign these directories to their users. */
+/** These directories are assigned to their users by the packages, not by a configuration. */
 const packagedDirectories: Readonly<Record<string, readonly string[]>> = {
   "thsm-node": ["/var/lib/thsm"],
   thsm: ["/var/lib/thsm-pkcs11d"],
   nats: ["/var/lib/nats"],
 };
 
-/** A word for a suggested command. It has no line break, which would end a comment. */
+/** Quotes a shell argument. Line breaks are removed, because they would end a shell comment. */
 export function word(text: string): string {
   return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${oneLine(text).replaceAll("'", "'\\''")}'`;
 }
@@ -39,8 +41,8 @@ export function inspect(path: string, choosers: readonly number[]): string {
 }
 
 /**
- * A command that needs root. If an untrusted user can choose the path, the file must lie in that user's own directory,
- * and `command` is told not to follow a link. Only `user` may gain access by it.
+ * Builds a command that needs root. If an untrusted user controls the path, the file must be in that user's own
+ * directory, and `command` is told not to follow links. The command may grant access only to `user`.
  */
 function asRoot(
   user: Owner,
@@ -65,7 +67,10 @@ function asRoot(
   return `${enter} && ${command(word(`./${basename(real)}`), true)}`;
 }
 
-/** A command that the file's owner can run. It runs as that user if that user can choose the path. If nobody can, `otherwise` is preferred. */
+/**
+ * Builds a command that the file's owner can run. If the owner controls the path, the command runs as the
+ * owner. If no untrusted user controls the path, `otherwise` is preferred.
+ */
 export function asFileOwner(
   user: Owner,
   path: string,
@@ -81,20 +86,20 @@ export function asFileOwner(
     : inspect(path, choosers);
 }
 
-/** A command that is suggested only if no untrusted user can choose the path. */
+/** Suggests the command only if no untrusted user controls the path. */
 export function unlessChosen(user: Owner, path: string, command: string): string {
   const choosers = choosersOf(user, path);
   return choosers.length === 0 ? command : inspect(path, choosers);
 }
 
-/** `chown -R` follows no link. */
+/** `chown -R` does not follow links. */
 export function chown(user: Owner, path: string, isRecursive: boolean = false): string {
   const command = (file: string, isExposed: boolean): string =>
     `chown ${isRecursive ? "-R " : isExposed ? "-h " : ""}${word(user.name)} ${file}`;
   return asRoot(user, path, command, true);
 }
 
-/** chmod follows links, so root gives an exposed file to its user instead. */
+/** chmod follows links, so if an untrusted user controls the path, root first transfers the file to `user`. */
 export function chmod(user: Owner, path: string, mode: string): string {
   const { found } = routeTo(path);
   if (found?.uid !== 0 || user.uid === 0 || choosersOf(user, path).length === 0)
@@ -104,14 +109,14 @@ export function chmod(user: Owner, path: string, mode: string): string {
   return asRoot(user, path, command, true);
 }
 
-/** Lets the user, and no other, read a secret that may belong to somebody else. */
+/** Grants only `user` read access to a secret that may belong to another user. */
 export function share(user: Owner, path: string): string {
   if (choosersOf(user, path).length > 0) return chmod(user, path, "600");
   const file = word(resolve(path));
   return `chgrp ${word(groupName(user.gid))} ${file} && chmod 640 ${file}`;
 }
 
-/** `source` is quoted already. */
+/** `source` must already be quoted. */
 export function copy(user: Owner, source: string, path: string): string {
   const isWhole = source.endsWith("/.");
   const command = (file: string, isExposed: boolean): string => {

@@ -1,4 +1,8 @@
-/** @module Speaks to a running daemon as the PKCS#11 module does, by docs/pkcs11-protocol.md. */
+/**
+ * A client of a running daemon that behaves like the PKCS#11 module (docs/pkcs11-protocol.md).
+ *
+ * @module
+ */
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
@@ -56,7 +60,7 @@ export class DaemonProbe {
     return (await this.#call(ops.keys, [...string(token), Buffer.alloc(16), integer(0, 4)])).code;
   }
 
-  /** How many more PINs may be wrong. 0 also if the daemon cannot tell. */
+  /** Returns the number of PIN attempts left, or 0 if the daemon cannot determine it. */
   async attemptsLeft(token: string): Promise<number> {
     const { code, body } = await this.#call(ops.pinState, string(token));
     return code === ckr.OK ? body.readUInt32BE(4) : 0;

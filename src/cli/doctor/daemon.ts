@@ -25,7 +25,7 @@ import {
   type Service,
 } from "./service.js";
 
-/** What the doctor needs of pkcs11d.toml. `thsm-pkcs11d --check` validates the rest. */
+/** The part of pkcs11d.toml that the doctor needs. `thsm-pkcs11d --check` validates the rest. */
 export class DaemonFile {
   @IsString() readonly socket!: string;
   @IsString() readonly client!: string;
@@ -33,7 +33,7 @@ export class DaemonFile {
 }
 
 export interface Daemon {
-  /** Until its client has been read, this may include the processes of other users. */
+  /** May include other users' processes until the daemon's client configuration has been read. */
   readonly service: Service;
   readonly reader: Owner;
   /** Both are undefined if the configuration is invalid. */

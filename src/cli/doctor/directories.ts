@@ -13,7 +13,7 @@ import { readProc } from "./processes.js";
 import type { Round } from "./round.js";
 import { routeTo } from "./trust.js";
 
-/** Of a large disk this is full enough; of a small one, a twentieth. */
+/** A disk counts as full when its free space is below both this size and `minFreeFraction` of the disk. */
 const leastFree = 2 ** 30;
 const leastPart = 0.05;
 const mebibyte = 2 ** 20;
@@ -142,11 +142,11 @@ async function walk(round: Round, owner: Owner, root: string): Promise<number> {
   const pending = [root];
   let bytes = 0;
   for (const directory of pending) {
-    // The service creates and removes files meanwhile.
+    // The service may create and remove files during the walk.
     for (const name of await readdir(directory).catch(() => [])) {
       const path = join(directory, name);
       const found = await lstat(path).catch(() => undefined);
-      // Anybody can read a lock file, and its successor replaces it.
+      // Skip lock files: they are world-readable, and the next holder replaces them.
       if (found === undefined || /^(lost\+found|\.?lock\b.*)$/.test(name)) continue;
       bytes += found.size;
       if (found.isDirectory() && pending.length < maxEntries) pending.push(path);

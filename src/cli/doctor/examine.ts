@@ -1,4 +1,8 @@
-/** @module The order of the doctor's checks. They run one after the other, because each runs as another user. */
+/**
+ * Runs the doctor's checks in order. They cannot overlap, because each runs as a different user.
+ *
+ * @module
+ */
 import { existsSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
 import { HsmError } from "../../errors.js";
@@ -32,9 +36,9 @@ interface Examined {
   readonly member: Member;
   readonly isClient: boolean;
   readonly isConnected: boolean;
-  /** Of a client: its own files have no findings. */
+  /** Clients only: true if the client's own files have no findings. */
   readonly isGood: boolean;
-  /** Of a client: the PIN from pinSource, or false if that is wrong. */
+  /** Clients only: the PIN from pinSource, or false if that PIN is wrong. */
   readonly pin?: string | false | undefined;
 }
 
@@ -99,7 +103,7 @@ export async function examine(named: readonly string[], wishes: Wishes): Promise
     module: wishes.module,
   };
   const applications: Application[] = [];
-  // Knot may also run on a node, without any business with the token.
+  // Knot may also run on a node's host without using the token.
   if (named.length > 0 || client !== undefined || moduleConfig !== undefined) {
     await round.passes("the DNS software's configuration", async () => {
       const allowsSha1 = daemon?.config?.allowSha1;
@@ -112,7 +116,8 @@ export async function examine(named: readonly string[], wishes: Wishes): Promise
   const pin = await lookAtApplications(round, applications, surroundings, wishes);
   if (wishes.sign !== undefined) await sign(round, client, pin ?? client?.pin, wishes.sign);
 
-  // All would see the same nodes. An auditor cannot ask them to report.
+  // One member is enough, because all see the same nodes. Prefer an operator: auditors cannot send status
+  // probes.
   const order = ["operator", "auditor", "client"];
   const rank = ({ member }: Examined): number => order.indexOf(member.login?.role ?? "");
   const watchers = examined.filter((one) => one.isConnected && rank(one) >= 0);
@@ -183,7 +188,10 @@ async function lookAtModule(
   return paths.includes(usual) ? usual : paths[0];
 }
 
-/** Returns the PIN from --pin-file, else any right PIN of an application. Returns false if that of --pin-file is unusable. */
+/**
+ * Returns the PIN from --pin-file, or false if it is unusable. Without that flag, returns any application's
+ * correct PIN.
+ */
 async function lookAtApplications(
   round: Round,
   found: readonly Application[],

@@ -17,7 +17,10 @@ export function codeOf(error: unknown): string {
   return error instanceof Error && "code" in error ? String(error.code) : "";
 }
 
-/** Opens the file, because access(2) would answer for root. Reports why that fails, and then returns false. */
+/**
+ * Tests access by opening the file, because access(2) checks the real user, root. Reports a failure and returns
+ * false.
+ */
 export async function canRead(
   round: Round,
   owner: Owner,
@@ -29,7 +32,7 @@ export async function canRead(
   if (findForeignLink(round, owner, path)) return false;
   try {
     await asOwner(owner, async () => {
-      // Reading a pipe would wait for as long as its author likes.
+      // Reading a pipe would block for as long as its writer chooses.
       if (owner.isAuthor === true && (await stat(path)).isFIFO()) throw new Error("it is a pipe");
       await (await open(path, constants.O_RDONLY | constants.O_NONBLOCK)).close();
     });
@@ -81,7 +84,7 @@ export async function findClosedDirectory(
     const error: unknown = await asOwner(owner, () => lstat(`${directory}/.`)).catch((e) => e);
     if (codeOf(error) !== "EACCES") continue;
     const { uid, gid, mode } = await stat(directory);
-    // Permission to enter takes nothing from anybody, and each secret inside has its own mode.
+    // Granting search permission is safe, because each secret inside is protected by its own mode.
     const who = uid === owner.uid ? "u+rwx" : owner.groups.includes(gid) ? "g+x" : "o+x";
     const text = `${owner.name} cannot enter ${directory}, which has uid ${uid} and mode ${(mode & 0o777).toString(8)}`;
     round.find("FILE_MODE", text, chmod(owner, directory, who));

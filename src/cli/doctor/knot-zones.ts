@@ -1,4 +1,8 @@
-/** @module What a running Knot says of its signed zones, and whether the token has their keys. */
+/**
+ * Checks the state of a running Knot's signed zones, and whether the token has their keys.
+ *
+ * @module
+ */
 import { connect } from "../../client/index.js";
 import { silentLogger } from "../../log.js";
 import { findProgram } from "../programs.js";
@@ -9,7 +13,7 @@ import { asOwner, type Owner } from "./owner.js";
 import { run, type Said } from "./programs.js";
 import type { Round } from "./round.js";
 
-/** keymgr takes a process and a login for each zone. */
+/** Limits the zones checked, because keymgr needs a process and a login for each. */
 const mostCompared = 5;
 const mostNamed = 10;
 const keysMs = 5000;
@@ -48,7 +52,7 @@ export async function lookAtZones(
   }
 }
 
-/** The zones that `knotc zone-status` shows without a serial, or without a time for their next signatures, and idle. */
+/** Returns the idle zones for which `knotc zone-status` shows no serial or no next re-signing time. */
 export function stuckZones(status: string, zones: readonly string[]): string[] {
   const signed = new Set(zones);
   return status.split("\n").flatMap((line) => {
@@ -79,7 +83,7 @@ async function lookAtKeys(
     const said = await ask(user, "keymgr", ["-c", configFile, zone, "list"]);
     listed.set(zone, privateKeysOf(said?.out ?? ""));
   }
-  // The token is read last, so that it has a key that Knot has generated meanwhile.
+  // Read the token last, so that the list includes any key that Knot has generated in the meantime.
   const ids = await asOwner(client.owner, () => keyIdsOf(client.path, token)).catch(
     () => undefined,
   );
@@ -108,7 +112,7 @@ async function keyIdsOf(configFile: string, token: string): Promise<Set<string>>
   }
 }
 
-/** Knot's tools load what their configuration names, so they run as Knot's user. */
+/** Knot's tools load the modules that their configuration names, so they must run as Knot's user. */
 async function ask(user: Owner, tool: string, args: readonly string[]): Promise<Said | undefined> {
   const program = findProgram(tool);
   return program === undefined ? undefined : await asOwner(user, () => run(program, args));

@@ -15,7 +15,7 @@ import type { Daemon } from "./daemon.js";
 import type { Round } from "./round.js";
 import { authorsOf, isTrusted, namesOf, routeTo } from "./trust.js";
 
-/** What else this run has found on the machine. */
+/** The other components that this run has found on the machine. */
 export interface Surroundings {
   readonly client: Member | undefined;
   /** False if the client is on this machine, and its files have findings. */
@@ -73,7 +73,7 @@ export async function lookAtApplication(
     }
     return right;
   }
-  // The findings on the daemon say why.
+  // The findings on the daemon already explain the failure.
   if (daemon?.isAnswering === false || round.has("TOKEN_WRONG", path)) return right;
   const isOwnChoice = own !== undefined || path === moduleConfigPath();
   const strangers = strangersOf(user, client, path, isOwnChoice, config.socket);
@@ -92,7 +92,7 @@ export async function lookAtApplication(
   if (probe === undefined) return right;
   try {
     const left = await probe.attemptsLeft(token);
-    // Without the identity file the PIN is untested, and must not use up the last attempts.
+    // Without the identity file the PIN could not be tested offline, so it must not use up the last attempts.
     const isSafe = isRight === true || (isRight === undefined && left > 2);
     if (pin === undefined || !isSafe || round.has("PIN_LOCKED", "pin")) return right;
     const code = await probe.logIn(token, pin.text);
@@ -126,8 +126,9 @@ async function loadIfTrusted(
 }
 
 /**
- * The users, other than the application's and the daemon's, who can redirect a login. Whoever can modify the
- * pkcs11.conf that the application uses anyway (`isOwnChoice`) is taken to be the daemon's user.
+ * Returns the users, other than the application's and the daemon's, who can redirect a login. If the
+ * application uses this pkcs11.conf anyway (`isOwnChoice`), any user who can modify it counts as the daemon's
+ * user.
  */
 function strangersOf(
   user: Owner,

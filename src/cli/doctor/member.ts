@@ -1,4 +1,8 @@
-/** @module What every member has: a configuration, keys that match cluster.toml, and a login to NATS. */
+/**
+ * Checks common to all members: the configuration, keys that match cluster.toml, and the login to NATS.
+ *
+ * @module
+ */
 import { existsSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import type { NatsConnection } from "nats";
@@ -20,13 +24,13 @@ import { ownService, type Service } from "./service.js";
 import { lookAtStreams } from "./streams.js";
 import { ownerOf, statOf } from "./trust.js";
 
-/** What is looked at in the file of whoever logs in to NATS; each program checks the rest of its own. */
+/** The settings that the doctor checks in every member's configuration. Each program validates the rest. */
 export class MemberFile extends LoginSettings {
   @IsOptional() @IsString() readonly name?: string;
   @IsOptional() @IsPath() readonly identityFile?: string;
-  /** Of a node. */
+  /** Nodes only. */
   @IsOptional() @IsPath() readonly dataDir?: string;
-  /** Of a client. */
+  /** Clients only. */
   @IsOptional() @IsPath() readonly pinAttemptsFile?: string;
 }
 
@@ -34,7 +38,7 @@ export interface Member {
   readonly path: string;
   readonly file: MemberFile;
   readonly owner: Owner;
-  /** The daemon that uses it, else a node with this configuration. */
+  /** The daemon that uses this configuration, or else the node that does. */
   readonly service: Service;
   /** Undefined if a finding on its files keeps the member from connecting. */
   readonly login: Login | undefined;
@@ -79,7 +83,7 @@ export async function readMember(
   return { ...member, login: isReadable ? await readLoginOf(round, member) : undefined };
 }
 
-/** Fetches a file that is not secret from the admin workstation. */
+/** Returns the command that copies a non-secret file from the admin workstation. */
 function copyCommand({ file, owner }: Member, path: string): string {
   return copy(owner, `${folderOf(file.name ?? provisioner)}/${word(basename(path))}`, path);
 }
@@ -156,7 +160,7 @@ async function lookAtKeys(round: Round, member: Member, cluster: Cluster): Promi
   }
 }
 
-/** A context of the nats command has absolute paths, which are wrong after the directory has moved. */
+/** A `nats` CLI context contains absolute paths, which become wrong when the directory is moved. */
 async function lookAtContexts(round: Round, owner: Owner, directory: string): Promise<void> {
   for (const name of ["nats-context.json", "nats-archive-context.json"]) {
     const file = join(directory, name);
@@ -171,7 +175,7 @@ async function lookAtContexts(round: Round, owner: Owner, directory: string): Pr
   }
 }
 
-/** Returns whether a server accepted the login. `more` makes the checks of the member's role. */
+/** Returns whether a server accepted the login. `more` runs the checks specific to the member's role. */
 export async function lookAtLogin(
   round: Round,
   { owner, login, service }: Member,

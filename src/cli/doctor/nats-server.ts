@@ -47,7 +47,7 @@ class ServerConfig {
     this.text = text.replaceAll(/^[ \t]*(#|\/\/).*$/gm, "");
   }
 
-  /** In the order of the file: the clients' endpoint comes before the routes'. */
+  /** Returns values in file order, in which the client endpoint precedes the route endpoint. */
   values(name: string): string[] {
     const setting = new RegExp(`^[ \\t]*${name}[ \\t]*[:=][ \\t]*"?([^"\\n#]*[^"\\s#])`, "gm");
     return [...this.text.matchAll(setting)].map(([, value = ""]) => value);
@@ -276,7 +276,7 @@ async function lookAtRunning(
   }
 }
 
-/** Why a route port cannot be reached. It starts with TLS and not with a greeting, so only the connection is tried. */
+/** Returns why a route port is unreachable. The port starts with TLS, not a greeting, so only TCP is tested. */
 async function closedRoute(route: string): Promise<string | undefined> {
   const { host, hostname, port } = new URL(route);
   const socket = connect({ host: hostname.replaceAll(/[[\]]/g, ""), port: Number(port) });

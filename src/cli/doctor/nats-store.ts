@@ -22,7 +22,7 @@ export async function lookAtStore(
       (error: unknown) => (codeOf(error) === "ENOENT" ? [] : undefined),
     );
   const streams = await list();
-  // The findings on the directory say why it cannot be read.
+  // The findings on the directory already explain why it cannot be read.
   if (streams === undefined) return;
   const missing = keptStreams.filter((name) => !streams.includes(name));
   const consumers = (await list(streamNames.requests, "obs")) ?? [];

@@ -22,7 +22,7 @@ export interface PathFacts {
   readonly inDns: readonly string[];
   /** The addresses to which the running service is connected on that port, except those of other servers. */
   readonly connected: readonly string[];
-  /** What `ip route get` says, and whether there is a route. */
+  /** The output of `ip route get`, and whether a route exists. */
   readonly route?: { readonly text: string; readonly exists: boolean } | undefined;
   /** Undefined if the firewall could not be listed. */
   readonly rules: readonly Rule[] | undefined;
@@ -72,7 +72,7 @@ export async function lookAtPath(
   round.amend(code, subject, (found) => explainPath(facts, start, found));
 }
 
-/** `found` is kept as the explanation of a refusal that has no cause on this machine. */
+/** If the connection is refused and no local cause is found, the original finding `found` is kept. */
 export function explainPath(
   facts: PathFacts,
   start: string,
@@ -105,7 +105,7 @@ export function explainPath(
     const cause = `This machine has no route to ${address} (${route.text}): bring the interface up, add the route, or delete the one that blocks it`;
     return say(cause, `ip -br address; ip route show table all match ${address}; ip rule`);
   }
-  // nats.js asks DNS first, whereas the greeting came from the address in /etc/hosts.
+  // nats.js queries DNS first, whereas the greeting came from the address in /etc/hosts.
   if (differs && stage === "stalled")
     return say("The services prefer the address in DNS: correct that record", `dig ${word(host)}`);
   if (differs) return say("/etc/hosts is probably outdated", correct(inDns[0] ?? ""));

@@ -61,11 +61,11 @@ export async function lookAtNode(
   });
   const failure = await lastFailureOf(service, owner);
   const isBehind = journaled !== undefined && published > journaled;
-  // A journal that has since been compared with the streams may have been put right.
+  // If the journal could be compared with the streams, it may have been repaired since that failure.
   const isJournalBad = isWritable && published === 0 && failure?.endsWith("(ERR_JOURNAL)") === true;
   if (round.has("NODE_DATA", path)) return;
   if (isBehind || isJournalBad) {
-    // An old copy also lacks the newer shares, and a redeal would not cure that.
+    // An old copy also lacks the newer shares, and a redeal would not fix the cause.
     round.withdraw("KEY_SHARES", path);
     const why = isBehind
       ? `the streams have its message ${published}, but the journal in ${dataDir} ends at message ${journaled}, so the directory is empty, restored from a copy, or not mounted`
@@ -123,7 +123,7 @@ async function newestNumber({ name, cluster }: Login, connection: NatsConnection
   ]);
   const numbers = newest.map((answer) => {
     const message = answer.status === "fulfilled" ? answer.value : undefined;
-    // Anybody can put a message on these subjects, and must not get the node replaced by that.
+    // A forged message on these subjects must not lead to advice to replace the node.
     if (!message || unlessRefused(() => verifyMessage(cluster, message))?.name !== name) return 0;
     const body = parseJson(message.payload);
     return body instanceof Object && "n" in body && typeof body.n === "number" ? body.n : 0;

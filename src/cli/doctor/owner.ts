@@ -5,13 +5,13 @@ export interface Owner {
   readonly uid: number;
   readonly gid: number;
   readonly groups: readonly number[];
-  /** The name, else the number. */
+  /** The user name, or the uid if there is none. */
   readonly name: string;
-  /** This untrusted user can modify the configuration, and so chooses the paths in it. */
+  /** True for an untrusted user who can modify the configuration, and therefore controls the paths in it. */
   readonly isAuthor?: boolean;
 }
 
-/** The user that a package created, if the files lie where that package expects them. */
+/** Returns the user that a package created, if the configuration is where that package expects it. */
 export function packagedUser(name: string, configFile: string, folder: string): Owner | undefined {
   return configFile.startsWith(`${folder}/`) ? userNamed(name) : undefined;
 }
@@ -41,12 +41,12 @@ export function currentUser(): Owner {
   return userWith(process.geteuid?.() ?? 0, process.getegid?.() ?? 0);
 }
 
-/** Whether `asOwner` has this user's rights. */
+/** Whether `asOwner` can act with this user's rights. */
 export function canBecome({ uid }: Owner): boolean {
   return process.getuid?.() === 0 || process.geteuid?.() === uid;
 }
 
-/** Changes the whole process's credentials, so calls must not overlap. Only root can do so; others stay themselves. */
+/** Changes the credentials of the whole process, so calls must not overlap. Has no effect unless run as root. */
 export async function asOwner<T>(owner: Owner, action: () => Promise<T>): Promise<T> {
   const { seteuid, setegid, getgroups, setgroups } = process;
   const isOther = process.geteuid?.() === 0 && owner.uid !== 0;

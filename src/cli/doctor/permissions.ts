@@ -21,11 +21,11 @@ interface Asker {
   readonly cluster: Cluster;
 }
 
-/** Subjects of streams, which refuse a probe because of its header. */
+/** Subjects that streams capture. A stream rejects the probe because of its header. */
 const stored = /^thsm\.v1\.(req|share|audit|key|deal)\./;
 /**
- * Without a reply subject, the server discards a read or a pull. Members drop an unsigned heartbeat, and nobody
- * subscribes to the other subjects as the probe spells them.
+ * Subjects on which a probe has no effect. The server discards a read or pull without a reply subject, members
+ * drop an unsigned heartbeat, and the other probe subjects have no subscribers.
  */
 const harmless =
   /^(thsm\.v1\.(beat|round|prep)\.|\$JS\.ACK\.|\$JS\.API\.(DIRECT\.GET|STREAM\.INFO|CONSUMER\.(INFO|MSG\.NEXT))\.)/;
@@ -71,7 +71,8 @@ export async function lookAtPermissions(
   const updates =
     role === "provisioner" ? keptStreams.map((one) => `$JS.API.STREAM.UPDATE.${one}`) : [];
   for (const subject of updates) connection.publish(subject, "");
-  // The server answers in order: after this, it has refused what it refuses. The link leaves a server that falls silent.
+  // The server answers in order, so all denials have arrived after the flush. The flush cannot hang, because
+  // the connection drops an unresponsive server.
   await connection.flush();
   await connection.flush();
   const left = updates.filter((subject) => !denied.delete(`publish to ${subject}`));

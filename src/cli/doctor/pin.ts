@@ -1,4 +1,9 @@
-/** @module A PIN as an application sends it, tried against the client's identity file so that a wrong one is not counted. */
+/**
+ * Reads a PIN as an application sends it, and tests it against the client's identity file, so that a wrong PIN
+ * does not count as an attempt.
+ *
+ * @module
+ */
 import { resolve } from "node:path";
 import { HsmError } from "../../errors.js";
 import { readIdentityFile } from "../../identity/identity-file.js";
@@ -13,7 +18,7 @@ import { routeTo } from "./trust.js";
 
 export interface Pin {
   readonly text: string;
-  /** What a file has besides the PIN, and the text without that. */
+  /** Describes any extra characters in the PIN file, and gives the text without them. */
   readonly extras?: { readonly names: readonly string[]; readonly without: string };
   /** Where the PIN is, and the command that corrects it. */
   readonly source: string;

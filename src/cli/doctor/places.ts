@@ -1,4 +1,8 @@
-/** @module Which of our configuration files a machine has, and what they are for. */
+/**
+ * Finds and classifies the Threshold HSM configuration files on this machine.
+ *
+ * @module
+ */
 import { existsSync } from "node:fs";
 import { readdir, stat } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
@@ -10,7 +14,10 @@ import { asOwner, currentUser } from "./owner.js";
 import type { Round } from "./round.js";
 import { anybody, asAuthor, authorsOf } from "./trust.js";
 
-/** "member": who logs in to NATS; "daemon": pkcs11d.toml; "server": of nats-server; "module": pkcs11.conf. */
+/**
+ * "member": a configuration with a NATS login; "daemon": pkcs11d.toml; "server": nats-server's configuration;
+ * "module": pkcs11.conf.
+ */
 export interface Place {
   readonly kind: "member" | "daemon" | "server" | "module" | "plan" | "knot" | "opendnssec";
   readonly path: string;
@@ -32,7 +39,7 @@ const usualNames: Readonly<Record<string, Place["kind"]>> = {
 };
 
 /**
- * In the files and folders that are named, else where an installation has them.
+ * Searches the named files and folders, or the standard locations if none are named.
  * @throws HsmError `ERR_INVALID_ARGUMENT` for a named path without any configuration
  */
 export async function findPlaces(round: Round, named: readonly string[]): Promise<Place[]> {
@@ -67,7 +74,7 @@ async function standardRoots(): Promise<string[]> {
   return [...own.map((name) => join("/etc", name)), "/etc/nats", ...known, ...applications];
 }
 
-/** A folder of a cluster on one machine has a folder for each member. */
+/** Recurses, because the directory of a single-machine cluster has a subdirectory for each member. */
 async function filesIn(round: Round, path: string, depth: number): Promise<string[]> {
   let entries;
   try {
@@ -76,7 +83,7 @@ async function filesIn(round: Round, path: string, depth: number): Promise<strin
   } catch (error) {
     if (codeOf(error) === "ENOENT") return [];
     const text = `could not look for configuration files in ${path}: ${reasonOf(error)}`;
-    // An operator's machine may have other programs' closed directories.
+    // These directories may belong to other programs, so lack of access is only a note.
     if (applications.includes(path) || depth < 2) round.note(text);
     else round.find("UNCHECKED", text, "sudo thsm doctor");
     return [];
@@ -104,7 +111,7 @@ async function filesIn(round: Round, path: string, depth: number): Promise<strin
   return files;
 }
 
-/** By their contents, because a node's file may have any name; else by their names. */
+/** Classifies files by content, because a node's file may have any name. Falls back to the file name. */
 async function placesOf(round: Round, paths: readonly string[]): Promise<Place[]> {
   const places: Place[] = [];
   for (const path of paths) {

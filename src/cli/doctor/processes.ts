@@ -8,7 +8,7 @@ import { statOf } from "./trust.js";
 
 export interface Running {
   readonly pid: number;
-  /** With the groups that it had when it started. */
+  /** Includes the groups that the process had when it started. */
   readonly user: Owner;
   readonly startedMs: number;
   readonly isFrozen: boolean;
@@ -50,8 +50,9 @@ function real(path: string): Promise<string> {
 }
 
 /**
- * Any user can give a process any command line, so only those of `users` and of root count. The others get a note.
- * `user` is that of the oldest process of `users`, else the first of them. If `reader` is an author, it is that user.
+ * Any user can forge a command line, so only processes of `users` and of root count. Others are listed in a
+ * note. The returned `user` owns the oldest process of `users`, or else is the first of `users`. If `reader` is
+ * an author, it replaces `users`.
  */
 export function ownProcesses(
   round: Round,
@@ -133,7 +134,7 @@ async function hasOpen(pid: number, { dev, ino }: Stats): Promise<boolean> {
   return (await Promise.all(files)).some((one) => one?.dev === dev && one.ino === ino);
 }
 
-/** Whether the memory of a process, which holds secrets, may get to a disk. */
+/** Checks whether a process's memory, which holds secrets, can reach the disk through a core dump or swap. */
 export async function lookAtMemory(round: Round, program: string, pid: number): Promise<void> {
   round.look(`core dumps and swap of ${program} (process ${pid})`);
   const [, core = "0"] = /^Max core file size\s+(\S+)/m.exec(await readProc(pid, "limits")) ?? [];
@@ -155,7 +156,7 @@ async function maySwap(pid: number): Promise<boolean> {
   return (await read(`/sys/fs/cgroup${group}/memory.swap.max`)).trim() !== "0";
 }
 
-/** Empty if the process has ended. */
+/** Returns an empty string if the process has exited. */
 export function readProc(pid: number | "self", file: string): Promise<string> {
   return read(`/proc/${pid}/${file}`);
 }

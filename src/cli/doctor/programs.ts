@@ -1,6 +1,8 @@
 /**
- * @module What other programs say when they are asked: `thsm-node --check-files`, `thsm-pkcs11d --check`, nats-server, the
- * dynamic linker and p11-kit. Each is a process of its own, so that none can take this one with it.
+ * Checks that run other programs: `thsm-node --check-files`, `thsm-pkcs11d --check`, nats-server, the dynamic
+ * linker and p11-kit. Each runs in its own process, so that a crash does not affect the doctor.
+ *
+ * @module
  */
 import { spawn } from "node:child_process";
 import { existsSync } from "node:fs";
@@ -28,7 +30,7 @@ export interface Said {
   readonly error: string;
 }
 
-/** With `isWhole` the journal is verified too, and the result is its number of messages. */
+/** With `verifiesJournal`, also verifies the journal and returns its number of messages. */
 export async function askNode(
   round: Round,
   configFile: string,
@@ -66,7 +68,7 @@ export function replaceCommand(node: string): string {
   return `thsm cluster change --dir ./cluster --retire ${word(node)} NEW.public.toml    # only if the original data is lost`;
 }
 
-/** What `thsm-pkcs11d --check --json` prints, a list of. */
+/** One element of the list that `thsm-pkcs11d --check --json` prints. */
 class DaemonFinding {
   @IsString() readonly what!: string;
   @IsBoolean() readonly isGood!: boolean;
@@ -99,7 +101,7 @@ export async function askDaemon(round: Round, configFile: string): Promise<void>
   }
 }
 
-/** As anybody signs a file. Without `pin`, the PIN is in the environment. */
+/** Signs a file with `thsm sign`. If `pin` is undefined, the PIN comes from the environment. */
 export async function trySigning(
   round: Round,
   configFile: string,
@@ -120,7 +122,7 @@ export async function trySigning(
   round.find("SIGNING", text, isPolicy ? `thsm key show ${word(key)}` : "thsm status");
 }
 
-/** nats-server's own look at its configuration. */
+/** Validates the configuration with `nats-server -t`. */
 export async function askNatsServer(
   round: Round,
   configFile: string,
@@ -138,7 +140,7 @@ export async function askNatsServer(
   round.find("SETTING_WRONG", text, restore);
 }
 
-/** Programs load it by dlopen(), and so does Node.js, before it sees that this is no module of its own. */
+/** Tests dlopen() on the module. Node.js loads the library before it rejects it as not being an addon. */
 export async function loadModule(round: Round, file: string = installedModule()): Promise<boolean> {
   round.look(`whether applications can load ${file}`);
   const script =
@@ -150,7 +152,7 @@ export async function loadModule(round: Round, file: string = installedModule())
   return isLoaded;
 }
 
-/** Where the module's package puts it, if that is installed; else the copy that came with this program. */
+/** Returns the packaged module if it is installed, or else the copy that ships with this program. */
 export function installedModule(): string {
   const machine = process.arch === "arm64" ? "aarch64" : "x86_64";
   const packaged = `/usr/lib/${machine}-linux-gnu/pkcs11/libthsm-pkcs11.so`;
@@ -171,7 +173,7 @@ export async function lookAtP11Kit(round: Round): Promise<void> {
   }
 }
 
-/** By opening it: access(2) would answer for root, who looks with another user's eyes. */
+/** Tests access by opening the file, because access(2) checks the real user, root, not the effective user. */
 async function canRead(round: Round, program: string): Promise<boolean> {
   const file = join(programs, program);
   try {
@@ -185,8 +187,9 @@ async function canRead(round: Round, program: string): Promise<boolean> {
 }
 
 /**
- * Inside `asOwner`, a child would keep root as its real user, and the owner could take it over, for example by opening
- * Node's debugger with a signal. So the child becomes the owner for good, and does not inherit root's environment.
+ * Inside `asOwner`, a child would keep root as its real user, and the owner could take it over, for example by
+ * opening Node's debugger with a signal. The child therefore drops privileges permanently, and does not inherit
+ * root's environment.
  */
 export function run(
   program: string,
@@ -205,7 +208,7 @@ export function run(
       stdio: [...stdio],
       timeout: childMs,
       killSignal: "SIGKILL",
-      // Without root's terminal, into which the owner could otherwise type.
+      // Detach from root's terminal, into which the owner could otherwise inject input.
       detached: isLent,
       env,
     });

@@ -7,20 +7,20 @@ import { currentUser, type Owner } from "./owner.js";
 export interface DoctorFinding {
   readonly code: DoctorCode;
   readonly text: string;
-  /** What to type. */
+  /** The suggested command. */
   readonly command: string;
 }
 
 export class Round {
   readonly looked: string[] = [];
-  /** What was skipped, and what a service logged lately. A note does not change the exit code. */
+  /** Skipped checks and errors that a service logged recently. A note does not change the exit code. */
   readonly notes: string[] = [];
-  /** The user whose configuration is being checked. Suggested commands depend on what that user can choose. */
+  /** The user whose configuration is being checked. Suggested commands depend on the paths that user controls. */
   user: Owner = currentUser();
   readonly #findings = new Map<string, DoctorFinding>();
   #count = 0;
 
-  /** Once each, however many members see it. */
+  /** Each finding appears once, even if several members are affected. */
   get findings(): readonly DoctorFinding[] {
     return [...this.#findings.values()];
   }
@@ -43,7 +43,7 @@ export class Round {
     return this.#findings.has(`${code} ${subject}`);
   }
 
-  /** Rewrites a finding about which a later check knows more. */
+  /** Rewrites a finding with details from a later check. */
   amend(
     code: DoctorCode,
     subject: string,
@@ -59,8 +59,8 @@ export class Round {
   }
 
   /**
-   * Reports an error of the product. An error about a file's mode or owner names its command; `command` is for the others.
-   * Errors quote configurations, so the named command is built anew and never copied.
+   * Reports an error from the product's code. An error about a file's mode or owner contains its own fix, and
+   * `command` is used for all others. Errors quote configuration text, so that fix is rebuilt, never copied.
    */
   complain(code: DoctorCode, error: unknown, command: string): void {
     const said = reasonOf(error).replace(/ \(ERR_\w+\)$/, "");
@@ -71,7 +71,7 @@ export class Round {
     else this.find("FILE_MODE", text, chmod(this.user, path, mode));
   }
 
-  /** Returns the result of `action`. Reports its error, and then returns undefined. */
+  /** Returns the result of `action`. If it throws, reports the error and returns undefined. */
   async ask<T>(
     code: DoctorCode,
     command: string,
@@ -85,7 +85,7 @@ export class Round {
     }
   }
 
-  /** Whether `checks` found nothing. If they fail themselves, that is a finding, and the other checks still run. */
+  /** Returns whether `checks` found nothing. An exception becomes a finding, so that later checks still run. */
   async passes(what: string, checks: () => Promise<unknown>): Promise<boolean> {
     const before = this.#count;
     try {

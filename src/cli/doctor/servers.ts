@@ -1,4 +1,8 @@
-/** @module Each NATS server as one member meets it: whether it answers, accepts the login, and runs JetStream. */
+/**
+ * Checks each NATS server from one member's view: whether it answers, accepts the login, and runs JetStream.
+ *
+ * @module
+ */
 import type { NatsConnection } from "nats";
 import { maxPayload } from "../../deployment/nats-config.js";
 import { HsmError } from "../../errors.js";
@@ -24,7 +28,7 @@ export interface Login {
   readonly tls: TlsFiles | undefined;
 }
 
-/** A finding on a server that `lookAtPath` can say more about. `start` is its text without the advice. */
+/** A finding on a server that `lookAtPath` can refine. `start` is its text without the advice. */
 export interface Unreachable {
   readonly server: string;
   readonly failure: "refused" | "silent" | "stalled";
@@ -39,8 +43,9 @@ export const restart = "systemctl restart nats-server";
 export const reload = "nats-server --signal reload";
 
 /**
- * Tries every server, because a member uses only one until that one fails. Runs `use` on a connection to a server
- * without findings, and returns whether there was one. Adds to `unreachable` the servers that the network may hide.
+ * Tries every server, because a member uses only one until that one fails. Runs `use` on a connection to a
+ * server without findings, and returns whether there was one. Adds to `unreachable` the servers whose failure
+ * may be caused by the network.
  */
 export async function lookAtServers(
   round: Round,

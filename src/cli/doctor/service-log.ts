@@ -31,8 +31,8 @@ export async function readLog(
 }
 
 /**
- * A process can make any file that it can name its descriptor 2, without any access to it. The file is therefore read
- * only if the process has it open for writing.
+ * A process can point its descriptor 2 at any file that it can name, even without access to it. The file is
+ * therefore read only if the process has it open for writing.
  */
 async function readStderr(pid: number): Promise<string[] | undefined> {
   const pinned = await open(`/proc/${pid}/fd/2`, openPathOnly);
@@ -66,7 +66,9 @@ function fileOf(info: string): string | undefined {
   return info.match(/^(mnt_id|ino):.*$/gm)?.join();
 }
 
-/** Why the last run ended: in the program's own words, else in systemd's. Undefined after an orderly stop. */
+/**
+ * Returns why the last run exited, from the program's message or else systemd's. Undefined after a clean stop.
+ */
 export function fatalLineOf(lines: readonly string[]): string | undefined {
   const start = lines.findLastIndex((line) => line.startsWith("Started "));
   const last = lines.slice(start + 1);
@@ -104,14 +106,14 @@ export function eventsOf(lines: readonly string[], sinceMs: number): Logged[] {
   });
 }
 
-/** Notes the latest errors and refusals. They are no findings, because a log does not show that a cause is gone. */
+/** Notes the latest errors and refusals. They are not findings, because their cause may since have been fixed. */
 export function noteProblems(round: Round, program: string, events: readonly Logged[]): void {
   const latest = new Map<string, Logged>();
   for (const one of events) {
     const { level, timeMs, event, text } = one;
     const isRefusal = /ERR_|Permissions Violation/.test(text) || event.includes("refus");
     const isProblem = level >= errorLevel || (level >= warnLevel && isRefusal);
-    // The endpoint is tried only once, at the start.
+    // The metrics endpoint is opened only at start-up, so that error stays current.
     const isCurrent = timeMs > Date.now() - recentMs || event === "no-metrics";
     if (!isProblem || !isCurrent || triedAnyway.test(text)) continue;
     const kind = `${event} ${/ERR_\w+/.exec(text)?.[0]}`;

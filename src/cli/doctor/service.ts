@@ -116,7 +116,7 @@ export async function lastFailureOf(service: Service, owner: Owner): Promise<str
   return undefined;
 }
 
-/** `state` says how the service fails. If `isExplained`, a finding above may be the cause. */
+/** `state` describes the failure. `isExplained` means that an earlier finding may be the cause. */
 export function reportDown(
   round: Round,
   service: Service,
@@ -173,7 +173,7 @@ export async function lookForChanges(
   }
 }
 
-/** What a running service needs in order to keep running, and to come back after a reboot. */
+/** Checks that a running service can keep running, and will start again after a reboot. */
 export async function lookAtRunningService(round: Round, service: Service): Promise<void> {
   const {
     program,
@@ -200,7 +200,7 @@ export async function lookAtRunningService(round: Round, service: Service): Prom
 
 export async function changedSince(files: readonly string[], timeMs: number): Promise<string[]> {
   const stats = await Promise.all(files.map((file) => stat(file).catch(() => undefined)));
-  // A time in the future comes from another machine's clock, and no restart would cure it.
+  // Ignore times in the future: they come from another machine's clock, and a restart would not clear them.
   return files.filter((_, i) => {
     const changedMs = stats[i]?.mtimeMs ?? 0;
     return changedMs > timeMs && changedMs <= Date.now();

@@ -1,4 +1,8 @@
-/** @module The streams and consumers, as far as a member may ask for them, and the NATS server's clock. */
+/**
+ * Checks the streams and consumers that a member is permitted to query, and the NATS server's clock.
+ *
+ * @module
+ */
 import {
   JetStreamApiCodes,
   JetStreamApiError,
@@ -33,7 +37,7 @@ export async function lookAtStreams(
   connection: NatsConnection,
 ): Promise<void> {
   const { role } = login;
-  // A client may not ask. The nodes' reports tell it the same.
+  // A client may not query streams. It gets the same information from the nodes' reports.
   if (role === "client") return;
   round.look(`the streams, the consumers and the clock, as ${login.name}`);
   const manager = await jetstreamManager(connection, { checkAPI: false, timeout: answerMs });
@@ -74,7 +78,7 @@ function isApiError(error: unknown, code: number): boolean {
 /** A stream that does not answer is not missing, and must not be created again. */
 function reportSilence(round: Round, what: string, error: unknown): void {
   const reason = reasonOf(error);
-  // The finding on the permissions names it.
+  // The permission check already reports this.
   if (/permission/i.test(reason)) return;
   if (/not enabled/i.test(reason)) {
     const text = `NATS answers, but JetStream is not enabled for the account THSM (${reason}): restore the generated server.conf on the servers`;
@@ -125,7 +129,7 @@ export function findLostStore(round: Round, node: string, reason: string): boole
   return true;
 }
 
-/** What to add to a node's reason for refusing to sign, if another store would explain it. */
+/** Returns a hint to append to a node's reason for refusing to sign, if a wrong NATS store would explain it. */
 export function storeHint(reason: string): string {
   return /THSM_\w+ (was replaced|ends at|delivered two)/.test(reason)
     ? `; if NATS was started on an empty, older or foreign store, ${putBack}`
@@ -208,7 +212,7 @@ async function lookAtAccount(round: Round, manager: JetStreamManager): Promise<v
   round.find("STREAM_FILLS", text, "$EDITOR /etc/nats/server.conf && nats-server --signal reload");
 }
 
-/** nats-server says its time from 2.10 on. */
+/** nats-server reports its time since version 2.10. */
 function lookAtClock(round: Round, said: unknown, fromMs: number, toMs: number): void {
   const theirs = typeof said === "string" ? Date.parse(said) : NaN;
   const offMs = Math.max(fromMs - theirs, theirs - toMs);

@@ -1,6 +1,9 @@
 /**
- * @module Who can choose what a path leads to, or what a file says. The doctor gives a configuration no more rights than
- * its author has. Root and the user who runs the doctor are trusted, and never count as authors.
+ * Determines who controls a path or a file's contents. An untrusted user who can modify a configuration is its
+ * "author", and the doctor checks it with only that user's rights. Root and the user who runs the doctor are
+ * trusted, and never count as authors.
+ *
+ * @module
  */
 import { lstatSync, readlinkSync, type Stats } from "node:fs";
 import { dirname, isAbsolute, join } from "node:path";
@@ -13,11 +16,11 @@ const maxLinks = 40;
 export interface Route {
   /** The path without symbolic links. */
   readonly real: string;
-  /** Undefined if the file is missing or out of reach. */
+  /** Undefined if the file is missing or inaccessible. */
   readonly found: Stats | undefined;
-  /** The untrusted users who can make the path lead elsewhere. */
+  /** The untrusted users who can redirect the path. */
   readonly choosers: readonly number[];
-  /** Those of them in whose directories the path follows a symbolic link. */
+  /** The subset of those users who can replace a symbolic link that the path follows. */
   readonly linkers: readonly number[];
 }
 
@@ -81,7 +84,10 @@ export function namesOf(uids: readonly number[]): string {
     .join(" and ");
 }
 
-/** The user that has most of these files, or the first ones if that is undecided. A link counts for whoever chose it. */
+/**
+ * Returns the owner of most of these files; the earlier file wins a tie. A path through a symbolic link counts
+ * for the user who controls the link.
+ */
 export function ownerOf(paths: readonly string[]): Owner | undefined {
   const all = paths.map(routeTo).flatMap(({ found, linkers }) => {
     const linker = linkers.find((uid) => uid !== anybody);

@@ -1,4 +1,9 @@
-/** @module The admin workstation's cluster directory: what the next change of members or renewal of certificates needs. */
+/**
+ * Checks the admin workstation's cluster directory for the files that a membership change or certificate
+ * renewal needs.
+ *
+ * @module
+ */
 import { dirname, join } from "node:path";
 import { caFolder } from "../../deployment/cluster-certificates.js";
 import { ofRole, readPlan } from "../../deployment/cluster-plan.js";

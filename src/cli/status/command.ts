@@ -1,4 +1,8 @@
-/** @module `thsm status`: is everything there, does somebody lie, is there room. */
+/**
+ * `thsm status`: reports availability, misbehaving nodes and free capacity.
+ *
+ * @module
+ */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
 import { clusterStatus, UnseenStatusError } from "../../client/index.js";
@@ -51,7 +55,7 @@ configuration is invalid, 3 there are warnings.`,
       if (isChosen && flags.as !== undefined) warnOfUnusedFlag("--config", "with --as");
       const standard = isChosen ? undefined : process.env["THSM_OPERATOR_CONFIG"];
       const file = flags.as ?? standard ?? configFile(options);
-      // Nobody waits for a monitor.
+      // Monitoring runs are not interactive, so they can afford the full wait.
       const isQuick = flags.watch !== true && flags.metrics === undefined;
       for (;;) {
         try {
@@ -75,7 +79,7 @@ configuration is invalid, 3 there are warnings.`,
             }
             print(options, { version: 1, standing }, standing.summary);
           }
-          // Who watches wants to see the end of an outage, too.
+          // With --watch, keep polling through an outage, so that the recovery is shown.
           if (flags.watch !== true || !isOutage(error)) throw error;
           say(`${new Date().toISOString()}  ${describeError(error)}`);
         }

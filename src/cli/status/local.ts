@@ -1,4 +1,9 @@
-/** @module What keeps applications on this machine from signing although the cluster works: daemon, socket, PIN and pkcs11.conf. */
+/**
+ * Detects local faults that stop applications from signing although the cluster works: daemon, socket, PIN and
+ * pkcs11.conf.
+ *
+ * @module
+ */
 import { existsSync } from "node:fs";
 import { access, constants, readFile, stat, statfs } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
@@ -28,7 +33,7 @@ class DaemonFile {
 
 /** With socket activation, systemd may have to start the daemon first. */
 const daemonMs = 10_000;
-/** An attempt counts as wrong until it has succeeded, so a login that is under way gets this long. */
+/** An attempt counts as wrong until it has succeeded, so wait this long for a login in progress. */
 const loginMs = 2000;
 const standardDirectory = "/etc/thsm";
 const enabledUnit = "/etc/systemd/system/sockets.target.wants/thsm-pkcs11d.socket";
@@ -107,8 +112,9 @@ async function daemonFindings(configFile: string, config: ClientConfig): Promise
 }
 
 /**
- * Says so if a Knot that runs as `uid` uses our module and may not open the socket. Debian's knot.conf is not readable
- * for the daemon's user. Knot is then taken to use the module only if the socket's group has no application at all.
+ * Returns a description of the problem if Knot runs as `uid`, uses our module and may not open the socket. On
+ * Debian, the daemon's user cannot read knot.conf. In that case, Knot is assumed to use the module only if no
+ * other application is in the socket's group.
  */
 export async function lockoutOf(
   configFile: string,
@@ -133,7 +139,10 @@ export async function lockoutOf(
   return `Knot runs as ${user.name}, who may not connect to ${socket} (group ${groupName(gid)}, mode ${(mode & 0o777).toString(8)}), so it cannot sign with the token`;
 }
 
-/** Only the daemon's user can tell. Nothing is written, so that a status never waits for a login or delays one. */
+/**
+ * Returns why PIN attempts cannot be counted. Only the daemon's user can check this. Nothing is written, so
+ * that `thsm status` never waits for a login or delays one.
+ */
 async function countingFault(config: ClientConfig): Promise<string | undefined> {
   const { identityFile, pinAttemptsFile = identityFile } = config;
   const identity = await stat(identityFile).catch(() => undefined);
@@ -160,13 +169,13 @@ async function silenceOf(socket: string): Promise<string | undefined> {
     return undefined;
   } catch (error) {
     const code = error instanceof Error && "code" in error ? String(error.code) : "";
-    // That this user is not admitted says nothing about the applications.
+    // Applications may have access even though the current user does not.
     if (code === "EACCES" || code === "ERR_REFUSED_BY_POLICY") return undefined;
     return code === "ENOENT" || code === "ECONNREFUSED" ? "nothing listens there" : reasonOf(error);
   }
 }
 
-/** Only the file that the module would read is checked, and only if it lies beside client.toml. */
+/** Checks only the file that the module would read, and only if it is in the directory of client.toml. */
 async function moduleFault(
   directory: string,
   socket: string,

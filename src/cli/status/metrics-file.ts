@@ -1,6 +1,8 @@
 /**
- * @module Figures of what has no port: `thsm status` and `thsm audit verify` leave them in a file, which the textfile
- * collector of Prometheus' node_exporter reads. docs/metrics.md is made from this.
+ * Metrics of `thsm status` and `thsm audit verify`, written to a file for the textfile collector of Prometheus'
+ * node_exporter. docs/metrics.md is generated from these definitions.
+ *
+ * @module
  */
 import type { AuditSummary } from "../../audit/index.js";
 import {
@@ -13,7 +15,10 @@ import { describeError, HsmError } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { metricsText, type Metric } from "../../metrics/open-metrics.js";
 
-/** Replaces the file at once. @throws HsmError `ERR_INVALID_ARGUMENT` */
+/**
+ * Replaces the file atomically.
+ * @throws HsmError `ERR_INVALID_ARGUMENT`
+ */
 export async function writeMetrics(file: string, metrics: readonly Metric[]): Promise<void> {
   try {
     await writeFileDurably(file, metricsText(metrics, "prometheus"), 0o644);
@@ -25,7 +30,7 @@ export async function writeMetrics(file: string, metrics: readonly Metric[]): Pr
 
 const signing = { works: 1, partly: 0, fails: 0, unknown: undefined } as const;
 
-/** Only `standing` is known while no NATS server lets the member in. */
+/** Only `standing` is available while the member cannot connect to any NATS server. */
 export function statusMetrics(
   status: Pick<ClusterStatus, "standing"> & Partial<ClusterStatus>,
 ): Metric[] {
