@@ -7,9 +7,9 @@ import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { renewCertificates, changeCluster } from "../../src/cli/cluster-change.js";
 import { createCluster, stepsAfterCreation } from "../../src/cli/cluster.js";
-import { word } from "../../src/cli/doctor/cures.js";
+import { shellQuote } from "../../src/cli/doctor/cures.js";
 import { examine } from "../../src/cli/doctor/examine.js";
-import { Round } from "../../src/cli/doctor/round.js";
+import { DoctorRun } from "../../src/cli/doctor/doctor-run.js";
 import { eventsOf, fatalLineOf, noteProblems } from "../../src/cli/doctor/service-log.js";
 import { createIdentity } from "../../src/cli/identity.js";
 import { readPart } from "../../src/deployment/public-part.js";
@@ -62,7 +62,7 @@ describe("diagnosis", () => {
       });
     const policy = "not this zone (ERR_REFUSED_BY_POLICY)";
     const lines = [line(3_600_000, "old (ERR_EXPIRED)"), line(2, policy), "{", line(1, policy)];
-    const round = new Round();
+    const round = new DoctorRun();
     noteProblems(round, "thsm-pkcs11d", eventsOf(lines, 0));
     expect(round.notes).to.have.length(1);
     expect(round.notes[0]).to.include(policy).and.include("thsm key show");
@@ -116,8 +116,8 @@ describe("diagnosis", () => {
   }).timeout(120_000);
 
   it("quotes paths in commands", () => {
-    expect(word("/etc/thsm/a.toml")).to.equal("/etc/thsm/a.toml");
-    expect(word("a b'; c")).to.equal(`'a b'\\''; c'`);
+    expect(shellQuote("/etc/thsm/a.toml")).to.equal("/etc/thsm/a.toml");
+    expect(shellQuote("a b'; c")).to.equal(`'a b'\\''; c'`);
   });
 
   it("sends an old nats-server through 2.14", () => {

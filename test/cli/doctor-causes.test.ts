@@ -5,10 +5,10 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { iptablesRules, nftRules, type Flow } from "../../src/cli/doctor/firewall.js";
 import { privateKeysOf, stuckZones } from "../../src/cli/doctor/knot-zones.js";
-import { lookAtStore } from "../../src/cli/doctor/nats-store.js";
+import { checkStore } from "../../src/cli/doctor/nats-store.js";
 import { explainPath, hostsEntries, type PathFacts } from "../../src/cli/doctor/network.js";
 import { currentUser } from "../../src/cli/doctor/owner.js";
-import { Round } from "../../src/cli/doctor/round.js";
+import { DoctorRun } from "../../src/cli/doctor/doctor-run.js";
 import { findLostStore, reportMissing, storeHint } from "../../src/cli/doctor/streams.js";
 import { keptStreams } from "../../src/streams/subjects.js";
 
@@ -148,8 +148,8 @@ describe("the doctor's look at a NATS store", () => {
     try {
       for (const folder of folders)
         await mkdir(join(store, "jetstream/THSM/streams", folder), { recursive: true });
-      const round = new Round();
-      await lookAtStore(round, currentUser(), store, text, "restart");
+      const round = new DoctorRun();
+      await checkStore(round, currentUser(), store, text, "restart");
       return round.findings.map((one) => `${one.code} ${one.text} → ${one.command}`);
     } finally {
       await rm(store, { recursive: true });
@@ -172,7 +172,7 @@ describe("the doctor's look at a NATS store", () => {
 
   it("asks for the old store, not for new streams, when a node has known the streams", () => {
     for (const missing of [["THSM_REQ"], keptStreams]) {
-      const round = new Round();
+      const round = new DoctorRun();
       reportMissing(round, missing);
       expect(findLostStore(round, "n1", "the disk is full")).to.equal(false);
       expect(findLostStore(round, "n1", "THSM_REQ no longer exists")).to.equal(true);

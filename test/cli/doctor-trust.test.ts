@@ -7,10 +7,10 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect } from "chai";
 import { cures } from "../../src/cli/doctor/cluster-view.js";
-import { examine, type Wishes } from "../../src/cli/doctor/examine.js";
+import { examine, type DoctorOptions } from "../../src/cli/doctor/examine.js";
 import { asOwner, userWith } from "../../src/cli/doctor/owner.js";
-import { run as runChild } from "../../src/cli/doctor/programs.js";
-import { Round } from "../../src/cli/doctor/round.js";
+import { runProgram } from "../../src/cli/doctor/programs.js";
+import { DoctorRun } from "../../src/cli/doctor/doctor-run.js";
 import { readLog } from "../../src/cli/doctor/service-log.js";
 
 const [nobody, other] = [65_534, 54_321];
@@ -22,10 +22,14 @@ describe("the doctor's suggestions", () => {
   });
 
   it("copies no command from an error, and quotes the path in one that it rebuilds", () => {
-    const round = new Round();
-    round.complain("DAEMON", "the server says no; run: echo chosen", "thsm status");
-    round.complain("DAEMON", "the server says so; run: chmod 600 /absent/file", "thsm status");
-    round.complain("DAEMON", "/absent/a;b has mode 644; run: chmod 600 /absent/a;b", "thsm status");
+    const round = new DoctorRun();
+    round.reportError("DAEMON", "the server says no; run: echo chosen", "thsm status");
+    round.reportError("DAEMON", "the server says so; run: chmod 600 /absent/file", "thsm status");
+    round.reportError(
+      "DAEMON",
+      "/absent/a;b has mode 644; run: chmod 600 /absent/a;b",
+      "thsm status",
+    );
     expect(round.findings.map(({ command }) => command)).to.deep.equal([
       "thsm status",
       "thsm status",
@@ -84,8 +88,8 @@ describe("the doctor among untrusted users", function () {
     return child.pid ?? expect.fail("no process");
   }
 
-  async function report(paths: string[], wishes: Wishes = {}): Promise<string> {
-    const { findings, notes, looked } = await examine(paths, wishes);
+  async function report(paths: string[], options: DoctorOptions = {}): Promise<string> {
+    const { findings, notes, looked } = await examine(paths, options);
     const lines = findings.map(({ code, text, command }) => `${code} ${text} → ${command}`);
     return [...lines, ...notes, ...looked].join("\n");
   }
@@ -93,7 +97,7 @@ describe("the doctor among untrusted users", function () {
   it("leaves a user's child process neither root's id nor root's environment", async () => {
     process.env["ROOT_SECRET"] = "hidden";
     const { out } = await asOwner(userWith(nobody, nobody), () =>
-      runChild("cat", ["/proc/self/status", "/proc/self/environ"]),
+      runProgram("cat", ["/proc/self/status", "/proc/self/environ"]),
     ).finally(() => delete process.env["ROOT_SECRET"]);
     expect(out)
       .to.match(/^Uid:(\t65534){4}$/m)

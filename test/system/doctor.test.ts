@@ -8,7 +8,7 @@ import { chmod, chown, cp, mkdir, readdir, readFile, rm, writeFile } from "node:
 import { join } from "node:path";
 import { expect } from "chai";
 import { createUser } from "@nats-io/nkeys";
-import { examine, type Wishes } from "../../src/cli/doctor/examine.js";
+import { examine, type DoctorOptions } from "../../src/cli/doctor/examine.js";
 import { installedModule } from "../../src/cli/doctor/programs.js";
 import { readCluster } from "../../src/identity/cluster.js";
 import type { StreamLimits } from "../../src/streams/settings.js";
@@ -19,7 +19,7 @@ import {
 } from "../../src/cli/provision.js";
 import { findProgram } from "../../src/cli/programs.js";
 import type { Processes } from "../../src/cli/dev/processes.js";
-import type { DoctorFinding } from "../../src/cli/doctor/round.js";
+import type { DoctorFinding } from "../../src/cli/doctor/doctor-run.js";
 import { Authority, createTlsKey } from "../../src/deployment/tls.js";
 import { createWholeCluster } from "../../src/deployment/whole-cluster.js";
 import { silentLogger } from "../../src/log.js";
@@ -392,7 +392,10 @@ describe("thsm doctor", function () {
   });
 
   /** In this process, which saves the start of a program. Each finding is "CODE text → command". */
-  async function findingsOf(paths: readonly string[], wishes: Wishes = {}): Promise<string[]> {
+  async function findingsOf(
+    paths: readonly string[],
+    wishes: DoctorOptions = {},
+  ): Promise<string[]> {
     const { findings } = await examine(paths, wishes);
     return findings
       .filter(({ code }) => code !== "SERVER_OLD")

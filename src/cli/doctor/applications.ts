@@ -7,7 +7,7 @@ import { edit } from "./cures.js";
 import { asOwner, currentUser, packagedUser, userNamed, userOfGroup, type Owner } from "./owner.js";
 import type { Pin } from "./pin.js";
 import { ownProcesses, processesOf, type Running } from "./processes.js";
-import type { Round } from "./round.js";
+import type { DoctorRun } from "./doctor-run.js";
 import { ownerOf } from "./trust.js";
 
 export interface Application {
@@ -40,12 +40,12 @@ export async function readerOf(pinFile: string): Promise<Application> {
 
 /** One application for each keystore that uses our module. */
 export async function knotOf(
-  round: Round,
+  run: DoctorRun,
   configFile: string,
   allowsSha1: boolean | undefined,
 ): Promise<Application[]> {
-  round.look(`the keystores and policies in ${configFile}`);
-  const reader = readerFor(round, configFile);
+  run.recordCheck(`the keystores and policies in ${configFile}`);
+  const reader = readerFor(run, configFile);
   if (reader === undefined) return [];
   const text = await asOwner(reader, () => readText(configFile));
   const items = parseKnot(text);
@@ -54,18 +54,16 @@ export async function knotOf(
   const stores = section("keystore").filter((one) => one.get("backend") === "pkcs11");
   const ours = stores.filter((one) => stores.length === 1 || one.get("config")?.includes("thsm"));
   if (ours.length === 0) {
-    round.note(
-      `did not try Knot's login: ${configFile} itself has no keystore with backend pkcs11`,
-    );
+    run.note(`did not try Knot's login: ${configFile} itself has no keystore with backend pkcs11`);
     return [];
   }
   const [named = ""] = section("server")[0]?.get("user")?.split(":") ?? [];
   const all = await processesOf("knotd", configFile, knotConfig);
   const users = [userNamed(named) ?? packagedUser("knot", configFile, "/etc/knot"), reader];
-  const { running: own, user } = ownProcesses(round, "knotd", all, reader, users);
+  const { running: own, user } = ownProcesses(run, "knotd", all, reader, users);
   const running = own.find((one) => one.user.uid === user.uid);
   const find = (problem: string): void =>
-    round.find("SETTING_WRONG", `${configFile}: ${problem}`, `${edit(configFile)} && knotc reload`);
+    run.report("SETTING_WRONG", `${configFile}: ${problem}`, `${edit(configFile)} && knotc reload`);
   return ours.flatMap((store) => {
     const id = store.get("id") ?? "";
     const policies = section("policy").filter((one) =>
@@ -85,7 +83,7 @@ export async function knotOf(
         find(`${start}, but the token supports only ${supported.join(", ")}`);
       } else if (allowsSha1 === false) {
         const problem = `${configFile}: ${start}, so the next key that Knot generates cannot sign: set allowSha1 = true in pkcs11d.toml`;
-        round.find(
+        run.report(
           "SETTING_WRONG",
           problem,
           "$EDITOR /etc/thsm/pkcs11d.toml && systemctl restart thsm-pkcs11d",
@@ -137,8 +135,8 @@ function parseKnot(text: string): Map<string, string>[] {
 }
 
 /** One application for each repository of OpenDNSSEC that uses our module. */
-export async function openDnssecOf(round: Round, configFile: string): Promise<Application[]> {
-  const reader = readerFor(round, configFile);
+export async function openDnssecOf(run: DoctorRun, configFile: string): Promise<Application[]> {
+  const reader = readerFor(run, configFile);
   if (reader === undefined) return [];
   const xml = await asOwner(reader, () => readText(configFile));
   const text = xml.replaceAll(/<!--[^]*?(-->|$)/g, "");

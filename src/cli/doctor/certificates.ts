@@ -3,60 +3,61 @@ import { createPrivateKey, type KeyObject } from "node:crypto";
 import { basename } from "node:path";
 import { readSmallFile } from "../../util/small-file.js";
 import { endingFiles, readCertificates, type TlsFiles } from "../../streams/certificates.js";
-import { copy, restore, word } from "./cures.js";
-import type { Round } from "./round.js";
+import { copy, restore, shellQuote } from "./cures.js";
+import type { DoctorRun } from "./doctor-run.js";
 
 export const renewal = "thsm cluster renew --dir ./cluster";
 const maxKeyBytes = 1 << 20;
 
 /** Returns whether a connection can succeed. `folder` holds the certificates on the admin workstation. */
-export async function lookAtCertificates(
-  round: Round,
+export async function checkCertificates(
+  run: DoctorRun,
   files: TlsFiles,
   folder: string,
 ): Promise<boolean> {
   const { certFile, keyFile, caFile } = files;
-  round.look(`${certFile}, its key and its CA`);
+  run.recordCheck(`${certFile}, its key and its CA`);
   const fetch = (file: string): string =>
-    copy(round.user, `${folder}/${word(basename(file))}`, file);
+    copy(run.user, `${folder}/${shellQuote(basename(file))}`, file);
   const [own] =
-    (await round.ask("CERTIFICATE_WRONG", fetch(certFile), () => readCertificates(certFile))) ?? [];
-  const authorities = await round.ask("CERTIFICATE_CA", fetch(caFile), () =>
+    (await run.attempt("CERTIFICATE_WRONG", fetch(certFile), () => readCertificates(certFile))) ??
+    [];
+  const authorities = await run.attempt("CERTIFICATE_CA", fetch(caFile), () =>
     readCertificates(caFile),
   );
-  const key = await readKey(round, keyFile);
+  const key = await readKey(run, keyFile);
   if (own === undefined || authorities === undefined || key === undefined) return false;
   const subject = own.subject.replaceAll("\n", ", ");
   if (!own.checkPrivateKey(key)) {
     const text = `${certFile}, which was issued to ${subject}, is not for the key in ${keyFile}; if the certificate is the right one, restore the key from a backup`;
-    round.find("CERTIFICATE_WRONG", text, fetch(certFile));
+    run.report("CERTIFICATE_WRONG", text, fetch(certFile));
     return false;
   }
   // During a CA rollover, the CA file contains several certificates.
   if (!authorities.some(({ publicKey }) => own.verify(publicKey))) {
     const text = `${certFile} was not issued by the CA in ${caFile}, so TLS connections would fail; if the CA is the right one, copy the certificate from ${folder} instead`;
-    round.find("CERTIFICATE_CA", text, fetch(caFile));
+    run.report("CERTIFICATE_CA", text, fetch(caFile));
     return false;
   }
   if (Date.parse(own.validFrom) > Date.now()) {
     const text = `${certFile} is not valid before ${own.validFrom}, and this machine's clock shows ${new Date().toISOString()}; if the clock is right, run ${renewal}`;
-    round.find("CLOCK_OFF", text, "timedatectl set-ntp true");
+    run.report("CLOCK_OFF", text, "timedatectl set-ntp true");
     return false;
   }
-  reportEndings(round, await endingFiles(files));
+  reportExpiries(run, await endingFiles(files));
   return (await endingFiles(files, 0)).length === 0;
 }
 
-export function reportEndings(round: Round, sentences: readonly string[]): void {
+export function reportExpiries(run: DoctorRun, sentences: readonly string[]): void {
   for (const sentence of sentences) {
     const [what = sentence] = sentence.split(": ");
     if (what.startsWith("CA ")) {
       const command = "less /usr/share/doc/threshold-hsm/members.md    # “Replace the CA”";
-      round.find("CERTIFICATE_ENDS", sentence, command, what);
+      run.report("CERTIFICATE_ENDS", sentence, command, what);
     } else {
       const clock = what.includes(" expired ") ? ` (this machine's date is ${today()})` : "";
       const command = `${renewal}    # on the admin workstation; then copy the files that it names`;
-      round.find("CERTIFICATE_ENDS", what + clock, command, what);
+      run.report("CERTIFICATE_ENDS", what + clock, command, what);
     }
   }
 }
@@ -65,14 +66,14 @@ function today(): string {
   return new Date().toISOString().slice(0, 10);
 }
 
-async function readKey(round: Round, keyFile: string): Promise<KeyObject | undefined> {
+async function readKey(run: DoctorRun, keyFile: string): Promise<KeyObject | undefined> {
   let bytes: Buffer | undefined;
   try {
     bytes = await readSmallFile(keyFile, maxKeyBytes);
     return createPrivateKey(bytes);
   } catch {
     const text = `${keyFile} does not contain a complete, unencrypted PEM private key`;
-    round.find("CERTIFICATE_WRONG", text, restore(round.user, keyFile));
+    run.report("CERTIFICATE_WRONG", text, restore(run.user, keyFile));
     return undefined;
   } finally {
     bytes?.fill(0);

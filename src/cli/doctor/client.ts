@@ -3,86 +3,86 @@ import { stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { IdentityLock, readClientConfig } from "../../client/index.js";
 import { readCustodian } from "../../custodians/key-file.js";
-import { copy, edit, runAs, word } from "./cures.js";
-import { lookAtDirectory } from "./directories.js";
-import { lookAtSecret, lookAtSettings } from "./files.js";
+import { copy, edit, runAs, shellQuote } from "./cures.js";
+import { checkDirectory } from "./directories.js";
+import { checkSecret, checkSettings } from "./files.js";
 import type { Member } from "./member.js";
 import { asOwner, currentUser } from "./owner.js";
 import { findLockHolder } from "./processes.js";
-import type { Round } from "./round.js";
+import type { DoctorRun } from "./doctor-run.js";
 import { sandboxOf, type Service } from "./service.js";
 import { authorsOf } from "./trust.js";
 
 /** Returns the file that pinSource names, if thsm can use it. */
-export async function lookAtClient(
-  round: Round,
+export async function checkClient(
+  run: DoctorRun,
   member: Member,
   daemon: Service | undefined,
 ): Promise<string | undefined> {
   const { path, owner, login } = member;
   const reader = owner.isAuthor === true ? owner : currentUser();
   const config = await asOwner(reader, () =>
-    round.ask("SETTING_WRONG", edit(path), () => readClientConfig(path)),
+    run.attempt("SETTING_WRONG", edit(path), () => readClientConfig(path)),
   );
   if (config === undefined) return undefined;
   const { identityFile, pinAttemptsFile = `${identityFile}.attempts`, backupDirectory } = config;
   const service = daemon && sandboxOf(daemon);
-  const canCount = await round.passes(pinAttemptsFile, async () => {
+  const canCount = await run.passes(pinAttemptsFile, async () => {
     const directory = { path: dirname(pinAttemptsFile), setting: "for pinAttemptsFile", service };
-    if (!(await round.passes(path, () => lookAtDirectory(round, owner, directory)))) return;
-    await findLockHolder(round, owner, directory.path);
+    if (!(await run.passes(path, () => checkDirectory(run, owner, directory)))) return;
+    await findLockHolder(run, owner, directory.path);
     const isPresent = await stat(pinAttemptsFile).then(Boolean, () => false);
-    if (isPresent) await lookAtSecret(round, owner, pinAttemptsFile);
+    if (isPresent) await checkSecret(run, owner, pinAttemptsFile);
   });
   if (config.outboxDirectory !== dirname(pinAttemptsFile)) {
     const directory = { path: config.outboxDirectory, setting: "outboxDirectory", service };
-    await lookAtDirectory(round, owner, directory);
+    await checkDirectory(run, owner, directory);
   }
   if (backupDirectory !== undefined) {
     const setting = "backupDirectory, without which no key can be generated";
-    await lookAtDirectory(round, owner, {
+    await checkDirectory(run, owner, {
       path: backupDirectory,
       setting,
       isCreated: true,
       service,
     });
-    await lookAtCustodians(round, member, config.custodians ?? [], config.custodianThreshold);
+    await checkCustodians(run, member, config.custodians ?? [], config.custodianThreshold);
   }
   if (login === undefined) return undefined;
   const nodes = login.cluster.parties.length;
   for (const setting of ["threshold", "minimumAccepted"] as const) {
     if ((config[setting] ?? 0) <= nodes) continue;
     const text = `${path} has ${setting} = ${config[setting]}, but the cluster has only ${nodes} nodes, so no key can be generated`;
-    round.find("SETTING_WRONG", text, edit(path));
+    run.report("SETTING_WRONG", text, edit(path));
   }
   if (login.cluster.tokensOf(login.name).length === 0) {
     const text = `no token in ${login.clusterFile} lists the client ${login.name}, so it cannot use any key; if the admin workstation has a newer cluster.toml, copy that instead`;
     const [token] = login.cluster.tokens;
     const clients = [...(token?.clients ?? []), login.name].join(",");
-    round.find(
+    run.report(
       "TOKEN_WRONG",
       text,
-      `thsm cluster change --dir ./cluster --token ${word(`${token?.name}=${clients}`)}`,
+      `thsm cluster change --dir ./cluster --token ${shellQuote(`${token?.name}=${clients}`)}`,
     );
   }
-  const unlock = `${runAs(owner)}thsm --config ${word(path)} pin unlock`;
+  const unlock = `${runAs(owner)}thsm --config ${shellQuote(path)} pin unlock`;
   const count = async () => await (await IdentityLock.of(config)).pinState();
   const state = canCount
-    ? await asOwner(owner, () => round.ask("PIN_LOCKED", unlock, count))
+    ? await asOwner(owner, () => run.attempt("PIN_LOCKED", unlock, count))
     : undefined;
   if (state?.left === 0) {
     const text = `the PIN is locked after ${state.wrong} wrong attempts; first find the application that tried them: its name is beside ERR_WRONG_PIN in the daemon's log`;
-    round.find("PIN_LOCKED", text, unlock, "pin");
+    run.report("PIN_LOCKED", text, unlock, "pin");
   } else if (state !== undefined && state.wrong > 0) {
-    round.note(
+    run.note(
       `${state.wrong} wrong PINs were tried since the last login, and ${state.left} more lock the PIN: look for ERR_WRONG_PIN in the daemon's log`,
     );
   }
-  return config.pinSource && (await lookAtPinSource(round, member, config.pinSource));
+  return config.pinSource && (await checkPinSource(run, member, config.pinSource));
 }
 
-async function lookAtCustodians(
-  round: Round,
+async function checkCustodians(
+  run: DoctorRun,
   { path, owner }: Member,
   files: readonly string[],
   threshold: number | undefined,
@@ -90,9 +90,9 @@ async function lookAtCustodians(
   const custodians = [];
   for (const file of files) {
     const fetch = `${copy(owner, "NAME.custodian.toml", file)}    # from that custodian`;
-    if (!(await round.passes(file, () => lookAtSettings(round, owner, file, fetch)))) continue;
+    if (!(await run.passes(file, () => checkSettings(run, owner, file, fetch)))) continue;
     const custodian = await asOwner(owner, () =>
-      round.ask("SETTING_WRONG", fetch, () => readCustodian(file)),
+      run.attempt("SETTING_WRONG", fetch, () => readCustodian(file)),
     );
     if (custodian !== undefined) custodians.push(custodian);
   }
@@ -101,15 +101,15 @@ async function lookAtCustodians(
   const fault = isRepeated
     ? "two custodians have the same key"
     : "custodianThreshold exceeds the number of custodians";
-  round.find("SETTING_WRONG", `${path}: ${fault}, so no key can be generated`, edit(path));
+  run.report("SETTING_WRONG", `${path}: ${fault}, so no key can be generated`, edit(path));
 }
 
 /**
  * pinSource must be private. If another application seems to use the file, the finding suggests a second file
  * instead of a chmod or chown.
  */
-async function lookAtPinSource(
-  round: Round,
+async function checkPinSource(
+  run: DoctorRun,
   { path, owner }: Member,
   file: string,
 ): Promise<string | undefined> {
@@ -119,7 +119,7 @@ async function lookAtPinSource(
     (found.uid === owner.uid && found.gid === owner.gid) ||
     dirname(file) === dirname(path)
   ) {
-    return (await round.passes(file, () => lookAtSecret(round, owner, file))) ? file : undefined;
+    return (await run.passes(file, () => checkSecret(run, owner, file))) ? file : undefined;
   }
   if (found.uid === owner.uid && (found.mode & 0o077) === 0) return file;
   const own = join(dirname(path), "pin");
@@ -127,9 +127,9 @@ async function lookAtPinSource(
   // The PIN must be typed, because a copy command would disclose any file that pinSource names.
   const write =
     authorsOf(dirname(path)).length === 0
-      ? `install -m 600 -o ${word(owner.name)} /dev/stdin`
+      ? `install -m 600 -o ${shellQuote(owner.name)} /dev/stdin`
       : `${runAs(owner)}sh -c 'umask 077 && cat >"$0"'`;
-  const command = `${write} ${word(own)} && ${edit(path)}    # type the PIN, Enter, Ctrl-D; then set pinSource = "pin"`;
-  round.find("FILE_MODE", text, command);
+  const command = `${write} ${shellQuote(own)} && ${edit(path)}    # type the PIN, Enter, Ctrl-D; then set pinSource = "pin"`;
+  run.report("FILE_MODE", text, command);
   return undefined;
 }

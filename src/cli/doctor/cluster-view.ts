@@ -11,14 +11,14 @@ import {
   type WarningCode,
 } from "../../client/index.js";
 import { streamNames } from "../../streams/subjects.js";
-import { reportEndings } from "./certificates.js";
+import { reportExpiries } from "./certificates.js";
 import type { DoctorCode } from "./codes.js";
-import { word } from "./cures.js";
-import type { Round } from "./round.js";
+import { shellQuote } from "./cures.js";
+import type { DoctorRun } from "./doctor-run.js";
 import { reload, restart } from "./servers.js";
 import {
   findLostStore,
-  mostClockMs,
+  maxClockSkewMs,
   reportAltered,
   reportFull,
   reportMissing,
@@ -73,38 +73,38 @@ export const cures: Partial<Record<WarningCode, readonly [DoctorCode, command: s
   "refresh-unfinished": ["STATUS", "thsm key refresh KEY"],
 };
 
-export async function lookAtCluster(round: Round, configFile: string): Promise<void> {
-  round.look(`the status of the nodes and keys, using ${configFile}`);
+export async function checkCluster(run: DoctorRun, configFile: string): Promise<void> {
+  run.recordCheck(`the status of the nodes and keys, using ${configFile}`);
   const status = await clusterStatus(configFile);
-  lookAtClocks(round, status.nodes);
+  checkClocks(run, status.nodes);
   for (const { node, verdict, text } of status.blames) {
-    const command = `thsm node clear ${word(node)} --reason "memory replaced"`;
-    const way =
+    const command = `thsm node clear ${shellQuote(node)} --reason "memory replaced"`;
+    const remedy =
       "repair or replace the node before you clear it (docs/incidents.md, “A misbehaving node”)";
-    round.find("NODE_REFUSES", `node ${node} is a ${verdict}: ${text}; ${way}`, command);
+    run.report("NODE_REFUSES", `node ${node} is a ${verdict}: ${text}; ${remedy}`, command);
   }
-  for (const finding of status.findings) relay(round, finding, status);
+  for (const finding of status.findings) relay(run, finding, status);
 }
 
-function relay(round: Round, finding: StatusFinding, status: ClusterStatus): void {
+function relay(run: DoctorRun, finding: StatusFinding, status: ClusterStatus): void {
   const { code, text, node, keys: [key = "KEY"] = [] } = finding;
   const stream = Object.values(streamNames).find((name) => text.startsWith(name)) ?? text;
-  const has = (one: DoctorCode): boolean => round.findings.some((found) => found.code === one);
+  const has = (one: DoctorCode): boolean => run.findings.some((found) => found.code === one);
   // Other checks have already reported these in more detail.
   if (code === "clock-off" || code === "node-blamed") return;
   if (code === "server-away" && has("SERVER_AWAY")) return;
   if (code === "client-without-token" && has("TOKEN_WRONG")) return;
   if (code === "permission-denied" && node === undefined && has("PERMISSION_MISSING")) return;
-  if (code === "no-signing" && round.findings.some((one) => one.code !== "SERVER_OLD")) return;
+  if (code === "no-signing" && run.findings.some((one) => one.code !== "SERVER_OLD")) return;
   const isStoreGone = status.standing.servers.missing.length > 0;
   if (code === "cannot-publish" && isStoreGone) return;
-  if (code === "node-halted" && isStoreGone && findLostStore(round, node ?? "", text)) return;
-  if (code === "stream-missing") reportMissing(round, status.standing.servers.missing);
-  else if (code === "stream-leaderless") reportNoLeader(round, text);
-  else if (code === "stream-misconfigured") reportAltered(round, stream, text);
-  else if (code === "stream-full" || code === "stream-filling") reportFull(round, stream, text);
-  else if (code === "consumer-missing") reportNoConsumer(round, node ?? text, text);
-  else if (code === "certificate-ends") reportEndings(round, [text]);
+  if (code === "node-halted" && isStoreGone && findLostStore(run, node ?? "", text)) return;
+  if (code === "stream-missing") reportMissing(run, status.standing.servers.missing);
+  else if (code === "stream-leaderless") reportNoLeader(run, text);
+  else if (code === "stream-misconfigured") reportAltered(run, stream, text);
+  else if (code === "stream-full" || code === "stream-filling") reportFull(run, stream, text);
+  else if (code === "consumer-missing") reportNoConsumer(run, node ?? text, text);
+  else if (code === "certificate-ends") reportExpiries(run, [text]);
   else {
     const [found, command] = cures[code] ?? ["STATUS", node ? onItsHost : "thsm status"];
     const isOurFileOld = status.findings.some(
@@ -116,9 +116,9 @@ function relay(round: Round, finding: StatusFinding, status: ClusterStatus): voi
         : "";
     const subject = code === "node-away" || code === "node-halted" ? node : undefined;
     const filled = command.replaceAll(/\b(NODE|KEY)\b/g, (name) =>
-      word(name === "KEY" ? key : (node ?? name)),
+      shellQuote(name === "KEY" ? key : (node ?? name)),
     );
-    round.find(
+    run.report(
       found,
       text + doubt + (code === "node-halted" ? storeHint(text) : ""),
       filled,
@@ -128,24 +128,24 @@ function relay(round: Round, finding: StatusFinding, status: ClusterStatus): voi
 }
 
 /** If most nodes appear to be off, this machine's clock is the wrong one. */
-function lookAtClocks(round: Round, nodes: readonly NodeStatus[]): void {
+function checkClocks(run: DoctorRun, nodes: readonly NodeStatus[]): void {
   const heard = nodes.filter(({ clockMs }) => clockMs !== undefined);
-  const off = heard.filter(({ clockMs = 0 }) => Math.abs(clockMs) > mostClockMs);
-  const isServerOff = round.has("CLOCK_OFF", "server");
-  if (heard.length > 0) round.withdraw("CLOCK_OFF", "server");
+  const off = heard.filter(({ clockMs = 0 }) => Math.abs(clockMs) > maxClockSkewMs);
+  const isServerOff = run.has("CLOCK_OFF", "server");
+  if (heard.length > 0) run.withdraw("CLOCK_OFF", "server");
   if (off.length > 0 && 2 * off.length > heard.length) {
     const seconds = Math.round(Math.abs(off[0]?.clockMs ?? 0) / 1000);
     const text = `this machine's clock differs from those of ${off.length} nodes by ${seconds} s`;
-    round.find("CLOCK_OFF", text, sync);
+    run.report("CLOCK_OFF", text, sync);
     return;
   }
   if (isServerOff && heard.length > 0) {
     const text =
       "the clock of a NATS server differs from those of this machine and the nodes; run this on the NATS servers";
-    round.find("CLOCK_OFF", text, sync);
+    run.report("CLOCK_OFF", text, sync);
   }
   for (const { node, clockMs = 0 } of off) {
     const text = `the clock of node ${node} is off by ${Math.round(clockMs / 1000)} s; run this on its host`;
-    round.find("CLOCK_OFF", text, sync);
+    run.report("CLOCK_OFF", text, sync);
   }
 }

@@ -6,10 +6,10 @@
 import type { Command } from "commander";
 import { oneLine } from "../../client/index.js";
 import { print, type GlobalOptions } from "../context.js";
-import { examine, type Wishes } from "./examine.js";
-import type { DoctorFinding } from "./round.js";
+import { examine, type DoctorOptions } from "./examine.js";
+import type { DoctorFinding } from "./doctor-run.js";
 
-interface DoctorFlags extends Wishes {
+interface DoctorFlags extends DoctorOptions {
   readonly verbose?: boolean;
 }
 
@@ -60,8 +60,8 @@ Exit codes:
     .action(async (paths: string[], flags: DoctorFlags) => {
       const options = program.opts<GlobalOptions>();
       const named = options.config === undefined ? paths : [options.config, ...paths];
-      const round = await examine(named, flags);
-      const { findings, looked, notes } = round;
+      const run = await examine(named, flags);
+      const { findings, looked, notes } = run;
       const seen = flags.verbose === true ? looked.map((what) => `checked: ${oneLine(what)}`) : [];
       const lines = [
         ...seen,

@@ -7,7 +7,7 @@
 import { basename, dirname, join, resolve } from "node:path";
 import { oneLine } from "../../util/one-line.js";
 import { groupName, userWith, type Owner } from "./owner.js";
-import { namesOf, routeTo, statOf } from "./trust.js";
+import { namesOf, resolvePath, statOf } from "./trust.js";
 
 /** These directories are assigned to their users by the packages, not by a configuration. */
 const packagedDirectories: Readonly<Record<string, readonly string[]>> = {
@@ -17,27 +17,27 @@ const packagedDirectories: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** Quotes a shell argument. Line breaks are removed, because they would end a shell comment. */
-export function word(text: string): string {
+export function shellQuote(text: string): string {
   return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${oneLine(text).replaceAll("'", "'\\''")}'`;
 }
 
 export function edit(path: string): string {
-  return `$EDITOR ${word(path)}`;
+  return `$EDITOR ${shellQuote(path)}`;
 }
 
 /** The prefix that runs a command as this user. */
 export function runAs({ uid, name }: Owner): string {
-  return uid === process.getuid?.() ? "" : `runuser -u ${word(name)} -- `;
+  return uid === process.getuid?.() ? "" : `runuser -u ${shellQuote(name)} -- `;
 }
 
-function choosersOf(user: Owner, path: string): number[] {
+function controllersOf(user: Owner, path: string): number[] {
   const isPackaged = packagedDirectories[user.name]?.includes(path) === true;
   const author = user.isAuthor === true && !isPackaged ? [user.uid] : [];
-  return [...new Set([...author, ...routeTo(path).choosers])];
+  return [...new Set([...author, ...resolvePath(path).controllers])];
 }
 
-export function inspect(path: string, choosers: readonly number[]): string {
-  return `namei -l ${word(resolve(path))}    # ${namesOf(choosers)} can choose this path: check it before you change anything`;
+export function inspect(path: string, controllers: readonly number[]): string {
+  return `namei -l ${shellQuote(resolve(path))}    # ${namesOf(controllers)} can choose this path: check it before you change anything`;
 }
 
 /**
@@ -48,23 +48,28 @@ function asRoot(
   user: Owner,
   path: string,
   command: (file: string, isExposed: boolean) => string,
-  isGift: boolean,
+  grantsAccess: boolean,
 ): string {
-  const choosers = choosersOf(user, path);
-  const [chooser] = choosers;
-  if (chooser === undefined) return command(word(resolve(path)), false);
-  const { real, found, linkers } = routeTo(path);
+  const controllers = controllersOf(user, path);
+  const [controller] = controllers;
+  if (controller === undefined) return command(shellQuote(resolve(path)), false);
+  const { real, found, linkControllers } = resolvePath(path);
   const directory = dirname(real);
-  const isInside = statOf(directory)?.uid === chooser;
+  const isInside = statOf(directory)?.uid === controller;
   const isPlain =
     found === undefined ||
-    ([0, chooser].includes(found.uid) && (found.isDirectory() || found.nlink === 1));
-  const isOwn = isInside ? isPlain : found?.isDirectory() === true && found.uid === chooser;
-  if (choosers.length > 1 || linkers.length > 0 || !isOwn || (isGift && chooser !== user.uid))
-    return inspect(path, choosers);
-  if (routeTo(directory).choosers.length === 0) return command(word(real), true);
-  const enter = `cd -P ${word(directory)} && test "$PWD" = ${word(directory)}`;
-  return `${enter} && ${command(word(`./${basename(real)}`), true)}`;
+    ([0, controller].includes(found.uid) && (found.isDirectory() || found.nlink === 1));
+  const isOwn = isInside ? isPlain : found?.isDirectory() === true && found.uid === controller;
+  if (
+    controllers.length > 1 ||
+    linkControllers.length > 0 ||
+    !isOwn ||
+    (grantsAccess && controller !== user.uid)
+  )
+    return inspect(path, controllers);
+  if (resolvePath(directory).controllers.length === 0) return command(shellQuote(real), true);
+  const enter = `cd -P ${shellQuote(directory)} && test "$PWD" = ${shellQuote(directory)}`;
+  return `${enter} && ${command(shellQuote(`./${basename(real)}`), true)}`;
 }
 
 /**
@@ -77,65 +82,65 @@ export function asFileOwner(
   command: (file: string) => string,
   otherwise?: string,
 ): string {
-  const choosers = choosersOf(user, path);
-  const file = word(resolve(path));
-  if (choosers.length === 0) return otherwise ?? command(file);
-  const { found } = routeTo(path);
-  return found !== undefined && choosers.every((uid) => uid === found.uid)
+  const controllers = controllersOf(user, path);
+  const file = shellQuote(resolve(path));
+  if (controllers.length === 0) return otherwise ?? command(file);
+  const { found } = resolvePath(path);
+  return found !== undefined && controllers.every((uid) => uid === found.uid)
     ? runAs(userWith(found.uid, found.gid)) + command(file)
-    : inspect(path, choosers);
+    : inspect(path, controllers);
 }
 
 /** Suggests the command only if no untrusted user controls the path. */
-export function unlessChosen(user: Owner, path: string, command: string): string {
-  const choosers = choosersOf(user, path);
-  return choosers.length === 0 ? command : inspect(path, choosers);
+export function unlessUntrusted(user: Owner, path: string, command: string): string {
+  const controllers = controllersOf(user, path);
+  return controllers.length === 0 ? command : inspect(path, controllers);
 }
 
 /** `chown -R` does not follow links. */
 export function chown(user: Owner, path: string, isRecursive: boolean = false): string {
   const command = (file: string, isExposed: boolean): string =>
-    `chown ${isRecursive ? "-R " : isExposed ? "-h " : ""}${word(user.name)} ${file}`;
+    `chown ${isRecursive ? "-R " : isExposed ? "-h " : ""}${shellQuote(user.name)} ${file}`;
   return asRoot(user, path, command, true);
 }
 
 /** chmod follows links, so if an untrusted user controls the path, root first transfers the file to `user`. */
 export function chmod(user: Owner, path: string, mode: string): string {
-  const { found } = routeTo(path);
-  if (found?.uid !== 0 || user.uid === 0 || choosersOf(user, path).length === 0)
+  const { found } = resolvePath(path);
+  if (found?.uid !== 0 || user.uid === 0 || controllersOf(user, path).length === 0)
     return asFileOwner(user, path, (file) => `chmod ${mode} ${file}`);
   const command = (file: string): string =>
-    `chown -h ${word(user.name)} ${file} && ${runAs(user)}chmod ${mode} ${file}`;
+    `chown -h ${shellQuote(user.name)} ${file} && ${runAs(user)}chmod ${mode} ${file}`;
   return asRoot(user, path, command, true);
 }
 
 /** Grants only `user` read access to a secret that may belong to another user. */
 export function share(user: Owner, path: string): string {
-  if (choosersOf(user, path).length > 0) return chmod(user, path, "600");
-  const file = word(resolve(path));
-  return `chgrp ${word(groupName(user.gid))} ${file} && chmod 640 ${file}`;
+  if (controllersOf(user, path).length > 0) return chmod(user, path, "600");
+  const file = shellQuote(resolve(path));
+  return `chgrp ${shellQuote(groupName(user.gid))} ${file} && chmod 640 ${file}`;
 }
 
 /** `source` must already be quoted. */
 export function copy(user: Owner, source: string, path: string): string {
-  const isWhole = source.endsWith("/.");
+  const isDirectoryCopy = source.endsWith("/.");
   const command = (file: string, isExposed: boolean): string => {
-    const flags = isExposed && !isWhole ? "-aT --remove-destination" : "-a";
+    const flags = isExposed && !isDirectoryCopy ? "-aT --remove-destination" : "-a";
     return `cp ${flags} ${/^'?\./.test(file) ? '"$OLDPWD"/' : ""}${source} ${file}`;
   };
   // A whole directory is copied into `path`, where cp would follow links.
-  const authors = isWhole ? choosersOf(user, join(path, "any")) : [];
+  const authors = isDirectoryCopy ? controllersOf(user, join(path, "any")) : [];
   if (authors.length > 0) return inspect(path, authors);
   return asRoot(user, path, command, false);
 }
 
 export function restore(user: Owner, path: string): string {
-  return copy(user, `BACKUP/${word(basename(path))}`, path);
+  return copy(user, `BACKUP/${shellQuote(basename(path))}`, path);
 }
 
 export function makeDirectory(user: Owner, path: string): string {
-  const owners = `-o ${word(user.name)} -g ${word(groupName(user.gid))}`;
-  return unlessChosen(user, path, `install -d ${owners} -m 700 ${word(path)}`);
+  const owners = `-o ${shellQuote(user.name)} -g ${shellQuote(groupName(user.gid))}`;
+  return unlessUntrusted(user, path, `install -d ${owners} -m 700 ${shellQuote(path)}`);
 }
 
 /** The admin workstation's directory for a member whose name comes from a configuration. */
@@ -146,5 +151,5 @@ export function folderOf(name: string | undefined): string {
 /** Replaces text in a file. sed can run commands, so text with any special character is left to an editor. */
 export function substitute(user: Owner, path: string, from: string, to: string): string {
   if (!/^[\w@%+=:,./ "^*-]+$/.test(from + to)) return edit(path);
-  return asFileOwner(user, path, (file) => `sed -i ${word(`s|${from}|${to}|`)} ${file}`);
+  return asFileOwner(user, path, (file) => `sed -i ${shellQuote(`s|${from}|${to}|`)} ${file}`);
 }

@@ -19,7 +19,7 @@ const stillWorking = 1;
 const replyHeadBytes = 9;
 const magic = Buffer.from("thsm-p11", "ascii");
 /** systemd may have to start the daemon first, and a login after wrong PINs is delayed by up to 8 s. */
-const answerMs = 20_000;
+const responseTimeoutMs = 20_000;
 const callMs = 15_000;
 const maxReplyBytes = 16 << 20;
 
@@ -37,7 +37,7 @@ export class DaemonProbe {
    * @throws HsmError `ERR_REFUSED_BY_POLICY` if the daemon does not admit this user, `ERR_DEADLINE`,
    * `ERR_INVALID_MESSAGE`, `ERR_CONFLICT`; and the system's error if the socket cannot be opened
    */
-  static async connect(path: string, waitMs: number = answerMs): Promise<DaemonProbe> {
+  static async connect(path: string, waitMs: number = responseTimeoutMs): Promise<DaemonProbe> {
     const socket = connect(path);
     socket.on("error", () => undefined);
     try {
@@ -86,14 +86,14 @@ export class DaemonProbe {
 
   async #call(op: number, body: readonly Buffer[]): Promise<{ code: number; body: Buffer }> {
     this.#send([integer(++this.#calls, 4), integer(op, 1), integer(callMs, 4), ...body]);
-    for (const signal = AbortSignal.timeout(answerMs); ;) {
+    for (const signal = AbortSignal.timeout(responseTimeoutMs); ;) {
       const reply = await this.#next(signal);
       if (reply.readUInt8(4) === stillWorking) continue;
       return { code: reply.readUInt32BE(5), body: reply.subarray(replyHeadBytes) };
     }
   }
 
-  async #next(deadline: AbortSignal, waitMs: number = answerMs): Promise<Buffer> {
+  async #next(deadline: AbortSignal, waitMs: number = responseTimeoutMs): Promise<Buffer> {
     const late = (): void => {
       const text = `the daemon did not answer within ${waitMs / 1000} s`;
       this.#socket.destroy(new HsmError("ERR_DEADLINE", text));
@@ -121,7 +121,7 @@ function string(text: string): Buffer[] {
   return [integer(Buffer.byteLength(text), 2), Buffer.from(text)];
 }
 
-function stranger(): HsmError {
+function foreignProtocolError(): HsmError {
   return new HsmError("ERR_INVALID_MESSAGE", "another program listens on this socket");
 }
 
@@ -132,7 +132,7 @@ async function* framesOf(socket: Socket): AsyncGenerator<Buffer> {
     chunk.fill(0);
     while (rest.length >= 4) {
       const end = 4 + rest.readUInt32BE();
-      if (end > maxReplyBytes) throw stranger();
+      if (end > maxReplyBytes) throw foreignProtocolError();
       if (rest.length < end) break;
       yield rest.subarray(4, end);
       rest = rest.subarray(end);
@@ -143,7 +143,8 @@ async function* framesOf(socket: Socket): AsyncGenerator<Buffer> {
 /** The magic is followed by two bytes of version, four of features, and the verdict. */
 function requireWelcome(payload: Buffer): void {
   const welcome = payload[magic.length + 6];
-  if (welcome === undefined || !payload.subarray(0, magic.length).equals(magic)) throw stranger();
+  if (welcome === undefined || !payload.subarray(0, magic.length).equals(magic))
+    throw foreignProtocolError();
   const version = payload.readUInt16BE(magic.length);
   if (welcome === welcomes.refused) {
     throw new HsmError("ERR_REFUSED_BY_POLICY", "the daemon does not admit this user");

@@ -5,20 +5,20 @@ import { reasonOf } from "../../errors.js";
 import { readConfig } from "../../identity/settings-file.js";
 import { IsBoolean, IsString } from "../../validation/validators.js";
 import { readerFor } from "./authors.js";
-import { asFileOwner, edit, word } from "./cures.js";
+import { asFileOwner, edit, shellQuote } from "./cures.js";
 import { ckr, DaemonProbe } from "./daemon-probe.js";
-import { canRead, codeOf, findClosedDirectory, lookAtSettings } from "./files.js";
+import { canRead, codeOf, findClosedDirectory, checkSettings } from "./files.js";
 import type { Member } from "./member.js";
 import { asOwner, packagedUser, type Owner } from "./owner.js";
-import { askDaemon } from "./programs.js";
-import type { Round } from "./round.js";
+import { runDaemonCheck } from "./programs.js";
+import type { DoctorRun } from "./doctor-run.js";
 import { eventsOf, noteProblems, readLog } from "./service-log.js";
 import {
   findFrozen,
   findService,
   lastFailureOf,
-  lookAtRunningService,
-  lookForChanges,
+  checkRunningService,
+  checkChangedFiles,
   ownService,
   reportDown,
   startCommand,
@@ -43,21 +43,21 @@ export interface Daemon {
   isAnswering?: boolean;
 }
 
-export async function readDaemon(round: Round, path: string): Promise<Daemon | undefined> {
-  const reader = readerFor(round, path);
+export async function readDaemon(run: DoctorRun, path: string): Promise<Daemon | undefined> {
+  const reader = readerFor(run, path);
   if (reader === undefined) return undefined;
-  const isReadable = await canRead(round, reader, path, "public");
+  const isReadable = await canRead(run, reader, path, "public");
   const read = (): Promise<DaemonFile> => asOwner(reader, () => readConfig(DaemonFile, path, true));
-  const config = isReadable ? await round.ask("SETTING_WRONG", edit(path), read) : undefined;
+  const config = isReadable ? await run.attempt("SETTING_WRONG", edit(path), read) : undefined;
   const clientFile = config && resolve(dirname(path), config.client);
-  if (clientFile !== undefined && readerFor(round, clientFile, reader) === undefined)
+  if (clientFile !== undefined && readerFor(run, clientFile, reader) === undefined)
     return undefined;
   return { service: await findService("thsm-pkcs11d", path), reader, config, clientFile };
 }
 
 /** `isClientGood`: the client's files have no findings, and it has logged in to NATS. */
-export async function lookAtDaemon(
-  round: Round,
+export async function checkDaemon(
+  run: DoctorRun,
   daemon: Daemon,
   client: Member | undefined,
   isClientGood: boolean,
@@ -68,27 +68,27 @@ export async function lookAtDaemon(
   if (config === undefined) return;
   const user = client?.owner ?? packagedUser("thsm", path, "/etc/thsm");
   const reader = client?.owner ?? daemon.reader;
-  const { service: before, owner } = ownService(round, daemon.service, reader, user, undefined);
-  const isValid = await round.passes(path, async () => {
-    await lookAtSettings(round, owner, path);
-    if (isClientGood) await asOwner(owner, () => askDaemon(round, path));
+  const { service: before, owner } = ownService(run, daemon.service, reader, user, undefined);
+  const isValid = await run.passes(path, async () => {
+    await checkSettings(run, owner, path);
+    if (isClientGood) await asOwner(owner, () => runDaemonCheck(run, path));
   });
   const isExplained = !isValid || client?.login === undefined;
-  round.look(`whether the daemon answers on ${config.socket}`);
-  if (findFrozen(round, before)) return;
+  run.recordCheck(`whether the daemon answers on ${config.socket}`);
+  if (findFrozen(run, before)) return;
   const probe: unknown = await asOwner(owner, () => DaemonProbe.connect(config.socket)).catch(
     (error: unknown) => error,
   );
   // With socket activation, the connection has just started the daemon.
   const { service } = ownService(
-    round,
+    run,
     await findService("thsm-pkcs11d", path),
     reader,
     owner,
     undefined,
   );
   if (!(probe instanceof DaemonProbe)) {
-    await explainSilence(round, service, owner, config.socket, probe, isExplained);
+    await explainUnreachable(run, service, owner, config.socket, probe, isExplained);
     return;
   }
   daemon.isAnswering = true;
@@ -97,20 +97,20 @@ export async function lookAtDaemon(
     const code = isClientGood && token !== undefined ? await probe.listKeys(token.name) : ckr.OK;
     if (code !== ckr.OK) {
       const text = `the running daemon cannot list the keys of the token ${token?.name} (return value 0x${code.toString(16)}), although a new process can: it may still be using earlier files`;
-      round.find("DAEMON", text, startCommand(service, owner));
+      run.report("DAEMON", text, startCommand(service, owner));
     }
   } finally {
     probe.close();
   }
   const [first] = service.running;
   if (first === undefined) return;
-  await lookAtRunningService(round, service);
+  await checkRunningService(run, service);
   const lines = await readLog(service.unit, first.pid);
-  noteProblems(round, service.program, eventsOf(lines, first.startedMs));
+  noteProblems(run, service.program, eventsOf(lines, first.startedMs));
   if (client === undefined) return;
   const { cluster, loginFile } = client.file;
-  await lookForChanges(
-    round,
+  await checkChangedFiles(
+    run,
     service,
     owner,
     [path, client.path, cluster, loginFile],
@@ -118,8 +118,8 @@ export async function lookAtDaemon(
   );
 }
 
-async function explainSilence(
-  round: Round,
+async function explainUnreachable(
+  run: DoctorRun,
   service: Service,
   owner: Owner,
   socket: string,
@@ -129,11 +129,12 @@ async function explainSilence(
   const code = codeOf(error);
   const found = await lstat(socket).catch(() => undefined);
   const start = startCommand(service, owner);
-  if (code === "EACCES" && (await findClosedDirectory(round, owner, socket))) return;
+  if (code === "EACCES" && (await findClosedDirectory(run, owner, socket))) return;
   if (found !== undefined && !found.isSocket() && !found.isSymbolicLink()) {
     const text = `${socket} is not a socket, so the daemon cannot listen there`;
-    const move = (file: string): string => `mv -T ${file} ${word(`${socket}.old`)} && ${start}`;
-    round.find("DAEMON", text, asFileOwner(owner, socket, move));
+    const move = (file: string): string =>
+      `mv -T ${file} ${shellQuote(`${socket}.old`)} && ${start}`;
+    run.report("DAEMON", text, asFileOwner(owner, socket, move));
     return;
   }
   const [first] = service.running;
@@ -146,5 +147,5 @@ async function explainSilence(
   const state = states[code] ?? `${socket}: ${reasonOf(error)}`;
   const what = first === undefined ? "is not running" : `(process ${first.pid}) is unreachable`;
   const text = `thsm-pkcs11d ${what}, so no application can sign: ${state}`;
-  reportDown(round, service, owner, text, failure, isExplained);
+  reportDown(run, service, owner, text, failure, isExplained);
 }

@@ -6,16 +6,16 @@ import { dirname, join } from "node:path";
 import { formatBytes } from "../../util/byte-sizes.js";
 import { reasonOf } from "../../errors.js";
 import { findForeignLink } from "./authors.js";
-import { chmod, chown, makeDirectory, runAs, unlessChosen, word } from "./cures.js";
+import { chmod, chown, makeDirectory, runAs, unlessUntrusted, shellQuote } from "./cures.js";
 import { codeOf, findClosedDirectory } from "./files.js";
 import { asOwner, canBecome, type Owner } from "./owner.js";
 import { readProc } from "./processes.js";
-import type { Round } from "./round.js";
-import { routeTo } from "./trust.js";
+import type { DoctorRun } from "./doctor-run.js";
+import { resolvePath } from "./trust.js";
 
 /** A disk counts as full when its free space is below both this size and `minFreeFraction` of the disk. */
-const leastFree = 2 ** 30;
-const leastPart = 0.05;
+const minFreeBytes = 2 ** 30;
+const minFreeFraction = 0.05;
 const mebibyte = 2 ** 20;
 const maxEntries = 200_000;
 
@@ -29,13 +29,13 @@ export interface Directory {
   readonly service?: { readonly pid: number; readonly unit: string | undefined } | undefined;
 }
 
-export async function lookAtDirectory(
-  round: Round,
+export async function checkDirectory(
+  run: DoctorRun,
   owner: Owner,
   { path, setting, isCreated = false, service }: Directory,
 ): Promise<void> {
-  round.look(`whether ${owner.name} can write to ${path}, and its free space`);
-  if (findForeignLink(round, owner, path)) return;
+  run.recordCheck(`whether ${owner.name} can write to ${path}, and its free space`);
+  if (findForeignLink(run, owner, path)) return;
   let place = path;
   if (isCreated) while (!existsSync(place)) place = dirname(place);
   const what = `${owner.name} cannot write to ${path} (${setting})`;
@@ -43,39 +43,44 @@ export async function lookAtDirectory(
   const error: unknown = await asOwner(owner, () => tryWriting(place)).catch((cause) => cause);
   const code = codeOf(error);
   if (code === "ENOENT" || (code === "EACCES" && place !== path && canBecome(owner))) {
-    round.find("FILE_MISSING", `${what}, because the directory does not exist`, create, path);
+    run.report("FILE_MISSING", `${what}, because the directory does not exist`, create, path);
   } else if (code === "EACCES") {
-    if (await findClosedDirectory(round, owner, path)) return;
+    if (await findClosedDirectory(run, owner, path)) return;
     const { uid, mode } = await stat(path);
     const text = `${what}, which has uid ${uid} and mode ${(mode & 0o777).toString(8)}`;
-    if (uid === owner.uid) round.find("FILE_MODE", text, chmod(owner, path, "u+rwx"), path);
-    else round.find("FILE_OWNER", text, chown(owner, path), path);
+    if (uid === owner.uid) run.report("FILE_MODE", text, chmod(owner, path, "u+rwx"), path);
+    else run.report("FILE_OWNER", text, chown(owner, path), path);
   } else if (code === "EROFS") {
     const { point } = await mountOf("self", place);
     const text = `${what}, because ${point} is mounted read-only; first look for disk errors with dmesg`;
-    const remount = `mount -o remount,rw ${word(point)}`;
-    const isOwn = routeTo(place).found?.uid === owner.uid;
-    round.find("DISK_READ_ONLY", text, isOwn ? remount : unlessChosen(owner, path, remount), point);
-  } else if (code === "EPERM") {
-    const text = `${what}, because the directory is immutable or append-only`;
-    round.find(
+    const remount = `mount -o remount,rw ${shellQuote(point)}`;
+    const isOwn = resolvePath(place).found?.uid === owner.uid;
+    run.report(
       "DISK_READ_ONLY",
       text,
-      unlessChosen(owner, place, `chattr -ia ${word(place)}`),
+      isOwn ? remount : unlessUntrusted(owner, path, remount),
+      point,
+    );
+  } else if (code === "EPERM") {
+    const text = `${what}, because the directory is immutable or append-only`;
+    run.report(
+      "DISK_READ_ONLY",
+      text,
+      unlessUntrusted(owner, place, `chattr -ia ${shellQuote(place)}`),
       path,
     );
   } else if (code === "ENOSPC" || code === "EDQUOT" || error === undefined) {
-    await lookAtSpace(round, place, code);
+    await checkSpace(run, place, code);
   } else {
-    round.find("FILE_MISSING", `${what}: ${reasonOf(error)}`, `namei -l ${word(path)}`, path);
+    run.report("FILE_MISSING", `${what}: ${reasonOf(error)}`, `namei -l ${shellQuote(path)}`, path);
   }
   if (error !== undefined || service === undefined) return;
   if (!(await mountOf(service.pid, place)).isReadOnly) return;
   const { pid, unit = "UNIT" } = service;
-  round.find(
+  run.report(
     "DISK_READ_ONLY",
     `${path} (${setting}) is read-only in the sandbox of process ${pid}`,
-    `systemctl edit ${unit} && systemctl restart ${unit}    # under [Service], add ReadWritePaths=${word(path)}`,
+    `systemctl edit ${unit} && systemctl restart ${unit}    # under [Service], add ReadWritePaths=${shellQuote(path)}`,
   );
 }
 
@@ -90,24 +95,24 @@ async function tryWriting(directory: string): Promise<void> {
   }
 }
 
-async function lookAtSpace(round: Round, path: string, code: string): Promise<void> {
+async function checkSpace(run: DoctorRun, path: string, code: string): Promise<void> {
   const { bavail, bsize, blocks, files, ffree } = await statfs(path);
   const { point } = await mountOf("self", path);
   const keep = `free some space or enlarge the disk, but delete nothing in ${path}`;
   const free = bavail * bsize;
-  if (files > 0 && ffree < Math.min(1000, leastPart * files)) {
+  if (files > 0 && ffree < Math.min(1000, minFreeFraction * files)) {
     const text = `the file system of ${path} has only ${ffree} free inodes: remove other files, but none in ${path}`;
-    round.find("DISK_FULL", text, `du -x --inodes ${word(point)} | sort -n | tail`, point);
-  } else if (code !== "" || free < Math.min(leastFree, leastPart * blocks * bsize)) {
+    run.report("DISK_FULL", text, `du -x --inodes ${shellQuote(point)} | sort -n | tail`, point);
+  } else if (code !== "" || free < Math.min(minFreeBytes, minFreeFraction * blocks * bsize)) {
     const state =
       code === "EDQUOT" ? "is over its quota" : `has only ${roughly(free)} of free space`;
-    const command = `du -axh ${word(point)} | sort -h | tail`;
-    round.find("DISK_FULL", `${path} ${state}: ${keep}`, command, point);
+    const command = `du -axh ${shellQuote(point)} | sort -h | tail`;
+    run.report("DISK_FULL", `${path} ${state}: ${keep}`, command, point);
   }
 }
 
 export function roughly(bytes: number): string {
-  const unit = bytes >= 10 * leastFree ? leastFree : mebibyte;
+  const unit = bytes >= 10 * minFreeBytes ? minFreeBytes : mebibyte;
   return bytes < unit ? "0 MiB" : formatBytes(Math.floor(bytes / unit) * unit);
 }
 
@@ -132,13 +137,13 @@ async function mountOf(
  * Checks everything below a service's own directory, where a command run as root may have left files. Returns the
  * number of bytes there.
  */
-export async function lookInside(round: Round, owner: Owner, root: string): Promise<number> {
-  round.look(`owners and modes of the files in ${root}`);
-  if (findForeignLink(round, owner, root)) return 0;
-  return await asOwner(owner, () => walk(round, owner, root));
+export async function checkContents(run: DoctorRun, owner: Owner, root: string): Promise<number> {
+  run.recordCheck(`owners and modes of the files in ${root}`);
+  if (findForeignLink(run, owner, root)) return 0;
+  return await asOwner(owner, () => walk(run, owner, root));
 }
 
-async function walk(round: Round, owner: Owner, root: string): Promise<number> {
+async function walk(run: DoctorRun, owner: Owner, root: string): Promise<number> {
   const pending = [root];
   let bytes = 0;
   for (const directory of pending) {
@@ -150,22 +155,22 @@ async function walk(round: Round, owner: Owner, root: string): Promise<number> {
       if (found === undefined || /^(lost\+found|\.?lock\b.*)$/.test(name)) continue;
       bytes += found.size;
       if (found.isDirectory() && pending.length < maxEntries) pending.push(path);
-      lookAtEntry(round, owner, root, path, found);
+      checkEntry(run, owner, root, path, found);
     }
   }
   return bytes;
 }
 
-function lookAtEntry(round: Round, owner: Owner, root: string, path: string, found: Stats): void {
+function checkEntry(run: DoctorRun, owner: Owner, root: string, path: string, found: Stats): void {
   const needed = found.isDirectory() ? 0o700 : 0o600;
   if (owner.uid === 0 || !(found.isDirectory() || found.isFile())) return;
   const subject = `inside ${root}`;
   if (found.uid !== owner.uid) {
     const text = `${path} belongs to uid ${found.uid}, but the service runs as ${owner.name}`;
-    if (!round.has("FILE_OWNER", subject))
-      round.find("FILE_OWNER", text, chown(owner, root, true), subject);
+    if (!run.has("FILE_OWNER", subject))
+      run.report("FILE_OWNER", text, chown(owner, root, true), subject);
   } else if ((found.mode & needed) !== needed) {
     const text = `${path} has mode ${(found.mode & 0o777).toString(8)}, so ${owner.name} cannot read and write it`;
-    round.find("FILE_MODE", text, `${runAs(owner)}chmod -R u+rwX ${word(root)}`, subject);
+    run.report("FILE_MODE", text, `${runAs(owner)}chmod -R u+rwX ${shellQuote(root)}`, subject);
   }
 }

@@ -8,25 +8,25 @@ import { basename, dirname, resolve } from "node:path";
 import { HsmError } from "../../errors.js";
 import { knotOf, openDnssecOf, readerOf, type Application } from "./applications.js";
 import { readerFor } from "./authors.js";
-import { lookAtClient } from "./client.js";
-import { lookAtCluster } from "./cluster-view.js";
+import { checkClient } from "./client.js";
+import { checkCluster } from "./cluster-view.js";
 import { edit } from "./cures.js";
-import { lookAtDaemon, readDaemon, type Daemon } from "./daemon.js";
-import { lookAtZones } from "./knot-zones.js";
-import { lookAtApplication, type Surroundings } from "./login.js";
-import { lookAtLogin, readMember, type Member } from "./member.js";
+import { checkDaemon, readDaemon, type Daemon } from "./daemon.js";
+import { checkZones } from "./knot-zones.js";
+import { checkApplication, type LocalComponents } from "./login.js";
+import { checkLogin, readMember, type Member } from "./member.js";
 import { moduleConfigPath, readModuleConfig } from "./module-config.js";
-import { lookAtNatsServer } from "./nats-server.js";
-import { lookAtNode } from "./node.js";
+import { checkNatsServer } from "./nats-server.js";
+import { checkNode } from "./node.js";
 import { asOwner, canBecome, currentUser } from "./owner.js";
 import { isRightPin, readPin } from "./pin.js";
 import { findPlaces, type Place } from "./places.js";
-import { loadModule, lookAtP11Kit, trySigning } from "./programs.js";
-import { Round } from "./round.js";
+import { loadModule, checkP11Kit, trySigning } from "./programs.js";
+import { DoctorRun } from "./doctor-run.js";
 import { findService } from "./service.js";
-import { lookAtPlan } from "./workstation.js";
+import { checkPlan } from "./workstation.js";
 
-export interface Wishes {
+export interface DoctorOptions {
   readonly pinFile?: string;
   readonly sign?: string;
   readonly module?: string;
@@ -52,24 +52,26 @@ const loginCodes = new Set([
 ]);
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` if there is nothing to check, or nothing that a flag could apply to */
-export async function examine(named: readonly string[], wishes: Wishes): Promise<Round> {
-  const round = new Round();
-  const places = await findPlaces(round, named);
+export async function examine(
+  named: readonly string[],
+  options: DoctorOptions,
+): Promise<DoctorRun> {
+  const run = new DoctorRun();
+  const places = await findPlaces(run, named);
   const pathsOf = (kind: Place["kind"]): string[] =>
     places.flatMap((place) => (place.kind === kind ? [place.path] : []));
   const hasOurs = places.some(({ kind }) => kind !== "knot" || named.length > 0);
-  if (!hasOurs && round.findings.length === 0) {
+  if (!hasOurs && run.findings.length === 0) {
     const text =
       "found no readable Threshold HSM configuration in /etc/thsm and /etc/nats: run this command as root, specify a file, or see docs/install.md";
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
-  for (const path of pathsOf("server"))
-    await round.passes(path, () => lookAtNatsServer(round, path));
-  for (const path of pathsOf("plan")) await round.passes(path, () => lookAtPlan(round, path));
+  for (const path of pathsOf("server")) await run.passes(path, () => checkNatsServer(run, path));
+  for (const path of pathsOf("plan")) await run.passes(path, () => checkPlan(run, path));
   const daemons: Daemon[] = [];
   for (const path of pathsOf("daemon")) {
-    await round.passes(path, async () => {
-      const one = await readDaemon(round, path);
+    await run.passes(path, async () => {
+      const one = await readDaemon(run, path);
       if (one !== undefined) daemons.push(one);
     });
   }
@@ -77,8 +79,8 @@ export async function examine(named: readonly string[], wishes: Wishes): Promise
   const clientFiles = daemons.flatMap(({ clientFile }) => clientFile ?? []);
   for (const path of new Set([...pathsOf("member"), ...clientFiles])) {
     const daemon = daemons.find(({ clientFile }) => clientFile === path);
-    await round.passes(path, async () => {
-      const one = await lookAtMember(round, path, daemon);
+    await run.passes(path, async () => {
+      const one = await checkMember(run, path, daemon);
       if (one !== undefined) examined.push(one);
     });
   }
@@ -89,32 +91,32 @@ export async function examine(named: readonly string[], wishes: Wishes): Promise
   for (const daemon of daemons) {
     const client = clientOf(daemon);
     const isGood = client !== undefined && client.isGood && client.isConnected;
-    await round.passes("the daemon", () => lookAtDaemon(round, daemon, client?.member, isGood));
+    await run.passes("the daemon", () => checkDaemon(run, daemon, client?.member, isGood));
   }
 
   const [daemon] = daemons;
   const client = clientOf(daemon);
-  const moduleConfig = await lookAtModule(round, pathsOf("module"), daemons, clientOf, wishes);
-  const surroundings = {
+  const moduleConfig = await checkModule(run, pathsOf("module"), daemons, clientOf, options);
+  const components = {
     client: client?.member,
     isClientGood: client?.isGood ?? true,
     daemon,
     moduleConfig,
-    module: wishes.module,
+    module: options.module,
   };
   const applications: Application[] = [];
   // Knot may also run on a node's host without using the token.
   if (named.length > 0 || client !== undefined || moduleConfig !== undefined) {
-    await round.passes("the DNS software's configuration", async () => {
+    await run.passes("the DNS software's configuration", async () => {
       const allowsSha1 = daemon?.config?.allowSha1;
       for (const path of pathsOf("knot"))
-        applications.push(...(await knotOf(round, path, allowsSha1)));
+        applications.push(...(await knotOf(run, path, allowsSha1)));
       for (const path of pathsOf("opendnssec"))
-        applications.push(...(await openDnssecOf(round, path)));
+        applications.push(...(await openDnssecOf(run, path)));
     });
   }
-  const pin = await lookAtApplications(round, applications, surroundings, wishes);
-  if (wishes.sign !== undefined) await sign(round, client, pin ?? client?.pin, wishes.sign);
+  const pin = await checkApplications(run, applications, components, options);
+  if (options.sign !== undefined) await sign(run, client, pin ?? client?.pin, options.sign);
 
   // One member is enough, because all see the same nodes. Prefer an operator: auditors cannot send status
   // probes.
@@ -123,26 +125,26 @@ export async function examine(named: readonly string[], wishes: Wishes): Promise
   const watchers = examined.filter((one) => one.isConnected && rank(one) >= 0);
   const watcher = watchers.toSorted((a, b) => rank(a) - rank(b))[0]?.member;
   if (watcher !== undefined) {
-    await round.passes("the status of the cluster", () =>
-      asOwner(watcher.owner, () => lookAtCluster(round, watcher.path)),
+    await run.passes("the status of the cluster", () =>
+      asOwner(watcher.owner, () => checkCluster(run, watcher.path)),
     );
   }
-  return round;
+  return run;
 }
 
-async function lookAtMember(
-  round: Round,
+async function checkMember(
+  run: DoctorRun,
   path: string,
   daemon: Daemon | undefined,
 ): Promise<Examined | undefined> {
-  const reader = readerFor(round, path, daemon?.reader);
+  const reader = readerFor(run, path, daemon?.reader);
   if (reader === undefined) return undefined;
   const found = daemon?.service ?? (await findService("thsm-node", path));
-  const member = await readMember(round, path, reader, found);
+  const member = await readMember(run, path, reader, found);
   if (member === undefined) return undefined;
   const { file, login, owner, service } = member;
   if (file.dataDir !== undefined) {
-    await lookAtNode(round, member, file.dataDir, service);
+    await checkNode(run, member, file.dataDir, service);
     return undefined;
   }
   const isClient =
@@ -150,23 +152,23 @@ async function lookAtMember(
       ? daemon !== undefined || basename(path) === "client.toml"
       : login.role === "client";
   let pinSource: string | undefined;
-  const isGood = await round.passes(path, async () => {
-    if (isClient) pinSource = await lookAtClient(round, member, daemon && service);
+  const isGood = await run.passes(path, async () => {
+    if (isClient) pinSource = await checkClient(run, member, daemon && service);
     if (login?.role === "node")
-      round.find("SETTING_WRONG", `${path}: dataDir is missing`, edit(path));
+      run.report("SETTING_WRONG", `${path}: dataDir is missing`, edit(path));
   });
-  const own = pinSource === undefined ? undefined : await readPin(round, owner, pinSource, "thsm");
-  const pin = own && (await isRightPin(round, member, own)) === true && own.text;
-  return { member, isClient, isGood, pin, isConnected: await lookAtLogin(round, member) };
+  const own = pinSource === undefined ? undefined : await readPin(run, owner, pinSource, "thsm");
+  const pin = own && (await isRightPin(run, member, own)) === true && own.text;
+  return { member, isClient, isGood, pin, isConnected: await checkLogin(run, member) };
 }
 
 /** Returns the pkcs11.conf that applications use. */
-async function lookAtModule(
-  round: Round,
+async function checkModule(
+  run: DoctorRun,
   found: readonly string[],
   daemons: readonly Daemon[],
   clientOf: (daemon: Daemon | undefined) => Examined | undefined,
-  { module }: Wishes,
+  { module }: DoctorOptions,
 ): Promise<string | undefined> {
   const usual = moduleConfigPath();
   const isExpected = daemons.some(({ service }) => dirname(service.configFile) === dirname(usual));
@@ -176,13 +178,13 @@ async function lookAtModule(
     const beside = daemons.find(({ service }) => dirname(service.configFile) === dirname(path));
     const daemon = beside ?? (daemons.length === 1 ? daemons[0] : undefined);
     const client = clientOf(daemon)?.member;
-    await round.passes(path, () =>
-      readModuleConfig(round, currentUser(), path, client, daemon?.config?.socket),
+    await run.passes(path, () =>
+      readModuleConfig(run, currentUser(), path, client, daemon?.config?.socket),
     );
   }
   if (paths.length > 0 || module !== undefined) {
-    await round.passes("the module", async () => {
-      if (await loadModule(round, module)) await lookAtP11Kit(round);
+    await run.passes("the module", async () => {
+      if (await loadModule(run, module)) await checkP11Kit(run);
     });
   }
   return paths.includes(usual) ? usual : paths[0];
@@ -192,16 +194,16 @@ async function lookAtModule(
  * Returns the PIN from --pin-file, or false if it is unusable. Without that flag, returns any application's
  * correct PIN.
  */
-async function lookAtApplications(
-  round: Round,
+async function checkApplications(
+  run: DoctorRun,
   found: readonly Application[],
-  surroundings: Surroundings,
-  { pinFile }: Wishes,
+  components: LocalComponents,
+  { pinFile }: DoctorOptions,
 ): Promise<string | false | undefined> {
   const file = pinFile === undefined ? undefined : resolve(pinFile);
   const isKnown = file === undefined || found.some(({ pin }) => pin === file);
-  if (!isKnown && surroundings.client === undefined && surroundings.moduleConfig === undefined) {
-    round.find(
+  if (!isKnown && components.client === undefined && components.moduleConfig === undefined) {
+    run.report(
       "UNCHECKED",
       `could not check ${file}: found no usable client.toml or pkcs11.conf`,
       "thsm doctor --pin-file FILE /etc/thsm    # on the name server",
@@ -211,33 +213,33 @@ async function lookAtApplications(
   let result: string | false | undefined = file === undefined ? undefined : false;
   for (const application of isKnown ? found : [...found, await readerOf(file)]) {
     let isRight = false;
-    const isGood = await round.passes(`the login of ${application.name}`, async () => {
-      const pin = await lookAtApplication(round, application, surroundings);
+    const isGood = await run.passes(`the login of ${application.name}`, async () => {
+      const pin = await checkApplication(run, application, components);
       isRight = pin !== undefined;
       if (file === undefined || application.pin === file) result = pin?.text ?? result;
     });
     if (!canBecome(application.user)) continue;
-    const canLogIn = isGood && isRight && round.findings.every(({ code }) => !loginCodes.has(code));
-    await round.passes(`the zones of ${application.name}`, () =>
-      lookAtZones(round, application, canLogIn ? surroundings.client : undefined),
+    const canLogIn = isGood && isRight && run.findings.every(({ code }) => !loginCodes.has(code));
+    await run.passes(`the zones of ${application.name}`, () =>
+      checkZones(run, application, canLogIn ? components.client : undefined),
     );
   }
   return result;
 }
 
 async function sign(
-  round: Round,
+  run: DoctorRun,
   client: Examined | undefined,
   pin: string | false | undefined,
   key: string,
 ): Promise<void> {
   if (client === undefined) {
     const text = "made no test signature: found no usable client.toml";
-    round.find("UNCHECKED", text, "thsm doctor --sign KEY    # on the name server");
+    run.report("UNCHECKED", text, "thsm doctor --sign KEY    # on the name server");
   } else if (!client.isConnected || pin === false) {
-    round.note("made no test signature: correct the findings first");
+    run.note("made no test signature: correct the findings first");
   } else {
     const { owner, path } = client.member;
-    await asOwner(owner, () => trySigning(round, path, pin, key));
+    await asOwner(owner, () => trySigning(run, path, pin, key));
   }
 }

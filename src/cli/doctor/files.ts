@@ -6,9 +6,9 @@ import { reasonOf } from "../../errors.js";
 import { requireSecretFiles } from "../../identity/secret-file.js";
 import { readSettings } from "../../identity/settings-file.js";
 import { findForeignLink } from "./authors.js";
-import { chmod, chown, edit, restore, share, word } from "./cures.js";
+import { chmod, chown, edit, restore, share, shellQuote } from "./cures.js";
 import { asOwner, canBecome, type Owner } from "./owner.js";
-import type { Round } from "./round.js";
+import type { DoctorRun } from "./doctor-run.js";
 
 /** A `secret` belongs to its program's user. A `shared` secret, such as a PIN file, may be read through its group. */
 type FileKind = "secret" | "shared" | "public";
@@ -22,14 +22,14 @@ export function codeOf(error: unknown): string {
  * false.
  */
 export async function canRead(
-  round: Round,
+  run: DoctorRun,
   owner: Owner,
   path: string,
   kind: FileKind,
-  cure: string = restore(owner, path),
+  fixCommand: string = restore(owner, path),
 ): Promise<boolean> {
-  round.look(`whether ${owner.name} can read ${path}`);
-  if (findForeignLink(round, owner, path)) return false;
+  run.recordCheck(`whether ${owner.name} can read ${path}`);
+  if (findForeignLink(run, owner, path)) return false;
   try {
     await asOwner(owner, async () => {
       // Reading a pipe would block for as long as its writer chooses.
@@ -38,44 +38,44 @@ export async function canRead(
     });
     return true;
   } catch (error) {
-    if (codeOf(error) === "EACCES") await explainDenial(round, owner, path, kind);
+    if (codeOf(error) === "EACCES") await explainDenial(run, owner, path, kind);
     else if (codeOf(error) !== "ENOENT") {
       const text = `${owner.name} cannot read ${path}: ${reasonOf(error)}`;
-      round.find("FILE_MISSING", text, `namei -l ${word(path)}`);
+      run.report("FILE_MISSING", text, `namei -l ${shellQuote(path)}`);
     } else {
       const target = await readlink(path).catch(() => undefined);
       const what = target === undefined ? "" : ` is a link to ${target}, which`;
-      round.find("FILE_MISSING", `${path}${what} does not exist`, cure);
+      run.report("FILE_MISSING", `${path}${what} does not exist`, fixCommand);
     }
     return false;
   }
 }
 
 async function explainDenial(
-  round: Round,
+  run: DoctorRun,
   owner: Owner,
   path: string,
   kind: FileKind,
 ): Promise<void> {
-  if (await findClosedDirectory(round, owner, path)) return;
+  if (await findClosedDirectory(run, owner, path)) return;
   const { uid, gid, mode } = await stat(path);
   const shown = (mode & 0o777).toString(8);
   const text = `${owner.name} cannot read ${path}, which has uid ${uid}, gid ${gid} and mode ${shown}`;
-  if (uid === owner.uid) round.find("FILE_MODE", text, chmod(owner, path, "u+r"));
-  else if (kind === "public") round.find("FILE_MODE", text, chmod(owner, path, "a+r"));
-  else if (kind === "secret") round.find("FILE_OWNER", text, chown(owner, path));
-  else round.find("FILE_MODE", text, share(owner, path));
+  if (uid === owner.uid) run.report("FILE_MODE", text, chmod(owner, path, "u+r"));
+  else if (kind === "public") run.report("FILE_MODE", text, chmod(owner, path, "a+r"));
+  else if (kind === "secret") run.report("FILE_OWNER", text, chown(owner, path));
+  else run.report("FILE_MODE", text, share(owner, path));
 }
 
 /** Reports the first directory above `path` that the user may not enter. Returns whether that explains a denial. */
 export async function findClosedDirectory(
-  round: Round,
+  run: DoctorRun,
   owner: Owner,
   path: string,
 ): Promise<boolean> {
   if (!canBecome(owner)) {
     const text = `only root and ${owner.name} can check ${path}`;
-    round.find("UNCHECKED", text, "sudo thsm doctor", owner.name);
+    run.report("UNCHECKED", text, "sudo thsm doctor", owner.name);
     return true;
   }
   const above: string[] = [];
@@ -87,48 +87,48 @@ export async function findClosedDirectory(
     // Granting search permission is safe, because each secret inside is protected by its own mode.
     const who = uid === owner.uid ? "u+rwx" : owner.groups.includes(gid) ? "g+x" : "o+x";
     const text = `${owner.name} cannot enter ${directory}, which has uid ${uid} and mode ${(mode & 0o777).toString(8)}`;
-    round.find("FILE_MODE", text, chmod(owner, directory, who));
+    run.report("FILE_MODE", text, chmod(owner, directory, who));
     return true;
   }
   return false;
 }
 
-export async function lookAtSecret(round: Round, owner: Owner, path: string): Promise<void> {
+export async function checkSecret(run: DoctorRun, owner: Owner, path: string): Promise<void> {
   const found = await stat(path).catch(() => undefined);
   if (found !== undefined && found.uid !== owner.uid) {
     const text = `${path} belongs to uid ${found.uid}, but the program that uses it runs as ${owner.name}`;
-    round.find("FILE_OWNER", text, chown(owner, path));
-  } else if (await canRead(round, owner, path, "secret")) {
-    const command = `ls -ld ${word(path)}`;
+    run.report("FILE_OWNER", text, chown(owner, path));
+  } else if (await canRead(run, owner, path, "secret")) {
+    const command = `ls -ld ${shellQuote(path)}`;
     await asOwner(owner, () =>
-      round.ask("FILE_MISSING", command, () => requireSecretFiles([path])),
+      run.attempt("FILE_MISSING", command, () => requireSecretFiles([path])),
     );
   }
 }
 
 /** Configuration files and certificates: anybody may read them, but only their owner may write them. */
-export async function lookAtSettings(
-  round: Round,
+export async function checkSettings(
+  run: DoctorRun,
   owner: Owner,
   path: string,
-  cure?: string,
+  fixCommand?: string,
 ): Promise<void> {
-  if (!(await canRead(round, owner, path, "public", cure))) return;
-  await asOwner(owner, () => round.ask("SETTING_WRONG", edit(path), () => readSettings(path)));
+  if (!(await canRead(run, owner, path, "public", fixCommand))) return;
+  await asOwner(owner, () => run.attempt("SETTING_WRONG", edit(path), () => readSettings(path)));
 }
 
 /** A secret that its program may read through a group: a PIN file, or a NATS server's key. */
-export async function lookAtSharedSecret(
-  round: Round,
+export async function checkSharedSecret(
+  run: DoctorRun,
   owner: Owner,
   path: string,
-  cure?: string,
+  fixCommand?: string,
 ): Promise<boolean> {
-  if (!(await canRead(round, owner, path, "shared", cure))) return false;
+  if (!(await canRead(run, owner, path, "shared", fixCommand))) return false;
   const { uid, gid, mode } = await stat(path);
   if ((mode & 0o007) === 0) return true;
   const isKept = uid === owner.uid || (owner.groups.includes(gid) && (mode & 0o040) !== 0);
   const command = isKept ? chmod(owner, path, "o-rwx") : share(owner, path);
-  round.find("FILE_MODE", `every user of this machine has access to the secret ${path}`, command);
+  run.report("FILE_MODE", `every user of this machine has access to the secret ${path}`, command);
   return true;
 }

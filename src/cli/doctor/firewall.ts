@@ -1,8 +1,8 @@
 /** @module The rules of this machine's firewall that may block a TCP connection. Only root can list them. */
 import { BlockList, isIP } from "node:net";
 import { findProgram } from "../programs.js";
-import { word } from "./cures.js";
-import { run } from "./programs.js";
+import { shellQuote } from "./cures.js";
+import { runProgram } from "./programs.js";
 
 export interface Flow {
   /** The addresses of both ends, as far as they are known. If empty, a rule matches by its port alone. */
@@ -34,8 +34,8 @@ export async function blockingRules(flow: Flow): Promise<Rule[] | undefined> {
 
 async function list(name: string, ...args: string[]): Promise<string | undefined> {
   const program = findProgram(name);
-  const said = program === undefined ? undefined : await run(program, args);
-  return said?.code === 0 ? said.out : undefined;
+  const result = program === undefined ? undefined : await runProgram(program, args);
+  return result?.code === 0 ? result.out : undefined;
 }
 
 export function nftRules(ruleset: string, flow: Flow): Rule[] {
@@ -68,8 +68,10 @@ export function iptablesRules(saved: string, flow: Flow, program: string): Rule[
     }
     const bare = line.replaceAll(/"[^"]*"/g, "");
     if (!/^-A .* -j (DROP|REJECT)\b/.test(bare) || !matches(bare, flow)) continue;
-    const words = (line.match(/"[^"]*"|\S+/g) ?? []).map((one) => word(one.replaceAll('"', "")));
-    rules.push({ text: line, command: `${program} -t ${table} -D ${words.slice(1).join(" ")}` });
+    const args = (line.match(/"[^"]*"|\S+/g) ?? []).map((one) =>
+      shellQuote(one.replaceAll('"', "")),
+    );
+    rules.push({ text: line, command: `${program} -t ${table} -D ${args.slice(1).join(" ")}` });
   }
   return rules.length > 0 || flow.isStalled === true ? rules : policies;
 }

@@ -7,20 +7,20 @@ import { connect } from "../../client/index.js";
 import { silentLogger } from "../../log.js";
 import { findProgram } from "../programs.js";
 import type { Application } from "./applications.js";
-import { runAs, word } from "./cures.js";
+import { runAs, shellQuote } from "./cures.js";
 import type { Member } from "./member.js";
 import { asOwner, type Owner } from "./owner.js";
-import { run, type Said } from "./programs.js";
-import type { Round } from "./round.js";
+import { runProgram, type ProgramResult } from "./programs.js";
+import type { DoctorRun } from "./doctor-run.js";
 
 /** Limits the zones checked, because keymgr needs a process and a login for each. */
-const mostCompared = 5;
-const mostNamed = 10;
+const maxZonesCompared = 5;
+const maxZonesNamed = 10;
 const keysMs = 5000;
 
 /** `client` is undefined unless Knot's login has just worked, because keymgr logs in with Knot's PIN. */
-export async function lookAtZones(
-  round: Round,
+export async function checkZones(
+  run: DoctorRun,
   application: Application,
   client: Member | undefined,
 ): Promise<void> {
@@ -28,25 +28,25 @@ export async function lookAtZones(
   if (configFile === undefined || zones.length === 0) return;
   if (running === undefined) {
     if (configFile.startsWith("/etc/"))
-      round.note(`Knot is not running; to start it, run: ${restart}`);
+      run.note(`Knot is not running; to start it, run: ${restart}`);
     return;
   }
-  const isBlocked = round.findings.length > 0;
-  round.look("whether Knot has loaded and signed its zones");
-  const status = await ask(user, "knotc", ["-c", configFile, "-t", "5", "zone-status"]);
+  const isBlocked = run.findings.length > 0;
+  run.recordCheck("whether Knot has loaded and signed its zones");
+  const status = await runKnotTool(user, "knotc", ["-c", configFile, "-t", "5", "zone-status"]);
   const stuck = stuckZones(status?.out ?? "", zones);
-  const isKeyLost = client !== undefined && (await lookAtKeys(round, application, client, stuck));
+  const isKeyLost = client !== undefined && (await checkKeys(run, application, client, stuck));
   if (stuck.length > 0) {
-    const more = stuck.length > mostNamed ? ` and ${stuck.length - mostNamed} more` : "";
+    const more = stuck.length > maxZonesNamed ? ` and ${stuck.length - maxZonesNamed} more` : "";
     const first = isBlocked || isKeyLost ? "Correct the other findings first. " : "";
-    const text = `these zones are not loaded in Knot, or are no longer being signed (${stuck.slice(0, mostNamed).join(", ")}${more}). ${first}Knot must then be restarted; if the zone fails again, its log says why`;
-    round.find("KNOT_ZONE", text, restart);
+    const text = `these zones are not loaded in Knot, or are no longer being signed (${stuck.slice(0, maxZonesNamed).join(", ")}${more}). ${first}Knot must then be restarted; if the zone fails again, its log says why`;
+    run.report("KNOT_ZONE", text, restart);
   } else if (status?.code !== 0) {
     const why =
       status === undefined ? "knotc is not on the PATH" : `${status.error}${status.out}`.trim();
-    round.note(`could not ask Knot for its zones: ${why}`);
+    run.note(`could not ask Knot for its zones: ${why}`);
   } else if (isBlocked) {
-    round.note(
+    run.note(
       `after you have corrected the findings, run knotc zone-sign, so that Knot repeats what has failed; if that fails, run: ${restart}`,
     );
   }
@@ -70,18 +70,18 @@ export function privateKeysOf(list: string): string[] {
 }
 
 /** Returns whether a key is missing. */
-async function lookAtKeys(
-  round: Round,
+async function checkKeys(
+  run: DoctorRun,
   { configFile = "", user, token, zones = [] }: Application,
   client: Member,
   stuck: readonly string[],
 ): Promise<boolean> {
   if (token === undefined) return false;
   const listed = new Map<string, string[]>();
-  for (const zone of [...new Set([...stuck, ...zones])].slice(0, mostCompared)) {
-    round.look(`whether the token ${token} has the keys of ${zone}`);
-    const said = await ask(user, "keymgr", ["-c", configFile, zone, "list"]);
-    listed.set(zone, privateKeysOf(said?.out ?? ""));
+  for (const zone of [...new Set([...stuck, ...zones])].slice(0, maxZonesCompared)) {
+    run.recordCheck(`whether the token ${token} has the keys of ${zone}`);
+    const result = await runKnotTool(user, "keymgr", ["-c", configFile, zone, "list"]);
+    listed.set(zone, privateKeysOf(result?.out ?? ""));
   }
   // Read the token last, so that the list includes any key that Knot has generated in the meantime.
   const ids = await asOwner(client.owner, () => keyIdsOf(client.path, token)).catch(
@@ -93,10 +93,10 @@ async function lookAtKeys(
     const lost = keys.filter((id) => !ids.has(id));
     if (lost.length === 0) continue;
     const text = `Knot's zone ${zone} has the key ${lost.join(", ")}, which is not on the token ${token}: it was destroyed, or is in another token or keystore. If it was destroyed, revive it with thsm key keep KEYID, or restore it (docs/backup.md)`;
-    const thsm = `${runAs(client.owner)}thsm --config ${word(client.path)}`;
+    const thsm = `${runAs(client.owner)}thsm --config ${shellQuote(client.path)}`;
     // A zone that is being moved to the token still has keys in its earlier keystore.
-    if (stuck.includes(zone)) round.find("KNOT_ZONE", text, `${thsm} key list --destroyed`);
-    else round.note(text);
+    if (stuck.includes(zone)) run.report("KNOT_ZONE", text, `${thsm} key list --destroyed`);
+    else run.note(text);
     isLost = true;
   }
   return isLost;
@@ -113,7 +113,11 @@ async function keyIdsOf(configFile: string, token: string): Promise<Set<string>>
 }
 
 /** Knot's tools load the modules that their configuration names, so they must run as Knot's user. */
-async function ask(user: Owner, tool: string, args: readonly string[]): Promise<Said | undefined> {
+async function runKnotTool(
+  user: Owner,
+  tool: string,
+  args: readonly string[],
+): Promise<ProgramResult | undefined> {
   const program = findProgram(tool);
-  return program === undefined ? undefined : await asOwner(user, () => run(program, args));
+  return program === undefined ? undefined : await asOwner(user, () => runProgram(program, args));
 }

@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { stat } from "node:fs/promises";
 import type { Application } from "./applications.js";
-import { asFileOwner, edit, runAs, word } from "./cures.js";
+import { asFileOwner, edit, runAs, shellQuote } from "./cures.js";
 import { ckr, DaemonProbe } from "./daemon-probe.js";
 import { canRead, codeOf, findClosedDirectory } from "./files.js";
 import type { Member } from "./member.js";
@@ -12,11 +12,11 @@ import { isRightPin, readPin, type Pin } from "./pin.js";
 import { readProc } from "./processes.js";
 import { installedModule, loadModule } from "./programs.js";
 import type { Daemon } from "./daemon.js";
-import type { Round } from "./round.js";
-import { authorsOf, isTrusted, namesOf, routeTo } from "./trust.js";
+import type { DoctorRun } from "./doctor-run.js";
+import { authorsOf, isTrusted, namesOf, resolvePath } from "./trust.js";
 
 /** The other components that this run has found on the machine. */
-export interface Surroundings {
+export interface LocalComponents {
   readonly client: Member | undefined;
   /** False if the client is on this machine, and its files have findings. */
   readonly isClientGood: boolean;
@@ -27,27 +27,26 @@ export interface Surroundings {
 }
 
 /** Returns the application's PIN, if it is the right one. */
-export async function lookAtApplication(
-  round: Round,
+export async function checkApplication(
+  run: DoctorRun,
   application: Application,
-  { client, isClientGood, daemon, moduleConfig, module: wished }: Surroundings,
+  { client, isClientGood, daemon, moduleConfig, module: moduleFlag }: LocalComponents,
 ): Promise<Pin | undefined> {
   const { name, user, module, configFile, running } = application;
   if (!canBecome(user)) {
-    round.note(`did not try the login of ${name} as ${user.name}: run thsm doctor as root`);
+    run.note(`did not try the login of ${name} as ${user.name}: run thsm doctor as root`);
     return undefined;
   }
-  round.user = user;
+  run.user = user;
   const correct = configFile === undefined ? undefined : edit(configFile);
   if (module !== undefined) {
     const hint = `${correct}    # the module is ${installedModule()}`;
-    const isReadable =
-      !module.includes("/") || (await canRead(round, user, module, "public", hint));
-    if (isReadable) await loadIfTrusted(round, application, module, wished);
+    const isReadable = !module.includes("/") || (await canRead(run, user, module, "public", hint));
+    if (isReadable) await loadIfTrusted(run, application, module, moduleFlag);
   }
   const given = application.pin;
-  const pin = typeof given === "string" ? await readPin(round, user, given, "gnutls") : given;
-  const isRight = pin && (await isRightPin(round, client, pin));
+  const pin = typeof given === "string" ? await readPin(run, user, given, "gnutls") : given;
+  const isRight = pin && (await isRightPin(run, client, pin));
   const right = isRight === true ? pin : undefined;
 
   const environment = running && (await readProc(running.pid, "environ"));
@@ -55,50 +54,50 @@ export async function lookAtApplication(
   const path = own ?? moduleConfig ?? moduleConfigPath();
   // A PIN file may also be named only for thsm itself, on a machine without the module.
   if (configFile === undefined && !existsSync(path)) return right;
-  const chooser = { ...user, isAuthor: own !== undefined && !isTrusted(user.uid) };
-  const config = await readModuleConfig(round, chooser, path, client);
-  if (config === undefined || round.has("SOCKET_WRONG", path)) return right;
+  const controller = { ...user, isAuthor: own !== undefined && !isTrusted(user.uid) };
+  const config = await readModuleConfig(run, controller, path, client);
+  if (config === undefined || run.has("SOCKET_WRONG", path)) return right;
   const token = application.token ?? config.tokens[0] ?? "";
   if (!config.tokens.includes(token)) {
     const isOurs = client?.login?.cluster.mayUse(client.login.name, token) === true;
     const text = `${name} asks for the token ${token}, but ${path} lists only ${config.tokens.join(", ")}`;
     const add = asFileOwner(
-      chooser,
+      controller,
       path,
-      (file) => `tee -a ${file} <<<${word(`token = ${token}`)}`,
-      `echo ${word(`token = ${token}`)} >>${word(path)}`,
+      (file) => `tee -a ${file} <<<${shellQuote(`token = ${token}`)}`,
+      `echo ${shellQuote(`token = ${token}`)} >>${shellQuote(path)}`,
     );
-    if (!isOurs || !round.has("TOKEN_WRONG", path)) {
-      round.find("TOKEN_WRONG", text, isOurs ? add : (correct ?? add));
+    if (!isOurs || !run.has("TOKEN_WRONG", path)) {
+      run.report("TOKEN_WRONG", text, isOurs ? add : (correct ?? add));
     }
     return right;
   }
   // The findings on the daemon already explain the failure.
-  if (daemon?.isAnswering === false || round.has("TOKEN_WRONG", path)) return right;
+  if (daemon?.isAnswering === false || run.has("TOKEN_WRONG", path)) return right;
   const isOwnChoice = own !== undefined || path === moduleConfigPath();
-  const strangers = strangersOf(user, client, path, isOwnChoice, config.socket);
-  if (strangers.length > 0) {
-    const text = `did not try the login of ${name}, because ${namesOf(strangers)} can choose who receives the PIN, through ${path} or ${config.socket}`;
-    round.find("UNCHECKED", text, `namei -l ${word(path)} ${word(config.socket)}`);
+  const untrusted = untrustedUsersOf(user, client, path, isOwnChoice, config.socket);
+  if (untrusted.length > 0) {
+    const text = `did not try the login of ${name}, because ${namesOf(untrusted)} can choose who receives the PIN, through ${path} or ${config.socket}`;
+    run.report("UNCHECKED", text, `namei -l ${shellQuote(path)} ${shellQuote(config.socket)}`);
     return right;
   }
-  round.look(`a login of ${name} as ${user.name} to the token ${token}`);
+  run.recordCheck(`a login of ${name} as ${user.name} to the token ${token}`);
   const probe = await connectAs(
-    round,
+    run,
     application,
     config.socket,
-    chooser.isAuthor || authorsOf(path).length > 0,
+    controller.isAuthor || authorsOf(path).length > 0,
   );
   if (probe === undefined) return right;
   try {
     const left = await probe.attemptsLeft(token);
     // Without the identity file the PIN could not be tested offline, so it must not use up the last attempts.
     const isSafe = isRight === true || (isRight === undefined && left > 2);
-    if (pin === undefined || !isSafe || round.has("PIN_LOCKED", "pin")) return right;
+    if (pin === undefined || !isSafe || run.has("PIN_LOCKED", "pin")) return right;
     const code = await probe.logIn(token, pin.text);
     // The findings on the client's files explain a refusal better.
     if (code !== ckr.OK && (isClientGood || code === ckr.PIN_INCORRECT))
-      reportRefusal(round, name, code, pin, isRight === true);
+      reportRefusal(run, name, code, pin, isRight === true);
   } finally {
     probe.close();
   }
@@ -107,20 +106,20 @@ export async function lookAtApplication(
 
 /** Loading a library runs its code, so a library that an untrusted user names or can modify is not loaded. */
 async function loadIfTrusted(
-  round: Round,
+  run: DoctorRun,
   { name, user }: Application,
   module: string,
-  wished: string | undefined,
+  moduleFlag: string | undefined,
 ): Promise<void> {
-  const { real } = routeTo(module);
-  const known = [installedModule(), wished].find(
-    (one) => one !== undefined && routeTo(one).real === real,
+  const { real } = resolvePath(module);
+  const known = [installedModule(), moduleFlag].find(
+    (one) => one !== undefined && resolvePath(one).real === real,
   );
   const isRoots =
     user.isAuthor !== true && !module.startsWith(".") && authorsOf(module).length === 0;
-  if (known !== undefined || isRoots) await loadModule(round, known ?? module);
+  if (known !== undefined || isRoots) await loadModule(run, known ?? module);
   else
-    round.note(
+    run.note(
       `did not load ${module}, the module of ${name}, because a user other than root can choose it; if you trust it, name it with --module`,
     );
 }
@@ -130,7 +129,7 @@ async function loadIfTrusted(
  * application uses this pkcs11.conf anyway (`isOwnChoice`), any user who can modify it counts as the daemon's
  * user.
  */
-function strangersOf(
+function untrustedUsersOf(
   user: Owner,
   client: Member | undefined,
   moduleConfig: string,
@@ -145,7 +144,7 @@ function strangersOf(
 
 /** `isChosen`: an untrusted user has named the socket. */
 async function connectAs(
-  round: Round,
+  run: DoctorRun,
   { name, user, running, restart = "" }: Application,
   socket: string,
   isChosen: boolean,
@@ -157,7 +156,7 @@ async function connectAs(
   const code = codeOf(outcome);
   if (code !== "EACCES" && code !== "ERR_REFUSED_BY_POLICY") {
     const text = `${name} cannot reach the daemon at ${socket}: ${String(outcome)}`;
-    round.find("DAEMON", text, "systemctl restart thsm-pkcs11d.socket thsm-pkcs11d");
+    run.report("DAEMON", text, "systemctl restart thsm-pkcs11d.socket thsm-pkcs11d");
     return undefined;
   }
   const listed = userWith(user.uid, user.gid);
@@ -165,40 +164,40 @@ async function connectAs(
   if (afterRestart instanceof DaemonProbe) {
     afterRestart.close();
     const text = `${name} (process ${running?.pid}) started before ${user.name} joined the group of ${socket}, so it cannot connect`;
-    round.find("RESTART_NEEDED", text, restart);
+    run.report("RESTART_NEEDED", text, restart);
     return undefined;
   }
-  if (await findClosedDirectory(round, { ...user, isAuthor: isChosen }, socket)) return undefined;
+  if (await findClosedDirectory(run, { ...user, isAuthor: isChosen }, socket)) return undefined;
   const { uid, gid, mode } = await stat(socket);
   const start = `${name} runs as ${user.name}, who may not connect to ${socket}`;
   const group = groupName(gid);
   const listener = userWith(uid, gid);
-  const isExposed = isChosen || routeTo(socket).choosers.length > 0;
+  const isExposed = isChosen || resolvePath(socket).controllers.length > 0;
   // The socket may be another program's, and its group may grant much more than access to it.
   if (isExposed && group !== "thsm" && (uid === 0 || (gid !== 0 && gid !== listener.gid))) {
-    round.find(
+    run.report(
       "SOCKET_CLOSED",
       `${start}, which may not be the daemon's socket`,
-      `namei -l ${word(socket)}`,
+      `namei -l ${shellQuote(socket)}`,
     );
   } else if ((mode & 0o060) !== 0o060 || gid === 0) {
-    const own = word(groupName(listener.gid));
+    const own = shellQuote(groupName(listener.gid));
     const text = `${start} (group ${group}, mode ${(mode & 0o777).toString(8)}). For later starts, set SocketGroup and SocketMode=0660 in thsm-pkcs11d.socket, or without systemd socketMode = "0660" in pkcs11d.toml. ${user.name} must be in the socket's group`;
     const as = isExposed ? runAs(listener) : "";
-    const regroup = gid === 0 && uid !== 0 ? `${as}chgrp ${own} ${word(socket)} && ` : "";
-    round.find(
+    const regroup = gid === 0 && uid !== 0 ? `${as}chgrp ${own} ${shellQuote(socket)} && ` : "";
+    run.report(
       "SOCKET_CLOSED",
       text,
       isExposed && uid === 0
         ? "systemctl restart thsm-pkcs11d.socket"
-        : `${regroup}${as}chmod 660 ${word(socket)}`,
+        : `${regroup}${as}chmod 660 ${shellQuote(socket)}`,
     );
   } else if (listed.groups.includes(gid)) {
     const text = `${start}, because the daemon started when the socket had another group or mode`;
-    round.find("SOCKET_CLOSED", text, "systemctl restart thsm-pkcs11d");
+    run.report("SOCKET_CLOSED", text, "systemctl restart thsm-pkcs11d");
   } else {
-    const command = `adduser ${word(user.name)} ${word(group)}${restart && ` && ${restart}`}`;
-    round.find(
+    const command = `adduser ${shellQuote(user.name)} ${shellQuote(group)}${restart && ` && ${restart}`}`;
+    run.report(
       "SOCKET_CLOSED",
       `${start}, because that user is not in the group ${group}`,
       command,
@@ -208,7 +207,7 @@ async function connectAs(
 }
 
 function reportRefusal(
-  round: Round,
+  run: DoctorRun,
   name: string,
   code: number,
   { source, command }: Pin,
@@ -216,17 +215,17 @@ function reportRefusal(
 ): void {
   const text = `the daemon refuses the login of ${name} with return value 0x${code.toString(16)}`;
   if (code === ckr.PIN_LOCKED) {
-    round.find(
+    run.report(
       "PIN_LOCKED",
       `${text}: the PIN is locked`,
       "runuser -u thsm -- thsm pin unlock",
       "pin",
     );
   } else if (code === ckr.PIN_INCORRECT && !isRight) {
-    round.find("PIN_WRONG", `${text}: the PIN in ${source} is wrong`, command, source);
+    run.report("PIN_WRONG", `${text}: the PIN in ${source} is wrong`, command, source);
   } else {
     const why =
       "the daemon may still be using an earlier identity or configuration; its log has the reason";
-    round.find("DAEMON", `${text}; ${why}`, "systemctl restart thsm-pkcs11d");
+    run.report("DAEMON", `${text}; ${why}`, "systemctl restart thsm-pkcs11d");
   }
 }

@@ -13,15 +13,15 @@ import { LoginSettings } from "../../identity/login-settings.js";
 import { IsPath, readConfig, readText } from "../../identity/settings-file.js";
 import { readLogin } from "../../streams/login.js";
 import { IsOptional, IsString } from "../../validation/validators.js";
-import { lookAtCertificates } from "./certificates.js";
-import { copy, edit, folderOf, restore, substitute, word } from "./cures.js";
-import { canRead, lookAtSecret, lookAtSettings } from "./files.js";
-import { lookAtPath } from "./network.js";
+import { checkCertificates } from "./certificates.js";
+import { copy, edit, folderOf, restore, substitute, shellQuote } from "./cures.js";
+import { canRead, checkSecret, checkSettings } from "./files.js";
+import { checkPath } from "./network.js";
 import { asOwner, packagedUser, type Owner } from "./owner.js";
-import type { Round } from "./round.js";
-import { lookAtServers, type Login, type Unreachable } from "./servers.js";
+import type { DoctorRun } from "./doctor-run.js";
+import { checkServers, type Login, type Unreachable } from "./servers.js";
 import { ownService, type Service } from "./service.js";
-import { lookAtStreams } from "./streams.js";
+import { checkStreams } from "./streams.js";
 import { ownerOf, statOf } from "./trust.js";
 
 /** The settings that the doctor checks in every member's configuration. Each program validates the rest. */
@@ -46,15 +46,15 @@ export interface Member {
 
 /** `reader` is from `readerFor`. Returns undefined if the configuration cannot be read. */
 export async function readMember(
-  round: Round,
+  run: DoctorRun,
   path: string,
   reader: Owner,
   found: Service,
 ): Promise<Member | undefined> {
-  const regenerate = copy(reader, `cluster/NAME/${word(basename(path))}`, path);
-  if (!(await canRead(round, reader, path, "public", regenerate))) return undefined;
+  const regenerate = copy(reader, `cluster/NAME/${shellQuote(basename(path))}`, path);
+  if (!(await canRead(run, reader, path, "public", regenerate))) return undefined;
   const file = await asOwner(reader, () =>
-    round.ask("SETTING_WRONG", edit(path), () => readConfig(MemberFile, path, true)),
+    run.attempt("SETTING_WRONG", edit(path), () => readConfig(MemberFile, path, true)),
   );
   if (file === undefined) return undefined;
   // An auditor signs its bookmarks with this key, although auditor.toml does not name it.
@@ -69,64 +69,64 @@ export async function readMember(
   const filesOwner = ownerOf([...secrets, ...(dataDir === undefined ? [] : [dataDir])]);
   if (packaged === undefined && filesOwner === undefined) {
     const text = `none of these files exists: ${secrets.join(", ")}`;
-    round.find("FILE_MISSING", text, `ls -l ${word(dirname(path))}`);
+    run.report("FILE_MISSING", text, `ls -l ${shellQuote(dirname(path))}`);
     return undefined;
   }
-  const { service, owner } = ownService(round, found, reader, packaged, filesOwner);
+  const { service, owner } = ownService(run, found, reader, packaged, filesOwner);
   const member = { path, file, owner, service, login: undefined };
-  const isReadable = await round.passes(path, async () => {
-    for (const secret of secrets) await lookAtSecret(round, owner, secret);
+  const isReadable = await run.passes(path, async () => {
+    for (const secret of secrets) await checkSecret(run, owner, secret);
     for (const one of [path, file.cluster, file.tlsCert ?? []].flat()) {
-      await lookAtSettings(round, owner, one, copyCommand(member, one));
+      await checkSettings(run, owner, one, copyCommand(member, one));
     }
   });
-  return { ...member, login: isReadable ? await readLoginOf(round, member) : undefined };
+  return { ...member, login: isReadable ? await readLoginOf(run, member) : undefined };
 }
 
 /** Returns the command that copies a non-secret file from the admin workstation. */
 function copyCommand({ file, owner }: Member, path: string): string {
-  return copy(owner, `${folderOf(file.name ?? provisioner)}/${word(basename(path))}`, path);
+  return copy(owner, `${folderOf(file.name ?? provisioner)}/${shellQuote(basename(path))}`, path);
 }
 
-async function readLoginOf(round: Round, member: Member): Promise<Login | undefined> {
+async function readLoginOf(run: DoctorRun, member: Member): Promise<Login | undefined> {
   const { path, file, owner } = member;
   const { name = provisioner, loginFile, cluster: clusterFile } = file;
   const fetch = copyCommand(member, clusterFile);
   const cluster = await asOwner(owner, () =>
-    round.ask("SETTING_WRONG", fetch, () => readCluster(clusterFile)),
+    run.attempt("SETTING_WRONG", fetch, () => readCluster(clusterFile)),
   );
   if (cluster === undefined) return undefined;
   const role = cluster.members.find((one) => one.name === name)?.role ?? "provisioner";
   let login: Login | undefined;
-  const isOwn = await round.passes(`the keys of ${name}`, () =>
-    asOwner(owner, () => lookAtKeys(round, member, cluster)),
+  const isOwn = await run.passes(`the keys of ${name}`, () =>
+    asOwner(owner, () => checkKeys(run, member, cluster)),
   );
-  await round.ask("SETTING_WRONG", edit(path), async () => {
+  await run.attempt("SETTING_WRONG", edit(path), async () => {
     const tls = cluster.tlsOf(file);
     if (tls !== undefined) {
-      if (!(await canRead(round, owner, tls.caFile, "public", copyCommand(member, tls.caFile))))
+      if (!(await canRead(run, owner, tls.caFile, "public", copyCommand(member, tls.caFile))))
         return;
       const folder = folderOf(name);
-      if (!(await asOwner(owner, () => lookAtCertificates(round, tls, folder)))) return;
+      if (!(await asOwner(owner, () => checkCertificates(run, tls, folder)))) return;
     }
     login = { name, role, cluster, clusterFile, loginFile, tls };
   });
   if (role === "operator" || role === "auditor")
-    await asOwner(owner, () => lookAtContexts(round, owner, dirname(loginFile)));
+    await asOwner(owner, () => checkContexts(run, owner, dirname(loginFile)));
   return isOwn ? login : undefined;
 }
 
-async function lookAtKeys(round: Round, member: Member, cluster: Cluster): Promise<void> {
+async function checkKeys(run: DoctorRun, member: Member, cluster: Cluster): Promise<void> {
   const { path, file, owner } = member;
   const { name, loginFile, identityFile, cluster: clusterFile } = file;
-  round.look(`whether the keys of ${name ?? provisioner} match ${clusterFile}`);
+  run.recordCheck(`whether the keys of ${name ?? provisioner} match ${clusterFile}`);
   const nkey = (
-    await round.ask("KEY_WRONG", restore(owner, loginFile), () => readLogin(loginFile))
+    await run.attempt("KEY_WRONG", restore(owner, loginFile), () => readLogin(loginFile))
   )?.().nkey;
   const identity =
     identityFile === undefined
       ? undefined
-      : await round.ask("KEY_WRONG", restore(owner, identityFile), () =>
+      : await run.attempt("KEY_WRONG", restore(owner, identityFile), () =>
           readIdentityFile(identityFile),
         );
   const listed = cluster.members.find((one) => one.name === name);
@@ -137,15 +137,15 @@ async function lookAtKeys(round: Round, member: Member, cluster: Cluster): Promi
   const areAnothers = byLogin !== listed && (listed === undefined || byIdentity === byLogin);
   if (byLogin !== undefined && areAnothers) {
     const text = `${path} has ${name === undefined ? "no name" : `name = "${name}"`}, but its keys are those of ${byLogin.role} ${byLogin.name}: correct the name, or restore this member's own keys`;
-    round.find("SETTING_WRONG", text, edit(path));
+    run.report("SETTING_WRONG", text, edit(path));
   } else if (listed === undefined || (nkey !== undefined && !byLogin && identity && !byIdentity)) {
     const lack = listed === undefined ? `has no member ${name}` : `lists other keys for ${name}`;
     const text = `${clusterFile} ${lack}: the file is outdated or from another cluster, or the keys were generated anew and never added with thsm cluster change`;
-    round.find("SETTING_WRONG", text, copyCommand(member, clusterFile));
+    run.report("SETTING_WRONG", text, copyCommand(member, clusterFile));
   } else if (listed.retired) {
     const text = `${clusterFile} lists ${name} as retired, so it cannot log in; disable its service, or add this machine under a new name (docs/members.md)`;
     const unit = listed.role === "node" ? "thsm-node@node" : "thsm-pkcs11d.socket thsm-pkcs11d";
-    round.find("KEY_WRONG", text, `systemctl disable --now ${unit}`);
+    run.report("KEY_WRONG", text, `systemctl disable --now ${unit}`);
   } else {
     const keys = [
       ["login key", nkey && loginFile, byLogin],
@@ -155,13 +155,13 @@ async function lookAtKeys(round: Round, member: Member, cluster: Cluster): Promi
       if (!key || holder === listed) continue;
       const whose = holder === undefined ? "no member" : `${holder.role} ${holder.name}`;
       const text = `${key} is not the ${kind} that ${clusterFile} lists for ${name}; it belongs to ${whose}. Restore the original file. If it is lost, replace the member (docs/members.md)`;
-      round.find("KEY_WRONG", text, restore(owner, key));
+      run.report("KEY_WRONG", text, restore(owner, key));
     }
   }
 }
 
 /** A `nats` CLI context contains absolute paths, which become wrong when the directory is moved. */
-async function lookAtContexts(round: Round, owner: Owner, directory: string): Promise<void> {
+async function checkContexts(run: DoctorRun, owner: Owner, directory: string): Promise<void> {
   for (const name of ["nats-context.json", "nats-archive-context.json"]) {
     const file = join(directory, name);
     if (statOf(file)?.isFile() !== true) continue;
@@ -169,30 +169,28 @@ async function lookAtContexts(round: Round, owner: Owner, directory: string): Pr
       /"nkey": "(\/[^"]*)\/[^"/]+"/.exec(await readText(file).catch(() => "")) ?? [];
     if (named === undefined || named === directory) continue;
     const command = substitute(owner, file, `"${named}/`, `"${directory}/`);
-    round.note(
+    run.note(
       `${file} makes the nats command use the keys in ${named}; to correct it, run: ${command}`,
     );
   }
 }
 
 /** Returns whether a server accepted the login. `more` runs the checks specific to the member's role. */
-export async function lookAtLogin(
-  round: Round,
+export async function checkLogin(
+  run: DoctorRun,
   { owner, login, service }: Member,
   more?: (connection: NatsConnection) => Promise<void>,
 ): Promise<boolean> {
   if (login === undefined) return false;
-  round.user = owner;
+  run.user = owner;
   const unreachable: Unreachable[] = [];
   const isConnected = await asOwner(owner, () =>
-    lookAtServers(round, login, unreachable, async (connection) => {
-      const isGood = await round.passes("the streams", () =>
-        lookAtStreams(round, login, connection),
-      );
+    checkServers(run, login, unreachable, async (connection) => {
+      const isGood = await run.passes("the streams", () => checkStreams(run, login, connection));
       if (isGood) await more?.(connection);
     }),
   );
   for (const one of unreachable)
-    await lookAtPath(round, owner, one, login.cluster.servers, service.running[0]?.pid);
+    await checkPath(run, owner, one, login.cluster.servers, service.running[0]?.pid);
   return isConnected;
 }

@@ -5,7 +5,7 @@ import { copy, edit, folderOf, substitute } from "./cures.js";
 import { canRead } from "./files.js";
 import type { Member } from "./member.js";
 import { asOwner, type Owner } from "./owner.js";
-import type { Round } from "./round.js";
+import type { DoctorRun } from "./doctor-run.js";
 
 export interface ModuleSettings {
   readonly socket: string;
@@ -21,18 +21,18 @@ export function moduleConfigPath(): string {
 
 /** `daemonSocket` is where the daemon listens, if it is configured on this machine. */
 export async function readModuleConfig(
-  round: Round,
+  run: DoctorRun,
   application: Owner,
   path: string,
   client: Member | undefined,
   daemonSocket?: string,
 ): Promise<ModuleSettings | undefined> {
-  const author = readerFor(round, path);
+  const author = readerFor(run, path);
   if (author === undefined) return undefined;
   const user = application.uid === 0 ? author : application;
-  round.user = user;
+  run.user = user;
   const fetch = copy(user, `${folderOf(client?.file.name)}/pkcs11.conf`, path);
-  if (!(await canRead(round, user, path, "public", fetch))) return undefined;
+  if (!(await canRead(run, user, path, "public", fetch))) return undefined;
   const addon = loadAddon();
   const before = process.env[variable];
   process.env[variable] = path;
@@ -40,19 +40,19 @@ export async function readModuleConfig(
   if (before === undefined) delete process.env[variable];
   else process.env[variable] = before;
   if ("why" in config) {
-    round.complain("SETTING_WRONG", `applications find no token: ${config.why}`, edit(path));
+    run.reportError("SETTING_WRONG", `applications find no token: ${config.why}`, edit(path));
     return undefined;
   }
   if (daemonSocket !== undefined && config.socket !== daemonSocket) {
     const text = `${path} has socket = ${config.socket}, but pkcs11d.toml has socket = ${daemonSocket}; if pkcs11d.toml is the one that is wrong, correct it and restart the daemon`;
     const command = substitute(user, path, "^socket.*", `socket = ${daemonSocket}`);
-    round.find("SOCKET_WRONG", text, command, path);
+    run.report("SOCKET_WRONG", text, command, path);
   }
   const tokens = client?.login?.cluster.tokensOf(client.login.name).map(({ name }) => name) ?? [];
-  const strange = config.tokens.filter((token) => !tokens.includes(token));
-  if (tokens.length > 0 && strange.length > 0) {
-    const text = `${path} has token = ${strange.join(", ")}, but this client's tokens are ${tokens.join(", ")}`;
-    round.find("TOKEN_WRONG", text, edit(path), path);
+  const unknownTokens = config.tokens.filter((token) => !tokens.includes(token));
+  if (tokens.length > 0 && unknownTokens.length > 0) {
+    const text = `${path} has token = ${unknownTokens.join(", ")}, but this client's tokens are ${tokens.join(", ")}`;
+    run.report("TOKEN_WRONG", text, edit(path), path);
   }
   return config;
 }

@@ -11,24 +11,24 @@ import { readCertificates } from "../../streams/certificates.js";
 import { explainFailure } from "../../streams/connect-failure.js";
 import { greetings } from "../../streams/greetings.js";
 import { readerFor } from "./authors.js";
-import { lookAtCertificates } from "./certificates.js";
-import { copy, edit, folderOf, word } from "./cures.js";
-import { lookAtDirectory, lookInside, roughly } from "./directories.js";
-import { canRead, codeOf, lookAtSharedSecret } from "./files.js";
+import { checkCertificates } from "./certificates.js";
+import { copy, edit, folderOf, shellQuote } from "./cures.js";
+import { checkDirectory, checkContents, roughly } from "./directories.js";
+import { canRead, codeOf, checkSharedSecret } from "./files.js";
 import { blockingRules } from "./firewall.js";
-import { lookAtStore } from "./nats-store.js";
+import { checkStore } from "./nats-store.js";
 import { asOwner, packagedUser, type Owner } from "./owner.js";
 import { reportLeftovers } from "./permissions.js";
-import { askNatsServer } from "./programs.js";
-import type { Round } from "./round.js";
-import { answerMs, lookAtVersion, reload } from "./servers.js";
+import { runNatsServerCheck } from "./programs.js";
+import type { DoctorRun } from "./doctor-run.js";
+import { responseTimeoutMs, checkVersion, reload } from "./servers.js";
 import { readLog } from "./service-log.js";
 import {
   changedSince,
   findFrozen,
   findService,
   lastFailureOf,
-  lookAtRunningService,
+  checkRunningService,
   ownService,
   reportDown,
   sandboxOf,
@@ -71,47 +71,47 @@ class ServerConfig {
   }
 }
 
-export async function lookAtNatsServer(round: Round, path: string): Promise<void> {
-  const reader = readerFor(round, path);
-  if (reader === undefined || !(await canRead(round, reader, path, "public"))) return;
+export async function checkNatsServer(run: DoctorRun, path: string): Promise<void> {
+  const reader = readerFor(run, path);
+  if (reader === undefined || !(await canRead(run, reader, path, "public"))) return;
   const config = new ServerConfig(path, await asOwner(reader, () => readText(path)));
   const { service, owner } = ownService(
-    round,
+    run,
     await findService("nats-server", path),
     reader,
     packagedUser("nats", path, "/etc/nats"),
     ownerOf([...config.paths("key_file"), ...config.paths("store_dir"), path]),
   );
-  const isValid = await round.passes(path, () => lookAtFiles(round, config, owner, service));
+  const isValid = await run.passes(path, () => checkFiles(run, config, owner, service));
   const [store] = config.paths("store_dir");
   if (store !== undefined)
-    await lookAtStore(round, owner, store, config.text, startCommand(service, owner));
+    await checkStore(run, owner, store, config.text, startCommand(service, owner));
   const changes = config.text.match(
     /\$JS\.API\.(STREAM\.(UPDATE|DELETE|PURGE|MSG\.DELETE)|CONSUMER\.DELETE)\.[^"\s]+/g,
   );
-  if (changes !== null) reportLeftovers(round, path, [...new Set(changes)]);
+  if (changes !== null) reportLeftovers(run, path, [...new Set(changes)]);
   const [, host = "", port] = /^(?:(.*):)?(\d+)$/.exec(config.values("listen")[0] ?? "") ?? [];
   if (port === undefined) {
-    round.note(
+    run.note(
       `did not try to connect to the NATS server: ${path} has no listen setting with a port`,
     );
     return;
   }
-  if (findFrozen(round, service)) return;
-  await noteFirewall(round, Number(port));
+  if (findFrozen(run, service)) return;
+  await noteFirewall(run, Number(port));
   const address = `${["", "0.0.0.0", "[::]"].includes(host) ? "127.0.0.1" : host}:${port}`;
-  round.look(`the NATS server ${address}`);
-  const [greeting] = await greetings([`nats://${address}`], answerMs);
+  run.recordCheck(`the NATS server ${address}`);
+  const [greeting] = await greetings([`nats://${address}`], responseTimeoutMs);
   const [first] = service.running;
   if (greeting !== undefined && greeting.absence === undefined) {
-    lookAtVersion(round, greeting);
-    await lookAtRunning(round, config, service, owner, {
+    checkVersion(run, greeting);
+    await checkRunning(run, config, service, owner, {
       isValid,
       hasJetStream: greeting.hasJetStream,
     });
   } else if (first === undefined && greeting?.failure !== "refused") {
     const text = `nats-server is not running, and cannot start while another program uses ${address} (${greeting?.absence})`;
-    round.find(
+    run.report(
       "SERVER_AWAY",
       text,
       `ss -ltnp sport = :${port}    # stop that program; then: ${startCommand(service, owner)}`,
@@ -121,21 +121,21 @@ export async function lookAtNatsServer(round: Round, path: string): Promise<void
       first === undefined
         ? "nats-server is not running"
         : `nats-server (process ${first.pid}) does not answer on ${address}: ${greeting?.absence}`;
-    reportDown(round, service, owner, state, await lastFailureOf(service, owner), !isValid);
+    reportDown(run, service, owner, state, await lastFailureOf(service, owner), !isValid);
   }
 }
 
 /** A note and not a finding, because a rule that admits only the members is good practice. */
-async function noteFirewall(round: Round, port: number): Promise<void> {
+async function noteFirewall(run: DoctorRun, port: number): Promise<void> {
   for (const { text, command } of (await blockingRules({ addresses: [], port })) ?? []) {
-    round.note(
+    run.note(
       `this machine's firewall may block port ${port} (${text}); if a member cannot connect, run: ${command}`,
     );
   }
 }
 
-async function lookAtFiles(
-  round: Round,
+async function checkFiles(
+  run: DoctorRun,
   config: ServerConfig,
   owner: Owner,
   service: Service,
@@ -143,39 +143,43 @@ async function lookAtFiles(
   const { path, folder } = config;
   const original = copy(owner, `${folder}/server.conf`, path);
   const [keys, authorities] = [config.paths("key_file"), config.paths("ca_file")];
-  const isReadable = await round.passes(`the TLS files of ${path}`, async () => {
-    await canRead(round, owner, path, "public");
+  const isReadable = await run.passes(`the TLS files of ${path}`, async () => {
+    await canRead(run, owner, path, "public");
     for (const [index, certFile] of config.paths("cert_file").entries()) {
       const files = {
         certFile,
         keyFile: keys[index] ?? "",
         caFile: authorities[index] ?? certFile,
       };
-      const canOpen = [await lookAtSharedSecret(round, owner, files.keyFile)];
+      const canOpen = [await checkSharedSecret(run, owner, files.keyFile)];
       for (const file of [certFile, files.caFile]) {
-        const fetch = copy(owner, `${folder}/tls/${word(file.split("/").at(-1) ?? "")}`, file);
-        canOpen.push(await canRead(round, owner, file, "public", fetch));
+        const fetch = copy(
+          owner,
+          `${folder}/tls/${shellQuote(file.split("/").at(-1) ?? "")}`,
+          file,
+        );
+        canOpen.push(await canRead(run, owner, file, "public", fetch));
       }
       if (!canOpen.every(Boolean)) continue;
       await asOwner(owner, async () => {
-        if (await lookAtCertificates(round, files, `${folder}/tls`))
-          await lookAtHostName(round, config, certFile);
+        if (await checkCertificates(run, files, `${folder}/tls`))
+          await checkHostName(run, config, certFile);
       });
     }
   });
   const isAccepted =
     isReadable &&
-    (await round.passes(path, () => asOwner(owner, () => askNatsServer(round, path, original))));
+    (await run.passes(path, () => asOwner(owner, () => runNatsServerCheck(run, path, original))));
   const [store] = config.paths("store_dir");
   if (store === undefined) {
     const text = `${path} has no jetstream section with a store_dir, so this server stores nothing`;
     if (isAccepted)
-      round.find("JETSTREAM_OFF", text, `${original} && ${startCommand(service, owner)}`, path);
+      run.report("JETSTREAM_OFF", text, `${original} && ${startCommand(service, owner)}`, path);
     return;
   }
   if ((config.bytes("max_payload") ?? maxPayload) < maxPayload) {
     const text = `${path} has max_payload: ${config.bytes("max_payload")}, so the server rejects long messages: set it to ${maxPayload}`;
-    round.find("SETTING_WRONG", text, `${edit(path)} && ${reload}`);
+    run.report("SETTING_WRONG", text, `${edit(path)} && ${reload}`);
   }
   const directory = {
     path: store,
@@ -183,33 +187,37 @@ async function lookAtFiles(
     isCreated: true,
     service: sandboxOf(service),
   };
-  await lookAtDirectory(round, owner, directory);
-  const used = await lookInside(round, owner, store);
+  await checkDirectory(run, owner, directory);
+  const used = await checkContents(run, owner, store);
   const disk = await statfs(store).catch(() => undefined);
   const limit = config.bytes("max_file");
   if (disk === undefined || limit === undefined) return;
-  const room = used + disk.bavail * disk.bsize;
-  if (limit <= room) return;
-  const text = `${path} lets JetStream store ${roughly(limit)} (max_file, twice --storage), but the disk of ${store} has room for only ${roughly(room)}. A full disk disables JetStream: enlarge the disk, or keep the streams' capacities and max_file below its size (docs/storage.md, “Stream capacity”)`;
-  round.find("DISK_SMALL", text, `df -h ${word(store)}`);
+  const capacity = used + disk.bavail * disk.bsize;
+  if (limit <= capacity) return;
+  const text = `${path} lets JetStream store ${roughly(limit)} (max_file, twice --storage), but the disk of ${store} has room for only ${roughly(capacity)}. A full disk disables JetStream: enlarge the disk, or keep the streams' capacities and max_file below its size (docs/storage.md, “Stream capacity”)`;
+  run.report("DISK_SMALL", text, `df -h ${shellQuote(store)}`);
 }
 
 /** Members and the other servers know a server by the name that it advertises. */
-async function lookAtHostName(round: Round, config: ServerConfig, certFile: string): Promise<void> {
+async function checkHostName(
+  run: DoctorRun,
+  config: ServerConfig,
+  certFile: string,
+): Promise<void> {
   const [, host] = /^\[?(.*?)\]?:\d+$/.exec(config.values("advertise")[0] ?? "") ?? [];
   const [own] = await readCertificates(certFile);
   if (host === undefined || own === undefined) return;
   if ((isIP(host) === 0 ? own.checkHost(host) : own.checkIP(host)) !== undefined) return;
   const text = `${certFile} is for ${own.subjectAltName ?? "no host"}, but this server advertises ${host}: the certificate or server.conf is not this server's`;
-  round.find(
+  run.report(
     "CERTIFICATE_WRONG",
     text,
-    `${copy(round.user, "cluster/NAME/.", dirname(config.path))} && ${reload}`,
+    `${copy(run.user, "cluster/NAME/.", dirname(config.path))} && ${reload}`,
   );
 }
 
-async function lookAtRunning(
-  round: Round,
+async function checkRunning(
+  run: DoctorRun,
   config: ServerConfig,
   service: Service,
   owner: Owner,
@@ -219,7 +227,7 @@ async function lookAtRunning(
   }: { readonly isValid: boolean; readonly hasJetStream: boolean | undefined },
 ): Promise<void> {
   const { path } = config;
-  await lookAtRunningService(round, service);
+  await checkRunningService(run, service);
   const lines = await readLog(service.unit, service.running[0]?.pid);
   const start = lines.findLastIndex((line) => line.includes("Starting nats-server"));
   const errors = lines.slice(start + 1).filter((line) => line.includes("[ERR]"));
@@ -230,14 +238,14 @@ async function lookAtRunning(
   const restart = startCommand(service, owner);
   if (hasJetStream === false) {
     const text = `nats-server is running, but JetStream is disabled until it is restarted with enough disk space and its jetstream section${logged(/JetStream/)}`;
-    round.find("JETSTREAM_OFF", text, restart, path);
+    run.report("JETSTREAM_OFF", text, restart, path);
   }
   const [, port] = /(\d+)$/.exec(config.values("http")[0] ?? "") ?? [];
-  round.look(`the health, routes and connections of the NATS server`);
+  run.recordCheck(`the health, routes and connections of the NATS server`);
   const varz = port === undefined ? undefined : await monitor(port, "varz");
   if (port === undefined || varz === undefined) {
     if (port !== undefined || config.text.includes("nats-route:")) {
-      round.note(
+      run.note(
         `did not check the health and routes of the NATS server: its monitoring port (http in ${path}) does not answer`,
       );
     }
@@ -250,29 +258,31 @@ async function lookAtRunning(
   const changed = await changedSince(files, Date.parse(String(varz["config_load_time"])) + 1000);
   if (changed.length > 0 && isValid) {
     const text = `${changed.join(", ")} changed after nats-server last loaded its configuration; if a reload is not enough, restart the server${logged(/reload/)}`;
-    round.find("RESTART_NEEDED", text, reload);
+    run.report("RESTART_NEEDED", text, reload);
   }
   const [connections, limit] = [Number(varz["connections"]), Number(varz["max_connections"])];
   if (connections >= 0.9 * limit) {
     const text = `nats-server has ${connections} connections, and max_connections is ${limit}: raise it, or stop the program that holds them`;
-    round.find("SERVER_REFUSES", text, `${edit(path)} && ${reload}`);
+    run.report("SERVER_REFUSES", text, `${edit(path)} && ${reload}`);
   }
   const routes = [...config.text.matchAll(/nats-route:\/\/([^"\s]+)/g)].map(
     ([, one]) => `nats://${one}`,
   );
   if (Number(varz["remotes"]) < routes.length) {
-    const away = (await Promise.all(routes.map(closedRoute))).filter((one) => one !== undefined);
+    const unreachable = (await Promise.all(routes.map(closedRoute))).filter(
+      (one) => one !== undefined,
+    );
     const why =
-      away.join("; ") ||
+      unreachable.join("; ") ||
       `their route ports answer, so compare tls/route.crt, tls/route-ca.crt and the cluster name on all servers${logged(/route|TLS/i)}`;
     const text = `nats-server is connected to only ${Number(varz["remotes"])} of the ${routes.length} other servers (${why}). Each server must run, allow its route port in the firewall, and have route certificates from the same CA`;
-    round.find("SERVER_AWAY", text, "thsm doctor    # on each of the other servers");
+    run.report("SERVER_AWAY", text, "thsm doctor    # on each of the other servers");
     return;
   }
   const health = await monitor(port, "healthz");
   if (health !== undefined && health["status"] !== "ok" && hasJetStream !== false) {
     const text = `nats-server reports that it is not healthy: ${String(health["error"])}${logged(/./)}. A server that is catching up recovers by itself`;
-    round.find("JETSTREAM_OFF", text, restart, path);
+    run.report("JETSTREAM_OFF", text, restart, path);
   }
 }
 
@@ -281,7 +291,7 @@ async function closedRoute(route: string): Promise<string | undefined> {
   const { host, hostname, port } = new URL(route);
   const socket = connect({ host: hostname.replaceAll(/[[\]]/g, ""), port: Number(port) });
   try {
-    await once(socket, "connect", { signal: AbortSignal.timeout(answerMs) });
+    await once(socket, "connect", { signal: AbortSignal.timeout(responseTimeoutMs) });
     return undefined;
   } catch (error) {
     return `${host}: ${codeOf(error) === "ABORT_ERR" ? "no response" : explainFailure(error).cause}`;
@@ -292,7 +302,7 @@ async function closedRoute(route: string): Promise<string | undefined> {
 
 /** A page of the server's monitoring endpoint, which the generated configuration binds to the loopback address. */
 async function monitor(port: string, page: string): Promise<Record<string, unknown> | undefined> {
-  const signal = AbortSignal.timeout(answerMs);
+  const signal = AbortSignal.timeout(responseTimeoutMs);
   const body = await new Promise((done, fail) => {
     get(`http://127.0.0.1:${port}/${page}`, { signal }, (reply) => done(json(reply))).on(
       "error",

@@ -2,21 +2,21 @@
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { keptStreams, streamNames } from "../../streams/subjects.js";
-import { word } from "./cures.js";
+import { shellQuote } from "./cures.js";
 import { codeOf } from "./files.js";
 import { asOwner, type Owner } from "./owner.js";
-import type { Round } from "./round.js";
+import type { DoctorRun } from "./doctor-run.js";
 
 /** `config` is the text of server.conf, whose permissions name each node's consumer. */
-export async function lookAtStore(
-  round: Round,
+export async function checkStore(
+  run: DoctorRun,
   owner: Owner,
   store: string,
   config: string,
   restart: string,
 ): Promise<void> {
   if (!/^\s*THSM\b/m.test(config)) return;
-  round.look(`the streams in ${store}`);
+  run.recordCheck(`the streams in ${store}`);
   const list = (...names: string[]): Promise<string[] | undefined> =>
     asOwner(owner, () => readdir(join(store, "jetstream", "THSM", "streams", ...names))).catch(
       (error: unknown) => (codeOf(error) === "ENOENT" ? [] : undefined),
@@ -39,9 +39,7 @@ export async function lookAtStore(
   // The replicas of a stream need not be on every server.
   if (isOneOfSeveral && !isForeign && volume === undefined) {
     if (streams.length === 0)
-      round.note(
-        `the store ${store} ${state}; if it had some, mount or put back the original store`,
-      );
+      run.note(`the store ${store} ${state}; if it had some, mount or put back the original store`);
     return;
   }
   const cause =
@@ -54,9 +52,9 @@ export async function lookAtStore(
   const text = `the store ${store} ${state}. ${cause}: mount or put back the original store, and do not create the streams again. ${lost}. Only a new cluster needs thsm provision`;
   const command =
     volume === undefined
-      ? `findmnt -T ${word(store)}; lsblk -f    # stop nats-server, mount or put back the store, then: ${restart}`
-      : `mount ${word(volume)} && ${restart}`;
-  round.find("STREAM_MISSING", text, command, store);
+      ? `findmnt -T ${shellQuote(store)}; lsblk -f    # stop nats-server, mount or put back the store, then: ${restart}`
+      : `mount ${shellQuote(volume)} && ${restart}`;
+  run.report("STREAM_MISSING", text, command, store);
 }
 
 /** A mount point above `path` that /etc/fstab lists and that is not mounted. */

@@ -5,12 +5,12 @@ import { readFile } from "node:fs/promises";
 import { connect, isIP } from "node:net";
 import { addressOf } from "../../streams/greetings.js";
 import { findProgram } from "../programs.js";
-import { word } from "./cures.js";
+import { shellQuote } from "./cures.js";
 import { blockingRules, type Rule } from "./firewall.js";
 import { asOwner, type Owner } from "./owner.js";
-import { run } from "./programs.js";
-import type { DoctorFinding, Round } from "./round.js";
-import { answerMs, on, type Unreachable } from "./servers.js";
+import { runProgram } from "./programs.js";
+import type { DoctorFinding, DoctorRun } from "./doctor-run.js";
+import { responseTimeoutMs, on, type Unreachable } from "./servers.js";
 
 export interface PathFacts {
   readonly server: string;
@@ -36,21 +36,23 @@ const stages: Record<PathFacts["stage"], string> = {
 };
 
 /** Completes the finding on a server. Must not run inside `asOwner`, because the firewall is visible only to root. */
-export async function lookAtPath(
-  round: Round,
+export async function checkPath(
+  run: DoctorRun,
   owner: Owner,
   { server, failure, code, subject, start }: Unreachable,
   servers: readonly string[],
   pid: number | undefined,
 ): Promise<void> {
-  round.look(`the name, route and firewall rules for ${addressOf(server)}`);
-  const { host, port } = endOf(server);
+  run.recordCheck(`the name, route and firewall rules for ${addressOf(server)}`);
+  const { host, port } = endpointOf(server);
   const addresses = await addressesOf(host);
   const [address] = addresses;
   if (address === undefined) return;
   const isOpen = failure === "silent" && (await asOwner(owner, () => opens(address, port)));
   const stage: PathFacts["stage"] = isOpen ? "mute" : failure;
-  const others = servers.filter((one) => one !== server).map((one) => addressesOf(endOf(one).host));
+  const others = servers
+    .filter((one) => one !== server)
+    .map((one) => addressesOf(endpointOf(one).host));
   const elsewhere = new Set((await Promise.all(others)).flat());
   const route = await routeOf(address);
   const source = /\bsrc (\S+)/.exec(route?.text ?? "")?.[1] ?? [];
@@ -69,7 +71,7 @@ export async function lookAtPath(
     route,
     rules: await blockingRules(flow),
   };
-  round.amend(code, subject, (found) => explainPath(facts, start, found));
+  run.amend(code, subject, (found) => explainPath(facts, start, found));
 }
 
 /** If the connection is refused and no local cause is found, the original finding `found` is kept. */
@@ -79,60 +81,63 @@ export function explainPath(
   found: DoctorFinding,
 ): Omit<DoctorFinding, "code"> {
   const { server, stage, addresses, inHosts, inDns, connected, route, rules } = facts;
-  const { host, port } = endOf(server);
+  const { host, port } = endpointOf(server);
   const [address = host] = addresses;
   const isNew = (one: string): boolean => !addresses.includes(one);
   const differs = inHosts.length > 0 && inDns.length > 0 && inDns.every(isNew);
   const origin = `${inHosts.length > 0 ? "/etc/hosts" : "DNS"}${differs ? `; DNS says ${inDns.join(", ")}` : ""}`;
   const name = isIP(host) === 0 ? `${host} resolves to ${addresses.join(", ")} (${origin}); ` : "";
-  const say = (cause: string, command: string): Omit<DoctorFinding, "code"> => ({
+  const finding = (cause: string, command: string): Omit<DoctorFinding, "code"> => ({
     text: `${start}; ${name}${stages[stage]}. ${cause}`,
     command,
   });
   const [working] = connected.filter(isNew);
   const correct = (right: string): string =>
-    `$EDITOR /etc/hosts    # give ${word(host)} the address ${right}${inHosts.length > 0 ? "" : ", or correct its DNS record"}`;
+    `$EDITOR /etc/hosts    # give ${shellQuote(host)} the address ${right}${inHosts.length > 0 ? "" : ", or correct its DNS record"}`;
   if (working !== undefined && isIP(host) === 0) {
     const cause = `The running service is still connected to ${working}, so the name probably has a wrong address now: do not restart the service before you correct it`;
-    return say(cause, correct(working));
+    return finding(cause, correct(working));
   }
   if (rules !== undefined && rules.length > 0) {
     const commands = rules.map(({ command }) => command).join(" && ");
     const cause = `This machine's firewall ${stage === "stalled" ? "drops large packets, as a wrong MTU does" : "blocks it"} (${rules.map(({ text }) => text).join("; ")})`;
-    return say(cause, `${commands}    # also correct the firewall's saved configuration`);
+    return finding(cause, `${commands}    # also correct the firewall's saved configuration`);
   }
   if (route?.exists === false) {
     const cause = `This machine has no route to ${address} (${route.text}): bring the interface up, add the route, or delete the one that blocks it`;
-    return say(cause, `ip -br address; ip route show table all match ${address}; ip rule`);
+    return finding(cause, `ip -br address; ip route show table all match ${address}; ip rule`);
   }
   // nats.js queries DNS first, whereas the greeting came from the address in /etc/hosts.
   if (differs && stage === "stalled")
-    return say("The services prefer the address in DNS: correct that record", `dig ${word(host)}`);
-  if (differs) return say("/etc/hosts is probably outdated", correct(inDns[0] ?? ""));
+    return finding(
+      "The services prefer the address in DNS: correct that record",
+      `dig ${shellQuote(host)}`,
+    );
+  if (differs) return finding("/etc/hosts is probably outdated", correct(inDns[0] ?? ""));
   if (stage === "refused")
     return { ...found, text: `${found.text}${name && `; ${name.slice(0, -2)}`}` };
   const remote = on(server, "thsm doctor");
-  if (stage === "mute") return say("Check that host", remote);
+  if (stage === "mute") return finding("Check that host", remote);
   const firewall =
     rules === undefined
       ? "The local firewall could not be listed"
       : "No local firewall rule names it";
   const seen = `${firewall}${route === undefined ? "" : `, and the route is: ${route.text}`}`;
   if (stage === "stalled") {
-    const device = word(/\bdev (\S+)/.exec(route?.text ?? "")?.[1] ?? "DEVICE");
+    const device = shellQuote(/\bdev (\S+)/.exec(route?.text ?? "")?.[1] ?? "DEVICE");
     const cause = `Small packets pass and large ones do not, which points to the path's MTU, unless the server is overloaded. ${seen}`;
     const command = `ping -c 3 -M do -s 1400 ${address}    # if only smaller sizes pass, repair the path or lower the MTU: ip link set ${device} mtu SIZE; otherwise: ${remote}`;
-    return say(cause, command);
+    return finding(cause, command);
   }
   const cause =
     connected.length > 0
       ? `The running service's older connection is still open, so a firewall drops new ones: do not restart the service. ${seen}`
       : `The address or port is wrong, the host is down, or a firewall there or on the way drops the packets. ${seen}`;
   const command = `ping -c 3 ${address}; nft list ruleset    # if that is the server's address, allow TCP port ${port} from this machine on the way; then: ${remote}`;
-  return say(cause, command);
+  return finding(cause, command);
 }
 
-function endOf(server: string): { host: string; port: number } {
+function endpointOf(server: string): { host: string; port: number } {
   const { hostname, port } = new URL(server);
   return { host: hostname.replaceAll(/[[\]]/g, ""), port: Number(port || 4222) };
 }
@@ -158,7 +163,7 @@ async function dnsAddressesOf(host: string): Promise<string[]> {
 
 async function opens(host: string, port: number): Promise<boolean> {
   const socket = connect({ host, port });
-  const timer = setTimeout(() => socket.destroy(new Error("no response")), answerMs / 2);
+  const timer = setTimeout(() => socket.destroy(new Error("no response")), responseTimeoutMs / 2);
   try {
     await once(socket, "connect");
     return true;
@@ -173,7 +178,7 @@ async function opens(host: string, port: number): Promise<boolean> {
 async function routeOf(address: string): Promise<PathFacts["route"]> {
   const ip = findProgram("ip");
   if (ip === undefined) return undefined;
-  const { code, out, error } = await run(ip, ["route", "get", address]);
+  const { code, out, error } = await runProgram(ip, ["route", "get", address]);
   const text =
     (out || error)
       .split("\n")[0]
@@ -187,7 +192,7 @@ async function routeOf(address: string): Promise<PathFacts["route"]> {
 async function peersOf(pid: number | undefined, port: number): Promise<string[]> {
   const ss = findProgram("ss");
   if (pid === undefined || ss === undefined) return [];
-  const { out } = await run(ss, ["-Htnp", "state", "established", `dport = :${port}`]);
+  const { out } = await runProgram(ss, ["-Htnp", "state", "established", `dport = :${port}`]);
   return out.split("\n").flatMap((line) => {
     const address =
       line

@@ -7,55 +7,55 @@ import { verifyMessage } from "../../streams/envelope.js";
 import { StreamReader } from "../../streams/read.js";
 import { streamNames } from "../../streams/subjects.js";
 import { parseJson } from "../../validation/validate.js";
-import { word } from "./cures.js";
-import { lookAtDirectory, lookInside } from "./directories.js";
-import { lookAtLogin, type Member } from "./member.js";
+import { shellQuote } from "./cures.js";
+import { checkDirectory, checkContents } from "./directories.js";
+import { checkLogin, type Member } from "./member.js";
 import { asOwner } from "./owner.js";
 import { findLockHolder } from "./processes.js";
-import { askNode, replaceCommand } from "./programs.js";
-import type { Round } from "./round.js";
+import { runNodeCheck, replaceCommand } from "./programs.js";
+import type { DoctorRun } from "./doctor-run.js";
 import type { Login } from "./servers.js";
 import { eventsOf, noteProblems, readLog } from "./service-log.js";
 import {
   findFrozen,
   lastFailureOf,
-  lookAtRunningService,
-  lookForChanges,
+  checkRunningService,
+  checkChangedFiles,
   reportDown,
   sandboxOf,
   type Service,
 } from "./service.js";
 import { findLostStore, storeHint } from "./streams.js";
 
-export async function lookAtNode(
-  round: Round,
+export async function checkNode(
+  run: DoctorRun,
   member: Member,
   dataDir: string,
   service: Service,
 ): Promise<void> {
   const { path, file, owner, login } = member;
   const name = file.name ?? "";
-  const isWritable = await round.passes(dataDir, async () => {
+  const isWritable = await run.passes(dataDir, async () => {
     const directory = { path: dataDir, setting: "dataDir", isCreated: true };
-    await lookAtDirectory(round, owner, { ...directory, service: sandboxOf(service) });
-    await lookInside(round, owner, dataDir);
+    await checkDirectory(run, owner, { ...directory, service: sandboxOf(service) });
+    await checkContents(run, owner, dataDir);
   });
-  round.look(`whether node ${name} is running`);
+  run.recordCheck(`whether node ${name} is running`);
   // The lock also shows a node that runs in a container.
   const isHeld = await asOwner(owner, () => isLocked(dataDir)).catch(
     () => existsSync(dataDir) && undefined,
   );
-  const isBlocked = service.running.length === 0 && (await findLockHolder(round, owner, dataDir));
+  const isBlocked = service.running.length === 0 && (await findLockHolder(run, owner, dataDir));
   const isRunning = (isHeld === true && !isBlocked) || service.running.length > 0;
   let journaled: number | undefined;
   let isValid = false;
   if (login !== undefined && isWritable) {
-    isValid = await round.passes(`the files of node ${name}`, async () => {
-      journaled = await asOwner(owner, () => askNode(round, path, name, !isRunning));
+    isValid = await run.passes(`the files of node ${name}`, async () => {
+      journaled = await asOwner(owner, () => runNodeCheck(run, path, name, !isRunning));
     });
   }
   let published = 0;
-  const isConnected = await lookAtLogin(round, member, async (connection) => {
+  const isConnected = await checkLogin(run, member, async (connection) => {
     if (login !== undefined && journaled !== undefined)
       published = await newestNumber(login, connection);
   });
@@ -63,28 +63,28 @@ export async function lookAtNode(
   const isBehind = journaled !== undefined && published > journaled;
   // If the journal could be compared with the streams, it may have been repaired since that failure.
   const isJournalBad = isWritable && published === 0 && failure?.endsWith("(ERR_JOURNAL)") === true;
-  if (round.has("NODE_DATA", path)) return;
+  if (run.has("NODE_DATA", path)) return;
   if (isBehind || isJournalBad) {
     // An old copy also lacks the newer shares, and a redeal would not fix the cause.
-    round.withdraw("KEY_SHARES", path);
+    run.withdraw("KEY_SHARES", path);
     const why = isBehind
       ? `the streams have its message ${published}, but the journal in ${dataDir} ends at message ${journaled}, so the directory is empty, restored from a copy, or not mounted`
       : `its last error was: ${failure}`;
     const text = `node ${name} cannot start: ${why}. Do not keep restarting it. Put the original disk back, or replace the node (docs/troubleshooting.md, “A node that does not start”)`;
-    round.find("NODE_DATA", text, replaceCommand(name), path);
+    run.report("NODE_DATA", text, replaceCommand(name), path);
   } else if (!isRunning || (failure !== undefined && service.running.length > 0)) {
     const state = `node ${name} ${isRunning ? "exits after each start" : "is not running"}`;
-    reportDown(round, service, owner, state, failure, !isValid || isBlocked, name);
-  } else if (!findFrozen(round, service)) {
-    await lookAtProcess(round, member, dataDir, service, {
+    reportDown(run, service, owner, state, failure, !isValid || isBlocked, name);
+  } else if (!findFrozen(run, service)) {
+    await checkProcess(run, member, dataDir, service, {
       isHeld,
       isUsable: isValid && isConnected,
     });
   }
 }
 
-async function lookAtProcess(
-  round: Round,
+async function checkProcess(
+  run: DoctorRun,
   { path, file, owner }: Member,
   dataDir: string,
   service: Service,
@@ -93,23 +93,28 @@ async function lookAtProcess(
   const [first, ...others] = service.running;
   if (first === undefined) return;
   const { pid, startedMs } = first;
-  await lookAtRunningService(round, service);
+  await checkRunningService(run, service);
   for (const other of others) {
     const text = `processes ${pid} and ${other.pid} both run as node ${file.name}, which must never happen`;
-    round.find("NODE_TWICE", text, `kill ${other.pid}`);
+    run.report("NODE_TWICE", text, `kill ${other.pid}`);
   }
   const events = eventsOf(await readLog(service.unit, pid), startedMs);
-  noteProblems(round, service.program, events);
+  noteProblems(run, service.program, events);
   const history = events.findLast(({ event }) => /^history-(broken|is-whole)/.test(event));
-  if (history?.event === "history-broken" && !findLostStore(round, file.name ?? "", history.text)) {
+  if (history?.event === "history-broken" && !findLostStore(run, file.name ?? "", history.text)) {
     const text = `node ${file.name} refuses to sign: ${history.text} (docs/incidents.md, “The audit log was altered”)${storeHint(history.text)}`;
-    round.find("NODE_REFUSES", text, "thsm audit verify", file.name);
+    run.report("NODE_REFUSES", text, "thsm audit verify", file.name);
   }
   if (isHeld === false && events.some(({ event }) => event === "serving")) {
     const text = `node ${file.name} (process ${pid}) does not hold the lock in ${dataDir}: the directory was emptied, replaced or unmounted, or dataDir was changed. Do not restart the node before the original is back, because its shares may now exist only in its memory`;
-    round.find("NODE_DATA", text, `findmnt -T ${word(dataDir)} && ls -la ${word(dataDir)}`, path);
+    run.report(
+      "NODE_DATA",
+      text,
+      `findmnt -T ${shellQuote(dataDir)} && ls -la ${shellQuote(dataDir)}`,
+      path,
+    );
   } else {
-    await lookForChanges(round, service, owner, [path, file.cluster, file.loginFile], isUsable);
+    await checkChangedFiles(run, service, owner, [path, file.cluster, file.loginFile], isUsable);
   }
 }
 

@@ -12,10 +12,10 @@ import { addressOf } from "../../streams/greetings.js";
 import { probeHeaders } from "../../streams/probe.js";
 import { keptStreams } from "../../streams/subjects.js";
 import type { Cluster, Role } from "../../identity/cluster.js";
-import { word } from "./cures.js";
-import type { Round } from "./round.js";
+import { shellQuote } from "./cures.js";
+import type { DoctorRun } from "./doctor-run.js";
 
-interface Asker {
+interface ProbedMember {
   readonly name: string;
   readonly role: Role | "provisioner";
   readonly cluster: Cluster;
@@ -31,14 +31,14 @@ const harmless =
   /^(thsm\.v1\.(beat|round|prep)\.|\$JS\.ACK\.|\$JS\.API\.(DIRECT\.GET|STREAM\.INFO|CONSUMER\.(INFO|MSG\.NEXT))\.)/;
 
 /** Returns whether the member can at least receive replies. */
-export async function lookAtPermissions(
-  round: Round,
-  asker: Asker,
+export async function checkPermissions(
+  run: DoctorRun,
+  member: ProbedMember,
   server: string,
   connection: NatsConnection,
 ): Promise<boolean> {
-  const { name, role, cluster } = asker;
-  const { publish, subscribe } = permissionsOf(asker);
+  const { name, role, cluster } = member;
+  const { publish, subscribe } = permissionsOf(member);
   const denied = new Set<string>();
   let limit: string | undefined;
   void (async () => {
@@ -65,7 +65,7 @@ export async function lookAtPermissions(
   }
   const address = addressOf(server);
   if (headers === undefined) {
-    round.note(`did not check the permissions for the streams on ${address}, which is too old`);
+    run.note(`did not check the permissions for the streams on ${address}, which is too old`);
   }
   // An update without a configuration is invalid, so it changes nothing even if it is permitted.
   const updates =
@@ -76,35 +76,35 @@ export async function lookAtPermissions(
   await connection.flush();
   await connection.flush();
   const left = updates.filter((subject) => !denied.delete(`publish to ${subject}`));
-  if (left.length > 0) reportLeftovers(round, `the NATS server ${address}`, left);
+  if (left.length > 0) reportLeftovers(run, `the NATS server ${address}`, left);
   const [token] = cluster.tokens;
-  const same = `--token ${word(`${token?.name}=${token?.clients.join(",")}`)}`;
+  const same = `--token ${shellQuote(`${token?.name}=${token?.clients.join(",")}`)}`;
   const command = `thsm cluster change --dir ./cluster ${same}`;
-  const way =
+  const remedy =
     "regenerate server.conf on the admin workstation, copy it to that server, and reload the server";
   if (limit !== undefined) {
-    round.find(
+    run.report(
       "SERVER_REFUSES",
-      `the NATS server ${address} reports to ${name}: ${limit}; ${way}`,
+      `the NATS server ${address} reports to ${name}: ${limit}; ${remedy}`,
       command,
     );
   }
   if (denied.size === 0) return true;
-  const text = `on the NATS server ${address}, ${role} ${name} may not ${[...denied].join(", ")}: its server.conf was edited or is from another version; ${way}`;
-  round.find("PERMISSION_MISSING", text, command);
+  const text = `on the NATS server ${address}, ${role} ${name} may not ${[...denied].join(", ")}: its server.conf was edited or is from another version; ${remedy}`;
+  run.report("PERMISSION_MISSING", text, command);
   return !denied.has(`subscribe to _INBOX_${name}.>`);
 }
 
-export function reportLeftovers(round: Round, where: string, subjects: readonly string[]): void {
+export function reportLeftovers(run: DoctorRun, where: string, subjects: readonly string[]): void {
   const text = `${where} still permits ${subjects.join(", ")}, which can erase the audit log: unless a rotation or a repair is in progress, remove these lines from server.conf`;
-  round.find(
+  run.report(
     "PERMISSION_LEFT",
     text,
     "$EDITOR /etc/nats/server.conf && nats-server --signal reload",
   );
 }
 
-function permissionsOf({ name, role, cluster }: Asker): NatsPermissions {
+function permissionsOf({ name, role, cluster }: ProbedMember): NatsPermissions {
   if (role === "provisioner") return provisionerPermissions(cluster.parties.map((one) => one.name));
   const byRole = {
     node: nodePermissions,

@@ -9,12 +9,12 @@ import { HsmError } from "../../errors.js";
 import { readIdentityFile } from "../../identity/identity-file.js";
 import { parseSecret } from "../../identity/secret-text.js";
 import { readSmallFile } from "../../util/small-file.js";
-import { asFileOwner, unlessChosen, word } from "./cures.js";
-import { lookAtSharedSecret } from "./files.js";
+import { asFileOwner, unlessUntrusted, shellQuote } from "./cures.js";
+import { checkSharedSecret } from "./files.js";
 import type { Member } from "./member.js";
 import { asOwner, groupName, userWith, type Owner } from "./owner.js";
-import type { Round } from "./round.js";
-import { routeTo } from "./trust.js";
+import type { DoctorRun } from "./doctor-run.js";
+import { resolvePath } from "./trust.js";
 
 export interface Pin {
   readonly text: string;
@@ -30,27 +30,29 @@ const maxPinFileBytes = 4096;
 
 /** Keeps the file's owner, group and mode, on which its application depends. */
 function rewrite(file: string, user: Owner): string {
-  const { found } = routeTo(file);
+  const { found } = resolvePath(file);
   const { uid, gid, mode } = found ?? { ...user, mode: 0o600 };
   const isMine = uid === process.geteuid?.() && (mode & 0o070) === 0;
-  const owners = isMine ? "" : ` -o ${word(userWith(uid, gid).name)} -g ${word(groupName(gid))}`;
+  const owners = isMine
+    ? ""
+    : ` -o ${shellQuote(userWith(uid, gid).name)} -g ${shellQuote(groupName(gid))}`;
   const how = "    # then type the PIN, Enter, Ctrl-D";
-  const install = `install -m ${(mode & 0o777).toString(8)}${owners} /dev/stdin ${word(resolve(file))}${how}`;
-  if (uid === 0 || found === undefined || isMine) return unlessChosen(user, file, install);
+  const install = `install -m ${(mode & 0o777).toString(8)}${owners} /dev/stdin ${shellQuote(resolve(file))}${how}`;
+  if (uid === 0 || found === undefined || isMine) return unlessUntrusted(user, file, install);
   return asFileOwner(user, file, (path) => `tee ${path} >/dev/null${how}`, install);
 }
 
 /** `thsm` ignores blanks and further lines. GnuTLS sends them, and the token ignores only one line break. */
 export async function readPin(
-  round: Round,
+  run: DoctorRun,
   user: Owner,
   file: string,
   reader: "thsm" | "gnutls",
 ): Promise<Pin | undefined> {
   const command = rewrite(file, user);
-  if (!(await lookAtSharedSecret(round, user, file, command))) return undefined;
+  if (!(await checkSharedSecret(run, user, file, command))) return undefined;
   const read = (): Promise<Buffer> => readSmallFile(file, maxPinFileBytes);
-  const bytes = await asOwner(user, () => round.ask("PIN_WRONG", command, read));
+  const bytes = await asOwner(user, () => run.attempt("PIN_WRONG", command, read));
   if (bytes === undefined) return undefined;
   const { line, extras } = parseSecret(bytes);
   const sent = bytes.toString("utf8").replace(/\r?\n$/, "");
@@ -61,13 +63,13 @@ export async function readPin(
 
 /** Returns undefined if the client's identity file is not available. */
 export async function isRightPin(
-  round: Round,
+  run: DoctorRun,
   client: Member | undefined,
   { text, extras, source, command }: Pin,
 ): Promise<boolean | undefined> {
   const identityFile = client?.file.identityFile;
   if (client?.login === undefined || identityFile === undefined) return undefined;
-  round.look(`whether the PIN in ${source} unlocks ${identityFile}`);
+  run.recordCheck(`whether the PIN in ${source} unlocks ${identityFile}`);
   const identity = await asOwner(client.owner, () => readIdentityFile(identityFile));
   if (!identity.pinProtected) return true;
   const opens = async (pin: string): Promise<boolean> => {
@@ -84,6 +86,6 @@ export async function isRightPin(
     extras !== undefined && (await opens(extras.without))
       ? `${source} has the right PIN, but also ${extras.names.join(" and ")}, which Knot and other GnuTLS applications send as part of the PIN`
       : `${text === "" ? `${source} has no PIN` : `wrong PIN for ${identity.name} in ${source}`}; if the PIN is forgotten, see docs/pins.md`;
-  round.find("PIN_WRONG", why, command, source);
+  run.report("PIN_WRONG", why, command, source);
   return false;
 }

@@ -11,7 +11,7 @@ import { parseToml, readText } from "../../identity/settings-file.js";
 import { copy } from "./cures.js";
 import { codeOf } from "./files.js";
 import { asOwner, currentUser } from "./owner.js";
-import type { Round } from "./round.js";
+import type { DoctorRun } from "./doctor-run.js";
 import { anybody, asAuthor, authorsOf } from "./trust.js";
 
 /**
@@ -42,17 +42,17 @@ const usualNames: Readonly<Record<string, Place["kind"]>> = {
  * Searches the named files and folders, or the standard locations if none are named.
  * @throws HsmError `ERR_INVALID_ARGUMENT` for a named path without any configuration
  */
-export async function findPlaces(round: Round, named: readonly string[]): Promise<Place[]> {
+export async function findPlaces(run: DoctorRun, named: readonly string[]): Promise<Place[]> {
   const roots = named.length > 0 ? named : await standardRoots();
   const places = new Map<string, Place>();
   for (const root of roots) {
-    const before = round.findings.length;
-    const files = await filesIn(round, resolve(root), 2);
-    const found = (await placesOf(round, files)).filter((one) =>
+    const before = run.findings.length;
+    const files = await filesIn(run, resolve(root), 2);
+    const found = (await placesOf(run, files)).filter((one) =>
       isExpected(one, resolve(root), named.length > 0),
     );
     for (const place of found) places.set(place.path, place);
-    if (named.length > 0 && found.length === 0 && round.findings.length === before) {
+    if (named.length > 0 && found.length === 0 && run.findings.length === before) {
       const text = `found no readable Threshold HSM configuration in ${root}: specify a configuration file, or its directory`;
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }
@@ -75,7 +75,7 @@ async function standardRoots(): Promise<string[]> {
 }
 
 /** Recurses, because the directory of a single-machine cluster has a subdirectory for each member. */
-async function filesIn(round: Round, path: string, depth: number): Promise<string[]> {
+async function filesIn(run: DoctorRun, path: string, depth: number): Promise<string[]> {
   let entries;
   try {
     if (!(await stat(path)).isDirectory()) return [path];
@@ -84,8 +84,8 @@ async function filesIn(round: Round, path: string, depth: number): Promise<strin
     if (codeOf(error) === "ENOENT") return [];
     const text = `could not look for configuration files in ${path}: ${reasonOf(error)}`;
     // These directories may belong to other programs, so lack of access is only a note.
-    if (applications.includes(path) || depth < 2) round.note(text);
-    else round.find("UNCHECKED", text, "sudo thsm doctor");
+    if (applications.includes(path) || depth < 2) run.note(text);
+    else run.report("UNCHECKED", text, "sudo thsm doctor");
     return [];
   }
   // On the admin workstation, the members' folders only hold copies for other machines, without the keys.
@@ -94,25 +94,24 @@ async function filesIn(round: Round, path: string, depth: number): Promise<strin
     existsSync(plan) &&
     !entries.some(({ name }) => existsSync(join(path, name, "identity.json")))
   ) {
-    return [plan, ...(await filesIn(round, join(path, "provisioner"), 0))];
+    return [plan, ...(await filesIn(run, join(path, "provisioner"), 0))];
   }
   const files: string[] = [];
   for (const entry of entries) {
     const file = join(path, entry.name);
-    if (entry.isDirectory())
-      files.push(...(depth > 0 ? await filesIn(round, file, depth - 1) : []));
+    if (entry.isDirectory()) files.push(...(depth > 0 ? await filesIn(run, file, depth - 1) : []));
     else if (/\.(toml|conf)$/.test(entry.name) && file !== plan) files.push(file);
   }
   const hasKeys = entries.some(({ name }) => name === "login.nk");
-  if (hasKeys && !(await placesOf(round, files)).some((one) => one.kind === "member")) {
+  if (hasKeys && !(await placesOf(run, files)).some((one) => one.kind === "member")) {
     const text = `${path} has a member's keys, but not its node.toml, client.toml, operator.toml or auditor.toml: copy the member's directory from the admin workstation`;
-    round.find("FILE_MISSING", text, copy(currentUser(), "cluster/NAME/.", path));
+    run.report("FILE_MISSING", text, copy(currentUser(), "cluster/NAME/.", path));
   }
   return files;
 }
 
 /** Classifies files by content, because a node's file may have any name. Falls back to the file name. */
-async function placesOf(round: Round, paths: readonly string[]): Promise<Place[]> {
+async function placesOf(run: DoctorRun, paths: readonly string[]): Promise<Place[]> {
   const places: Place[] = [];
   for (const path of paths) {
     const isFile = (await stat(path).catch(() => undefined))?.isFile() === true;
@@ -122,7 +121,7 @@ async function placesOf(round: Round, paths: readonly string[]): Promise<Place[]
     const kind = kindOf(path, text ?? "") ?? usualNames[basename(path)];
     if (kind !== undefined) places.push({ kind, path });
     else if (text === undefined && author !== undefined)
-      round.note(`did not check ${path}, which ${reader.name} cannot read`);
+      run.note(`did not check ${path}, which ${reader.name} cannot read`);
   }
   return places;
 }

@@ -3,7 +3,7 @@ import type { Stats } from "node:fs";
 import { readdir, readFile, realpath, readlink, stat as statFile } from "node:fs/promises";
 import { basename, join, resolve } from "node:path";
 import { asOwner, userWith, type Owner } from "./owner.js";
-import type { Round } from "./round.js";
+import type { DoctorRun } from "./doctor-run.js";
 import { statOf } from "./trust.js";
 
 export interface Running {
@@ -27,13 +27,13 @@ export async function processesOf(
   const wanted = await real(configFile);
   const found: Running[] = [];
   for (const pid of (await readdir("/proc")).filter((name) => /^\d+$/.test(name)).map(Number)) {
-    const words = (await readProc(pid, "cmdline")).split("\0");
+    const argv = (await readProc(pid, "cmdline")).split("\0");
     // Wrappers such as runuser have the program on their command line too.
-    const [first = "", ...rest] = words;
+    const [first = "", ...rest] = argv;
     const script = basename(first).startsWith("node") ? rest.find((one) => one[0] !== "-") : first;
     const name = basename(script ?? "").replace(/\.js$/, "");
     const isProgram = name === program || (program === "nats-server" && name.startsWith(program));
-    if (!isProgram || words.some((one) => checkFlags.test(one))) continue;
+    if (!isProgram || argv.some((one) => checkFlags.test(one))) continue;
     const parts = rest.flatMap((one) => one.split(/(?<=^--?\w+)=/));
     const flag = parts.findIndex((one) => /^(-c|--?config)$/.test(one));
     const file = flag < 0 ? defaultConfig : parts[flag + 1];
@@ -55,7 +55,7 @@ function real(path: string): Promise<string> {
  * an author, it replaces `users`.
  */
 export function ownProcesses(
-  round: Round,
+  run: DoctorRun,
   program: string,
   all: readonly Running[],
   reader: Owner,
@@ -69,11 +69,11 @@ export function ownProcesses(
     isAuthor: reader.isAuthor === true,
   };
   for (const other of all.filter((one) => !running.includes(one))) {
-    round.note(
+    run.note(
       `ignored process ${other.pid}, which looks like ${program} but runs as ${other.user.name}, not as ${user.name}`,
     );
   }
-  round.user = user;
+  run.user = user;
   return { running, user };
 }
 
@@ -97,7 +97,7 @@ async function describe(pid: number): Promise<Running | undefined> {
 
 /** Reports a foreign or frozen process that holds one of our locks in the directory, and returns whether there is one. */
 export async function findLockHolder(
-  round: Round,
+  run: DoctorRun,
   owner: Owner,
   directory: string,
 ): Promise<boolean> {
@@ -116,13 +116,13 @@ export async function findLockHolder(
     )
       continue;
     const pid = Number(locks.find(([, , inode]) => Number(inode) === found.ino)?.[1] ?? 0);
-    const words = (await readProc(pid, "cmdline")).split("\0");
-    const isOurs = words.some((one) => /^thsm(-node|-pkcs11d)?(\.js)?$|^node$/.test(basename(one)));
+    const argv = (await readProc(pid, "cmdline")).split("\0");
+    const isOurs = argv.some((one) => /^thsm(-node|-pkcs11d)?(\.js)?$|^node$/.test(basename(one)));
     const isFrozen = (await describe(pid))?.isFrozen === true;
     // /proc/locks names a file by its inode number, which another file system may have too.
-    if (words[0] === "" || (isOurs && !isFrozen) || !(await hasOpen(pid, found))) continue;
-    const text = `process ${pid} (${words[0]}) ${isFrozen ? "is frozen, and " : ""}holds the lock ${join(directory, name)}, so no other process can work there; do not delete the file`;
-    round.find("LOCK_HELD", text, isFrozen ? `kill -CONT ${pid}` : `kill ${pid}`);
+    if (argv[0] === "" || (isOurs && !isFrozen) || !(await hasOpen(pid, found))) continue;
+    const text = `process ${pid} (${argv[0]}) ${isFrozen ? "is frozen, and " : ""}holds the lock ${join(directory, name)}, so no other process can work there; do not delete the file`;
+    run.report("LOCK_HELD", text, isFrozen ? `kill -CONT ${pid}` : `kill ${pid}`);
     return true;
   }
   return false;
@@ -135,16 +135,16 @@ async function hasOpen(pid: number, { dev, ino }: Stats): Promise<boolean> {
 }
 
 /** Checks whether a process's memory, which holds secrets, can reach the disk through a core dump or swap. */
-export async function lookAtMemory(round: Round, program: string, pid: number): Promise<void> {
-  round.look(`core dumps and swap of ${program} (process ${pid})`);
+export async function checkMemory(run: DoctorRun, program: string, pid: number): Promise<void> {
+  run.recordCheck(`core dumps and swap of ${program} (process ${pid})`);
   const [, core = "0"] = /^Max core file size\s+(\S+)/m.exec(await readProc(pid, "limits")) ?? [];
   if (core !== "0") {
     const text = `${program} (process ${pid}) may write its memory to disk if it crashes; to disable core dumps permanently, set LimitCORE=0 in its systemd unit`;
-    round.find("CORE_DUMPS", text, `prlimit --pid ${pid} --core=0:0`);
+    run.report("CORE_DUMPS", text, `prlimit --pid ${pid} --core=0:0`);
   }
   if (await maySwap(pid)) {
     const text = `the memory of ${program} (process ${pid}) may be swapped to disk; set MemorySwapMax=0 in its systemd unit, or disable swap`;
-    round.find("SWAP", text, "swapoff -a");
+    run.report("SWAP", text, "swapoff -a");
   }
 }
 

@@ -14,8 +14,8 @@ import { packageFolder } from "../../package.js";
 import { validated } from "../../validation/validate.js";
 import { findProgram } from "../programs.js";
 import { IsBoolean, IsString } from "../../validation/validators.js";
-import { edit, word } from "./cures.js";
-import type { Round } from "./round.js";
+import { edit, shellQuote } from "./cures.js";
+import type { DoctorRun } from "./doctor-run.js";
 
 const childMs = 30_000;
 const programs = join(packageFolder, "dist/programs");
@@ -24,48 +24,48 @@ const p11KitEntry = "/usr/share/p11-kit/modules/threshold-hsm.module";
 const harmless = /^(PATH|LANG|LC_\w+|TZ|THSM_(ARITHMETIC|PKCS11_\w+))$/;
 const reinstall = "apt-get install --reinstall threshold-hsm-module";
 
-export interface Said {
+export interface ProgramResult {
   readonly code: number | null;
   readonly out: string;
   readonly error: string;
 }
 
 /** With `verifiesJournal`, also verifies the journal and returns its number of messages. */
-export async function askNode(
-  round: Round,
+export async function runNodeCheck(
+  run: DoctorRun,
   configFile: string,
   name: string,
-  isWhole: boolean,
+  verifiesJournal: boolean,
 ): Promise<number | undefined> {
-  const flag = isWhole ? "--check" : "--check-files";
-  round.look(`thsm-node ${flag} on ${configFile}`);
-  if (!(await canRead(round, "thsm-node.js"))) return undefined;
+  const flag = verifiesJournal ? "--check" : "--check-files";
+  run.recordCheck(`thsm-node ${flag} on ${configFile}`);
+  if (!(await canRead(run, "thsm-node.js"))) return undefined;
   const args = [join(programs, "thsm-node.js"), flag, "--config", configFile];
-  const { code, out, error } = await run(process.execPath, args);
+  const { code, out, error } = await runProgram(process.execPath, args);
   const [, count] = /(\d+) journal messages/.exec(out) ?? [];
   if (code === 0) return count === undefined ? undefined : Number(count);
   const [last = ""] = error.trim().split("\n").slice(-1);
   const text = last.replace(/^thsm-node: /, "");
   if (code === null) {
-    round.note(`thsm-node ${flag} did not finish within ${childMs / 1000} s: run it by hand`);
+    run.note(`thsm-node ${flag} did not finish within ${childMs / 1000} s: run it by hand`);
   } else if (text.endsWith("(ERR_JOURNAL)")) {
     const advice = `Do not keep restarting node ${name} (docs/troubleshooting.md, “A node that does not start”)`;
-    round.find("NODE_DATA", `${text}. ${advice}`, replaceCommand(name), configFile);
+    run.report("NODE_DATA", `${text}. ${advice}`, replaceCommand(name), configFile);
   } else if (text.endsWith("(ERR_INVALID_KEY_SHARE)")) {
-    round.find(
+    run.report(
       "KEY_SHARES",
       `node ${name}: ${text}`,
       "thsm key redeal KEY    # on a name server, unless thsm status asks for a restore",
       configFile,
     );
   } else {
-    round.complain("SETTING_WRONG", text, edit(configFile));
+    run.reportError("SETTING_WRONG", text, edit(configFile));
   }
   return undefined;
 }
 
 export function replaceCommand(node: string): string {
-  return `thsm cluster change --dir ./cluster --retire ${word(node)} NEW.public.toml    # only if the original data is lost`;
+  return `thsm cluster change --dir ./cluster --retire ${shellQuote(node)} NEW.public.toml    # only if the original data is lost`;
 }
 
 /** One element of the list that `thsm-pkcs11d --check --json` prints. */
@@ -75,80 +75,88 @@ class DaemonFinding {
   @IsString() readonly text!: string;
 }
 
-export async function askDaemon(round: Round, configFile: string): Promise<void> {
-  round.look(`thsm-pkcs11d --check on ${configFile}`);
-  if (!(await canRead(round, "thsm-pkcs11d.js"))) return;
+export async function runDaemonCheck(run: DoctorRun, configFile: string): Promise<void> {
+  run.recordCheck(`thsm-pkcs11d --check on ${configFile}`);
+  if (!(await canRead(run, "thsm-pkcs11d.js"))) return;
   const args = [join(programs, "thsm-pkcs11d.js"), "--check", "--json", "--config", configFile];
-  const { out, error } = await run(process.execPath, args);
+  const { out, error } = await runProgram(process.execPath, args);
   let findings: DaemonFinding[];
   try {
     const plain: unknown = JSON.parse(out);
     if (!Array.isArray(plain)) throw new Error("no list");
     findings = plain.map((one) => validated(DaemonFinding, one, "ERR_INVALID_MESSAGE"));
   } catch {
-    round.find("DAEMON", `thsm-pkcs11d --check failed: ${error.trim()}`, "thsm-pkcs11d --check");
+    run.report("DAEMON", `thsm-pkcs11d --check failed: ${error.trim()}`, "thsm-pkcs11d --check");
     return;
   }
   // The module's configuration has its own check, as each application's user.
   for (const { what, text } of findings.filter((one) => !one.isGood && one.what !== "module")) {
     if (what === "cluster") {
-      round.complain("DAEMON", text, "thsm status");
+      run.reportError("DAEMON", text, "thsm status");
     } else if (text.includes("enable thsm-pkcs11d.socket")) {
-      round.complain("DAEMON", text, "systemctl enable --now thsm-pkcs11d.socket");
+      run.reportError("DAEMON", text, "systemctl enable --now thsm-pkcs11d.socket");
     } else {
-      round.complain("SETTING_WRONG", text, edit(configFile));
+      run.reportError("SETTING_WRONG", text, edit(configFile));
     }
   }
 }
 
 /** Signs a file with `thsm sign`. If `pin` is undefined, the PIN comes from the environment. */
 export async function trySigning(
-  round: Round,
+  run: DoctorRun,
   configFile: string,
   pin: string | undefined,
   key: string,
 ): Promise<void> {
-  round.look(`a test signature with key ${key}`);
-  if (!(await canRead(round, "thsm.js"))) return;
+  run.recordCheck(`a test signature with key ${key}`);
+  if (!(await canRead(run, "thsm.js"))) return;
   const args = ["--config", configFile, "sign", "--key", key, "-o", "/dev/null", configFile];
   const given = pin ?? process.env["THSM_PIN"];
   const env = given === undefined ? {} : { THSM_PIN: given };
-  const { code, error } = await run(process.execPath, [join(programs, "thsm.js"), ...args], env);
+  const { code, error } = await runProgram(
+    process.execPath,
+    [join(programs, "thsm.js"), ...args],
+    env,
+  );
   if (code === 0) return;
-  const said = error.trim().replace(/^thsm: /, "") || `no signature within ${childMs / 1000} s`;
-  const advice = Object.entries(errorAdvice).find(([one]) => said.endsWith(`(${one})`));
-  const text = advice === undefined ? said : `${said}. ${advice[1].advice.replaceAll("`", "")}`;
-  const isPolicy = /ERR_REFUSED_BY_POLICY|ERR_RATE_LIMITED/.test(said);
-  round.find("SIGNING", text, isPolicy ? `thsm key show ${word(key)}` : "thsm status");
+  const message = error.trim().replace(/^thsm: /, "") || `no signature within ${childMs / 1000} s`;
+  const advice = Object.entries(errorAdvice).find(([one]) => message.endsWith(`(${one})`));
+  const text =
+    advice === undefined ? message : `${message}. ${advice[1].advice.replaceAll("`", "")}`;
+  const isPolicy = /ERR_REFUSED_BY_POLICY|ERR_RATE_LIMITED/.test(message);
+  run.report("SIGNING", text, isPolicy ? `thsm key show ${shellQuote(key)}` : "thsm status");
 }
 
 /** Validates the configuration with `nats-server -t`. */
-export async function askNatsServer(
-  round: Round,
+export async function runNatsServerCheck(
+  run: DoctorRun,
   configFile: string,
   restore: string,
 ): Promise<void> {
   const program = findProgram("nats-server");
   if (program === undefined) {
-    round.note(`did not check the syntax of ${configFile}: nats-server is not on the PATH`);
+    run.note(`did not check the syntax of ${configFile}: nats-server is not on the PATH`);
     return;
   }
-  round.look(`nats-server -t on ${configFile}`);
-  const { code, out, error } = await run(program, ["-t", "-c", configFile]);
+  run.recordCheck(`nats-server -t on ${configFile}`);
+  const { code, out, error } = await runProgram(program, ["-t", "-c", configFile]);
   if (code === 0) return;
   const text = `nats-server rejects ${configFile}: ${(error || out).trim()}`;
-  round.find("SETTING_WRONG", text, restore);
+  run.report("SETTING_WRONG", text, restore);
 }
 
 /** Tests dlopen() on the module. Node.js loads the library before it rejects it as not being an addon. */
-export async function loadModule(round: Round, file: string = installedModule()): Promise<boolean> {
-  round.look(`whether applications can load ${file}`);
+export async function loadModule(
+  run: DoctorRun,
+  file: string = installedModule(),
+): Promise<boolean> {
+  run.recordCheck(`whether applications can load ${file}`);
   const script =
     "try { process.dlopen({ exports: {} }, process.argv[1]) } catch (error) { console.log(error.message) }";
-  const { code, out } = await run(process.execPath, ["-e", script, file]);
+  const { code, out } = await runProgram(process.execPath, ["-e", script, file]);
   const isLoaded = code === 0 && (out === "" || out.includes("did not self-register"));
   const why = out.trim() || `a process that loads it exits with code ${code}`;
-  if (!isLoaded) round.find("MODULE", `applications cannot load ${file}: ${why}`, reinstall);
+  if (!isLoaded) run.report("MODULE", `applications cannot load ${file}: ${why}`, reinstall);
   return isLoaded;
 }
 
@@ -159,13 +167,13 @@ export function installedModule(): string {
   return existsSync(packaged) ? packaged : installed;
 }
 
-export async function lookAtP11Kit(round: Round): Promise<void> {
+export async function checkP11Kit(run: DoctorRun): Promise<void> {
   const p11Kit = findProgram("p11-kit");
   if (p11Kit === undefined || !existsSync(p11KitEntry)) return;
-  round.look("p11-kit list-modules");
-  const modules = await run(p11Kit, ["list-modules"]);
+  run.recordCheck("p11-kit list-modules");
+  const modules = await runProgram(p11Kit, ["list-modules"]);
   if (!modules.out.includes("libthsm-pkcs11.so")) {
-    round.find(
+    run.report(
       "MODULE",
       `p11-kit does not list the module that ${p11KitEntry} configures`,
       reinstall,
@@ -174,14 +182,14 @@ export async function lookAtP11Kit(round: Round): Promise<void> {
 }
 
 /** Tests access by opening the file, because access(2) checks the real user, root, not the effective user. */
-async function canRead(round: Round, program: string): Promise<boolean> {
+async function canRead(run: DoctorRun, program: string): Promise<boolean> {
   const file = join(programs, program);
   try {
     await (await open(file)).close();
     return true;
   } catch (error) {
     const text = `uid ${process.geteuid?.()} cannot read the program that it must run (${describeError(error)}): give it access to every directory in the path`;
-    round.find("PROGRAM_UNREADABLE", text, `namei -l ${file}`);
+    run.report("PROGRAM_UNREADABLE", text, `namei -l ${file}`);
     return false;
   }
 }
@@ -191,25 +199,29 @@ async function canRead(round: Round, program: string): Promise<boolean> {
  * opening Node's debugger with a signal. The child therefore drops privileges permanently, and does not inherit
  * root's environment.
  */
-export function run(
+export function runProgram(
   program: string,
   args: readonly string[],
   settings: Readonly<Record<string, string>> = {},
-): Promise<Said> {
+): Promise<ProgramResult> {
   const [uid = 0, gid = 0] = [process.geteuid?.(), process.getegid?.()];
-  const isLent = process.getuid?.() === 0 && uid !== 0;
+  const isImpersonating = process.getuid?.() === 0 && uid !== 0;
   const ids = [`--reuid=${uid}`, `--regid=${gid}`, "--keep-groups", "--no-new-privs"];
-  const [file, words] = isLent ? ["/usr/bin/setpriv", [...ids, program, ...args]] : [program, args];
-  const inherited = Object.entries(process.env).filter(([name]) => !isLent || harmless.test(name));
+  const [file, argv] = isImpersonating
+    ? ["/usr/bin/setpriv", [...ids, program, ...args]]
+    : [program, args];
+  const inherited = Object.entries(process.env).filter(
+    ([name]) => !isImpersonating || harmless.test(name),
+  );
   const env = { ...Object.fromEntries(inherited), ...settings };
   return new Promise((resolve) => {
     const stdio = ["ignore", "pipe", "pipe"] as const;
-    const child = spawn(file, words, {
+    const child = spawn(file, argv, {
       stdio: [...stdio],
       timeout: childMs,
       killSignal: "SIGKILL",
       // Detach from root's terminal, into which the owner could otherwise inject input.
-      detached: isLent,
+      detached: isImpersonating,
       env,
     });
     let [out, error] = ["", ""];

@@ -14,10 +14,10 @@ import { explainFailure } from "../../streams/connect-failure.js";
 import { connectBus } from "../../streams/connection.js";
 import { addressOf, greetings, type Greeting } from "../../streams/greetings.js";
 import { knownHoles } from "../../streams/server-versions.js";
-import { renewal, reportEndings } from "./certificates.js";
-import { edit, word } from "./cures.js";
-import { lookAtPermissions } from "./permissions.js";
-import type { Round } from "./round.js";
+import { renewal, reportExpiries } from "./certificates.js";
+import { edit, shellQuote } from "./cures.js";
+import { checkPermissions } from "./permissions.js";
+import type { DoctorRun } from "./doctor-run.js";
 
 export interface Login {
   readonly name: string;
@@ -28,7 +28,7 @@ export interface Login {
   readonly tls: TlsFiles | undefined;
 }
 
-/** A finding on a server that `lookAtPath` can refine. `start` is its text without the advice. */
+/** A finding on a server that `checkPath` can refine. `start` is its text without the advice. */
 export interface Unreachable {
   readonly server: string;
   readonly failure: "refused" | "silent" | "stalled";
@@ -37,7 +37,7 @@ export interface Unreachable {
   readonly start: string;
 }
 
-export const answerMs = 3000;
+export const responseTimeoutMs = 3000;
 const loginMs = 10_000;
 export const restart = "systemctl restart nats-server";
 export const reload = "nats-server --signal reload";
@@ -47,8 +47,8 @@ export const reload = "nats-server --signal reload";
  * server without findings, and returns whether there was one. Adds to `unreachable` the servers whose failure
  * may be caused by the network.
  */
-export async function lookAtServers(
-  round: Round,
+export async function checkServers(
+  run: DoctorRun,
   login: Login,
   unreachable: Unreachable[],
   use: (connection: NatsConnection) => Promise<void>,
@@ -57,24 +57,25 @@ export async function lookAtServers(
   const good: NatsConnection[] = [];
   const opened: NatsConnection[] = [];
   try {
-    for (const greeting of await greetings(cluster.servers, answerMs)) {
+    for (const greeting of await greetings(cluster.servers, responseTimeoutMs)) {
       const { server, absence } = greeting;
-      round.look(`the NATS server ${addressOf(server)}`);
+      run.recordCheck(`the NATS server ${addressOf(server)}`);
       if (absence !== undefined) {
-        reportAbsence(round, greeting, login, unreachable);
+        reportAbsence(run, greeting, login, unreachable);
         continue;
       }
-      lookAtVersion(round, greeting);
-      round.look(`the login and permissions of ${name} on ${addressOf(server)}`);
+      checkVersion(run, greeting);
+      run.recordCheck(`the login and permissions of ${name} on ${addressOf(server)}`);
       const options = { ...login, servers: [server], log: silentLogger, timeoutMs: loginMs };
       const connection = await connectBus(options).catch((error: unknown) =>
-        reportRefusal(round, login, server, error, unreachable),
+        reportRefusal(run, login, server, error, unreachable),
       );
       if (connection === undefined) continue;
       opened.push(connection);
-      if (tls !== undefined) reportEndings(round, await endingServers([server], tls, answerMs));
-      const isStoring = lookAtInfo(round, server, connection);
-      if ((await lookAtPermissions(round, login, server, connection)) && isStoring) {
+      if (tls !== undefined)
+        reportExpiries(run, await endingServers([server], tls, responseTimeoutMs));
+      const isStoring = checkInfo(run, server, connection);
+      if ((await checkPermissions(run, login, server, connection)) && isStoring) {
         good.push(connection);
       }
     }
@@ -90,25 +91,25 @@ export function on(server: string, command: string): string {
   const { hostname } = new URL(server);
   return isLoopback(hostname)
     ? command
-    : `ssh ${hostname.startsWith("-") ? "-- " : ""}${word(hostname)} ${command}`;
+    : `ssh ${hostname.startsWith("-") ? "-- " : ""}${shellQuote(hostname)} ${command}`;
 }
 
 function reportAbsence(
-  round: Round,
+  run: DoctorRun,
   { server, absence, failure }: Greeting,
   { cluster, clusterFile }: Login,
   unreachable: Unreachable[],
 ): void {
   const address = addressOf(server);
   const start = `the NATS server ${address} is unreachable: ${absence}`;
-  const isNew = !round.has("SERVER_AWAY", address) && !hasOddPort(server, cluster.servers);
+  const isNew = !run.has("SERVER_AWAY", address) && !hasOddPort(server, cluster.servers);
   if (isNew && (failure === "refused" || failure === "silent"))
     unreachable.push({ server, failure, code: "SERVER_AWAY", subject: address, start });
   const find = (advice: string, command: string): void =>
-    round.find("SERVER_AWAY", `${start}; ${advice}`, command, address);
+    run.report("SERVER_AWAY", `${start}; ${advice}`, command, address);
   if (failure === "lookup") {
     const advice = `correct the name in ${clusterFile}, or add it to /etc/hosts, which also works while DNS is down`;
-    find(advice, `echo ADDRESS ${word(new URL(server).hostname)} >>/etc/hosts`);
+    find(advice, `echo ADDRESS ${shellQuote(new URL(server).hostname)} >>/etc/hosts`);
   } else if (hasOddPort(server, cluster.servers)) {
     find(`the other servers in ${clusterFile} have another port`, edit(clusterFile));
   } else if (failure === "refused") {
@@ -128,17 +129,17 @@ function hasOddPort(server: string, servers: readonly string[]): boolean {
   return others.length > 1 && new Set(others).size === 1 && others[0] !== new URL(server).port;
 }
 
-export function lookAtVersion(round: Round, { server, version = "" }: Greeting): void {
-  const holes = knownHoles(version);
-  if (holes === undefined) return;
-  const text = `the NATS server ${addressOf(server)}: ${holes} (docs/upgrade.md, “nats-server”)`;
+export function checkVersion(run: DoctorRun, { server, version = "" }: Greeting): void {
+  const vulnerabilities = knownHoles(version);
+  if (vulnerabilities === undefined) return;
+  const text = `the NATS server ${addressOf(server)}: ${vulnerabilities} (docs/upgrade.md, “nats-server”)`;
   const install = "install -m 755 nats-server-v*/nats-server /usr/local/bin/";
-  round.find("SERVER_OLD", text, `${on(server, install)} && ${on(server, restart)}`);
+  run.report("SERVER_OLD", text, `${on(server, install)} && ${on(server, restart)}`);
 }
 
 /** The member's own files were checked before, so the cause is probably on the server. */
 function reportRefusal(
-  round: Round,
+  run: DoctorRun,
   login: Login,
   server: string,
   error: unknown,
@@ -152,15 +153,15 @@ function reportRefusal(
     `${on(server, reload)}    # after copying that server's ${file} from ./cluster to /etc/nats`;
   if (kind === "login") {
     const why = `${login.loginFile} matches ${login.clusterFile}, so the server has not loaded a server.conf with this member, or the member was retired and this cluster.toml is outdated`;
-    round.find("SERVER_REFUSES", `${start}; ${why}`, after("server.conf"));
+    run.report("SERVER_REFUSES", `${start}; ${why}`, after("server.conf"));
   } else if (kind === "server-certificate-dates") {
-    round.find("CERTIFICATE_ENDS", text, `${renewal} && ${after("tls/server.crt")}`, server);
+    run.report("CERTIFICATE_ENDS", text, `${renewal} && ${after("tls/server.crt")}`, server);
   } else if (kind === "server-certificate-name") {
-    round.find("CERTIFICATE_WRONG", text, edit(login.clusterFile), server);
+    run.report("CERTIFICATE_WRONG", text, edit(login.clusterFile), server);
   } else if (kind === "server-certificate-ca" || kind === "own-certificate") {
-    round.find("CERTIFICATE_CA", text, after("tls/server.crt and tls/ca.crt"), server);
+    run.report("CERTIFICATE_CA", text, after("tls/server.crt and tls/ca.crt"), server);
   } else {
-    round.find("SERVER_REFUSES", text, on(server, "thsm doctor"));
+    run.report("SERVER_REFUSES", text, on(server, "thsm doctor"));
     if (kind === "silent")
       unreachable.push({
         server,
@@ -174,15 +175,15 @@ function reportRefusal(
 }
 
 /** Returns whether the server runs JetStream. */
-function lookAtInfo(round: Round, server: string, { info }: NatsConnection): boolean {
+function checkInfo(run: DoctorRun, server: string, { info }: NatsConnection): boolean {
   const address = addressOf(server);
   if (info === undefined) return true;
   if (info.max_payload < maxPayload) {
     const text = `the NATS server ${address} has max_payload ${info.max_payload}, so it rejects long messages: set max_payload: ${maxPayload} in its server.conf`;
-    round.find("SETTING_WRONG", text, on(server, reload), `max_payload ${address}`);
+    run.report("SETTING_WRONG", text, on(server, reload), `max_payload ${address}`);
   }
   if (info.jetstream === true) return true;
   const text = `JetStream is disabled on the NATS server ${address}, so it stores nothing: free space on its disk, or restore the jetstream section of its server.conf, and then restart it`;
-  round.find("JETSTREAM_OFF", text, on(server, restart), info.server_name);
+  run.report("JETSTREAM_OFF", text, on(server, restart), info.server_name);
   return false;
 }

@@ -4,8 +4,8 @@ import { open } from "node:fs/promises";
 import { errorAdvice } from "../../error-advice.js";
 import { findProgram } from "../programs.js";
 import { readProc } from "./processes.js";
-import { run } from "./programs.js";
-import type { Round } from "./round.js";
+import { runProgram } from "./programs.js";
+import type { DoctorRun } from "./doctor-run.js";
 
 const maxLines = 2000;
 const maxBytes = 1 << 19;
@@ -27,7 +27,7 @@ export async function readLog(
   const journalctl = findProgram("journalctl");
   if (unit === undefined || journalctl === undefined) return [];
   const args = ["-u", unit, "-n", String(maxLines), "-o", "cat", "--no-pager", "-q"];
-  return (await run(journalctl, args)).out.split("\n");
+  return (await runProgram(journalctl, args)).out.split("\n");
 }
 
 /**
@@ -78,7 +78,7 @@ export function fatalLineOf(lines: readonly string[]): string | undefined {
   return last.findLast((line) => own.test(line)) ?? last.find((line) => systemd.test(line));
 }
 
-export interface Logged {
+export interface LogEvent {
   readonly level: number;
   readonly timeMs: number;
   readonly event: string;
@@ -87,7 +87,7 @@ export interface Logged {
 }
 
 /** The JSON lines that were logged since this time. */
-export function eventsOf(lines: readonly string[], sinceMs: number): Logged[] {
+export function eventsOf(lines: readonly string[], sinceMs: number): LogEvent[] {
   return lines.flatMap((line) => {
     let fields: unknown;
     try {
@@ -107,8 +107,8 @@ export function eventsOf(lines: readonly string[], sinceMs: number): Logged[] {
 }
 
 /** Notes the latest errors and refusals. They are not findings, because their cause may since have been fixed. */
-export function noteProblems(round: Round, program: string, events: readonly Logged[]): void {
-  const latest = new Map<string, Logged>();
+export function noteProblems(run: DoctorRun, program: string, events: readonly LogEvent[]): void {
+  const latest = new Map<string, LogEvent>();
   for (const one of events) {
     const { level, timeMs, event, text } = one;
     const isRefusal = /ERR_|Permissions Violation/.test(text) || event.includes("refus");
@@ -122,8 +122,8 @@ export function noteProblems(round: Round, program: string, events: readonly Log
   }
   for (const { timeMs, event, text } of [...latest.values()].slice(-maxNotes)) {
     const advice = Object.entries(errorAdvice).find(([code]) => text.includes(`(${code})`));
-    const way = advice === undefined ? "" : `. ${advice[1].advice.replaceAll("`", "")}`;
+    const remedy = advice === undefined ? "" : `. ${advice[1].advice.replaceAll("`", "")}`;
     const time = new Date(timeMs).toISOString();
-    round.note(`${program} logged ${event} at ${time}: ${text.slice(0, 1000)}${way}`);
+    run.note(`${program} logged ${event} at ${time}: ${text.slice(0, 1000)}${remedy}`);
   }
 }

@@ -7,13 +7,13 @@ import { failureFileOf, recoveredMs } from "../../process/last-failure.js";
 import { readSmallFile } from "../../util/small-file.js";
 import { findProgram } from "../programs.js";
 import type { DoctorCode } from "./codes.js";
-import { runAs, word } from "./cures.js";
+import { runAs, shellQuote } from "./cures.js";
 import { asOwner, type Owner } from "./owner.js";
-import { run } from "./programs.js";
-import { lookAtMemory, ownProcesses, processesOf, readProc, type Running } from "./processes.js";
-import type { Round } from "./round.js";
+import { runProgram } from "./programs.js";
+import { checkMemory, ownProcesses, processesOf, readProc, type Running } from "./processes.js";
+import type { DoctorRun } from "./doctor-run.js";
 import { fatalLineOf, readLog } from "./service-log.js";
-import { routeTo, statOf } from "./trust.js";
+import { resolvePath, statOf } from "./trust.js";
 
 export interface Service {
   readonly program: "thsm-node" | "thsm-pkcs11d" | "nats-server";
@@ -49,19 +49,19 @@ export async function findService(
 
 /** The service without other users' processes, and the user as whom it is checked: see `ownProcesses`. */
 export function ownService(
-  round: Round,
+  run: DoctorRun,
   found: Service,
   reader: Owner,
   packaged: Owner | undefined,
   filesOwner: Owner | undefined,
 ): { service: Service; owner: Owner } {
   const { program, configFile, unit } = found;
-  const { running, user } = ownProcesses(round, program, found.running, reader, [
+  const { running, user } = ownProcesses(run, program, found.running, reader, [
     packaged,
     filesOwner,
   ]);
   if (unit !== undefined && packaged && packaged.uid !== user.uid && running.length === 0) {
-    round.note(
+    run.note(
       `checked ${configFile} as ${user.name}, who can modify it; if ${unit} runs as ${packaged.name}, that user must own it (docs/install.md, “Start the services”)`,
     );
   }
@@ -82,7 +82,7 @@ export function startCommand(
   if (unit !== undefined) {
     return `systemctl restart ${program === "thsm-pkcs11d" ? `${unit}.socket ` : ""}${unit}`;
   }
-  const start = `${runAs(owner)}${program} --config ${word(configFile)}`;
+  const start = `${runAs(owner)}${program} --config ${shellQuote(configFile)}`;
   const [first] = running;
   return first === undefined ? start : `kill ${first.pid}    # and when it has exited: ${start}`;
 }
@@ -100,7 +100,10 @@ export async function lastFailureOf(service: Service, owner: Owner): Promise<str
   const read = async (): Promise<string | undefined> => {
     if (file === undefined) return undefined;
     // The service writes a regular file, never a link or a pipe.
-    if (statOf(file)?.isFile() !== true || routeTo(file).linkers.some((uid) => uid !== owner.uid))
+    if (
+      statOf(file)?.isFile() !== true ||
+      resolvePath(file).linkControllers.some((uid) => uid !== owner.uid)
+    )
       return undefined;
     const bytes = await asOwner(owner, () => readSmallFile(file, 1 << 16)).catch(() => undefined);
     return bytes?.toString("utf8").trim();
@@ -118,7 +121,7 @@ export async function lastFailureOf(service: Service, owner: Owner): Promise<str
 
 /** `state` describes the failure. `isExplained` means that an earlier finding may be the cause. */
 export function reportDown(
-  round: Round,
+  run: DoctorRun,
   service: Service,
   owner: Owner,
   state: string,
@@ -134,15 +137,15 @@ export function reportDown(
     ...(isExplained ? ["correct the findings above before you start it"] : []),
     ...(advice === undefined || isExplained ? [] : [advice.replaceAll("`", "")]),
   ].join("; ");
-  round.find(codes[service.program], text, startCommand(service, owner), subject);
+  run.report(codes[service.program], text, startCommand(service, owner), subject);
 }
 
 /** Returns whether a process is frozen. */
-export function findFrozen(round: Round, { program, configFile, running }: Service): boolean {
+export function findFrozen(run: DoctorRun, { program, configFile, running }: Service): boolean {
   const frozen = running.find(({ isFrozen }) => isFrozen);
   if (frozen === undefined) return false;
   const text = `${program} (process ${frozen.pid}) was stopped by a signal, and does nothing`;
-  round.find(codes[program], text, `kill -CONT ${frozen.pid}`, configFile);
+  run.report(codes[program], text, `kill -CONT ${frozen.pid}`, configFile);
   return true;
 }
 
@@ -150,8 +153,8 @@ export function findFrozen(round: Round, { program, configFile, running }: Servi
  * `files` are those that the service reads only when it starts. A restart is suggested only if `isUsable`, which means
  * that the doctor could log in with their present contents.
  */
-export async function lookForChanges(
-  round: Round,
+export async function checkChangedFiles(
+  run: DoctorRun,
   service: Service,
   owner: Owner,
   files: readonly string[],
@@ -164,17 +167,17 @@ export async function lookForChanges(
   const text = `${changed.join(", ")} changed after ${service.program} (process ${first.pid}) started, so it still uses the earlier contents`;
   if (isUsable) {
     const care = service.program === "thsm-node" ? ", one node at a time" : "";
-    const way = `if the new contents are the right ones, restart it${care}`;
-    round.find("RESTART_NEEDED", `${text}; ${way}`, startCommand(service, owner));
+    const remedy = `if the new contents are the right ones, restart it${care}`;
+    run.report("RESTART_NEEDED", `${text}; ${remedy}`, startCommand(service, owner));
   } else {
-    round.note(
+    run.note(
       `${text}. That change may be the cause of the findings: do not restart it before they are gone`,
     );
   }
 }
 
 /** Checks that a running service can keep running, and will start again after a reboot. */
-export async function lookAtRunningService(round: Round, service: Service): Promise<void> {
+export async function checkRunningService(run: DoctorRun, service: Service): Promise<void> {
   const {
     program,
     unit,
@@ -182,20 +185,20 @@ export async function lookAtRunningService(round: Round, service: Service): Prom
   } = service;
   if (first === undefined) return;
   const { pid } = first;
-  if (program !== "nats-server") await lookAtMemory(round, program, pid);
+  if (program !== "nats-server") await checkMemory(run, program, pid);
   const [, limit] = /^Max open files\s+(\d+)/m.exec(await readProc(pid, "limits")) ?? [];
   const open = (await readdir(`/proc/${pid}/fd`).catch(() => [])).length;
   if (open >= 0.9 * Number(limit)) {
     const text = `${program} (process ${pid}) has ${open} files open, and its limit is ${limit}; to raise it permanently, set LimitNOFILE in its systemd unit`;
-    round.find(codes[program], text, `prlimit --pid ${pid} --nofile=16384`);
+    run.report(codes[program], text, `prlimit --pid ${pid} --nofile=16384`);
   }
   const systemctl = findProgram("systemctl");
   if (unit === undefined || systemctl === undefined || !existsSync("/run/systemd/system")) return;
   const started = program === "thsm-pkcs11d" ? `${unit}.socket` : unit;
-  const state = (await run(systemctl, ["is-enabled", started])).out.trim();
+  const state = (await runProgram(systemctl, ["is-enabled", started])).out.trim();
   if (state !== "disabled" && state !== "masked") return;
   const text = `${started} is ${state}, so ${program} will not start after a reboot`;
-  round.find(codes[program], text, `systemctl unmask ${started} && systemctl enable ${started}`);
+  run.report(codes[program], text, `systemctl unmask ${started} && systemctl enable ${started}`);
 }
 
 export async function changedSince(files: readonly string[], timeMs: number): Promise<string[]> {

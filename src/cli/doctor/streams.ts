@@ -17,10 +17,10 @@ import { lastsMs } from "../../streams/room.js";
 import { nodeConsumers, sizedStreams, sizeFlagsLike } from "../../streams/settings.js";
 import { keptStreams, streamNames } from "../../streams/subjects.js";
 import { roughly } from "./directories.js";
-import type { Round } from "./round.js";
-import { answerMs, restart, type Login } from "./servers.js";
+import type { DoctorRun } from "./doctor-run.js";
+import { responseTimeoutMs, restart, type Login } from "./servers.js";
 
-export const mostClockMs = 1000;
+export const maxClockSkewMs = 1000;
 export const provision = "thsm provision --dir ./cluster";
 export const permitChanges = "after docs/storage.md, “Allow stream changes temporarily”";
 const putBack =
@@ -29,18 +29,21 @@ const findStore =
   "thsm doctor    # on each NATS server, to find the store that must be mounted or put back";
 const dayMs = 86_400_000;
 const soonMs = 14 * dayMs;
-const alarmShare = 0.8;
+const alarmFraction = 0.8;
 
-export async function lookAtStreams(
-  round: Round,
+export async function checkStreams(
+  run: DoctorRun,
   login: Login,
   connection: NatsConnection,
 ): Promise<void> {
   const { role } = login;
   // A client may not query streams. It gets the same information from the nodes' reports.
   if (role === "client") return;
-  round.look(`the streams, the consumers and the clock, as ${login.name}`);
-  const manager = await jetstreamManager(connection, { checkAPI: false, timeout: answerMs });
+  run.recordCheck(`the streams, the consumers and the clock, as ${login.name}`);
+  const manager = await jetstreamManager(connection, {
+    checkAPI: false,
+    timeout: responseTimeoutMs,
+  });
   const names: readonly string[] = role === "node" ? keptStreams : Object.values(streamNames);
   const infos = new Map<string, StreamInfo>();
   const missing: string[] = [];
@@ -50,24 +53,24 @@ export async function lookAtStreams(
       try {
         const info = await manager.streams.info(stream);
         infos.set(stream, info);
-        lookAtClock(round, Reflect.get(info, "ts"), startMs, Date.now());
+        checkClock(run, Reflect.get(info, "ts"), startMs, Date.now());
       } catch (error) {
         if (isApiError(error, JetStreamApiCodes.StreamNotFound)) missing.push(stream);
-        else reportSilence(round, stream, error);
+        else reportQueryFailure(run, stream, error);
       }
     }),
   );
-  if (missing.length > 0) reportMissing(round, missing.toSorted(), infos);
+  if (missing.length > 0) reportMissing(run, missing.toSorted(), infos);
   for (const name of names) {
     const info = infos.get(name);
-    if (info !== undefined) lookAtStream(round, info, login.cluster.servers.length);
+    if (info !== undefined) checkStream(run, info, login.cluster.servers.length);
   }
   if (missing.length > 0 || !infos.has(streamNames.requests)) return;
   const nodes = role === "node" ? [login.name] : login.cluster.parties.map(({ name }) => name);
-  await Promise.all(nodes.map((node) => lookAtConsumers(round, manager, node)));
+  await Promise.all(nodes.map((node) => checkConsumers(run, manager, node)));
   if (role === "node") return;
-  await lookAtAccount(round, manager).catch((error: unknown) =>
-    reportSilence(round, "the account", error),
+  await checkAccount(run, manager).catch((error: unknown) =>
+    reportQueryFailure(run, "the account", error),
   );
 }
 
@@ -76,24 +79,24 @@ function isApiError(error: unknown, code: number): boolean {
 }
 
 /** A stream that does not answer is not missing, and must not be created again. */
-function reportSilence(round: Round, what: string, error: unknown): void {
+function reportQueryFailure(run: DoctorRun, what: string, error: unknown): void {
   const reason = reasonOf(error);
   // The permission check already reports this.
   if (/permission/i.test(reason)) return;
   if (/not enabled/i.test(reason)) {
     const text = `NATS answers, but JetStream is not enabled for the account THSM (${reason}): restore the generated server.conf on the servers`;
-    round.find("JETSTREAM_OFF", text, restart, "account");
-  } else reportNoLeader(round, `${what}: ${reason}`);
+    run.report("JETSTREAM_OFF", text, restart, "account");
+  } else reportNoLeader(run, `${what}: ${reason}`);
 }
 
-export function reportNoLeader(round: Round, detail: string): void {
+export function reportNoLeader(run: DoctorRun, detail: string): void {
   const text = `NATS answers, but JetStream has no leader (${detail}): most servers must run, have free disk space, and reach each other on port 6222`;
-  round.find("JETSTREAM_OFF", text, "thsm doctor    # on each NATS server", "leader");
+  run.report("JETSTREAM_OFF", text, "thsm doctor    # on each NATS server", "leader");
 }
 
 /** The command gives a lost stream a capacity in proportion to the others, never the small default. */
 export function reportMissing(
-  round: Round,
+  run: DoctorRun,
   missing: readonly string[],
   infos: ReadonlyMap<string, StreamInfo> = new Map(),
 ): void {
@@ -107,22 +110,22 @@ export function reportMissing(
   const create = `${provision} ${flags}`.trim();
   if (missing.includes(streamNames.keys)) {
     const text = `${start}. If the cluster has had keys, ${putBack}. Only for a new cluster, run ${create}`;
-    round.find("STREAM_MISSING", text, findStore, "streams");
+    run.report("STREAM_MISSING", text, findStore, "streams");
     return;
   }
   const text = `${start}. If a store with them still exists, put it back. Otherwise create them with the capacity that they had or need (docs/storage.md, “Stream capacity”). If they existed before, the audit log has lost their entries: see docs/recovery.md`;
-  round.find("STREAM_MISSING", text, create, "streams");
+  run.report("STREAM_MISSING", text, create, "streams");
 }
 
 /**
  * Returns whether a node refuses to sign because a stream that it knew is missing. That is one finding for all nodes,
  * and it overrides the advice to create the streams.
  */
-export function findLostStore(round: Round, node: string, reason: string): boolean {
+export function findLostStore(run: DoctorRun, node: string, reason: string): boolean {
   const [lost] = /THSM_\w+ no longer exists/.exec(reason) ?? [];
-  if (lost === undefined || !round.has("STREAM_MISSING", "streams")) return false;
+  if (lost === undefined || !run.has("STREAM_MISSING", "streams")) return false;
   const text = `Node ${node} refuses to sign because ${lost}, so NATS does not run on the store that it had before: ${putBack}`;
-  round.amend("STREAM_MISSING", "streams", (found) => {
+  run.amend("STREAM_MISSING", "streams", (found) => {
     const [missing] = /^missing streams: [^.]*\. /.exec(found.text) ?? [""];
     return { text: missing + text, command: findStore };
   });
@@ -136,41 +139,41 @@ export function storeHint(reason: string): string {
     : "";
 }
 
-export function reportAltered(round: Round, stream: string, text: string): void {
+export function reportAltered(run: DoctorRun, stream: string, text: string): void {
   const command = `nats stream edit ${Object.values<string>(streamNames).includes(stream) ? stream : "STREAM"} --interactive    # as the provisioner, ${permitChanges}`;
-  round.find("STREAM_ALTERED", text, command, stream);
+  run.report("STREAM_ALTERED", text, command, stream);
 }
 
-export function reportFull(round: Round, stream: string, text: string): void {
+export function reportFull(run: DoctorRun, stream: string, text: string): void {
   const kind = sizedStreams.find((one) => streamNames[one] === stream);
   const grow = `${provision} --grow --${kind ?? "requests"} SIZE`;
   // A rotation keeps all of THSM_KEY.
   const command = kind === "keys" ? grow : `thsm audit rotate /archive/$(date +%F)    # or ${grow}`;
-  round.find("STREAM_FILLS", `${text}; do the following ${permitChanges}`, command, stream);
+  run.report("STREAM_FILLS", `${text}; do the following ${permitChanges}`, command, stream);
 }
 
-function lookAtStream(round: Round, info: StreamInfo, servers: number): void {
+function checkStream(run: DoctorRun, info: StreamInfo, servers: number): void {
   const { name, max_bytes: maxBytes, max_msgs: maxMessages, num_replicas: replicas } = info.config;
   const { bytes, first_ts: since } = info.state;
   const fault = streamFaultsOf(info).find(({ code }) => code === "stream-misconfigured");
-  if (fault !== undefined) reportAltered(round, name, fault.text);
+  if (fault !== undefined) reportAltered(run, name, fault.text);
   if (maxMessages > 0) {
     const text = `${name} has max_msgs ${maxMessages}, so it refuses or erases messages beyond that number: set max_msgs to -1`;
-    reportAltered(round, name, text);
+    reportAltered(run, name, text);
   }
   if (servers >= 3 && replicas < 3) {
     const text = `${name} has only ${replicas} of 3 replicas, so one NATS server's failure stops it: set num_replicas to 3`;
-    reportAltered(round, name, text);
+    reportAltered(run, name, text);
   }
   const left = lastsMs({ bytes, maxBytes, since }, Date.now()) ?? Infinity;
   if (maxBytes <= 0 || name === streamNames.deals) return;
-  if (bytes < alarmShare * maxBytes && left > soonMs) return;
+  if (bytes < alarmFraction * maxBytes && left > soonMs) return;
   const days = left === Infinity ? "" : ` and will be full in ${Math.floor(left / dayMs)} days`;
-  reportFull(round, name, `${name} is ${Math.floor((100 * bytes) / maxBytes)} % full${days}`);
+  reportFull(run, name, `${name} is ${Math.floor((100 * bytes) / maxBytes)} % full${days}`);
 }
 
-async function lookAtConsumers(
-  round: Round,
+async function checkConsumers(
+  run: DoctorRun,
   manager: JetStreamManager,
   node: string,
 ): Promise<void> {
@@ -185,14 +188,14 @@ async function lookAtConsumers(
       if (paused === true) states.push("is paused");
       if (states.length === 0) continue;
       const text = `${what} ${states.join(" and ")}, so node ${node} misses messages (docs/troubleshooting.md, “Recreate a node's consumer”)`;
-      round.find("CONSUMER_WRONG", text, `nats consumer rm ${stream} ${name} && ${provision}`);
+      run.report("CONSUMER_WRONG", text, `nats consumer rm ${stream} ${name} && ${provision}`);
     } catch (error) {
-      if (isApiError(error, JetStreamApiCodes.StreamNotFound)) reportMissing(round, [stream]);
+      if (isApiError(error, JetStreamApiCodes.StreamNotFound)) reportMissing(run, [stream]);
       else if (!isApiError(error, JetStreamApiCodes.ConsumerNotFound))
-        reportSilence(round, what, error);
+        reportQueryFailure(run, what, error);
       else
         reportNoConsumer(
-          round,
+          run,
           node,
           `${what} does not exist, so node ${node} cannot read that stream`,
         );
@@ -200,24 +203,24 @@ async function lookAtConsumers(
   }
 }
 
-export function reportNoConsumer(round: Round, node: string, text: string): void {
-  round.find("CONSUMER_WRONG", text, `${provision}    # on the admin workstation`, node);
+export function reportNoConsumer(run: DoctorRun, node: string, text: string): void {
+  run.report("CONSUMER_WRONG", text, `${provision}    # on the admin workstation`, node);
 }
 
 /** An account's limit can be lowered below the streams' own, and then stops them first. */
-async function lookAtAccount(round: Round, manager: JetStreamManager): Promise<void> {
+async function checkAccount(run: DoctorRun, manager: JetStreamManager): Promise<void> {
   const { storage, limits } = await manager.getAccountInfo();
-  if (limits.max_storage <= 0 || storage < alarmShare * limits.max_storage) return;
+  if (limits.max_storage <= 0 || storage < alarmFraction * limits.max_storage) return;
   const text = `the streams take ${roughly(storage)} of the ${roughly(limits.max_storage)} that max_file of the account THSM allows: raise it in each server.conf (docs/storage.md, “Enlarge the streams”)`;
-  round.find("STREAM_FILLS", text, "$EDITOR /etc/nats/server.conf && nats-server --signal reload");
+  run.report("STREAM_FILLS", text, "$EDITOR /etc/nats/server.conf && nats-server --signal reload");
 }
 
 /** nats-server reports its time since version 2.10. */
-function lookAtClock(round: Round, said: unknown, fromMs: number, toMs: number): void {
-  const theirs = typeof said === "string" ? Date.parse(said) : NaN;
+function checkClock(run: DoctorRun, serverTime: unknown, fromMs: number, toMs: number): void {
+  const theirs = typeof serverTime === "string" ? Date.parse(serverTime) : NaN;
   const offMs = Math.max(fromMs - theirs, theirs - toMs);
-  if (!(offMs > mostClockMs)) return;
+  if (!(offMs > maxClockSkewMs)) return;
   const side = theirs < fromMs ? "ahead of" : "behind";
   const text = `this machine's clock is ${Math.round(offMs / 1000)} s ${side} the NATS server's; run this on the machine whose clock is wrong`;
-  round.find("CLOCK_OFF", text, "timedatectl set-ntp true", "server");
+  run.report("CLOCK_OFF", text, "timedatectl set-ntp true", "server");
 }

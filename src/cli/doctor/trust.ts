@@ -13,15 +13,15 @@ import { membersOf, userWith, type Owner } from "./owner.js";
 export const anybody = -1;
 const maxLinks = 40;
 
-export interface Route {
+export interface ResolvedPath {
   /** The path without symbolic links. */
   readonly real: string;
   /** Undefined if the file is missing or inaccessible. */
   readonly found: Stats | undefined;
   /** The untrusted users who can redirect the path. */
-  readonly choosers: readonly number[];
+  readonly controllers: readonly number[];
   /** The subset of those users who can replace a symbolic link that the path follows. */
-  readonly linkers: readonly number[];
+  readonly linkControllers: readonly number[];
 }
 
 export function isTrusted(uid: number): boolean {
@@ -42,9 +42,9 @@ function writersOf({ uid, gid, mode }: Stats): number[] {
 }
 
 /** Resolves the path as the kernel does, one name at a time. */
-export function routeTo(path: string): Route {
+export function resolvePath(path: string): ResolvedPath {
   const names = (isAbsolute(path) ? path : `${process.cwd()}/${path}`).split("/");
-  const [choosers, linkers] = [new Set<number>(), new Set<number>()];
+  const [controllers, linkControllers] = [new Set<number>(), new Set<number>()];
   let [real, links] = ["/", 0];
   for (let name = names.shift(); name !== undefined; name = names.shift()) {
     if (name === "..") real = dirname(real);
@@ -55,23 +55,28 @@ export function routeTo(path: string): Route {
     // In a sticky directory, only its owner and the entry's owner can replace an entry.
     if (directory !== undefined && (directory.mode & 0o1000) !== 0)
       writers = [directory.uid, entry?.uid ?? 0].filter((one) => !isTrusted(one));
-    for (const uid of writers) choosers.add(uid);
+    for (const uid of writers) controllers.add(uid);
     if (entry?.isSymbolicLink() === true && links++ < maxLinks) {
-      for (const uid of writers) linkers.add(uid);
+      for (const uid of writers) linkControllers.add(uid);
       const target = readlinkSync(next);
       if (isAbsolute(target)) real = "/";
       names.unshift(...target.split("/"));
     } else real = next;
   }
-  return { real, found: statOf(real), choosers: [...choosers], linkers: [...linkers] };
+  return {
+    real,
+    found: statOf(real),
+    controllers: [...controllers],
+    linkControllers: [...linkControllers],
+  };
 }
 
 /** The untrusted users who can replace or modify the file. Those of the outer directories come first. */
 export function authorsOf(path: string): number[] {
-  const { found, choosers } = routeTo(path);
+  const { found, controllers } = resolvePath(path);
   // Write permission on a socket or a device only allows its use.
   const own = found?.isFile() === true ? writersOf(found) : [found?.uid ?? 0];
-  return [...new Set([...choosers, ...own])].filter((one) => !isTrusted(one));
+  return [...new Set([...controllers, ...own])].filter((one) => !isTrusted(one));
 }
 
 export function asAuthor(uid: number): Owner {
@@ -89,8 +94,8 @@ export function namesOf(uids: readonly number[]): string {
  * for the user who controls the link.
  */
 export function ownerOf(paths: readonly string[]): Owner | undefined {
-  const all = paths.map(routeTo).flatMap(({ found, linkers }) => {
-    const linker = linkers.find((uid) => uid !== anybody);
+  const all = paths.map(resolvePath).flatMap(({ found, linkControllers }) => {
+    const linker = linkControllers.find((uid) => uid !== anybody);
     return linker === undefined ? (found ?? []) : { uid: linker, gid: linker };
   });
   const count = (uid: number): number => all.filter((one) => one.uid === uid).length;

@@ -86,11 +86,11 @@ async function daemonFindings(configFile: string, config: ClientConfig): Promise
   // Every client's directory has a pkcs11d.toml, also on a machine that uses only the command line or the library.
   if (!existsSync(socket) && !(directory === standardDirectory && (await isDaemonExpected())))
     return [];
-  const silence = await silenceOf(socket);
+  const failure = await probeFailure(socket);
   const fault = await moduleFault(directory, socket, config).catch(() => undefined);
   const findings: StatusFinding[] = [];
-  if (silence !== undefined) {
-    const text = `thsm-pkcs11d does not answer on ${socket} (${silence}), so no application on this host can sign: ${doctor}`;
+  if (failure !== undefined) {
+    const text = `thsm-pkcs11d does not answer on ${socket} (${failure}), so no application on this host can sign: ${doctor}`;
     findings.push({ code: "daemon-away", text });
   }
   if (fault !== undefined) {
@@ -98,9 +98,9 @@ async function daemonFindings(configFile: string, config: ClientConfig): Promise
     findings.push({ code: "module-config", text });
   }
   // This follows the probe, because systemd creates the daemon's directory when it starts the daemon.
-  const obstacle = silence === undefined ? await countingFault(config) : undefined;
-  if (obstacle !== undefined) {
-    const text = `no application on this host can log in, because PIN attempts cannot be counted (${obstacle}): ${doctor}`;
+  const countingError = failure === undefined ? await countingFault(config) : undefined;
+  if (countingError !== undefined) {
+    const text = `no application on this host can log in, because PIN attempts cannot be counted (${countingError}): ${doctor}`;
     findings.push({ code: "login-impossible", text });
   }
   const knot = directory === standardDirectory ? userNamed("knot") : undefined;
@@ -163,7 +163,7 @@ async function isDaemonExpected(): Promise<boolean> {
   return existsSync(enabledUnit) || /^thsm:[^:]*:\d+:./m.test(await readFile("/etc/group", "utf8"));
 }
 
-async function silenceOf(socket: string): Promise<string | undefined> {
+async function probeFailure(socket: string): Promise<string | undefined> {
   try {
     (await DaemonProbe.connect(socket, daemonMs)).close();
     return undefined;
@@ -188,9 +188,9 @@ async function moduleFault(
   if (found.socket !== socket)
     return `${path} has socket = ${found.socket}, but the daemon's is ${socket}`;
   const cluster = await readCluster(config.cluster);
-  const strange = found.tokens.filter((token) => !cluster.mayUse(config.name, token));
-  if (strange.length > 0)
-    return `${path} has token = ${strange.join(", ")}, which this client may not use`;
+  const unknownTokens = found.tokens.filter((token) => !cluster.mayUse(config.name, token));
+  if (unknownTokens.length > 0)
+    return `${path} has token = ${unknownTokens.join(", ")}, which this client may not use`;
   // A private socket is only for applications that run as the daemon's user.
   if (((await stat(socket)).mode & 0o066) === 0) return undefined;
   if (((await stat(path)).mode & 0o044) === 0) return `only its owner can read ${path}`;

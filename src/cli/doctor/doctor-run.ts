@@ -11,7 +11,7 @@ export interface DoctorFinding {
   readonly command: string;
 }
 
-export class Round {
+export class DoctorRun {
   readonly looked: string[] = [];
   /** Skipped checks and errors that a service logged recently. A note does not change the exit code. */
   readonly notes: string[] = [];
@@ -25,7 +25,7 @@ export class Round {
     return [...this.#findings.values()];
   }
 
-  look(what: string): void {
+  recordCheck(what: string): void {
     if (!this.looked.includes(what)) this.looked.push(what);
   }
 
@@ -34,7 +34,7 @@ export class Round {
   }
 
   /** Findings with the same code and `subject` describe one fault, and the first one is kept. */
-  find(code: DoctorCode, text: string, command: string, subject: string = text): void {
+  report(code: DoctorCode, text: string, command: string, subject: string = text): void {
     this.#count += 1;
     if (!this.has(code, subject)) this.#findings.set(`${code} ${subject}`, { code, text, command });
   }
@@ -62,17 +62,17 @@ export class Round {
    * Reports an error from the product's code. An error about a file's mode or owner contains its own fix, and
    * `command` is used for all others. Errors quote configuration text, so that fix is rebuilt, never copied.
    */
-  complain(code: DoctorCode, error: unknown, command: string): void {
-    const said = reasonOf(error).replace(/ \(ERR_\w+\)$/, "");
-    const [, text = said, named = ""] = /^([^]*?); run: ([^]+)$/.exec(said) ?? [];
+  reportError(code: DoctorCode, error: unknown, command: string): void {
+    const message = reasonOf(error).replace(/ \(ERR_\w+\)$/, "");
+    const [, text = message, named = ""] = /^([^]*?); run: ([^]+)$/.exec(message) ?? [];
     const [, mode, path] = /^(?:chmod (600|g?o?-w)|chown \d+) (\/[^]*)$/.exec(named) ?? [];
-    if (path === undefined || !text.startsWith(`${path} `)) this.find(code, text, command);
-    else if (mode === undefined) this.find("FILE_OWNER", text, chown(this.user, path));
-    else this.find("FILE_MODE", text, chmod(this.user, path, mode));
+    if (path === undefined || !text.startsWith(`${path} `)) this.report(code, text, command);
+    else if (mode === undefined) this.report("FILE_OWNER", text, chown(this.user, path));
+    else this.report("FILE_MODE", text, chmod(this.user, path, mode));
   }
 
   /** Returns the result of `action`. If it throws, reports the error and returns undefined. */
-  async ask<T>(
+  async attempt<T>(
     code: DoctorCode,
     command: string,
     action: () => Promise<T>,
@@ -80,7 +80,7 @@ export class Round {
     try {
       return await action();
     } catch (error) {
-      this.complain(code, error, command);
+      this.reportError(code, error, command);
       return undefined;
     }
   }
@@ -92,7 +92,7 @@ export class Round {
       await checks();
     } catch (error) {
       const text = `could not check ${what}: ${reasonOf(error)}`;
-      this.find("UNCHECKED", text, "thsm doctor --verbose    # as root");
+      this.report("UNCHECKED", text, "thsm doctor --verbose    # as root");
     }
     return this.#count === before;
   }
