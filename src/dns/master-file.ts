@@ -157,7 +157,7 @@ export function rrsigHeadOf(record: ZoneRecord, type: number): Buffer {
   const raw = rawData(record);
   if (raw !== undefined) return Buffer.concat([raw.subarray(0, 18), wireOf(signer)]);
   const [, , labels = "", ttl = ""] = record.data;
-  const numbers = [Number(ttl), secondsOf(expiration), secondsOf(inception)];
+  const numbers = [numberOf(ttl, 2 ** 32 - 1, line), secondsOf(expiration), secondsOf(inception)];
   const head = Buffer.alloc(18);
   head.writeUInt16BE(type);
   head.writeUInt8(algorithm, 2);
@@ -295,7 +295,7 @@ function nameOf(text: string, origin: string, line: number): string {
 
 function numberOf(text: string, max: number, line: number): number {
   const number = Number(text);
-  if (/^\d{1,5}$/.test(text) && number <= max) return number;
+  if (/^\d{1,10}$/.test(text) && number <= max) return number;
   throw malformed(line, `expected a number up to ${max}`);
 }
 

@@ -169,6 +169,16 @@ describe("zone files in an audit", function () {
     expect((await audit(rrsig(Buffer.of(1)).repeat(count))).findings).to.have.length(count);
   });
 
+  it("reads a long original TTL, and refuses one that is no number", async () => {
+    const headWith = async (ttl: string): Promise<Buffer | undefined> => {
+      const line = `a.z. 60 IN RRSIG A 8 2 ${ttl} 20270101000000 20260101000000 1 z. AAAA`;
+      for await (const record of zoneRecords([line])) return rrsigHeadOf(record, 1);
+      return undefined;
+    };
+    expect((await headWith("172800"))?.readUInt32BE(4)).to.equal(172_800);
+    expect(await headWith("1h").catch(String)).to.include("expected a number");
+  });
+
   it("refuses damaged records with a code", async () => {
     const sample = Buffer.from(
       `$ORIGIN z.\n@ TXT ( "a\\\nb" ; c\n)\n${zones["15"]?.records.join("\n")}`,

@@ -1,4 +1,5 @@
 /** @module Finds the old shares that remain after a redeal or refresh, and waits for their erasure. */
+import { HsmError } from "../../errors.js";
 import { nodesWithShare, unconfirmedNodes, type DealingRecord } from "../../keys/dealing.js";
 import { mayBeStolen } from "../../keys/group-key.js";
 import type { OpenReceipts } from "../api.js";
@@ -40,6 +41,11 @@ export async function awaitReceipts<
     results.map((one) => ({ ...one, ...openReceipts(bus, one.keyId) }));
   const isOpen = ({ pending, failure }: T & OpenReceipts): boolean =>
     failure === undefined && pending.length > 0;
-  while (now().some(isOpen) && performance.now() < endsMs) await pause();
+  try {
+    while (now().some(isOpen) && performance.now() < endsMs) await pause();
+  } catch (error) {
+    // The new shares are already active, so a cancellation ends only the wait.
+    if (!(error instanceof HsmError) || error.code !== "ERR_ABORTED") throw error;
+  }
   return now();
 }

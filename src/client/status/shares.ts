@@ -118,7 +118,7 @@ function findingsOfNodes(records: readonly KeyRecord[], { reports }: MarginView)
       return { code: "share-unusable", node, keys, text };
     });
     if (unrecorded.length === 0) return findings;
-    const text = `node ${node} has a share of ${named(unrecorded)} that THSM_KEY has no record of: if the NATS store was lost or rolled back, ${recover}; if the node's cluster.toml is outdated, replace it; if the share is not needed, run thsm node erase on that node`;
+    const text = `node ${node} has a share of ${named(unrecorded)} that THSM_KEY has no record of, or that is damaged: if the NATS store was lost or rolled back, ${recover}; if the node's cluster.toml is outdated, replace it; if a redeal has replaced the share, or it is not needed, run thsm node erase on that node, which never erases a share that signs`;
     return findings.concat({ code: "share-unrecorded", node, keys: unrecorded, text });
   });
 }

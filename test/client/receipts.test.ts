@@ -1,0 +1,27 @@
+import { expect } from "chai";
+import type { Bus } from "../../src/client/bus.js";
+import { awaitReceipts } from "../../src/client/keys/receipts.js";
+import { HsmError } from "../../src/errors.js";
+import { KeyLives } from "../../src/keys/key-lives.js";
+import { cluster, say } from "../keys/members.js";
+import { examples } from "../streams/examples.js";
+
+describe("the wait for the erasure of old shares", () => {
+  it("reports the finished operation if it is cancelled", async () => {
+    const lives = new KeyLives(cluster);
+    const proposed = say("alice", { ...examples["proposed"]?.body });
+    const accepted = { ...examples["accepted"]?.body, proposal: proposed.hash };
+    lives.apply(proposed);
+    lives.apply(say("n2", { ...accepted, node: "n2", party: 2 }));
+    const [first = expect.fail("no key")] = lives.all();
+    const record = { ...first, state: "active", others: [first.dealing] };
+    const bus = { keys: { record: () => record } } as unknown as Bus;
+    let pauses = 0;
+    const [result] = await awaitReceipts(bus, [{ keyId: first.keyId }], () => {
+      pauses++;
+      return Promise.reject(new HsmError("ERR_ABORTED", "the redeal was cancelled"));
+    });
+    expect(pauses).to.equal(1);
+    expect(result?.pending).to.include("n2");
+  });
+});
