@@ -49,7 +49,7 @@ export function judgeAll(jobs: readonly SigningJob[]): Verdict[] {
   const inOrder = recordedQuorums(jobs, messages);
   return jobs.map((job, at) => {
     const encoded = messages[at];
-    if (encoded === undefined || encoded instanceof HsmError) return unencodable(encoded);
+    if (encoded === undefined || encoded instanceof HsmError) return unencodable(job, encoded);
     const tally = new VerdictBuilder();
     const refused = unlessRefused(() => {
       for (const [index, message] of encoded.entries()) {
@@ -57,12 +57,13 @@ export function judgeAll(jobs: readonly SigningJob[]): Verdict[] {
         else judgeInput(job, index, message, tally);
       }
     });
-    return refused instanceof HsmError ? unencodable(refused) : tally.result();
+    return refused instanceof HsmError ? unencodable(job, refused) : tally.result();
   });
 }
 
-function unencodable(error: HsmError | undefined): Verdict {
-  return { ...new VerdictBuilder().result(), unencodable: error?.message ?? "" };
+function unencodable({ result }: SigningJob, error: HsmError | undefined): Verdict {
+  const wrongSignatures = result?.signatures.map((_, index) => index + 1) ?? [];
+  return { ...new VerdictBuilder().result(), wrongSignatures, unencodable: error?.message ?? "" };
 }
 
 function unlessRefused<T>(of: () => T): T | HsmError {

@@ -55,6 +55,10 @@ describe("signings that are judged together", () => {
     "nothing to sign": { ...several, terms: { ...several.terms, hash: "md5" } },
   } as unknown as Record<string, SigningJob>;
 
+  it("have no valid signature for an input that cannot be signed", () => {
+    expect(judge(wrong["nothing to sign"] ?? several).wrongSignatures).to.deep.equal([1, 2, 3]);
+  });
+
   it("are all right when they are", () => {
     const verdicts = judgeAll(right);
     expect(verdicts.map(({ recombined }) => recombined)).to.deep.equal([1, 3, 1]);

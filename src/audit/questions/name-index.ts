@@ -9,17 +9,19 @@ import type { AuditedEvent } from "../checks/audit-items.js";
 interface DealingId {
   readonly key: string;
   readonly epoch: number;
+  /** The dealing's hash. It takes precedence, because a refused dealing may have claimed the epoch. */
+  readonly dealing?: string | undefined;
 }
 
 /** Takes the events of a replay in order. A session costs a few hundred bytes. */
 export class NameIndex {
   readonly #keys = new Map<string, Proposal>();
-  /** By key and epoch. */
+  /** By key and epoch, and by key and hash. */
   readonly #dealings = new Map<string, Proposal>();
   readonly #publicKeys = new Map<Proposal, string | undefined>();
   readonly #sessions = new Map<string, SessionOpened>();
 
-  see({ body }: AuditedEvent): void {
+  see({ body, message }: AuditedEvent): void {
     if (body === undefined || !("type" in body)) return;
     if (body.type === "session-opened") this.#sessions.set(sessionName(body), body);
     // The first proposal of an id is the one that counts.
@@ -27,6 +29,7 @@ export class NameIndex {
     if (isDealing(body)) {
       const name = dealingName(body);
       if (!this.#dealings.has(name)) this.#dealings.set(name, body);
+      this.#dealings.set(`${body.key} ${message.hash}`, body);
     }
   }
 
@@ -35,7 +38,7 @@ export class NameIndex {
   }
 
   dealing(of: DealingId): Proposal | undefined {
-    return this.#dealings.get(dealingName(of));
+    return this.#dealings.get(`${of.key} ${of.dealing}`) ?? this.#dealings.get(dealingName(of));
   }
 
   /** Finds a key by its public key in the format of `dnskeyNameOf`. */
@@ -59,7 +62,7 @@ export class NameIndex {
   }
 }
 
-function dealingName({ key, epoch }: DealingId): string {
+function dealingName({ key, epoch }: Pick<DealingId, "key" | "epoch">): string {
   return `${key} ${epoch}`;
 }
 
