@@ -1,7 +1,8 @@
 /**
- * Makes the programs of what tsc has compiled: one file each, with what it uses of the packages. Finding and
- * loading hundreds of files was most of a start. All lie in one folder, since threads and child processes are
- * found beside the file that starts them. Whoever imports the library has it file by file, from dist/src.
+ * Bundles tsc's output into one file per program, including the code that it uses from packages, because
+ * loading hundreds of files dominated the start-up time. All bundles share one folder, because worker threads
+ * and child processes are located relative to the file that starts them. Library users import the unbundled
+ * files in dist/src.
  */
 import { existsSync } from "node:fs";
 import { copyFile, mkdir, readdir, readFile, writeFile } from "node:fs/promises";
@@ -15,11 +16,11 @@ const files = {
   "signing-worker": "dist/src/node/signing/signing-worker.js",
   "arithmetic-worker": "dist/src/audit/checks/arithmetic-worker.js",
   "dealer-child": "dist/src/client/keygen/dealer-child.js",
-  // In which piscina's threads load ours. The name is piscina's.
+  // piscina's thread entry point, which loads our workers. piscina requires this name.
   worker: "node_modules/piscina/dist/worker.js",
 };
 
-// The tests start these dozens of times. They are no part of the package, whose build compiles no tests.
+// The tests start these dozens of times. They are not in the package, whose build compiles no tests.
 const testOutdir = "dist/test-programs";
 const testFiles = {
   "fake-daemon": "dist/test/pkcs11-bridge/fake-daemon.js",
@@ -32,7 +33,7 @@ const programs = [
 ].filter(({ file, folder }) => folder === outdir || existsSync(file));
 const folders = [...new Set(programs.map(({ folder }) => folder))];
 
-// For `npm run coverage`, as esbuild's source maps do not say where a class ends. The next bin/setup builds again.
+// For `npm run coverage`, because esbuild's source maps omit where a class ends. bin/setup bundles again.
 if (process.argv[2] === "--unbundled") {
   for (const { name, file, folder } of programs) {
     await mkdir(folder, { recursive: true });
@@ -41,7 +42,7 @@ if (process.argv[2] === "--unbundled") {
   process.exit();
 }
 
-/** Each by itself: files that they shared would hold what only one of them uses. */
+/** Each program is built separately, because shared chunks would contain code that only one of them uses. */
 const built = await Promise.all(
   programs.map(({ name, file, folder }) =>
     build({
@@ -51,18 +52,18 @@ const built = await Promise.all(
       format: "esm",
       platform: "node",
       target: "node20",
-      // What is imported when it is needed stays a file of its own.
+      // Dynamic imports stay in separate files.
       splitting: true,
-      // ES modules where a package has them: of those only what is used goes in.
+      // Prefer a package's ES modules, which allow tree shaking.
       mainFields: ["module", "main"],
-      // An option of piscina that is not used, in machine code.
+      // An optional native dependency of piscina that we do not use.
       external: ["@napi-rs/nice"],
-      // CommonJS packages expect both.
+      // CommonJS packages expect `require` and `__dirname`.
       banner: {
         js: 'import { createRequire } from "node:module"; const require = createRequire(import.meta.url);',
       },
       define: { __dirname: "import.meta.dirname" },
-      // It would name each closure anew, each time that one is made: a twentieth of a node's start.
+      // keepNames would set the name of every closure on creation, which costs 5 % of a node's start-up time.
       keepNames: false,
       sourcemap: true,
       sourcesContent: false,
@@ -73,7 +74,7 @@ const built = await Promise.all(
 );
 for (const folder of folders)
   await copyFile("dist/src/native/kernel.node", `${folder}/kernel.node`);
-// libsodium's machine code, for the machines that most clusters run on; others have it as WebAssembly.
+// Native libsodium for the most common platforms. Others use the WebAssembly build.
 const native = "node_modules/sodium-native";
 for (const machine of ["linux-x64", "linux-arm64"]) {
   for (const folder of ["dist/src/native", ...folders]) {

@@ -1,6 +1,8 @@
 /**
- * @module `thsm cluster change` and `renew`: a running cluster gets members, loses nodes, and has its certificates
- * made anew, out of what `thsm cluster create` left in its directory. Each says what has to go where, and in which order.
+ * `thsm cluster change` and `renew`: add members, retire members and renew certificates, using the directory
+ * from `thsm cluster create`. Both print which files to copy where, and in which order.
+ *
+ * @module
  */
 import { access } from "node:fs/promises";
 import { join, resolve } from "node:path";
@@ -27,7 +29,7 @@ export interface ChangedCluster {
   readonly dir: string;
   readonly added: readonly { role: string; name: string; fingerprint: string }[];
   readonly retired: readonly string[];
-  /** What is left to do, in this order. */
+  /** The remaining manual steps, in order. */
   readonly steps: readonly string[];
   /** Why signing may stop during the steps. Absent if it continues. */
   readonly warning?: string;
@@ -117,7 +119,7 @@ ${exitCodes}`,
     .action(async ({ dir }: Pick<ChangeFlags, "dir">) => show(await renewCertificates(dir)));
 }
 
-/** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_CONFIG`; nothing has changed then */
+/** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_CONFIG`; in both cases nothing has been changed */
 export async function changeCluster(
   files: readonly string[],
   flags: ChangeFlags,
@@ -190,7 +192,7 @@ export async function changeCluster(
       (part) =>
         `Copy ${plan.folderOf(part)}/pkcs11.conf to the host of ${part.name}, so that applications find the new token`,
     ),
-    // Nodes refuse whom they do not know yet.
+    // Other new members start only now, because nodes reject members that are not in their cluster.toml.
     ...arrive(({ role }) => role !== "node"),
     ...(left < needed
       ? restoreSteps
@@ -218,7 +220,7 @@ const restoreSteps: readonly string[] = [
   "If thsm status still reports shares on retired nodes, run on a name server, as the daemon's user: thsm key redeal --all",
 ];
 
-/** What gives the new nodes their shares of the keys that there are. */
+/** The steps that give the new nodes shares of the existing keys. */
 function redealSteps(added: readonly string[], retired: readonly string[]): string[] {
   if (added.length + retired.length === 0) return [];
   const [node, old] = [added[0], retired[0]];
@@ -252,7 +254,7 @@ function shown(part: PublicPart): ChangedCluster["added"][number] {
   return { role: part.role, name: part.name, fingerprint: fingerprintOf(part) };
 }
 
-/** Without it a new one would be made, which nobody in the cluster knows. */
+/** Without this check, a missing CA key would be replaced by a new one that no member trusts. */
 async function requireAuthority(dir: string): Promise<void> {
   const file = join(dir, caFolder, "ca.key");
   await access(file).catch((cause) => {

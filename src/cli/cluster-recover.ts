@@ -1,4 +1,8 @@
-/** @module `thsm cluster recover`: rebuilds THSM_KEY after the NATS store was lost or put back. */
+/**
+ * `thsm cluster recover`: rebuilds THSM_KEY after the NATS store was lost or restored from an older copy.
+ *
+ * @module
+ */
 import { existsSync } from "node:fs";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";

@@ -1,4 +1,8 @@
-/** @module `thsm cluster create`: a cluster out of public halves. No private key is needed for it. */
+/**
+ * `thsm cluster create`: assembles a cluster from its members' public files, without their private keys.
+ *
+ * @module
+ */
 import { resolve } from "node:path";
 import type { Command } from "commander";
 import { HsmError } from "../errors.js";
@@ -147,7 +151,7 @@ export interface CreatedCluster {
   }[];
 }
 
-/** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_CONFIG`; nothing is left behind then */
+/** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_CONFIG`; in both cases no files are left behind */
 export async function createCluster(
   files: readonly string[],
   flags: ClusterFlags,

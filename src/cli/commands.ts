@@ -1,6 +1,7 @@
 /**
- * @module Runs a command of `thsm`. Exit codes: 0 done, 1 wrong usage, 2 failed, 3 the audit found
- * something.
+ * Runs a `thsm` command. Exit codes: 0 success, 1 usage error, 2 failure, 3 a check found problems.
+ *
+ * @module
  */
 import { inspect } from "node:util";
 import { describeError, ErrorWithLog, HsmError } from "../errors.js";

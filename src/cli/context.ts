@@ -1,6 +1,8 @@
 /**
- * @module What every command shares: how it speaks to people and programs, and how it fails.
- * Results go to stdout (JSON with --json), everything else to stderr.
+ * Output, prompts, login and key selection, shared by all commands. Results go to stdout (as JSON with --json),
+ * and everything else to stderr.
+ *
+ * @module
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -43,7 +45,7 @@ export function print(options: GlobalOptions, value: unknown, text: string): voi
   });
 }
 
-/** What is to be known beside the answer. */
+/** Prints a message to stderr. */
 export function say(text: string): void {
   process.stderr.write(`${printable(text)}\n`);
 }
@@ -53,7 +55,7 @@ export function warnOfUnusedFlag(flag: string, condition: string): void {
   say(`warning: ${flag} has no effect ${condition}`);
 }
 
-/** Something for the person who waits, if there is one. */
+/** Prints a message to stderr only if that is a terminal. */
 export function remark(text: string): void {
   if (process.stderr.isTTY) say(text);
 }
@@ -72,12 +74,15 @@ export function configFile(options: GlobalOptions): string {
   return options.config ?? process.env["THSM_CONFIG"] ?? defaultConfig;
 }
 
-/** cluster.toml, as this client has it. */
+/** Returns the path of this client's cluster.toml. */
 export async function clusterFileOf(options: GlobalOptions): Promise<string> {
   return (await readClientConfig(configFile(options))).cluster;
 }
 
-/** operator.toml: as named, of a development cluster, or the environment's. @throws HsmError `ERR_INVALID_CONFIG` */
+/**
+ * Returns the path of operator.toml: `file`, else the one in `dir`, else the one that the environment names.
+ * @throws HsmError `ERR_INVALID_CONFIG`
+ */
 export function operatorConfigOf(file: string | undefined, dir: string | undefined): string {
   const inDir = dir === undefined ? undefined : join(dir, "operator", "operator.toml");
   const found = file ?? inDir ?? process.env["THSM_OPERATOR_CONFIG"];
@@ -131,8 +136,8 @@ export async function withPin<T>(
 }
 
 /**
- * A code from the terminal, or from a file that only its owner may read. The code may span several lines.
- * @throws HsmError `ERR_NOT_LOGGED_IN` with the text `otherwise` when there is neither
+ * Reads a code from the terminal, or from a file that only its owner may read. The code may span several lines.
+ * @throws HsmError `ERR_NOT_LOGGED_IN` with the message `otherwise` if there is neither a file nor a terminal
  */
 export async function readSecretText(
   source: string | undefined,
@@ -181,7 +186,7 @@ async function promptSecret(prompt: string, otherwise: string): Promise<string> 
   }
 }
 
-/** A PIN that is new: from the terminal it is asked for twice. */
+/** Reads a new PIN. On a terminal, it must be entered twice. */
 export async function readNewPin(source: string | undefined, otherwise: string): Promise<string> {
   if (source !== undefined) {
     const { line, whole, extras } = await readSecret(source);
@@ -201,7 +206,7 @@ export async function readNewPin(source: string | undefined, otherwise: string):
   throw new HsmError("ERR_INVALID_ARGUMENT", "the new PINs do not match");
 }
 
-/** The token that is meant: the one named, or the only one there is. */
+/** Returns the named token, or else the client's only token. */
 export function chooseToken(client: HsmClient, name: string | undefined): string {
   const [first, second] = client.tokens;
   if (name !== undefined) return name;
@@ -221,8 +226,8 @@ export function chooseToken(client: HsmClient, name: string | undefined): string
 }
 
 /**
- * The active key that a person means: an id, the beginning of one, or a label.
- * @throws HsmError `ERR_UNKNOWN_KEY`, `ERR_INVALID_ARGUMENT` when several fit
+ * Finds an active key by its label, id or id prefix.
+ * @throws HsmError `ERR_UNKNOWN_KEY`; `ERR_INVALID_ARGUMENT` if several keys match
  */
 export async function chooseKey(
   client: HsmClient,
@@ -252,7 +257,7 @@ export async function chooseKey(
   return key;
 }
 
-/** Every backup of this client's keys that is on record. */
+/** Returns all recorded backups of this client's keys. */
 export async function backupsOf(
   client: HsmClient,
   token?: string,
@@ -261,7 +266,7 @@ export async function backupsOf(
   return (await Promise.all(tokens.map((name) => client.backups(name)))).flat();
 }
 
-/** Fires at Ctrl-C, or when the terminal is closed: what is under way ends, and cleans up. */
+/** Aborts on SIGINT, SIGTERM or SIGHUP, so that the running operation can clean up. */
 export function untilInterrupted(): AbortSignal {
   const interrupted = new AbortController();
   const interrupt = (): void => interrupted.abort();

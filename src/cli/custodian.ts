@@ -1,6 +1,8 @@
 /**
- * @module `thsm custodian …`: what the people do who can bring keys back. Nothing here speaks to NATS or needs a
- * configuration: a machine without a network will do.
+ * `thsm custodian …`: commands for custodians, who can together restore keys. They need neither NATS nor a
+ * configuration, so they work on an offline machine.
+ *
+ * @module
  */
 import { basename, dirname, join } from "node:path";
 import type { Command } from "commander";
@@ -106,7 +108,7 @@ ${exitCodes}`,
           "--quiet would hide the code: specify --code-out",
         );
       }
-      // Before there is a key file that nobody can open.
+      // Save the code before the key file is written, so that a failure leaves no key file without its code.
       const keep = (code: string): Promise<void> =>
         codeOut === undefined ? Promise.resolve() : writeSecretFile(codeOut, `${code}\n`);
       const { code, ...made } = await createCustodian(out, name, keep);
@@ -161,7 +163,10 @@ backup has a part for this custodian.`,
 
 interface CheckedPart {
   readonly file: string;
-  /** `none`: it was made for others, or for an earlier key file of his. `other`: the newest of its key names him with another key. */
+  /**
+   * `none`: the backup is for other custodians, or for an earlier key file of this custodian.
+   * `other`: the key's newest backup lists this custodian with a different key.
+   */
   readonly state: "right" | "wrong" | "none" | "other";
   readonly text: string;
   readonly backup?: Backup;
@@ -189,7 +194,7 @@ async function checkPart(custodian: CustodianKey, file: string): Promise<Checked
   }
 }
 
-/** Somebody may have put his own key in the place of the custodian's: the next backup is then that one's. */
+/** Detects a substituted custodian key: the newest backup then has the custodian's name with another key. */
 function withOthers({ name }: CustodianKey, checked: readonly CheckedPart[]): CheckedPart[] {
   return checked.map((one) => {
     const { state, backup, text } = one;
@@ -269,13 +274,16 @@ function openWith({ key, codeSource }: KeyFlags): Promise<CustodianKey> {
   return openCustodian(key, (name) => readSecretText(codeSource, `code for ${name}`, otherwise));
 }
 
-/** What is shown would be typed off the screen. @throws HsmError `ERR_INVALID_ARGUMENT` for another fingerprint, or none */
+/**
+ * The fingerprint is never displayed, because the custodian could then copy it from the screen.
+ * @throws HsmError `ERR_INVALID_ARGUMENT` if the fingerprint is wrong or missing
+ */
 async function requireSame(
   { fingerprint }: RestoreRequest,
   { fingerprint: given }: ApproveFlags,
 ): Promise<void> {
   if (given !== undefined && process.stdin.isTTY) {
-    // A note that comes with the request could have it, and nobody would call.
+    // A forged request could come with a ready-made command line, and the custodian would then skip the call.
     const text =
       "--fingerprint is not accepted on a terminal: omit it, and type the fingerprint while the requester reads it to you";
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
@@ -286,7 +294,6 @@ async function requireSame(
   throw new HsmError("ERR_INVALID_ARGUMENT", text);
 }
 
-/** As it may be read out. */
 async function askFingerprint(): Promise<string> {
   if (!process.stdin.isTTY) {
     const text =

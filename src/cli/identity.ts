@@ -1,4 +1,8 @@
-/** @module `thsm identity`: the keys of one participant, made on its own host. */
+/**
+ * `thsm identity`: generates the keys of a member or NATS server on its own host.
+ *
+ * @module
+ */
 import { chmod, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { Option, type Command } from "commander";
@@ -30,7 +34,7 @@ interface CreateFlags {
   readonly host?: readonly string[];
 }
 
-/** The provisioner is made by `thsm cluster create`. */
+/** The provisioner is created by `thsm cluster create`. */
 const choices = partRoles.filter((role) => role !== "provisioner");
 
 export function addIdentityCommands(program: Command): void {
@@ -132,15 +136,15 @@ ${exitCodes}`,
 
 export interface CreatedIdentity {
   readonly publicPart: string;
-  /** Of the whole public file. */
+  /** The fingerprint of the whole public file. */
   readonly fingerprint: string;
-  /** Of a node: the fingerprint of its identity key alone, which approvals and restore requests show. */
+  /** Nodes only: the fingerprint of the identity key alone, which approvals and restore requests show. */
   readonly identity?: string;
-  /** Of a client, unless it was written to a file. */
+  /** Clients only. Absent if the code was written to a file. */
   readonly recoveryCode?: string;
 }
 
-/** @throws HsmError `ERR_INVALID_ARGUMENT`; nothing is left behind then */
+/** @throws HsmError `ERR_INVALID_ARGUMENT`; no files are left behind in that case */
 export async function createIdentity(flags: CreateFlags): Promise<CreatedIdentity> {
   const { role, name, host: hosts, recoveryOut } = flags;
   if ((role === "server") !== (hosts !== undefined)) {
@@ -166,7 +170,7 @@ export async function createIdentity(flags: CreateFlags): Promise<CreatedIdentit
     await writeFile(publicPart, renderPart(part, hasContext ? dir : undefined));
     identity = identityOf(part);
     fingerprint = fingerprintOf(part);
-    // Applications of other users find pkcs11.conf there; each secret is a file that only its owner reads.
+    // Other users' applications must read pkcs11.conf here. Each secret file is readable only by its owner.
     if (role === "client") await chmod(dir, 0o755);
     if (recoveryOut !== undefined && protection !== undefined) {
       await writeSecretFile(recoveryOut, `${protection.recoveryCode}\n`);

@@ -1,4 +1,8 @@
-/** @module `thsm init`: the files of a whole cluster, a folder for each participant. */
+/**
+ * `thsm init`: generates the files of a whole cluster, with a folder for each member and server.
+ *
+ * @module
+ */
 import { chown, mkdir, readdir, writeFile } from "node:fs/promises";
 import { isIPv4 } from "node:net";
 import { join, resolve } from "node:path";
@@ -53,17 +57,17 @@ const folderOf: FolderOf = ({ role, name }) => {
   if (role === "client") return clientFolder;
   return role === "node" || role === "server" ? name : role;
 };
-/** Kept by a person, apart from all machines. */
+/** Holds the recovery code, which must be stored offline. */
 const recoveryFolder = "recovery";
-/** What the application needs that uses the PKCS#11 module. */
+/** Holds the files for the application that uses the PKCS#11 module. */
 const applicationFolder = "knot";
 const socket = "/run/thsm/pkcs11d.sock";
 const monitorPort = 8222;
-/** Of the files in compose/. */
+/** The number of nodes that the files in compose/ define. */
 const composeNodes = 5;
-/** Of compose/cluster.yaml. */
+/** The NATS servers in compose/cluster.yaml. */
 const composeServers = ["nats-1", "nats-2", "nats-3"] as const;
-/** Each container's own: its health check asks there. */
+/** The metrics port inside each container, which its health check queries. */
 const composeMetrics = "9748";
 /** The user of the images of compose/Containerfile. */
 const imageOwner: Owner = { uid: 10001, gid: 10001 };
@@ -147,7 +151,7 @@ export interface Initialised {
   readonly threshold: number;
 }
 
-/** @throws HsmError `ERR_INVALID_ARGUMENT`; nothing is left behind then */
+/** @throws HsmError `ERR_INVALID_ARGUMENT`; no files are left behind in that case */
 export async function initCluster(flags: InitFlags): Promise<Initialised> {
   const dir = resolve(flags.dir);
   const threshold = chooseThreshold(flags);
@@ -228,7 +232,10 @@ async function writeFiles(dir: string, threshold: number, flags: InitFlags): Pro
   if (owner !== undefined) await handOver(dir, owner);
 }
 
-/** Gives away what belongs to a participant; the directory, the plan and the CA stay with who runs this. */
+/**
+ * Changes the owner of the members' folders. The caller keeps the top directory, the plan, the CA and the
+ * recovery code.
+ */
 async function handOver(dir: string, { uid, gid }: Owner): Promise<void> {
   for (const folder of await readdir(dir, { withFileTypes: true })) {
     if (!folder.isDirectory() || [caFolder, recoveryFolder].includes(folder.name)) continue;

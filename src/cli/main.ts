@@ -1,15 +1,18 @@
 #!/usr/bin/env -S node --heap-growing-percent=50 --max-semi-space-size=2 --initial-old-space-size=8
 /**
- * @module The command `thsm`, as it is started.
+ * The entry point of `thsm`.
  *
- * An audit keeps little and makes much garbage: V8 by itself lets four times of what is kept gather before it
- * collects, 32 MB of what is new, and a new thread's heap grow to half its limit. With less of all three an audit
- * on two threads occupies 50 MB less and is no slower; on one it takes an eighth more of the processor.
+ * The V8 flags above suit an audit, which retains little and allocates much. By default, V8 lets the heap grow
+ * to four times the live data, the young generation to 32 MB, and a new thread's heap to half its limit. With
+ * the flags, an audit on two threads uses 50 MB less and is no slower. On one thread it uses an eighth more CPU
+ * time.
+ *
+ * @module
  */
 import { concealProcess } from "../process/conceal.js";
 import { runToEnd } from "../process/unfinished.js";
 
-// Before the rest is loaded, or stacks name lines of the bundle instead of ours. It takes 30 ms: not always.
+// Source maps must be enabled before the rest is loaded. They cost 30 ms, so only --debug enables them.
 if (process.argv.includes("--debug")) process.setSourceMapsEnabled(true);
 concealProcess();
 await runToEnd("thsm", () => import("./commands.js"));

@@ -1,6 +1,9 @@
 /**
- * @module `thsm node approve` and `thsm node reject`: what only the operator of a node can say, on that node's own machine.
- * Neither speaks to NATS: the word is a file in the node's data directory, and the node says it.
+ * `thsm node approve` and `thsm node reject`: a node administrator's decisions on redeals, made on the node's
+ * own machine. The commands write a file to the node's data directory, and the node publishes the decision on
+ * NATS.
+ *
+ * @module
  */
 import { dirname, join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
@@ -21,7 +24,7 @@ import { exitCodes } from "./exit-codes.js";
 import { bareFingerprint } from "./parse.js";
 
 export const defaultNodeConfig = "/etc/thsm/node.toml";
-/** The node looks every second. */
+/** How long to wait for the node, which polls every second. */
 const takenMs = 5000;
 
 /** Waits until the node has read an order from its data directory. Returns false if it has not done so in time. */
@@ -256,7 +259,7 @@ async function ask(
   }
 }
 
-/** @throws HsmError `ERR_INVALID_ARGUMENT` for a hash that the node does not show: nothing is said then */
+/** @throws HsmError `ERR_INVALID_ARGUMENT` for a hash that the node does not list; nothing is submitted then */
 async function decide(
   options: GlobalOptions,
   console: OperatorConsole,

@@ -1,4 +1,8 @@
-/** @module `thsm node …`: what an operator says of a node, or on it. */
+/**
+ * `thsm node …`: defines `clear`, and adds the other node commands.
+ *
+ * @module
+ */
 import type { Command } from "commander";
 import { clearNode } from "../client/index.js";
 import { operatorConfigOf, print, warnOfUnusedFlag, type GlobalOptions } from "./context.js";

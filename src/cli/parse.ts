@@ -1,4 +1,8 @@
-/** @module Values of flags that several commands take. */
+/**
+ * Parsers for flag values that several commands share.
+ *
+ * @module
+ */
 import { isIP } from "node:net";
 import { InvalidArgumentError, Option } from "commander";
 import { absolute } from "../dns/names.js";
@@ -14,7 +18,7 @@ export function parseName(text: string): string {
   return text;
 }
 
-/** Absolute. */
+/** Returns the zone name with its final dot. */
 export function parseZone(text: string): string {
   const zone = absolute(text, ".");
   if (/^[^\s.]+(\.[^\s.]+)*\.$|^\.$/.test(zone)) return zone;
@@ -27,7 +31,7 @@ export function parsePort(text: string): number {
   throw new InvalidArgumentError("expected a port, 1 to 65535");
 }
 
-/** Of NATS' servers: an address that each of them has, or each one's own. */
+/** Parses the NATS servers' listen address: an IP address for all of them, or "host" for each one's own. */
 export function parseListen(text: string): string {
   if (text === "host" || isIP(text) !== 0) return text;
   throw new InvalidArgumentError('expected an IP address, such as 0.0.0.0, or "host"');
@@ -49,10 +53,13 @@ export function destroyDelayOption(byDefault: number): Option {
   });
 }
 
-/** Longer than any flag: an id or a signature in base64url, of which one in 64 begins with a dash. */
+/** Matches a base64url id or signature that begins with a dash, as one in 64 does. It is longer than any flag. */
 const dashedValue = /^-[\w-]{21,}$/;
 
-/** The same arguments, so that no id is taken for flags: that of a session joins its flag, others go behind all flags. */
+/**
+ * Rewrites the arguments so that an id that begins with a dash is not parsed as flags. A session id is joined
+ * to its flag with `=`, and other ids move behind `--`.
+ */
 export function withDashedValues(argv: readonly string[]): string[] {
   if (argv.includes("--")) return [...argv];
   const [flags, values]: [string[], string[]] = [[], []];
@@ -64,7 +71,7 @@ export function withDashedValues(argv: readonly string[]): string[] {
   return values.length === 0 ? flags : [...flags, "--", ...values];
 }
 
-/** Of an option that may be given several times. */
+/** Parses one value of the repeatable --token flag. */
 export function parseToken(text: string, before: readonly TokenPlan[]): readonly TokenPlan[] {
   const [, name, list] = /^([^=]+)=([^=]+)$/.exec(text) ?? [];
   const clients = list?.split(",") ?? [];
@@ -74,7 +81,7 @@ export function parseToken(text: string, before: readonly TokenPlan[]): readonly
   return [...before, { name, clients }];
 }
 
-/** A fingerprint as it is compared, however it was typed. */
+/** Normalises a typed fingerprint for comparison. */
 export function bareFingerprint(text: string): string {
   return text.replace(/\s/g, "").toLowerCase();
 }

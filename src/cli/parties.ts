@@ -1,4 +1,8 @@
-/** @module How many nodes, and how many of them sign: the flags of `thsm init` and `thsm dev up`. */
+/**
+ * The --parties and --threshold flags of `thsm init` and `thsm dev up`.
+ *
+ * @module
+ */
 import { InvalidArgumentError, type Command } from "commander";
 import { HsmError } from "../errors.js";
 import { isValidThreshold, majorityOf, maxParties } from "../util/threshold.js";
@@ -14,7 +18,7 @@ export function withParties(command: Command): Command {
     .option("--threshold <k>", "number of nodes needed to sign (default: a majority)", parseCount);
 }
 
-/** @throws HsmError `ERR_INVALID_ARGUMENT` when not more than half of the parties sign */
+/** @throws HsmError `ERR_INVALID_ARGUMENT` unless the threshold is a majority of the parties, and at most all */
 export function chooseThreshold({ parties, threshold }: PartiesFlags): number {
   const chosen = threshold ?? majorityOf(parties);
   if (isValidThreshold(chosen, parties)) return chosen;

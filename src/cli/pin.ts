@@ -1,4 +1,8 @@
-/** @module `thsm pin`: the PIN of this host's client. Needs its files, and no connection. */
+/**
+ * `thsm pin`: manages the PIN of this host's client. It uses only local files.
+ *
+ * @module
+ */
 import type { Command } from "commander";
 import { IdentityLock, readClientConfig } from "../client/index.js";
 import { HsmError } from "../errors.js";

@@ -2,7 +2,7 @@
 import { Command } from "commander";
 import { softwareVersion } from "../package.js";
 
-/** The commands in the order of the help. A start loads only the one that it runs, which is much faster. */
+/** The commands, in the order of the help. Only the command being run is loaded, which speeds up the start. */
 const commands: Record<string, (parent: Command) => Promise<unknown>> = {
   key: async (parent) => {
     const { addKeyCommands } = await import("./key/command.js");

@@ -1,4 +1,8 @@
-/** @module Where other people's programs are found, and how ours are started. */
+/**
+ * Locates external programs, and builds the command line for our own.
+ *
+ * @module
+ */
 import { accessSync, constants, readFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { HsmError } from "../errors.js";
@@ -7,8 +11,8 @@ import { packageFolder } from "../package.js";
 const tools = join(packageFolder, ".tools/bin");
 
 /**
- * A program in .tools/bin, where bin/setup puts what it builds, on PATH, or where Debian puts
- * servers: outside the PATH of users other than root.
+ * Searches .tools/bin (filled by bin/setup), the PATH, and the sbin directories, where Debian installs servers
+ * outside the PATH of ordinary users.
  */
 export function findProgram(name: string): string | undefined {
   return [tools, ...(process.env["PATH"] ?? "").split(delimiter), "/usr/local/sbin", "/usr/sbin"]
@@ -17,8 +21,8 @@ export function findProgram(name: string): string | undefined {
 }
 
 /**
- * The server that `THSM_NATS_SERVER` names, else the one that `findProgram` finds.
- * @throws HsmError `ERR_INVALID_CONFIG` that says what to install
+ * Returns the server that `THSM_NATS_SERVER` names, or else the one that `findProgram` finds.
+ * @throws HsmError `ERR_INVALID_CONFIG` with installation advice
  */
 export function findNatsServer(): string {
   const found = process.env["THSM_NATS_SERVER"] || findProgram("nats-server");
@@ -40,7 +44,9 @@ function isExecutable(file: string): boolean {
   }
 }
 
-/** Node.js' arguments for one of our programs: the options of its first line, which an installed command obeys, and the file. */
+/**
+ * Returns the Node.js arguments that run one of our programs as installed: its shebang options, then the file.
+ */
 export function asInstalled(file: string): string[] {
   const [first = ""] = readFileSync(file, "latin1").split("\n", 1);
   const words = first.startsWith("#!") ? first.split(" ") : [];

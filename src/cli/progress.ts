@@ -1,9 +1,13 @@
-/** @module One line on the terminal that keeps changing. Where there is none nobody waits, and cron would send it as mail. */
+/**
+ * A progress line on the terminal. Without a terminal nothing is shown, because cron would mail the output.
+ *
+ * @module
+ */
 import { oneLine } from "../util/one-line.js";
 
 export interface Progress {
   update(text: string): void;
-  /** Replaces the line for good. */
+  /** Replaces the line with a final message. */
   end(text: string): void;
 }
 
@@ -18,7 +22,7 @@ export function showProgress(): Progress {
   let frame = 0;
 
   const draw = (): void => {
-    // Somebody may be asked for a passphrase before there is anything to show.
+    // Draw nothing before the first update, because a passphrase prompt may be on the screen.
     if (current === "") return;
     const seconds = ((Date.now() - startedMs) / 1000).toFixed(0);
     process.stderr.write(

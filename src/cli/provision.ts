@@ -1,6 +1,8 @@
 /**
- * @module `thsm provision`: the streams, and each node's consumers, made once by a login that can do
- * nothing else. Nodes and clients wait until it has run.
+ * `thsm provision`: creates the streams and each node's consumers, with a login that can do nothing else. Nodes
+ * and clients wait until it has run.
+ *
+ * @module
  */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -22,16 +24,16 @@ import { provisioner } from "../deployment/nats-permissions.js";
 export interface ProvisionOptions {
   /** Path of provisioner.toml. */
   readonly configFile: string;
-  /** Absent ones stay as they are, or get their default. */
+  /** For an omitted limit, an existing stream keeps its value and a new stream gets the default. */
   readonly limits?: Partial<StreamLimits>;
   readonly replicas?: number;
-  /** Raise the limits of streams that exist; the login must have been allowed to. */
+  /** Raises the limits of existing streams. The login needs a temporary permission for this. */
   readonly grow?: boolean;
   /** How long to wait for the servers. */
   readonly waitMs?: number;
 }
 
-/** It has no name: there is one. */
+/** Has no `name` setting, because a cluster has only one provisioner. */
 export class ProvisionerConfig extends LoginSettings {}
 
 const defaultConfig = "/etc/thsm/provisioner.toml";
@@ -39,7 +41,7 @@ const tryMs = 5000;
 const pauseMs = 500;
 
 /**
- * Makes what is missing; what exists stays as it is. Can be run again at any time.
+ * Creates missing streams and consumers. It is idempotent, and changes existing limits only with `grow`.
  * @throws HsmError `ERR_INVALID_CONFIG`, `ERR_BROKER_UNREACHABLE`, `ERR_BROKER`
  */
 export async function provisionCluster(options: ProvisionOptions): Promise<Provisioned> {
@@ -57,12 +59,15 @@ export async function provisionCluster(options: ProvisionOptions): Promise<Provi
   }
 }
 
-/** Logs in as provisioner.toml says. @throws HsmError `ERR_INVALID_CONFIG`, `ERR_BROKER_UNREACHABLE` */
+/**
+ * Connects with provisioner.toml.
+ * @throws HsmError `ERR_INVALID_CONFIG`, `ERR_BROKER_UNREACHABLE`
+ */
 export async function connectProvisioner(configFile: string): Promise<NatsConnection> {
   return await login(await readProvisioner(configFile));
 }
 
-/** Of a development cluster or what `thsm init` made, or where an installation has it. */
+/** Returns the path of provisioner.toml in a cluster directory, or else the installed default. */
 export function provisionerConfigOf(dir: string | undefined): string {
   return dir === undefined ? defaultConfig : join(dir, "provisioner", "provisioner.toml");
 }

@@ -1,4 +1,8 @@
-/** @module What custodians are asked for, as text: the operator sees the same as each of them. */
+/**
+ * Formats a restore request, so that the requester and each custodian see the same text.
+ *
+ * @module
+ */
 import { createHash } from "node:crypto";
 import { oneLine, quoted } from "../client/index.js";
 import { custodiansOf, dnskeysIn, type Backup } from "../custodians/backup.js";
@@ -8,12 +12,12 @@ import { algorithmName } from "../dns/names.js";
 import { identityFingerprint } from "../identity/console.js";
 import { guardText } from "../identity/custodian.js";
 
-/** What a key goes by that comes back as a new one: no dealing. */
+/** The proposal hash of a key that is restored as a new key, and therefore has no dealing. */
 const nobody = "0".repeat(64);
 
-/** Without its fingerprint, which a custodian has to hear from somebody. `zone`: of the keys, for their DS records. */
+/** Omits the fingerprint, which the custodian must hear from the requester. `zone` is used for the DS records. */
 export function describeRequest({ restores }: RestoreRequest, zone?: string): string {
-  // What one run asks for differs in nothing but the keys.
+  // The entries of one request differ only in their keys.
   const [first] = restores;
   if (first === undefined) return "";
   const { client, reason, parties, identities } = first.wish;

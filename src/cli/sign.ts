@@ -1,4 +1,8 @@
-/** @module `thsm sign`: a signature over a file, as OpenSSL takes it. */
+/**
+ * `thsm sign`: signs a file, in a format that OpenSSL verifies.
+ *
+ * @module
+ */
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { writeFile } from "node:fs/promises";

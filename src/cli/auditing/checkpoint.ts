@@ -1,4 +1,9 @@
-/** @module `thsm audit checkpoint`: what to keep elsewhere, so that no history can be cut or replaced unseen. */
+/**
+ * `thsm audit checkpoint`: outputs a checkpoint to store elsewhere, so that later truncation or replacement of
+ * the audit log is detected.
+ *
+ * @module
+ */
 import { writeFile } from "node:fs/promises";
 import type { Command } from "commander";
 import { readCheckpoint, witnessedCheckpoint, type Note } from "../../audit/index.js";
@@ -71,7 +76,10 @@ async function signed(
   });
 }
 
-/** The checkpoints in the file that a flag names. @throws HsmError `ERR_INVALID_ARGUMENT` */
+/**
+ * Reads the checkpoint file that a flag names, if any.
+ * @throws HsmError `ERR_INVALID_ARGUMENT`
+ */
 export async function readCheckpoints(path: string | undefined): Promise<Note[]> {
   return path === undefined ? [] : [await readCheckpoint(path)];
 }

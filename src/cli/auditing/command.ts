@@ -1,4 +1,8 @@
-/** @module `thsm audit …`: the recorded history, replayed and verified. */
+/**
+ * `thsm audit …`: defines `verify` and `evidence`, and adds the other audit commands.
+ *
+ * @module
+ */
 import type { Command } from "commander";
 import {
   auditExitCode,
@@ -106,7 +110,8 @@ Exit codes:
         const bookmark =
           flags.bookmark === undefined ? undefined : await history.bookmark(flags.bookmark);
         if (bookmark !== undefined) {
-          // Whoever takes the file away, or puts an older one there, takes what it would show with it.
+          // Deleting the bookmark or substituting an older one would hide a rollback, so show which one is
+          // used.
           if (bookmark.mark !== undefined)
             remark(`compared with the audit of ${bookmark.mark.time}`);
           else
@@ -150,7 +155,7 @@ Exit codes:
             "the bookmark was neither compared nor updated, because a rotation has purged entries that it covers: add the exports with --with",
           );
         }
-        // What was rolled back must show again tomorrow.
+        // Keep the old bookmark after a rollback, so that the next audit reports the rollback again.
         if (summary.byCode.AUDIT_ROLLED_BACK === undefined) await bookmark?.save();
       });
     });

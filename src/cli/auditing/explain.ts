@@ -1,4 +1,8 @@
-/** @module `thsm audit explain`: the story of one signature. */
+/**
+ * `thsm audit explain`: traces one signature from its request to its result.
+ *
+ * @module
+ */
 import type { Command } from "commander";
 import {
   explainSignings,
@@ -27,7 +31,7 @@ interface ExplainFlags extends SourceFlags, ArithmeticFlags {
   readonly zone?: string;
 }
 
-/** Nobody of the cluster asked for the signature, or something is wrong with how it was made. */
+/** No client of the cluster requested the signature, or there are findings. */
 const found = 3;
 
 export function addExplainCommand(program: Command, audit: Command): void {

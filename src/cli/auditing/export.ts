@@ -1,4 +1,8 @@
-/** @module `thsm audit export`, `import`, `replay`: a history on its way out of the streams and back. */
+/**
+ * `thsm audit export`, `import` and `replay`: copy the audit log from the streams to files, and back.
+ *
+ * @module
+ */
 import { resolve } from "node:path";
 import type { Command } from "commander";
 import {
@@ -122,7 +126,7 @@ Exit codes:
     });
 }
 
-/** Every message is too often for a terminal. */
+/** Throttles progress updates, because one per message is too many for a terminal. */
 function inSteps<T extends { readonly done: number }>(show: (at: T) => void): (at: T) => void {
   let next = 0;
   return (at) => {

@@ -1,4 +1,8 @@
-/** @module `thsm audit list`: every signing, one a line. */
+/**
+ * `thsm audit list`: prints one line for each signing request.
+ *
+ * @module
+ */
 import type { Command } from "commander";
 import { formatFinding, formatSigningLine, listSignings } from "../../audit/index.js";
 import {
@@ -21,10 +25,10 @@ export interface FilterFlags extends ScopeFlags {
   readonly failures?: boolean;
 }
 
-/** Something is wrong with the history that was listed. */
+/** The listed part of the audit log has findings. */
 const found = 3;
 
-/** Flags that choose signings. */
+/** Adds the flags that filter signing requests. */
 export function withFilter(command: Command): Command {
   return withScope(command)
     .option("--client <name>", "show only requests from this client")

@@ -1,4 +1,9 @@
-/** @module `thsm audit prove`, `check-proof`: for whoever has a checkpoint and not the stream. */
+/**
+ * `thsm audit prove` and `check-proof`: Merkle proofs for a verifier who has a checkpoint but not the audit
+ * log.
+ *
+ * @module
+ */
 import { writeFile } from "node:fs/promises";
 import type { Command } from "commander";
 import {

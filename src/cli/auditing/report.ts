@@ -1,4 +1,8 @@
-/** @module `thsm audit report`: an audit for people who would rather look. */
+/**
+ * `thsm audit report`: runs an audit and writes an HTML report.
+ *
+ * @module
+ */
 import { rename, rm, writeFile } from "node:fs/promises";
 import { resolve } from "node:path";
 import type { Command } from "commander";
@@ -87,7 +91,7 @@ function describeScope({ since, until, session, key }: ScopeFlags): string[] {
   );
 }
 
-/** A reader never sees half a page. */
+/** Writes through a temporary file, so that a reader never sees a partial page. */
 async function writeWhole(file: string, text: string): Promise<void> {
   const part = `${resolve(file)}.${process.pid}.part`;
   try {

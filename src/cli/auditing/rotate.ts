@@ -1,4 +1,8 @@
-/** @module `thsm audit rotate`: verify, export, and let go of what was exported. */
+/**
+ * `thsm audit rotate`: exports and verifies the audit log, and then purges the exported entries.
+ *
+ * @module
+ */
 import { access, constants, mkdir, statfs } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { InvalidArgumentError, type Command } from "commander";
@@ -125,7 +129,7 @@ Exit codes:
             },
           });
         }
-        // Not the streams are verified, but what will be left of them.
+        // Verify the export and not the streams, because only the export remains after the purge.
         const exported = exportedHistory(target);
         const whole = joinedHistory([...(flags.with ?? []).map(checkedExport), exported]);
         const findings: Finding[] = [];
@@ -171,7 +175,7 @@ Exit codes:
     });
 }
 
-/** What would fail after an export of hours fails now. */
+/** Checks the logins and the disk space first, because the export can take hours. */
 async function requireReady(
   target: string,
   provisionerFile: string,
@@ -184,7 +188,7 @@ async function requireReady(
     await mkdir(target, { recursive: true });
     await access(target, constants.W_OK);
     const { bavail, bsize } = await statfs(target);
-    // As lines an export is somewhat larger than the streams; it is packed when it is whole.
+    // The export is compressed only when complete, and until then is somewhat larger than the streams.
     if (bavail * bsize < 1.2 * needed) {
       const text = `${target} has ${formatBytes(mebibytes(bavail * bsize))} of free space, but the streams hold ${formatBytes(mebibytes(needed))} and the export needs 20 % more than that: export to another disk`;
       throw new HsmError("ERR_INVALID_ARGUMENT", text);

@@ -1,4 +1,8 @@
-/** @module Where a command of `thsm audit` reads its history, and what of it is asked for. */
+/**
+ * The flags that select the source and scope of the audit log for the `thsm audit` commands.
+ *
+ * @module
+ */
 import { readFile } from "node:fs/promises";
 import { availableParallelism } from "node:os";
 import { resolve } from "node:path";
@@ -24,17 +28,20 @@ export interface SourceFlags {
   readonly with?: readonly string[];
 }
 
-/** What `--dir` names: a cluster on this machine that hands its history to who audits it, also when it is down. */
+/** Gives access to the audit log of the development cluster that `--dir` names, even while it is stopped. */
 export interface LocalHistory {
-  /** Where its auditor has its configuration. */
+  /** Returns the path of the cluster's auditor.toml. */
   readonly configFileOf: (dir: string) => string;
-  /** Starts what holds the history unless it runs; the result ends that again. */
+  /** Starts NATS unless it is running. If it did start NATS, returns a function that stops it. */
   readonly wake: (dir: string, configFile: string) => Promise<(() => Promise<void>) | undefined>;
 }
 
 let local: LocalHistory | undefined;
 
-/** Said once, where the commands are put together: an audit needs no such cluster. */
+/**
+ * Called once when the commands are assembled, so that the audit commands need not import the development
+ * cluster.
+ */
 export function readDirectoriesOf(history: LocalHistory): void {
   local = history;
 }
@@ -60,7 +67,7 @@ export interface ArithmeticFlags {
   readonly jobs?: string;
 }
 
-/** Flags of what verifies many signatures. */
+/** Adds the flags of commands that verify many signatures. */
 export function withArithmetic(command: Command): Command {
   return command.option(
     "--jobs <n>",
@@ -72,7 +79,7 @@ export interface RecombineFlags extends ArithmeticFlags {
   readonly recombine: boolean;
 }
 
-/** Flags of what verifies a whole history. */
+/** Adds the flags of commands that verify the whole audit log. */
 export function withRecombination(command: Command): Command {
   return withArithmetic(command).option(
     "--no-recombine",
@@ -80,12 +87,12 @@ export function withRecombination(command: Command): Command {
   );
 }
 
-/** How far an audit is, for the person who waits. */
+/** Returns a callback that displays an audit's progress. */
 export function tellVerified(progress: Progress): (at: VerifyProgress) => void {
   return ({ done, total }) => progress.update(`verified ${done} of ${total} messages`);
 }
 
-/** Threads: one a processor unless told. */
+/** Returns the number of threads. The default is one per processor. */
 export function jobsOf(text: string | undefined): number {
   if (text === undefined) return availableParallelism();
   const jobs = Number(text);
@@ -93,7 +100,7 @@ export function jobsOf(text: string | undefined): number {
   throw new HsmError("ERR_INVALID_ARGUMENT", `--jobs must be a number from 1 to 256, not ${text}`);
 }
 
-/** Flags that say what of the history is asked for. */
+/** Adds the flags that limit the scope of an audit. */
 export function withScope(command: Command): Command {
   return command
     .option(
@@ -105,7 +112,7 @@ export function withScope(command: Command): Command {
     .option("--key <id>", "report only on this key");
 }
 
-/** Who is who, for what needs no history: cluster.toml as named, or the auditor's. */
+/** Reads the named cluster.toml, or else the auditor's, for commands that do not need the audit log. */
 export async function clusterOf(file: string | undefined): Promise<Cluster> {
   const beside = process.env["THSM_AUDITOR_CONFIG"];
   const path = file ?? (beside === undefined ? undefined : resolve(beside, "../cluster.toml"));
@@ -115,14 +122,15 @@ export async function clusterOf(file: string | undefined): Promise<Cluster> {
       "specify the cluster's members with --cluster cluster.toml",
     );
   }
-  // Named by who asks, and perhaps somebody else's: what is verified with it is no more than that.
+  // The file may belong to another user, so its owner is not checked. The result is only as trustworthy as the
+  // file that the caller chose.
   const text = await readFile(path, "utf8").catch((cause: unknown) => {
     throw settingsError(path, cause);
   });
   return parseCluster(text, path);
 }
 
-/** Flags that say where the history is. A command that is `liveOnly` must refuse --offline and --server. */
+/** Adds the flags that locate the audit log. A command that is `liveOnly` must refuse --offline and --server. */
 export function withSource(
   command: Command,
   { liveOnly = false }: { liveOnly?: boolean } = {},
@@ -142,7 +150,7 @@ export function withSource(
     .option("--with <dir...>", "also read these exports from earlier rotations, oldest first");
 }
 
-/** @throws HsmError `ERR_INVALID_CONFIG` when neither flags nor environment say */
+/** @throws HsmError `ERR_INVALID_CONFIG` if neither the flags nor the environment name a configuration */
 export function whose(flags: Pick<SourceFlags, "auditor" | "dir">): {
   readonly configFile: string;
   readonly dir: string | undefined;
@@ -160,7 +168,7 @@ export function whose(flags: Pick<SourceFlags, "auditor" | "dir">): {
   return { configFile, dir };
 }
 
-/** Opens the history that the flags name; for a stopped development cluster starts its NATS. */
+/** Opens the audit log that the flags name. For a stopped development cluster, runs its NATS server meanwhile. */
 export async function withHistory(
   flags: SourceFlags,
   action: (history: OpenHistory) => Promise<void>,

@@ -1,4 +1,8 @@
-/** @module `thsm audit tail`: what is stored, while it is. */
+/**
+ * `thsm audit tail`: prints messages as they are stored.
+ *
+ * @module
+ */
 import type { Command } from "commander";
 import { formatTailLine, openLive, tailHistory } from "../../audit/index.js";
 import { HsmError } from "../../errors.js";
@@ -58,10 +62,10 @@ Exit codes:
       const ending = new AbortController();
       const end = (): void => ending.abort();
       const { connection, cluster } = await openLive(whose(flags).configFile);
-      // A read under way does not wait for a server that is away.
+      // Closing the connection ends a pending read, which would otherwise wait for an unreachable server.
       ending.signal.addEventListener("abort", () => void connection.close());
       process.once("SIGINT", end).once("SIGTERM", end);
-      // `… | head` has read enough.
+      // The reader has closed the pipe, as `head` does.
       process.stdout.once("error", end);
       try {
         const { signal } = ending;

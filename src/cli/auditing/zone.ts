@@ -1,4 +1,8 @@
-/** @module `thsm audit zone`: a signed zone against the log. */
+/**
+ * `thsm audit zone`: checks a signed zone against the audit log.
+ *
+ * @module
+ */
 import type { Command } from "commander";
 import { auditZone, formatZoneReport } from "../../audit/index.js";
 import {

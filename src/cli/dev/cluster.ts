@@ -1,6 +1,8 @@
 /**
- * @module A development cluster: real nats-server with permissions, n node processes and the
- * PKCS#11 daemon, all below one directory. Bringing it up again starts what does not run.
+ * A development cluster in one directory: a real nats-server with permissions, n node processes and the PKCS#11
+ * daemon. Bringing it up again starts only the processes that are not running.
+ *
+ * @module
  */
 import { readFile, readdir, writeFile } from "node:fs/promises";
 import { createConnection } from "node:net";
@@ -39,7 +41,7 @@ const folderOf: FolderOf = ({ role, name }) => {
   return role === "node" ? folders.node(name) : role;
 };
 
-/** sun_path on Linux, with its closing zero. */
+/** The size of sun_path on Linux, without the terminating NUL. */
 const longestSocketPath = 107;
 
 export interface DevOptions {
@@ -48,7 +50,7 @@ export interface DevOptions {
   readonly threshold: number;
   readonly token: string;
   readonly onStep: (text: string) => void;
-  /** For a longer history than the usual sizes hold. */
+  /** Stream capacities, for an audit log that exceeds the defaults. */
   readonly limits?: StreamLimits;
   /** The deletion delay of a new cluster. Default: none. */
   readonly destroyDelayDays?: number;
@@ -60,10 +62,10 @@ export interface DevOptions {
   readonly daemon?: boolean;
 }
 
-/** The environment that programs need, as `export` lines tell it. */
+/** The environment variables that programs need, which `thsm dev up` prints as `export` lines. */
 export type DevEnvironment = Readonly<Record<string, string>>;
 
-/** Creates the cluster's files if need be and starts what does not run. */
+/** Creates the cluster's files if necessary, and starts the processes that are not running. */
 export async function bringUp(options: DevOptions): Promise<DevEnvironment> {
   const dir = resolve(options.dir);
   const { onStep } = options;
@@ -96,7 +98,7 @@ export async function bringUp(options: DevOptions): Promise<DevEnvironment> {
 export async function takeDown(dir: string): Promise<string[]> {
   const processes = new Processes(resolve(dir));
   const names = await processes.known();
-  // The daemon first, so that it can still close its sessions; the bus last.
+  // Stop the daemon first, so that it can still close its sessions, and NATS last.
   const nodes = names.filter((name) => name !== "pkcs11d" && name !== "nats");
   for (const stage of [["pkcs11d"], nodes, ["nats"]]) {
     await Promise.all(stage.map((name) => processes.stop(name)));
@@ -116,15 +118,19 @@ export async function killNode(dir: string, name: string): Promise<boolean> {
   return await new Processes(resolve(dir)).kill(name);
 }
 
-/** Does not wait for it. @throws HsmError `ERR_INVALID_ARGUMENT` when there is no such node */
+/**
+ * Does not wait until the node is ready.
+ * @throws HsmError `ERR_INVALID_ARGUMENT` when there is no such node
+ */
 export async function startOneNode(dir: string, name: string): Promise<void> {
   await requireNode(dir, name);
   await startNode(resolve(dir), name, new Processes(resolve(dir)));
 }
 
 /**
- * Resolves when the node beats; at once without NATS, for which a node waits.
- * @throws HsmError what the node has ended with; else `ERR_INVALID_CONFIG` with the end of its log
+ * Resolves at the node's first heartbeat. Resolves at once if NATS is not running, because the node waits for
+ * it.
+ * @throws HsmError the error with which the node exited, or else `ERR_INVALID_CONFIG` with the end of its log
  */
 export async function waitForNode(dir: string, name: string): Promise<void> {
   const processes = new Processes(resolve(dir));
@@ -133,12 +139,12 @@ export async function waitForNode(dir: string, name: string): Promise<void> {
   await waitForNodes(resolve(dir), cluster, processes, [{ name }]);
 }
 
-/** Where an auditor of a development cluster has its configuration. */
+/** Returns the path of a development cluster's auditor.toml. */
 export function auditorConfigOf(dir: string): string {
   return join(resolve(dir), folders.auditor, "auditor.toml");
 }
 
-/** Starts nats-server on a cluster's streams unless it runs; returns whether it was started. */
+/** Starts the cluster's nats-server unless it is running. Returns whether it was started. */
 export async function startNats(
   dir: string,
   cluster: Cluster,
@@ -150,7 +156,7 @@ export async function startNats(
     name: "nats",
     command: findNatsServer(),
     args: ["-c", join(dir, folders.nats, "server.conf")],
-    // As docs/install.md sets it.
+    // The same setting as in docs/install.md.
     env: { GOGC: "50", ...process.env },
   });
   const { hostname, port } = new URL(cluster.servers[0] ?? "");
@@ -174,7 +180,7 @@ async function startNode(dir: string, name: string, processes: Processes): Promi
   });
 }
 
-/** A node is there when it beats. */
+/** Waits for a heartbeat from each node. */
 async function waitForNodes(
   dir: string,
   cluster: Cluster,
@@ -203,7 +209,7 @@ async function waitForNodes(
   }
 }
 
-/** Unless it runs; resolves when it listens. */
+/** Starts the daemon unless it is running, and waits until it listens. */
 export async function startDaemon(
   dir: string,
   processes: Processes = new Processes(resolve(dir)),

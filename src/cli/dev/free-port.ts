@@ -1,6 +1,8 @@
 /**
- * @module A port for a server that will be stopped and started again. Systems give outgoing connections ports above
- * these, and one of those would be somebody's by the next start.
+ * Finds a port for a server that will be restarted. The port is below the ephemeral range, so that no outgoing
+ * connection takes it while the server is stopped.
+ *
+ * @module
  */
 import { randomInt } from "node:crypto";
 import { once } from "node:events";
@@ -10,7 +12,10 @@ import { HsmError } from "../../errors.js";
 const [lowest, highest] = [16_384, 32_767] as const;
 const tries = 100;
 
-/** On 127.0.0.1. @throws HsmError `ERR_INTERNAL` when none is found */
+/**
+ * Returns a free port on 127.0.0.1.
+ * @throws HsmError `ERR_INTERNAL` if none is found
+ */
 export async function freePort(): Promise<number> {
   for (let i = 0; i < tries; i++) {
     const port = randomInt(lowest, highest + 1);

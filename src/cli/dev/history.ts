@@ -1,4 +1,8 @@
-/** @module What a development cluster hands to an audit of it: its history, also while it is down. */
+/**
+ * Gives the audit commands access to a development cluster's audit log, even while it is stopped.
+ *
+ * @module
+ */
 import { resolve } from "node:path";
 import { readCluster } from "../../identity/cluster.js";
 import type { LocalHistory } from "../auditing/source.js";

@@ -1,6 +1,8 @@
 /**
- * @module The processes of a development cluster: started in the background with a log file each,
- * remembered by process id and start time, so that nothing else can be ended by mistake.
+ * Manages the background processes of a development cluster, each with a log file. A process is identified by
+ * its pid and start time, so that an unrelated process is never killed.
+ *
+ * @module
  */
 import { spawn } from "node:child_process";
 import { closeSync, openSync } from "node:fs";
@@ -12,7 +14,7 @@ import { ErrorWithLog, HsmError, type HsmErrorCode } from "../../errors.js";
 const stopMs = 8000;
 
 export interface ProcessPlan {
-  /** `nats`, `n1`, … `pkcs11d`: names the log and the record. */
+  /** `nats`, `n1`, … or `pkcs11d`. The log file and the process record are named after it. */
   readonly name: string;
   readonly command: string;
   readonly args: readonly string[];
@@ -21,11 +23,11 @@ export interface ProcessPlan {
 
 interface Started {
   readonly pid: number;
-  /** Field 22 of /proc/<pid>/stat: tells a process from a later one with its number. */
+  /** Field 22 of /proc/<pid>/stat, which detects a reused pid. */
   readonly startTime: string;
 }
 
-/** Knows the processes of one cluster directory. */
+/** The processes of one cluster directory. */
 export class Processes {
   readonly #records: string;
   readonly #logs: string;
@@ -39,21 +41,21 @@ export class Processes {
     return join(this.#logs, `${name}.log`);
   }
 
-  /** The process id, when it runs. */
+  /** Returns the pid if the process is running. */
   async find(name: string): Promise<number | undefined> {
     const record = await this.#read(name);
     if (record === undefined) return undefined;
     return (await startTimeOf(record.pid)) === record.startTime ? record.pid : undefined;
   }
 
-  /** Starts it unless it runs. Whether it gets ready is the caller's to see. */
+  /** Starts the process unless it is running. Does not wait until it is ready. */
   async start(plan: ProcessPlan): Promise<number> {
     const running = await this.find(plan.name);
     if (running !== undefined) return running;
     await mkdir(this.#records, { recursive: true, mode: 0o700 });
     await mkdir(this.#logs, { recursive: true, mode: 0o700 });
     const log = openSync(this.logFile(plan.name), "a", 0o600);
-    // The PIN of who starts it is no business of a process that stays.
+    // A long-running process must not inherit the caller's PIN.
     const { THSM_PIN: _pin, ...env } = plan.env ?? process.env;
     const child = spawn(plan.command, plan.args, {
       stdio: ["ignore", log, log],
@@ -74,7 +76,7 @@ export class Processes {
     return pid;
   }
 
-  /** SIGTERM, then SIGKILL for one that does not listen. False when it did not run. */
+  /** Sends SIGTERM, and SIGKILL after a timeout. Returns false if the process was not running. */
   async stop(name: string): Promise<boolean> {
     const pid = await this.find(name);
     if (pid !== undefined) {
@@ -89,7 +91,7 @@ export class Processes {
     return pid !== undefined;
   }
 
-  /** SIGKILL, as a crash. False when it did not run. */
+  /** Sends SIGKILL to simulate a crash. Returns false if the process was not running. */
   async kill(name: string): Promise<boolean> {
     const pid = await this.find(name);
     if (pid === undefined) return false;
@@ -98,7 +100,7 @@ export class Processes {
     return true;
   }
 
-  /** Names of all that were started and not stopped, running or not. */
+  /** Returns the names of all processes that were started and not stopped, including those that have exited. */
   async known(): Promise<string[]> {
     const files = await readdir(this.#records).catch(() => []);
     return files.flatMap((file) => /^(.+)\.json$/.exec(file)?.[1] ?? []).toSorted();
@@ -110,7 +112,9 @@ export class Processes {
     return text.trimEnd().split("\n").slice(-5).join("\n");
   }
 
-  /** Why `what` is not there: one of our programs says it in its last line, of others the end of the log may. */
+  /**
+   * Builds the error for a failed start. Our programs log the cause last; for others, the log's end is quoted.
+   */
   async notStarted(name: string, what: string): Promise<HsmError> {
     const end = await this.logEnd(name);
     const file = this.logFile(name);
@@ -135,12 +139,12 @@ export class Processes {
   }
 }
 
-/** The programs are of this build, and so are their codes. */
+/** The programs come from this build, so any error code that they print is known. */
 function isCode(text: string | undefined): text is HsmErrorCode {
   return text?.startsWith("ERR_") === true;
 }
 
-/** It may have ended since somebody looked. */
+/** Ignores a process that has already exited. */
 function signal(pid: number, name: NodeJS.Signals): void {
   try {
     process.kill(pid, name);
@@ -149,7 +153,7 @@ function signal(pid: number, name: NodeJS.Signals): void {
   }
 }
 
-/** Undefined for a process that is gone, or only waits for its parent to look (a zombie). */
+/** Returns undefined if the process has exited or is a zombie. */
 async function startTimeOf(pid: number): Promise<string | undefined> {
   try {
     const stat = await readFile(`/proc/${pid}/stat`, "utf8");

@@ -1,4 +1,8 @@
-/** @module The flags by which a key gets custodians, wherever one is dealt. */
+/**
+ * The flags that back a key up to custodians, shared by the commands that deal keys.
+ *
+ * @module
+ */
 import { readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { InvalidArgumentError, type Command } from "commander";
@@ -44,7 +48,10 @@ export async function backupIn(flags: BackupFlags): Promise<{ backup?: BackupWis
   return { backup: { custodians, directory, ...(opening === undefined ? {} : { opening }) } };
 }
 
-/** Backups that are named, or lie in a directory that is. @throws HsmError `ERR_INVALID_ARGUMENT` */
+/**
+ * Expands files and directories to a list of backup files.
+ * @throws HsmError `ERR_INVALID_ARGUMENT`
+ */
 export async function backupFiles(paths: readonly string[]): Promise<string[]> {
   const found = await Promise.all(
     paths.map(async (path) => {

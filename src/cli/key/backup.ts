@@ -1,4 +1,9 @@
-/** @module `thsm key backup verify`: whether the files are there that custodians would need, and none that nobody should have. */
+/**
+ * `thsm key backup verify`: checks that the backups needed for a restore are present, and flags those that
+ * should not exist.
+ *
+ * @module
+ */
 import type { Command } from "commander";
 import type { HsmClient, KeyInfo, RecordedBackup } from "../../client/index.js";
 import { backupHash, readBackup, type Backup } from "../../custodians/backup.js";
@@ -16,7 +21,7 @@ interface Verdict {
   readonly text: string;
 }
 
-/** What somebody should look at. */
+/** The states that need attention. */
 const bad: ReadonlySet<Verdict["state"]> = new Set([
   "unfinished",
   "destroyed",
@@ -74,9 +79,9 @@ async function judge(file: string, recorded: readonly RecordedBackup[]): Promise
   }
   const hash = backupHash(bytes);
   const says = headOf(bytes);
-  // Anybody can say this hash of a key of his own.
+  // Match the public key too, because any client can record this hash for a key of its own.
   const same = recorded.filter((one) => one.hash === hash && one.publicKey === says?.publicKey);
-  // A key that came back as a new one shares the backup with the one that it was.
+  // A key that was restored with --as-new shares its backup with the original key.
   const known = same.find(({ keyState }) => keyState === "active") ?? same.at(-1);
   if (known === undefined) {
     const text =

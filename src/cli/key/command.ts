@@ -41,7 +41,7 @@ interface GenerateFlags extends WishFlags, BackupFlags {
   readonly bits?: number;
 }
 
-/** What may be said of any key that is to be. */
+/** The flags common to generating and importing a key. */
 export interface WishFlags {
   readonly label: string;
   readonly algorithm?: KeyAlgorithm;
@@ -160,7 +160,7 @@ ${exitCodes}`,
   return key;
 }
 
-/** The flags of `WishFlags`. */
+/** Adds the flags of `WishFlags`. */
 export function withWishFlags(command: Command): Command {
   return command
     .requiredOption("--label <label>", "the key's label, CKA_LABEL (required)")
@@ -209,7 +209,7 @@ export function withWishFlags(command: Command): Command {
     );
 }
 
-/** A dealing with its progress on the terminal; Ctrl-C ends it. */
+/** Runs a dealing and displays its progress. Ctrl-C cancels it. */
 export async function showDealing<T extends { readonly key: KeyInfo }>(
   options: GlobalOptions,
   deal: (client: HsmClient, run: Pick<GenerateKeyOptions, "signal" | "onProgress">) => Promise<T>,
@@ -255,13 +255,13 @@ function policyOf(flags: WishFlags): NonNullable<GenerateKeyOptions["policy"]> {
   const { encodings: padded, hashes: safe } = defaultPolicyOf(flags.algorithm ?? "rsa");
   const allEncodings = distinct([
     ...also(flags.decrypt, "decrypt" as const),
-    // Who has a key for decryption asks for raw, or for nothing else.
+    // A decryption key gets the default signature encodings only with --allow-raw.
     ...(flags.encoding ?? (flags.decrypt === true && allowRaw !== true ? [] : padded)),
     ...also(allowOpaque, "pkcs1v15-opaque" as const),
     ...also(allowRaw, "raw" as const),
   ]);
   const allHashes = distinct([...also(allowSha1, "sha1" as const), ...(flags.hash ?? safe)]);
-  // Which kind of key a file has, and what that is for by itself, tells the file.
+  // On import, the key file determines the algorithm, so unchanged defaults are omitted here.
   const isOpen = flags.algorithm === undefined;
   return {
     ...(isOpen && allEncodings.join() === padded.join() ? {} : { encodings: allEncodings }),

@@ -55,7 +55,7 @@ Exit codes: 0 the destruction is recorded, 1 usage error, 2 failure.`,
       const options = program.opts<GlobalOptions>();
       await withClient(options, async (client) => {
         await login(options, client);
-        // A destroyed key is in no token, but still has an id.
+        // A destroyed key is not listed in any token, but its full id still selects it.
         const isWhole = wholeId.test(wanted);
         const keyId = isWhole ? wanted : (await chooseKey(client, flags.token, wanted)).keyId;
         if (isWhole && flags.token !== undefined) await requireToken(client, flags.token, keyId);

@@ -1,4 +1,8 @@
-/** @module `thsm key import`: a key that was made elsewhere moves to the nodes, and its public half stays as it is. */
+/**
+ * `thsm key import`: splits an existing private key among the nodes. Its public key does not change.
+ *
+ * @module
+ */
 import { InvalidArgumentError, type Command } from "commander";
 import { algorithmName } from "../../dns/names.js";
 import type { DnskeyInfo, ImportedKey } from "../../client/index.js";

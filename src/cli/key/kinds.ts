@@ -1,8 +1,12 @@
-/** @module The kinds of keys in an operator's words: how they are called, and what a cluster of nodes protects of each. */
+/**
+ * The names of key algorithms on the command line, and the warning about P-256 keys.
+ *
+ * @module
+ */
 import { InvalidArgumentError } from "commander";
 import type { KeyAlgorithm, KeyInfo } from "../../client/index.js";
 
-/** DNSSEC's names and numbers too, in any letter case. */
+/** Includes the DNSSEC mnemonics and numbers. Matching ignores case. */
 const names: ReadonlyMap<string, KeyAlgorithm> = new Map([
   ...["rsa", "rsasha256", "rsasha512", "8", "10"].map((name) => [name, "rsa"] as const),
   ...["ed25519", "15"].map((name) => [name, "ed25519"] as const),
@@ -18,12 +22,12 @@ export function parseAlgorithm(text: string): KeyAlgorithm {
   throw new InvalidArgumentError("expected rsa, ed25519 (DNSSEC algorithm 15) or p256 (13)");
 }
 
-/** As in a list of keys. */
+/** The key's type as `thsm key list` shows it. */
 export function kindOf({ algorithm, modulusBits }: KeyInfo): string {
   return algorithm === "rsa" ? `rsa${modulusBits}` : algorithm;
 }
 
-/** What the P-256 keys among `keys` tolerate, by their own thresholds. Empty if there are none. */
+/** Returns warnings on how many compromised nodes the P-256 keys among `keys` tolerate, if there are any. */
 export function p256Warnings(
   keys: readonly Pick<KeyInfo, "algorithm" | "threshold" | "parties" | "mayBeStolen">[],
 ): string[] {

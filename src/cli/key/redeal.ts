@@ -1,4 +1,8 @@
-/** @module `thsm key redeal` and `thsm node replace`: other nodes, or another threshold, for keys that there are. */
+/**
+ * `thsm key redeal` and `thsm node replace`: change the nodes or the threshold of existing keys.
+ *
+ * @module
+ */
 import { InvalidArgumentError, type Command } from "commander";
 import {
   oneLine,
@@ -165,7 +169,7 @@ function withTokenFlags(command: Command): Command {
   return withRedealFlags(command.option("--token <name>", "select only keys of this token"), 60);
 }
 
-/** `wait`: how many minutes, unless somebody says otherwise. */
+/** `wait` is the default of --wait, in minutes. */
 export function withRedealFlags(command: Command, wait: number): Command {
   return command
     .option(
@@ -193,7 +197,7 @@ async function redeal(
   });
 }
 
-/** Says how far keys are that are dealt anew, and what came of it; Ctrl-C ends it. */
+/** Runs a redeal or restore, and displays its progress and results. Ctrl-C cancels it. */
 export async function showRedeal(
   program: Command,
   deal: (
@@ -212,7 +216,7 @@ export async function showRedeal(
       onFingerprint: ({ nodes, fingerprint }) =>
         say(`fingerprint for the administrators of ${nodes.join(", ")}: ${fingerprint}`),
     });
-    // Some may be new.
+    // A restore may have created new keys.
     labels = await labelsOf(client);
     print(
       options,
@@ -226,7 +230,7 @@ export async function showRedeal(
 export async function keysOf(client: HsmClient, token: string | undefined): Promise<KeyInfo[]> {
   const tokens = token === undefined ? client.tokens : [token];
   const keys = (await Promise.all(tokens.map((name) => client.keys(name)))).flat();
-  // A program's session key ends with the program.
+  // Skip session keys, which are destroyed when their session ends.
   return keys.filter(({ owner }) => owner === undefined);
 }
 
@@ -246,7 +250,7 @@ function thresholdIn({ threshold }: RedealFlags): Pick<RedealWish, "threshold"> 
   return threshold === undefined ? {} : { threshold };
 }
 
-/** Labels and names are others' words: each line stays one. */
+/** Escapes each line, because labels and names come from other members. */
 function lines(text: string): string {
   return text.split("\n").map(oneLine).join("\n");
 }

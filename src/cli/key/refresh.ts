@@ -1,4 +1,8 @@
-/** @module `thsm key refresh`: other shares for the nodes that hold a key, which nobody sees meanwhile. */
+/**
+ * `thsm key refresh`: replaces the shares of a key without reconstructing it.
+ *
+ * @module
+ */
 import type { Command } from "commander";
 import type { RefreshProgress, RefreshResult } from "../../client/index.js";
 import { HsmError } from "../../errors.js";

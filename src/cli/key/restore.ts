@@ -1,4 +1,8 @@
-/** @module `thsm key restore`: custodians bring keys back of which too few shares are left. */
+/**
+ * `thsm key restore`: restores keys that have too few shares left, with the help of custodians.
+ *
+ * @module
+ */
 import type { Command } from "commander";
 import { oneLine, type RestoreOptions } from "../../client/index.js";
 import { readRequest } from "../../custodians/restore-request.js";
@@ -9,7 +13,7 @@ import { collect, parseZone } from "../parse.js";
 import { parseNames, showRedeal, withRedealFlags, type RedealFlags } from "./redeal.js";
 import { describeRequest } from "../restore-request.js";
 
-/** Couriers are slow. */
+/** The default wait in minutes. Requests and answers may travel by courier. */
 const threeDays = 3 * 24 * 60;
 
 interface RestoreFlags extends RedealFlags {
@@ -91,7 +95,7 @@ Exit codes: 0 success, 1 usage error, 2 at least one key was not restored.`,
       const backups = await backupFiles(paths);
       if (backups.length === 0)
         throw new HsmError("ERR_INVALID_ARGUMENT", "no backup files (*.backup) were found");
-      // A directory may have those of keys that nobody wants back.
+      // Restore a destroyed key only if its file is named, because a directory may hold unwanted backups.
       const revived = flags.asNew === true ? backups.filter((file) => paths.includes(file)) : [];
       const wish = { ...wishOf(flags), backups, revived };
       await showRedeal(program, (client, run) => client.restoreKeys({ ...wish, ...run }));
@@ -120,7 +124,7 @@ function wishOf(flags: RestoreFlags): Omit<RestoreOptions, "backups"> {
       asked = `request for the custodians: ${file}\n  fingerprint ${fingerprint}`;
       say(asked);
     },
-    // Files that come back may say anything. What is read out to custodians stands last, and is ours.
+    // Answer files are untrusted and could show a false fingerprint, so always print the real one last.
     onRemark: (text) => say([oneLine(text), ...(asked === undefined ? [] : [asked])].join("\n")),
   };
 }

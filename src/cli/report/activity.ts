@@ -1,4 +1,8 @@
-/** @module What happened: how much was signed, how fast, by which nodes, with which keys, for whom. */
+/**
+ * The report's statistics on signing: volume, latency, nodes, keys and applications.
+ *
+ * @module
+ */
 import { hourMs, type KeyStatistics, type NodeStatistics } from "../../audit/index.js";
 import { bar, columnChart, type Column } from "./charts.js";
 import { count, counted, day, duration, minute, percent } from "./format.js";
@@ -117,7 +121,7 @@ ${table(
 )}</section>`;
 }
 
-/** Of a later version too, by the name that it has on record. */
+/** An algorithm from a later release is shown by its recorded name. */
 function kindOf({ algorithm, bits }: KeyStatistics): string {
   if (algorithm === "rsa") return `RSA ${bits}`;
   return { ed25519: "Ed25519", p256: "ECDSA P-256" }[algorithm] ?? algorithm;
@@ -197,7 +201,7 @@ const widthsInHours = [1, 3, 6, 12, 24, 168, 720, 8760];
 const mostColumns = 96;
 const fewestColumns = 24;
 
-/** Hours put together until they fit next to each other. */
+/** Merges hours into wider buckets until the columns fit the chart. */
 function columnsOf(hours: readonly (readonly [ms: number, value: number])[]): {
   unit: string;
   columns: Column[];

@@ -1,12 +1,13 @@
 /**
- * @module Charts as SVG that stands in the page. Shapes take their colours from the style sheet by class, so
- * that they follow light, dark and print.
+ * Inline SVG charts. Shapes take their colours from CSS classes, so that they adapt to light, dark and print.
+ *
+ * @module
  */
 import { count } from "./format.js";
 import { markup, type Html } from "./markup.js";
 
 export interface Column {
-  /** What it stands for; every few are written below the axis. */
+  /** Only every few labels are drawn below the axis. */
   readonly label: string;
   readonly value: number;
 }
@@ -14,7 +15,7 @@ export interface Column {
 export interface ColumnChart {
   readonly id: string;
   readonly title: string;
-  /** What the chart shows, in a sentence: for who does not see it. */
+  /** A one-sentence description of the chart, also used by screen readers. */
   readonly text: string;
   readonly columns: readonly Column[];
 }
@@ -26,7 +27,6 @@ const right = 40;
 const bottom = 36;
 const top = 16;
 
-/** Columns over an axis. */
 export function columnChart({ id, title, text, columns }: ColumnChart): Html {
   const highest = niceCeiling(Math.max(1, ...columns.map(({ value }) => value)));
   const step = (width - left - right) / Math.max(1, columns.length);
@@ -56,7 +56,7 @@ export function columnChart({ id, title, text, columns }: ColumnChart): Html {
   </figure>`;
 }
 
-/** Every other one gives way on narrow screens. */
+/** Every second label is hidden on narrow screens. */
 function tick(index: number, every: number, x: number, label: string): Html {
   if (index % every !== 0) return markup``;
   const kind = (index / every) % 2 === 1 ? "tick minor" : "tick";
@@ -68,7 +68,7 @@ function grid(y: number, value: number): Html {
     <text class="axis" x="${left - 6}" y="${fixed(y + 4)}">${value < 10 ? value : count(value)}</text>`;
 }
 
-/** A part of a whole, in a table where the number stands beside it. */
+/** A proportional bar for a table cell, shown next to its number. */
 export function bar(value: number, most: number): Html {
   const part = most > 0 ? (100 * value) / most : 0;
   return markup`<svg class="bar" viewBox="0 0 100 10" preserveAspectRatio="none" aria-hidden="true">
@@ -77,7 +77,7 @@ export function bar(value: number, most: number): Html {
   </svg>`;
 }
 
-/** How something grew, in a table where its ends stand beside it. */
+/** A small growth curve for a table cell. */
 export function sparkline(values: readonly number[]): Html {
   const most = Math.max(1, ...values);
   const step = 120 / Math.max(1, values.length - 1);
@@ -88,7 +88,7 @@ export function sparkline(values: readonly number[]): Html {
   </svg>`;
 }
 
-/** 1, 2 or 5 times a power of ten, halves of which are easy to read. */
+/** Rounds up to 1, 2, 4 or 6 times a power of ten, so that the half is easy to read too. */
 function niceCeiling(value: number): number {
   const power = 10 ** Math.floor(Math.log10(value));
   const factor = [1, 2, 4, 6, 10].find((one) => one * power >= value) ?? 10;

@@ -1,4 +1,8 @@
-/** @module An audit to its end, with all that a report tells. Memory does not grow with the history. */
+/**
+ * Runs an audit and collects the data for a report. Memory use does not grow with the number of requests.
+ *
+ * @module
+ */
 import {
   KeyOperations,
   replayHistory,
@@ -15,11 +19,11 @@ export interface CollectOptions extends Pick<
   VerifyOptions,
   "recombine" | "scope" | "threads" | "onProgress"
 > {
-  /** The scope as a person wrote it. */
+  /** The scope flags as the user typed them. */
   readonly asked?: readonly string[];
 }
 
-/** Of each severity: a page with a million rows helps nobody. */
+/** The limit on listed findings, per severity. */
 const mostListed = 300;
 
 const proofs: readonly FindingCode[] = [
@@ -37,7 +41,7 @@ export async function collectReport(
   const statistics = new Statistics(nodes, options.scope);
   const findings: Finding[] = [];
   const operations = new KeyOperations(cluster);
-  // From all findings: the proof against a node may come after the last one that is listed.
+  // Collected from all findings, because the proof against a node may come after the last listed one.
   const culprits = new Set<string>();
   const suspects = new Set<string>();
   const named = new Set<string>();

@@ -1,4 +1,8 @@
-/** @module The verdict, and what is wrong: what a reader has to know first. */
+/**
+ * The report's verdict and its tables of findings.
+ *
+ * @module
+ */
 import { adviceFor, severities, type Finding, type FindingCode } from "../../audit/index.js";
 import { count, counted } from "./format.js";
 import { foreign, markup, type Content, type Html } from "./markup.js";

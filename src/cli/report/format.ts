@@ -1,4 +1,8 @@
-/** @module Numbers, times and sizes as people read them. Times are in UTC. */
+/**
+ * Formats numbers, times and sizes for the report. Times are in UTC.
+ *
+ * @module
+ */
 
 const whole = new Intl.NumberFormat("en-US");
 
@@ -14,7 +18,7 @@ export function counted(value: number, noun: string): string {
 export function percent(part: number, all: number): string {
   if (all === 0) return "–";
   const value = (100 * part) / all;
-  // Neither nothing nor everything unless it is.
+  // Never round to 0 % or 100 %.
   if (part > 0 && value < 0.1) return "< 0.1 %";
   if (part < all && value > 99.9) return "> 99.9 %";
   return `${Number.isInteger(value) ? value : value.toFixed(1)} %`;

@@ -1,9 +1,10 @@
 /**
- * @module HTML out of templates that escape: a value gets into a page as text, whatever it is, unless
- * it was made by such a template itself.
+ * HTML templates that escape every interpolated value, except the results of other such templates.
+ *
+ * @module
  */
 
-/** A piece of HTML. Only `markup` makes one. */
+/** An HTML fragment that is safe to insert. Only `markup` and `Html.constant` create one. */
 export class Html {
   readonly #text: string;
 
@@ -19,7 +20,7 @@ export class Html {
     return new Html(String.raw({ raw: parts }, ...values.map(render)));
   }
 
-  /** Text that is HTML by itself: a constant of this program. */
+  /** Wraps text without escaping it. Use it only for constants of this program. */
   static constant(text: string): Html {
     return new Html(text);
   }
@@ -31,7 +32,7 @@ export function markup(parts: TemplateStringsArray, ...values: readonly Content[
   return Html.join(parts, values);
 }
 
-/** A name or sentence that somebody else chose: kept from turning the text around it. */
+/** Isolates untrusted text, so that it cannot change the writing direction of the text around it. */
 export function foreign(text: string): Html {
   return markup`<bdi>${text}</bdi>`;
 }
@@ -52,7 +53,7 @@ const entities: Readonly<Record<string, string>> = {
   "`": "&#96;",
 };
 
-/** What has no shape of its own, or changes that of its neighbours, is shown by its number. */
+/** Escapes HTML, and shows invisible and control characters as code points. */
 function escape(text: string): string {
   return text
     .replaceAll(/[&<>"'`]/g, (letter) => entities[letter] ?? "")

@@ -1,6 +1,8 @@
 /**
- * @module A report as one HTML page: nothing is loaded, no script runs, and what comes from the history is text.
- * First what an auditor asks: the verdict, what is wrong, what was verified. Then what happened, for who runs it.
+ * Renders a report as one HTML page that loads nothing, runs no script, and escapes all text from the audit
+ * log. The sections for auditors come first, followed by the statistics for operators.
+ *
+ * @module
  */
 import { createHash } from "node:crypto";
 import { hourMs } from "../../audit/index.js";
@@ -14,7 +16,7 @@ import { streamsSection, troubleSection, verifiedSection } from "./record.js";
 import type { Report } from "./report.js";
 import { style } from "./style.js";
 
-/** From the first hour with something on record to the end of the last one. */
+/** The period from the first hour with an entry to the end of the last one. */
 function period({ statistics }: Report): string {
   const hours = statistics.hours.values().map(({ startMs }) => startMs);
   if (hours.length === 0) return "";

@@ -1,4 +1,8 @@
-/** @module What went wrong on the way, how the record grew, and what was checked. */
+/**
+ * The report's sections on failures, on the growth of the streams, and on what was verified.
+ *
+ * @module
+ */
 import { keptStreams } from "../../audit/index.js";
 import { sparkline } from "./charts.js";
 import { bytes, count, counted, minute } from "./format.js";
@@ -6,7 +10,6 @@ import { foreign, markup, type Html } from "./markup.js";
 import type { Report } from "./report.js";
 import { table } from "./table.js";
 
-/** Blame, refusals and failures. */
 export function troubleSection({ statistics }: Report): Html {
   const { blames, refusals, failures, clearings } = statistics;
   const parts = [
@@ -86,7 +89,7 @@ ${table(
 )}</section>`;
 }
 
-/** At most 200 of them, the last one included. */
+/** Returns at most 200 evenly spaced values, including the last. */
 function sample(values: readonly number[]): number[] {
   const step = Math.ceil(values.length / 200);
   return values.filter((_, index) => (values.length - 1 - index) % step === 0);

@@ -4,14 +4,14 @@ import type { AuditSummary, Finding, KeyOperation, Statistics } from "../../audi
 export interface Report {
   readonly cluster: string;
   readonly madeAt: Date;
-  /** What was asked for, as a person wrote it: "--since 2026-03-01". */
+  /** The scope flags as the user typed them, such as "--since 2026-03-01". */
   readonly scope: readonly string[];
   readonly isRecombined: boolean;
   readonly summary: AuditSummary;
   readonly statistics: Statistics;
-  /** The first ones; `summary` counts them all. */
+  /** Only the first findings. `summary` counts all of them. */
   readonly findings: readonly Finding[];
-  /** Of the whole audit log, whatever the scope. */
+  /** Covers the whole audit log, regardless of the scope. */
   readonly operations: readonly KeyOperation[];
   /** `named`: the nodes that any finding names. */
   readonly nodes: Readonly<

@@ -1,4 +1,8 @@
-/** @module How a report looks: on light and dark screens, narrow ones, and paper. */
+/**
+ * The report's style sheet, for light, dark and narrow screens and for print.
+ *
+ * @module
+ */
 
 export const style = `
 :root { color-scheme: light dark; --ground: #fff; --text: #1b1f24; --quiet: #59636e; --line: #d5dae0;

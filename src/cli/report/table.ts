@@ -1,10 +1,14 @@
-/** @module Tables that a screen reader can walk: a caption, headings with their scope, a head for each row. */
+/**
+ * Accessible HTML tables, with a caption and scoped column and row headers.
+ *
+ * @module
+ */
 import { markup, type Content, type Html } from "./markup.js";
 
-/** A column's title; `#` first for numbers, which stand to the right. */
+/** A column's title. A leading `#` marks a numeric column, which is right-aligned. */
 export type Title = string;
 
-/** The first cell of each row is its head. Nothing at all without rows. */
+/** The first cell of each row is its header. Renders nothing if there are no rows. */
 export function table(
   caption: Content,
   titles: readonly Title[],
