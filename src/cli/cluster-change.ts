@@ -36,19 +36,19 @@ export interface ChangedCluster {
 }
 
 export function addChangeCommands(program: Command, cluster: Command): void {
-  const show = ({ steps, ...made }: ChangedCluster): void => {
-    const added = made.added.map(
+  const show = ({ steps, ...changed }: ChangedCluster): void => {
+    const added = changed.added.map(
       ({ role, name, fingerprint }) => `${fingerprint}  ${role} ${name}`,
     );
     const todo = steps.map((step, index) => `${index + 1}. ${step}`);
     const heading =
-      made.warning === undefined
+      changed.warning === undefined
         ? [
             "Next steps, in this order (signing continues if each key can spare a node, which thsm status shows):",
           ]
-        : [`WARNING ${made.warning}`, "Next steps, in this order:"];
+        : [`WARNING ${changed.warning}`, "Next steps, in this order:"];
     const text = [...added, ...heading, ...todo].join("\n");
-    print(program.opts<GlobalOptions>(), { steps, ...made }, text);
+    print(program.opts<GlobalOptions>(), { steps, ...changed }, text);
   };
   const directory =
     "the cluster directory from 'thsm cluster create' or 'thsm init', including ca/ (required)";
@@ -140,11 +140,11 @@ export async function changeCluster(
   }
   const nodes = [...parts, ...added].flatMap(({ role, name }) => (role === "node" ? [name] : []));
   const clients = parts.flatMap(({ role, name }) => (role === "client" ? [name] : []));
-  const stranger = flags.retire.find((name) => !nodes.includes(name) && !clients.includes(name));
-  if (stranger !== undefined) {
+  const unknownName = flags.retire.find((name) => !nodes.includes(name) && !clients.includes(name));
+  if (unknownName !== undefined) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `--retire: the cluster has no node or client named ${stranger}`,
+      `--retire: the cluster has no node or client named ${unknownName}`,
     );
   }
   const retired = [...new Set([...(plan.retired ?? []), ...flags.retire])];
@@ -164,7 +164,7 @@ export async function changeCluster(
   await extendCluster(next, parts, added);
 
   const isNodes = added.some(({ role }) => role === "node");
-  const arrive = (isWanted: (part: PublicPart) => boolean): string[] =>
+  const installSteps = (isWanted: (part: PublicPart) => boolean): string[] =>
     added
       .filter(isWanted)
       .map(
@@ -183,7 +183,7 @@ export async function changeCluster(
   const steps = [
     `Copy each NATS server's server.conf from ${plan.dir} to that server, reapply any local changes, and run there: nats-server --signal reload`,
     ...(isNodes ? [`Run: thsm provision --dir ${plan.dir}`] : []),
-    ...arrive(({ role }) => role === "node"),
+    ...installSteps(({ role }) => role === "node"),
     'Copy cluster.toml from any member\'s directory to all existing members. Restart the nodes one at a time, and wait until each logs "serving". Then restart the daemons',
     ...(flags.threshold === undefined
       ? []
@@ -193,7 +193,7 @@ export async function changeCluster(
         `Copy ${plan.folderOf(part)}/pkcs11.conf to the host of ${part.name}, so that applications find the new token`,
     ),
     // Other new members start only now, because nodes reject members that are not in their cluster.toml.
-    ...arrive(({ role }) => role !== "node"),
+    ...installSteps(({ role }) => role !== "node"),
     ...(left < needed
       ? restoreSteps
       : redealSteps(

@@ -106,7 +106,7 @@ async function recoverCluster(
   // The other commands of `thsm cluster` need neither module.
   const { recoverKeys } = await import("../audit/index.js");
   const { developmentHistory } = await import("./dev/history.js");
-  const stopNats = isDevelopment ? await developmentHistory.wake(dir, login) : undefined;
+  const stopNats = isDevelopment ? await developmentHistory.ensureNats(dir, login) : undefined;
   const progress = showProgress();
   try {
     return await recoverKeys({

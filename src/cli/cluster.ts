@@ -115,12 +115,12 @@ Example:
 ${exitCodes}`,
     )
     .action(async (files: string[], flags: ClusterFlags) => {
-      const made = await createCluster(files, flags);
-      const lines = made.members.map(
+      const created = await createCluster(files, flags);
+      const lines = created.members.map(
         ({ role, name, fingerprint }) => `${fingerprint}  ${role} ${name}`,
       );
-      const text = [...lines, stepsAfterCreation(made.dir, flags)].join("\n");
-      print(program.opts<GlobalOptions>(), made, text);
+      const text = [...lines, stepsAfterCreation(created.dir, flags)].join("\n");
+      print(program.opts<GlobalOptions>(), created, text);
     });
   addChangeCommands(program, cluster);
   addRecoverCommand(program, cluster);

@@ -109,18 +109,18 @@ ${exitCodes}`,
         );
       }
       // Save the code before the key file is written, so that a failure leaves no key file without its code.
-      const keep = (code: string): Promise<void> =>
+      const saveCode = (code: string): Promise<void> =>
         codeOut === undefined ? Promise.resolve() : writeSecretFile(codeOut, `${code}\n`);
-      const { code, ...made } = await createCustodian(out, name, keep);
+      const { code, ...created } = await createCustodian(out, name, saveCode);
       const text = [
-        `secret:      ${made.keyFile}`,
-        `public:      ${made.publicFile}`,
-        `fingerprint: ${made.fingerprint}`,
+        `secret:      ${created.keyFile}`,
+        `public:      ${created.publicFile}`,
+        `fingerprint: ${created.fingerprint}`,
         ...(codeOut === undefined
           ? [`code (shown only once; store it separately from the key file): ${code}`]
           : []),
       ];
-      print(all, { ...made, ...(codeOut === undefined ? { code } : {}) }, text.join("\n"));
+      print(all, { ...created, ...(codeOut === undefined ? { code } : {}) }, text.join("\n"));
     });
 }
 
@@ -148,7 +148,7 @@ backup has a part for this custodian.`,
       if (files.length === 0)
         throw new HsmError("ERR_INVALID_ARGUMENT", "no backup files (*.backup) were found");
       const custodian = await openWith(flags);
-      const checked = withOthers(
+      const checked = markSubstitutedKeys(
         custodian,
         await Promise.all(files.map((file) => checkPart(custodian, file))),
       );
@@ -186,16 +186,19 @@ async function checkPart(custodian: CustodianKey, file: string): Promise<Checked
     const backup = readBackup(bytes);
     const guard = { custodians: custodiansOf(backup), opening: backup.opening };
     const text = `key ${backup.label}, backup ${backupHash(bytes).slice(0, 16)}, can be opened by ${guardText(guard)}`;
-    const isHis = backup.custodianKeys.includes(custodian.key);
-    if (isHis) (await openPart(custodian, backup)).fill(0);
-    return { file, state: isHis ? "right" : "none", text, backup };
+    const isForCustodian = backup.custodianKeys.includes(custodian.key);
+    if (isForCustodian) (await openPart(custodian, backup)).fill(0);
+    return { file, state: isForCustodian ? "right" : "none", text, backup };
   } catch (error) {
     return { file, state: "wrong", text: describeError(error) };
   }
 }
 
 /** Detects a substituted custodian key: the newest backup then has the custodian's name with another key. */
-function withOthers({ name }: CustodianKey, checked: readonly CheckedPart[]): CheckedPart[] {
+function markSubstitutedKeys(
+  { name }: CustodianKey,
+  checked: readonly CheckedPart[],
+): CheckedPart[] {
   return checked.map((one) => {
     const { state, backup, text } = one;
     if (state !== "none" || backup?.custodians.includes(name) !== true) return one;
@@ -242,7 +245,7 @@ ${exitCodes}`,
     .action(async (path: string, flags: ApproveFlags) => {
       const request = readRequest(await readSavedFile(path, "request").catch(refuse));
       say(describeRequest(request, flags.zone));
-      await requireSame(request, flags);
+      await requireFingerprint(request, flags);
       const custodian = await openWith(flags);
       const text = await answerText(custodian, request, Date.now(), ({ label }, error) =>
         say(oneLine(`the answer omits key ${JSON.stringify(label)}: ${describeError(error)}`)),
@@ -278,7 +281,7 @@ function openWith({ key, codeSource }: KeyFlags): Promise<CustodianKey> {
  * The fingerprint is never displayed, because the custodian could then copy it from the screen.
  * @throws HsmError `ERR_INVALID_ARGUMENT` if the fingerprint is wrong or missing
  */
-async function requireSame(
+async function requireFingerprint(
   { fingerprint }: RestoreRequest,
   { fingerprint: given }: ApproveFlags,
 ): Promise<void> {

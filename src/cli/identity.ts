@@ -92,18 +92,18 @@ ${exitCodes}`,
           "warning: --quiet hides the recovery code, which is needed to reset a forgotten PIN. To keep the code, specify --recovery-out",
         );
       }
-      const made = await createIdentity(flags);
+      const created = await createIdentity(flags);
       const code =
-        made.recoveryCode === undefined
+        created.recoveryCode === undefined
           ? ""
           : `
-recovery code (shown only once; do not store it on this host): ${made.recoveryCode}`;
+recovery code (shown only once; do not store it on this host): ${created.recoveryCode}`;
       const approvals =
-        made.identity === undefined
+        created.identity === undefined
           ? ""
-          : `\nidentity, as approvals and restore requests show it: ${made.identity}`;
-      const text = `public part: ${made.publicPart}\nfingerprint: ${made.fingerprint}${approvals}${code}`;
-      print(options(), made, text);
+          : `\nidentity, as approvals and restore requests show it: ${created.identity}`;
+      const text = `public part: ${created.publicPart}\nfingerprint: ${created.fingerprint}${approvals}${code}`;
+      print(options(), created, text);
     });
   identity
     .command("show")

@@ -25,12 +25,12 @@ import { bareFingerprint } from "./parse.js";
 
 export const defaultNodeConfig = "/etc/thsm/node.toml";
 /** How long to wait for the node, which polls every second. */
-const takenMs = 5000;
+const nodeTimeoutMs = 5000;
 
 /** Waits until the node has read an order from its data directory. Returns false if it has not done so in time. */
 export async function waitForNode(isTaken: () => Promise<boolean>): Promise<boolean> {
-  const endsMs = performance.now() + takenMs;
-  while (!(await isTaken()) && performance.now() < endsMs) await delay(100);
+  const deadlineMs = performance.now() + nodeTimeoutMs;
+  while (!(await isTaken()) && performance.now() < deadlineMs) await delay(100);
   return await isTaken();
 }
 
@@ -191,7 +191,7 @@ function describe(change: readonly ShownRedeal[]): string {
   if (first === undefined) return "";
   const { client, reason, token, expires, holders, next, fingerprints, lost, needed } = first;
   const { custodians = [], clients, opening, isRestore = false } = first;
-  const comes = next.flatMap((node, index) =>
+  const joins = next.flatMap((node, index) =>
     holders.includes(node) ? [] : [`joins      ${node}, identity ${fingerprints[index]}`],
   );
   const leaves = holders
@@ -203,7 +203,7 @@ function describe(change: readonly ShownRedeal[]): string {
   const approved = [...new Set(change.flatMap((one) => one.approved))];
   return [
     `client ${client} requests a redeal of ${change.length === 1 ? "a key" : `${change.length} keys`} of token ${token}: ${quoted(reason)}`,
-    ...(comes.length + leaves.length === 0 ? ["the nodes stay the same"] : [...comes, ...leaves]),
+    ...(joins.length + leaves.length === 0 ? ["the nodes stay the same"] : [...joins, ...leaves]),
     `holders    ${next.join(", ")}`,
     `threshold  ${first.nextThreshold} of ${next.length}, currently ${first.threshold} of ${holders.length}`,
     ...(isRestore
@@ -285,9 +285,9 @@ async function decide(
     const now = (await console.state()).redeals.filter(({ hash }) => hashes.includes(hash));
     return now.every(({ approved }) => verdict === "approve" && approved.includes(node));
   };
-  const word = verdict === "approve" ? "approved" : "rejected";
+  const decision = verdict === "approve" ? "approved" : "rejected";
   const text = (await waitForNode(isTaken))
-    ? `${word} by node ${node}`
-    : `${word}; node ${node} will publish the decision as soon as it is running and connected to NATS`;
+    ? `${decision} by node ${node}`
+    : `${decision}; node ${node} will publish the decision as soon as it is running and connected to NATS`;
   print(options, { node, verdict, hashes }, text);
 }

@@ -11,7 +11,7 @@ const commands: Record<string, (parent: Command) => Promise<unknown>> = {
   sign: async (parent) => (await import("./sign.js")).addSignCommand(parent),
   audit: async (parent) => {
     const { developmentHistory } = await import("./dev/history.js");
-    (await import("./auditing/source.js")).readDirectoriesOf(developmentHistory);
+    (await import("./auditing/source.js")).setLocalHistory(developmentHistory);
     (await import("./auditing/command.js")).addAuditCommands(parent);
   },
   dev: async (parent) => (await import("./dev/commands.js")).addDevCommands(parent),

@@ -49,6 +49,6 @@ function isExecutable(file: string): boolean {
  */
 export function asInstalled(file: string): string[] {
   const [first = ""] = readFileSync(file, "latin1").split("\n", 1);
-  const words = first.startsWith("#!") ? first.split(" ") : [];
-  return [...words.filter((word) => word.startsWith("--")), file];
+  const shebang = first.startsWith("#!") ? first.split(" ") : [];
+  return [...shebang.filter((arg) => arg.startsWith("--")), file];
 }

@@ -149,14 +149,14 @@ ${exitCodes}`,
         warnOfUnusedFlag("--dir", "with --config");
       }
       const configFile = options.config ?? provisionerConfigOf(dir);
-      const made = await provisionCluster({
+      const provisioned = await provisionCluster({
         configFile,
         limits,
         waitMs: wait * 1000,
         ...(replicas === undefined ? {} : { replicas }),
         ...(grow === undefined ? {} : { grow }),
       });
-      print(options, made, describe(made));
+      print(options, provisioned, describe(provisioned));
     });
 }
 

@@ -13,7 +13,7 @@ import { identityFingerprint } from "../identity/console.js";
 import { guardText } from "../identity/custodian.js";
 
 /** The proposal hash of a key that is restored as a new key, and therefore has no dealing. */
-const nobody = "0".repeat(64);
+const noProposal = "0".repeat(64);
 
 /** Omits the fingerprint, which the custodian must hear from the requester. `zone` is used for the DS records. */
 export function describeRequest({ restores }: RestoreRequest, zone?: string): string {
@@ -21,8 +21,8 @@ export function describeRequest({ restores }: RestoreRequest, zone?: string): st
   const [first] = restores;
   if (first === undefined) return "";
   const { client, reason, parties, identities } = first.wish;
-  const lost = new Set(restores.flatMap(({ wish }) => wish.lost ?? []));
-  const [expires] = restores.map(({ wish }) => wish.expires).toSorted();
+  const lost = new Set(restores.flatMap(({ wish: request }) => request.lost ?? []));
+  const [expires] = restores.map(({ wish: request }) => request.expires).toSorted();
   const what = restores.length === 1 ? "a key" : `${restores.length} keys`;
   return [
     `client     ${client} requests a restore of ${what}: ${quoted(reason)}`,
@@ -32,7 +32,7 @@ export function describeRequest({ restores }: RestoreRequest, zone?: string): st
     ...(lost.size === 0 ? [] : [`lost       ${[...lost].join(", ")}`]),
     `expires    ${expires}`,
     ...restores.flatMap(({ wish: { proposal, threshold, restores: hash = "" }, backup }) => [
-      ...(proposal === nobody
+      ...(proposal === noProposal
         ? [
             "NEW KEY    the cluster has no record of the following key, or the key was deliberately destroyed",
           ]

@@ -27,7 +27,7 @@ import {
   clusterOf,
   jobsOf,
   scopeOf,
-  tellVerified,
+  showVerifyProgress,
   withHistory,
   withRecombination,
   withScope,
@@ -132,7 +132,7 @@ Exit codes:
           scope,
           checkpoints,
           threads,
-          onProgress: tellVerified(progress),
+          onProgress: showVerifyProgress(progress),
         });
         let step = await run.next();
         while (step.done !== true) {
@@ -185,14 +185,14 @@ Exit codes:
     .action(async (file: string, flags: { cluster?: string }) => {
       const cluster = await clusterOf(flags.cluster);
       const { node, messages } = await readEvidence(file);
-      const weighed = weigh(cluster, node, messages);
-      const verdict = weighed.guilt === undefined ? "NOT PROVEN" : `PROVEN, ${weighed.guilt}`;
-      const looked = weighed.messages.map(({ hash, stream, by, time = "" }) =>
+      const assessment = weigh(cluster, node, messages);
+      const verdict = assessment.guilt === undefined ? "NOT PROVEN" : `PROVEN, ${assessment.guilt}`;
+      const messageLines = assessment.messages.map(({ hash, stream, by, time = "" }) =>
         `  ${hash} ${stream} by ${by} ${time}`.trimEnd(),
       );
-      const text = [`${verdict}: ${weighed.text}`, ...looked].map(oneLine).join("\n");
-      print(program.opts<GlobalOptions>(), { version: 1, ...weighed }, text);
-      process.exitCode = weighed.guilt === undefined ? 3 : 0;
+      const text = [`${verdict}: ${assessment.text}`, ...messageLines].map(oneLine).join("\n");
+      print(program.opts<GlobalOptions>(), { version: 1, ...assessment }, text);
+      process.exitCode = assessment.guilt === undefined ? 3 : 0;
     });
 
   addCheckpointCommand(program, audit);

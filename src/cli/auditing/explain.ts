@@ -17,7 +17,7 @@ import {
 import { HsmError } from "../../errors.js";
 import {
   jobsOf,
-  tellVerified,
+  showVerifyProgress,
   withArithmetic,
   withHistory,
   withSource,
@@ -32,7 +32,7 @@ interface ExplainFlags extends SourceFlags, ArithmeticFlags {
 }
 
 /** No client of the cluster requested the signature, or there are findings. */
-const found = 3;
+const findingsExitCode = 3;
 
 export function addExplainCommand(program: Command, audit: Command): void {
   withArithmetic(withSource(audit.command("explain")))
@@ -75,27 +75,27 @@ Exit codes:
           questions,
           {
             threads: jobsOf(flags.jobs),
-            onProgress: tellVerified(progress),
+            onProgress: showVerifyProgress(progress),
           },
         );
         progress.end(stories.length === 0 ? "not found in the audit log" : "explained");
-        const nobody = unknown.map((one) =>
+        const unknownLines = unknown.map((one) =>
           isForeign(one)
             ? `${nameQuestion(one)} is not from this cluster, which does not support its algorithm`
             : `no client of the cluster requested this signature: ${nameQuestion(one)} is not in the audit log`,
         );
-        const text = [...stories.map(formatStory), ...nobody].join("\n\n");
+        const text = [...stories.map(formatStory), ...unknownLines].join("\n\n");
         print(options, { version: 1, stories, otherFindings, unknown }, text);
         for (const finding of otherFindings) say(formatFinding(finding));
-        const isInOrder = stories.every(({ findings, signatures }) =>
+        const isValidTrace = stories.every(({ findings, signatures }) =>
           [
             ...findings.map(({ severity }) => severity !== "finding"),
             ...signatures.map(({ isValid }) => isValid),
           ].every(Boolean),
         );
         const isKnown = stories.length > 0 && unknown.every(isForeign);
-        const isClean = isKnown && isInOrder && otherFindings.length === 0;
-        process.exitCode = isClean ? 0 : found;
+        const isClean = isKnown && isValidTrace && otherFindings.length === 0;
+        process.exitCode = isClean ? 0 : findingsExitCode;
       });
     });
 }

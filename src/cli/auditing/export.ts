@@ -42,7 +42,7 @@ Exit codes:
         const progress = showProgress();
         await writeHistory(source, target, {
           compress: flags.compress === true,
-          onProgress: inSteps(({ done, total }) => {
+          onProgress: throttled(({ done, total }) => {
             progress.update(`wrote ${done} of ${total} messages`);
           }),
         });
@@ -127,7 +127,7 @@ Exit codes:
 }
 
 /** Throttles progress updates, because one per message is too many for a terminal. */
-function inSteps<T extends { readonly done: number }>(show: (at: T) => void): (at: T) => void {
+function throttled<T extends { readonly done: number }>(show: (at: T) => void): (at: T) => void {
   let next = 0;
   return (at) => {
     if (at.done < next) return;

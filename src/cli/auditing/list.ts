@@ -26,7 +26,7 @@ export interface FilterFlags extends ScopeFlags {
 }
 
 /** The listed part of the audit log has findings. */
-const found = 3;
+const findingsExitCode = 3;
 
 /** Adds the flags that filter signing requests. */
 export function withFilter(command: Command): Command {
@@ -85,7 +85,7 @@ Exit codes:
           }
         }
         progress.end(`${lines} requests, ${findings} findings`);
-        if (findings > 0) process.exitCode = found;
+        if (findings > 0) process.exitCode = findingsExitCode;
       });
     });
 }

@@ -108,8 +108,8 @@ Exit codes:
       const verdict = checkProof(cluster, proof, witnessesOf(cluster, flags.witnesses));
       const { holds, text, signers } = verdict;
       const by = signers.length > 0 ? `\n  signed by ${signers.join(", ")}` : "";
-      const word = holds ? "HOLDS" : "DOES NOT HOLD";
-      print(program.opts<GlobalOptions>(), { version: 1, ...verdict }, `${word}: ${text}${by}`);
+      const outcome = holds ? "HOLDS" : "DOES NOT HOLD";
+      print(program.opts<GlobalOptions>(), { version: 1, ...verdict }, `${outcome}: ${text}${by}`);
       process.exitCode = holds ? 0 : 3;
     });
 }

@@ -11,7 +11,7 @@ import { HsmError, reasonOf } from "../../errors.js";
 import {
   jobsOf,
   scopeOf,
-  tellVerified,
+  showVerifyProgress,
   withHistory,
   withRecombination,
   withScope,
@@ -70,10 +70,10 @@ Exit codes:
           scope,
           asked: describeScope(flags),
           threads: jobsOf(flags.jobs),
-          onProgress: tellVerified(progress),
+          onProgress: showVerifyProgress(progress),
         });
         const { summary, statistics, findings, operations } = report;
-        if (flags.html !== undefined) await writeWhole(flags.html, renderPage(report));
+        if (flags.html !== undefined) await writeAtomically(flags.html, renderPage(report));
         progress.end(
           summary.findings === 0 ? "the audit log is clean" : "the audit log is NOT clean",
         );
@@ -92,7 +92,7 @@ function describeScope({ since, until, session, key }: ScopeFlags): string[] {
 }
 
 /** Writes through a temporary file, so that a reader never sees a partial page. */
-async function writeWhole(file: string, text: string): Promise<void> {
+async function writeAtomically(file: string, text: string): Promise<void> {
   const part = `${resolve(file)}.${process.pid}.part`;
   try {
     await writeFile(part, text);

@@ -23,8 +23,8 @@ import {
 import { withOperator } from "../../client/index.js";
 import {
   jobsOf,
-  tellVerified,
-  whose,
+  showVerifyProgress,
+  auditorOf,
   withArithmetic,
   withHistory,
   withSource,
@@ -115,12 +115,12 @@ Exit codes:
         );
       }
       const options = program.opts<GlobalOptions>();
-      const { dir } = whose(flags);
+      const { dir } = auditorOf(flags);
       const provisionerFile = flags.provisioner ?? provisionerConfigOf(dir);
       const operatorFile = operatorConfigOf(flags.operator, dir);
       await withHistory({ ...flags, with: [] }, async ({ source, cluster }) => {
         const progress = showProgress();
-        if (!(await isWhole(target))) {
+        if (!(await isCompleteExport(target))) {
           await requireReady(target, provisionerFile, operatorFile);
           await writeHistory(source, target, {
             compress: true,
@@ -135,7 +135,7 @@ Exit codes:
         const findings: Finding[] = [];
         const run = verifyHistory(whole, cluster, {
           threads: jobsOf(flags.jobs),
-          onProgress: tellVerified(progress),
+          onProgress: showVerifyProgress(progress),
         });
         for await (const finding of run) if (finding.severity === "finding") findings.push(finding);
         for (const finding of findings) say(formatFinding(finding));
@@ -202,7 +202,7 @@ function mebibytes(bytes: number): number {
   return Math.ceil(bytes / 2 ** 20) * 2 ** 20;
 }
 
-async function isWhole(directory: string): Promise<boolean> {
+async function isCompleteExport(directory: string): Promise<boolean> {
   try {
     await access(join(directory, "manifest.json"));
     return true;

@@ -33,7 +33,10 @@ export interface LocalHistory {
   /** Returns the path of the cluster's auditor.toml. */
   readonly configFileOf: (dir: string) => string;
   /** Starts NATS unless it is running. If it did start NATS, returns a function that stops it. */
-  readonly wake: (dir: string, configFile: string) => Promise<(() => Promise<void>) | undefined>;
+  readonly ensureNats: (
+    dir: string,
+    configFile: string,
+  ) => Promise<(() => Promise<void>) | undefined>;
 }
 
 let local: LocalHistory | undefined;
@@ -42,7 +45,7 @@ let local: LocalHistory | undefined;
  * Called once when the commands are assembled, so that the audit commands need not import the development
  * cluster.
  */
-export function readDirectoriesOf(history: LocalHistory): void {
+export function setLocalHistory(history: LocalHistory): void {
   local = history;
 }
 
@@ -88,7 +91,7 @@ export function withRecombination(command: Command): Command {
 }
 
 /** Returns a callback that displays an audit's progress. */
-export function tellVerified(progress: Progress): (at: VerifyProgress) => void {
+export function showVerifyProgress(progress: Progress): (at: VerifyProgress) => void {
   return ({ done, total }) => progress.update(`verified ${done} of ${total} messages`);
 }
 
@@ -151,7 +154,7 @@ export function withSource(
 }
 
 /** @throws HsmError `ERR_INVALID_CONFIG` if neither the flags nor the environment name a configuration */
-export function whose(flags: Pick<SourceFlags, "auditor" | "dir">): {
+export function auditorOf(flags: Pick<SourceFlags, "auditor" | "dir">): {
   readonly configFile: string;
   readonly dir: string | undefined;
 } {
@@ -173,11 +176,12 @@ export async function withHistory(
   flags: SourceFlags,
   action: (history: OpenHistory) => Promise<void>,
 ): Promise<void> {
-  const { dir, configFile } = whose(flags);
+  const { dir, configFile } = auditorOf(flags);
   const isLive = flags.offline === undefined && flags.server === undefined;
-  const sleepAgain = dir !== undefined && isLive ? await local?.wake(dir, configFile) : undefined;
+  const stopNats =
+    dir !== undefined && isLive ? await local?.ensureNats(dir, configFile) : undefined;
   try {
-    if (sleepAgain !== undefined) {
+    if (stopNats !== undefined) {
       say("the cluster is down: started its NATS server for the duration of this audit");
     }
     const history = await openHistory({
@@ -192,6 +196,6 @@ export async function withHistory(
       await history.close();
     }
   } finally {
-    await sleepAgain?.();
+    await stopNats?.();
   }
 }

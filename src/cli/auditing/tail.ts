@@ -6,7 +6,7 @@
 import type { Command } from "commander";
 import { formatTailLine, openLive, tailHistory } from "../../audit/index.js";
 import { HsmError } from "../../errors.js";
-import { whose } from "./source.js";
+import { auditorOf } from "./source.js";
 import { print, say, type GlobalOptions } from "../context.js";
 
 interface TailFlags {
@@ -59,21 +59,21 @@ Exit codes:
       const options = program.opts<GlobalOptions>();
       const { auditor: _auditor, dir: _dir, last, ...filter } = flags;
       const count = countOf(last);
-      const ending = new AbortController();
-      const end = (): void => ending.abort();
-      const { connection, cluster } = await openLive(whose(flags).configFile);
+      const stopping = new AbortController();
+      const end = (): void => stopping.abort();
+      const { connection, cluster } = await openLive(auditorOf(flags).configFile);
       // Closing the connection ends a pending read, which would otherwise wait for an unreachable server.
-      ending.signal.addEventListener("abort", () => void connection.close());
+      stopping.signal.addEventListener("abort", () => void connection.close());
       process.once("SIGINT", end).once("SIGTERM", end);
       // The reader has closed the pipe, as `head` does.
       process.stdout.once("error", end);
       try {
-        const { signal } = ending;
+        const { signal } = stopping;
         const lines = tailHistory(connection, cluster, {
           ...filter,
           last: count,
           signal,
-          onSilence: saySilence,
+          onSilence: reportOutage,
         });
         for await (const line of lines) print(options, line, formatTailLine(line));
       } finally {
@@ -82,7 +82,7 @@ Exit codes:
     });
 }
 
-function saySilence({ message }: HsmError): void {
+function reportOutage({ message }: HsmError): void {
   say(`${message}; waiting for NATS`);
 }
 

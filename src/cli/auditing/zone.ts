@@ -7,7 +7,7 @@ import type { Command } from "commander";
 import { auditZone, formatZoneReport } from "../../audit/index.js";
 import {
   jobsOf,
-  tellVerified,
+  showVerifyProgress,
   withArithmetic,
   withHistory,
   withSource,
@@ -23,7 +23,7 @@ interface ZoneFlags extends SourceFlags, ArithmeticFlags {
 }
 
 /** The zone or the audit log has findings. */
-const found = 3;
+const findingsExitCode = 3;
 
 export function addZoneCommand(program: Command, audit: Command): void {
   withArithmetic(withSource(audit.command("zone")))
@@ -70,12 +70,12 @@ Exit codes:
         const report = await auditZone(file, source, cluster, {
           threads: jobsOf(flags.jobs),
           foreignKeyFiles: flags.foreignKeys ?? [],
-          onProgress: tellVerified(progress),
+          onProgress: showVerifyProgress(progress),
         });
         const isClean = report.findings.length === 0;
         progress.end(isClean ? "every signature is recorded" : "NOT every signature is recorded");
         print(program.opts<GlobalOptions>(), report, formatZoneReport(report));
-        process.exitCode = isClean ? 0 : found;
+        process.exitCode = isClean ? 0 : findingsExitCode;
       });
     });
 }

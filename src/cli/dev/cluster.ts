@@ -194,15 +194,15 @@ async function waitForNodes(
     log: createLogger("thsm", "error"),
     timeoutMs: 5000,
   });
-  const heard = new Set<string>();
+  const alive = new Set<string>();
   try {
     connection.subscribe("thsm.v1.beat.*", {
       callback: (_error, received) => {
-        heard.add(received.subject.split(".").at(-1) ?? "");
+        alive.add(received.subject.split(".").at(-1) ?? "");
       },
     });
     for (const { name } of nodes) {
-      await waitFor(`node ${name}`, processes, name, () => Promise.resolve(heard.has(name)));
+      await waitFor(`node ${name}`, processes, name, () => Promise.resolve(alive.has(name)));
     }
   } finally {
     await connection.close();

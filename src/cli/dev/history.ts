@@ -11,7 +11,7 @@ import { Processes } from "./processes.js";
 
 export const developmentHistory: LocalHistory = {
   configFileOf: auditorConfigOf,
-  wake: async (dir, configFile) => {
+  ensureNats: async (dir, configFile) => {
     const processes = new Processes(resolve(dir));
     const cluster = await readCluster(resolve(configFile, "../cluster.toml"));
     const isStarted = await startNats(resolve(dir), cluster, processes);

@@ -21,7 +21,7 @@ export interface ProcessPlan {
   readonly env?: NodeJS.ProcessEnv;
 }
 
-interface Started {
+interface ProcessRecord {
   readonly pid: number;
   /** Field 22 of /proc/<pid>/stat, which detects a reused pid. */
   readonly startTime: string;
@@ -71,7 +71,7 @@ export class Processes {
       const why = pid === undefined ? (await failed).message : `see ${this.logFile(plan.name)}`;
       throw new HsmError("ERR_INVALID_CONFIG", `cannot start ${plan.name}: ${why}`);
     }
-    const record: Started = { pid, startTime };
+    const record: ProcessRecord = { pid, startTime };
     await writeFile(join(this.#records, `${plan.name}.json`), JSON.stringify(record));
     return pid;
   }
@@ -127,12 +127,12 @@ export class Processes {
         );
   }
 
-  async #read(name: string): Promise<Started | undefined> {
+  async #read(name: string): Promise<ProcessRecord | undefined> {
     try {
       const record: unknown = JSON.parse(
         await readFile(join(this.#records, `${name}.json`), "utf8"),
       );
-      return isStarted(record) ? record : undefined;
+      return isProcessRecord(record) ? record : undefined;
     } catch {
       return undefined;
     }
@@ -165,7 +165,7 @@ async function startTimeOf(pid: number): Promise<string | undefined> {
   }
 }
 
-function isStarted(record: unknown): record is Started {
+function isProcessRecord(record: unknown): record is ProcessRecord {
   return (
     typeof record === "object" &&
     record !== null &&

@@ -27,7 +27,7 @@ export function withBackupFlags(command: Command): Command {
     .option(
       "--custodian-threshold <m>",
       "number of custodians needed to restore the key, at least 2 (default: a majority)",
-      parsePeople,
+      parseCustodianThreshold,
     )
     .option("--backup <dir>", "directory for the encrypted backup (required with --custodians)");
 }
@@ -69,7 +69,7 @@ export async function backupFiles(paths: readonly string[]): Promise<string[]> {
   return found.flat().toSorted();
 }
 
-export function parsePeople(text: string): number {
+export function parseCustodianThreshold(text: string): number {
   if (/^\d{1,2}$/.test(text) && Number(text) >= 2) return Number(text);
   throw new InvalidArgumentError(
     "expected 2 or more: a single custodian must not be able to restore a key",

@@ -56,7 +56,7 @@ damaged or unknown, or should be deleted.`,
       const files = await backupFiles(paths);
       await withClient(options, async (client) => {
         const recorded = await backupsOf(client, token);
-        const found = await Promise.all(files.map((file) => judge(file, recorded)));
+        const found = await Promise.all(files.map((file) => classify(file, recorded)));
         const verdicts = [...found, ...(await missing(client, token, found))];
         const lines = verdicts.map(({ state, file, text }) =>
           oneLine(
@@ -69,7 +69,7 @@ damaged or unknown, or should be deleted.`,
     });
 }
 
-async function judge(file: string, recorded: readonly RecordedBackup[]): Promise<Verdict> {
+async function classify(file: string, recorded: readonly RecordedBackup[]): Promise<Verdict> {
   let bytes: Buffer;
   try {
     bytes = await readSavedFile(file, "backup");
@@ -78,16 +78,16 @@ async function judge(file: string, recorded: readonly RecordedBackup[]): Promise
     return { file, state: "unknown", text: `not a backup, or damaged (${error.message})` };
   }
   const hash = backupHash(bytes);
-  const says = headOf(bytes);
+  const header = headOf(bytes);
   // Match the public key too, because any client can record this hash for a key of its own.
-  const same = recorded.filter((one) => one.hash === hash && one.publicKey === says?.publicKey);
+  const same = recorded.filter((one) => one.hash === hash && one.publicKey === header?.publicKey);
   // A key that was restored with --as-new shares its backup with the original key.
   const known = same.find(({ keyState }) => keyState === "active") ?? same.at(-1);
   if (known === undefined) {
     const text =
-      says === undefined
+      header === undefined
         ? "not a backup, or damaged"
-        : `claims to be a backup of key ${says.label}, but is not recorded: it is damaged, belongs to another token, or was created secretly`;
+        : `claims to be a backup of key ${header.label}, but is not recorded: it is damaged, belongs to another token, or was created secretly`;
     return { file, state: "unknown", text };
   }
   const { label, keyId, keyState, opening, custodians, state } = known;

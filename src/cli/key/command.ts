@@ -36,13 +36,13 @@ import { addKeyShow, plain } from "./show.js";
 import { collect, parseZone } from "../parse.js";
 import { addKeyRedeal } from "./redeal.js";
 
-interface GenerateFlags extends WishFlags, BackupFlags {
+interface GenerateFlags extends NewKeyFlags, BackupFlags {
   readonly algorithm: KeyAlgorithm;
   readonly bits?: number;
 }
 
 /** The flags common to generating and importing a key. */
-export interface WishFlags {
+export interface NewKeyFlags {
   readonly label: string;
   readonly algorithm?: KeyAlgorithm;
   readonly token?: string;
@@ -72,7 +72,7 @@ export function addKeyCommands(program: Command): Command {
   addKeyBackup(key, program);
   addKeyRestore(key, program);
 
-  withBackupFlags(withWishFlags(key.command("generate")))
+  withBackupFlags(withNewKeyFlags(key.command("generate")))
     .description(
       "generate a key and split it among the nodes; the whole private key exists only briefly",
     )
@@ -111,14 +111,14 @@ ${exitCodes}`,
     .action(async (flags: GenerateFlags) => {
       const options = program.opts<GlobalOptions>();
       const backup = await backupIn(flags);
-      const { key: made } = await showDealing(options, async (client, run) => {
+      const { key: created } = await showDealing(options, async (client, run) => {
         const { algorithm, bits } = flags;
         const size = bits === undefined ? {} : { modulusBits: bits };
-        const wish = { ...wishOf(client, flags), algorithm, ...size, ...backup };
-        return { key: await client.generateKey({ ...wish, ...run }) };
+        const request = { ...keyOptionsOf(client, flags), algorithm, ...size, ...backup };
+        return { key: await client.generateKey({ ...request, ...run }) };
       });
-      print(options, plain(made), made.keyId);
-      for (const warning of p256Warnings([made])) say(warning);
+      print(options, plain(created), created.keyId);
+      for (const warning of p256Warnings([created])) say(warning);
     });
 
   key
@@ -160,8 +160,8 @@ ${exitCodes}`,
   return key;
 }
 
-/** Adds the flags of `WishFlags`. */
-export function withWishFlags(command: Command): Command {
+/** Adds the flags of `NewKeyFlags`. */
+export function withNewKeyFlags(command: Command): Command {
   return command
     .requiredOption("--label <label>", "the key's label, CKA_LABEL (required)")
     .option(
@@ -220,16 +220,16 @@ export async function showDealing<T extends { readonly key: KeyInfo }>(
     const progress = showProgress();
     try {
       const onProgress = (step: KeygenProgress): void => progress.update(describeProgress(step));
-      const made = await deal(client, { signal, onProgress });
-      progress.end(`key ${made.key.keyId} is active${withoutShare(made.key)}`);
-      const { ignoringZone = [] } = made.key;
+      const created = await deal(client, { signal, onProgress });
+      progress.end(`key ${created.key.keyId} is active${withoutShare(created.key)}`);
+      const { ignoringZone = [] } = created.key;
       if (ignoringZone.length > 0) {
         say(
           `${ignoringZone.join(", ")} did not confirm that they enforce the key's zone. Nodes of earlier releases sign any data` +
             " with this key. Upgrade them; until then, thsm key show lists them as ignoringZone.",
         );
       }
-      return made;
+      return created;
     } catch (error) {
       progress.end("no key was created");
       throw error;
@@ -237,9 +237,9 @@ export async function showDealing<T extends { readonly key: KeyInfo }>(
   });
 }
 
-export function wishOf(
+export function keyOptionsOf(
   client: HsmClient,
-  flags: WishFlags,
+  flags: NewKeyFlags,
 ): Pick<GenerateKeyOptions, "token" | "label" | "id" | "policy" | "isUndestroyable"> {
   return {
     token: chooseToken(client, flags.token),
@@ -250,22 +250,24 @@ export function wishOf(
   };
 }
 
-function policyOf(flags: WishFlags): NonNullable<GenerateKeyOptions["policy"]> {
+function policyOf(flags: NewKeyFlags): NonNullable<GenerateKeyOptions["policy"]> {
   const { allowOpaque, allowRaw, allowSha1, maxInputs, client, rate, proofs, zone } = flags;
   const { encodings: padded, hashes: safe } = defaultPolicyOf(flags.algorithm ?? "rsa");
   const allEncodings = distinct([
-    ...also(flags.decrypt, "decrypt" as const),
+    ...optional(flags.decrypt, "decrypt" as const),
     // A decryption key gets the default signature encodings only with --allow-raw.
     ...(flags.encoding ?? (flags.decrypt === true && allowRaw !== true ? [] : padded)),
-    ...also(allowOpaque, "pkcs1v15-opaque" as const),
-    ...also(allowRaw, "raw" as const),
+    ...optional(allowOpaque, "pkcs1v15-opaque" as const),
+    ...optional(allowRaw, "raw" as const),
   ]);
-  const allHashes = distinct([...also(allowSha1, "sha1" as const), ...(flags.hash ?? safe)]);
+  const allHashes = distinct([...optional(allowSha1, "sha1" as const), ...(flags.hash ?? safe)]);
   // On import, the key file determines the algorithm, so unchanged defaults are omitted here.
-  const isOpen = flags.algorithm === undefined;
+  const isAlgorithmUnknown = flags.algorithm === undefined;
   return {
-    ...(isOpen && allEncodings.join() === padded.join() ? {} : { encodings: allEncodings }),
-    ...(isOpen && allHashes.join() === safe.join() ? {} : { hashes: allHashes }),
+    ...(isAlgorithmUnknown && allEncodings.join() === padded.join()
+      ? {}
+      : { encodings: allEncodings }),
+    ...(isAlgorithmUnknown && allHashes.join() === safe.join() ? {} : { hashes: allHashes }),
     proofs,
     ...(maxInputs === undefined ? {} : { maxInputs }),
     ...(client === undefined ? {} : { clients: distinct(client) }),
@@ -274,7 +276,7 @@ function policyOf(flags: WishFlags): NonNullable<GenerateKeyOptions["policy"]> {
   };
 }
 
-function also<T>(isWanted: boolean | undefined, one: T): T[] {
+function optional<T>(isWanted: boolean | undefined, one: T): T[] {
   return isWanted === true ? [one] : [];
 }
 

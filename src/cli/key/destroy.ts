@@ -21,7 +21,7 @@ import { exitCodes } from "../exit-codes.js";
 import { alignColumns } from "../columns.js";
 import { showProgress } from "../progress.js";
 
-const wholeId = /^[0-9a-f]{32}$/;
+const fullId = /^[0-9a-f]{32}$/;
 
 export function addKeyDestroy(key: Command, program: Command): void {
   key
@@ -56,14 +56,15 @@ Exit codes: 0 the destruction is recorded, 1 usage error, 2 failure.`,
       await withClient(options, async (client) => {
         await login(options, client);
         // A destroyed key is not listed in any token, but its full id still selects it.
-        const isWhole = wholeId.test(wanted);
-        const keyId = isWhole ? wanted : (await chooseKey(client, flags.token, wanted)).keyId;
-        if (isWhole && flags.token !== undefined) await requireToken(client, flags.token, keyId);
+        const isFullId = fullId.test(wanted);
+        const keyId = isFullId ? wanted : (await chooseKey(client, flags.token, wanted)).keyId;
+        if (isFullId && flags.token !== undefined) await requireToken(client, flags.token, keyId);
         const backups = await backupsOf(client);
         const hasBackup = backups.some((one) => one.keyId === keyId);
         const progress = showProgress();
         const waitMs = seconds === undefined ? {} : { waitMs: seconds * 1000 };
-        const onProgress = (so: DestroyResult): void => progress.update(describeEnd(so, hasBackup));
+        const onProgress = (status: DestroyResult): void =>
+          progress.update(describeDestruction(status, hasBackup));
         let result;
         try {
           result = await client.destroyKey(keyId, { ...waitMs, onProgress });
@@ -71,8 +72,12 @@ Exit codes: 0 the destruction is recorded, 1 usage error, 2 failure.`,
           progress.end("no key was destroyed");
           throw error;
         }
-        progress.end(describeEnd(result, hasBackup));
-        print(options, result, `key ${keyId} is destroyed; ${describeEnd(result, hasBackup)}`);
+        progress.end(describeDestruction(result, hasBackup));
+        print(
+          options,
+          result,
+          `key ${keyId} is destroyed; ${describeDestruction(result, hasBackup)}`,
+        );
         for (const line of warningsAfterDestruction(keyId, backups)) say(line);
       });
     });
@@ -181,13 +186,13 @@ async function chooseDestroyed(
   token: string | undefined,
   wanted: string,
 ): Promise<DestroyedKey | undefined> {
-  const fits = ({ keyId, label }: Pick<DestroyedKey, "keyId" | "label">): boolean =>
+  const matches = ({ keyId, label }: Pick<DestroyedKey, "keyId" | "label">): boolean =>
     label === wanted || (/^[0-9a-f]{4,32}$/.test(wanted) && keyId.startsWith(wanted));
   const tokens = token === undefined ? client.tokens : [token];
   const active = (await Promise.all(tokens.map((name) => client.keys(name)))).flat();
-  const all = (await destroyedKeys(client, token)).filter(fits);
+  const all = (await destroyedKeys(client, token)).filter(matches);
   const revivable = all.filter(({ isRevivable }) => isRevivable);
-  if (active.some(fits)) {
+  if (active.some(matches)) {
     for (const { keyId } of revivable)
       say(`a destroyed key also matches; to revive it, run: thsm key keep ${keyId}`);
     return undefined;
@@ -215,7 +220,7 @@ export async function listDestroyed(
   const rows = keys.map((one) => [
     one.keyId,
     one.token,
-    `${one.label} (${describeEnd(one, backedUp.has(one.keyId))})`,
+    `${one.label} (${describeDestruction(one, backedUp.has(one.keyId))})`,
   ]);
   const lines = process.stdout.isTTY
     ? alignColumns([["ID", "TOKEN", "LABEL"], ...rows])
@@ -224,7 +229,7 @@ export async function listDestroyed(
 }
 
 /** A key with a backup can be restored, and one that was restored as a new key may have left shares under its earlier id. */
-function describeEnd(result: DestroyResult, hasBackup: boolean): string {
+function describeDestruction(result: DestroyResult, hasBackup: boolean): string {
   const never = hasBackup ? "these shares can no longer sign" : "it can never sign again";
   const { keyId, erased, pending, lost, scheduled, mayBeStolen, beyondRecovery } = result;
   const ofLost =

@@ -11,16 +11,16 @@ import { backupIn, withBackupFlags, type BackupFlags } from "./backup-flags.js";
 import { print, readPassphrases, say, type GlobalOptions } from "../context.js";
 import { exitCodes } from "../exit-codes.js";
 import { plain } from "./show.js";
-import { showDealing, wishOf, withWishFlags, type WishFlags } from "./command.js";
+import { showDealing, keyOptionsOf, withNewKeyFlags, type NewKeyFlags } from "./command.js";
 
-interface ImportFlags extends WishFlags, BackupFlags {
+interface ImportFlags extends NewKeyFlags, BackupFlags {
   readonly passphraseSource?: string;
   readonly expectTag?: number;
   readonly allowShort?: boolean;
 }
 
 export function addKeyImport(key: Command, program: Command): void {
-  withBackupFlags(withWishFlags(key.command("import")))
+  withBackupFlags(withNewKeyFlags(key.command("import")))
     .description(
       "split an existing private key among the nodes; its DNSKEY and DS records do not change",
     )
@@ -63,9 +63,9 @@ ${exitCodes}`,
       const { allowShort = false, expectTag, passphraseSource } = flags;
       const backup = await backupIn(flags);
       let isEncrypted = false;
-      const made = await showDealing(options, (client, run) =>
+      const result = await showDealing(options, (client, run) =>
         client.importKey({
-          ...wishOf(client, flags),
+          ...keyOptionsOf(client, flags),
           ...backup,
           file,
           allowShort,
@@ -77,12 +77,12 @@ ${exitCodes}`,
           ...run,
         }),
       );
-      const { key: imported, dnskeys, copies } = made;
+      const { key: imported, dnskeys, copies } = result;
       print(options, { ...plain(imported), dnskeys, copies }, imported.keyId);
       if (passphraseSource !== undefined && !isEncrypted) {
         say("note: the key file has no passphrase, so --passphrase-source was not used");
       }
-      for (const line of remarksOn(made)) say(oneLine(line));
+      for (const line of remarksOn(result)) say(oneLine(line));
     });
 }
 

@@ -45,7 +45,7 @@ interface KeyRedealFlags extends RedealFlags, BackupFlags {
   readonly lost: readonly string[];
 }
 
-const howItGoes = `
+const procedureHelp = `
 The administrators of k nodes that currently hold a key must approve, each by
 running 'thsm node approve' on their own node. All of them must approve a lower
 threshold. Read them the fingerprint that this command shows: they must type it.
@@ -87,7 +87,7 @@ export function addKeyRedeal(key: Command, program: Command): void {
   withBackupFlags(command)
     .addHelpText(
       "after",
-      `${howItGoes}
+      `${procedureHelp}
 
 All administrators must also approve --client and --custodians.
 
@@ -105,7 +105,7 @@ ${redealExitCodes}`,
         throw new HsmError("ERR_INVALID_ARGUMENT", "specify either keys or --all");
       }
       const backup = await backupIn(flags);
-      const wishesOf = async (client: HsmClient): Promise<RedealWish[]> => {
+      const requestsOf = async (client: HsmClient): Promise<RedealWish[]> => {
         const keys =
           flags.all === true
             ? await keysOf(client, flags.token)
@@ -116,7 +116,7 @@ ${redealExitCodes}`,
         const terms = { nodes, ...thresholdIn(flags), ...clients };
         return keys.map(({ keyId }) => Object.assign({ keyId }, terms));
       };
-      await redeal(program, flags, wishesOf, backup);
+      await redeal(program, flags, requestsOf, backup);
     });
 }
 
@@ -131,7 +131,7 @@ export function addNodeReplace(node: Command, program: Command): void {
   )
     .addHelpText(
       "after",
-      `${howItGoes}
+      `${procedureHelp}
 
 First add the new node with 'thsm cluster change', and follow the steps that it
 prints. A retired node counts as lost. If the old node is not lost, it must be
@@ -185,15 +185,23 @@ export function withRedealFlags(command: Command, wait: number): Command {
 async function redeal(
   program: Command,
   flags: Pick<KeyRedealFlags, "reason" | "without" | "wait" | "lost">,
-  wishesOf: (client: HsmClient) => Promise<RedealWish[]>,
+  requestsOf: (client: HsmClient) => Promise<RedealWish[]>,
   backup: Pick<RedealOptions, "backup"> = {},
 ): Promise<void> {
   await showRedeal(program, async (client, run) => {
-    const wishes = await wishesOf(client);
-    if (wishes.length === 0) throw new HsmError("ERR_UNKNOWN_KEY", "there are no keys to redeal");
+    const requests = await requestsOf(client);
+    if (requests.length === 0) throw new HsmError("ERR_UNKNOWN_KEY", "there are no keys to redeal");
     const { reason = "another choice of nodes", without, lost, wait } = flags;
     const timeoutMs = wait * 60_000;
-    return await client.redealKeys({ wishes, reason, without, lost, ...backup, timeoutMs, ...run });
+    return await client.redealKeys({
+      wishes: requests,
+      reason,
+      without,
+      lost,
+      ...backup,
+      timeoutMs,
+      ...run,
+    });
   });
 }
 
@@ -212,7 +220,7 @@ export async function showRedeal(
     const nameOf = (keyId: string): string => labels.get(keyId) ?? keyId;
     const results = await deal(client, {
       signal: untilInterrupted(),
-      onProgress: (so) => say(lines(describeProgress(so, nameOf(so.keyId)))),
+      onProgress: (progress) => say(lines(describeProgress(progress, nameOf(progress.keyId)))),
       onFingerprint: ({ nodes, fingerprint }) =>
         say(`fingerprint for the administrators of ${nodes.join(", ")}: ${fingerprint}`),
     });

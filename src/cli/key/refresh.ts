@@ -105,7 +105,7 @@ async function refresh(program: Command, wanted: string[], flags: RefreshFlags):
       keyIds: due.map(({ keyId }) => keyId),
       without,
       signal: untilInterrupted(),
-      onProgress: (so) => say(oneLine(describeProgress(so, nameOf(so.keyId)))),
+      onProgress: (progress) => say(oneLine(describeProgress(progress, nameOf(progress.keyId)))),
     });
     const lines = results.map((one) => oneLine(describeResult(one, nameOf(one.keyId))));
     print(options, results, lines.join("\n"));

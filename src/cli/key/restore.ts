@@ -97,16 +97,16 @@ Exit codes: 0 success, 1 usage error, 2 at least one key was not restored.`,
         throw new HsmError("ERR_INVALID_ARGUMENT", "no backup files (*.backup) were found");
       // Restore a destroyed key only if its file is named, because a directory may hold unwanted backups.
       const revived = flags.asNew === true ? backups.filter((file) => paths.includes(file)) : [];
-      const wish = { ...wishOf(flags), backups, revived };
-      await showRedeal(program, (client, run) => client.restoreKeys({ ...wish, ...run }));
+      const request = { ...restoreOptionsOf(flags), backups, revived };
+      await showRedeal(program, (client, run) => client.restoreKeys({ ...request, ...run }));
     });
 }
 
-function wishOf(flags: RestoreFlags): Omit<RestoreOptions, "backups"> {
+function restoreOptionsOf(flags: RestoreFlags): Omit<RestoreOptions, "backups"> {
   const { exchange, nodes, threshold, lost, without, wait, token, client: clients, zone } = flags;
   const { rehearse: isRehearsal = false, asNew = false } = flags;
   const { reason = isRehearsal ? "a rehearsal" : "too many nodes are lost" } = flags;
-  let asked: string | undefined;
+  let requestText: string | undefined;
   return {
     exchange,
     reason,
@@ -121,10 +121,11 @@ function wishOf(flags: RestoreFlags): Omit<RestoreOptions, "backups"> {
     ...(clients === undefined ? {} : { clients }),
     onRequest: ({ file, content, fingerprint }) => {
       say(describeRequest(readRequest(content), zone));
-      asked = `request for the custodians: ${file}\n  fingerprint ${fingerprint}`;
-      say(asked);
+      requestText = `request for the custodians: ${file}\n  fingerprint ${fingerprint}`;
+      say(requestText);
     },
     // Answer files are untrusted and could show a false fingerprint, so always print the real one last.
-    onRemark: (text) => say([oneLine(text), ...(asked === undefined ? [] : [asked])].join("\n")),
+    onRemark: (text) =>
+      say([oneLine(text), ...(requestText === undefined ? [] : [requestText])].join("\n")),
   };
 }

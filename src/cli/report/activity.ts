@@ -6,7 +6,7 @@
 import { hourMs, type KeyStatistics, type NodeStatistics } from "../../audit/index.js";
 import { bar, columnChart, type Column } from "./charts.js";
 import { count, counted, day, duration, minute, percent } from "./format.js";
-import { foreign, markup, type Content, type Html } from "./markup.js";
+import { untrusted, markup, type Content, type Html } from "./markup.js";
 import type { Report } from "./report.js";
 import { table } from "./table.js";
 
@@ -82,7 +82,7 @@ export function nodesSection({
   const nodes = statistics.nodes.values();
   const most = Math.max(...nodes.map(({ combined }) => combined));
   const reported = statistics.blames.values();
-  const standing = ({ node, asked, answered }: NodeStatistics): Html => {
+  const statusOf = ({ node, asked, answered }: NodeStatistics): Html => {
     const reports = reported.filter((one) => one.node === node);
     if (culprits.has(node)) return tag("bad", "✗ culprit");
     if (reports.some(({ verdict }) => verdict === "culprit"))
@@ -108,8 +108,8 @@ ${table(
     "#Starts",
   ],
   nodes.map((one) => [
-    foreign(one.node),
-    standing(one),
+    untrusted(one.node),
+    statusOf(one),
     count(one.combined),
     bar(one.combined, most),
     count(one.asked),
@@ -136,9 +136,9 @@ ${table(
   ["Key", "Label", "Token", "Algorithm", "#Signatures", "Relative", "#Failed"],
   all.map((one) => [
     markup`<code>${one.key.slice(0, 12)}</code>`,
-    foreign(one.label),
-    foreign(one.token),
-    foreign(`${kindOf(one)}, ${one.threshold} of ${one.parties.length}`),
+    untrusted(one.label),
+    untrusted(one.token),
+    untrusted(`${kindOf(one)}, ${one.threshold} of ${one.parties.length}`),
     count(one.signatures),
     bar(one.signatures, most),
     count(one.failed),
@@ -167,7 +167,7 @@ function step(
   const found = life.get(type);
   if (found === undefined) return "";
   const { by, time, seq } = found;
-  return markup`<span class="keep">${minute(time)}</span> <span class="quiet">entry ${seq}, ${foreign([...by].join(", "))}</span> `;
+  return markup`<span class="keep">${minute(time)}</span> <span class="quiet">entry ${seq}, ${untrusted([...by].join(", "))}</span> `;
 }
 
 export function usersSection({ statistics: { applications } }: Report): Html {
@@ -182,8 +182,8 @@ ${table(
   `Requests by application. Client names are verified; application names are self-reported.${left}`,
   ["Application", "Client", "#Sessions", "#Requests", "#Signatures", "Relative", "#Failed"],
   all.map((one) => [
-    foreign(one.application),
-    foreign(one.client),
+    untrusted(one.application),
+    untrusted(one.client),
     count(one.sessions),
     count(one.requests),
     count(one.signatures),
@@ -198,8 +198,8 @@ function tag(kind: "good" | "warn" | "bad", text: string): Html {
 }
 
 const widthsInHours = [1, 3, 6, 12, 24, 168, 720, 8760];
-const mostColumns = 96;
-const fewestColumns = 24;
+const maxColumns = 96;
+const minColumns = 24;
 
 /** Merges hours into wider buckets until the columns fit the chart. */
 function columnsOf(hours: readonly (readonly [ms: number, value: number])[]): {
@@ -210,10 +210,10 @@ function columnsOf(hours: readonly (readonly [ms: number, value: number])[]): {
   const [first, last] = [Math.min(...times), Math.max(...times)];
   const span = (last - first) / hourMs + 1;
   const width =
-    widthsInHours.find((one) => span / one <= mostColumns) ?? Math.ceil(span / mostColumns);
+    widthsInHours.find((one) => span / one <= maxColumns) ?? Math.ceil(span / maxColumns);
   const widthMs = width * hourMs;
   const end = Math.floor(last / widthMs);
-  const start = Math.min(Math.floor(first / widthMs), end - fewestColumns + 1);
+  const start = Math.min(Math.floor(first / widthMs), end - minColumns + 1);
   const sums = new Map<number, number>();
   for (const [ms, value] of hours) {
     const at = Math.floor(ms / widthMs);

@@ -24,7 +24,7 @@ export interface CollectOptions extends Pick<
 }
 
 /** The limit on listed findings, per severity. */
-const mostListed = 300;
+const maxListed = 300;
 
 const proofs: readonly FindingCode[] = [
   "AUDIT_WRONG_SHARE",
@@ -53,7 +53,7 @@ export async function collectReport(
     if (item.type === "event") operations.add(item.event);
     if (item.type === "finding") {
       const { code, node, severity } = item.finding;
-      if (listed[severity]++ < mostListed) findings.push(item.finding);
+      if (listed[severity]++ < maxListed) findings.push(item.finding);
       if (node !== undefined && proofs.includes(code)) culprits.add(node);
       if (node !== undefined && code === "AUDIT_SUSPECT_SHARE") suspects.add(node);
       if (node !== undefined && severity === "finding") named.add(node);

@@ -5,7 +5,7 @@
  */
 import { adviceFor, severities, type Finding, type FindingCode } from "../../audit/index.js";
 import { count, counted } from "./format.js";
-import { foreign, markup, type Content, type Html } from "./markup.js";
+import { untrusted, markup, type Content, type Html } from "./markup.js";
 import type { Report } from "./report.js";
 import { table } from "./table.js";
 
@@ -61,7 +61,7 @@ export function findingsSection({ summary, findings }: Report): Html {
     )}${table(
       all > listed.length ? `The first ${listed.length} of ${count(all)}` : `All ${severity}s`,
       ["Stream and entries", "Description", "Code"],
-      listed.map((one) => [where(one), foreign(one.text), markup`<code>${one.code}</code>`]),
+      listed.map((one) => [where(one), untrusted(one.text), markup`<code>${one.code}</code>`]),
     )}`;
   };
   if (codes.length === 0) return markup``;

@@ -33,7 +33,7 @@ export function markup(parts: TemplateStringsArray, ...values: readonly Content[
 }
 
 /** Isolates untrusted text, so that it cannot change the writing direction of the text around it. */
-export function foreign(text: string): Html {
+export function untrusted(text: string): Html {
   return markup`<bdi>${text}</bdi>`;
 }
 

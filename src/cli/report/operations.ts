@@ -1,18 +1,18 @@
 /** @module The table of imports, backups, redeals, restores and destructions. */
 import type { KeyOperation } from "../../audit/index.js";
 import { count, minute } from "./format.js";
-import { foreign, markup, type Html } from "./markup.js";
+import { untrusted, markup, type Html } from "./markup.js";
 import type { Report } from "./report.js";
 import { table } from "./table.js";
 
 /** Each kind has its own limit, so that routine rollovers cannot displace a restore. */
-const mostOfEachKind = 1000;
+const maxPerKind = 1000;
 
 export function operationsSection({ operations }: Report): Html {
   const seen = new Map<KeyOperation["kind"], number>();
   const newestFirst = operations.toReversed().filter(({ kind }) => {
     seen.set(kind, (seen.get(kind) ?? 0) + 1);
-    return (seen.get(kind) ?? 0) <= mostOfEachKind;
+    return (seen.get(kind) ?? 0) <= maxPerKind;
   });
   const left = operations.length - newestFirst.length;
   const more = left === 0 ? "" : ` The ${count(left)} oldest are listed only with --json.`;
@@ -22,10 +22,10 @@ export function operationsSection({ operations }: Report): Html {
     newestFirst.map(({ time, kind, key, label, client, approvedBy, text, seq }) => [
       markup`<span class="keep">${minute(time)}</span>`,
       markup`<strong>${kind}</strong>`,
-      markup`<code>${key.slice(0, 12)}</code> ${foreign(label)}`,
-      foreign(client),
-      foreign(approvedBy.join(", ")),
-      foreign(text),
+      markup`<code>${key.slice(0, 12)}</code> ${untrusted(label)}`,
+      untrusted(client),
+      untrusted(approvedBy.join(", ")),
+      untrusted(text),
       markup`<code>${seq}</code>`,
     ]),
   );

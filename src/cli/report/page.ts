@@ -8,11 +8,11 @@ import { createHash } from "node:crypto";
 import { hourMs } from "../../audit/index.js";
 import { softwareVersion } from "../../package.js";
 import { counted, minute } from "./format.js";
-import { foreign, Html, markup } from "./markup.js";
+import { untrusted, Html, markup } from "./markup.js";
 import { findingsSection, verdict } from "./findings.js";
 import { keysSection, latencySection, nodesSection, tiles, usersSection } from "./activity.js";
 import { operationsSection } from "./operations.js";
-import { streamsSection, troubleSection, verifiedSection } from "./record.js";
+import { streamsSection, failuresSection, verifiedSection } from "./record.js";
 import type { Report } from "./report.js";
 import { style } from "./style.js";
 
@@ -44,7 +44,7 @@ export function renderPage(report: Report): string {
 </head>
 <body>
 <header>
-<h1>Audit of ${foreign(cluster)}</h1>
+<h1>Audit of ${untrusted(cluster)}</h1>
 <p class="quiet">Generated on ${minute(madeAt.toISOString())} by version ${softwareVersion} from ${asked}${period(report)}. All times are UTC.</p>
 </header>
 <main>
@@ -55,7 +55,7 @@ ${operationsSection(report)}
 ${verifiedSection(report)}
 ${latencySection(report)}
 ${nodesSection(report)}
-${troubleSection(report)}
+${failuresSection(report)}
 ${keysSection(report)}
 ${usersSection(report)}
 ${streamsSection(report)}

@@ -6,11 +6,11 @@
 import { keptStreams } from "../../audit/index.js";
 import { sparkline } from "./charts.js";
 import { bytes, count, counted, minute } from "./format.js";
-import { foreign, markup, type Html } from "./markup.js";
+import { untrusted, markup, type Html } from "./markup.js";
 import type { Report } from "./report.js";
 import { table } from "./table.js";
 
-export function troubleSection({ statistics }: Report): Html {
+export function failuresSection({ statistics }: Report): Html {
   const { blames, refusals, failures, clearings } = statistics;
   const parts = [
     table(
@@ -19,12 +19,12 @@ export function troubleSection({ statistics }: Report): Html {
       blames
         .values()
         .map((one) => [
-          foreign(one.node),
+          untrusted(one.node),
           one.verdict,
           one.code,
           count(one.count),
-          foreign(one.client),
-          foreign(one.text),
+          untrusted(one.client),
+          untrusted(one.text),
           markup`<code>${one.first === one.last ? one.first : `${one.first}…${one.last}`}</code>`,
         ]),
     ),
@@ -32,10 +32,10 @@ export function troubleSection({ statistics }: Report): Html {
       "Nodes cleared by an operator",
       ["Node", "Operator", "Time", "Reason", "THSM_AUDIT"],
       clearings.map(({ node, operator, time, reason, seq }) => [
-        foreign(node),
-        foreign(operator),
+        untrusted(node),
+        untrusted(operator),
         minute(time),
-        foreign(reason ?? ""),
+        untrusted(reason ?? ""),
         markup`<code>${seq}</code>`,
       ]),
     ),
@@ -60,9 +60,9 @@ function codes(tally: Report["statistics"]["refusals"]): Html[][] {
     .values()
     .map(({ code, by, count: many, text, seq }) => [
       markup`<code>${code}</code>`,
-      foreign(by),
+      untrusted(by),
       markup`${count(many)}`,
-      foreign(text),
+      untrusted(text),
       markup`<code>${seq}</code>`,
     ]);
 }
@@ -114,7 +114,7 @@ ${table(
   "Head of each node's hash chain. Save these hashes: the audit log must still contain them later.",
   ["Node", "#Messages", "Hash of the newest message"],
   chainHeads.map(({ node, n, hash }) => [
-    foreign(node),
+    untrusted(node),
     count(n),
     markup`<code class="hash">${hash}</code>`,
   ]),
