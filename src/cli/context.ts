@@ -32,7 +32,7 @@ const defaultConfig = "/etc/thsm/client.toml";
 
 /**
  * Prints a command's result: one JSON value with --json, otherwise the text. With --quiet, it prints only if the command
- * fails. This function and `say` escape all control characters except line feeds, which the caller escapes with `oneLine`.
+ * fails. This function and `printMessage` escape all control characters except line feeds, which the caller escapes with `oneLine`.
  */
 export function print(options: GlobalOptions, value: unknown, text: string): void {
   const answer = `${options.json === true ? escapeJson(JSON.stringify(value)) : printable(text)}\n`;
@@ -46,18 +46,18 @@ export function print(options: GlobalOptions, value: unknown, text: string): voi
 }
 
 /** Prints a message to stderr. */
-export function say(text: string): void {
+export function printMessage(text: string): void {
   process.stderr.write(`${printable(text)}\n`);
 }
 
 /** A redundant flag causes a warning and not an error, so that existing scripts keep working. */
 export function warnOfUnusedFlag(flag: string, condition: string): void {
-  say(`warning: ${flag} has no effect ${condition}`);
+  printMessage(`warning: ${flag} has no effect ${condition}`);
 }
 
 /** Prints a message to stderr only if that is a terminal. */
-export function remark(text: string): void {
-  if (process.stderr.isTTY) say(text);
+export function printIfTerminal(text: string): void {
+  if (process.stderr.isTTY) printMessage(text);
 }
 
 /** Asks on the terminal. The question goes to stderr, so that stdout carries only the command's result. */
@@ -195,7 +195,7 @@ export async function readNewPin(source: string | undefined, otherwise: string):
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }
     if (extras.length > 0) {
-      say(
+      printMessage(
         `warning: ${source} has ${extras.join(" and ")}, which is not part of the PIN. Knot would send it to the token, so give Knot a file with only the PIN`,
       );
     }

@@ -22,7 +22,7 @@ import { describeError, HsmError, reasonOf } from "../errors.js";
 import { custodianFingerprint, guardText } from "../identity/custodian.js";
 import { writeFileDurably, writeSecretFile } from "../identity/secret-file.js";
 import { backupFiles } from "./key/backup-flags.js";
-import { print, prompted, readSecretText, say, type GlobalOptions } from "./context.js";
+import { print, prompted, readSecretText, printMessage, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { bareFingerprint, parseName, parseZone } from "./parse.js";
 import { describeRequest } from "./restore-request.js";
@@ -244,11 +244,13 @@ ${exitCodes}`,
     )
     .action(async (path: string, flags: ApproveFlags) => {
       const request = readRequest(await readSavedFile(path, "request").catch(refuse));
-      say(describeRequest(request, flags.zone));
+      printMessage(describeRequest(request, flags.zone));
       await requireFingerprint(request, flags);
       const custodian = await openWith(flags);
       const text = await answerText(custodian, request, Date.now(), ({ label }, error) =>
-        say(oneLine(`the answer omits key ${JSON.stringify(label)}: ${describeError(error)}`)),
+        printMessage(
+          oneLine(`the answer omits key ${JSON.stringify(label)}: ${describeError(error)}`),
+        ),
       );
       const name = `${basename(path, ".request")}.${custodian.name}.answer`;
       const out = flags.out ?? join(dirname(path), name);

@@ -12,7 +12,7 @@ import { requirePin, type Protection } from "../identity/identity-file.js";
 import { newRecoveryCode } from "../identity/recovery-code.js";
 import { writeSecretFile } from "../identity/secret-file.js";
 import { fillDirectory } from "../deployment/new-directory.js";
-import { print, readNewPin, say, type GlobalOptions } from "./context.js";
+import { print, readNewPin, printMessage, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { createMember } from "../deployment/member-files.js";
 import { parseName } from "./parse.js";
@@ -88,7 +88,7 @@ ${exitCodes}`,
     )
     .action(async (flags: CreateFlags) => {
       if (flags.role === "client" && flags.recoveryOut === undefined && options().quiet === true) {
-        say(
+        printMessage(
           "warning: --quiet hides the recovery code, which is needed to reset a forgotten PIN. To keep the code, specify --recovery-out",
         );
       }

@@ -19,7 +19,7 @@ import {
   type ShownRedeal,
   type ConsoleVerdict,
 } from "../identity/console.js";
-import { print, prompted, say, type GlobalOptions } from "./context.js";
+import { print, prompted, printMessage, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { bareFingerprint } from "./parse.js";
 
@@ -87,7 +87,7 @@ ${exitCodes}`,
           [await headOf(state, options), ...changesOf(state.redeals).map(describe)].join("\n\n"),
         );
       } else {
-        say(await headOf(state, options));
+        printMessage(await headOf(state, options));
         for (const run of runsOf(state.redeals)) await ask(options, console, state, run);
       }
     });
@@ -231,18 +231,18 @@ async function ask(
   state: ConsoleState,
   run: readonly ShownRedeal[],
 ): Promise<void> {
-  for (const change of changesOf(run)) say(`\n${describe(change)}`);
+  for (const change of changesOf(run)) printMessage(`\n${describe(change)}`);
   const asked = run.filter(({ isRestore }) => isRestore !== true);
   if (asked.length === 0) return;
   if (awaitingApproval(asked, state.node).length === 0) {
-    say(`node ${state.node} has already approved this request`);
+    printMessage(`node ${state.node} has already approved this request`);
     return;
   }
   const question =
     `To release the shares of node ${state.node}, type the fingerprint that the requester reads to you.\n` +
     'Type "reject" to cancel the request for all nodes, or press Enter to skip it: ';
   const answer = (await prompted(question)).trim();
-  if (answer === "") say("skipped");
+  if (answer === "") printMessage("skipped");
   else if (answer === "reject") {
     await decide(
       options,

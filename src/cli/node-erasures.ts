@@ -9,7 +9,7 @@ import {
   type ErasureOrder,
   type KeptShare,
 } from "../identity/erasure-console.js";
-import { print, prompted, say, type GlobalOptions } from "./context.js";
+import { print, prompted, printMessage, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { defaultNodeConfig, waitForNode } from "./node-console.js";
 
@@ -109,7 +109,7 @@ function describe({ key, label, epoch, publicKey, cause, secondsLeft }: KeptShar
 
 /** @throws HsmError `ERR_ABORTED`, `ERR_INVALID_ARGUMENT` */
 async function confirm(shares: readonly KeptShare[]): Promise<void> {
-  say(shares.map(describe).join("\n"));
+  printMessage(shares.map(describe).join("\n"));
   if (!process.stdin.isTTY) {
     throw new HsmError("ERR_INVALID_ARGUMENT", "nothing was erased: confirm with --yes");
   }

@@ -17,7 +17,7 @@ import { connectBus } from "../streams/connection.js";
 import { isPassing, provision, type Provisioned } from "../streams/provision.js";
 import { developmentLimits, type StreamLimits } from "../streams/settings.js";
 import { parseBytes } from "./bytes.js";
-import { print, say, warnOfUnusedFlag, type GlobalOptions } from "./context.js";
+import { print, printMessage, warnOfUnusedFlag, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { provisioner } from "../deployment/nats-permissions.js";
 
@@ -53,7 +53,7 @@ export async function provisionCluster(options: ProvisionOptions): Promise<Provi
       return await attempt(options, file);
     } catch (error) {
       if (!isPassing(error) || Date.now() > deadline) throw error;
-      if (isFirst) say(`waiting for NATS at ${servers.join(", ")}`);
+      if (isFirst) printMessage(`waiting for NATS at ${servers.join(", ")}`);
     }
     await sleep(pauseMs);
   }

@@ -36,7 +36,7 @@ import {
   type ScopeFlags,
   type SourceFlags,
 } from "./source.js";
-import { print, remark, say, type GlobalOptions } from "../context.js";
+import { print, printIfTerminal, printMessage, type GlobalOptions } from "../context.js";
 import { auditMetrics, writeMetrics } from "../status/metrics-file.js";
 import { showProgress } from "../progress.js";
 
@@ -113,9 +113,11 @@ Exit codes:
           // Deleting the bookmark or substituting an older one would hide a rollback, so show which one is
           // used.
           if (bookmark.mark !== undefined)
-            remark(`compared with the audit of ${bookmark.mark.time}`);
+            printIfTerminal(`compared with the audit of ${bookmark.mark.time}`);
           else
-            say(`no bookmark at ${flags.bookmark} yet: nothing is compared with an earlier audit`);
+            printMessage(
+              `no bookmark at ${flags.bookmark} yet: nothing is compared with an earlier audit`,
+            );
         }
         let isCompared = false;
         const run = verifyHistory(history.source, history.cluster, {
@@ -151,7 +153,7 @@ Exit codes:
         process.exitCode = auditExitCode(summary);
         if (flags.metrics !== undefined) await writeMetrics(flags.metrics, auditMetrics(summary));
         if (bookmark !== undefined && !isCompared) {
-          say(
+          printMessage(
             "the bookmark was neither compared nor updated, because a rotation has purged entries that it covers: add the exports with --with",
           );
         }

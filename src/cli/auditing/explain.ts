@@ -24,7 +24,7 @@ import {
   type ArithmeticFlags,
   type SourceFlags,
 } from "./source.js";
-import { print, say, type GlobalOptions } from "../context.js";
+import { print, printMessage, type GlobalOptions } from "../context.js";
 import { showProgress } from "../progress.js";
 
 interface ExplainFlags extends SourceFlags, ArithmeticFlags {
@@ -86,7 +86,7 @@ Exit codes:
         );
         const text = [...stories.map(formatStory), ...unknownLines].join("\n\n");
         print(options, { version: 1, stories, otherFindings, unknown }, text);
-        for (const finding of otherFindings) say(formatFinding(finding));
+        for (const finding of otherFindings) printMessage(formatFinding(finding));
         const isValidTrace = stories.every(({ findings, signatures }) =>
           [
             ...findings.map(({ severity }) => severity !== "finding"),

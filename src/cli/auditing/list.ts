@@ -16,7 +16,7 @@ import {
   type ScopeFlags,
   type SourceFlags,
 } from "./source.js";
-import { print, say, type GlobalOptions } from "../context.js";
+import { print, printMessage, type GlobalOptions } from "../context.js";
 import { showProgress } from "../progress.js";
 
 export interface FilterFlags extends ScopeFlags {
@@ -81,7 +81,7 @@ Exit codes:
             print(options, item.line, formatSigningLine(item.line));
           } else if (item.finding.severity === "finding") {
             findings++;
-            say(formatFinding(item.finding));
+            printMessage(formatFinding(item.finding));
           }
         }
         progress.end(`${lines} requests, ${findings} findings`);

@@ -18,7 +18,7 @@ import {
 import { HsmError } from "../../errors.js";
 import { witnessesOf } from "./checkpoint.js";
 import { clusterOf, withHistory, withSource, type SourceFlags } from "./source.js";
-import { print, say, type GlobalOptions } from "../context.js";
+import { print, printMessage, type GlobalOptions } from "../context.js";
 
 interface ProveFlags extends SourceFlags {
   readonly out?: string;
@@ -129,7 +129,7 @@ async function proveBy(
       print(program.opts<GlobalOptions>(), proof, text);
     } catch (error) {
       if (!(error instanceof HsmError) || error.code !== "ERR_AUDIT_MISMATCH") throw error;
-      say(`thsm: ${error.message}`);
+      printMessage(`thsm: ${error.message}`);
       process.exitCode = 3;
     }
   });

@@ -33,7 +33,7 @@ import {
 } from "./source.js";
 import { HsmError } from "../../errors.js";
 import { formatBytes } from "../../util/byte-sizes.js";
-import { operatorConfigOf, print, say, type GlobalOptions } from "../context.js";
+import { operatorConfigOf, print, printMessage, type GlobalOptions } from "../context.js";
 import { showProgress } from "../progress.js";
 import { connectProvisioner, provisionerConfigOf } from "../provision.js";
 
@@ -138,7 +138,7 @@ Exit codes:
           onProgress: showVerifyProgress(progress),
         });
         for await (const finding of run) if (finding.severity === "finding") findings.push(finding);
-        for (const finding of findings) say(formatFinding(finding));
+        for (const finding of findings) printMessage(formatFinding(finding));
         if (findings.length > 0 && flags.acceptFindings !== true) {
           progress.end("the audit log is NOT clean: nothing was purged");
           process.exitCode = 3;

@@ -16,7 +16,7 @@ import {
 import { HsmError } from "../../errors.js";
 import { parseCluster, type Cluster } from "../../identity/cluster.js";
 import { settingsError } from "../../identity/settings-file.js";
-import { say } from "../context.js";
+import { printMessage } from "../context.js";
 import type { Progress } from "../progress.js";
 import { timeOf } from "../time.js";
 
@@ -182,7 +182,7 @@ export async function withHistory(
     dir !== undefined && isLive ? await local?.ensureNats(dir, configFile) : undefined;
   try {
     if (stopNats !== undefined) {
-      say("the cluster is down: started its NATS server for the duration of this audit");
+      printMessage("the cluster is down: started its NATS server for the duration of this audit");
     }
     const history = await openHistory({
       configFile,

@@ -7,7 +7,7 @@ import type { Command } from "commander";
 import { formatTailLine, openLive, tailHistory } from "../../audit/index.js";
 import { HsmError } from "../../errors.js";
 import { auditorOf } from "./source.js";
-import { print, say, type GlobalOptions } from "../context.js";
+import { print, printMessage, type GlobalOptions } from "../context.js";
 
 interface TailFlags {
   readonly auditor?: string;
@@ -83,7 +83,7 @@ Exit codes:
 }
 
 function reportOutage({ message }: HsmError): void {
-  say(`${message}; waiting for NATS`);
+  printMessage(`${message}; waiting for NATS`);
 }
 
 function countOf(text: string): number {

@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { existsSync } from "node:fs";
 import type { Command } from "commander";
-import { print, say, warnOfUnusedFlag, type GlobalOptions } from "../context.js";
+import { print, printMessage, warnOfUnusedFlag, type GlobalOptions } from "../context.js";
 import { exitCodes } from "../exit-codes.js";
 import { destroyDelayOption } from "../parse.js";
 import { chooseThreshold, withParties, type PartiesFlags } from "../parties.js";
@@ -77,7 +77,7 @@ ${exitCodes}`,
           threshold,
           token,
           destroyDelayDays,
-          onStep: say,
+          onStep: printMessage,
         });
       } catch (error) {
         await takeDown(dir);
@@ -85,7 +85,7 @@ ${exitCodes}`,
       }
       print(program.opts<GlobalOptions>(), environment, exportLines(environment));
       if (flags.detach === true) return;
-      say("the cluster is running; press Ctrl-C to stop it");
+      printMessage("the cluster is running; press Ctrl-C to stop it");
       const held = setInterval(() => undefined, 60_000);
       await Promise.race([once(process, "SIGINT"), once(process, "SIGTERM")]);
       clearInterval(held);

@@ -10,7 +10,7 @@ import type { BackupWish } from "../../client/index.js";
 import { readCustodian } from "../../custodians/key-file.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { majorityOf } from "../../util/threshold.js";
-import { say } from "../context.js";
+import { printMessage } from "../context.js";
 
 export interface BackupFlags {
   readonly custodians?: readonly string[];
@@ -41,7 +41,7 @@ export async function backupIn(flags: BackupFlags): Promise<{ backup?: BackupWis
   }
   const custodians = await Promise.all(files.map(readCustodian));
   if ((opening ?? majorityOf(custodians.length)) === custodians.length) {
-    say(
+    printMessage(
       `note: all ${custodians.length} custodians are needed: if one of them loses their key file or code, the backup cannot be opened`,
     );
   }

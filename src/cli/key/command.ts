@@ -18,7 +18,7 @@ import {
   chooseToken,
   login,
   print,
-  say,
+  printMessage,
   untilInterrupted,
   withClient,
   type GlobalOptions,
@@ -118,7 +118,7 @@ ${exitCodes}`,
         return { key: await client.generateKey({ ...request, ...run }) };
       });
       print(options, plain(created), created.keyId);
-      for (const warning of p256Warnings([created])) say(warning);
+      for (const warning of p256Warnings([created])) printMessage(warning);
     });
 
   key
@@ -224,7 +224,7 @@ export async function showDealing<T extends { readonly key: KeyInfo }>(
       progress.end(`key ${created.key.keyId} is active${withoutShare(created.key)}`);
       const { ignoringZone = [] } = created.key;
       if (ignoringZone.length > 0) {
-        say(
+        printMessage(
           `${ignoringZone.join(", ")} did not confirm that they enforce the key's zone. Nodes of earlier releases sign any data` +
             " with this key. Upgrade them; until then, thsm key show lists them as ignoringZone.",
         );

@@ -13,7 +13,7 @@ import {
   chooseKey,
   login,
   print,
-  say,
+  printMessage,
   withClient,
   type GlobalOptions,
 } from "../context.js";
@@ -78,7 +78,7 @@ Exit codes: 0 the destruction is recorded, 1 usage error, 2 failure.`,
           result,
           `key ${keyId} is destroyed; ${describeDestruction(result, hasBackup)}`,
         );
-        for (const line of warningsAfterDestruction(keyId, backups)) say(line);
+        for (const line of warningsAfterDestruction(keyId, backups)) printMessage(line);
       });
     });
 }
@@ -194,7 +194,7 @@ async function chooseDestroyed(
   const revivable = all.filter(({ isRevivable }) => isRevivable);
   if (active.some(matches)) {
     for (const { keyId } of revivable)
-      say(`a destroyed key also matches; to revive it, run: thsm key keep ${keyId}`);
+      printMessage(`a destroyed key also matches; to revive it, run: thsm key keep ${keyId}`);
     return undefined;
   }
   if (revivable.length > 1) {

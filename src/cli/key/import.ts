@@ -8,7 +8,7 @@ import { algorithmName } from "../../dns/names.js";
 import type { DnskeyInfo, ImportedKey } from "../../client/index.js";
 import { oneLine } from "../../util/one-line.js";
 import { backupIn, withBackupFlags, type BackupFlags } from "./backup-flags.js";
-import { print, readPassphrases, say, type GlobalOptions } from "../context.js";
+import { print, readPassphrases, printMessage, type GlobalOptions } from "../context.js";
 import { exitCodes } from "../exit-codes.js";
 import { plain } from "./show.js";
 import { showDealing, keyOptionsOf, withNewKeyFlags, type NewKeyFlags } from "./command.js";
@@ -80,9 +80,9 @@ ${exitCodes}`,
       const { key: imported, dnskeys, copies } = result;
       print(options, { ...plain(imported), dnskeys, copies }, imported.keyId);
       if (passphraseSource !== undefined && !isEncrypted) {
-        say("note: the key file has no passphrase, so --passphrase-source was not used");
+        printMessage("note: the key file has no passphrase, so --passphrase-source was not used");
       }
-      for (const line of remarksOn(result)) say(oneLine(line));
+      for (const line of remarksOn(result)) printMessage(oneLine(line));
     });
 }
 

@@ -23,7 +23,7 @@ import {
   clusterFileOf,
   login,
   print,
-  say,
+  printMessage,
   untilInterrupted,
   withClient,
   type GlobalOptions,
@@ -220,9 +220,10 @@ export async function showRedeal(
     const nameOf = (keyId: string): string => labels.get(keyId) ?? keyId;
     const results = await deal(client, {
       signal: untilInterrupted(),
-      onProgress: (progress) => say(lines(describeProgress(progress, nameOf(progress.keyId)))),
+      onProgress: (progress) =>
+        printMessage(lines(describeProgress(progress, nameOf(progress.keyId)))),
       onFingerprint: ({ nodes, fingerprint }) =>
-        say(`fingerprint for the administrators of ${nodes.join(", ")}: ${fingerprint}`),
+        printMessage(`fingerprint for the administrators of ${nodes.join(", ")}: ${fingerprint}`),
     });
     // A restore may have created new keys.
     labels = await labelsOf(client);

@@ -11,7 +11,7 @@ import {
   chooseKey,
   login,
   print,
-  say,
+  printMessage,
   untilInterrupted,
   withClient,
   type GlobalOptions,
@@ -77,7 +77,7 @@ async function refresh(program: Command, wanted: string[], flags: RefreshFlags):
     const known = all === true ? await keysOf(client, token) : [];
     const others = known.filter(({ algorithm }) => algorithm === "p256");
     if (others.length > 0) {
-      say(
+      printMessage(
         `P-256 keys cannot be refreshed and were skipped; use thsm key redeal for: ${others.map(({ label }) => oneLine(label)).join(", ")}`,
       );
     }
@@ -86,7 +86,7 @@ async function refresh(program: Command, wanted: string[], flags: RefreshFlags):
     );
     if (imported.length > 0) {
       const labels = imported.map(({ label }) => oneLine(label)).join(", ");
-      say(
+      printMessage(
         `imported RSA keys are refreshed only if you name them (docs/threat-model.md): ${labels}`,
       );
     }
@@ -105,7 +105,8 @@ async function refresh(program: Command, wanted: string[], flags: RefreshFlags):
       keyIds: due.map(({ keyId }) => keyId),
       without,
       signal: untilInterrupted(),
-      onProgress: (progress) => say(oneLine(describeProgress(progress, nameOf(progress.keyId)))),
+      onProgress: (progress) =>
+        printMessage(oneLine(describeProgress(progress, nameOf(progress.keyId)))),
     });
     const lines = results.map((one) => oneLine(describeResult(one, nameOf(one.keyId))));
     print(options, results, lines.join("\n"));

@@ -8,7 +8,7 @@ import { oneLine, type RestoreOptions } from "../../client/index.js";
 import { readRequest } from "../../custodians/restore-request.js";
 import { HsmError } from "../../errors.js";
 import { backupFiles } from "./backup-flags.js";
-import { say } from "../context.js";
+import { printMessage } from "../context.js";
 import { collect, parseZone } from "../parse.js";
 import { parseNames, showRedeal, withRedealFlags, type RedealFlags } from "./redeal.js";
 import { describeRequest } from "../restore-request.js";
@@ -120,12 +120,12 @@ function restoreOptionsOf(flags: RestoreFlags): Omit<RestoreOptions, "backups"> 
     ...(token === undefined ? {} : { token }),
     ...(clients === undefined ? {} : { clients }),
     onRequest: ({ file, content, fingerprint }) => {
-      say(describeRequest(readRequest(content), zone));
+      printMessage(describeRequest(readRequest(content), zone));
       requestText = `request for the custodians: ${file}\n  fingerprint ${fingerprint}`;
-      say(requestText);
+      printMessage(requestText);
     },
     // Answer files are untrusted and could show a false fingerprint, so always print the real one last.
     onRemark: (text) =>
-      say([oneLine(text), ...(requestText === undefined ? [] : [requestText])].join("\n")),
+      printMessage([oneLine(text), ...(requestText === undefined ? [] : [requestText])].join("\n")),
   };
 }

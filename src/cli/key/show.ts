@@ -7,7 +7,7 @@ import { HsmError } from "../../errors.js";
 import { custodianText } from "../../identity/custodian.js";
 import { toHex } from "../../util/encoding.js";
 import { oneLine } from "../../util/one-line.js";
-import { chooseKey, print, say, withClient, type GlobalOptions } from "../context.js";
+import { chooseKey, print, printMessage, withClient, type GlobalOptions } from "../context.js";
 import { exitCodes } from "../exit-codes.js";
 import { parseZone } from "../parse.js";
 
@@ -81,7 +81,9 @@ function scriptDefault(key: KeyInfo): number | undefined {
   if (process.stdout.isTTY || key.isImported === true) return undefined;
   const possible = dnskeysOf(key).map(({ algorithm }) => algorithm);
   if (possible.length < 2 || !possible.includes(rsaSha256)) return undefined;
-  say("warning: this DS record is valid only if the zone uses RSASHA256: specify --algorithm");
+  printMessage(
+    "warning: this DS record is valid only if the zone uses RSASHA256: specify --algorithm",
+  );
   return rsaSha256;
 }
 

@@ -7,7 +7,13 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
 import { clusterStatus, UnseenStatusError } from "../../client/index.js";
 import { describeError, HsmError } from "../../errors.js";
-import { configFile, print, say, warnOfUnusedFlag, type GlobalOptions } from "../context.js";
+import {
+  configFile,
+  print,
+  printMessage,
+  warnOfUnusedFlag,
+  type GlobalOptions,
+} from "../context.js";
 import { statusMetrics, writeMetrics } from "./metrics-file.js";
 import { localFindings, withLocalFaults } from "./local.js";
 import { formatStatus } from "./text.js";
@@ -81,7 +87,7 @@ configuration is invalid, 3 there are warnings.`,
           }
           // With --watch, keep polling through an outage, so that the recovery is shown.
           if (flags.watch !== true || !isOutage(error)) throw error;
-          say(`${new Date().toISOString()}  ${describeError(error)}`);
+          printMessage(`${new Date().toISOString()}  ${describeError(error)}`);
         }
         if (flags.watch !== true) return;
         await delay(watchMs);
