@@ -7,10 +7,10 @@ import { folder, isRetired, ofRole, type ClusterPlan } from "./cluster-plan.js";
 import type { PublicPart } from "./public-part.js";
 import type { Authority } from "./tls.js";
 
-/** Below a cluster's directory; of no member. */
+/** The CA's folder in a cluster's directory. It belongs to no member. */
 export const caFolder = "ca";
 
-/** Certificates for the keys that the parts' owners have; new ones each time. Retired members get none. */
+/** Issues a new certificate for each participant's key, on every call. Retired members get none. */
 export async function writeCertificates(
   plan: ClusterPlan,
   parts: readonly PublicPart[],
@@ -41,15 +41,15 @@ export async function writeCertificates(
   }
 }
 
-/** nats.js 3.3 checks the certificate of a server that it knows by an address as that of localhost. */
+/** When nats.js 3.3 connects to an IP address, it checks the server's certificate against "localhost". */
 function certifiedHosts(hosts: readonly string[]): string[] {
   const isByAddress = hosts.some((host) => isIP(host) !== 0);
   return [...new Set(isByAddress ? [...hosts, "localhost"] : hosts)];
 }
 
-/** The CA that lies below `dir`, or a new one: what signs further certificates, and the next ones. */
+/** Loads the CA from `dir`, or creates it. Later additions and renewals use the same CA. */
 async function authority(dir: string, file: string, name: string): Promise<Authority> {
-  // Only here, as in member-files.ts: node-forge is a quarter of all code, and most commands make no certificate.
+  // Loaded lazily, as in member-files.ts: node-forge is a quarter of all code, and few commands need it.
   const { Authority } = await import("./tls.js");
   const at = join(dir, caFolder);
   const [certFile, keyFile] = [join(at, `${file}.crt`), join(at, `${file}.key`)];

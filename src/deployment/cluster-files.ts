@@ -1,7 +1,6 @@
 /**
- * @module A cluster's files out of the public halves of its members and servers, for `thsm cluster
- * create` and `thsm cluster change`: who is in it, and each participant's configuration.
- * Paths in a file are relative to it, but for those that name a place on the participant's machine.
+ * @module Writes the member list and each participant's configuration, from the participants' public parts.
+ * Paths in a file are relative to it, unless they name a location on the participant's machine.
  */
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -23,14 +22,13 @@ import { natsConfig, serversOf, writeNatsContexts } from "./nats-files.js";
 import { provisioner } from "./nats-permissions.js";
 import { type PartRole, type PublicPart } from "./public-part.js";
 
-/** Whatever the umask: nobody else decides whom a program trusts. */
+/** These files decide whom a program trusts, so only the owner may write them, regardless of the umask. */
 const settings = { mode: 0o644 } as const;
 
 /**
- * Writes into each participant's folder what it needs to know of the others, its configuration and its
- * certificate. Makes what belongs to whoever puts the cluster together: the provisioner, and the CAs
- * unless they are there already.
- * @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_CONFIG` for parts that do not fit together
+ * Writes the member list, configuration and certificate into each participant's folder. Also creates the
+ * provisioner, and the CAs unless they exist.
+ * @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_CONFIG` if the parts are inconsistent
  */
 export async function assembleCluster(
   plan: ClusterPlan,
@@ -50,8 +48,8 @@ export async function assembleCluster(
 }
 
 /**
- * Lets further members into a cluster whose files lie in `plan.dir`. The others' folders change only in what
- * says who is in the cluster; when the parts do not fit together nothing changes.
+ * Adds members to the cluster in `plan.dir`. In existing folders, only the files that list the members change.
+ * If the parts are inconsistent, nothing changes.
  * @throws HsmError as `assembleCluster`
  */
 export async function extendCluster(
@@ -66,7 +64,7 @@ export async function extendCluster(
   await writeClusterFiles(plan, parts, text);
 }
 
-/** What each of `parts` has for itself; `all` are the cluster's. */
+/** Writes the individual files of each of `parts`. `all` lists the whole cluster. */
 async function writeMembers(
   plan: ClusterPlan,
   all: readonly PublicPart[],
@@ -77,7 +75,7 @@ async function writeMembers(
   await writeNatsContexts(plan, all, parts);
 }
 
-/** What says who is in the cluster: `text` to the members, and files for the NATS servers and who changes it next. */
+/** Writes the files that depend on membership: cluster.toml (`text`), server.conf, pkcs11.conf and plan.toml. */
 async function writeClusterFiles(
   plan: ClusterPlan,
   parts: readonly PublicPart[],
@@ -99,7 +97,7 @@ async function writeClusterFiles(
   await writePlan(plan, parts);
 }
 
-/** A name is a folder, an inbox and a line in a certificate. */
+/** Names must be unique, because each is used as a folder, a NATS inbox and a certificate subject. */
 function requireDistinctNames(parts: readonly PublicPart[]): void {
   const seen = new Set([caFolder]);
   for (const { name } of parts) {
@@ -119,7 +117,7 @@ function requireDistinctNames(parts: readonly PublicPart[]): void {
   }
 }
 
-/** cluster.toml. @throws HsmError `ERR_INVALID_CONFIG` for one that no process would accept */
+/** Renders cluster.toml. @throws HsmError `ERR_INVALID_CONFIG` if the result would be invalid */
 function clusterText(plan: ClusterPlan, parts: readonly PublicPart[]): string {
   const entries = (role: PartRole): object[] =>
     ofRole(parts, role).map(({ name, identity, login }) => ({

@@ -1,6 +1,6 @@
 /**
- * @module Out of what a cluster's files are made, and plan.toml in its directory, which keeps it: with it a member is
- * added, and certificates are made anew, without asking everybody again. Holds no secret.
+ * @module The input for a cluster's files, and its saved form, plan.toml, which holds no secret. It lets an
+ * operator add members and renew certificates without collecting all public parts again.
  */
 import { existsSync } from "node:fs";
 import { mkdir, writeFile } from "node:fs/promises";
@@ -35,22 +35,22 @@ export interface ClusterPlan {
   readonly dir: string;
   readonly folderOf: FolderOf;
   readonly name: string;
-  /** How many nodes sign with new keys; the clients' default, a majority, when absent. */
+  /** The threshold k of new keys. If absent, clients use a majority. */
   readonly threshold?: number;
   readonly tokens: readonly TokenPlan[];
-  /** Nodes and clients that are gone for good: named for what they did, and let in no more. */
+  /** Permanently removed nodes and clients. They stay listed for the audit log, but cannot log in. */
   readonly retired?: readonly string[];
-  /** Where members find the NATS servers, when not at the first host of each, at `port`. */
+  /** The NATS URLs that members use. Default: each server's first host, at `port`. */
   readonly servers?: readonly string[];
   readonly port: number;
-  /** On which address NATS listens: one that every server has, or "host" for each server's own. Default: all. */
+  /** The NATS listen address: one that all servers have, or "host" for each server's own. Default: all. */
   readonly listen?: string;
-  /** Where a NATS server finds its folder and keeps its streams, on its machine. */
+  /** The configuration and stream directories on a NATS server's machine. */
   readonly natsDir: string;
   readonly natsStoreDir: string;
-  /** Where a member finds its folder, on its machine. Default: as its public file says, or /etc/thsm. */
+  /** The directory on a member's machine. Default: the one in its public file, or /etc/thsm. */
   readonly memberDir?: FolderOf;
-  /** Bytes on disk that the streams may take on each server; absent: the renderer's default. */
+  /** Disk limit of the streams on each server, in bytes. Default: that of `renderNatsConfig`. */
   readonly natsBytes?: number;
   /** HTTP monitoring, on the server's loopback address. */
   readonly monitorPort?: number;
@@ -58,17 +58,17 @@ export interface ClusterPlan {
   readonly syncAlways?: boolean;
   /** Where nodes keep their data, on their machine or relative to their folder. */
   readonly dataDir: string;
-  /** What new nodes get as the setting of this name. */
+  /** The `destroyDelayDays` setting of new nodes. */
   readonly destroyDelayDays?: number;
   /** The daemon's socket, an absolute path. */
   readonly socket: string;
-  /** Where a client counts wrong PINs; beside its identity when absent. */
+  /** The file in which a client counts wrong PINs. Default: beside its identity file. */
   readonly pinAttemptsFile?: string;
-  /** File with the PIN as the client sees it, so that the command line need not ask. */
+  /** Path of a PIN file on the client, so that the command line need not prompt. */
   readonly pinSource?: string;
-  /** Where nodes and daemons show their figures: what they have as the setting `metrics`. */
+  /** The `metrics` setting of nodes and daemons. */
   readonly metrics?: string;
-  /** With TLS and certificates for everybody; needed unless all hosts are loopback addresses. */
+  /** Whether all participants use TLS certificates. Required unless all hosts are loopback addresses. */
   readonly tls: boolean;
 }
 
@@ -109,7 +109,7 @@ export async function writePlan(plan: ClusterPlan, parts: readonly PublicPart[])
   );
 }
 
-/** @throws HsmError `ERR_INVALID_ARGUMENT` when `dir` is no cluster's directory, or not all of it */
+/** @throws HsmError `ERR_INVALID_ARGUMENT` if `dir` has no valid plan.toml */
 export async function readPlan(dir: string): Promise<{ plan: ClusterPlan; parts: PublicPart[] }> {
   const file = join(dir, fileName);
   if (!existsSync(file)) {
@@ -141,7 +141,7 @@ export async function readPlan(dir: string): Promise<{ plan: ClusterPlan; parts:
   }
 }
 
-/** Made when it is not there: it may have gone to its host. */
+/** Creates the participant's folder if it is missing: it may have been moved to its host. */
 export async function folder({ dir, folderOf }: ClusterPlan, part: PublicPart): Promise<string> {
   const at = join(dir, folderOf(part));
   await mkdir(at, { recursive: true, mode: 0o700 });
@@ -152,7 +152,7 @@ export function ofRole(parts: readonly PublicPart[], role: PartRole): readonly P
   return parts.filter((part) => part.role === role);
 }
 
-/** The names of those that a client may use. */
+/** The names of the tokens that a client may use. */
 export function tokensOf({ tokens }: Pick<ClusterPlan, "tokens">, client: string): string[] {
   return tokens.flatMap(({ name, clients }) => (clients.includes(client) ? [name] : []));
 }

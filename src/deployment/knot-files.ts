@@ -1,6 +1,6 @@
-/** @module What `thsm init --compose` writes for the container with Knot DNS. */
+/** @module The files that `thsm init --compose` writes for the Knot DNS container. */
 
-/** Places in the container; compose/README.md. */
+/** Paths in the container; see compose/README.md. */
 const pin = "/etc/knot/pin";
 const moduleFile = "/usr/local/lib/libthsm-pkcs11.so";
 
@@ -44,7 +44,7 @@ zone:
 `;
 }
 
-/** A zone to begin with; examples/zone.sh makes larger ones. */
+/** A minimal zone. examples/zone.sh generates larger ones. */
 export function exampleZone(zone: string): string {
   return `$ORIGIN ${zone}.
 $TTL 3600

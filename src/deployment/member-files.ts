@@ -1,4 +1,4 @@
-/** @module The private half of one member or server, in a directory of its own host. */
+/** @module Generates the private keys of one member or server, in a directory on its own host. */
 import { mkdir } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { createUser } from "@nats-io/nkeys";
@@ -10,16 +10,16 @@ export interface MemberPlan {
   readonly dir: string;
   readonly role: PartRole;
   readonly name: string;
-  /** A client's. */
+  /** Clients only. */
   readonly protection?: Protection | undefined;
-  /** A server's. */
+  /** Servers only. */
   readonly hosts?: readonly string[] | undefined;
   readonly tls: boolean;
 }
 
 /**
- * Makes all keys of one participant in `dir`. What is returned is all that others need of it.
- * Every key has one use: identity, login to NATS and TLS are three.
+ * Generates a participant's keys in `dir`, and returns its public part. Identity, NATS login and TLS each have
+ * a separate key.
  */
 export async function createMember(plan: MemberPlan): Promise<PublicPart> {
   const { dir, role, name, protection, hosts, tls } = plan;
@@ -41,7 +41,7 @@ export async function createMember(plan: MemberPlan): Promise<PublicPart> {
   );
 }
 
-/** Makes an NKey, writes its seed, returns its public half. */
+/** Generates an NKey, writes its seed and returns its public key. */
 async function createLogin(file: string): Promise<string> {
   const pair = createUser();
   const publicKey = pair.getPublicKey();

@@ -1,6 +1,6 @@
 /**
- * @module The configuration of the NATS servers, with a permission list for every member.
- * A pure function of the cluster's public facts: no file is read, no secret goes in or comes out.
+ * @module Renders a NATS server's configuration, with each member's permissions. It uses only public data, and
+ * reads no files.
  */
 import { HsmError } from "../errors.js";
 import { isLoopback } from "../identity/names.js";
@@ -26,29 +26,29 @@ export interface NatsUser {
   readonly nkey: string;
 }
 
-/** Files of a TLS endpoint, as the server sees them. The other side must show a certificate too. */
+/** Paths of a TLS endpoint's files on the server. The endpoint requires a client certificate. */
 export interface ServerTlsFiles {
   readonly cert: string;
   readonly key: string;
   readonly ca: string;
 }
 
-/** One server's place among several. */
+/** One server's route settings in a NATS cluster. */
 export interface NatsClusterInput {
   /** The same for all servers of the cluster. */
   readonly name: string;
   readonly host: string;
   readonly port: number;
   /**
-   * This one's `host:port` for the others, by the name in its certificate. Servers tell each other where the
-   * rest is; told the bare address, they would try it ten times a second and refuse its certificate.
+   * This server's `host:port`, with the host name of its certificate. Servers gossip these addresses. With a
+   * bare IP address, the others would reject the certificate and retry ten times a second.
    */
   readonly advertise: string;
   /** The other servers, as `host:port` of their cluster endpoints. */
   readonly routes: readonly string[];
   /**
-   * Must have another CA than the clients': a route speaks for every account, so whoever holds a
-   * certificate that this endpoint accepts is above all permissions.
+   * Must not use the clients' CA: a route acts for every account, so any certificate that this endpoint accepts
+   * bypasses all permissions.
    */
   readonly tls?: ServerTlsFiles;
 }
@@ -56,7 +56,7 @@ export interface NatsClusterInput {
 export interface NatsConfigInput {
   readonly serverName: string;
   readonly host: string;
-  /** -1 lets the system choose; `portsFileDir` tells what it chose. */
+  /** With -1, the system chooses the port, and the server writes it to `portsFileDir`. */
   readonly port: number;
   /** Must be given unless every listen address is a loopback address. */
   readonly tls?: ServerTlsFiles;
@@ -66,9 +66,9 @@ export interface NatsConfigInput {
   /** Where the server writes `nats-server_<pid>.ports`. For development. */
   readonly portsFileDir?: string;
   readonly storeDir: string;
-  /** Most bytes on disk for all streams. Keep the sum of both below the free disk. Default 2 GiB. */
+  /** Disk limit of all streams. Keep this plus `auditMaxBytes` below the free space. Default 2 GiB. */
   readonly maxBytes?: number;
-  /** Most bytes on disk for the mirrors in account AUDIT. Default: as `maxBytes`. */
+  /** Disk limit of the mirrors in account AUDIT. Default: `maxBytes`. */
   readonly auditMaxBytes?: number;
   /** fsync before every acknowledgement. Needs nats-server 2.10: older ones refuse to start. */
   readonly syncAlways?: boolean;
@@ -80,21 +80,21 @@ export interface NatsConfigInput {
   readonly provisioner: string;
   /** Readers of account AUDIT. */
   readonly archivers: readonly NatsUser[];
-  /** Users of the system account: `nats server report`, and power over all accounts. */
+  /** Users of the system account. They can run `nats server report`, and control all accounts. */
   readonly systemUsers?: readonly NatsUser[];
 }
 
 /**
- * The largest message. A share message with 64 shares and proofs at 4096 bits has about 200 KiB,
- * a sealed dealing 64 KiB, a request 32 KiB (bound by their streams); the rest is headroom.
+ * The maximum message size. A message with 64 shares and proofs at 4096 bits has about 200 KiB. The streams
+ * limit a sealed dealing to 64 KiB and a request to 32 KiB. The rest is headroom.
  */
 export const maxPayload: number = 512 * 1024;
 const defaultMaxBytes = 2 * 1024 ** 3;
 
 /**
- * The text of a nats-server configuration file.
- * @throws HsmError `ERR_INVALID_CONFIG` for a name, key, path or address that is not one, for a name
- * or key used twice, and for an address beyond loopback without TLS.
+ * Renders a nats-server configuration file.
+ * @throws HsmError `ERR_INVALID_CONFIG` for an invalid name, key, path or address, a duplicate name or key, or
+ * a non-loopback address without TLS
  */
 export function renderNatsConfig(cluster: NatsConfigInput): string {
   checkMembers(cluster);
@@ -206,7 +206,7 @@ const mirrorCalls = keptStreams.flatMap((stream) => [
   `API.CONSUMER.CREATE.${stream}.*`,
 ]);
 
-/** What is said in account THSM for all auditors to hear: all but sealed dealings. */
+/** The subjects of account THSM that auditors can read: everything except sealed dealings. */
 const readableSubjects = [
   ...keptStreams.map((stream) => `thsm.v1.${stream.slice("THSM_".length).toLowerCase()}.>`),
   "thsm.v1.beat.*",
@@ -259,8 +259,8 @@ function imports(account: string, streams: readonly string[], calls: readonly st
 }
 
 /**
- * Those who read are in accounts of their own. The server publishes its answers wherever the question says, but in
- * the account of who asks: there it reaches no stream, and nothing but the calls that the reader has anyway.
+ * Readers have separate accounts. The server publishes a reply on any subject that the request names, but in
+ * the requester's account. There it reaches no stream, and only the calls that the reader already has.
  */
 function renderReaders({ auditors, archivers }: NatsConfigInput): string[] {
   return [
@@ -304,7 +304,7 @@ function renderSubjects(verb: string, { allow, deny }: SubjectList): string[] {
   ];
 }
 
-/** Names are inboxes and keys are identities: neither may serve two members. */
+/** Names (which are inboxes) and keys (which are identities) must be unique. */
 function checkMembers(cluster: NatsConfigInput): void {
   const users = [
     { name: provisioner, nkey: cluster.provisioner },
@@ -319,7 +319,7 @@ function checkMembers(cluster: NatsConfigInput): void {
   for (const { name, nkey } of users) {
     checkedName(name);
     if (!/^U[A-Z2-7]{55}$/.test(nkey)) {
-      // Without the value: who mixes the two up passes a secret seed.
+      // Omit the value: it may be a secret seed that was passed by mistake.
       throw invalid(`${name}: expected the public NKey of a user, U and 55 characters`);
     }
     for (const mark of [name, nkey]) {
@@ -376,7 +376,7 @@ function positive(field: string, value: number): number {
   throw invalid(`${field}: expected a positive whole number, got ${value}`);
 }
 
-/** Everything that gets here has been checked to hold no quote and no backslash. */
+/** Callers have checked that `text` has no quote or backslash. */
 function quoted(text: string): string {
   return `"${text}"`;
 }

@@ -1,4 +1,4 @@
-/** @module What NATS is told of a cluster: its servers' configuration, and contexts for the nats command line. */
+/** @module Derives the NATS servers' settings, and contexts for the nats CLI, from a cluster plan. */
 import { writeFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { join } from "node:path";
@@ -22,7 +22,7 @@ function urlHost(host: string = ""): string {
   return isIP(host) === 6 ? `[${host}]` : host;
 }
 
-/** For the nats command line: `nats --context FILE`. Its paths must be whole. */
+/** Writes the files for `nats --context FILE`, which needs absolute paths. */
 export async function writeNatsContexts(
   plan: ClusterPlan,
   all: readonly PublicPart[],
@@ -61,7 +61,7 @@ function hostOf({ hosts = [] }: PublicPart): string {
   return hosts[0] ?? "";
 }
 
-/** What one server's configuration says. */
+/** The input for one server's configuration. */
 export function natsConfig(
   plan: ClusterPlan,
   server: PublicPart,

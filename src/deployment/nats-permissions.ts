@@ -1,13 +1,11 @@
 /**
- * @module Who may say and hear what on the bus: one list of subjects per role.
- *
- * Permissions are a first filter, never authentication: the server does not check the reply subject
- * of what it answers, so whoever may ask for a stored message can have it put on any subject. Every
- * message carries its sender's signature for that reason. nats/README.md explains each line.
+ * @module The NATS subjects that each role may publish and subscribe to; nats/README.md explains each.
+ * Permissions filter, but do not authenticate: the server does not check reply subjects, so a member that can
+ * fetch a stored message can have it published on any subject. Every message is therefore signed.
  */
 import { keptStreams, rollCall } from "../streams/subjects.js";
 
-/** What one user may publish and subscribe to. Whatever is not listed is refused. */
+/** The subjects that one user may publish and subscribe to. All others are denied. */
 export interface NatsPermissions {
   readonly publish: SubjectList;
   readonly subscribe: SubjectList;
@@ -24,7 +22,7 @@ const keyDirectory = [
   "$JS.API.DIRECT.GET.THSM_KEY.thsm.v1.key.>",
 ];
 
-/** A signer: reads stored requests and what is dealt to it, speaks only for itself. */
+/** A node reads stored requests and its own dealings, and publishes only under its own name. */
 export function nodePermissions(name: string): NatsPermissions {
   const own = [`share.${name}.>`, `audit.node.${name}`, `audit.node.${name}.>`];
   return {
@@ -42,12 +40,12 @@ export function nodePermissions(name: string): NatsPermissions {
           `$JS.ACK._.*.${stream}.node-${name}.>`,
         ]),
         ...keyDirectory,
-        // Requests that its consumer does not deliver, for it has no leader, and the one that the history guard remembers.
+        // To read requests while its consumer has no leader, and the request that the history guard remembers.
         "$JS.API.DIRECT.GET.THSM_REQ",
         ...own.map((subject) => directGet(subject)),
-        // A killed server can forget to deliver what its work queue holds.
+        // After a crash, a server can fail to deliver messages that are in its work queue.
         directGet(`deal.${name}.>`),
-        // Whether the streams that it acts on are still those that it knows, and whether they all take messages.
+        // To check that the streams were not replaced, and that they all accept messages.
         ...keptStreams.map((stream) => `$JS.API.STREAM.INFO.${stream}`),
       ],
     },
@@ -64,7 +62,7 @@ export function nodePermissions(name: string): NatsPermissions {
   };
 }
 
-/** A signing client, which is also the dealer of its keys: reads only the shares meant for it. */
+/** A client signs and deals keys. It reads only the signature shares that are addressed to it. */
 export function clientPermissions(name: string): NatsPermissions {
   return {
     publish: {
@@ -94,7 +92,7 @@ export function clientPermissions(name: string): NatsPermissions {
   };
 }
 
-/** Whom clients blame and operators clear: members learn of it when they start. */
+/** Members read at startup which nodes were blamed by clients and cleared by operators. */
 const nodeRecord = [directGet("audit.blame.*.*"), directGet("audit.operator.*.*")];
 
 const readState = [
@@ -107,7 +105,7 @@ const readState = [
   "$JS.API.CONSUMER.INFO.*.*",
 ];
 
-/** Watches, fails over, backs up and destroys keys; cannot alter streams or speak for others. */
+/** An operator monitors, fails over, backs up and destroys keys. It cannot alter streams or act as others. */
 export function operatorPermissions(name: string): NatsPermissions {
   return {
     publish: {
@@ -124,7 +122,7 @@ export function operatorPermissions(name: string): NatsPermissions {
         ...keyDirectory,
         rollCall,
       ],
-      // A backup of sealed dealings would keep what the work queue is there to forget.
+      // A snapshot would preserve sealed dealings, which the work queue must delete after delivery.
       deny: ["$JS.API.STREAM.SNAPSHOT.THSM_DEAL"],
     },
     subscribe: { allow: [inbox(name), "$JS.EVENT.>", "thsm.v1.beat.*", "thsm.v1.stored.>"] },
@@ -138,7 +136,7 @@ export const readingCalls: readonly string[] = [
   "$JS.API.DIRECT.GET.>",
 ];
 
-/** Reads everything that is kept, writes nothing. */
+/** An auditor reads all retained streams, and writes nothing. */
 export function auditorPermissions(name: string): NatsPermissions {
   return {
     publish: {
@@ -156,7 +154,7 @@ export function auditorPermissions(name: string): NatsPermissions {
   };
 }
 
-/** Used at installation: makes the streams and each node's two consumers, and nothing else. */
+/** The provisioner can only create the streams and each node's two consumers, at installation. */
 export function provisionerPermissions(nodes: readonly string[]): NatsPermissions {
   return {
     publish: {
@@ -179,9 +177,9 @@ export function provisionerPermissions(nodes: readonly string[]): NatsPermission
 }
 
 /**
- * Full use of the AUDIT account, where the mirrors live, without the calls that reach beyond it:
- * those that nats-server before 2.10.27 lets any account make (CVE-2025-30215), and the imported
- * consumer call, which only the server's own mirroring needs.
+ * Full access to the AUDIT account, which holds the mirrors, except for calls that reach outside it. These are
+ * the calls that nats-server before 2.10.27 allows to any account (CVE-2025-30215), and the imported consumer
+ * call, which only the server's mirroring needs.
  */
 export const archiverPermissions: NatsPermissions = {
   publish: {
@@ -198,7 +196,7 @@ export const archiverPermissions: NatsPermissions = {
   subscribe: { allow: [">"] },
 };
 
-/** The provisioner's name on the bus: its inbox is `_INBOX_provisioner.>`. */
+/** The provisioner's NATS user name. Its inbox is `_INBOX_provisioner.>`. */
 export const provisioner = "provisioner";
 
 /** Pass `_INBOX_<name>` as `inboxPrefix` when connecting: nobody may use the default inboxes. */
@@ -206,7 +204,7 @@ function inbox(name: string): string {
   return `_INBOX_${name}.>`;
 }
 
-/** The newest stored message on a subject, of one's own stream and subjects only. */
+/** The direct get for the newest message on a subject. It is limited to that subject and its stream. */
 function directGet(subject: string): string {
   const stream = `THSM_${subject.slice(0, subject.indexOf(".")).toUpperCase()}`;
   return `$JS.API.DIRECT.GET.${stream}.thsm.v1.${subject}`;

@@ -1,12 +1,12 @@
-/** @module A directory that is filled as a whole, or not at all. */
+/** @module Fills a new directory completely or not at all. */
 import { mkdir, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { HsmError } from "../errors.js";
 
 /**
- * Makes `dir` and has `fill` write into it. Nothing is left behind when that fails: half a cluster
- * would be taken for a whole one the next time.
- * @throws HsmError `ERR_INVALID_ARGUMENT` when `dir` holds something already
+ * Creates `dir` and runs `fill`. On failure it removes what was written, so that a partial cluster is not later
+ * mistaken for a complete one.
+ * @throws HsmError `ERR_INVALID_ARGUMENT` if `dir` is not empty
  */
 export async function fillDirectory(dir: string, fill: () => Promise<void>): Promise<void> {
   const made = await mkdir(dir, { recursive: true, mode: 0o700 });

@@ -1,6 +1,6 @@
 /**
- * @module What one member or server shows of itself, NAME.public.toml: made on its own host by
- * `thsm identity create`, put together by `thsm cluster create`. Holds no secret.
+ * @module The public part of a member or server, NAME.public.toml. `thsm identity create` writes it on the
+ * participant's host, and `thsm cluster create` reads it. It holds no secret.
  */
 import { createHash } from "node:crypto";
 import { stringify } from "smol-toml";
@@ -19,7 +19,7 @@ import {
   Matches,
 } from "../validation/validators.js";
 
-/** The roles of cluster.toml, and who has a place on the bus without speaking for itself. */
+/** The roles of cluster.toml, and the two participants that have no identity key. */
 export const partRoles: readonly [
   "node",
   "client",
@@ -40,13 +40,13 @@ export class PublicPart {
   @Equals(1) readonly version: number = 1;
   @IsIn(partRoles) readonly role!: PartRole;
   @Matches(memberName) readonly name!: string;
-  /** Identity key; of those with a role in cluster.toml. */
+  /** Public identity key. Only the roles of cluster.toml have one. */
   @IsOptional() @Matches(/^[A-Za-z0-9_-]{43}$/) readonly identity?: string;
-  /** Public NKey; of all but servers. */
+  /** Public NKey. Servers have none. */
   @IsOptional() @Matches(userNKey) readonly login?: string;
   /** Public NKey of the auditor's login to the account with the mirrors. */
   @IsOptional() @Matches(userNKey) readonly archiver?: string;
-  /** Of a server: where others reach it; the first is its address in cluster.toml. */
+  /** A server's host names and addresses. The first is used in cluster.toml. */
   @IsOptional()
   @IsArray()
   @ArrayMinSize(1)
@@ -54,7 +54,7 @@ export class PublicPart {
   readonly hosts?: string[];
   /** PKCS#10, PEM; absent without TLS. */
   @IsOptional() @IsString() readonly tlsRequest?: string;
-  /** Of a server: for its connections to other servers. */
+  /** A server's certificate request for its routes to other servers. */
   @IsOptional() @IsString() readonly routeRequest?: string;
 }
 
@@ -90,7 +90,7 @@ export function renderPart(part: PublicPart, directory?: string): string {
   return `# ${role} ${name} of a Threshold HSM cluster: public, for thsm cluster create\n${place}${stringify(part)}`;
 }
 
-/** For two people to compare over the telephone: SHA-256 of the part's text, in groups. */
+/** A truncated SHA-256 of the part's text, grouped so that two people can compare it by telephone. */
 export function fingerprintOf(part: PublicPart): string {
   const hex = createHash("sha256").update(renderPart(part)).digest("hex");
   return (hex.slice(0, 32).match(/.{4}/g) ?? []).join(" ");

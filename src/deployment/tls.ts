@@ -1,7 +1,6 @@
 /**
- * @module Certificates for the servers' and members' ends of TLS, from CAs made for one cluster, for
- * keys that their owners keep to themselves.
- * Transport only: what a member may do is decided by its NKey, what it said by its identity key.
+ * @module A cluster's CAs, and the TLS certificates that they issue from certificate requests. TLS secures only
+ * the transport: a member's NKey authorizes it, and its identity key authenticates its messages.
  */
 import {
   createHash,
@@ -24,26 +23,26 @@ export interface Certificate {
   readonly key: string;
 }
 
-/** A key that stays where it is made, and what a CA needs to certify it. PEM both. */
+/** A private key, which never leaves its host, and its certificate request. Both are PEM. */
 export interface TlsKey {
   readonly key: string;
   /** PKCS#10 (RFC 2986), signed with the key. Public. */
   readonly request: string;
 }
 
-/** What a certificate is for: a server's clients' endpoint, a member, a server's routes to others. */
+/** The endpoint that a certificate is for: a server's client port, a member, or a server's routes. */
 export type TlsUsage = "server" | "member" | "route";
 
 export interface TlsSubject {
   readonly name: string;
-  /** Host names and addresses at which others reach it; of members none. */
+  /** A server's host names and addresses. Empty for members. */
   readonly hosts: readonly string[];
   readonly usage: TlsUsage;
-  /** Days until it ends. Default 825. CAs last 10 years. */
+  /** Default 825. CA certificates are valid for 10 years. */
   readonly validDays?: number;
 }
 
-/** A new P-256 key of `name`. */
+/** Generates a P-256 key, and a certificate request for `name`. */
 export function createTlsKey(name: string): TlsKey {
   const pair = createKeyPair();
   const info = element(Type.SEQUENCE, [
@@ -56,7 +55,7 @@ export function createTlsKey(name: string): TlsKey {
   return { key: toPem(pair.key), request: pemOf("CERTIFICATE REQUEST", request) };
 }
 
-/** A CA of one cluster. Its key makes members and servers: keep it offline. */
+/** A cluster's CA. Its key can certify any member or server, so keep it offline. */
 export class Authority {
   readonly pem: Certificate;
   readonly #name: string;
@@ -94,8 +93,8 @@ export class Authority {
   }
 
   /**
-   * A certificate for the key of a request. Name and hosts are the caller's word, not the request's.
-   * @throws HsmError `ERR_INVALID_ARGUMENT` unless its key is P-256 and has signed it
+   * Issues a certificate for the request's key. Name and hosts come from the caller, not from the request.
+   * @throws HsmError `ERR_INVALID_ARGUMENT` unless the request is self-signed with a P-256 key
    */
   certify(request: string, { name, hosts, usage, validDays = 825 }: TlsSubject): string {
     const owner = ownerOf(request);
@@ -108,7 +107,7 @@ export class Authority {
     const extensions = [
       { name: "basicConstraints", critical: true, cA: false },
       { name: "keyUsage", critical: true, digitalSignature: true },
-      // A route is dialled by either side.
+      // Either server may open a route.
       { name: "extKeyUsage", serverAuth: usage !== "member", clientAuth: usage !== "server" },
       ...(hosts.length === 0 ? [] : [{ name: "subjectAltName", altNames: hosts.map(altName) }]),
     ];
@@ -117,7 +116,7 @@ export class Authority {
   }
 }
 
-/** Undefined unless the request is one, for a P-256 key that has signed it. */
+/** Undefined unless the request is well formed and self-signed with a P-256 key. */
 function ownerOf(request: string): KeyOwner | undefined {
   try {
     const [info, algorithm, signature] = elementsOf(
@@ -131,7 +130,7 @@ function ownerOf(request: string): KeyOwner | undefined {
     const key = createPublicKey({ key: spki, format: "der", type: "spki" });
     const isP256 = key.asymmetricKeyDetails?.namedCurve === "prime256v1";
     const isEcdsa = algorithm !== undefined && toDer(algorithm).equals(toDer(ecdsa()));
-    // After type, length and count of unused bits; forge takes its content for ASN.1, which it is.
+    // Skip the tag, length and unused-bit count. Re-encode, because forge parses the content as ASN.1.
     const bytes = toDer(signature).subarray(3);
     if (!isP256 || !isEcdsa || !verify("sha256", toDer(info), key, bytes)) return undefined;
     return { spki: spki.toString("binary"), keyId: keyIdOf(spki) };
@@ -151,13 +150,13 @@ interface Facts {
 }
 
 /**
- * A signed X.509 certificate (RFC 5280), PEM. node-forge lays it out; as it knows no elliptic curves,
- * key and signature algorithm are put in their places here, and node:crypto signs.
+ * Returns a signed X.509 certificate (RFC 5280) as PEM. node-forge builds the structure, but has no elliptic
+ * curves, so this function replaces the key and signature algorithm, and signs with node:crypto.
  */
 function certify({ name, validDays, extensions, owner, issuer }: Facts): string {
   const layout = forge.pki.createCertificate();
   const now = Date.now();
-  // Positive and without leading zeros, as DER wants it.
+  // DER requires a positive number without leading zeros.
   layout.serialNumber = `4${randomBytes(16).toString("hex").slice(1)}`;
   // Clocks of other machines may be behind.
   layout.validity.notBefore = new Date(now - 3_600_000);
@@ -201,7 +200,7 @@ function signatureOf(value: forge.asn1.Asn1, key: KeyObject): forge.asn1.Asn1 {
   return element(Type.BITSTRING, unusedBits + signature);
 }
 
-/** A Name with nothing but the common name. */
+/** An X.501 Name with only a common name. */
 function distinguishedName(name: string): forge.asn1.Asn1 {
   const oid = forge.asn1.oidToDer(forge.pki.oids["commonName"] ?? "").getBytes();
   const attribute = [element(Type.OID, oid), element(Type.UTF8, name)];
@@ -234,7 +233,7 @@ function toDer(value: forge.asn1.Asn1): Buffer {
   return Buffer.from(forge.asn1.toDer(value).getBytes(), "binary");
 }
 
-/** SubjectPublicKeyInfo and its identifier, as forge's strings of bytes. */
+/** A SubjectPublicKeyInfo and its key identifier, as forge's binary strings. */
 interface KeyOwner {
   readonly spki: string;
   readonly keyId: string;

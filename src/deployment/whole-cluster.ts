@@ -1,6 +1,6 @@
 /**
- * @module The keys of a whole cluster, made in one place: for `thsm init` and `thsm dev`. In production each
- * participant makes its own (`thsm identity create`).
+ * @module Generates the keys of a whole cluster on one machine, for `thsm init` and `thsm dev`. In production,
+ * each participant generates its own with `thsm identity create`.
  */
 import { randomInt } from "node:crypto";
 import { join } from "node:path";
@@ -10,7 +10,6 @@ import { assembleCluster } from "./cluster-files.js";
 import type { ClusterPlan } from "./cluster-plan.js";
 import { createMember, type MemberPlan } from "./member-files.js";
 
-/** All members of a cluster whose keys are made in one place. */
 export interface WholeClusterPlan extends Omit<ClusterPlan, "tokens"> {
   /** How many nodes, named n1, n2, … */
   readonly parties: number;
@@ -22,8 +21,8 @@ export interface WholeClusterPlan extends Omit<ClusterPlan, "tokens"> {
 const clientName = "c1";
 
 /**
- * Makes every participant's keys in its folder, and a cluster of them. Returns the client's PIN and
- * recovery code, which are nowhere else.
+ * Generates every participant's keys and assembles the cluster. Returns the only copy of the client's PIN and
+ * recovery code.
  */
 export async function createWholeCluster({
   parties,

@@ -1,6 +1,6 @@
 /**
- * @module Applications: all sockets of one user with one application id. An application owns its
- * logins and one signing session per token; nobody signs on the strength of another application's login.
+ * @module Tracks applications. An application is all sockets with one user and application id. It has its own
+ * logins and one signing session per token, and cannot use another application's login.
  */
 import type { HsmClient, SigningSession } from "../client/index.js";
 import { describeError } from "../errors.js";
@@ -12,10 +12,10 @@ import { Users, type User, type UserLimits } from "./users.js";
 
 /** How long the signing sessions of an application without sockets stay open. */
 const lingerMs = 60_000;
-/** Programs that come and go by the hundred leave no more than this behind them. */
+/** Bounds the memory that many short-lived applications leave behind. */
 const maxLingering = 256;
 
-/** What one application and one user may have, so that the others have something too. */
+/** Limits that keep one application or user from starving the others. */
 export interface ApplicationLimits extends UserLimits {
   /** All connections together. */
   readonly maxConnections: number;
@@ -24,13 +24,13 @@ export interface ApplicationLimits extends UserLimits {
 }
 
 export class Application {
-  /** What logs and audit trail show. */
+  /** The name in logs and in the audit log. */
   readonly name: string;
   readonly log: Logger;
-  /** Names it on the record of its session keys. */
+  /** Identifies the application in the records of its session keys. */
   readonly tag: string;
   readonly logins: Set<string> = new Set();
-  /** Logins under way: they keep the identity open too. */
+  /** Logins and session key cleanups in progress. They also keep the identity unlocked. */
   pendingLogins = 0;
   readonly user: User;
   readonly turns: Turns;
@@ -46,7 +46,7 @@ export class Application {
     this.turns = new Turns(maxCalls, "maxCallsPerApplication");
   }
 
-  /** Logs once for each limit: an application at its limit comes back all the time. */
+  /** Logs each limit only once, because an application at its limit retries constantly. */
   noteLimit(limit: string): void {
     if (this.#reached.has(limit)) return;
     this.#reached.add(limit);
@@ -62,7 +62,7 @@ export class Application {
     if (open !== undefined) return open;
     const opening = client.openSession(token, this.name);
     this.#sessions.set(token, opening);
-    // A failed opening is not kept: the next signature tries again.
+    // Do not cache a failure: the next signature tries again.
     opening.catch(() => this.#sessions.delete(token));
     return opening;
   }
@@ -81,15 +81,15 @@ export class Application {
   }
 }
 
-/** All applications that have sockets here, or had some a short while ago. */
+/** The applications that are connected, or were recently. */
 export class Applications {
   readonly users: Users;
-  /** Another user's application with the same id is another application. */
+  /** The same id under another user is a different application. */
   readonly #byUserAndId = new Map<string, Application>();
   readonly #lingering = new Map<Application, { timer: NodeJS.Timeout; forget: () => void }>();
   readonly #limits: ApplicationLimits;
   readonly #log: Logger;
-  /** Ends of signing sessions under way, also those of applications that are forgotten by now. */
+  /** Signing sessions that are being closed, including those of forgotten applications. */
   readonly #closing = new Set<Promise<void>>();
   #sockets = 0;
   #isStopping = false;
@@ -100,12 +100,12 @@ export class Applications {
     this.users = new Users(limits);
   }
 
-  /** How many have sockets now. */
+  /** The number of connected applications. */
   get connected(): number {
     return [...this.#byUserAndId.values()].filter(({ sockets }) => sockets > 0).length;
   }
 
-  /** The limit that forbids the application of a hello one more connection; it is logged. */
+  /** Logs and returns the limit that another connection of this application would exceed, if any. */
   crowding(hello: Hello, user: User): string | undefined {
     const known = this.#byUserAndId.get(keyOf(hello, user));
     const limit = this.#limitReached(known?.sockets ?? 0, user.sockets);
@@ -122,7 +122,7 @@ export class Applications {
     return this.#sockets >= shareOf(maxConnections, ofUser) ? "maxConnections" : undefined;
   }
 
-  /** The application of a new socket. */
+  /** Registers a new socket, and returns its application. */
   attach(hello: Hello, user: User): Application {
     const key = keyOf(hello, user);
     let application = this.#byUserAndId.get(key);
@@ -143,8 +143,8 @@ export class Applications {
   }
 
   /**
-   * To be called when a socket has closed. With the last one the application's logins end: an
-   * application that lives on shows its resume ticket when it comes back.
+   * Call this when a socket closes. Closing the last one ends the application's logins. An application that is
+   * still running reconnects with its resume ticket.
    */
   detach(hello: Hello, application: Application, client: HsmClient | undefined): void {
     const { user } = application;
@@ -170,14 +170,14 @@ export class Applications {
     if (this.#lingering.size > maxLingering) oldest?.forget();
   }
 
-  /** Ends a login, and the session keys that were made in it. */
+  /** Ends a login, and destroys its session keys. */
   logOut(application: Application, token: string, client: HsmClient): void {
     if (application.logins.delete(token))
       application.log.info({ event: "logged-out", token }, "logged out");
     void this.#finish(application, client, (open) => endSessionKeys(open, application, token));
   }
 
-  /** The end of a session key is signed, too: the identity stays open for that. */
+  /** Keeps the identity unlocked during `end`, because destroying a session key needs a signature. */
   async #finish(
     application: Application,
     client: HsmClient | undefined,
@@ -191,25 +191,25 @@ export class Applications {
     await this.lockIfUnused(client);
   }
 
-  /** Says that the programs with session keys are still there. */
+  /** Renews the leases of all applications' session keys. */
   async extendSessionKeys(client: HsmClient): Promise<void> {
     const all = [...this.#byUserAndId.values()];
     await Promise.all(all.map((application) => extendSessionKeys(client, application)));
   }
 
-  /** From now on programs that lose their connection have not gone: the next daemon will have them. */
+  /** From now on, a disconnect destroys no session keys: the application will reconnect to the next daemon. */
   stop(): void {
     this.#isStopping = true;
   }
 
   /**
-   * Locks the identity key when no application is logged in. The end of each signing session is signed with
-   * it, so that comes first.
+   * Locks the identity key if no application is logged in. Signing sessions are closed first, because closing
+   * one needs a signature.
    */
   async lockIfUnused(client: HsmClient | undefined): Promise<void> {
     if (client?.unlocked !== true || this.#isUsed) return;
     await this.#closeSessions();
-    // Somebody may have logged in meanwhile, or another call have locked it.
+    // Meanwhile, an application may have logged in, or another call may have locked the key.
     if (!client.unlocked || this.#isUsed) return;
     client.lock();
     this.#log.info({ event: "identity-locked" }, "identity locked");
@@ -227,7 +227,7 @@ export class Applications {
     await this.#closeSessions();
   }
 
-  /** Resolves when none is being closed any more, whoever began with it. */
+  /** Also waits for sessions that other callers are closing. */
   async #closeSessions(): Promise<void> {
     for (const application of this.#byUserAndId.values()) this.#endSessions(application);
     while (this.#closing.size > 0) await Promise.all(this.#closing);
@@ -244,7 +244,7 @@ function keyOf({ application }: Hello, { uid }: User): string {
   return `${uid}/${application}`;
 }
 
-/** Of any limit the last quarter is for those who have nothing yet. */
+/** Reserves the last quarter of a limit for users or applications that have no connection yet. */
 function shareOf(limit: number, own: number): number {
   return own === 0 ? limit : Math.ceil(limit * 0.75);
 }

@@ -1,4 +1,4 @@
-/** @module `thsm-pkcs11d --check`: what an administrator wants to know before the daemon is started. */
+/** @module `thsm-pkcs11d --check`: checks the daemon's prerequisites before it is started. */
 import { existsSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import {
@@ -23,7 +23,7 @@ export interface CheckResult {
 
 const clusterMs = 5_000;
 
-/** One result after the other; what depends on something that is not good is left out. */
+/** Yields the results in order. Skips checks that depend on a failed one. */
 export async function* checkDaemon(path: string): AsyncGenerator<CheckResult> {
   const read = await examine("configuration", async () => [await readDaemonConfig(path), path]);
   yield read.result;
@@ -51,7 +51,7 @@ export async function* checkDaemon(path: string): AsyncGenerator<CheckResult> {
   const module = await examine("module", async () => {
     return [undefined, checkModule(socket, opened.value?.tokens ?? [])];
   });
-  // Applications may be in containers, each with a file of its own.
+  // A missing pkcs11.conf is no error: applications in containers have their own.
   if (module.result.text !== "") yield module.result;
   try {
     for (const token of opened.value.tokens) yield* checkToken(opened.value, token, said);
@@ -72,7 +72,7 @@ async function* checkToken(
   });
   yield result;
   if (keys === undefined) return;
-  // A new cluster has no keys: worth saying, nothing wrong.
+  // A new cluster has no keys, which is no error.
   const text =
     keys.length > 0
       ? `token ${token} has ${keys.length} ${keys.length === 1 ? "key" : "keys"}`
@@ -84,7 +84,7 @@ function wrong(text: string): HsmError {
   return new HsmError("ERR_INVALID_CONFIG", text);
 }
 
-/** What applications on this machine will find, "" when they have no file here. */
+/** Checks this host's pkcs11.conf. Returns "" if there is none. */
 function checkModule(socket: string, tokens: readonly string[]): string {
   const config = tryAddon()?.moduleConfig();
   if (config === undefined || !existsSync(config.path)) return "";
@@ -103,7 +103,7 @@ function checkModule(socket: string, tokens: readonly string[]): string {
   return `${config.path} points applications to this daemon, with tokens: ${config.tokens.join(", ")}`;
 }
 
-/** A daemon that trusts its socket's modes does without. */
+/** With `peers = "modes"`, the daemon runs without the addon. */
 function tryAddon(): ReturnType<typeof loadAddon> | undefined {
   try {
     return loadAddon();
@@ -124,7 +124,7 @@ async function checkSocket(path: string, mode: string): Promise<string> {
   return `${path} is free, mode ${mode}`;
 }
 
-/** Runs one look: its value, when there is one, and what to say of it. */
+/** Runs one check. Returns its result, and its value if it succeeded. */
 async function examine<Value>(
   what: CheckResult["what"],
   look: () => Promise<readonly [value: Value, text: string]>,
@@ -137,10 +137,10 @@ async function examine<Value>(
   }
 }
 
-/** The client connects in the background, and tells its log why it does not succeed. */
+/** Collects connection errors, which the client only logs because it connects in the background. */
 function recorder(said: Set<string>): Logger {
   const record = (facts: object): void => {
-    // Without its code: that of the call counts.
+    // Strip the error code: the failed call's code is reported instead.
     if ("error" in facts) said.add(String(facts.error).replace(/ \(ERR_\w+\)$/, ""));
   };
   const logger: Logger = { ...silentLogger, warn: record, error: record, child: () => logger };

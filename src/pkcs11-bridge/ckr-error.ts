@@ -1,6 +1,6 @@
-/** @module What a call throws where PKCS#11 has a word of its own. */
+/** @module An error that carries a PKCS#11 return value. */
 
-/** A refusal that PKCS#11 has a better word for than any of our codes. */
+/** A refusal for which PKCS#11 has a more specific code than `HsmError` has. */
 export class CkrError extends Error {
   readonly ckr: number;
 

@@ -1,4 +1,4 @@
-/** @module The numbers of PKCS#11 v2.40 that the daemon speaks of. */
+/** @module The PKCS#11 v2.40 constants that the daemon uses. */
 
 /** Return values. */
 export const ckr = {

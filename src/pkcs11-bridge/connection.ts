@@ -1,4 +1,4 @@
-/** @module One socket of one application: the hello, then one call at a time. */
+/** @module One connection from an application: the hello, then one call at a time. */
 import type { Socket } from "node:net";
 import type { HsmClient, KeyAlgorithm } from "../client/index.js";
 import { describeError, HsmError, reasonOf } from "../errors.js";
@@ -24,13 +24,13 @@ import {
 import { opName, type OpName } from "./rpc/ops.js";
 import type { User } from "./users.js";
 
-/** How often a call that is under way shows that the daemon lives. */
+/** The interval of keepalive replies during a call. */
 const signOfLifeMs = 1000;
-/** How long a peer may take from the first byte of a frame, or from connecting, to its last. */
+/** The time allowed to complete a frame, from its first byte or, for the hello, from connecting. */
 const frameTimeoutMs = 10_000;
 const maxTimeoutMs = 24 * 3600 * 1000;
 
-/** Nothing that an operator could see to: the module logs in again, and a wrong signature was asked about. */
+/** Results that need no operator: the module logs in again, and a failed verification is a normal answer. */
 const answers: ReadonlySet<number> = new Set([ckr.USER_NOT_LOGGED_IN, ckr.SIGNATURE_INVALID]);
 
 /** The reasons for these describe the cluster and this host, and not the request. Only the daemon logs them. */
@@ -41,7 +41,7 @@ const internal: ReadonlySet<number> = new Set([
 ]);
 const maxReason = 500;
 
-/** Calls whose answers hold a ticket or a plaintext. */
+/** Calls whose replies hold a ticket or a plaintext. */
 const secretAnswers: ReadonlySet<OpName> = new Set<OpName>(["login", "set-pin", "decrypt"]);
 
 /** What all connections share. */
@@ -50,10 +50,10 @@ export interface Services {
   readonly calls: Calls<OpName>;
   /** `undefined` until the client has connected for the first time. */
   client(): HsmClient | undefined;
-  /** Which keys the client makes. */
+  /** The algorithms of the keys that the client can generate. */
   readonly algorithms: readonly KeyAlgorithm[];
   readonly allowImport: boolean;
-  /** Fires when the daemon will wait no longer for calls under way. */
+  /** Fires when the daemon stops waiting for calls in progress. */
   readonly stop: AbortSignal;
   readonly log: Logger;
   countMalformed(): number;
@@ -73,7 +73,7 @@ export class Connection {
   #isClosing = false;
   readonly #hungUp = new AbortController();
 
-  /** With `stranger`, why not, the peer may never come in. */
+  /** If `refusal` is set, the peer is refused after its hello, and `refusal` is logged as the reason. */
   constructor(socket: Socket, services: Services, user: User, stranger: string | undefined) {
     this.#socket = socket;
     this.#services = services;
@@ -85,7 +85,7 @@ export class Connection {
     socket.on("close", () => this.#closed());
   }
 
-  /** Ends the connection: now, or after the call under way. */
+  /** Closes the connection after the call in progress, if any. */
   close(): void {
     this.#isClosing = true;
     if (!this.#isBusy) this.#socket.destroySoon();
@@ -125,7 +125,7 @@ export class Connection {
       this.#greet(parseHello(payload));
       return;
     }
-    // An answer that was not read counts too: a peer could fill our memory with them.
+    // An unread reply also counts as unfinished, or a peer could fill the daemon's memory with replies.
     if (this.#isBusy || this.#socket.writableLength > 0) {
       throw new HsmError(
         "ERR_INVALID_MESSAGE",
@@ -164,7 +164,7 @@ export class Connection {
     }
   }
 
-  /** Not end(): a module that does not read its idle sockets would keep this one half open. */
+  /** Not end(): the module does not read idle sockets, so this one would stay half open. */
   #refuse(welcome: Welcome): void {
     this.#socket.write(frame(encodeWelcome(welcome)));
     this.#socket.destroySoon();
@@ -180,7 +180,7 @@ export class Connection {
     const timer = setInterval(() => this.#reply(request, "working", ckr.OK), signOfLifeMs);
     const startedAt = performance.now();
     try {
-      // It costs nothing, and must not stand behind the calls of the login that it ends.
+      // A logout is cheap, and must not queue behind the calls of the login that it ends.
       const body = await (name === "logout"
         ? run(this.#context(application, request.timeoutMs))
         : this.#inTurn(request, run, application));
@@ -198,7 +198,7 @@ export class Connection {
     }
   }
 
-  /** One application's many calls take turns, and a user's, so that another's do not stand behind all of them. */
+  /** Applies the concurrency limits per application and per user, so that neither can starve the others. */
   async #inTurn(request: Request, run: Call, application: Application): Promise<Uint8Array> {
     const { turns, user } = application;
     const deadline = performance.now() + Math.min(Math.max(request.timeoutMs, 1), maxTimeoutMs);
@@ -207,7 +207,7 @@ export class Connection {
     return await turns.during(leftMs(), async () => {
       if (user.turns.isFull) application.noteLimit("maxCallsPerUser");
       return await user.turns.during(leftMs(), async () => {
-        // Nobody waits for the answer any more: the turn is for those who do.
+        // The caller disconnected while queued: free the slot.
         if (this.#socket.destroyed)
           throw new HsmError("ERR_ABORTED", "the application disconnected");
         return await run(this.#context(application, leftMs()));
@@ -225,7 +225,7 @@ export class Connection {
   }
 
   #fail(request: Request, name: OpName, application: Application, error: unknown): void {
-    // The next daemon will answer: the module resends what this one did not finish.
+    // The daemon is stopping. The module resends unfinished calls to the next one.
     if (this.#services.stop.aborted) return void this.#socket.destroy();
     const code = ckrOf(error, name);
     this.#services.countCall(name, code);
@@ -243,10 +243,10 @@ export class Connection {
   }
 
   #reply(request: Request, kind: ReplyKind, code: number, body?: Uint8Array): void {
-    // A peer that does not read gets no more signs of life into its buffer.
+    // Do not buffer more keepalives for a peer that is not reading.
     if (kind === "working" && this.#socket.writableNeedDrain) return;
     if (!this.#socket.writable) return;
-    // Tickets and plaintexts are in answers.
+    // Erase the copies: replies can hold tickets and plaintexts.
     const reply = encodeReply(request.id, kind, code, body);
     const framed = frame(reply);
     reply.fill(0);

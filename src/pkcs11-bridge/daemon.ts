@@ -1,4 +1,4 @@
-/** @module The daemon's life: it serves soon, and connects to the cluster for as long as it takes. */
+/** @module Starts and stops the daemon. It listens early, and retries the cluster connection indefinitely. */
 import { setTimeout as delay } from "node:timers/promises";
 import type { HsmClient } from "../client/index.js";
 import { describeError, HsmError } from "../errors.js";
@@ -8,25 +8,25 @@ import { daemonMetrics } from "./metrics.js";
 import { RefreshTimer } from "./refresh-timer.js";
 import { Pkcs11Server, type ServerOptions } from "./server.js";
 
-/** A module that is told to retry waits longer for that than for the socket. */
+/** How long to delay listening for the cluster. A module that must retry loses more time than by waiting. */
 const soonMs = 1000;
 const firstDelayMs = 200;
 const maxDelayMs = 5000;
 const drainMs = 10_000;
 
 export interface DaemonOptions extends Omit<ServerOptions, "client" | "drainMs"> {
-  /** Fires to end the daemon. */
+  /** Stops the daemon. */
   readonly signal: AbortSignal;
   readonly connect: (signal: AbortSignal) => Promise<HsmClient>;
-  /** After how many days shares are refreshed; absent: not by the daemon. */
+  /** The age in days at which shares are refreshed. If absent, the daemon refreshes none. */
   readonly refreshDays?: number;
-  /** Where monitoring reads figures; absent: nowhere. */
+  /** The address of the metrics endpoint, if any. */
   readonly metrics?: string;
 }
 
 /**
- * Runs until `signal` fires. A cluster that is away is waited for; modules are told to retry.
- * @throws HsmError for what waiting does not mend, such as `ERR_INVALID_CONFIG`.
+ * Runs until `signal` fires. While the cluster is unreachable, modules are asked to retry.
+ * @throws HsmError for a permanent failure, such as `ERR_INVALID_CONFIG`
  */
 export async function runDaemon(options: DaemonOptions): Promise<void> {
   const { log, signal } = options;
@@ -43,7 +43,7 @@ export async function runDaemon(options: DaemonOptions): Promise<void> {
     if (options.metrics !== undefined) {
       const tell = async (): Promise<Metric[]> =>
         daemonMetrics(server.figures(), await client?.figures());
-      // Programs sign without them, too.
+      // Signing does not depend on metrics.
       endpoint = await serveMetrics(options.metrics, tell, log).catch((error: unknown) => {
         log.error(
           { event: "no-metrics", error: describeError(error) },

@@ -1,11 +1,11 @@
-/** @module The one table from our errors to PKCS#11's return values. */
+/** @module Maps `HsmError` codes to PKCS#11 return values. */
 import { HsmError, type HsmErrorCode } from "../errors.js";
 import { ckr } from "./ckr.js";
 import { CkrError } from "./ckr-error.js";
 import type { OpName } from "./rpc/ops.js";
 
-// Whatever an operator has to repair is DEVICE_ERROR: GnuTLS and Knot end the signing event cleanly
-// on it and try again later.
+// Failures that an operator must repair map to DEVICE_ERROR, on which GnuTLS and Knot abort signing cleanly and
+// retry later.
 const table = {
   ERR_INVALID_ARGUMENT: ckr.ARGUMENTS_BAD,
   ERR_INVALID_CONFIG: ckr.DEVICE_ERROR,
@@ -52,15 +52,15 @@ const badSignature: Answers = { ERR_INVALID_ARGUMENT: ckr.SIGNATURE_INVALID };
 const badData: Answers = { ERR_INVALID_ARGUMENT: ckr.DATA_INVALID };
 const badNewPin: Answers = {
   ERR_INVALID_ARGUMENT: ckr.PIN_INVALID,
-  // The daemon may not write where its identity lies.
+  // The daemon cannot write to the directory of its identity file.
   ERR_INVALID_CONFIG: ckr.TOKEN_WRITE_PROTECTED,
 };
 
-/** Where a call has a better word for an error than all others. */
+/** Overrides of `table` for individual ops. */
 const tableOf: Readonly<Partial<Record<OpName, Answers>>> = {
   sign: badData,
   encrypt: badData,
-  // A key too short for the mechanism: whatever came, nobody made it with that key.
+  // The key is too short for the mechanism, so no valid ciphertext exists.
   decrypt: { ERR_INVALID_ARGUMENT: ckr.ENCRYPTED_DATA_INVALID },
   verify: badSignature,
   "verify-on-curve": badSignature,
@@ -68,14 +68,14 @@ const tableOf: Readonly<Partial<Record<OpName, Answers>>> = {
   "generate-pair": badTemplate,
   "generate-on-curve": badTemplate,
   "generate-restricted": badTemplate,
-  // The mechanism is not the application's to choose: it is the key that the nodes cannot use.
+  // An import has no mechanism: the error means that the nodes cannot use the key.
   import: { ...badTemplate, ERR_UNSUPPORTED_MECHANISM: ckr.ATTRIBUTE_VALUE_INVALID },
   keep: { ...badAttribute, ERR_REFUSED_BY_POLICY: ckr.ACTION_PROHIBITED },
   relabel: badAttribute,
   store: badAttribute,
   "set-pin": badNewPin,
   "reset-pin": badNewPin,
-  // An identity without a code has no such officer.
+  // An identity without a recovery code has no security officer.
   "check-code": { ERR_INVALID_ARGUMENT: ckr.USER_TYPE_INVALID },
 };
 
@@ -86,7 +86,7 @@ export function ckrOf(error: unknown, op: OpName): number {
   return tableOf[op]?.[error.code] ?? table[error.code];
 }
 
-/** Whether the same call may work in a while, so that the module should wait and ask again. */
+/** Whether the module should wait and resend the call. */
 export function isTransient(error: unknown): boolean {
   return error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE";
 }

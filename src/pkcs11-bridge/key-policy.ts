@@ -1,4 +1,4 @@
-/** @module Between a key's policy and PKCS#11's CKA_ALLOWED_MECHANISMS, in both directions. */
+/** @module Converts between a key's policy and CKA_ALLOWED_MECHANISMS. */
 import {
   defaultPolicyOf,
   hashes as allHashes,
@@ -71,7 +71,7 @@ function narrowed(widest: Scope, listed: readonly number[]): Scope {
   if (encodings.length === 0) {
     throw refusal(listed, `this key can use only ${names(mechanismsOf(widest))}`);
   }
-  // A mechanism that takes a ready digest stands for every hash.
+  // A mechanism that takes a precomputed digest allows every hash.
   const unhashed = mechanismsOf({ encodings, hashes: [] });
   const isPrehashed = (one: Scope["encodings"][number]): boolean =>
     isListed({ encodings: [one], hashes: [] });

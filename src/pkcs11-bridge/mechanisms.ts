@@ -1,4 +1,4 @@
-/** @module From PKCS#11 mechanisms to what the client is asked to sign. */
+/** @module Parses PKCS#11 mechanisms, and converts them to the client's signing and padding inputs. */
 import {
   parseDigestInfo,
   type Hash,
@@ -41,7 +41,7 @@ const ecdsa: ReadonlySet<number> = new Set([ckm.ECDSA_SHA256, ckm.ECDSA_SHA384, 
 const wireAlgorithms: readonly KeyAlgorithm[] = ["rsa", "p256", "ed25519"];
 /** In place of a salt length: the length follows in two bytes. */
 const longSalt = 255;
-/** What a key of 4096 bits leaves beside a SHA-1 digest. */
+/** The longest PSS salt, with a 4096-bit key and SHA-1. */
 const maxSaltBytes = 490;
 
 /** @throws CkrError CURVE_NOT_SUPPORTED; HsmError `ERR_INVALID_MESSAGE` */
@@ -121,8 +121,8 @@ export function toPadding({ mechanism, hash, maskHash, label }: EncryptionInput)
 }
 
 /**
- * What to sign with a key, an RSA key of `modulusBytes`. CKM_RSA_PKCS comes with the DigestInfo already made;
- * the nodes want to see hash and digest, so it is taken apart again.
+ * Builds the client's input. `modulusBytes` applies to RSA keys. CKM_RSA_PKCS passes an encoded DigestInfo,
+ * which is parsed here because the nodes need the hash and the digest.
  * @throws CkrError MECHANISM_INVALID, MECHANISM_PARAM_INVALID or DATA_LEN_RANGE
  */
 export function toSignInput(keyId: string, modulusBytes: number, input: MechanismInput): SignInput {

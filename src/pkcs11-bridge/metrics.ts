@@ -1,6 +1,4 @@
-/**
- * @module What the daemon tells monitoring: each figure with its name and a sentence. docs/metrics.md is made from this.
- */
+/** @module The daemon's metrics, with their names and help texts. docs/metrics.md is generated from them. */
 import type { ClientFigures, SigningFigures } from "../client/index.js";
 import type { HsmErrorCode } from "../errors.js";
 import { labelled, type Metric } from "../metrics/open-metrics.js";
@@ -9,19 +7,19 @@ import type { OpName } from "./rpc/ops.js";
 
 export interface DaemonFigures {
   readonly connections: number;
-  /** Programs that have connections. */
+  /** Connected applications. */
   readonly programs: number;
-  /** Calls of programs that were answered, by PKCS#11's return value. */
+  /** Completed calls, by op and PKCS#11 return value. */
   readonly calls: ReadonlyMap<CallOutcome, number>;
   readonly malformed: number;
 }
 
-/** "sign 48" */
+/** The op and its return value, such as "sign 48". */
 export type CallOutcome = `${OpName} ${number}`;
 
 const ckrNames = new Map(Object.entries(ckr).map(([name, code]) => [String(code), `CKR_${name}`]));
 
-/** `client`: undefined until its files could be read. */
+/** `client` is undefined until the daemon has created its client. */
 export function daemonMetrics(daemon: DaemonFigures, client: ClientFigures | undefined): Metric[] {
   return [
     ...metricsOfDaemon(daemon),

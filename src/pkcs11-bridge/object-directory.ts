@@ -9,20 +9,20 @@ import { isOwnedBy, programOf } from "./session-keys.js";
 /** A page of a KEYS reply stays far below the frame limit. */
 const pageBytes = 256 * 1024;
 
-/** What a handle means: half of a key, or another object. */
+/** The target of a handle: one half of a key pair, or another object. */
 export type ListedObject =
   | { readonly half: "public" | "private"; readonly key: KeyInfo }
   | { readonly half: "neither"; readonly object: TokenObject };
 
-/** Who asks, for session keys are their program's alone. */
+/** Listings depend on the application, because a session key is visible only to its owner. */
 type Asker = Pick<Application, "tag">;
 
 interface Listing {
   readonly revision: number;
-  /** Every object, written for a KEYS reply. */
+  /** Every object, encoded for a KEYS reply. */
   readonly objects: readonly Buffer[];
   readonly byHandle: ReadonlyMap<bigint, ListedObject>;
-  /** Whether it lacks session keys of this program. */
+  /** Whether the listing omits session keys of this application. */
   isWithout(tag: string): boolean;
 }
 
@@ -32,13 +32,13 @@ export interface Asking {
   readonly options: CallOptions;
 }
 
-/** Key lists by token. Reading the same list again costs nothing while the directory is unchanged. */
+/** Caches the object list of each token until the client's key directory changes. */
 export class ObjectDirectory {
-  // The client's revisions begin anew with each process; together with this they never repeat.
+  // The client's revisions restart with each process. This prefix makes them unique.
   readonly #boot: Buffer = randomBytes(8);
-  /** By token, and by program where it has session keys. */
+  /** By token, or by token and application if the application has session keys. */
   readonly #listings = new Map<string, Listing>();
-  /** Both halves of keys that were written before: keys are many, and change seldom. */
+  /** Caches the encoded objects of each key, because keys are numerous and rarely change. */
   readonly #written = new WeakMap<KeyInfo, readonly Buffer[]>();
 
   async find(
@@ -50,8 +50,8 @@ export class ObjectDirectory {
   }
 
   /**
-   * The body of a KEYS reply: objects from number `first` on, as many as fit a page; or only the
-   * word that `known` is still right.
+   * The body of a KEYS reply: one page of objects from index `first`, or "unchanged" if `known` is the current
+   * revision.
    */
   async page(
     { client, application, options }: Asking,
@@ -96,7 +96,7 @@ export class ObjectDirectory {
       const cached = this.#listings.get(name);
       if (cached?.revision === client.keysRevision && !cached.isWithout(tag)) return cached;
     }
-    // Read before the list: a change in between makes this listing old, never wrongly new.
+    // Read the revision first: a concurrent change then marks this listing as stale, never as current.
     const revision = client.keysRevision;
     const all = await client.keys(token, options);
     const others = await client.objects(token, options);

@@ -12,12 +12,12 @@ export interface KeyHandles {
   readonly privateKey: bigint;
 }
 
-// How a value is written; the module turns numbers into the application's CK_ULONG.
+// The encodings of attribute values. The module converts numbers to the application's CK_ULONG.
 const kinds = { bytes: 0, bool: 1, number: 2, sensitive: 3, numbers: 4 } as const;
 
 const unavailable = 2n ** 64n - 1n;
 
-/** Elliptic keys: their type, what makes them, and the DER of their curve's OID. */
+/** For each curve: the key type, the generation mechanism, and the DER of the curve's OID. */
 const onCurve: Readonly<Partial<Record<KeyAlgorithm, readonly [number, number, Uint8Array]>>> = {
   p256: [ckk.EC, ckm.EC_KEY_PAIR_GEN, Buffer.from("06082a8648ce3d030107", "hex")],
   ed25519: [ckk.EC_EDWARDS, ckm.EC_EDWARDS_KEY_PAIR_GEN, Buffer.from("06032b6570", "hex")],
@@ -31,7 +31,7 @@ function decrypts({ policy }: KeyInfo): boolean {
   return policy.encodings.includes("decrypt");
 }
 
-/** 62 bits of the key id, then one for the half. Bit 63 is left to the module's own objects. */
+/** A handle has 62 bits of the key id, then one bit for private or public. Bit 63 is reserved for the module. */
 export function handlesOf(keyId: string): KeyHandles {
   const bits = BigInt(`0x${keyId.slice(0, 16)}`) >> 2n;
   return { publicKey: bits << 1n, privateKey: (bits << 1n) | 1n };
@@ -144,7 +144,7 @@ function numbersOf(key: PublicNumbers, objectClass: number): AttributeWriter {
   if (params === undefined) {
     writer.bytes(cka.MODULUS, key.modulus).bytes(cka.PUBLIC_EXPONENT, key.publicExponent);
   } else {
-    // The private half has the point, too: some programs look for it there.
+    // The private key also has the point, because some applications read it there.
     const point = octetString(key.point ?? new Uint8Array(0));
     writer.bytes(cka.EC_PARAMS, params).bytes(cka.EC_POINT, point);
   }
@@ -178,12 +178,12 @@ function octetString(bytes: Uint8Array): Uint8Array {
   return Buffer.concat([Uint8Array.of(0x04, bytes.length), bytes]);
 }
 
-/** What the public half is called. */
+/** The label and id of the public key object. */
 export function publicNames({ label, id, publicNames: own }: KeyInfo): Required<Names> {
   return { label: own?.label ?? label, id: own?.id ?? id };
 }
 
-/** The public half, as one object of a KEYS reply. */
+/** The public key, as one object of a KEYS reply. */
 export function publicObject(key: KeyInfo): Buffer {
   const writer = common(key, cko.PUBLIC_KEY, publicNames(key));
   if (key.algorithm === "rsa") writer.number(cka.MODULUS_BITS, key.modulusBits);
@@ -195,7 +195,7 @@ export function publicObject(key: KeyInfo): Buffer {
     .finish(handlesOf(key.keyId).publicKey);
 }
 
-/** The private half: no machine has its value, and none ever will. */
+/** The private key, as one object of a KEYS reply. Its secret attributes have no values. */
 export function privateObject(key: KeyInfo): Buffer {
   const writer = common(key, cko.PRIVATE_KEY);
   if (key.algorithm === "rsa") {

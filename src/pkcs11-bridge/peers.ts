@@ -1,6 +1,6 @@
 /**
- * @module Who may talk to the daemon, by what the kernel says of the process that connected
- * (SO_PEERCRED, SO_PEERGROUPS), not by who could reach the socket: its modes may be wrong, and root makes mistakes.
+ * @module Authorizes connections by the peer's credentials (SO_PEERCRED, SO_PEERGROUPS), because the socket's
+ * permissions may be misconfigured.
  */
 import { readFileSync, statSync } from "node:fs";
 import type { Socket } from "node:net";
@@ -10,21 +10,21 @@ import { loadAddon } from "../native/kernel.js";
 export interface Peer {
   readonly pid: number;
   readonly uid: number;
-  /** Its first group, then all others. */
+  /** The primary group, then the supplementary groups. */
   readonly groups: readonly number[];
 }
 
-/** Whom the kernel does not name: all of them are one user. */
+/** All peers that the kernel does not identify count as this one user. */
 const unknownUid = -1;
 
-/** Who connects, and why not if they may not. */
+/** Returns the peer's user, and the reason if the peer is refused. */
 export type PeerCheck = (socket: Socket) => { readonly uid: number; readonly refusal?: string };
 
 /**
- * The check for a socket that is there. `allowed`: "modes" trusts the socket's permissions alone;
- * else user names and numbers beside the daemon's own user and root; and the socket's group, when its
- * mode (`socketMode`, else the one it has) lets the group connect.
- * @throws HsmError `ERR_INVALID_CONFIG` for a user that is none, or when the kernel cannot be asked
+ * Creates the check for an existing socket. With `allowed` = "modes", only the socket's permissions apply.
+ * Otherwise it admits the listed user names and ids, the daemon's user and root. It also admits the socket's
+ * group if `socketMode` (default: the current mode) lets the group connect.
+ * @throws HsmError `ERR_INVALID_CONFIG` for an unknown user, or if the native addon cannot be loaded
  */
 export function peerCheck(
   allowed: "modes" | readonly string[],
@@ -53,10 +53,7 @@ export function peerCheck(
   };
 }
 
-/**
- * What `peerCheck` needs that a socket which is not there yet cannot tell.
- * @throws HsmError `ERR_INVALID_CONFIG`
- */
+/** Checks the prerequisites of `peerCheck` before the socket exists. @throws HsmError `ERR_INVALID_CONFIG` */
 export function requirePeers(allowed: "modes" | readonly string[]): void {
   if (allowed === "modes") return;
   askKernel();
@@ -80,7 +77,7 @@ function descriptorOf(socket: Socket): number {
   return typeof fd === "number" ? fd : -1;
 }
 
-/** What "modes" can do without. */
+/** With "modes", peer credentials are optional. */
 function tryKernel(): ((fd: number) => Peer | undefined) | undefined {
   try {
     return askKernel();

@@ -1,6 +1,6 @@
 /**
- * @module Keys whose shares are refreshed when they are old enough (`refreshDays`): by the daemon, while a program is logged
- * in, one after the other.
+ * @module Refreshes the shares of keys older than `refreshDays`, one key at a time, while an application is
+ * logged in.
  */
 import type { HsmClient, KeyInfo } from "../client/index.js";
 import { describeError } from "../errors.js";
@@ -8,7 +8,7 @@ import type { Logger } from "../log.js";
 
 const lookMs = 60_000;
 const dayMs = 86_400_000;
-/** A key that could not be refreshed is tried again after so long, after twice that, and so on up to a day. */
+/** The first retry delay after a failed refresh. It doubles with each failure, up to a day. */
 const againMs = 3_600_000;
 
 export interface RefreshTimerOptions {
@@ -21,7 +21,7 @@ export interface RefreshTimerOptions {
 
 export class RefreshTimer {
   readonly #options: RefreshTimerOptions;
-  /** By key: when it is tried again, and how long it was put off. */
+  /** By key id: the time of the next attempt, and the current delay. */
   readonly #failed = new Map<string, { readonly untilMs: number; readonly waitMs: number }>();
   readonly #closing = new AbortController();
   readonly #timer: NodeJS.Timeout;
@@ -33,7 +33,7 @@ export class RefreshTimer {
     this.#timer.unref();
   }
 
-  /** What is under way is given up: the key signs as before. */
+  /** Aborts a refresh in progress. The key keeps its old shares. */
   close(): void {
     clearInterval(this.#timer);
     this.#closing.abort();
@@ -47,7 +47,7 @@ export class RefreshTimer {
     try {
       for (const token of client.tokens) {
         for (const { keyId } of await client.keys(token)) {
-          // Another client may have done it meanwhile.
+          // Another client may have refreshed the key meanwhile.
           const key = (await client.keys(token)).find((one) => one.keyId === keyId);
           if (key !== undefined && this.#isDue(key)) await this.#refresh(client, key);
         }
@@ -65,7 +65,7 @@ export class RefreshTimer {
   #isDue({ keyId, algorithm, owner, dealtAt, isImported }: KeyInfo): boolean {
     // A compromised node that knows the primes of an imported RSA key could spoil its refresh and lose the key.
     if (algorithm === "rsa" && isImported === true) return false;
-    // Those are renewed by operators; a program's session key ends with the program.
+    // Operators renew the shares of P-256 keys. Session keys are destroyed with their application.
     if (algorithm === "p256" || owner !== undefined || this.#closing.signal.aborted) return false;
     const isOld = Date.now() - Date.parse(dealtAt) >= this.#options.days * dayMs;
     return isOld && performance.now() >= (this.#failed.get(keyId)?.untilMs ?? 0);

@@ -21,7 +21,7 @@ import { ObjectDirectory } from "./object-directory.js";
 import type { CallOutcome, DaemonFigures } from "./metrics.js";
 import { peerCheck, requirePeers, type PeerCheck } from "./peers.js";
 
-/** Session keys are looked after so often. */
+/** How often the daemon checks whether the leases of session keys need renewal. */
 const extendMs = 600_000;
 
 export interface ServerOptions extends ApplicationLimits {
@@ -34,23 +34,20 @@ export interface ServerOptions extends ApplicationLimits {
   readonly allowSha1?: boolean;
   /** Whether applications may import private keys. */
   readonly allowImport?: boolean;
-  /** The socket as systemd made it: a file descriptor that listens. */
+  /** The file descriptor of a listening socket from systemd. */
   readonly inherited?: number;
-  /** For how long the other clients of a token keep what a program has destroyed; see `keepMsOf`. */
+  /** How long a token's other clients can still use a key that an application destroyed; see `keepDaysOf`. */
   readonly keepDestroyedDays?: number;
-  /** How long close() waits for calls under way. */
+  /** How long close() waits for calls in progress. */
   readonly drainMs: number;
   readonly log: Logger;
   /** The client, once there is one. */
   readonly client: () => HsmClient | undefined;
-  /** Which keys it makes; default those of this version. */
+  /** The algorithms that the client can generate. Default: all that this release can. */
   readonly algorithms?: readonly KeyAlgorithm[];
 }
 
-/**
- * Serves PKCS#11 modules: those whom the permissions of the socket and of its directory let in, and
- * the peer check too.
- */
+/** Serves the PKCS#11 modules that pass both the socket's file permissions and the peer check. */
 export class Pkcs11Server {
   readonly #options: ServerOptions;
   readonly #server: Server;
@@ -61,12 +58,12 @@ export class Pkcs11Server {
   readonly #extending: NodeJS.Timeout;
   readonly #calls = new Counts<CallOutcome>();
   #malformed = 0;
-  /** It asks for the socket's group, so there is none before the socket. */
+  /** Undefined until the socket exists, because the check needs the socket's group. */
   #checkPeer: PeerCheck | undefined;
 
   constructor(options: ServerOptions) {
     this.#options = options;
-    // Every call under way listens to it.
+    // Every call in progress adds a listener.
     setMaxListeners(0, this.#stop.signal);
     this.#applications = new Applications(options, options.log);
     this.#services = {
@@ -88,24 +85,24 @@ export class Pkcs11Server {
   }
 
   /**
-   * Listens on the inherited socket, else on its own, in place of a dead predecessor if there was one.
-   * @throws HsmError `ERR_UNTRUSTED_FILE`, `ERR_INVALID_CONFIG` when the place is taken.
+   * Listens on the inherited socket, or creates one. Replaces a stale socket file.
+   * @throws HsmError `ERR_UNTRUSTED_FILE`; `ERR_INVALID_CONFIG` if the path is in use
    */
   async listen(): Promise<void> {
     const { inherited, socketPath, socketMode, peers, log } = this.#options;
-    // Before anything listens: a server that listens keeps its process alive.
+    // Fail before listening: a listening server would keep the process alive.
     requirePeers(peers);
     if (inherited !== undefined) {
       await this.#adopt(inherited);
       log.info({ event: "listening", socket: socketPath, inherited }, "listening");
       return;
     }
-    // Others must not be able to put their own socket in the place of ours.
+    // Other users must not be able to replace the socket.
     await requireSafeDirectory(dirname(socketPath), "a socket");
     await removeStale(socketPath);
     await new Promise<void>((resolve, reject) => {
       this.#server.once("error", reject);
-      // bind() happens within this call: nobody can connect before chmod says who may.
+      // listen() binds synchronously. The umask prevents connections until the chmod below.
       const umask = process.umask(0o777);
       this.#server.listen(socketPath, resolve);
       process.umask(umask);
@@ -127,7 +124,7 @@ export class Pkcs11Server {
     };
   }
 
-  /** Takes no more calls, waits for those under way, and cuts off what takes too long. */
+  /** Stops accepting calls, waits up to `drainMs` for those in progress, and then aborts them. */
   async close(): Promise<void> {
     clearInterval(this.#extending);
     this.#applications.stop();
@@ -142,10 +139,7 @@ export class Pkcs11Server {
     await this.#applications.close();
   }
 
-  /**
-   * Path and mode are the service manager's. Modules must be told the same path, or every program
-   * waits in vain.
-   */
+  /** The service manager sets path and mode. The path must match the configuration, or no module would connect. */
   async #adopt(fd: number): Promise<void> {
     const { socketPath } = this.#options;
     const bound = await pathOfListener(fd);
@@ -156,7 +150,7 @@ export class Pkcs11Server {
           `${socketPath}: set ListenStream= in the socket unit and "socket" to the same path`,
       );
     }
-    // It asks for the socket's group: only now is this the socket.
+    // The check reads the socket's group, so the path had to be verified first.
     this.#checkPeer = peerCheck(this.#options.peers, socketPath);
     await new Promise<void>((resolve, reject) => {
       this.#server.once("error", reject);
@@ -168,7 +162,7 @@ export class Pkcs11Server {
     const peer = this.#checkPeer?.(socket);
     const user = peer && this.#applications.users.admit(peer.uid);
     if (user === undefined) {
-      // Not a refusal, which would be final: a module comes again.
+      // Close without a refusal, which would be final, so that the module retries.
       socket.destroy();
       return;
     }
@@ -178,13 +172,13 @@ export class Pkcs11Server {
   }
 }
 
-/** Node tells no address of a server on a descriptor; proc(5) tells it by the socket's inode. */
+/** Node reports no address for a server on a descriptor, so look up the socket's inode in proc(5). */
 async function pathOfListener(fd: number): Promise<string | undefined> {
   const link = await readlink(`/proc/self/fd/${fd}`).catch(() => "");
   const inode = /^socket:\[(\d+)\]$/.exec(link)?.[1];
   const table = await readFile("/proc/net/unix", "utf8");
   const rows = table.split("\n").map((line) => line.trim().split(/\s+/));
-  // Num, RefCount, Protocol, Flags (this one: it listens), Type, St, Inode, Path
+  // Num, RefCount, Protocol, Flags (00010000: listening), Type, St, Inode, Path
   return rows.find((row) => row[6] === inode && row[3] === "00010000")?.[7];
 }
 

@@ -4,8 +4,8 @@ import { HsmError } from "../errors.js";
 const firstDescriptor = 3;
 
 /**
- * The descriptor of the listening socket; undefined for a daemon that makes its own. Call it once:
- * processes that this one starts must not take the socket for theirs.
+ * The descriptor of the listening socket, or undefined without socket activation. Call it only once: it clears
+ * the environment variables, so that child processes do not claim the socket.
  * @throws HsmError `ERR_INVALID_CONFIG` for more than one socket
  */
 export function inheritedSocket(environment: NodeJS.ProcessEnv = process.env): number | undefined {

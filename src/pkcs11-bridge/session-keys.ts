@@ -1,6 +1,7 @@
 /**
- * @module Session keys (CKA_TOKEN = FALSE): whose they are stands on their record, so that they outlive a restart of the
- * daemon and end without it. A daemon that lives destroys them with their session, login or program.
+ * @module Session keys (CKA_TOKEN = FALSE), which the daemon destroys when their session, login or application
+ * ends. Each key's record has an owner and a lease, so it survives a daemon restart and expires without a
+ * daemon.
  */
 import { createHash } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
@@ -8,18 +9,18 @@ import type { HsmClient, KeyBond, KeyInfo } from "../client/index.js";
 import { describeError } from "../errors.js";
 import type { Application } from "./application.js";
 
-/** So long after its daemon has died, without another in its place, a session key ends at the latest. */
+/** A session key expires at most this long after its daemon stops, unless another daemon takes over. */
 const leaseMs = 6 * 3_600_000;
-/** How long a program without a connection may take to come back. */
+/** How long a disconnected application has to reconnect. */
 const regainMs = 2000;
 
-/** What stands for a program on record; its id is a secret. */
+/** Identifies an application in key records, without revealing its secret id. */
 export function programTag(application: string, uid: number): string {
   const text = `thsm/v1 program\0${uid}\0${application}`;
   return createHash("sha256").update(text).digest("hex").slice(0, 32);
 }
 
-/** The tag of the program whose session key it is. */
+/** The tag of the application that owns this session key. */
 export function programOf({ owner }: KeyInfo): string | undefined {
   return owner?.split(".")[0];
 }
@@ -32,7 +33,7 @@ export function bondOf({ tag }: Application, session: bigint): KeyBond {
   return { owner: `${tag}.${session}`, ends: new Date(Date.now() + leaseMs) };
 }
 
-/** Destroys what a program has on a token, or only what is of one session. Never rejects. */
+/** Destroys an application's session keys on a token, or only those of `session`. Never rejects. */
 export async function endSessionKeys(
   client: HsmClient,
   application: Application,
@@ -50,7 +51,6 @@ export async function endSessionKeys(
           "session key destroyed",
         );
       } catch (error) {
-        // It ends by itself.
         application.log.warn(
           { event: "session-key-stays", key: keyId, reason: describeError(error) },
           "cannot destroy a session key; it will be destroyed when its lease expires",
@@ -60,7 +60,7 @@ export async function endSessionKeys(
   await Promise.all(ending);
 }
 
-/** The same for a program that seems to have gone, unless it comes back. */
+/** Destroys the session keys of a disconnected application, unless it reconnects in time. */
 export async function endAfterProgram(
   client: HsmClient,
   application: Application,
@@ -73,7 +73,7 @@ export async function endAfterProgram(
   await Promise.all(client.tokens.map((token) => endSessionKeys(client, application, token)));
 }
 
-/** Puts off the end of what a program has, when half of the time is over. Never rejects. */
+/** Renews each lease of the application that is at least half over. Never rejects. */
 export async function extendSessionKeys(
   client: HsmClient,
   application: Application,

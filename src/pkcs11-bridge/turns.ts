@@ -1,4 +1,4 @@
-/** @module So many calls at a time, the rest in the order of their coming. */
+/** @module Limits the number of concurrent calls, and queues the rest in order of arrival. */
 import { ckr } from "./ckr.js";
 import { CkrError } from "./ckr-error.js";
 
@@ -14,15 +14,12 @@ export class Turns {
     this.#limitName = limitName;
   }
 
-  /** Whether the next one would have to wait. */
+  /** Whether another call would have to wait. */
   get isFull(): boolean {
     return this.#taken >= this.#limit;
   }
 
-  /**
-   * Waits for a turn and acts in it.
-   * @throws CkrError DEVICE_MEMORY when none was free in time.
-   */
+  /** Runs `act` when a slot is free. @throws CkrError DEVICE_MEMORY if none is free in time */
   async during<T>(timeoutMs: number, act: () => Promise<T>): Promise<T> {
     await this.#take(timeoutMs);
     try {
@@ -51,7 +48,7 @@ export class Turns {
     });
   }
 
-  /** Hands the turn on to whoever has waited longest. */
+  /** Passes the slot to the oldest waiting call. */
   #release(): void {
     const [next] = this.#waiting;
     if (next === undefined) {

@@ -1,6 +1,6 @@
 /**
- * @module The users of this host whose programs are connected, by the kernel's word. An application
- * names itself: limits by that name alone would give a program the share of as many as it says it is.
+ * @module Tracks connected local users, as the kernel identifies them. Limits per application are not enough,
+ * because a process chooses its application id and could claim many.
  */
 import type { Logger } from "../log.js";
 import { Turns } from "./turns.js";
@@ -13,11 +13,11 @@ export interface UserLimits {
 export class User {
   readonly uid: number;
   readonly turns: Turns;
-  /** Sockets that have not said whose they are. */
+  /** Sockets that have not sent a hello yet. */
   silent = 0;
-  /** Sockets that were welcomed. */
+  /** Sockets whose hello was accepted. */
   sockets = 0;
-  /** Applications that are remembered. */
+  /** Applications that are connected, or were recently. */
   applications = 0;
   readonly #reached = new Set<string>();
 
@@ -37,7 +37,7 @@ export class User {
   }
 }
 
-/** All that have a socket here, or an application that is remembered. */
+/** The users that have a socket or a tracked application. */
 export class Users {
   readonly #byUid = new Map<number, User>();
   readonly #limits: UserLimits;
@@ -46,7 +46,7 @@ export class Users {
     this.#limits = limits;
   }
 
-  /** The user of a new socket; undefined when too many of theirs have said nothing yet. */
+  /** Registers a new socket. Returns undefined if too many of the user's sockets have sent no hello yet. */
   admit(uid: number): User | undefined {
     const user = this.#byUid.get(uid) ?? new User(uid, this.#limits.maxCallsPerUser);
     if (user.silent >= this.#limits.maxConnectionsPerUser) return undefined;
@@ -55,7 +55,7 @@ export class Users {
     return user;
   }
 
-  /** To be called when something of a user has ended. */
+  /** Call this after removing a socket or application of the user. */
   tidy(user: User): void {
     if (user.silent + user.sockets + user.applications === 0) this.#byUid.delete(user.uid);
   }

@@ -1,4 +1,4 @@
-/** @module What the daemon does for each call. The bodies of replies are in docs/pkcs11-protocol.md. */
+/** @module The handlers of all calls. docs/pkcs11-protocol.md describes the reply bodies. */
 import type { Applications } from "../application.js";
 import type { Calls } from "./call.js";
 import { cryptoCalls } from "./crypto.js";
@@ -12,7 +12,7 @@ export interface CallsOptions extends KeyCallsOptions {
   readonly keepDestroyedDays?: number;
 }
 
-/** Each reads its body at once, and throws HsmError `ERR_INVALID_MESSAGE` for one that is none. */
+/** Each handler parses its body synchronously, and throws HsmError `ERR_INVALID_MESSAGE` if it is malformed. */
 export function allCalls(
   applications: Applications,
   directory: ObjectDirectory,

@@ -1,4 +1,4 @@
-/** @module What a call is: a request that was read whole, and the right to make it. */
+/** @module The types of a parsed call, and the checks of token access and login. */
 import type { CallOptions, HsmClient } from "../../client/index.js";
 import { HsmError } from "../../errors.js";
 import type { Application } from "../application.js";
@@ -7,11 +7,11 @@ import { CkrError } from "../ckr-error.js";
 import { Reader } from "../rpc/codec.js";
 import type { OpName } from "../rpc/ops.js";
 
-/** Whose call it is, and what it may use. */
+/** The caller, and the resources available to its call. */
 export interface CallContext {
   readonly application: Application;
   readonly client: HsmClient;
-  /** Fires when nobody is there for the answer any more. */
+  /** Fires when the caller disconnects. */
   readonly hungUp: AbortSignal;
   readonly options: CallOptions & { readonly timeoutMs: number };
 }
@@ -23,7 +23,7 @@ export type Calls<Name extends OpName> = Readonly<Record<Name, Prepare>>;
 
 export const noBody: Uint8Array = new Uint8Array(0);
 
-/** Joins the two halves of a call, so that a malformed body is found before anything is done. */
+/** Combines a parser and a handler, so that a malformed body is rejected before any side effect. */
 export function prepared<Request>(
   parse: (reader: Reader) => Request,
   run: (request: Request, context: CallContext) => Promise<Uint8Array>,
@@ -34,7 +34,7 @@ export function prepared<Request>(
     try {
       request = parse(reader);
     } catch (error) {
-      // A body that can be read and asks for what does not exist: that is answered.
+      // The body is well formed, but requests something unsupported: reply with an error code.
       if (error instanceof CkrError) return () => Promise.reject(error);
       throw error;
     }
@@ -62,7 +62,7 @@ export function assertLoggedIn({ application, client }: CallContext, token: stri
 
 const strictUtf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
-/** The text, or undefined for bytes that are no UTF-8. */
+/** Undefined for invalid UTF-8. */
 export function utf8(bytes: Uint8Array): string | undefined {
   try {
     return strictUtf8.decode(bytes);

@@ -1,4 +1,4 @@
-/** @module Signing and decrypting with the nodes; verifying and encrypting here, with public keys alone. */
+/** @module The calls that sign and decrypt through the nodes, and that verify and encrypt locally. */
 import { encryptTo, verifySignature } from "../../client/index.js";
 import type { KeyInfo } from "../../client/index.js";
 import { ckr } from "../ckr.js";
@@ -9,7 +9,7 @@ import { Writer } from "../rpc/codec.js";
 import { parsers } from "../rpc/ops.js";
 import { assertLoggedIn, noBody, prepared, type CallContext, type Calls } from "./call.js";
 
-/** Public keys come from modules, which send no larger ones, and from anybody else: other calls wait while one is used. */
+/** Any peer can send a public key, and using it blocks all other calls. The module sends no larger keys. */
 const maxModulusBytes = 512;
 const maxExponentBytes = 8;
 
@@ -87,7 +87,7 @@ function givenKey(
       "the public key is too large: the limits are 4096 bits for the modulus and 64 for the exponent",
     );
   }
-  // Not only our own keys, which are of whole bytes.
+  // Unlike the cluster's keys, an external key need not have a whole number of bytes.
   const modulusBits = modulus.length * 8 - (Math.clz32(modulus[0] ?? 0) - 24);
   return { modulus, modulusBits, publicExponent };
 }

@@ -1,4 +1,4 @@
-/** @module The list of objects, and the making of keys. */
+/** @module The calls that list objects, generate and import keys, and destroy session keys. */
 import type { GenerateKeyOptions, KeyInfo } from "../../client/index.js";
 import { describeError } from "../../errors.js";
 import { ckr } from "../ckr.js";
@@ -31,7 +31,7 @@ export interface KeyCallsOptions {
 type KeyOp = "keys" | "end-session" | "import" | Extract<OpName, `generate${string}`>;
 type Make = (options: GenerateKeyOptions) => Promise<KeyInfo>;
 
-/** What the older ops do not say. */
+/** Values of the fields that older ops lack. */
 const unsaid = {
   algorithm: "rsa",
   publicLabel: noBody,
@@ -44,7 +44,7 @@ export function keyCalls(
   directory: ObjectDirectory,
   { allowSha1 = false, allowImport = false }: KeyCallsOptions,
 ): Calls<KeyOp> {
-  /** Key generations under way by operation id: a resent request joins the first one. */
+  /** Key generations in progress, by operation id. A resent request joins the original. */
   const generations = new Map<string, Promise<KeyInfo>>();
 
   function start(
@@ -99,7 +99,7 @@ export function keyCalls(
       generations.set(operation, generation);
     }
     const key = await generation;
-    // Nobody is there for it any more.
+    // The application logged out or disconnected during the generation.
     if (session !== 0n && !application.logins.has(token)) {
       await endSessionKeys(client, application, token, session);
     }
@@ -166,7 +166,7 @@ async function report(
       { event: "key-generated", token, key: keyId, modulusBits, isImported },
       "key generated",
     );
-    // The next wish finds its primes ready.
+    // Precompute primes for the next key of this size.
     if (modulusBits !== undefined) client.prepareKey(modulusBits);
   } catch (error) {
     application.log.warn(
@@ -176,7 +176,7 @@ async function report(
   }
 }
 
-/** Keys need a name for people; Knot gives none, so the id stands in, as OpenDNSSEC would have it. */
+/** Keys need a readable label. Knot sets none, so the default is the id in hex, as in OpenDNSSEC. */
 function labelText(label: Uint8Array, id: Uint8Array): string {
   if (label.length === 0) return Buffer.from(id).toString("hex").slice(0, maxLabelCharacters);
   const text = utf8(label);

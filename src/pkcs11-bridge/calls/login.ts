@@ -1,4 +1,4 @@
-/** @module Logging in and out. The application's login is ours to keep, the PIN the client's to check. */
+/** @module The login and PIN calls. The daemon tracks each application's login, and the client checks the PIN. */
 import { isUtf8 } from "node:buffer";
 import type { HsmClient } from "../../client/index.js";
 import { HsmError } from "../../errors.js";
@@ -21,7 +21,7 @@ export function loginCalls(
     application.pendingLogins++;
     try {
       const result = await unlock();
-      // The application may have gone while the key was derived.
+      // The application may have disconnected during the key derivation.
       if (application.sockets > 0) application.logins.add(token);
       application.log.info({ event: "logged-in", token }, "logged in");
       return result;
@@ -45,7 +45,7 @@ export function loginCalls(
       return noBody;
     }),
 
-    /** All applications of this client share its PIN; their tickets are stale from now on. */
+    /** All applications of this client share the PIN, so a change invalidates their tickets. */
     "set-pin": prepared(parsers["set-pin"], async ({ token, oldPin, newPin }, context) => {
       const { application, client, hungUp } = context;
       assertToken(client, token);
@@ -64,7 +64,7 @@ export function loginCalls(
       return new Writer().u32(wrong).u32(left).finish();
     }),
 
-    /** The security officer is who has the recovery code. The module keeps it until its C_InitPIN. */
+    /** The security officer logs in with the recovery code. The module keeps the code for C_InitPIN. */
     "check-code": prepared(parsers["check-code"], async ({ token, code }, { client }) => {
       assertToken(client, token);
       await client.checkRecoveryCode(pinText(code));
@@ -89,7 +89,7 @@ export function loginCalls(
   };
 }
 
-/** The ticket is the application's now. */
+/** Erases `ticket`: only the application keeps a copy. */
 function ticketBody(ticket: Uint8Array): Uint8Array {
   const body = new Writer().bytes(ticket).finish();
   ticket.fill(0);

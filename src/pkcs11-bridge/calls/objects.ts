@@ -1,4 +1,4 @@
-/** @module Objects on the token: storing certificates and data, other names, and the end of anything. */
+/** @module The calls that store, relabel and destroy objects, and that log the module's refusals. */
 import type {
   CallOptions,
   CertificateDescription,
@@ -41,7 +41,7 @@ const fieldOf: ReadonlyMap<number, keyof ObjectFields> = new Map<number, keyof O
   [cka.OBJECT_ID, "objectId"],
 ]);
 
-/** `keepDays`: for how long the token's other clients keep a key that a program destroys; see the configuration. */
+/** `keepDays` is the setting `keepDestroyedDays`: how long other clients can still use a destroyed key. */
 export function objectCalls(
   directory: ObjectDirectory,
   keepDays: number | undefined,
@@ -239,12 +239,12 @@ function descriptionOf(attributes: ReadonlyMap<number, Uint8Array>): Certificate
     startDate: text(cka.START_DATE),
     endDate: text(cka.END_DATE),
   };
-  // What is empty is as good as unsaid.
+  // Treat empty values as absent.
   const said = Object.entries(all).filter(([, value]) => value !== undefined && value !== "");
   return Object.fromEntries(said);
 }
 
-/** Why a module has refused something by itself, in words for the operator. */
+/** Log texts for the module's own refusals, indexed by the number in a NOTE request. */
 const notes: readonly string[] = [
   "",
   importRefusal,
@@ -266,7 +266,7 @@ async function rename(
   else await client.relabelKey(found.key.keyId, names, { ...options, half: found.half });
 }
 
-/** Where nobody else may sign with a key, nobody misses it. */
+/** By default, a key that no other client may use is destroyed immediately. */
 function keepDaysOf(
   client: HsmClient,
   { token, policy }: KeyInfo,
@@ -281,7 +281,7 @@ function namesOf(found: ListedObject): Required<Names> {
   return found.half === "public" ? publicNames(found.key) : found.key;
 }
 
-/** What says nothing new is not published. */
+/** Whether the object already has these names, so that no change needs publishing. */
 function isCalled(now: Required<Names>, { label = now.label, id = now.id }: Names): boolean {
   return label === now.label && Buffer.compare(id, now.id) === 0;
 }

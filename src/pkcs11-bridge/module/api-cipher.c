@@ -1,7 +1,5 @@
-/*
- * Encrypting with public keys, in the daemon, and decrypting with the nodes: PKCS#11 v2.40 sections 5.8
- * and 5.9. RSA takes its data in one piece, so there is no Update.
- */
+/* Encryption in the daemon, and decryption through the nodes: PKCS#11 v2.40 sections 5.8 and 5.9. RSA operations
+ * are single-part. */
 #include <string.h>
 
 #include "login.h"
@@ -9,7 +7,7 @@
 
 enum { BODY_MAX = CONFIG_LABEL_MAX + PUBLIC_KEY_MAX + MODULUS_MAX + OAEP_LABEL_MAX + 64 };
 
-/* Bytes of the longest message: what is encrypted at most, and what a decryption yields at most. */
+/* The maximum plaintext length in bytes. */
 static size_t message_max(const struct operation *operation)
 {
   return operation->signature_size - mechanism_overhead(&operation->mechanism);
@@ -24,7 +22,7 @@ static void write_encryption(struct writer *body, const struct mechanism *mechan
   write_bytes(body, data, size);
 }
 
-/* CKR_BUFFER_TOO_SMALL, with the size that is needed, when the answer does not fit. */
+/* Returns CKR_BUFFER_TOO_SMALL, with the required size, if the result does not fit. */
 static CK_RV take_answer(struct reader *body, uint8_t *out, CK_ULONG *out_size)
 {
   struct bytes answer = read_bytes(body);
@@ -69,10 +67,8 @@ static CK_RV check_input(const struct operation *operation, CK_FLAGS purpose, si
                 message_max(operation));
 }
 
-/*
- * How long a plaintext is shows only when it is there: an application whose buffer turns out too small has it
- * decrypted again by its next call, so that nothing of it is kept here.
- */
+/* A plaintext's length is known only after decryption. If the buffer is too small, the application's next call
+ * decrypts again, so that the module never retains a plaintext. */
 static CK_RV convert(CK_SESSION_HANDLE handle, CK_FLAGS purpose, const uint8_t *data, size_t size, uint8_t *out,
                      CK_ULONG *out_size)
 {
@@ -116,7 +112,7 @@ CK_RV C_Decrypt(CK_SESSION_HANDLE handle, CK_BYTE_PTR data, CK_ULONG size, CK_BY
   return convert(handle, CKF_DECRYPT, data, size, out, out_size);
 }
 
-/* There is no second piece (v2.40 mechanisms, table 1): the operation ends here. */
+/* RSA has no multi-part operations (v2.40 mechanisms, table 1), so this ends the operation. */
 static CK_RV end_in_pieces(CK_SESSION_HANDLE handle, CK_FLAGS purpose)
 {
   struct session *session;

@@ -7,7 +7,8 @@
 #include "relabel.h"
 #include "stored.h"
 
-/* Puts a new object on the token or in the session, as its CKA_TOKEN says, or clears it after a failure. Leaves. */
+/* Stores a new object on the token or in the session, according to CKA_TOKEN. Clears it on failure. Releases the
+ * lock. */
 static CK_RV place(const struct session *session, CK_RV result, struct object *object, CK_OBJECT_HANDLE *created)
 {
   struct token *token = &module.tokens[session->slot];
@@ -68,7 +69,7 @@ static CK_RV set_copied(struct object *copy, const CK_ATTRIBUTE *attribute)
   }
 }
 
-/* Leaves. */
+/* Releases the lock. */
 static CK_RV copy_object(const struct entered *entered, const CK_ATTRIBUTE *template, CK_ULONG count, CK_OBJECT_HANDLE *copied)
 {
   struct object copy;
@@ -85,7 +86,7 @@ static CK_RV copy_object(const struct entered *entered, const CK_ATTRIBUTE *temp
   return place(entered->session, result, &copy, copied);
 }
 
-/* A private key exists once, so its "copy" on the token is the session key itself, made permanent. Leaves. */
+/* A private key cannot be duplicated, so a copy to the token makes the session key permanent. Releases the lock. */
 static CK_RV keep_session_key(const struct entered *entered, const CK_ATTRIBUTE *template, CK_ULONG count)
 {
   if (object_is(entered->object, CKA_TOKEN) || !template_says(template, count, CKA_TOKEN)) {
@@ -115,7 +116,7 @@ CK_RV C_CopyObject(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key, CK_ATTRIBUTE_
   if (result != CKR_OK) return result;
   result = copied == NULL ? null_argument("the new handle") : template_check(template, count);
   if (result != CKR_OK) return module_leave_with(result);
-  /* The copy may get the handle of the original. That is noted first, so that it cannot fail afterwards. */
+  /* The copy may get the original's handle. Record that first, because recording can fail. */
   struct token *token = &module.tokens[entered.target.slot];
   bool may_share_handle = entered.object->owner == 0 && template_says(template, count, CKA_TOKEN);
   if (may_share_handle && !token_note_original(token, key)) return module_leave_with(out_of_memory());

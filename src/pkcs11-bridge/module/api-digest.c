@@ -1,4 +1,4 @@
-/* Message digesting: PKCS#11 v2.40 section 5.10. Local, and outside the lock while it hashes. */
+/* Message digesting: PKCS#11 v2.40 section 5.10. The module hashes locally, without holding the lock. */
 #include "operation.h"
 
 CK_RV C_DigestInit(CK_SESSION_HANDLE handle, CK_MECHANISM_PTR mechanism)
@@ -6,7 +6,7 @@ CK_RV C_DigestInit(CK_SESSION_HANDLE handle, CK_MECHANISM_PTR mechanism)
   return operation_start_digest(handle, mechanism);
 }
 
-/* The common end of C_Digest and C_DigestFinal; the operation is over unless only the length was told. */
+/* Implements C_Digest and C_DigestFinal. Ends the operation, unless it only returns the length. */
 static CK_RV finish(CK_SESSION_HANDLE handle, bool whole, const uint8_t *data, size_t size, CK_BYTE_PTR digest,
                     CK_ULONG_PTR digest_size)
 {

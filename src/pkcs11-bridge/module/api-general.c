@@ -9,7 +9,7 @@
 #include "rpc.h"
 #include "secret.h"
 
-/* GnuTLS asks for each object that it lists: what the daemon said a moment ago is still right. */
+/* GnuTLS calls C_GetTokenInfo for each object that it lists, so the PIN state is cached briefly. */
 enum { PIN_STATE_MS = 500, PIN_STATE_KEPT_MS = 1000 };
 /* Each mechanism has one of these flags. */
 #define ANY_PURPOSE (CKF_GENERATE_KEY_PAIR | CKF_SIGN | CKF_ENCRYPT | CKF_DIGEST)
@@ -17,7 +17,7 @@ enum { PIN_STATE_MS = 500, PIN_STATE_KEPT_MS = 1000 };
 static const char manufacturer[] = "Threshold HSM";
 static const CK_VERSION version = {0, 1};
 
-/* PKCS#11 pads texts with blanks and ends them with nothing. */
+/* PKCS#11 strings are padded with spaces, and have no terminator. */
 static void pad(CK_UTF8CHAR *field, size_t size, const char *text)
 {
   size_t length = strnlen(text, size);
@@ -33,14 +33,14 @@ static CK_RV check_arguments(const CK_C_INITIALIZE_ARGS *arguments)
   if (arguments->pReserved != NULL || (given != 0 && given != 4)) {
     return REFUSE(CKR_ARGUMENTS_BAD, "pReserved must be NULL, and the mutex functions must be all set or all NULL");
   }
-  /* We lock with the system's mutexes; an application whose threads have only its own is told. */
+  /* The module uses only the system's mutexes. */
   if (given == 4 && (arguments->flags & CKF_OS_LOCKING_OK) == 0) {
     return REFUSE(CKR_CANT_LOCK, "the module cannot use the application's mutex functions: set CKF_OS_LOCKING_OK");
   }
   return CKR_OK;
 }
 
-/* CKF_LIBRARY_CANT_CREATE_OS_THREADS is always respected: there are no threads here. */
+/* CKF_LIBRARY_CANT_CREATE_OS_THREADS needs no check: the module creates no threads. */
 CK_RV C_Initialize(CK_VOID_PTR arguments)
 {
   CK_RV result = check_arguments(arguments);
@@ -66,7 +66,7 @@ CK_RV C_GetInfo(CK_INFO_PTR info)
   return CKR_OK;
 }
 
-/* All slots always hold their token: neither depends on the daemon. */
+/* Every slot always has its token, even without a daemon. */
 CK_RV C_GetSlotList(CK_BBOOL present, CK_SLOT_ID_PTR slots, CK_ULONG_PTR count)
 {
   (void)present;
@@ -109,7 +109,7 @@ static void set_serial(CK_TOKEN_INFO *info, const char *label)
   pad(info->serialNumber, sizeof info->serialNumber, text);
 }
 
-/* What the daemon says of wrong PINs. Without one there are no flags, and no long wait. */
+/* Asks the daemon for the wrong-PIN flags. Without a daemon, returns 0 after a short wait. */
 static CK_FLAGS pin_flags(const struct target *target)
 {
   uint8_t buffer[2 + CONFIG_LABEL_MAX];
@@ -163,7 +163,7 @@ CK_RV C_GetTokenInfo(CK_SLOT_ID slot, CK_TOKEN_INFO_PTR info)
   return module_leave_with(CKR_OK);
 }
 
-/* Which kinds of keys there are, the daemon says when it is met. */
+/* Connects once, because the daemon's welcome lists the key types that it supports. */
 static void meet_daemon(const struct target *target)
 {
   if (!hello_was_said()) (void)pin_flags(target);

@@ -14,7 +14,7 @@ CK_RV C_GenerateKeyPair(CK_SESSION_HANDLE handle, CK_MECHANISM_PTR mechanism, CK
   }
   struct mechanism parsed = {0};
   CK_MECHANISM asked = *mechanism;
-  /* So GnuTLS 3.7 asks for an Ed25519 key, and Knot with it. */
+  /* GnuTLS 3.7, and therefore Knot, requests an Ed25519 key with this mechanism. */
   if (asked.mechanism == CKM_EDDSA) asked.mechanism = CKM_EC_EDWARDS_KEY_PAIR_GEN;
   struct target target = module_target(session->slot);
   result = mechanism_parse(&parsed, &asked, CKF_GENERATE_KEY_PAIR);

@@ -1,4 +1,4 @@
-/* Objects that are there: PKCS#11 v2.40 section 5.7, but for searching. */
+/* Functions on existing objects, except searches: PKCS#11 v2.40 section 5.7. */
 #include "enter.h"
 #include "keys.h"
 #include "login.h"
@@ -24,7 +24,7 @@ CK_RV C_GetObjectSize(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key, CK_ULONG_P
   return module_leave_with(CKR_OK);
 }
 
-/* Within module_enter(); the object is a session's own. */
+/* Changes a session object. Needs the lock. */
 static CK_RV set_local(struct token *token, const struct object *object, const CK_ATTRIBUTE *template, CK_ULONG count)
 {
   struct object changed;
@@ -39,7 +39,7 @@ static CK_RV set_local(struct token *token, const struct object *object, const C
   return CKR_OK;
 }
 
-/* Of everything else a key's record is final, and a certificate is what it is. */
+/* Only the label and id of an object can change. */
 static CK_RV check_names(const struct object *object, const CK_ATTRIBUTE *template, CK_ULONG count)
 {
   for (CK_ULONG i = 0; i < count; i++) {
@@ -84,14 +84,12 @@ static CK_RV destroy_key(const struct target *target, CK_OBJECT_HANDLE key)
   struct reply reply;
   CK_RV result = call_as_user(target, &call, &reply);
   reply_free(&reply);
-  /* We held this handle as good: if it is gone when asked again, our first request did it. */
+  /* The handle was valid, so if a resent request finds no object, the first copy destroyed it. */
   return result == CKR_OBJECT_HANDLE_INVALID && call.resent ? CKR_OK : result;
 }
 
-/*
- * A key goes with its private object. Then the public one is gone too, and destroying it as well,
- * as OpenDNSSEC does, succeeds once. The public object can go first, and alone.
- */
+/* Destroying the private key destroys the pair. Destroying the public key afterwards, as OpenDNSSEC does,
+ * succeeds once. The public key can also be destroyed first, by itself. */
 CK_RV C_DestroyObject(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key)
 {
   struct session *session;

@@ -1,4 +1,4 @@
-/* C_SetPIN and C_InitPIN: PKCS#11 v2.40 section 5.5. The PIN is this host's client identity's, for all of its tokens. */
+/* C_SetPIN and C_InitPIN: PKCS#11 v2.40 section 5.5. All tokens share the PIN of this host's client identity. */
 #include <string.h>
 
 #include "log.h"
@@ -6,7 +6,7 @@
 #include "rpc.h"
 #include "secret.h"
 
-/* The old tickets are stale: this application's own is replaced, others log in anew. */
+/* A PIN change invalidates all tickets. This application gets a new one, and others must log in again. */
 static CK_RV take_ticket(const struct target *target, struct reader *body)
 {
   struct bytes ticket = read_bytes(body);
@@ -32,7 +32,7 @@ CK_RV C_SetPIN(CK_SESSION_HANDLE handle, CK_UTF8CHAR_PTR old_pin, CK_ULONG old_s
   if (result != CKR_OK) return result;
   if (old_pin == NULL || new_pin == NULL) return module_leave_with(null_argument("a PIN"));
   if (!session->writable) return module_leave_with(needs_writable_session());
-  /* A recovery code is made with the identity: nobody chooses one. */
+  /* The recovery code is generated with the identity, and cannot be chosen. */
   if (module.tokens[session->slot].code_size > 0) {
     return module_leave_with(REFUSE(CKR_TOKEN_WRITE_PROTECTED, "the security officer's PIN is the recovery code, which "
                                     "cannot be chosen: to set the user's PIN, use C_InitPIN"));
@@ -48,7 +48,7 @@ CK_RV C_SetPIN(CK_SESSION_HANDLE handle, CK_UTF8CHAR_PTR old_pin, CK_ULONG old_s
   write_text(&body, target.label);
   write_bytes(&body, old_pin, old_size);
   write_bytes(&body, new_pin, new_size);
-  /* Sent once: the same again would be a wrong PIN, and counted. */
+  /* Never resend: after the change, the old PIN would count as a wrong PIN. */
   struct call call = {.op = OP_SET_PIN, .body = &body, .deadline = target.deadline, .copies = 1};
   module_leave();
 
@@ -61,7 +61,7 @@ CK_RV C_SetPIN(CK_SESSION_HANDLE handle, CK_UTF8CHAR_PTR old_pin, CK_ULONG old_s
   return result;
 }
 
-/* The security officer's, with the recovery code of the login: also when the PIN is forgotten or locked. */
+/* The security officer sets the PIN with the recovery code, even if the PIN is forgotten or locked. */
 CK_RV C_InitPIN(CK_SESSION_HANDLE handle, CK_UTF8CHAR_PTR pin, CK_ULONG pin_size)
 {
   struct session *session;

@@ -1,7 +1,5 @@
-/*
- * Functions that this token answers with a refusal: no mechanism here wraps, derives or makes a secret key,
- * no private key ever leaves its nodes, and tokens are made by their operator.
- */
+/* Functions that this token refuses. No mechanism wraps, derives or generates a secret key, private keys cannot
+ * be exported, and the operator defines the tokens. */
 #include "unsupported.h"
 
 static CK_RV not_started(CK_SESSION_HANDLE handle)
@@ -20,7 +18,7 @@ static CK_RV not_supported(CK_SESSION_HANDLE handle)
   return module_leave_with(REFUSE(CKR_FUNCTION_NOT_SUPPORTED, "operations cannot be saved or combined: run each by itself"));
 }
 
-/* No mechanism is for that. */
+/* For purposes that no mechanism supports. */
 static CK_RV refuse(CK_SESSION_HANDLE handle, const CK_MECHANISM *mechanism, CK_FLAGS purpose)
 {
   struct session *session;
@@ -32,7 +30,7 @@ static CK_RV refuse(CK_SESSION_HANDLE handle, const CK_MECHANISM *mechanism, CK_
   return unsupported_mechanism(&target, mechanism->mechanism, purpose, NULL);
 }
 
-/* Tokens stand in cluster.toml; initialising one would be its operator's doing. */
+/* The operator defines tokens in cluster.toml. */
 CK_RV C_InitToken(CK_SLOT_ID slot, CK_UTF8CHAR_PTR pin, CK_ULONG pin_size, CK_UTF8CHAR_PTR label)
 {
   CK_RV result = module_enter_slot(slot);
@@ -43,7 +41,7 @@ CK_RV C_InitToken(CK_SLOT_ID slot, CK_UTF8CHAR_PTR pin, CK_ULONG pin_size, CK_UT
                                   "tokens are defined in cluster.toml, and need no initialization"));
 }
 
-/* A private key is never extractable; the other objects here are no secret keys. */
+/* Private keys are never extractable, and the token has no secret keys. */
 CK_RV C_WrapKey(CK_SESSION_HANDLE handle, CK_MECHANISM_PTR mechanism, CK_OBJECT_HANDLE wrapping, CK_OBJECT_HANDLE key,
                 CK_BYTE_PTR wrapped, CK_ULONG_PTR size)
 {
@@ -61,7 +59,7 @@ CK_RV C_WrapKey(CK_SESSION_HANDLE handle, CK_MECHANISM_PTR mechanism, CK_OBJECT_
                                   "this token wraps no keys: to back up a private key, use thsm key backup"));
 }
 
-/* Tokens neither come nor go. Waiting for it without an end would be right, and of no use. */
+/* Slot events never occur. Blocking forever would conform to the standard, but be useless. */
 CK_RV C_WaitForSlotEvent(CK_FLAGS flags, CK_SLOT_ID_PTR slot, CK_VOID_PTR reserved)
 {
   CK_RV result = module_enter();

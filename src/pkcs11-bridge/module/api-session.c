@@ -1,4 +1,4 @@
-/* Session management: PKCS#11 v2.40 section 5.6. All but the end of logins and session keys is local. */
+/* Session management: PKCS#11 v2.40 section 5.6. Only ending a login or session keys involves the daemon. */
 #include "clock.h"
 #include "keys.h"
 #include "login.h"
@@ -26,7 +26,7 @@ CK_RV C_OpenSession(CK_SLOT_ID slot, CK_FLAGS flags, CK_VOID_PTR application, CK
   return module_leave_with(result);
 }
 
-/* The daemon destroys the session's keys; one that could not be told does it when the program has gone. */
+/* Asks the daemon to destroy the session's keys. If that fails, it does so when the application disconnects. */
 static void tell_end(const struct target *target, CK_SESSION_HANDLE session)
 {
   uint8_t buffer[CONFIG_LABEL_MAX + 16];
@@ -40,7 +40,7 @@ static void tell_end(const struct target *target, CK_SESSION_HANDLE session)
   keys_outdated(target);
 }
 
-/* Frees what belongs to the session. The last session of a slot takes the login with it. */
+/* Frees the session. Closing a slot's last session ends the login; returns whether that happened. */
 static bool close_one(struct session *session)
 {
   CK_SLOT_ID slot = session->slot;
@@ -52,7 +52,7 @@ static bool close_one(struct session *session)
   return ends_login;
 }
 
-/* Leaves, and tells the daemon when a login has ended. */
+/* Releases the lock, and notifies the daemon if the login has ended. */
 static CK_RV leave_after_close(CK_SLOT_ID slot, bool ended_login)
 {
   struct target target = module_target(slot);
@@ -71,7 +71,7 @@ CK_RV C_CloseSession(CK_SESSION_HANDLE handle)
   bool ended_login = close_one(session);
   struct target target = module_target(slot);
   result = leave_after_close(slot, ended_login);
-  /* A login takes all session keys with it. */
+  /* A logout already destroys all session keys. */
   if (has_keys && !ended_login) tell_end(&target, handle);
   return result;
 }

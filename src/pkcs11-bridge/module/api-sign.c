@@ -1,4 +1,4 @@
-/* Signing: PKCS#11 v2.40 section 5.11. Init and length queries are local; one call a signature. */
+/* Signing: PKCS#11 v2.40 section 5.11. Init and length queries are local. Each signature is one daemon call. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -35,7 +35,7 @@ static CK_RV request_signature(struct work *work, uint8_t *signature)
   return result;
 }
 
-/* The common end of C_Sign and C_SignFinal; the operation is over unless only the length was told. */
+/* Implements C_Sign and C_SignFinal. Ends the operation, unless it only returns the length. */
 static CK_RV finish(CK_SESSION_HANDLE handle, bool whole, const uint8_t *data, size_t size, CK_BYTE_PTR signature,
                     CK_ULONG_PTR signature_size)
 {

@@ -1,5 +1,5 @@
-/* Verifying: PKCS#11 v2.40 section 5.13. The daemon does the arithmetic, with the key we send it,
-   so that session objects work and no login is needed. */
+/* Verification: PKCS#11 v2.40 section 5.13. The module sends the public key to the daemon, so that session
+ * objects work and no login is needed. */
 #include <stdlib.h>
 
 #include "operation.h"
@@ -31,7 +31,7 @@ static CK_RV request_verdict(struct work *work, const uint8_t *signature)
   return result;
 }
 
-/* The common end of C_Verify and C_VerifyFinal: the operation is over in any case. */
+/* Implements C_Verify and C_VerifyFinal. Always ends the operation. */
 static CK_RV finish(CK_SESSION_HANDLE handle, bool whole, const uint8_t *data, size_t size, const uint8_t *signature,
                     size_t signature_size)
 {

@@ -1,4 +1,4 @@
-/* Time that only moves forward, in milliseconds, and waiting by it. */
+/* Monotonic time in milliseconds, and timed waits. */
 #ifndef THSM_CLOCK_H
 #define THSM_CLOCK_H
 
@@ -6,11 +6,11 @@
 #include <stdint.h>
 
 int64_t clock_now(void);
-/* Until then, however many signals come. */
+/* Sleeps until that time, even if signals arrive. */
 void clock_sleep(int64_t until);
-/* Makes a condition for clock_wait(). */
+/* Initializes a condition variable for clock_wait(). */
 void clock_condition(pthread_cond_t *condition);
-/* As pthread_cond_wait(), and until then at most. */
+/* pthread_cond_wait() with a deadline. */
 void clock_wait(pthread_cond_t *condition, pthread_mutex_t *lock, int64_t until);
 
 #endif

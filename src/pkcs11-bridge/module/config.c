@@ -14,14 +14,14 @@
 static const char default_path[] = "/etc/thsm/pkcs11.conf";
 
 enum { TIMEOUT_MAX_S = 3600, KEYGEN_TIMEOUT_MAX_S = 86400 };
-/* A file of 64 tokens and many comments has a tenth of that. */
+/* A file with 64 tokens and many comments needs a tenth of FILE_MAX. */
 enum { FILE_MAX = 64 * 1024, PIPE_MS = 1000 };
 
 static char path[PATH_MAX], timeout[16];
 
 void config_open(void)
 {
-  /* secure_getenv: a set-uid program must not be sent to somebody else's socket. */
+  /* secure_getenv: the caller of a set-uid program must not redirect it to another socket. */
   const char *given = secure_getenv("THSM_PKCS11_CONF"), *wait = secure_getenv("THSM_PKCS11_TIMEOUT");
   (void)snprintf(path, sizeof path, "%s", given == NULL || given[0] == '\0' ? default_path : given);
   (void)snprintf(timeout, sizeof timeout, "%s", wait == NULL ? "" : wait);
@@ -29,7 +29,7 @@ void config_open(void)
 
 const char *config_path(void) { return path; }
 
-/* Says what is wrong, unless something was wrong before; false. */
+/* Records the first error only. Always returns false. */
 __attribute__((format(printf, 2, 3))) static bool wrong(char *why, const char *format, ...)
 {
   va_list arguments;
@@ -39,11 +39,11 @@ __attribute__((format(printf, 2, 3))) static bool wrong(char *why, const char *f
   return false;
 }
 
-/* By ASCII, whatever language the application speaks. */
+/* ASCII only, regardless of the application's locale. */
 static bool is_blank(char byte) { return byte == ' ' || (byte >= '\t' && byte <= '\r'); }
 static char lower(char byte) { return byte >= 'A' && byte <= 'Z' ? (char)(byte - 'A' + 'a') : byte; }
 
-/* Also without the blanks that do not break a line, which come with what is copied from a web page. */
+/* Also trims no-break spaces, which appear in text copied from web pages. */
 static char *trim(char *text)
 {
   static const char fixed[] = "\xc2\xa0";
@@ -71,7 +71,7 @@ static bool parse_seconds(const char *name, const char *text, unsigned max_s, un
   return true;
 }
 
-/* The label travels in pkcs11: URIs, file names and log lines, so it is kept plain. */
+/* The label appears in pkcs11: URIs, file names and log lines, so its characters are restricted. */
 static bool add_token(struct config *config, const char *label, char *why)
 {
   static const char plain[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-";
@@ -109,7 +109,7 @@ static bool apply(struct config *config, const char *key, const char *value, cha
   return wrong(why, "unknown setting \"%.40s\"; expected socket, token, timeout or keygen-timeout", key);
 }
 
-/* The value without its quotes and without a comment behind it; NULL for quotes that do not end, or end too early. */
+/* Strips quotes and a trailing comment. Returns NULL if a quote is unclosed, or other text follows it. */
 static char *unwrap(char *text)
 {
   char quote = text[0];
@@ -154,7 +154,7 @@ static bool parse(struct config *config, char *text, char *why)
   return config->token_count > 0 || wrong(why, "%s has no line token = NAME", path);
 }
 
-/* Bytes that were read; -1 with errno. Also from a pipe, as a shell gives one, but not from one that nobody fills. */
+/* Returns the number of bytes read, or -1 with errno. Accepts a pipe, but waits at most PIPE_MS for data. */
 static ssize_t read_all(int fd, char *text, size_t room)
 {
   size_t size = 0;
@@ -170,7 +170,8 @@ static ssize_t read_all(int fd, char *text, size_t room)
   return (ssize_t)size;
 }
 
-/* Whoever can write the file can have the PIN sent to a socket of his own. Its owner may be the daemon's user. */
+/* Anyone who can write the file can redirect the PIN to their own socket. The owner is not checked, because it
+ * may be the daemon's user. */
 static bool is_untouched(int fd, char *why)
 {
   struct stat found;

@@ -20,14 +20,11 @@ struct config {
   char tokens[CONFIG_TOKENS_MAX][CONFIG_LABEL_MAX + 1];
 };
 
-/* Looks into the environment, which nobody may read while another thread changes it. */
+/* Reads the environment. Call it early: getenv() is unsafe while another thread changes the environment. */
 void config_open(void);
-/* Which file it is. */
 const char *config_path(void);
-/*
- * Fills `config` from $THSM_PKCS11_CONF or /etc/thsm/pkcs11.conf. False when the file is missing
- * or wrong: then `why` names the file, the line and what is wrong, and `config` has no tokens.
- */
+/* Fills `config` from $THSM_PKCS11_CONF or /etc/thsm/pkcs11.conf. Returns false if the file is missing or
+ * invalid. Then `why` has the file, line and problem, and `config` has no tokens. */
 bool config_load(struct config *config, char why[CONFIG_WHY_MAX]);
 
 #endif

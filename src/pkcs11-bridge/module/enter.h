@@ -1,23 +1,20 @@
-/* Entering the module for an object. */
+/* Takes the module's lock, and looks up a session and an object. */
 #ifndef THSM_ENTER_H
 #define THSM_ENTER_H
 
 #include "module.h"
 
-/* `session` and `object` are good until module_leave(). */
+/* `session` and `object` are valid until module_leave(). */
 struct entered {
   struct session *session;
   const struct object *object;
   struct target target;
 };
 
-/*
- * The session, and the object whether the login state shows it or not; NULL for one that is not there. An unknown handle
- * is looked for once more in a fresh list: it may be a key that was made a moment ago. Leaves on any other result than
- * CKR_OK.
- */
+/* Finds the session and the object, regardless of the login state. `object` is NULL if it does not exist. An
+ * unknown handle causes one refresh of the list, because the key may be new. Holds the lock only on CKR_OK. */
 CK_RV enter_with(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key, struct entered *entered);
-/* The same for an object that is there to be seen, or else CKR_OBJECT_HANDLE_INVALID. */
+/* As enter_with(), but returns CKR_OBJECT_HANDLE_INVALID unless the object exists and is visible. */
 CK_RV enter_object(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key, struct entered *entered);
 
 #endif

@@ -1,4 +1,4 @@
-/* What the shared object exports: the function list, in the v2.40 and the v3.0 way to get it. */
+/* The shared object's exports: the v2.40 and v3.0 functions that return the function list. */
 #include <pthread.h>
 #include <stdbool.h>
 #include <string.h>
@@ -89,7 +89,7 @@ CK_RV C_GetInterface(CK_UTF8CHAR *name, CK_VERSION *version, interface **found, 
   F(C_GetFunctionStatus, (CK_ULONG h), (h)) \
   F(C_CancelFunction, (CK_ULONG h), (h))
 
-/* A thread that is cancelled within a call would take a lock with it, or a connection: it ends before the call or after it. */
+/* Disables cancellation during a call, because a cancelled thread would leak a lock or a connection. */
 #define UNCANCELLED(name, parameters, arguments) \
   static CK_RV uncancelled_##name parameters \
   { \
@@ -138,7 +138,7 @@ EXPORT CK_RV C_GetInterfaceList(interface *list, CK_ULONG *count)
   return CKR_OK;
 }
 
-/* No flag (such as being safe over fork by handles) is claimed, so asking for one finds nothing. */
+/* The interface has no flags (such as fork safety), so a request for any flag finds nothing. */
 EXPORT CK_RV C_GetInterface(CK_UTF8CHAR *name, CK_VERSION *version, interface **found, CK_FLAGS flags)
 {
   if (found == NULL) return refuse_null(__func__);

@@ -1,11 +1,11 @@
-/* SHA-1 and SHA-2 (FIPS 180-4), so that long documents are hashed here and only digests travel. */
+/* SHA-1 and SHA-2 (FIPS 180-4). The module hashes locally, and sends only digests to the daemon. */
 #ifndef THSM_HASH_H
 #define THSM_HASH_H
 
 #include <stddef.h>
 #include <stdint.h>
 
-/* The numbers are the protocol's. */
+/* The daemon's protocol fixes these values. */
 enum hash_kind {
   HASH_NONE = 0,
   HASH_SHA1 = 1,

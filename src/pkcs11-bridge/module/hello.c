@@ -28,7 +28,7 @@ static enum greeting incompatible(uint16_t version)
   return GREETING_INCOMPATIBLE;
 }
 
-/* Coming back would not help: the call fails at once, and an administrator finds out why. */
+/* A retry would not help, so the call fails immediately, and the reason is logged. */
 static enum greeting refused(void)
 {
   static atomic_bool logged;

@@ -5,24 +5,24 @@
 #include "clock.h"
 #include "rpc.h"
 
-/* How long a search may be held up by a daemon that is not well when there is an older list. */
+/* How long a slow daemon may delay a search if there is a cached list. */
 enum { REFRESH_MS = 2000 };
-/* When a list that is being read comes no further, one more thread asks: the first one's connection may hang. */
+/* If a fetch makes no progress for this long, a second thread asks, because the first connection may hang. */
 enum { STALLED_MS = 1000, READERS_MAX = 2 };
-/* Bytes of one list, some 70,000 objects: what is on the other side must not fill our memory. */
+/* The size limit of one list, about 70,000 objects, so that the peer cannot exhaust the application's memory. */
 enum { LIST_MAX = 96 * 1024 * 1024 };
 
 struct refresh {
   struct target target;
-  uint8_t known[REVISION_SIZE];    /* what we have, zeros for nothing */
-  uint8_t revision[REVISION_SIZE]; /* what the pages so far belong to */
+  uint8_t known[REVISION_SIZE];    /* of the cached list; zeros if there is none */
+  uint8_t revision[REVISION_SIZE]; /* of the pages received so far */
   struct object_list list;
   uint32_t total;
   bool unchanged;
   bool old_will_do;
 };
 
-/* One page of a KEYS reply; CKR_DEVICE_ERROR for bytes that are none. */
+/* Parses one page of a KEYS reply. Returns CKR_DEVICE_ERROR if it is malformed. */
 static CK_RV take_page(struct refresh *refresh, struct reader *body)
 {
   const uint8_t *revision = read_fixed(body, REVISION_SIZE);
@@ -31,7 +31,7 @@ static CK_RV take_page(struct refresh *refresh, struct reader *body)
   refresh->total = read_u32(body);
   uint16_t count = read_u16(body);
   if (body->failed || (count == 0 && refresh->list.count < refresh->total)) return rpc_malformed();
-  /* The directory changed between two pages: begin anew. */
+  /* The directory changed between two pages: start again. */
   if (refresh->list.count > 0 && memcmp(refresh->revision, revision, REVISION_SIZE) != 0) {
     list_clear(&refresh->list);
     refresh->total = 1;
@@ -51,7 +51,7 @@ static CK_RV take_page(struct refresh *refresh, struct reader *body)
   return reader_done(body) ? CKR_OK : rpc_malformed();
 }
 
-/* With an old list at hand the wait is short for each page: thousands of keys take longer than a daemon that is away is waited for. */
+/* With a cached list, the short timeout applies to each page, because thousands of keys take longer in total. */
 static int64_t limit_of(const struct refresh *refresh)
 {
   return refresh->old_will_do ? target_within(&refresh->target, REFRESH_MS) : refresh->target.deadline;
@@ -92,17 +92,17 @@ void keys_outdated(const struct target *target)
   module_leave();
 }
 
-/* Of a daemon that is away, or at one of its limits: the program's own signatures may be what keeps it busy. */
+/* The daemon is down or at a limit. The application's own signatures may be keeping it busy. */
 static bool is_unanswered(CK_RV result) { return result == CKR_DEVICE_ERROR || result == CKR_DEVICE_MEMORY; }
 
-/* Whether a request from after `wanted` was drawn has an outcome that this one can make do with. */
+/* Whether a request numbered `wanted` or later has an outcome that this refresh can use. */
 static bool is_settled(const struct refresh *refresh, uint64_t wanted)
 {
   const struct token *token = &module.tokens[refresh->target.slot];
   return token->listed >= wanted || (refresh->old_will_do && token->unanswered >= wanted);
 }
 
-/* Within module_enter(). Waits for what other threads hear; true when this one is to ask itself. */
+/* Waits for other threads' requests. Returns true if this thread must send its own. Needs the lock. */
 static bool is_to_ask(const struct refresh *refresh, uint64_t wanted)
 {
   const struct token *token = &module.tokens[refresh->target.slot];
@@ -117,10 +117,10 @@ static bool is_to_ask(const struct refresh *refresh, uint64_t wanted)
   return false;
 }
 
-/* Within module_enter(). */
+/* Needs the lock. */
 static void keep(struct refresh *refresh, struct token *token, uint64_t number)
 {
-  if (number <= token->listed) return; /* too late: there is a newer one */
+  if (number <= token->listed) return; /* a newer list has already arrived */
   token->listed = number;
   if (refresh->unchanged) return;
   struct object_list old = token->keys;
@@ -130,7 +130,7 @@ static void keep(struct refresh *refresh, struct token *token, uint64_t number)
   token->loaded = true;
 }
 
-/* Within module_enter(), and leaves. */
+/* Needs the lock, and releases it. */
 static CK_RV ask(struct refresh *refresh)
 {
   struct token *token = &module.tokens[refresh->target.slot];
@@ -165,9 +165,9 @@ CK_RV keys_refresh(const struct target *target, enum need need)
   if (result != CKR_OK) return result;
   struct token *token = &module.tokens[target->slot];
   struct refresh refresh = {.target = *target};
-  /* What is asked from now on knows all that has happened. */
+  /* Any request sent from now on reflects all earlier changes. */
   uint64_t wanted = token->asked + 1;
-  /* A change stands without a new list: whoever searches next will wait for one. */
+  /* The change succeeds even if this refresh fails. The next search then waits for a new list. */
   if (need == NEED_CHANGED && token->needed < wanted) token->needed = wanted;
   bool is_right = token->listed >= token->needed;
   refresh.old_will_do = token->loaded && (need == NEED_CHANGED || (need == NEED_SEARCH && is_right));

@@ -1,23 +1,21 @@
-/* The token's key list, kept here and refreshed from the daemon. Not within module_enter(). */
+/* The module's cache of a token's object list. Call these functions without the lock. */
 #ifndef THSM_KEYS_H
 #define THSM_KEYS_H
 
 #include "module.h"
 
-/* What the list is wanted for. */
+/* The reason for a refresh. */
 enum need {
   NEED_SEARCH,
-  NEED_MISSING, /* something is not in the old one */
-  NEED_CHANGED  /* this application has just changed something: the old one is wrong */
+  NEED_MISSING, /* a handle is not in the cached list */
+  NEED_CHANGED  /* this application has just changed an object */
 };
 
-/*
- * Brings the list of a slot up to date: one thread asks, and the others wait for what it hears. With a list at hand an
- * unreachable or busy daemon is no error: the old list stays, and the wait is short; after a change the next search does
- * not put up with it. Without one it waits like any other call, and when something is missing.
- */
+/* Refreshes a slot's list. One thread asks the daemon, and the others wait for its result. If the daemon is
+ * unreachable or busy, the cached list is used after a short wait. The call instead waits until the normal
+ * deadline if there is no cached list, with NEED_MISSING, and in a search after this application's own change. */
 CK_RV keys_refresh(const struct target *target, enum need need);
-/* This application has made something: a list from before will not do any more. */
+/* Marks the cached list as stale after this application has created or destroyed an object. */
 void keys_outdated(const struct target *target);
 
 #endif

@@ -24,13 +24,13 @@ static atomic_bool is_debugged;
 
 void log_open(void) { atomic_store(&is_debugged, secure_getenv("THSM_PKCS11_DEBUG") != NULL); }
 
-/* A person sits there and waits for this program; a daemon's log, a file or a background job is never written to. */
+/* Whether stderr is the terminal of a foreground job, and not a daemon's log, a file or a background job. */
 static bool is_watched(void)
 {
   return isatty(STDERR_FILENO) == 1 && tcgetpgrp(STDERR_FILENO) == getpgrp();
 }
 
-/* A write to it can end the application: its reader has gone, the file may not grow, the terminal is another job's. */
+/* Suppresses the signals with which a write could kill or stop the application. */
 static void write_without_signal(int fd, const char *text, size_t size)
 {
   sigset_t deadly, before, pending;
@@ -50,24 +50,22 @@ static void write_without_signal(int fd, const char *text, size_t size)
   (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
 }
 
-/* Not through stdio: the application may hold its lock. */
+/* Avoids stdio, because the application may hold its lock. */
 static void tell_standard_error(const char *text, size_t size)
 {
   struct stat status;
   if (send(STDERR_FILENO, text, size, MSG_DONTWAIT | MSG_NOSIGNAL) >= 0 || errno != ENOTSOCK) return;
   struct pollfd entry = {.fd = STDERR_FILENO, .events = POLLOUT};
   if (fstat(STDERR_FILENO, &status) != 0 || poll(&entry, 1, 0) != 1 || entry.revents != POLLOUT) return;
-  /* O_NONBLOCK belongs to all who share the pipe or terminal: we open it once more. Whoever has changed his user since
-     may not, and trusts in poll(). */
+  /* O_NONBLOCK would affect every process that shares the pipe or terminal, so reopen it. That fails after a
+   * change of user, and the write then relies on poll(). */
   int own = S_ISREG(status.st_mode) ? -1 : open(standard_error, O_WRONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
   write_without_signal(own >= 0 ? own : STDERR_FILENO, text, size);
   if (own >= 0) (void)close(own);
 }
 
-/*
- * Not by syslog(), which keeps its socket, also when the application has closed all descriptors and opened something of
- * its own there, and which waits for a logger that does not read. Loggers put in the time by themselves.
- */
+/* Avoids syslog(), which blocks if the logger does not read, and keeps using its descriptor even after the
+ * application has closed and reused it. The logger adds the timestamp. */
 static void tell_syslog(const char *text)
 {
   char message[900];
@@ -81,7 +79,7 @@ static void tell_syslog(const char *text)
     if (fd >= 0) (void)socket_connect(fd, socket_path);
   }
   if (fd < 0) return;
-  /* In a stream the zero ends the message. */
+  /* On a stream socket, a NUL terminates the message. */
   (void)send(fd, message, (size_t)size + is_stream, MSG_DONTWAIT | MSG_NOSIGNAL);
   (void)close(fd);
 }
@@ -92,10 +90,10 @@ void log_line(const char *format, ...)
   size_t head = strlen(line);
   va_list arguments;
   va_start(arguments, format);
-  /* One byte stays for the end of the line. */
+  /* Reserve one byte for the newline. */
   (void)vsnprintf(line + head, sizeof line - head - 1, format, arguments);
   va_end(arguments);
-  /* What came from a file moves no cursor. */
+  /* Text from a file must not inject control characters. */
   for (char *at = line; *at != '\0'; at++) {
     if ((unsigned char)*at < ' ' || *at == 0x7f) *at = '?';
   }

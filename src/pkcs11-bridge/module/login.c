@@ -7,10 +7,10 @@
 #include "secret.h"
 
 enum { LOGOUT_MS = 1000 };
-/* Between two resumptions: 0, 20, 40, … of a daemon that does not live long, or does not know what it says. */
+/* The delay between resumptions grows (0, 20, 40, …), in case the daemon keeps crashing or losing the login. */
 enum { RESUME_STEP_MS = 20, RESUME_DELAY_MAX_MS = 500 };
 
-/* The slot's login ends with its ticket. One that another thread has made since has a ticket of its own, and stays. */
+/* Ends the login with this stale ticket. A newer login by another thread has a different ticket, and stays. */
 static CK_RV end_stale_login(const struct target *target, const uint8_t *ticket)
 {
   CK_RV result = module_enter_again(target->generation);
@@ -22,7 +22,7 @@ static CK_RV end_stale_login(const struct target *target, const uint8_t *ticket)
   return REFUSE(CKR_USER_NOT_LOGGED_IN, "the login is no longer valid (the PIN was changed): log in again");
 }
 
-/* A C_Logout in another thread may have been overtaken by our RESUME: it must win. */
+/* This thread's RESUME may have undone another thread's C_Logout. The logout must prevail. */
 static CK_RV check_still_logged_in(const struct target *target)
 {
   CK_RV result = module_enter_again(target->generation);
@@ -82,11 +82,11 @@ void tell_logout(const struct target *target)
   struct reply reply;
   CK_RV result = rpc_call(target->generation, &call, &reply);
   reply_free(&reply);
-  /* A daemon that could not be told forgets the login when the application's sockets are gone. */
+  /* If the request failed, close the sockets: the daemon ends a login when the last one closes. */
   if (result != CKR_OK) pool_close_idle();
 }
 
-/* Whether the state of the slot lets this user log in. Within module_enter(). */
+/* Checks that the slot's state lets this user log in. Needs the lock. */
 static CK_RV check_user(CK_SLOT_ID slot, CK_USER_TYPE user)
 {
   bool is_user = module.tokens[slot].logged_in, is_officer = module.tokens[slot].code_size > 0;
@@ -114,10 +114,8 @@ static CK_RV session_closed(void)
   return REFUSE(CKR_SESSION_CLOSED, "another thread closed the session during the login");
 }
 
-/*
- * Waits while another thread's PIN is checked: if that PIN is correct, this thread needs no check of its own. After a
- * wrong PIN, the next one is checked and counted as usual. Within module_enter().
- */
+/* Waits while another thread's PIN is checked. If that PIN is correct, this thread needs no check of its own.
+ * After a wrong PIN, the next one is checked and counted as usual. Needs the lock. */
 static CK_RV await_turn(const struct target *target, CK_USER_TYPE user)
 {
   while (module.generation == target->generation && module.tokens[target->slot].is_logging_in) {
@@ -145,7 +143,7 @@ static CK_RV accept_login(const struct target *target, CK_SESSION_HANDLE handle,
   if (!reader_done(body) || ticket.size != TICKET_SIZE) return rpc_malformed();
   CK_RV result = module_enter_again(target->generation);
   if (result != CKR_OK) return result;
-  /* Logins take turns, so only the end of the session can have intervened. */
+  /* Logins are serialized, so the only possible change is that the session was closed. */
   if (session_find(handle) == NULL) {
     module_leave();
     tell_logout(target);
@@ -156,7 +154,7 @@ static CK_RV accept_login(const struct target *target, CK_SESSION_HANDLE handle,
   return module_leave_with(CKR_OK);
 }
 
-/* The security officer's, who is whoever has the recovery code: it is kept for C_InitPIN. */
+/* Logs in the security officer, and keeps the recovery code for C_InitPIN. */
 static CK_RV accept_officer(uint64_t generation, CK_SESSION_HANDLE handle, const uint8_t *code, size_t size)
 {
   CK_RV result = module_enter_again(generation);
@@ -180,7 +178,7 @@ CK_RV C_Login(CK_SESSION_HANDLE handle, CK_USER_TYPE user, CK_UTF8CHAR_PTR pin, 
   result = check_user(slot, user);
   if (result != CKR_OK) return module_leave_with(result);
   if (pin == NULL) return module_leave_with(null_argument("the PIN"));
-  /* Not CKR_PIN_LEN_RANGE, which is for new ones: GnuTLS asks its user again for a wrong PIN only. */
+  /* Not CKR_PIN_LEN_RANGE, which is for new PINs. GnuTLS prompts again only after CKR_PIN_INCORRECT. */
   if (pin_size < PIN_MIN || pin_size > (user == CKU_SO ? CODE_MAX : PIN_MAX)) {
     return module_leave_with(REFUSE(CKR_PIN_INCORRECT, "the PIN cannot be correct, because it must have %d to %d bytes",
                                     PIN_MIN, user == CKU_SO ? CODE_MAX : PIN_MAX));
@@ -225,7 +223,7 @@ CK_RV C_Logout(CK_SESSION_HANDLE handle)
   struct target target = module_target(slot);
   module_forget_login(slot);
   module_leave();
-  /* Of the officer no daemon knows. */
+  /* The daemon does not track the security officer's login. */
   if (is_user) tell_logout(&target);
   return CKR_OK;
 }

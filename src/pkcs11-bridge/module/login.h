@@ -1,16 +1,14 @@
-/* Calls that need a login, made again after the daemon has forgotten it. */
+/* Calls that need a login. They restore the login if the daemon has lost it. */
 #ifndef THSM_LOGIN_H
 #define THSM_LOGIN_H
 
 #include "module.h"
 #include "rpc.h"
 
-/*
- * rpc_call() for a logged-in slot. A daemon that was restarted is shown the resume ticket; when
- * the ticket is stale (the PIN has changed) the slot is logged out: CKR_USER_NOT_LOGGED_IN.
- */
+/* rpc_call() for a logged-in slot. Presents the resume ticket to a restarted daemon. If a PIN change has
+ * invalidated the ticket, logs the slot out and returns CKR_USER_NOT_LOGGED_IN. */
 CK_RV call_as_user(const struct target *target, struct call *call, struct reply *reply);
-/* Tells the daemon of a logout, without waiting for one that is away. */
+/* Notifies the daemon of a logout. Does not wait for an unreachable daemon. */
 void tell_logout(const struct target *target);
 
 #endif

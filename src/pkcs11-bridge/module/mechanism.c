@@ -18,10 +18,10 @@ struct known {
   enum hash_kind hash;
   bool hashes;
   enum { PLAIN, PSS, OAEP, EDDSA } parameters;
-  enum curve curve; /* of its keys; CURVE_NONE with RSA, and without a key */
+  enum curve curve; /* of its keys; CURVE_NONE for RSA and digests */
 };
 
-/* CKF_HW: done by the token, not by this library. pkcs11-tool --test asks for it. */
+/* CKF_HW means that the token performs the operation, not the library. pkcs11-tool --test requires it. */
 #define SIGN (CKF_HW | CKF_SIGN | CKF_VERIFY)
 #define CRYPT (CKF_HW | CKF_ENCRYPT | CKF_DECRYPT)
 #define PRIME_CURVE (CKF_EC_F_P | CKF_EC_NAMEDCURVE | CKF_EC_UNCOMPRESS)
@@ -58,7 +58,7 @@ static const struct known table[] = {
   {NAMED(CKM_SHA512), CKF_DIGEST, HASH_SHA512, true, PLAIN, CURVE_NONE},
 };
 
-/* What others ask for. */
+/* Unsupported mechanisms that applications commonly request, for log lines. */
 static const struct {
   CK_MECHANISM_TYPE type;
   const char *name;
@@ -82,7 +82,7 @@ static const struct {
 enum { KNOWN = sizeof table / sizeof table[0] };
 _Static_assert(sizeof table / sizeof table[0] <= (size_t)MECHANISMS_MAX, "a list has room for all");
 
-/* A daemon of another version may know fewer kinds of keys. */
+/* A daemon of another release may support fewer key types. */
 static bool is_offered(const struct known *known)
 {
   if (known->curve == CURVE_NONE) return true;
@@ -130,7 +130,7 @@ bool mechanism_info(CK_MECHANISM_TYPE type, CK_MECHANISM_INFO *info)
   return true;
 }
 
-/* HASH_NONE for what is none of ours. */
+/* HASH_NONE for an unsupported hash. */
 static enum hash_kind hash_of(CK_MECHANISM_TYPE type)
 {
   for (size_t i = 0; i < sizeof hash_table / sizeof hash_table[0]; i++) {
@@ -147,7 +147,7 @@ static enum hash_kind hash_of_mask(CK_ULONG mgf)
   return HASH_NONE;
 }
 
-/* Copies it, because callers need not align it. */
+/* Copies the parameter, because the caller's may be unaligned. */
 static CK_RV read_parameter(const CK_MECHANISM *given, void *parameter, size_t size, const char *type)
 {
   if (given->pParameter == NULL || given->ulParameterLen != size) {
@@ -164,7 +164,7 @@ static CK_RV parse_pss(struct mechanism *mechanism, const CK_MECHANISM *given)
   CK_RV result = read_parameter(given, &parameters, sizeof parameters, "CK_RSA_PKCS_PSS_PARAMS");
   if (result != CKR_OK) return result;
   enum hash_kind hash = hash_of(parameters.hashAlg);
-  /* The nodes know one hash per signature: mask generation and mechanism must agree with it. */
+  /* The nodes use one hash per signature, so the mask generation and the mechanism must match it. */
   bool agrees = hash != HASH_NONE && hash_of_mask(parameters.mgf) == hash && (!mechanism->hashes || mechanism->hash == hash);
   if (!agrees) {
     return REFUSE(CKR_MECHANISM_PARAM_INVALID, "the PSS parameter has hashAlg 0x%lx and mgf 0x%lx, but both must name "
@@ -200,7 +200,7 @@ static CK_RV parse_oaep(struct mechanism *mechanism, const CK_MECHANISM *given)
   return CKR_OK;
 }
 
-/* Section 2.3.13 of v3.0: plain Ed25519 has no parameter, and one that says nothing asks for nothing else. */
+/* v3.0 section 2.3.13: plain Ed25519 has no parameter. One without prehash or context is equivalent. */
 static CK_RV parse_eddsa(const CK_MECHANISM *given)
 {
   struct { /* CK_EDDSA_PARAMS, which older headers lack */
@@ -251,7 +251,7 @@ CK_RV mechanism_parse(struct mechanism *mechanism, const CK_MECHANISM *given, CK
   if (known->parameters == PSS) return parse_pss(mechanism, given);
   if (known->parameters == OAEP) return parse_oaep(mechanism, given);
   if (known->parameters == EDDSA) return parse_eddsa(given);
-  /* The others have no parameter, and what callers leave there is not looked at: PowerDNS leaves what was on its stack. */
+  /* Other mechanisms have no parameter. Ignore the fields, because PowerDNS leaves them uninitialized. */
   return CKR_OK;
 }
 
@@ -260,7 +260,7 @@ size_t mechanism_overhead(const struct mechanism *mechanism)
   if (mechanism->curve != CURVE_NONE) return 0;
   size_t digest = hash_size(mechanism->hash);
   const struct known *known = find(mechanism->type);
-  /* What a signature holds: RFC 8017 sections 9.1.1 and 9.2. */
+  /* Signature encodings: RFC 8017 sections 9.1.1 and 9.2. */
   if (known != NULL && known->parameters == PSS) return digest + mechanism->salt + 2;
   switch (mechanism->type) {
   case CKM_RSA_X_509:

@@ -27,14 +27,13 @@ struct mechanism {
 /* False for a mechanism that this token does not have. */
 bool mechanism_info(CK_MECHANISM_TYPE type, CK_MECHANISM_INFO *info);
 
-/* Some of them. */
 struct mechanism_list {
   CK_MECHANISM_TYPE types[MECHANISMS_MAX];
   size_t count;
 };
-/* Those for any of the purposes, as below. */
+/* The mechanisms that support any of the purposes; see mechanism_parse(). */
 struct mechanism_list mechanism_list(CK_FLAGS purposes);
-/* As the standard calls it, whether this token has it or not; a number when it is a rare one. */
+/* The standard name, even of an unsupported mechanism. Uncommon ones are written as numbers. */
 void mechanism_name(char name[MECHANISM_NAME_MAX], CK_MECHANISM_TYPE type);
 
 /*
@@ -45,9 +44,9 @@ CK_RV mechanism_parse(struct mechanism *mechanism, const CK_MECHANISM *given, CK
 bool mechanism_serves(CK_MECHANISM_TYPE type, CK_FLAGS purpose);
 /* The refusal, with the mechanisms that work. `allowed`: those of the key's policy if that is the reason, otherwise NULL. */
 CK_RV mechanism_refused(CK_MECHANISM_TYPE type, CK_FLAGS purpose, const struct mechanism_list *allowed);
-/* Bytes of an RSA block that are no message: none can be shorter than that. */
+/* The number of bytes in an RSA block that the encoding uses, which is also the minimum modulus length. */
 size_t mechanism_overhead(const struct mechanism *mechanism);
-/* The mechanism that says in its name which hash it is for, as a key's policy does. */
+/* The equivalent mechanism that names its hash, as a key's policy lists it. */
 CK_MECHANISM_TYPE mechanism_with_hash(const struct mechanism *mechanism);
 
 #endif

@@ -16,10 +16,10 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 static pthread_cond_t changed;
 static uint64_t last_generation;
-static atomic_int owner; /* the process whose state this is; 0 before the first call */
+static atomic_int owner; /* the process that owns this state; 0 before the first call */
 
-/* In a forked child (section 6.6.1): the parent's sessions, sockets and login are not ours. The
-   memory behind them is given up, for another thread may have been changing it. */
+/* A forked child must not use the parent's sessions, sockets or login (section 6.6.1). Their memory is leaked,
+ * because another thread may have been changing it during the fork. */
 static void forget_parent(void)
 {
   static const pthread_mutex_t fresh = PTHREAD_MUTEX_INITIALIZER;
@@ -31,7 +31,7 @@ static void forget_parent(void)
   clock_condition(&changed);
 }
 
-/* Outside of C_Initialize and C_Finalize, too: another thread may have held a lock in a call that failed. */
+/* Runs even if the module is not initialized: another thread may have held a lock in a failing call. */
 static void after_fork_in_child(void)
 {
   int state;
@@ -57,10 +57,8 @@ static void check_process(void)
   atomic_store(&owner, here);
 }
 
-/*
- * A missing or wrong file leaves a module without slots, not a failed C_Initialize: GnuTLS would
- * then drop the module for good, but it asks for the slots again at each use.
- */
+/* A missing or invalid file results in no slots, and C_Initialize succeeds. GnuTLS permanently drops a module
+ * that fails to initialize, but lists the slots again at each use. */
 static CK_RV load_config(void)
 {
   static bool complained;

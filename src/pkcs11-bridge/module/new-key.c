@@ -125,7 +125,7 @@ static CK_RV send_request(const struct target *target, enum op op, const struct 
   return result;
 }
 
-/* Leaves. `template` has the numbers of an imported key. */
+/* Releases the lock. `template` has the components of an imported key. */
 static CK_RV request(struct session *session, struct key_template *key, const CK_ATTRIBUTE *template, CK_ULONG count,
                      struct key_handles *handles)
 {

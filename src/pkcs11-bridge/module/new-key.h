@@ -9,9 +9,9 @@ struct key_handles {
   CK_OBJECT_HANDLE public_key, private_key;
 };
 
-/* Within module_enter_session(); leaves. */
+/* Needs the lock, and releases it. */
 CK_RV new_key_generate(struct session *session, struct key_template *key, struct key_handles *handles);
-/* C_CreateObject for CKO_PRIVATE_KEY. Within module_enter_session(); leaves. */
+/* C_CreateObject for CKO_PRIVATE_KEY. Needs the lock, and releases it. */
 CK_RV new_key_import(struct session *session, const CK_ATTRIBUTE *template, CK_ULONG count, CK_OBJECT_HANDLE *created);
 
 #endif

@@ -7,10 +7,10 @@
 #include "refusal.h"
 #include "rpc.h"
 
-/* Attributes of one object on the wire (the daemon sends about 35), and numbers in one of them. */
+/* Limits on the attributes per object (the daemon sends about 35), and on the numbers per attribute. */
 enum { ATTRIBUTES_MAX = 128, NUMBERS_MAX = 32 };
 
-/* In front of each value; all types that we know fit. */
+/* Precedes each packed value. All known attribute types fit in 32 bits. */
 struct __attribute__((packed)) header {
   uint32_t type;
   uint32_t size;
@@ -23,7 +23,7 @@ void object_clear(struct object *object)
   *object = (struct object){0};
 }
 
-/* The attribute at `at`, which moves on; false at the end. */
+/* Reads the attribute at `at`, and advances `at`. Returns false at the end. */
 static bool next(const struct object *object, size_t *at, struct attribute *attribute)
 {
   struct header header;
@@ -103,7 +103,7 @@ bool object_copy(struct object *copy, const struct object *from)
   return copy->packed != NULL;
 }
 
-/* Whether `value` is what its kind says. */
+/* Whether `value` is valid for its kind. */
 static bool is_good(uint8_t kind, struct bytes value)
 {
   switch (kind) {
@@ -116,7 +116,8 @@ static bool is_good(uint8_t kind, struct bytes value)
   }
 }
 
-/* Reads `count` attributes; to `packed`, with numbers as CK_ULONG, unless it is NULL. Their packed size, 0 for bytes that are none. */
+/* Reads `count` attributes, and writes them to `packed` unless it is NULL. Numbers become CK_ULONG. Returns the
+ * packed size, or 0 for malformed input. */
 static size_t parse_attributes(struct reader *reader, uint16_t count, uint8_t *packed)
 {
   size_t size = 0;

@@ -1,4 +1,4 @@
-/* PKCS#11 objects as lists of attributes; for keys on the token they come ready from the daemon. */
+/* PKCS#11 objects as lists of attributes. The daemon supplies the attributes of token objects. */
 #ifndef THSM_OBJECT_H
 #define THSM_OBJECT_H
 
@@ -9,7 +9,7 @@
 
 /* Bit 63 marks objects that live in this module only; the daemon's handles leave it clear. */
 #define HANDLE_LOCAL ((CK_OBJECT_HANDLE)1 << 63)
-/* Bit 0 tells the private half of a pair from the public one. */
+/* Bit 0 is set for the private key of a pair. */
 #define HANDLE_PRIVATE ((CK_OBJECT_HANDLE)1)
 
 enum attribute_kind {
@@ -20,7 +20,7 @@ enum attribute_kind {
   KIND_NUMBERS = 4
 };
 
-/* `value` is in the caller's native format, of any alignment. It is the object's, until that changes. */
+/* `value` is in native format, and may be unaligned. It is valid until the object changes. */
 struct attribute {
   CK_ATTRIBUTE_TYPE type;
   enum attribute_kind kind;
@@ -28,7 +28,7 @@ struct attribute {
   const uint8_t *value;
 };
 
-/* Tokens have thousands: the attributes lie in one piece of memory, not much longer than on the wire. */
+/* A token can have thousands of objects, so the attributes are packed into one allocation. */
 struct object {
   CK_OBJECT_HANDLE handle;
   CK_SESSION_HANDLE owner; /* 0 for objects on the token */
@@ -36,9 +36,10 @@ struct object {
   size_t size;
 };
 
-/* One object of a KEYS reply. With CKR_DEVICE_ERROR (bytes that are none) or CKR_HOST_MEMORY nothing is to be cleared. */
+/* Parses one object of a KEYS reply. After CKR_DEVICE_ERROR (malformed) or CKR_HOST_MEMORY, `object` needs no
+ * clearing. */
 CK_RV object_parse(struct object *object, struct reader *reader);
-/* Adds an attribute, or replaces it. False without memory: the object is as it was. */
+/* Adds or replaces an attribute. If memory runs out, returns false and leaves the object unchanged. */
 bool object_set(struct object *object, CK_ATTRIBUTE_TYPE type, enum attribute_kind kind, const void *value, CK_ULONG size);
 bool object_set_bool(struct object *object, CK_ATTRIBUTE_TYPE type, bool value);
 bool object_set_number(struct object *object, CK_ATTRIBUTE_TYPE type, CK_ULONG value);

@@ -34,7 +34,7 @@ static struct operation *operation_of(struct session *session, CK_FLAGS purpose)
   }
 }
 
-/* CKA_ALLOWED_MECHANISMS: the nodes would refuse the others. False for a key that a session made: it has no such list. */
+/* Reads CKA_ALLOWED_MECHANISMS, which the nodes enforce. Returns false for a local key, which has none. */
 static bool read_policy(const struct object *key, struct mechanism_list *allowed)
 {
   struct attribute found;
@@ -126,7 +126,7 @@ static CK_RV check_room(const struct operation *operation)
                 mechanism_overhead(mechanism), size);
 }
 
-/* Within module_enter(). What would be refused in the end is refused here. `policy`: the key's, or NULL. */
+/* Rejects early what the nodes would refuse. `policy` is the key's, or NULL. Needs the lock. */
 static CK_RV init(struct operation *operation, const struct token *token, const CK_MECHANISM *mechanism,
                   const struct object *key, const struct mechanism_list *policy, CK_FLAGS purpose)
 {
@@ -145,7 +145,7 @@ static CK_RV init(struct operation *operation, const struct token *token, const 
                   name, parsed.curve == CURVE_NONE ? "an RSA" : parsed.curve == CURVE_P256 ? "a P-256" : "an Ed25519");
   }
   if (policy != NULL && !has(policy, parsed.type)) return mechanism_refused(parsed.type, purpose, policy);
-  /* CKM_RSA_PKCS_PSS names the hash in its parameter. Who verifies is refused by nobody. */
+  /* CKM_RSA_PKCS_PSS names the hash in its parameter. The policy's hashes do not restrict verification. */
   if (policy != NULL && purpose == CKF_SIGN && !has(policy, mechanism_with_hash(&parsed))) {
     mechanism_name(name, mechanism_with_hash(&parsed));
     return REFUSE(CKR_MECHANISM_PARAM_INVALID,
@@ -210,14 +210,13 @@ CK_RV operation_enter(CK_SESSION_HANDLE handle, CK_FLAGS purpose, bool whole, st
     return module_leave_with(REFUSE(CKR_OPERATION_NOT_INITIALIZED,
                                     "the session has no such operation: call its Init function, also after an error"));
   }
-  /* Another thread's call decides what becomes of it. */
+  /* Another thread is using the operation, so this failure must not end it. */
   if (stage == STAGE_TAKEN) return module_leave_with(operation_active());
   if (!whole || stage != STAGE_UPDATED) return CKR_OK;
   return operation_fail(*operation, REFUSE(CKR_OPERATION_ACTIVE,
                                            "the operation has received data in parts: finish it with its Final function"));
 }
 
-/* Ended: nothing is left of it. */
 static void end(struct operation *operation)
 {
   free(operation->message);
@@ -239,7 +238,7 @@ void operation_take(struct session *session, CK_FLAGS purpose, struct work *work
   work->session = session->handle;
   work->purpose = purpose;
   work->target = module_target(session->slot);
-  /* The message goes along: whoever closes the session meanwhile must not free it. */
+  /* The copy now owns the message. A thread that closes the session meanwhile must not free it. */
   operation->message = NULL;
   operation->stage = STAGE_TAKEN;
   module_leave();

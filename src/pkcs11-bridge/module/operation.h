@@ -1,16 +1,17 @@
-/* What operations have in common: they begin, a thread takes them to work on them outside the lock, and they end. */
+/* Code shared by all cryptographic operations. A thread takes an operation from its session, works on it without
+ * the lock, and gives it back. */
 #ifndef THSM_OPERATION_H
 #define THSM_OPERATION_H
 
 #include "module.h"
 #include "wire.h"
 
-/* C_SignInit and its like, for CKF_SIGN, CKF_VERIFY, CKF_ENCRYPT or CKF_DECRYPT. */
+/* Implements C_SignInit, C_VerifyInit, C_EncryptInit and C_DecryptInit. */
 CK_RV operation_start(CK_SESSION_HANDLE handle, const CK_MECHANISM *mechanism, CK_OBJECT_HANDLE key, CK_FLAGS purpose);
 /* C_DigestInit. */
 CK_RV operation_start_digest(CK_SESSION_HANDLE handle, const CK_MECHANISM *mechanism);
 
-/* An operation in the hands of one thread: its own copy, and where it comes from. */
+/* One thread's copy of an operation, with its origin. */
 struct work {
   struct operation operation;
   CK_SESSION_HANDLE session;
@@ -18,26 +19,25 @@ struct work {
   struct target target;
 };
 
-/*
- * Enters for the next call of an operation; leaves on any other result than CKR_OK. C_Sign and its like are `whole`: they
- * cannot go on where an Update has begun.
- */
+/* Takes the lock for an operation's next call, and holds it only on CKR_OK. `whole` marks a single-part call such
+ * as C_Sign, which cannot follow an Update. */
 CK_RV operation_enter(CK_SESSION_HANDLE handle, CK_FLAGS purpose, bool whole, struct session **session,
                       struct operation **operation);
-/* A failed call ends its operation, but for one that told a length (v2.40 sections 5.8 to 5.13). Leaves. */
+/* Ends the operation and releases the lock. Every failure ends it, except one that returns a required length
+ * (v2.40 sections 5.8 to 5.13). */
 CK_RV operation_fail(struct operation *operation, CK_RV result);
-/* Leaves with the operation, which no other call can have meanwhile. */
+/* Gives this thread exclusive use of the operation, and releases the lock. */
 void operation_take(struct session *session, CK_FLAGS purpose, struct work *work);
-/* Enters, puts it back as it is now, ended or not, and leaves with `result`. */
+/* Stores the operation back in its session, active or ended, and returns `result`. Call it without the lock. */
 CK_RV operation_give_back(struct work *work, CK_RV result);
 
-/* C_SignUpdate and its like. */
+/* Implements C_SignUpdate, C_VerifyUpdate and C_DigestUpdate. */
 CK_RV operation_update(CK_SESSION_HANDLE handle, CK_FLAGS purpose, const uint8_t *part, size_t size);
-/* Takes more of the document; CKR_DATA_LEN_RANGE when a mechanism without a hash gets too much. */
+/* Appends input. Returns CKR_DATA_LEN_RANGE if it is too long for a mechanism that does not hash. */
 CK_RV operation_feed(struct operation *operation, const uint8_t *data, size_t size);
-/* Ends the document: afterwards `data` holds what goes to the daemon. */
+/* Finishes the input, so that operation_write() can send it. */
 CK_RV operation_close(struct operation *operation);
-/* Mechanism, hash, salt and data, as SIGN and VERIFY send them; and how many bytes that takes at most. */
+/* Writes mechanism, hash, salt and data for SIGN and VERIFY. The second function bounds their size. */
 void operation_write(const struct operation *operation, struct writer *body);
 size_t operation_room(const struct operation *operation);
 

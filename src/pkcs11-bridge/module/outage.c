@@ -4,10 +4,10 @@
 
 #include "clock.h"
 
-/* Nobody looks while nobody calls: after so long, it may have been over in between. */
+/* An outage is forgotten after this time, because it may have ended while no call was made. */
 enum { KNOWN_MS = 5 * 60 * 1000 };
 
-/* By kind of call, for a daemon without a cluster answers some and not others. Times, or 0. */
+/* Times by op, or 0. A daemon without its cluster answers some ops and not others. */
 static struct {
   _Atomic int64_t given_up_at;
   _Atomic int64_t forgotten_at;

@@ -1,4 +1,4 @@
-/* What is known of outages, so that one of them is waited out once and not by every call. From any thread. */
+/* Tracks outages, so that only the first calls wait for the timeout. All functions are thread-safe. */
 #ifndef THSM_OUTAGE_H
 #define THSM_OUTAGE_H
 
@@ -6,15 +6,13 @@
 
 #include "rpc.h"
 
-/* A call of this kind had no answer, and will not wait any longer for one. */
+/* Records that a call with this op timed out. */
 void outage_given_up(enum op op);
-/* Whether that was so with the newest of them, not long ago: then another need not wait, too. */
+/* Whether the latest call with this op timed out recently, so that another should fail fast. */
 bool outage_is_known(enum op op);
 void outage_over(enum op op);
-/*
- * Whether a daemon was there just now. One that comes or goes is no more the one that was given up: what is known
- * is forgotten then, once in each outage, for a daemon may come and go all the time.
- */
+/* Records whether the daemon is reachable. A change suggests a new daemon, and clears the known outages. That
+ * happens only once per outage, because a daemon may restart repeatedly. */
 void outage_saw_daemon(bool is_there);
 
 #endif

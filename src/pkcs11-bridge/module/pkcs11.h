@@ -4,7 +4,7 @@
 
 #include <p11-kit/pkcs11.h>
 
-/* Object handles carry 62 bits of a key's id and one of ours (object.h). */
+/* Object handles carry 62 bits of a key's id, and two flag bits (object.h). */
 _Static_assert(sizeof(CK_ULONG) == 8, "this module needs a 64-bit platform");
 
 #endif

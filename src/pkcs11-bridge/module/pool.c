@@ -14,11 +14,11 @@
 #include "outage.h"
 #include "socket.h"
 
-/* More threads than this that sign at once wait for each other. */
+/* Beyond this many concurrent calls, threads wait. */
 enum { ENTRIES = 256 };
-/* What nobody has used for so long is left to others: the daemon counts connections. */
+/* Idle connections are closed after this time, because the daemon limits connections. */
 enum { IDLE_MS = 60 * 1000 };
-/* After which a daemon that was full is asked again: by one of those who wait, less and less often. */
+/* The backoff before one waiting thread retries a daemon that was at its connection limit. */
 enum { REFUSED_FIRST_MS = 20, REFUSED_MAX_MS = 500 };
 
 enum use { UNUSED, IDLE, BUSY };
@@ -33,7 +33,7 @@ struct entry {
   int64_t used_at;
 };
 
-/* A thread without a connection. The numbers are given out in the order of coming. */
+/* A thread that waits for a connection. Numbers are assigned in order of arrival. */
 struct waiter {
   uint64_t number;
   pthread_cond_t turn;
@@ -44,8 +44,8 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct entry entries[ENTRIES];
 static struct waiter *first;
 static uint64_t last_number;
-static int64_t refused_until, refused_ms; /* the daemon was full: it is asked again then, after so long; or 0 */
-static uint64_t current; /* 0: closed */
+static int64_t refused_until, refused_ms; /* next retry and current backoff while the daemon is full; else 0 */
+static uint64_t current; /* the open generation, or 0 */
 static char socket_path[CONFIG_SOCKET_MAX + 1];
 static uint8_t application[HELLO_APPLICATION_SIZE];
 
@@ -63,7 +63,7 @@ static bool has_hung_up(int fd)
   return got == 0 || (got < 0 && errno != EAGAIN && errno != EWOULDBLOCK);
 }
 
-/* Never closes a number that the application has taken for something else. */
+/* Never closes a descriptor that the application has reused. */
 static void drop(struct entry *entry)
 {
   if (entry->fd >= 0 && is_ours(entry)) {
@@ -74,7 +74,7 @@ static void drop(struct entry *entry)
   entry->use = UNUSED;
 }
 
-/* An idle socket has nothing to read: data or the end of the stream both mean it is of no use. */
+/* An idle socket must have nothing to read. Data or EOF makes it unusable. */
 static bool is_quiet(int fd)
 {
   char byte;
@@ -134,7 +134,7 @@ void pool_abandon_in_child(void)
   first = NULL;
   refused_until = refused_ms = 0;
   current = 0;
-  lock = fresh; /* it is held since before the fork, or by another thread of the parent */
+  lock = fresh; /* the old lock is held by pool_before_fork(), or by another thread of the parent */
 }
 
 /* With the lock held. */
@@ -177,7 +177,7 @@ static enum acquired take_new(uint64_t generation, struct connection *connection
   return ACQUIRED;
 }
 
-/* With the lock held, as all of the queue. */
+/* All queue functions need the lock. */
 static void join_queue(struct waiter *waiter)
 {
   struct waiter **place = &first;
@@ -201,7 +201,7 @@ static void leave_queue(struct waiter *waiter)
   wake_first();
 }
 
-/* With the lock held. A daemon that was full is asked by one thread at a time. */
+/* Needs the lock. Only one thread at a time retries a daemon that was full. */
 static enum acquired ask_for_more(uint64_t generation, struct connection *connection)
 {
   int64_t now = clock_now();
@@ -219,7 +219,7 @@ static void note_refused(void)
   refused_until = clock_now() + refused_ms;
 }
 
-/* An idle connection, or a socket for a new one: `reused` tells them apart. Waits for either, with the lock let go. */
+/* Returns an idle connection (`reused`) or an unconnected socket. Releases the lock while it waits. */
 static enum acquired take_in_turn(uint64_t number, uint64_t generation, bool patient, int64_t deadline,
                                   struct connection *connection)
 {
@@ -248,14 +248,14 @@ static bool is_current(uint64_t generation)
   return same;
 }
 
-/* Makes a connection of a socket, or gives it back. */
+/* Connects the socket and exchanges the hello. Discards the socket on failure. */
 static enum acquired greet(uint64_t generation, const char *path, const uint8_t *id, int64_t silence_ms, int64_t deadline,
                            struct connection *connection)
 {
   enum greeting greeting = GREETING_NONE;
   enum io connected = socket_connect(connection->fd, path);
   connection->error = connected == IO_OK ? 0 : errno;
-  /* A pool_close() before we were connected had nothing to shut down. */
+  /* A pool_close() before the connect could not shut this socket down. */
   bool closed = !is_current(generation);
   if (connected == IO_OK && !closed) greeting = hello(connection->fd, id, silence_ms, deadline);
   if (greeting == GREETING_WELCOME) {
@@ -288,7 +288,7 @@ enum acquired pool_acquire(uint64_t generation, bool patient, int64_t silence_ms
     result = greet(generation, path, id, silence_ms, deadline, connection);
     (void)pthread_mutex_lock(&lock);
     if (result != ACQUIRE_BUSY) {
-      /* It takes more again, or it is gone: either way the others need not wait for those that are open. */
+      /* The daemon accepts connections again, or is down. In both cases, the other threads can stop waiting. */
       refused_until = refused_ms = 0;
       wake_first();
       break;

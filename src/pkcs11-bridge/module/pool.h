@@ -1,8 +1,5 @@
-/*
- * The open sockets to the daemon. A socket carries one call at a time; the pool lends it out and
- * takes it back. Who finds none, and may not open another, waits for his turn. The only lock here is never held
- * while waiting.
- */
+/* The pool of connections to the daemon. A connection carries one call at a time. Threads queue if none is idle
+ * and no more can be opened. The pool's lock is never held while waiting. */
 #ifndef THSM_POOL_H
 #define THSM_POOL_H
 
@@ -11,10 +8,10 @@
 
 enum acquired {
   ACQUIRED,
-  ACQUIRE_UNREACHABLE,  /* nobody answers: try again later */
-  ACQUIRE_BUSY,         /* the daemon takes no more connections, and no turn came before the deadline */
+  ACQUIRE_UNREACHABLE,  /* no daemon answers: try again later */
+  ACQUIRE_BUSY,         /* the daemon accepts no more connections, and none became free in time */
   ACQUIRE_DENIED,       /* this process may not connect to the socket */
-  ACQUIRE_INCOMPATIBLE, /* somebody answers who does not speak this protocol version */
+  ACQUIRE_INCOMPATIBLE, /* the daemon refuses this protocol version or user */
   ACQUIRE_CLOSED        /* C_Finalize was called in the meantime */
 };
 
@@ -22,28 +19,27 @@ struct connection {
   int fd;
   unsigned entry;
   bool reused;
-  int error; /* with ACQUIRE_UNREACHABLE: why there is no connection, 0 when nothing came over it */
+  int error; /* with ACQUIRE_UNREACHABLE: the errno, or 0 if the socket connected but got no welcome */
 };
 
-/* Starts a new application, with a new random id, for one life between Initialize and Finalize. */
+/* Opens the pool with a new random application id, which lasts until C_Finalize. */
 bool pool_open(uint64_t generation, const char *path);
-/* Ends it: idle sockets are closed, and calls in flight wake up with a broken connection. */
+/* Closes idle sockets. Calls in flight wake up with a broken connection. */
 void pool_close(void);
-/* Around fork(): a child cannot close a socket that another thread was making, so there is none. */
+/* Holds the lock across fork(), because a child could not close a socket that another thread was creating. */
 void pool_before_fork(void);
 void pool_after_fork_in_parent(void);
 /* After fork(): closes the child's copies of the parent's sockets. Takes no lock. */
 void pool_abandon_in_child(void);
 
-/*
- * An idle socket, or else a new one that has passed the hello; `silence_ms` is for its answer. At the daemon's limit
- * whoever came first has the next one; who is not `patient` waits for those of this application only.
- */
+/* Returns an idle connection, or opens one and waits `silence_ms` for the welcome. At the daemon's limit, threads
+ * are served in order of arrival. Without `patient`, a thread waits only while this application has a connection
+ * in use. */
 enum acquired pool_acquire(uint64_t generation, bool patient, int64_t silence_ms, int64_t deadline,
                            struct connection *connection);
 void pool_release(struct connection *connection);
 void pool_discard(struct connection *connection);
-/* Closes what is idle; with no call in flight, the daemon then forgets the application's login. */
+/* Closes idle connections. If no call is in flight, the daemon then ends the application's login. */
 void pool_close_idle(void);
 
 #endif

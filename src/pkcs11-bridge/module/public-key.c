@@ -9,7 +9,7 @@ static CK_RV set_bytes(struct object *object, CK_ATTRIBUTE_TYPE type, const void
   return object_set(object, type, KIND_BYTES, value, size) ? CKR_OK : out_of_memory();
 }
 
-/* Leading zeros do not belong to a number; without them its length is the key's size. */
+/* Strips leading zeros, so that the length of the modulus is the key's size. */
 static CK_RV set_integer(struct object *object, const CK_ATTRIBUTE *attribute, CK_ULONG max)
 {
   CK_ATTRIBUTE number = *attribute;

@@ -6,7 +6,7 @@
 
 /* Builds the object of a template. The caller clears it after a failure. */
 CK_RV public_key_build(struct object *object, const CK_ATTRIBUTE *template, CK_ULONG count);
-/* Stores the key on the token, and clears `object`. Within module_enter_session(); leaves. */
+/* Stores the key on the token, and clears `object`. Needs the lock, and releases it. */
 CK_RV public_key_store(const struct session *session, struct object *object, CK_OBJECT_HANDLE *created);
 
 #endif

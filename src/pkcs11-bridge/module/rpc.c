@@ -13,9 +13,9 @@
 #include "socket.h"
 
 enum { FRAME_MAX = 1024 * 1024, REPLY_HEADER = 9 };
-/* A daemon that starts opens its socket to others a moment after it made it. */
+/* A starting daemon sets its socket's mode shortly after creating it, so a denied connect is retried. */
 enum { DENIED_MS = 5000 };
-/* For a first sign of life in an outage that is known. */
+/* The wait for the first reply or keepalive during a known outage. */
 enum { BRIEF_MS = 3000 };
 enum { DELAY_FIRST_MS = 20, DELAY_MAX_MS = 500 };
 enum { DAEMON_REASON_MAX = 500 };
@@ -95,7 +95,7 @@ static enum outcome exchange(int fd, const struct call *call, int64_t silence_ms
       return BROKEN;
     }
     if (kind != KIND_WORKING) return kind == KIND_FINAL ? ANSWERED : ASKED_TO_RETRY;
-    /* Signs of life that come faster than they are read would never meet a wait, and its deadline. */
+    /* If keepalives arrive faster than they are read, no read blocks, so the deadline needs its own check. */
     if (clock_now() >= call->deadline) return SILENT;
     silence_ms = SILENCE_MS;
   }
@@ -104,7 +104,7 @@ static enum outcome exchange(int fd, const struct call *call, int64_t silence_ms
 
 static int seconds_from(int64_t start, const struct call *call) { return (int)((call->deadline - start + 500) / 1000); }
 
-/* `error` is the reason why there is no connection; 0 when there is one and nothing came over it. */
+/* `error` is the errno of the failed connect, or 0 if the daemon was connected but silent. */
 static void note_outage(const struct call *call, int64_t start, int error)
 {
   if (atomic_exchange(&outage, true)) return;
@@ -115,12 +115,12 @@ static void note_outage(const struct call *call, int64_t start, int error)
 
 static void note_answer(const struct call *call, CK_RV code)
 {
-  /* A daemon asks for the login before it asks the cluster. */
+  /* The daemon checks the login before it contacts the cluster, so that code does not prove a recovery. */
   if (code != CKR_USER_NOT_LOGGED_IN) outage_over(call->op);
   if (atomic_load(&outage) && atomic_exchange(&outage, false)) log_line("the daemon answers again");
 }
 
-/* Whether it has been so for long enough not to wait for anything better. */
+/* Whether access to the socket has been denied for DENIED_MS. */
 static bool stays_denied(enum acquired acquired, int64_t *since)
 {
   if (acquired != ACQUIRE_DENIED) *since = 0;
@@ -156,7 +156,7 @@ static CK_RV give_up(const struct call *call, int64_t start, bool is_denied)
   return unavailable();
 }
 
-/* Whether the request was done, nobody knows. */
+/* The daemon may or may not have executed the request. */
 static CK_RV unrepeatable(void)
 {
   return REFUSE(CKR_DEVICE_ERROR,
@@ -212,12 +212,12 @@ CK_RV rpc_call(uint64_t generation, struct call *call, struct reply *reply)
       }
       reply_free(reply);
       if (outcome != ASKED_TO_RETRY && ++copies == call->copies) return unrepeatable();
-      /* A pooled socket of a daemon that is gone says nothing about the new daemon. */
+      /* A broken pooled socket may belong to a previous daemon, so retry immediately. */
       is_stale = outcome == BROKEN && connection.reused && !call->resent;
       call->resent = true;
     }
     int64_t now = clock_now();
-    /* Who asks once can do without an answer, and asks often: it starts no outage. */
+    /* These calls are optional and frequent, so their failure does not record an outage. */
     if (call->once) return unavailable();
     if (is_stale && !is_known && now < call->deadline) continue;
     note_outage(call, start, acquired == ACQUIRED ? 0 : connection.error);

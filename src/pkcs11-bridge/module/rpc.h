@@ -23,7 +23,7 @@ enum op {
   OP_PIN_STATE = 15,
   OP_CHECK_CODE = 16,
   OP_RESET_PIN = 17,
-  OP_GENERATE_PAIR = 18, /* this and what follows with FEATURE_PAIRS only */
+  OP_GENERATE_PAIR = 18, /* these two with FEATURE_PAIRS */
   OP_END_SESSION = 19,
   OP_GENERATE_ON_CURVE = 20, /* these with FEATURE_P256 or FEATURE_ED25519 */
   OP_VERIFY_ON_CURVE = 21,
@@ -36,13 +36,13 @@ enum op {
 struct call {
   enum op op;
   const struct writer *body;
-  int64_t deadline; /* of the application's call, by clock_now(): whatever was tried before, all waits end there */
-  unsigned copies;  /* so many at most are sent when connections break over it, 0: any number; a missing one is waited for */
+  int64_t deadline; /* of the application's whole call, by clock_now(); it bounds all waits and retries */
+  unsigned copies;  /* maximum number of transmissions, or 0 for no limit; failed connects do not count */
   bool once;        /* a broken or missing connection ends the call: no redial */
   bool resent;      /* out: an earlier copy of the request may have been executed */
 };
 
-/* A daemon that was restarted must not cost anybody his login, and one that dies of each PIN not ask for it again and again. */
+/* A login is resent once, to survive a daemon restart. A daemon that crashes on each PIN gets no more copies. */
 enum { PIN_COPIES = 2 };
 
 struct reply {
@@ -51,11 +51,9 @@ struct reply {
   struct reader body;
 };
 
-/*
- * The daemon's code for the call, with the reply's body; reply_free() follows in every case.
- * An outage is waited out once: after a call that had no answer in its time, others of its kind try once and fail.
- * Without an answer: CKR_DEVICE_ERROR, CKR_HOST_MEMORY, or CKR_CRYPTOKI_NOT_INITIALIZED after a C_Finalize.
- */
+/* Returns the daemon's result code and reply. Always call reply_free() afterwards. After a call has timed out,
+ * further calls with its op try only once. Without a reply, returns CKR_DEVICE_ERROR, CKR_DEVICE_MEMORY (no free
+ * connection), CKR_HOST_MEMORY, or CKR_CRYPTOKI_NOT_INITIALIZED after a C_Finalize. */
 CK_RV rpc_call(uint64_t generation, struct call *call, struct reply *reply);
 /* Wipes and frees: a reply may hold a ticket. */
 void reply_free(struct reply *reply);

@@ -17,7 +17,7 @@ bool secret_open(void)
     area = memory;
   }
   /* Best effort, all three: a small RLIMIT_MEMLOCK must not stop a name server from signing. */
-  (void)mlock(area, AREA_SIZE); /* each time: a forked child has the memory without its lock */
+  (void)mlock(area, AREA_SIZE); /* on every call: a forked child does not inherit memory locks */
   (void)madvise(area, AREA_SIZE, MADV_DONTDUMP);
   (void)madvise(area, AREA_SIZE, MADV_WIPEONFORK);
   return true;

@@ -10,11 +10,11 @@ enum { TICKET_SIZE = 32, CODE_MAX = 64 };
 /* Bytes of a PIN. */
 enum { PIN_MIN = 4, PIN_MAX = 255 };
 
-/* Maps it once in the life of the process. False when there is no memory. */
+/* Maps the memory, once per process. Returns false if that fails. */
 bool secret_open(void);
-/* The ticket's place for a slot, 0…CONFIG_TOKENS_MAX−1. */
+/* The ticket buffer of a slot, 0…CONFIG_TOKENS_MAX−1. */
 uint8_t *secret_ticket(size_t slot);
-/* The same for a recovery code of at most CODE_MAX bytes. */
+/* The recovery code buffer of a slot, with CODE_MAX bytes. */
 uint8_t *secret_code(size_t slot);
 /* Erases every secret. Safe in a forked child and before secret_open(). */
 void secret_wipe(void);

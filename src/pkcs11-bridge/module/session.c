@@ -9,7 +9,7 @@
 #endif
 enum { SESSIONS_MAX = 1 << SESSION_INDEX_BITS };
 
-/* A handle is serial << 16 | index: found at once, and stale ones are told apart. */
+/* A handle is serial << 16 | index. The index locates the session, and the serial detects stale handles. */
 static struct session **table;
 static size_t capacity;
 static CK_SESSION_HANDLE serial;

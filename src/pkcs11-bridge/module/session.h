@@ -1,4 +1,4 @@
-/* PKCS#11 sessions: all their state is here, none in the daemon. Needs module_enter(). */
+/* PKCS#11 sessions. The daemon holds none of their state. All functions need the module's lock. */
 #ifndef THSM_SESSION_H
 #define THSM_SESSION_H
 
@@ -16,7 +16,7 @@ enum { MESSAGE_MAX = 65535 };
 /* TAKEN: a thread is working on the operation outside the lock. */
 enum stage { STAGE_NONE, STAGE_READY, STAGE_UPDATED, STAGE_TAKEN };
 
-/* What is done with a key between Init and its end; or a digest, which has none. */
+/* The state of a cryptographic operation from Init to its end. A digest has no key. */
 struct operation {
   enum stage stage;
   struct mechanism mechanism;
@@ -42,7 +42,7 @@ struct session {
   CK_SESSION_HANDLE handle;
   CK_SLOT_ID slot;
   bool writable;
-  bool has_keys; /* that the daemon destroys with it */
+  bool has_keys; /* whether the daemon has session keys to destroy on close */
   struct find find;
   struct operation sign;
   struct operation verify;
@@ -53,7 +53,7 @@ struct session {
 
 /* A new session, or NULL with CKR_SESSION_COUNT or CKR_HOST_MEMORY in `result`. */
 struct session *session_open(CK_SLOT_ID slot, bool writable, CK_RV *result);
-/* NULL when the handle is of no open session. Handles are never used twice. */
+/* NULL unless the handle belongs to an open session. Handles are never reused. */
 struct session *session_find(CK_SESSION_HANDLE handle);
 void session_close(struct session *session);
 /* The first open session of a slot after `after` (NULL to begin); NULL at the end. */

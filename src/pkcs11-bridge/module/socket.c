@@ -15,7 +15,7 @@ int socket_create(int type)
 {
   int fd = socket(AF_UNIX, type | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
   if (fd < 0 || fd > STDERR_FILENO) return fd;
-  /* A daemon that closed its standard streams will reopen them over this number: stay above. */
+  /* An application that closed its standard streams may reopen them over this descriptor. */
   int higher = fcntl(fd, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
   (void)close(fd);
   return higher;

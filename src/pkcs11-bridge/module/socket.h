@@ -8,11 +8,11 @@
 
 enum io { IO_OK, IO_TIMEOUT, IO_BROKEN, IO_DENIED, IO_MEMORY };
 
-/* A non-blocking socket, SOCK_STREAM or SOCK_DGRAM, not yet connected; −1 when there is none to be had. */
+/* Returns an unconnected non-blocking socket (SOCK_STREAM or SOCK_DGRAM), or −1. */
 int socket_create(int type);
 /* IO_DENIED: this process may not connect there. */
 enum io socket_connect(int fd, const char *path);
-/* Sends all the pieces, or fails. The pieces are used up. */
+/* Sends all buffers, or fails. Modifies `pieces`. */
 enum io socket_send(int fd, struct iovec *pieces, size_t count, int64_t deadline);
 /* Receives exactly `size` bytes, or fails. */
 enum io socket_receive(int fd, void *data, size_t size, int64_t deadline);

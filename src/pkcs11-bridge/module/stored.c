@@ -14,7 +14,8 @@ enum { CHECK_SIZE = 3 };
 
 enum of { BOTH, CERTIFICATE, DATA };
 
-/* What such an object may say of itself; `max` is of bytes or of a number. The last ones are the token's to say. */
+/* The accepted attributes. `max` limits the length or the numeric value. For token objects, the daemon sets the
+ * attributes that are not sent. */
 static const struct known {
   CK_ATTRIBUTE_TYPE type;
   enum attribute_kind kind;
@@ -97,7 +98,7 @@ static CK_RV check_template(CK_OBJECT_CLASS class, const CK_ATTRIBUTE *template,
   if (!is_empty(template, count, CKA_VALUE)) return CKR_OK;
   const CK_ATTRIBUTE *value = template_find(template, count, CKA_VALUE);
   if (on_token) return value == NULL ? attribute_missing(CKA_VALUE) : attribute_malformed(value, "at least one byte long");
-  /* A certificate may be somewhere else instead, and data may be nothing. */
+  /* A certificate may have a URL instead of a value, and a data object may be empty. */
   return class == CKO_CERTIFICATE && is_empty(template, count, CKA_URL) ? attribute_missing(CKA_VALUE) : CKR_OK;
 }
 
@@ -163,7 +164,7 @@ CK_RV stored_send(const struct session *session, CK_OBJECT_CLASS class, const st
   return result;
 }
 
-/* Leaves. */
+/* Releases the lock. */
 static CK_RV create_on_token(const struct session *session, CK_OBJECT_CLASS class, const CK_ATTRIBUTE *template,
                              CK_ULONG count, CK_OBJECT_HANDLE *created)
 {
@@ -178,7 +179,7 @@ static CK_RV create_on_token(const struct session *session, CK_OBJECT_CLASS clas
 
 static bool set_one(struct object *object, const struct known *known, const CK_ATTRIBUTE *given)
 {
-  /* They are what they are for every session object. */
+  /* These are TRUE for every session object. */
   bool is_fixed = known->type == CKA_COPYABLE || known->type == CKA_DESTROYABLE;
   if (given != NULL && !is_fixed) return object_set(object, known->type, known->kind, given->pValue, given->ulValueLen);
   if (known->kind == KIND_BOOL) return object_set_bool(object, known->type, is_fixed || known->type == CKA_MODIFIABLE);
@@ -188,7 +189,7 @@ static bool set_one(struct object *object, const struct known *known, const CK_A
   return object_set(object, known->type, KIND_BYTES, NULL, 0);
 }
 
-/* The first bytes of the value's SHA-1, whatever the application says. */
+/* The check value is the first bytes of the value's SHA-1. It overrides the template's. */
 static bool set_check_value(struct object *object)
 {
   struct hash hash;

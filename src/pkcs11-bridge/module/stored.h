@@ -1,13 +1,13 @@
-/* Certificates and data (PKCS#11 v2.40 sections 4.5 and 4.6): on the token for all to see, or for a session. */
+/* Certificates and data (PKCS#11 v2.40 sections 4.5 and 4.6), as public token objects or as session objects. */
 #ifndef THSM_STORED_H
 #define THSM_STORED_H
 
 #include "module.h"
 
-/* What C_CreateObject does for CKO_CERTIFICATE and CKO_DATA. Within module_enter_session(); leaves. */
+/* C_CreateObject for CKO_CERTIFICATE and CKO_DATA. Needs the lock, and releases it. */
 CK_RV stored_create(struct session *session, CK_OBJECT_CLASS class, const CK_ATTRIBUTE *template, CK_ULONG count,
                     CK_OBJECT_HANDLE *created);
-/* Stores an object with these attributes on the token. Within module_enter_session(); leaves. */
+/* Stores an object with these attributes on the token. Needs the lock, and releases it. */
 CK_RV stored_send(const struct session *session, CK_OBJECT_CLASS class, const struct attribute *attributes, size_t count,
                   CK_OBJECT_HANDLE *created);
 

@@ -89,10 +89,8 @@ void token_replace_local(struct token *token, CK_OBJECT_HANDLE handle, struct ob
   *changed = (struct object){0};
 }
 
-/*
- * The one object, or all of an owner; 0 is neither's. With neither, the private ones. What is left keeps its order, and so
- * the index is right.
- */
+/* Removes the object with `handle`, or all objects of `owner`. If both are 0, removes the private objects. The
+ * order is preserved, so the index stays valid. */
 static void remove_local(struct token *token, CK_OBJECT_HANDLE handle, CK_SESSION_HANDLE owner)
 {
   struct object *items = token->local.items;

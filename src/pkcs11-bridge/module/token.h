@@ -1,4 +1,4 @@
-/* One slot with its token: the login and the objects. Everything here needs module_enter(). */
+/* A slot's token: its login state and objects. All functions need the module's lock. */
 #ifndef THSM_TOKEN_H
 #define THSM_TOKEN_H
 
@@ -14,25 +14,25 @@ struct object_list {
   struct object *items;
   size_t count;
   size_t *by_handle; /* positions in `items`, ascending by handle */
-  size_t memory; /* bytes of all that was appended */
+  size_t memory; /* total bytes appended */
 };
 
 struct token {
   bool logged_in;
   bool is_logging_in; /* a thread is waiting for the daemon to check a PIN */
   size_t code_size; /* of the recovery code: not 0 while the security officer is logged in */
-  bool loaded; /* `keys` holds what the daemon said at `revision` */
-  /* Requests for the list are numbered. An answer to an earlier one than `listed` comes too late. */
-  uint64_t asked; /* the newest */
-  uint64_t listed; /* what `keys` answers */
-  uint64_t unanswered; /* the newest that had none: who has a list need not ask a daemon that has just been silent */
-  uint64_t needed; /* earlier ones do not know what this application has made since */
+  bool loaded; /* `keys` holds the daemon's list at `revision` */
+  /* List requests are numbered. A reply to a request older than `listed` is discarded. */
+  uint64_t asked; /* the newest request */
+  uint64_t listed; /* the request that `keys` came from */
+  uint64_t unanswered; /* the newest unanswered request; threads with a cached list need not repeat it */
+  uint64_t needed; /* older requests predate this application's latest change */
   unsigned readers; /* threads that are reading a list */
-  int64_t heard_at; /* when a page came to one of them, or the last one began */
+  int64_t heard_at; /* when the latest page arrived, or the latest fetch began */
   uint8_t revision[REVISION_SIZE];
   struct object_list keys;
-  struct object_list local; /* the sessions' own, in the order in which they were made: their handles ascend */
-  /* Public halves that vanished with their private key: destroying them again is no error. */
+  struct object_list local; /* session objects in order of creation, so their handles ascend */
+  /* Public keys that were destroyed with their private key. Destroying one again is no error. */
   CK_OBJECT_HANDLE destroyed[DESTROYED_KEPT];
   size_t destroyed_next;
   /* Handles that stand for both an original and its copy on the token. Applications destroy the original after
@@ -42,12 +42,12 @@ struct token {
   /* Refused mechanisms that were reported to the daemon. */
   CK_MECHANISM_TYPE told[TOLD_KEPT];
   size_t told_count;
-  /* What the daemon said of wrong PINs, and until when (clock_now()) that is believed. */
+  /* The cached wrong-PIN flags, and their expiry time by clock_now(). */
   CK_FLAGS pin_flags;
   int64_t pin_flags_until;
 };
 
-/* False without memory. */
+/* Returns false if memory runs out. */
 bool list_append(struct object_list *list, struct object *object);
 /* To be called after the last append, unless the handles came in ascending order. */
 void list_order(struct object_list *list);
@@ -58,21 +58,21 @@ void list_clear(struct object_list *list);
 bool token_shows(const struct token *token, const struct object *object);
 /* The object by handle, hidden or not; NULL when there is none. */
 const struct object *token_find(const struct token *token, CK_OBJECT_HANDLE handle);
-/* Puts an object among a session's own, or clears it. */
+/* Takes ownership of a session object. Clears it on failure. */
 CK_RV token_adopt(struct token *token, CK_SESSION_HANDLE owner, struct object *object, CK_OBJECT_HANDLE *handle);
-/* Puts another version in the place of an object that is there. */
+/* Replaces an existing session object. */
 void token_replace_local(struct token *token, CK_OBJECT_HANDLE handle, struct object *changed);
 void token_remove_local(struct token *token, CK_OBJECT_HANDLE handle);
 /* Frees the objects of a session. */
 void token_drop_owned(struct token *token, CK_SESSION_HANDLE owner);
-/* Frees the sessions' private objects: their login is over. */
+/* Frees the private session objects, after a logout. */
 void token_drop_private(struct token *token);
 void token_note_destroyed(struct token *token, CK_OBJECT_HANDLE handle);
-/* Whether the handle was noted; at most once for each note. */
+/* Removes one record of the handle, and returns whether there was one. */
 bool token_take_destroyed(struct token *token, CK_OBJECT_HANDLE handle);
-/* False without memory. */
+/* Returns false if memory runs out. */
 bool token_note_original(struct token *token, CK_OBJECT_HANDLE handle);
-/* Whether the handle was noted; at most once for each note. */
+/* Removes one record of the handle, and returns whether there was one. */
 bool token_take_original(struct token *token, CK_OBJECT_HANDLE handle);
 void token_clear(struct token *token);
 

@@ -3,7 +3,7 @@
 #include "rpc.h"
 
 enum { NOTE_MS = 1000 };
-/* docs/pkcs11-protocol.md has their words. */
+/* docs/pkcs11-protocol.md describes each note. */
 enum note {
   NOTE_PRIVATE_KEY = 1,
   NOTE_EC_KEY_PAIR = 2,
@@ -14,7 +14,7 @@ enum note {
   NOTE_CURVE = 7
 };
 
-/* By the daemon's log, and does not wait for a daemon that is away. */
+/* Asks the daemon to log the refusal. Does not wait for an unreachable daemon. */
 static void tell_daemon(const struct target *target, enum note note)
 {
   uint8_t buffer[CONFIG_LABEL_MAX + 8];
@@ -34,7 +34,7 @@ CK_RV unsupported_import(const struct target *target)
                 "allowImport = true: set that and restart the daemon, or use thsm key import");
 }
 
-/* Whether it was told already: a name server asks for each zone, and again and again. */
+/* Records the mechanism, and returns whether it was already reported. A name server retries for each zone. */
 static bool is_told(const struct target *target, CK_MECHANISM_TYPE type)
 {
   if (module_enter_again(target->generation) != CKR_OK) return true;

@@ -1,7 +1,5 @@
-/*
- * Refusals of mechanisms, curves and imports. They are also reported to the daemon, once each, because its log is
- * where operators look first. Not within module_enter().
- */
+/* Refusals of mechanisms, curves and imports. They are also reported to the daemon, because operators read its
+ * log first. Mechanisms and curves are reported once each. Call these functions without the lock. */
 #ifndef THSM_UNSUPPORTED_H
 #define THSM_UNSUPPORTED_H
 

@@ -3,7 +3,7 @@ import { HsmError } from "../../errors.js";
 
 const strictUtf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
-/** Reads values from a payload. Every step throws `ERR_INVALID_MESSAGE` beyond the end. */
+/** Reads values from a payload. Reading past the end throws `ERR_INVALID_MESSAGE`. */
 export class Reader {
   readonly #bytes: Buffer;
   #offset = 0;
@@ -49,7 +49,7 @@ export class Reader {
     return Buffer.from(this.fixed(this.u16()));
   }
 
-  /** A string of bytes that must be gone with the payload. */
+  /** A byte string as a view, so that erasing the payload erases it. */
   secret(): Buffer {
     return this.fixed(this.u16());
   }

@@ -4,7 +4,7 @@
  */
 import { HsmError } from "../../errors.js";
 
-/** Room for the longest Ed25519 message. A daemon that reads more from a stranger wastes its memory. */
+/** Fits the longest Ed25519 message, and bounds the memory that an untrusted peer can claim. */
 export const maxRequestBytes: number = 65 * 1024;
 
 /** The frame around a payload. */
@@ -14,7 +14,7 @@ export function frame(payload: Uint8Array): Buffer {
   return Buffer.concat([length, payload]);
 }
 
-/** Cuts a byte stream into payloads. Memory is taken for bytes that came, not for lengths announced. */
+/** Splits a byte stream into payloads. It allocates for the bytes received, not for the announced length. */
 export class FrameReader {
   readonly #maxBytes: number;
   #pending: Buffer = Buffer.alloc(0);
@@ -29,8 +29,8 @@ export class FrameReader {
   }
 
   /**
-   * The payloads that `chunk` completes, the caller's to erase. The chunk is erased here: a PIN may be in it.
-   * @throws HsmError `ERR_INVALID_MESSAGE` for an empty or too long frame.
+   * Returns the payloads that `chunk` completes; the caller erases them. Erases `chunk`, which may hold a PIN.
+   * @throws HsmError `ERR_INVALID_MESSAGE` for an empty or oversized frame
    */
   push(chunk: Uint8Array): Buffer[] {
     let rest = Buffer.concat([this.#pending, chunk]);

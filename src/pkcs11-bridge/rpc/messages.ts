@@ -4,7 +4,7 @@ import { HsmError } from "../../errors.js";
 import { Reader, Writer } from "./codec.js";
 
 export const protocolVersion = 2;
-/** What a daemon can beyond the first one of its protocol version: GENERATE-PAIR and END-SESSION, and keys on curves. */
+/** Feature bits of the daemon. `pairs` stands for GENERATE-PAIR and END-SESSION. */
 const pairs = 1;
 const undestroyableKeys = 8;
 const templates = 16;
@@ -15,7 +15,7 @@ const curves: Readonly<Partial<Record<KeyAlgorithm, number>>> = { p256: 2, ed255
 const magic: Buffer = Buffer.from("thsm-p11", "ascii");
 const maxProgramBytes = 64;
 
-/** The first frame from a module. `application` is a secret: it stands for a login. */
+/** The first frame from a module. `application` is secret, because it grants the use of a login. */
 export interface Hello {
   readonly version: number;
   /** 32 hex digits. */
@@ -37,13 +37,13 @@ export interface Request {
   readonly body: Uint8Array;
 }
 
-/** `working`: the answer is still to come. `retry`: ask again in a while. */
+/** `working` is a keepalive before the final reply. `retry` asks the module to resend later. */
 export const replyKinds = { final: 0, working: 1, retry: 2 } as const;
 export type ReplyKind = keyof typeof replyKinds;
 
 const emptyBody: Uint8Array = new Uint8Array(0);
 
-/** @throws HsmError `ERR_INVALID_MESSAGE`. Of another version nothing but the version is read. */
+/** For another protocol version, reads only the version. @throws HsmError `ERR_INVALID_MESSAGE` */
 export function parseHello(payload: Uint8Array): Hello {
   const reader = new Reader(payload);
   if (!reader.fixed(magic.length).equals(magic)) {
@@ -62,12 +62,12 @@ export function parseHello(payload: Uint8Array): Hello {
   if (program.length > maxProgramBytes) {
     throw new HsmError("ERR_INVALID_MESSAGE", "program name too long");
   }
-  // The name is whatever the caller's file system says: kept printable for logs and audit trail.
+  // The peer controls the name, so keep it printable for the logs and the audit log.
   const name = program.toString("latin1").replace(/[^!-~]/g, "?");
   return { version, application, pid, program: name, ...(readsReasons ? { readsReasons } : {}) };
 }
 
-/** The daemon's answer to a hello. `algorithms`: which keys it makes. */
+/** The daemon's reply to a hello. `algorithms` lists the keys that it can generate. */
 export function encodeWelcome(
   welcome: Welcome,
   algorithms: readonly KeyAlgorithm[] = [],

@@ -40,7 +40,7 @@ export const opNames = [
 ] as const;
 export type OpName = (typeof opNames)[number];
 
-/** The name of a number; `undefined` when it is no op. */
+/** Undefined for an unknown op. */
 export function opName(op: number): OpName | undefined {
   return opNames[op - 1];
 }
@@ -49,7 +49,7 @@ export function opNumber(name: OpName): number {
   return opNames.indexOf(name) + 1;
 }
 
-/** The bodies, read. */
+/** The parsed request bodies. */
 export interface Requests {
   readonly login: { readonly token: string; readonly pin: Uint8Array };
   readonly resume: { readonly token: string; readonly ticket: Uint8Array };
@@ -72,17 +72,17 @@ export interface Requests {
     readonly label: Uint8Array;
     readonly id: Uint8Array;
     readonly modulusBits: number;
-    /** A key for decryption and nothing else, in place of one that signs. */
+    /** The key decrypts instead of signing. */
     readonly decrypts: boolean;
     /** The private template has CKA_DESTROYABLE = FALSE. */
     readonly isUndestroyable: boolean;
   };
-  /** As `generate`, for whoever wants more than one name, or a session key. */
+  /** As `generate`, for a session key or a public key with its own label or id. */
   readonly "generate-pair": Requests["generate"] & {
-    /** Empty: as the private half's. */
+    /** If empty, the private key's value applies. */
     readonly publicLabel: Uint8Array;
     readonly publicId: Uint8Array;
-    /** The session that the key ends with; 0 for a key on the token. */
+    /** The PKCS#11 session that owns the key, or 0 for a token key. */
     readonly session: bigint;
   };
   /** As `generate-pair`, for an elliptic key. */
@@ -146,7 +146,7 @@ export interface Requests {
 
 type Parsers = { readonly [Name in OpName]: (reader: Reader) => Requests[Name] };
 
-/** What each request's body holds. Every parser throws `ERR_INVALID_MESSAGE` beyond the end. */
+/** The parser of each request body. A truncated body throws `ERR_INVALID_MESSAGE`. */
 export const parsers: Parsers = {
   login: (reader) => ({ token: reader.text(), pin: reader.secret() }),
   resume: (reader) => ({ token: reader.text(), ticket: reader.secret() }),
