@@ -58,9 +58,9 @@ async function authority(dir: string, file: string, name: string): Promise<Autho
     const key = (await readSecretFile(keyFile)).toString("utf8");
     return new Authority({ cert: await readFile(certFile, "utf8"), key });
   }
-  const made = Authority.create(name);
+  const created = Authority.create(name);
   await mkdir(at, { recursive: true, mode: 0o700 });
-  await writeFile(certFile, made.pem.cert);
-  await writeSecretFile(keyFile, made.pem.key);
-  return made;
+  await writeFile(certFile, created.pem.cert);
+  await writeSecretFile(keyFile, created.pem.key);
+  return created;
 }

@@ -35,12 +35,12 @@ export async function assembleCluster(
   members: readonly PublicPart[],
 ): Promise<void> {
   const own = { role: "provisioner", name: provisioner } as const;
-  const made = await createMember({
+  const provisionerPart = await createMember({
     ...own,
     dir: join(plan.dir, plan.folderOf(own)),
     tls: plan.tls,
   });
-  const parts = [...members, made];
+  const parts = [...members, provisionerPart];
   requireDistinctNames(parts);
   const text = clusterText(plan, parts);
   await writeMembers(plan, parts, parts);
@@ -150,10 +150,10 @@ async function writeConfigs(plan: ClusterPlan, parts: readonly PublicPart[]): Pr
     ...(plan.tls ? { tlsCert: "cert.pem", tlsKey: "key.pem" } : {}),
   };
   const member = { ...login, identityFile: "identity.json" };
-  const figures = plan.metrics === undefined ? {} : { metrics: plan.metrics };
+  const metricsSetting = plan.metrics === undefined ? {} : { metrics: plan.metrics };
   const { destroyDelayDays = 0 } = plan;
   const delay = destroyDelayDays === 0 ? {} : { destroyDelayDays };
-  const daemon = { version: 1, client: "client.toml", socket: plan.socket, ...figures };
+  const daemon = { version: 1, client: "client.toml", socket: plan.socket, ...metricsSetting };
   const optional = { threshold, pinSource, pinAttemptsFile };
   const client = {
     ...member,
@@ -161,7 +161,7 @@ async function writeConfigs(plan: ClusterPlan, parts: readonly PublicPart[]): Pr
   };
   const configs: Record<PartRole, (name: string) => Readonly<Record<string, object>>> = {
     node: (name) => ({
-      "node.toml": { ...member, name, dataDir: plan.dataDir, ...delay, ...figures },
+      "node.toml": { ...member, name, dataDir: plan.dataDir, ...delay, ...metricsSetting },
     }),
     client: (name) => ({ "client.toml": { ...client, name }, "pkcs11d.toml": daemon }),
     operator: (name) => ({ "operator.toml": { ...member, name } }),

@@ -100,9 +100,9 @@ class PlanFile {
 }
 
 export async function writePlan(plan: ClusterPlan, parts: readonly PublicPart[]): Promise<void> {
-  const { dir, folderOf, memberDir: _, ...facts } = plan;
+  const { dir, folderOf, memberDir: _, ...settings } = plan;
   const members = Object.fromEntries(parts.map((part) => [folderOf(part), part]));
-  const text = stringify({ version: 1, ...facts, members });
+  const text = stringify({ version: 1, ...settings, members });
   await writeFile(
     join(dir, fileName),
     `# Input for thsm cluster change and thsm cluster renew. This file is not secret. Keep it with the CA.\n${text}`,
@@ -123,7 +123,7 @@ export async function readPlan(dir: string): Promise<{ plan: ClusterPlan; parts:
     const {
       version: _,
       members,
-      ...facts
+      ...settings
     } = validated(PlanFile, parseToml(await readText(file)), "ERR_INVALID_ARGUMENT");
     const folders = new Map<string, string>();
     const parts = Object.entries(members).map(([place, plain]) => {
@@ -131,7 +131,7 @@ export async function readPlan(dir: string): Promise<{ plan: ClusterPlan; parts:
       folders.set(part.name, place);
       return part;
     });
-    return { plan: { ...facts, dir, folderOf: ({ name }) => folders.get(name) ?? name }, parts };
+    return { plan: { ...settings, dir, folderOf: ({ name }) => folders.get(name) ?? name }, parts };
   } catch (cause) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",

@@ -145,16 +145,18 @@ function renderTls({ cert, key, ca }: ServerTlsFiles, indent: string): string[] 
 
 function renderCluster(cluster: NatsClusterInput): string[] {
   const { name, host, port, advertise, routes, tls } = cluster;
-  const ends = [advertise, ...routes].map(routeEnd).map((end) => address(end.host, end.port));
+  const endpoints = [advertise, ...routes]
+    .map(routeEndpoint)
+    .map((endpoint) => address(endpoint.host, endpoint.port));
   return [
     "cluster {",
     `  name: ${quoted(checkedName(name))}`,
     `  listen: ${quoted(address(host, port))}`,
-    `  advertise: "${ends[0]}"`,
+    `  advertise: "${endpoints[0]}"`,
     "  # Members read the list of servers from cluster.toml.",
     "  no_advertise: true",
     "  routes: [",
-    ...ends.slice(1).map((end) => `    "nats-route://${end}"`),
+    ...endpoints.slice(1).map((endpoint) => `    "nats-route://${endpoint}"`),
     "  ]",
     ...(tls === undefined ? [] : renderTls(tls, "  ")),
     "}",
@@ -322,9 +324,9 @@ function checkMembers(cluster: NatsConfigInput): void {
       // Omit the value: it may be a secret seed that was passed by mistake.
       throw invalid(`${name}: expected the public NKey of a user, U and 55 characters`);
     }
-    for (const mark of [name, nkey]) {
-      if (seen.has(mark)) throw invalid(`${mark} is used by two members`);
-      seen.add(mark);
+    for (const identifier of [name, nkey]) {
+      if (seen.has(identifier)) throw invalid(`${identifier} is used by two members`);
+      seen.add(identifier);
     }
   }
 }
@@ -334,8 +336,8 @@ function checkEncryption({ host, tls, cluster }: NatsConfigInput): void {
     throw invalid(`listening on ${JSON.stringify(host)} needs tls: it is not a loopback address`);
   }
   if (cluster === undefined) return;
-  const ends = [cluster.host, ...cluster.routes.map((route) => routeEnd(route).host)];
-  const exposed = ends.find((end) => !isLoopback(end));
+  const endpoints = [cluster.host, ...cluster.routes.map((route) => routeEndpoint(route).host)];
+  const exposed = endpoints.find((endpoint) => !isLoopback(endpoint));
   if (cluster.tls === undefined && exposed !== undefined) {
     throw invalid(`routes with ${JSON.stringify(exposed)} need tls: not a loopback address`);
   }
@@ -360,7 +362,7 @@ function address(host: string, port: number): string {
   throw invalid(`expected a host name or address, got ${JSON.stringify(host)}`);
 }
 
-function routeEnd(route: string): { host: string; port: number } {
+function routeEndpoint(route: string): { host: string; port: number } {
   const [, host, port] = /^\[?([^\]]+)\]?:(\d+)$/.exec(route) ?? [];
   if (host === undefined) throw invalid(`expected host:port, got ${JSON.stringify(route)}`);
   return { host, port: Number(port) };

@@ -9,7 +9,7 @@ import { HsmError } from "../errors.js";
  * @throws HsmError `ERR_INVALID_ARGUMENT` if `dir` is not empty
  */
 export async function fillDirectory(dir: string, fill: () => Promise<void>): Promise<void> {
-  const made = await mkdir(dir, { recursive: true, mode: 0o700 });
+  const created = await mkdir(dir, { recursive: true, mode: 0o700 });
   if ((await readdir(dir)).length > 0) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
@@ -20,7 +20,7 @@ export async function fillDirectory(dir: string, fill: () => Promise<void>): Pro
     await fill();
   } catch (error) {
     for (const entry of await readdir(dir)) await rm(join(dir, entry), { recursive: true });
-    if (made !== undefined) await rm(made, { recursive: true });
+    if (created !== undefined) await rm(created, { recursive: true });
     throw error;
   }
 }

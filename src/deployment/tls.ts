@@ -141,7 +141,7 @@ function ownerOf(request: string): KeyOwner | undefined {
 
 type Extension = Record<string, unknown>;
 
-interface Facts {
+interface CertificateFields {
   readonly name: string;
   readonly validDays: number;
   readonly extensions: readonly Extension[];
@@ -153,7 +153,7 @@ interface Facts {
  * Returns a signed X.509 certificate (RFC 5280) as PEM. node-forge builds the structure, but has no elliptic
  * curves, so this function replaces the key and signature algorithm, and signs with node:crypto.
  */
-function certify({ name, validDays, extensions, owner, issuer }: Facts): string {
+function certify({ name, validDays, extensions, owner, issuer }: CertificateFields): string {
   const layout = forge.pki.createCertificate();
   const now = Date.now();
   // DER requires a positive number without leading zeros.

@@ -6,8 +6,13 @@ import type { HsmClient, SigningSession } from "../client/index.js";
 import { describeError } from "../errors.js";
 import type { Logger } from "../log.js";
 import type { Hello } from "./rpc/messages.js";
-import { endAfterProgram, endSessionKeys, extendSessionKeys, programTag } from "./session-keys.js";
-import { Turns } from "./turns.js";
+import {
+  endSessionKeysAfterDisconnect,
+  endSessionKeys,
+  extendSessionKeys,
+  applicationTag,
+} from "./session-keys.js";
+import { CallLimiter } from "./turns.js";
 import { Users, type User, type UserLimits } from "./users.js";
 
 /** How long the signing sessions of an application without sockets stay open. */
@@ -33,7 +38,7 @@ export class Application {
   /** Logins and session key cleanups in progress. They also keep the identity unlocked. */
   pendingLogins = 0;
   readonly user: User;
-  readonly turns: Turns;
+  readonly limiter: CallLimiter;
   sockets = 0;
   readonly #reached = new Set<string>();
   readonly #sessions = new Map<string, Promise<SigningSession>>();
@@ -42,8 +47,8 @@ export class Application {
     this.name = `${hello.program}[${hello.pid}]`;
     this.log = log.child({ application: this.name });
     this.user = user;
-    this.tag = programTag(hello.application, user.uid);
-    this.turns = new Turns(maxCalls, "maxCallsPerApplication");
+    this.tag = applicationTag(hello.application, user.uid);
+    this.limiter = new CallLimiter(maxCalls, "maxCallsPerApplication");
   }
 
   /** Logs each limit only once, because an application at its limit retries constantly. */
@@ -106,7 +111,7 @@ export class Applications {
   }
 
   /** Logs and returns the limit that another connection of this application would exceed, if any. */
-  crowding(hello: Hello, user: User): string | undefined {
+  exceededLimit(hello: Hello, user: User): string | undefined {
     const known = this.#byUserAndId.get(keyOf(hello, user));
     const limit = this.#limitReached(known?.sockets ?? 0, user.sockets);
     if (limit === undefined) return undefined;
@@ -118,8 +123,9 @@ export class Applications {
   #limitReached(ofApplication: number, ofUser: number): keyof ApplicationLimits | undefined {
     const { maxConnectionsPerApplication, maxConnectionsPerUser, maxConnections } = this.#limits;
     if (ofApplication >= maxConnectionsPerApplication) return "maxConnectionsPerApplication";
-    if (ofUser >= shareOf(maxConnectionsPerUser, ofApplication)) return "maxConnectionsPerUser";
-    return this.#sockets >= shareOf(maxConnections, ofUser) ? "maxConnections" : undefined;
+    if (ofUser >= effectiveLimit(maxConnectionsPerUser, ofApplication))
+      return "maxConnectionsPerUser";
+    return this.#sockets >= effectiveLimit(maxConnections, ofUser) ? "maxConnections" : undefined;
   }
 
   /** Registers a new socket, and returns its application. */
@@ -154,14 +160,14 @@ export class Applications {
     if (application.sockets > 0) return;
     application.logins.clear();
     void this.#finish(application, client, (open) =>
-      endAfterProgram(open, application, () => this.#isStopping),
+      endSessionKeysAfterDisconnect(open, application, () => this.#isStopping),
     );
     application.log.info({ event: "application-disconnected" }, "application disconnected");
     const forget = (): void => {
       clearTimeout(this.#lingering.get(application)?.timer);
       this.#byUserAndId.delete(keyOf(hello, user));
       user.applications--;
-      this.users.tidy(user);
+      this.users.removeIfUnused(user);
       this.#lingering.delete(application);
       this.#endSessions(application);
     };
@@ -245,6 +251,6 @@ function keyOf({ application }: Hello, { uid }: User): string {
 }
 
 /** Reserves the last quarter of a limit for users or applications that have no connection yet. */
-function shareOf(limit: number, own: number): number {
+function effectiveLimit(limit: number, own: number): number {
   return own === 0 ? limit : Math.ceil(limit * 0.75);
 }

@@ -13,7 +13,7 @@ import { loadAddon } from "../native/kernel.js";
 import { silentLogger, type Logger } from "../log.js";
 import { readDaemonConfig } from "./config.js";
 import { requirePeers } from "./peers.js";
-import { isAnswered } from "./server.js";
+import { isListening } from "./server.js";
 
 export interface CheckResult {
   readonly what: "configuration" | "socket" | "client" | "login" | "module" | "cluster" | "keys";
@@ -25,36 +25,36 @@ const clusterMs = 5_000;
 
 /** Yields the results in order. Skips checks that depend on a failed one. */
 export async function* checkDaemon(path: string): AsyncGenerator<CheckResult> {
-  const read = await examine("configuration", async () => [await readDaemonConfig(path), path]);
+  const read = await runCheck("configuration", async () => [await readDaemonConfig(path), path]);
   yield read.result;
   if (read.value === undefined) return;
   const { client: clientFile, socket, socketMode, peers } = read.value;
-  const looked = await examine("socket", async () => {
+  const socketCheck = await runCheck("socket", async () => {
     requirePeers(peers);
     return [socket, await checkSocket(socket, socketMode)];
   });
-  yield looked.result;
+  yield socketCheck.result;
 
-  const said = new Set<string>();
+  const reasons = new Set<string>();
   const configFile = resolve(dirname(path), clientFile);
-  const opened = await examine("client", async () => {
-    const client = await connect({ configFile, log: recorder(said) });
+  const opened = await runCheck("client", async () => {
+    const client = await connect({ configFile, log: recorder(reasons) });
     return [client, `${configFile}: the identity of ${client.name} matches cluster.toml`];
   });
   yield opened.result;
   if (opened.value === undefined) return;
-  const login = await examine("login", async () => {
+  const login = await runCheck("login", async () => {
     await (await IdentityLock.of(await readClientConfig(configFile))).requireLogins();
     return [undefined, "logins are possible, and wrong PINs can be counted"];
   });
   yield login.result;
-  const module = await examine("module", async () => {
+  const module = await runCheck("module", async () => {
     return [undefined, checkModule(socket, opened.value?.tokens ?? [])];
   });
   // A missing pkcs11.conf is no error: applications in containers have their own.
   if (module.result.text !== "") yield module.result;
   try {
-    for (const token of opened.value.tokens) yield* checkToken(opened.value, token, said);
+    for (const token of opened.value.tokens) yield* checkToken(opened.value, token, reasons);
   } finally {
     await opened.value.close();
   }
@@ -63,12 +63,15 @@ export async function* checkDaemon(path: string): AsyncGenerator<CheckResult> {
 async function* checkToken(
   client: HsmClient,
   token: string,
-  said: ReadonlySet<string>,
+  reasons: ReadonlySet<string>,
 ): AsyncGenerator<CheckResult> {
-  const { result, value: keys } = await examine("cluster", async () => {
+  const { result, value: keys } = await runCheck("cluster", async () => {
     const list = client.keys(token, { timeoutMs: clusterMs });
     const text = `NATS is reachable, and the keys of token ${token} can be read`;
-    return [await list.catch((error: unknown) => Promise.reject(withReasons(error, said))), text];
+    return [
+      await list.catch((error: unknown) => Promise.reject(withReasons(error, reasons))),
+      text,
+    ];
   });
   yield result;
   if (keys === undefined) return;
@@ -80,7 +83,7 @@ async function* checkToken(
   yield { what: "keys", isGood: true, text };
 }
 
-function wrong(text: string): HsmError {
+function configError(text: string): HsmError {
   return new HsmError("ERR_INVALID_CONFIG", text);
 }
 
@@ -88,16 +91,16 @@ function wrong(text: string): HsmError {
 function checkModule(socket: string, tokens: readonly string[]): string {
   const config = tryAddon()?.moduleConfig();
   if (config === undefined || !existsSync(config.path)) return "";
-  if ("why" in config) throw wrong(`applications will find no token: ${config.why}`);
+  if ("why" in config) throw configError(`applications will find no token: ${config.why}`);
   if (config.socket !== socket) {
-    throw wrong(
+    throw configError(
       `${config.path} has socket = ${config.socket}, but the daemon listens on ${socket}`,
     );
   }
-  const strange = config.tokens.filter((token) => !tokens.includes(token));
-  if (strange.length > 0) {
-    throw wrong(
-      `${config.path} has token = ${strange.join(", ")}, but this client's tokens are ${tokens.join(", ")}`,
+  const unknownTokens = config.tokens.filter((token) => !tokens.includes(token));
+  if (unknownTokens.length > 0) {
+    throw configError(
+      `${config.path} has token = ${unknownTokens.join(", ")}, but this client's tokens are ${tokens.join(", ")}`,
     );
   }
   return `${config.path} points applications to this daemon, with tokens: ${config.tokens.join(", ")}`;
@@ -113,7 +116,7 @@ function tryAddon(): ReturnType<typeof loadAddon> | undefined {
 }
 
 async function checkSocket(path: string, mode: string): Promise<string> {
-  if (await isAnswered(path)) return `a daemon listens on ${path}`;
+  if (await isListening(path)) return `a daemon listens on ${path}`;
   await requireSafeDirectory(dirname(path), "a socket").catch((error: unknown) => {
     if (!(error instanceof HsmError) || error.code !== "ERR_INVALID_CONFIG") throw error;
     throw new HsmError(
@@ -125,12 +128,12 @@ async function checkSocket(path: string, mode: string): Promise<string> {
 }
 
 /** Runs one check. Returns its result, and its value if it succeeded. */
-async function examine<Value>(
+async function runCheck<Value>(
   what: CheckResult["what"],
-  look: () => Promise<readonly [value: Value, text: string]>,
+  check: () => Promise<readonly [value: Value, text: string]>,
 ): Promise<{ readonly result: CheckResult; readonly value?: Value }> {
   try {
-    const [value, text] = await look();
+    const [value, text] = await check();
     return { value, result: { what, isGood: true, text } };
   } catch (error) {
     return { result: { what, isGood: false, text: describeError(error) } };
@@ -138,18 +141,18 @@ async function examine<Value>(
 }
 
 /** Collects connection errors, which the client only logs because it connects in the background. */
-function recorder(said: Set<string>): Logger {
+function recorder(reasons: Set<string>): Logger {
   const record = (facts: object): void => {
     // Strip the error code: the failed call's code is reported instead.
-    if ("error" in facts) said.add(String(facts.error).replace(/ \(ERR_\w+\)$/, ""));
+    if ("error" in facts) reasons.add(String(facts.error).replace(/ \(ERR_\w+\)$/, ""));
   };
   const logger: Logger = { ...silentLogger, warn: record, error: record, child: () => logger };
   return logger;
 }
 
-function withReasons(error: unknown, said: ReadonlySet<string>): unknown {
+function withReasons(error: unknown, reasons: ReadonlySet<string>): unknown {
   if (!(error instanceof HsmError)) return error;
-  const unsaid = [...said].filter((reason) => !error.message.includes(reason));
-  if (unsaid.length === 0) return error;
-  return new HsmError(error.code, `${error.message}: ${unsaid.join("; ")}`, { cause: error });
+  const additional = [...reasons].filter((reason) => !error.message.includes(reason));
+  if (additional.length === 0) return error;
+  return new HsmError(error.code, `${error.message}: ${additional.join("; ")}`, { cause: error });
 }

@@ -25,16 +25,16 @@ import { opName, type OpName } from "./rpc/ops.js";
 import type { User } from "./users.js";
 
 /** The interval of keepalive replies during a call. */
-const signOfLifeMs = 1000;
+const keepaliveMs = 1000;
 /** The time allowed to complete a frame, from its first byte or, for the hello, from connecting. */
 const frameTimeoutMs = 10_000;
 const maxTimeoutMs = 24 * 3600 * 1000;
 
 /** Results that need no operator: the module logs in again, and a failed verification is a normal answer. */
-const answers: ReadonlySet<number> = new Set([ckr.USER_NOT_LOGGED_IN, ckr.SIGNATURE_INVALID]);
+const routineCodes: ReadonlySet<number> = new Set([ckr.USER_NOT_LOGGED_IN, ckr.SIGNATURE_INVALID]);
 
 /** The reasons for these describe the cluster and this host, and not the request. Only the daemon logs them. */
-const internal: ReadonlySet<number> = new Set([
+const internalCodes: ReadonlySet<number> = new Set([
   ckr.DEVICE_ERROR,
   ckr.GENERAL_ERROR,
   ckr.TOKEN_WRITE_PROTECTED,
@@ -42,7 +42,7 @@ const internal: ReadonlySet<number> = new Set([
 const maxReason = 500;
 
 /** Calls whose replies hold a ticket or a plaintext. */
-const secretAnswers: ReadonlySet<OpName> = new Set<OpName>(["login", "set-pin", "decrypt"]);
+const secretReplies: ReadonlySet<OpName> = new Set<OpName>(["login", "set-pin", "decrypt"]);
 
 /** What all connections share. */
 export interface Services {
@@ -64,21 +64,21 @@ export class Connection {
   readonly #socket: Socket;
   readonly #services: Services;
   readonly #user: User;
-  readonly #stranger: string | undefined;
+  readonly #refusal: string | undefined;
   readonly #frames = new FrameReader();
   #frameTimer: NodeJS.Timeout | undefined;
   #hello: Hello | undefined;
   #application: Application | undefined;
   #isBusy = false;
   #isClosing = false;
-  readonly #hungUp = new AbortController();
+  readonly #disconnected = new AbortController();
 
   /** If `refusal` is set, the peer is refused after its hello, and `refusal` is logged as the reason. */
-  constructor(socket: Socket, services: Services, user: User, stranger: string | undefined) {
+  constructor(socket: Socket, services: Services, user: User, refusal: string | undefined) {
     this.#socket = socket;
     this.#services = services;
     this.#user = user;
-    this.#stranger = stranger;
+    this.#refusal = refusal;
     this.#limitFrame(true);
     socket.on("data", (chunk: Buffer) => this.#receive(chunk));
     socket.on("error", () => socket.destroy());
@@ -143,7 +143,7 @@ export class Connection {
 
   #greet(hello: Hello): void {
     this.#hello = hello;
-    this.#user.silent--;
+    this.#user.awaitingHello--;
     const { applications } = this.#services;
     if (hello.version !== protocolVersion) {
       this.#services.log.warn(
@@ -151,11 +151,11 @@ export class Connection {
         "refused a PKCS#11 module that uses a different protocol version",
       );
       this.#refuse("version");
-    } else if (this.#stranger !== undefined) {
-      const facts = { program: hello.program, reason: this.#stranger };
-      this.#services.log.warn({ event: "connection-refused", ...facts }, "connection refused");
+    } else if (this.#refusal !== undefined) {
+      const fields = { program: hello.program, reason: this.#refusal };
+      this.#services.log.warn({ event: "connection-refused", ...fields }, "connection refused");
       this.#refuse("refused");
-    } else if (applications.crowding(hello, this.#user) !== undefined) {
+    } else if (applications.exceededLimit(hello, this.#user) !== undefined) {
       this.#refuse("busy");
     } else {
       this.#application = applications.attach(hello, this.#user);
@@ -177,16 +177,16 @@ export class Connection {
     application: Application,
   ): Promise<void> {
     this.#isBusy = true;
-    const timer = setInterval(() => this.#reply(request, "working", ckr.OK), signOfLifeMs);
+    const timer = setInterval(() => this.#reply(request, "working", ckr.OK), keepaliveMs);
     const startedAt = performance.now();
     try {
       // A logout is cheap, and must not queue behind the calls of the login that it ends.
       const body = await (name === "logout"
         ? run(this.#context(application, request.timeoutMs))
-        : this.#inTurn(request, run, application));
+        : this.#runLimited(request, run, application));
       this.#reply(request, "final", ckr.OK, body);
       this.#services.countCall(name, ckr.OK);
-      if (secretAnswers.has(name)) body.fill(0);
+      if (secretReplies.has(name)) body.fill(0);
       const milliseconds = Math.round(performance.now() - startedAt);
       application.log.debug({ event: "call-answered", op: name, milliseconds }, "call answered");
     } catch (error) {
@@ -199,14 +199,14 @@ export class Connection {
   }
 
   /** Applies the concurrency limits per application and per user, so that neither can starve the others. */
-  async #inTurn(request: Request, run: Call, application: Application): Promise<Uint8Array> {
-    const { turns, user } = application;
+  async #runLimited(request: Request, run: Call, application: Application): Promise<Uint8Array> {
+    const { limiter, user } = application;
     const deadline = performance.now() + Math.min(Math.max(request.timeoutMs, 1), maxTimeoutMs);
     const leftMs = (): number => Math.max(Math.round(deadline - performance.now()), 1);
-    if (turns.isFull) application.noteLimit("maxCallsPerApplication");
-    return await turns.during(leftMs(), async () => {
-      if (user.turns.isFull) application.noteLimit("maxCallsPerUser");
-      return await user.turns.during(leftMs(), async () => {
+    if (limiter.isFull) application.noteLimit("maxCallsPerApplication");
+    return await limiter.run(leftMs(), async () => {
+      if (user.limiter.isFull) application.noteLimit("maxCallsPerUser");
+      return await user.limiter.run(leftMs(), async () => {
         // The caller disconnected while queued: free the slot.
         if (this.#socket.destroyed)
           throw new HsmError("ERR_ABORTED", "the application disconnected");
@@ -220,8 +220,13 @@ export class Connection {
     if (client === undefined) {
       throw new HsmError("ERR_BROKER_UNREACHABLE", "not connected to the cluster yet");
     }
-    const { signal: hungUp } = this.#hungUp;
-    return { application, client, hungUp, options: { timeoutMs, signal: this.#services.stop } };
+    const { signal: disconnected } = this.#disconnected;
+    return {
+      application,
+      client,
+      disconnected,
+      options: { timeoutMs, signal: this.#services.stop },
+    };
   }
 
   #fail(request: Request, name: OpName, application: Application, error: unknown): void {
@@ -229,14 +234,14 @@ export class Connection {
     if (this.#services.stop.aborted) return void this.#socket.destroy();
     const code = ckrOf(error, name);
     this.#services.countCall(name, code);
-    const facts = { op: name, ckr: code, reason: describeError(error) };
+    const fields = { op: name, ckr: code, reason: describeError(error) };
     if (code === ckr.GENERAL_ERROR)
-      application.log.error({ event: "call-failed", ...facts }, "call failed");
-    else if (answers.has(code))
-      application.log.debug({ event: "call-failed", ...facts }, "call failed");
-    else application.log.warn({ event: "call-failed", ...facts }, "call failed");
-    const isTold = this.#hello?.readsReasons === true && !internal.has(code);
-    const body = isTold
+      application.log.error({ event: "call-failed", ...fields }, "call failed");
+    else if (routineCodes.has(code))
+      application.log.debug({ event: "call-failed", ...fields }, "call failed");
+    else application.log.warn({ event: "call-failed", ...fields }, "call failed");
+    const sendsReason = this.#hello?.readsReasons === true && !internalCodes.has(code);
+    const body = sendsReason
       ? new Writer().text(reasonOf(error).slice(0, maxReason)).finish()
       : undefined;
     this.#reply(request, isTransient(error) ? "retry" : "final", code, body);
@@ -255,13 +260,13 @@ export class Connection {
 
   #closed(): void {
     this.#isClosing = true;
-    this.#hungUp.abort();
+    this.#disconnected.abort();
     clearTimeout(this.#frameTimer);
     const { applications } = this.#services;
-    if (this.#hello === undefined) this.#user.silent--;
+    if (this.#hello === undefined) this.#user.awaitingHello--;
     else if (this.#application !== undefined) {
       applications.detach(this.#hello, this.#application, this.#services.client());
     }
-    applications.users.tidy(this.#user);
+    applications.users.removeIfUnused(this.#user);
   }
 }

@@ -9,7 +9,7 @@ import { RefreshTimer } from "./refresh-timer.js";
 import { Pkcs11Server, type ServerOptions } from "./server.js";
 
 /** How long to delay listening for the cluster. A module that must retry loses more time than by waiting. */
-const soonMs = 1000;
+const listenDelayMs = 1000;
 const firstDelayMs = 200;
 const maxDelayMs = 5000;
 const drainMs = 10_000;
@@ -36,15 +36,15 @@ export async function runDaemon(options: DaemonOptions): Promise<void> {
   const { refreshDays: days } = options;
   const refreshes =
     days === undefined ? undefined : new RefreshTimer({ days, client: () => client, log });
-  const connecting = connectPatiently(options).then((connected) => (client = connected));
+  const connecting = connectWithRetry(options).then((connected) => (client = connected));
   try {
-    await Promise.race([connecting, delay(soonMs, undefined, { ref: false })]);
+    await Promise.race([connecting, delay(listenDelayMs, undefined, { ref: false })]);
     await server.listen();
     if (options.metrics !== undefined) {
-      const tell = async (): Promise<Metric[]> =>
+      const collect = async (): Promise<Metric[]> =>
         daemonMetrics(server.figures(), await client?.figures());
       // Signing does not depend on metrics.
-      endpoint = await serveMetrics(options.metrics, tell, log).catch((error: unknown) => {
+      endpoint = await serveMetrics(options.metrics, collect, log).catch((error: unknown) => {
         log.error(
           { event: "no-metrics", error: describeError(error) },
           "cannot serve metrics; continuing without them",
@@ -66,15 +66,15 @@ export async function runDaemon(options: DaemonOptions): Promise<void> {
   }
 }
 
-async function connectPatiently(options: DaemonOptions): Promise<HsmClient | undefined> {
+async function connectWithRetry(options: DaemonOptions): Promise<HsmClient | undefined> {
   const { log, signal } = options;
   for (let delayMs = firstDelayMs; !signal.aborted; delayMs = Math.min(2 * delayMs, maxDelayMs)) {
     try {
       return await options.connect(signal);
     } catch (error) {
       if (signal.aborted) break;
-      const isPassing = error instanceof HsmError && passing.has(error.code);
-      if (!isPassing) throw error;
+      const isTransient = error instanceof HsmError && transientCodes.has(error.code);
+      if (!isTransient) throw error;
       log.warn(
         { event: "cluster-unreachable", reason: describeError(error), delayMs },
         "cluster unreachable",
@@ -85,7 +85,7 @@ async function connectPatiently(options: DaemonOptions): Promise<HsmClient | und
   return undefined;
 }
 
-const passing: ReadonlySet<string> = new Set([
+const transientCodes: ReadonlySet<string> = new Set([
   "ERR_BROKER_UNREACHABLE",
   "ERR_BROKER",
   "ERR_DEADLINE",

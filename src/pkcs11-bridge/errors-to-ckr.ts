@@ -41,23 +41,23 @@ const table = {
   ERR_INTERNAL: ckr.GENERAL_ERROR,
 } as const satisfies Record<HsmErrorCode, number>;
 
-type Answers = Readonly<Partial<Record<HsmErrorCode, number>>>;
-const badAttribute: Answers = { ERR_INVALID_ARGUMENT: ckr.ATTRIBUTE_VALUE_INVALID };
-const badTemplate: Answers = {
+type Overrides = Readonly<Partial<Record<HsmErrorCode, number>>>;
+const badAttribute: Overrides = { ERR_INVALID_ARGUMENT: ckr.ATTRIBUTE_VALUE_INVALID };
+const badTemplate: Overrides = {
   ...badAttribute,
   // The cluster cannot provide what an attribute requests, such as CKA_DESTROYABLE = FALSE.
   ERR_REFUSED_BY_POLICY: ckr.ATTRIBUTE_VALUE_INVALID,
 };
-const badSignature: Answers = { ERR_INVALID_ARGUMENT: ckr.SIGNATURE_INVALID };
-const badData: Answers = { ERR_INVALID_ARGUMENT: ckr.DATA_INVALID };
-const badNewPin: Answers = {
+const badSignature: Overrides = { ERR_INVALID_ARGUMENT: ckr.SIGNATURE_INVALID };
+const badData: Overrides = { ERR_INVALID_ARGUMENT: ckr.DATA_INVALID };
+const badNewPin: Overrides = {
   ERR_INVALID_ARGUMENT: ckr.PIN_INVALID,
   // The daemon cannot write to the directory of its identity file.
   ERR_INVALID_CONFIG: ckr.TOKEN_WRITE_PROTECTED,
 };
 
 /** Overrides of `table` for individual ops. */
-const tableOf: Readonly<Partial<Record<OpName, Answers>>> = {
+const overridesByOp: Readonly<Partial<Record<OpName, Overrides>>> = {
   sign: badData,
   encrypt: badData,
   // The key is too short for the mechanism, so no valid ciphertext exists.
@@ -83,7 +83,7 @@ const tableOf: Readonly<Partial<Record<OpName, Answers>>> = {
 export function ckrOf(error: unknown, op: OpName): number {
   if (error instanceof CkrError) return error.ckr;
   if (!(error instanceof HsmError)) return ckr.GENERAL_ERROR;
-  return tableOf[op]?.[error.code] ?? table[error.code];
+  return overridesByOp[op]?.[error.code] ?? table[error.code];
 }
 
 /** Whether the module should wait and resend the call. */

@@ -112,7 +112,7 @@ export function toPadding({ mechanism, hash, maskHash, label }: EncryptionInput)
   if (mechanism === ckm.RSA_PKCS) return { padding: "pkcs1v15" };
   if (mechanism === ckm.RSA_X_509) return { padding: "none" };
   if (mechanism !== ckm.RSA_PKCS_OAEP) {
-    throw new CkrError(ckr.MECHANISM_INVALID, strange(mechanism));
+    throw new CkrError(ckr.MECHANISM_INVALID, unsupportedMechanismText(mechanism));
   }
   if (hash === undefined || maskHash === undefined) {
     throw unsupportedHash();
@@ -144,7 +144,7 @@ export function toSignInput(keyId: string, modulusBytes: number, input: Mechanis
   if (mechanism === ckm.EDDSA) return { keyId, encoding: "eddsa", data };
   if (mechanism === ckm.ECDSA) return { keyId, encoding: "ecdsa", data };
   if (!pkcs1.has(mechanism) && !pss.has(mechanism) && !ecdsa.has(mechanism)) {
-    throw new CkrError(ckr.MECHANISM_INVALID, strange(mechanism));
+    throw new CkrError(ckr.MECHANISM_INVALID, unsupportedMechanismText(mechanism));
   }
   if (hash === undefined) throw unsupportedHash();
   if (ecdsa.has(mechanism)) return { keyId, encoding: "ecdsa", hash, data };
@@ -158,7 +158,7 @@ export function mechanismName(mechanism: number): string {
   return name === undefined ? `mechanism 0x${mechanism.toString(16)}` : `CKM_${name}`;
 }
 
-function strange(mechanism: number): string {
+function unsupportedMechanismText(mechanism: number): string {
   const all = Object.keys(ckm).map((name) => `CKM_${name}`);
   return `mechanism 0x${mechanism.toString(16)} is not supported; this token supports ${all.join(", ")}`;
 }

@@ -4,7 +4,7 @@ import type { CallOptions, HsmClient, KeyInfo, TokenObject } from "../client/ind
 import type { Application } from "./application.js";
 import { handleOf, handlesOf, privateObject, publicObject, storedObject } from "./objects.js";
 import { Writer } from "./rpc/codec.js";
-import { isOwnedBy, programOf } from "./session-keys.js";
+import { isOwnedBy, ownerTagOf } from "./session-keys.js";
 
 /** A page of a KEYS reply stays far below the frame limit. */
 const pageBytes = 256 * 1024;
@@ -15,7 +15,7 @@ export type ListedObject =
   | { readonly half: "neither"; readonly object: TokenObject };
 
 /** Listings depend on the application, because a session key is visible only to its owner. */
-type Asker = Pick<Application, "tag">;
+type Requester = Pick<Application, "tag">;
 
 interface Listing {
   readonly revision: number;
@@ -23,12 +23,12 @@ interface Listing {
   readonly objects: readonly Buffer[];
   readonly byHandle: ReadonlyMap<bigint, ListedObject>;
   /** Whether the listing omits session keys of this application. */
-  isWithout(tag: string): boolean;
+  omitsKeysOf(tag: string): boolean;
 }
 
-export interface Asking {
+export interface ListingContext {
   readonly client: HsmClient;
-  readonly application: Asker;
+  readonly application: Requester;
   readonly options: CallOptions;
 }
 
@@ -42,7 +42,7 @@ export class ObjectDirectory {
   readonly #written = new WeakMap<KeyInfo, readonly Buffer[]>();
 
   async find(
-    { client, application, options }: Asking,
+    { client, application, options }: ListingContext,
     token: string,
     handle: bigint,
   ): Promise<ListedObject | undefined> {
@@ -54,7 +54,7 @@ export class ObjectDirectory {
    * revision.
    */
   async page(
-    { client, application, options }: Asking,
+    { client, application, options }: ListingContext,
     token: string,
     known: Uint8Array,
     first: number,
@@ -88,21 +88,22 @@ export class ObjectDirectory {
   async #listing(
     client: HsmClient,
     token: string,
-    { tag }: Asker,
+    { tag }: Requester,
     options: CallOptions,
   ): Promise<Listing> {
     const own = `${token}/${tag}`;
     for (const name of [own, token]) {
       const cached = this.#listings.get(name);
-      if (cached?.revision === client.keysRevision && !cached.isWithout(tag)) return cached;
+      if (cached?.revision === client.keysRevision && !cached.omitsKeysOf(tag)) return cached;
     }
     // Read the revision first: a concurrent change then marks this listing as stale, never as current.
     const revision = client.keysRevision;
     const all = await client.keys(token, options);
     const others = await client.objects(token, options);
     const hasOwn = all.some((key) => isOwnedBy(key, tag));
-    const programs = new Set(all.map(programOf));
-    const isWithout = (asker: string): boolean => asker !== tag && programs.has(asker);
+    const programs = new Set(all.map(ownerTagOf));
+    const omitsKeysOf = (requester: string): boolean =>
+      requester !== tag && programs.has(requester);
     const keys = all.filter(
       (key) =>
         (key.owner === undefined || isOwnedBy(key, tag)) &&
@@ -116,7 +117,7 @@ export class ObjectDirectory {
     }
     for (const object of others) byHandle.set(handleOf(object), { object, half: "neither" });
     const objects = [...keys.flatMap((key) => this.#write(key)), ...others.map(storedObject)];
-    const listing = { revision, objects, byHandle, isWithout };
+    const listing = { revision, objects, byHandle, omitsKeysOf };
     for (const [name, { revision: old }] of this.#listings) {
       if (old !== revision) this.#listings.delete(name);
     }

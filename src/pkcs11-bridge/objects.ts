@@ -157,11 +157,11 @@ function common(
   { label, id }: Required<Names> = key,
 ): AttributeWriter {
   const empty = new Uint8Array(0);
-  const [, maker = ckm.RSA_PKCS_KEY_PAIR_GEN] = onCurve[key.algorithm] ?? [];
+  const [, generationMechanism = ckm.RSA_PKCS_KEY_PAIR_GEN] = onCurve[key.algorithm] ?? [];
   return numbersOf(key, objectClass)
     .bytes(cka.LABEL, Buffer.from(label, "utf8"))
     .bytes(cka.ID, id)
-    .number(cka.KEY_GEN_MECHANISM, key.isImported === true ? unavailable : maker)
+    .number(cka.KEY_GEN_MECHANISM, key.isImported === true ? unavailable : generationMechanism)
     .numbers(cka.ALLOWED_MECHANISMS, mechanismsOf(key.policy))
     .bytes(cka.SUBJECT, empty)
     .bytes(cka.START_DATE, empty)

@@ -32,10 +32,10 @@ export function peerCheck(
   socketMode?: number,
 ): PeerCheck {
   if (allowed === "modes") {
-    const ask = tryKernel();
-    return (socket) => ({ uid: ask?.(descriptorOf(socket))?.uid ?? unknownUid });
+    const peerOfDescriptor = tryPeerLookup();
+    return (socket) => ({ uid: peerOfDescriptor?.(descriptorOf(socket))?.uid ?? unknownUid });
   }
-  const peerOf = askKernel();
+  const peerOf = loadPeerLookup();
   const { gid, mode } = statSync(socketPath);
   const group = ((socketMode ?? mode) & 0o020) === 0 ? undefined : gid;
   const users = new Set([0, process.geteuid?.() ?? 0, ...allowed.map(uidOf)]);
@@ -56,7 +56,7 @@ export function peerCheck(
 /** Checks the prerequisites of `peerCheck` before the socket exists. @throws HsmError `ERR_INVALID_CONFIG` */
 export function requirePeers(allowed: "modes" | readonly string[]): void {
   if (allowed === "modes") return;
-  askKernel();
+  loadPeerLookup();
   allowed.forEach(uidOf);
 }
 
@@ -78,15 +78,15 @@ function descriptorOf(socket: Socket): number {
 }
 
 /** With "modes", peer credentials are optional. */
-function tryKernel(): ((fd: number) => Peer | undefined) | undefined {
+function tryPeerLookup(): ((fd: number) => Peer | undefined) | undefined {
   try {
-    return askKernel();
+    return loadPeerLookup();
   } catch {
     return undefined;
   }
 }
 
-function askKernel(): (fd: number) => Peer | undefined {
+function loadPeerLookup(): (fd: number) => Peer | undefined {
   let addon: ReturnType<typeof loadAddon>;
   try {
     addon = loadAddon();

@@ -8,7 +8,7 @@ import { CkrError } from "./ckr-error.js";
 
 type Components = ReadonlyMap<number, Uint8Array>;
 /** Views and headers, which are copied only once, into the result. */
-type Pieces = readonly Uint8Array[];
+type Chunks = readonly Uint8Array[];
 
 const [integerTag, octetStringTag, sequenceTag] = [0x02, 0x04, 0x30];
 /** SEC 1: the version before the secret, and the curve after it. */
@@ -31,7 +31,7 @@ export function keyFileOf(algorithm: KeyAlgorithm, components: Components): Buff
   return Buffer.concat(algorithm === "p256" ? sec1(value) : [ed25519Head, seedOf(value)]);
 }
 
-function pkcs1(components: Components): Pieces {
+function pkcs1(components: Components): Chunks {
   const needed = ["MODULUS", "PUBLIC_EXPONENT", "PRIVATE_EXPONENT", "PRIME_1", "PRIME_2"] as const;
   // The dealer needs only the primes.
   const optional = [cka.EXPONENT_1, cka.EXPONENT_2, cka.COEFFICIENT];
@@ -43,7 +43,7 @@ function pkcs1(components: Components): Pieces {
   return element(sequenceTag, numbers.flatMap(integer));
 }
 
-function sec1(value: Uint8Array): Pieces {
+function sec1(value: Uint8Array): Chunks {
   const digits = withoutLeadingZeros(value);
   if (digits.length > secretBytes) throw wrongLength(value, "a P-256");
   const secret = element(octetStringTag, [new Uint8Array(secretBytes - digits.length), digits]);
@@ -72,7 +72,7 @@ function wrongLength(value: Uint8Array, kind: string): CkrError {
   return new CkrError(ckr.ATTRIBUTE_VALUE_INVALID, text);
 }
 
-function integer(value: Uint8Array): Pieces {
+function integer(value: Uint8Array): Chunks {
   const digits = withoutLeadingZeros(value);
   const needsZero = (digits[0] ?? 0x80) >= 0x80;
   return element(integerTag, needsZero ? [Uint8Array.of(0), digits] : [digits]);
@@ -83,8 +83,8 @@ function withoutLeadingZeros(value: Uint8Array): Uint8Array {
   return value.subarray(first < 0 ? value.length : first);
 }
 
-function element(tag: number, content: Pieces): Pieces {
-  const length = content.reduce((sum, piece) => sum + piece.length, 0);
+function element(tag: number, content: Chunks): Chunks {
+  const length = content.reduce((sum, chunk) => sum + chunk.length, 0);
   const digits = [length >> 16, (length >> 8) & 0xff, length & 0xff];
   const long = withoutLeadingZeros(Uint8Array.from(digits));
   const header = length < 0x80 ? [tag, length] : [tag, 0x80 | long.length, ...long];

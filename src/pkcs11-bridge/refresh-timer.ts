@@ -6,17 +6,17 @@ import type { HsmClient, KeyInfo } from "../client/index.js";
 import { describeError } from "../errors.js";
 import type { Logger } from "../log.js";
 
-const lookMs = 60_000;
+const intervalMs = 60_000;
 const dayMs = 86_400_000;
 /** The first retry delay after a failed refresh. It doubles with each failure, up to a day. */
-const againMs = 3_600_000;
+const firstRetryMs = 3_600_000;
 
 export interface RefreshTimerOptions {
   readonly days: number;
   readonly client: () => HsmClient | undefined;
   readonly log: Logger;
   /** Default a minute. */
-  readonly lookMs?: number;
+  readonly intervalMs?: number;
 }
 
 export class RefreshTimer {
@@ -29,7 +29,7 @@ export class RefreshTimer {
 
   constructor(options: RefreshTimerOptions) {
     this.#options = options;
-    this.#timer = setInterval(() => void this.#look(), options.lookMs ?? lookMs);
+    this.#timer = setInterval(() => void this.#refreshDueKeys(), options.intervalMs ?? intervalMs);
     this.#timer.unref();
   }
 
@@ -40,7 +40,7 @@ export class RefreshTimer {
   }
 
   /** Never rejects. */
-  async #look(): Promise<void> {
+  async #refreshDueKeys(): Promise<void> {
     const client = this.#options.client();
     if (this.#isBusy || client?.unlocked !== true || !client.connected) return;
     this.#isBusy = true;
@@ -73,7 +73,7 @@ export class RefreshTimer {
 
   async #refresh(client: HsmClient, { keyId: key }: KeyInfo): Promise<void> {
     const { log } = this.#options;
-    const before = this.#failed.get(key)?.waitMs ?? againMs / 2;
+    const before = this.#failed.get(key)?.waitMs ?? firstRetryMs / 2;
     const waitMs = Math.min(dayMs, 2 * before);
     this.#failed.set(key, { untilMs: performance.now() + waitMs, waitMs });
     const { signal } = this.#closing;

@@ -188,13 +188,13 @@ async function removeStale(path: string): Promise<void> {
   if (!status.isSocket()) {
     throw new HsmError("ERR_INVALID_CONFIG", `${path} exists and is not a socket`);
   }
-  if (await isAnswered(path)) {
+  if (await isListening(path)) {
     throw new HsmError("ERR_INVALID_CONFIG", `another daemon listens on ${path}`);
   }
   await unlink(path);
 }
 
-export function isAnswered(path: string): Promise<boolean> {
+export function isListening(path: string): Promise<boolean> {
   return new Promise((resolve) => {
     const probe = connect(path);
     probe.once("connect", () => {

@@ -7,36 +7,44 @@ import { createHash } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import type { HsmClient, KeyBond, KeyInfo } from "../client/index.js";
 import { describeError } from "../errors.js";
-import type { Application } from "./application.js";
+import type { Logger } from "../log.js";
+
+/** The part of an `Application` that its session keys depend on. */
+interface SessionKeyOwner {
+  readonly tag: string;
+  readonly log: Logger;
+  readonly logins: ReadonlySet<string>;
+  readonly sockets: number;
+}
 
 /** A session key expires at most this long after its daemon stops, unless another daemon takes over. */
 const leaseMs = 6 * 3_600_000;
 /** How long a disconnected application has to reconnect. */
-const regainMs = 2000;
+const reconnectMs = 2000;
 
 /** Identifies an application in key records, without revealing its secret id. */
-export function programTag(application: string, uid: number): string {
+export function applicationTag(application: string, uid: number): string {
   const text = `thsm/v1 program\0${uid}\0${application}`;
   return createHash("sha256").update(text).digest("hex").slice(0, 32);
 }
 
 /** The tag of the application that owns this session key. */
-export function programOf({ owner }: KeyInfo): string | undefined {
+export function ownerTagOf({ owner }: KeyInfo): string | undefined {
   return owner?.split(".")[0];
 }
 
 export function isOwnedBy(key: KeyInfo, tag: string): boolean {
-  return programOf(key) === tag;
+  return ownerTagOf(key) === tag;
 }
 
-export function bondOf({ tag }: Application, session: bigint): KeyBond {
+export function leaseOf({ tag }: SessionKeyOwner, session: bigint): KeyBond {
   return { owner: `${tag}.${session}`, ends: new Date(Date.now() + leaseMs) };
 }
 
 /** Destroys an application's session keys on a token, or only those of `session`. Never rejects. */
 export async function endSessionKeys(
   client: HsmClient,
-  application: Application,
+  application: SessionKeyOwner,
   token: string,
   session?: bigint,
 ): Promise<void> {
@@ -61,22 +69,22 @@ export async function endSessionKeys(
 }
 
 /** Destroys the session keys of a disconnected application, unless it reconnects in time. */
-export async function endAfterProgram(
+export async function endSessionKeysAfterDisconnect(
   client: HsmClient,
-  application: Application,
-  isOver: () => boolean,
+  application: SessionKeyOwner,
+  isStopping: () => boolean,
 ): Promise<void> {
   const all = await Promise.all(client.tokens.map((token) => ownKeys(client, application, token)));
   if (all.flat().length === 0) return;
-  await delay(regainMs, undefined, { ref: false });
-  if (application.sockets > 0 || isOver()) return;
+  await delay(reconnectMs, undefined, { ref: false });
+  if (application.sockets > 0 || isStopping()) return;
   await Promise.all(client.tokens.map((token) => endSessionKeys(client, application, token)));
 }
 
 /** Renews each lease of the application that is at least half over. Never rejects. */
 export async function extendSessionKeys(
   client: HsmClient,
-  application: Application,
+  application: SessionKeyOwner,
 ): Promise<void> {
   for (const token of application.logins) {
     for (const { keyId, owner = "", ends = "" } of await ownKeys(client, application, token)) {
@@ -94,7 +102,7 @@ export async function extendSessionKeys(
 
 async function ownKeys(
   client: HsmClient,
-  { tag }: Application,
+  { tag }: SessionKeyOwner,
   token: string,
 ): Promise<readonly KeyInfo[]> {
   const keys = await client.keys(token).catch(() => []);

@@ -3,7 +3,7 @@ import { ckr } from "./ckr.js";
 import { CkrError } from "./ckr-error.js";
 
 /** The calls of one application, or of one user. */
-export class Turns {
+export class CallLimiter {
   readonly #limit: number;
   readonly #limitName: string;
   readonly #waiting = new Set<() => void>();
@@ -20,7 +20,7 @@ export class Turns {
   }
 
   /** Runs `act` when a slot is free. @throws CkrError DEVICE_MEMORY if none is free in time */
-  async during<T>(timeoutMs: number, act: () => Promise<T>): Promise<T> {
+  async run<T>(timeoutMs: number, act: () => Promise<T>): Promise<T> {
     await this.#take(timeoutMs);
     try {
       return await act();

@@ -3,7 +3,7 @@
  * because a process chooses its application id and could claim many.
  */
 import type { Logger } from "../log.js";
-import { Turns } from "./turns.js";
+import { CallLimiter } from "./turns.js";
 
 export interface UserLimits {
   readonly maxConnectionsPerUser: number;
@@ -12,9 +12,9 @@ export interface UserLimits {
 
 export class User {
   readonly uid: number;
-  readonly turns: Turns;
+  readonly limiter: CallLimiter;
   /** Sockets that have not sent a hello yet. */
-  silent = 0;
+  awaitingHello = 0;
   /** Sockets whose hello was accepted. */
   sockets = 0;
   /** Applications that are connected, or were recently. */
@@ -23,7 +23,7 @@ export class User {
 
   constructor(uid: number, maxCalls: number) {
     this.uid = uid;
-    this.turns = new Turns(maxCalls, "maxCallsPerUser");
+    this.limiter = new CallLimiter(maxCalls, "maxCallsPerUser");
   }
 
   /** Logs once for each limit, as `Application.noteLimit`. */
@@ -49,14 +49,14 @@ export class Users {
   /** Registers a new socket. Returns undefined if too many of the user's sockets have sent no hello yet. */
   admit(uid: number): User | undefined {
     const user = this.#byUid.get(uid) ?? new User(uid, this.#limits.maxCallsPerUser);
-    if (user.silent >= this.#limits.maxConnectionsPerUser) return undefined;
+    if (user.awaitingHello >= this.#limits.maxConnectionsPerUser) return undefined;
     this.#byUid.set(uid, user);
-    user.silent++;
+    user.awaitingHello++;
     return user;
   }
 
   /** Call this after removing a socket or application of the user. */
-  tidy(user: User): void {
-    if (user.silent + user.sockets + user.applications === 0) this.#byUid.delete(user.uid);
+  removeIfUnused(user: User): void {
+    if (user.awaitingHello + user.sockets + user.applications === 0) this.#byUid.delete(user.uid);
   }
 }

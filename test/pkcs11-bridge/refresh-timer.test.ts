@@ -49,7 +49,7 @@ describe("the timer of refreshes", () => {
       days: 7,
       client: () => client as unknown as HsmClient,
       log: silentLogger,
-      lookMs: 1,
+      intervalMs: 1,
     });
     try {
       await eventually("it has seen the locked client often", () => checks > 10);

@@ -12,7 +12,7 @@ export interface CallContext {
   readonly application: Application;
   readonly client: HsmClient;
   /** Fires when the caller disconnects. */
-  readonly hungUp: AbortSignal;
+  readonly disconnected: AbortSignal;
   readonly options: CallOptions & { readonly timeoutMs: number };
 }
 

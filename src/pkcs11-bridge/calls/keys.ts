@@ -9,7 +9,7 @@ import { handlesOf } from "../objects.js";
 import { importRefusal, keyFileOf } from "../private-key.js";
 import { Writer } from "../rpc/codec.js";
 import { parsers, type OpName, type Requests } from "../rpc/ops.js";
-import { bondOf, endSessionKeys } from "../session-keys.js";
+import { leaseOf, endSessionKeys } from "../session-keys.js";
 import {
   assertLoggedIn,
   assertToken,
@@ -29,10 +29,10 @@ export interface KeyCallsOptions {
 }
 
 type KeyOp = "keys" | "end-session" | "import" | Extract<OpName, `generate${string}`>;
-type Make = (options: GenerateKeyOptions) => Promise<KeyInfo>;
+type CreateKey = (options: GenerateKeyOptions) => Promise<KeyInfo>;
 
 /** Values of the fields that older ops lack. */
-const unsaid = {
+const requestDefaults = {
   algorithm: "rsa",
   publicLabel: noBody,
   publicId: noBody,
@@ -50,7 +50,7 @@ export function keyCalls(
   function start(
     request: Requests["generate-restricted"],
     context: CallContext,
-    make: Make,
+    createKey: CreateKey,
   ): Promise<KeyInfo> {
     const { application, options } = context;
     const { token, id, algorithm, modulusBits, operationId, decrypts, isUndestroyable } = request;
@@ -63,7 +63,7 @@ export function keyCalls(
       ...(publicId.length === 0 ? {} : { id: publicId }),
     };
     const size = algorithm === "rsa" && !("components" in request) ? { modulusBits } : {};
-    const wish = {
+    const keyOptions = {
       token,
       label: labelText(request.label, id),
       id,
@@ -73,13 +73,13 @@ export function keyCalls(
       policy: policyFor(request, allowSha1),
       isUndestroyable,
       ...(Object.keys(publicNames).length === 0 ? {} : { publicNames }),
-      ...(session === 0n ? {} : { bond: bondOf(application, session) }),
+      ...(session === 0n ? {} : { bond: leaseOf(application, session) }),
     };
     application.log.info(
       { event: "key-generation-started", token, algorithm, ...size, decrypts },
       "key generation started",
     );
-    const generation = make({ ...options, ...wish });
+    const generation = createKey({ ...options, ...keyOptions });
     void report(generation, { token, ...size }, context);
     return generation;
   }
@@ -87,7 +87,7 @@ export function keyCalls(
   async function create(
     request: Requests["generate-restricted"],
     context: CallContext,
-    make: Make = (options) => context.client.generateKey(options),
+    createKey: CreateKey = (options) => context.client.generateKey(options),
   ): Promise<Uint8Array> {
     const { token, operationId, session } = request;
     const { application, client } = context;
@@ -95,7 +95,7 @@ export function keyCalls(
     const operation = `${token}/${Buffer.from(operationId).toString("hex")}`;
     let generation = generations.get(operation);
     if (generation === undefined) {
-      generation = start(request, context, make).finally(() => generations.delete(operation));
+      generation = start(request, context, createKey).finally(() => generations.delete(operation));
       generations.set(operation, generation);
     }
     const key = await generation;
@@ -127,15 +127,15 @@ export function keyCalls(
     }),
 
     generate: prepared(parsers.generate, (request, context) =>
-      create({ ...unsaid, ...request }, context),
+      create({ ...requestDefaults, ...request }, context),
     ),
 
     "generate-pair": prepared(parsers["generate-pair"], (request, context) =>
-      create({ ...unsaid, ...request }, context),
+      create({ ...requestDefaults, ...request }, context),
     ),
 
     "generate-on-curve": prepared(parsers["generate-on-curve"], (request, context) =>
-      create({ ...unsaid, ...request }, context),
+      create({ ...requestDefaults, ...request }, context),
     ),
 
     "generate-restricted": prepared(parsers["generate-restricted"], create),

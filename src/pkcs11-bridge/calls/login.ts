@@ -32,12 +32,17 @@ export function loginCalls(
   }
 
   return {
-    login: prepared(parsers.login, async ({ token, pin }, { application, client, hungUp }) => {
-      assertToken(client, token);
-      if (!isUtf8(pin)) throw notUtf8();
-      const ticket = await logIn(application, client, token, () => client.unlock(pin, hungUp));
-      return ticketBody(ticket);
-    }),
+    login: prepared(
+      parsers.login,
+      async ({ token, pin }, { application, client, disconnected }) => {
+        assertToken(client, token);
+        if (!isUtf8(pin)) throw notUtf8();
+        const ticket = await logIn(application, client, token, () =>
+          client.unlock(pin, disconnected),
+        );
+        return ticketBody(ticket);
+      },
+    ),
 
     resume: prepared(parsers.resume, async ({ token, ticket }, { application, client }) => {
       assertToken(client, token);
@@ -47,10 +52,10 @@ export function loginCalls(
 
     /** All applications of this client share the PIN, so a change invalidates their tickets. */
     "set-pin": prepared(parsers["set-pin"], async ({ token, oldPin, newPin }, context) => {
-      const { application, client, hungUp } = context;
+      const { application, client, disconnected } = context;
       assertToken(client, token);
       try {
-        const ticket = await client.changePin(pinText(oldPin), newPinText(newPin), hungUp);
+        const ticket = await client.changePin(pinText(oldPin), newPinText(newPin), disconnected);
         application.log.info({ event: "pin-changed", token }, "PIN changed");
         return ticketBody(ticket);
       } finally {

@@ -62,7 +62,7 @@ export function objectCalls(
       const { token, handle } = request;
       const found = await find(token, handle, context);
       const names = namesIn(request);
-      if (isCalled(namesOf(found), names)) return noBody;
+      if (hasNames(namesOf(found), names)) return noBody;
       await rename(context.client, found, names, context.options);
       context.application.log.info(
         { event: "object-relabelled", token, handle: handle.toString(16) },
@@ -211,7 +211,7 @@ async function keyWithPublicKey(
       key.isPublicRemoved !== true &&
       key.letGo?.includes(client.name) !== true &&
       isSamePublicKey(key, numbers) &&
-      isCalled(publicNames(key), names),
+      hasNames(publicNames(key), names),
   );
 }
 
@@ -240,8 +240,8 @@ function descriptionOf(attributes: ReadonlyMap<number, Uint8Array>): Certificate
     endDate: text(cka.END_DATE),
   };
   // Treat empty values as absent.
-  const said = Object.entries(all).filter(([, value]) => value !== undefined && value !== "");
-  return Object.fromEntries(said);
+  const present = Object.entries(all).filter(([, value]) => value !== undefined && value !== "");
+  return Object.fromEntries(present);
 }
 
 /** Log texts for the module's own refusals, indexed by the number in a NOTE request. */
@@ -282,7 +282,7 @@ function namesOf(found: ListedObject): Required<Names> {
 }
 
 /** Whether the object already has these names, so that no change needs publishing. */
-function isCalled(now: Required<Names>, { label = now.label, id = now.id }: Names): boolean {
+function hasNames(now: Required<Names>, { label = now.label, id = now.id }: Names): boolean {
   return label === now.label && Buffer.compare(id, now.id) === 0;
 }
 

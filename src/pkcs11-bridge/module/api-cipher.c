@@ -113,7 +113,7 @@ CK_RV C_Decrypt(CK_SESSION_HANDLE handle, CK_BYTE_PTR data, CK_ULONG size, CK_BY
 }
 
 /* RSA has no multi-part operations (v2.40 mechanisms, table 1), so this ends the operation. */
-static CK_RV end_in_pieces(CK_SESSION_HANDLE handle, CK_FLAGS purpose)
+static CK_RV refuse_multi_part(CK_SESSION_HANDLE handle, CK_FLAGS purpose)
 {
   struct session *session;
   struct operation *operation;
@@ -124,7 +124,7 @@ static CK_RV end_in_pieces(CK_SESSION_HANDLE handle, CK_FLAGS purpose)
 }
 
 #pragma GCC diagnostic ignored "-Wunused-parameter"
-CK_RV C_EncryptUpdate(CK_SESSION_HANDLE h, CK_BYTE *a, CK_ULONG b, CK_BYTE *c, CK_ULONG *d) { return end_in_pieces(h, CKF_ENCRYPT); }
-CK_RV C_EncryptFinal(CK_SESSION_HANDLE h, CK_BYTE *a, CK_ULONG *b) { return end_in_pieces(h, CKF_ENCRYPT); }
-CK_RV C_DecryptUpdate(CK_SESSION_HANDLE h, CK_BYTE *a, CK_ULONG b, CK_BYTE *c, CK_ULONG *d) { return end_in_pieces(h, CKF_DECRYPT); }
-CK_RV C_DecryptFinal(CK_SESSION_HANDLE h, CK_BYTE *a, CK_ULONG *b) { return end_in_pieces(h, CKF_DECRYPT); }
+CK_RV C_EncryptUpdate(CK_SESSION_HANDLE h, CK_BYTE *a, CK_ULONG b, CK_BYTE *c, CK_ULONG *d) { return refuse_multi_part(h, CKF_ENCRYPT); }
+CK_RV C_EncryptFinal(CK_SESSION_HANDLE h, CK_BYTE *a, CK_ULONG *b) { return refuse_multi_part(h, CKF_ENCRYPT); }
+CK_RV C_DecryptUpdate(CK_SESSION_HANDLE h, CK_BYTE *a, CK_ULONG b, CK_BYTE *c, CK_ULONG *d) { return refuse_multi_part(h, CKF_DECRYPT); }
+CK_RV C_DecryptFinal(CK_SESSION_HANDLE h, CK_BYTE *a, CK_ULONG *b) { return refuse_multi_part(h, CKF_DECRYPT); }

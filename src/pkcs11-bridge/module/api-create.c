@@ -13,7 +13,7 @@ static CK_RV place(const struct session *session, CK_RV result, struct object *o
 {
   struct token *token = &module.tokens[session->slot];
   if (result == CKR_OK && object_is(object, CKA_TOKEN)) return public_key_store(session, object, created);
-  if (result == CKR_OK && !token_shows(token, object)) result = needs_login();
+  if (result == CKR_OK && !token_is_visible(token, object)) result = needs_login();
   if (result == CKR_OK) result = token_adopt(token, session->handle, object, created);
   else object_clear(object);
   return module_leave_with(result);
@@ -89,7 +89,7 @@ static CK_RV copy_object(const struct entered *entered, const CK_ATTRIBUTE *temp
 /* A private key cannot be duplicated, so a copy to the token makes the session key permanent. Releases the lock. */
 static CK_RV keep_session_key(const struct entered *entered, const CK_ATTRIBUTE *template, CK_ULONG count)
 {
-  if (object_is(entered->object, CKA_TOKEN) || !template_says(template, count, CKA_TOKEN)) {
+  if (object_is(entered->object, CKA_TOKEN) || !template_is_true(template, count, CKA_TOKEN)) {
     return module_leave_with(REFUSE(CKR_ACTION_PROHIBITED, "a private key cannot be duplicated: C_CopyObject can only "
                                     "turn a session key into a token key, with CKA_TOKEN = TRUE"));
   }
@@ -118,7 +118,7 @@ CK_RV C_CopyObject(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key, CK_ATTRIBUTE_
   if (result != CKR_OK) return module_leave_with(result);
   /* The copy may get the original's handle. Record that first, because recording can fail. */
   struct token *token = &module.tokens[entered.target.slot];
-  bool may_share_handle = entered.object->owner == 0 && template_says(template, count, CKA_TOKEN);
+  bool may_share_handle = entered.object->owner == 0 && template_is_true(template, count, CKA_TOKEN);
   if (may_share_handle && !token_note_original(token, key)) return module_leave_with(out_of_memory());
 
   CK_OBJECT_HANDLE copy = key;

@@ -10,7 +10,7 @@ static void collect(struct find *find, const struct token *token, const struct o
 {
   for (size_t i = 0; i < list->count; i++) {
     const struct object *object = &list->items[i];
-    if (token_shows(token, object) && object_matches(object, template, count)) {
+    if (token_is_visible(token, object) && object_matches(object, template, count)) {
       find->handles[find->count++] = object->handle;
     }
   }

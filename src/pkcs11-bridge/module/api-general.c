@@ -164,9 +164,9 @@ CK_RV C_GetTokenInfo(CK_SLOT_ID slot, CK_TOKEN_INFO_PTR info)
 }
 
 /* Connects once, because the daemon's welcome lists the key types that it supports. */
-static void meet_daemon(const struct target *target)
+static void ensure_hello(const struct target *target)
 {
-  if (!hello_was_said()) (void)pin_flags(target);
+  if (!hello_completed()) (void)pin_flags(target);
 }
 
 CK_RV C_GetMechanismList(CK_SLOT_ID slot, CK_MECHANISM_TYPE_PTR types, CK_ULONG_PTR count)
@@ -176,7 +176,7 @@ CK_RV C_GetMechanismList(CK_SLOT_ID slot, CK_MECHANISM_TYPE_PTR types, CK_ULONG_
   struct target target = module_target(slot);
   module_leave();
   if (count == NULL) return null_argument("the count");
-  meet_daemon(&target);
+  ensure_hello(&target);
   struct mechanism_list all = mechanism_list(ANY_PURPOSE);
   bool fits = types == NULL || *count >= all.count;
   if (types != NULL && fits) memcpy(types, all.types, all.count * sizeof *types);
@@ -191,6 +191,6 @@ CK_RV C_GetMechanismInfo(CK_SLOT_ID slot, CK_MECHANISM_TYPE type, CK_MECHANISM_I
   struct target target = module_target(slot);
   module_leave();
   if (info == NULL) return null_argument("the info");
-  meet_daemon(&target);
+  ensure_hello(&target);
   return mechanism_info(type, info) ? CKR_OK : ANSWER(CKR_MECHANISM_INVALID);
 }

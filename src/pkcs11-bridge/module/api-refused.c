@@ -52,8 +52,8 @@ CK_RV C_WrapKey(CK_SESSION_HANDLE handle, CK_MECHANISM_PTR mechanism, CK_OBJECT_
   if (mechanism == NULL || size == NULL) return module_leave_with(null_argument("the mechanism or the length"));
   const struct token *token = &module.tokens[session->slot];
   const struct object *with = token_find(token, wrapping), *what = token_find(token, key);
-  return module_leave_with(REFUSE(what == NULL || !token_shows(token, what)   ? CKR_KEY_HANDLE_INVALID
-                                  : with == NULL || !token_shows(token, with) ? CKR_WRAPPING_KEY_HANDLE_INVALID
+  return module_leave_with(REFUSE(what == NULL || !token_is_visible(token, what)   ? CKR_KEY_HANDLE_INVALID
+                                  : with == NULL || !token_is_visible(token, with) ? CKR_WRAPPING_KEY_HANDLE_INVALID
                                   : object_is(what, CKA_SENSITIVE)            ? CKR_KEY_UNEXTRACTABLE
                                                                               : CKR_KEY_NOT_WRAPPABLE,
                                   "this token wraps no keys: to back up a private key, use thsm key backup"));

@@ -27,7 +27,7 @@ CK_RV C_OpenSession(CK_SLOT_ID slot, CK_FLAGS flags, CK_VOID_PTR application, CK
 }
 
 /* Asks the daemon to destroy the session's keys. If that fails, it does so when the application disconnects. */
-static void tell_end(const struct target *target, CK_SESSION_HANDLE session)
+static void send_end_session(const struct target *target, CK_SESSION_HANDLE session)
 {
   uint8_t buffer[CONFIG_LABEL_MAX + 16];
   struct writer body = writer_over(buffer, sizeof buffer);
@@ -57,7 +57,7 @@ static CK_RV leave_after_close(CK_SLOT_ID slot, bool ended_login)
 {
   struct target target = module_target(slot);
   module_leave();
-  if (ended_login) tell_logout(&target);
+  if (ended_login) send_logout(&target);
   return CKR_OK;
 }
 
@@ -72,7 +72,7 @@ CK_RV C_CloseSession(CK_SESSION_HANDLE handle)
   struct target target = module_target(slot);
   result = leave_after_close(slot, ended_login);
   /* A logout already destroys all session keys. */
-  if (has_keys && !ended_login) tell_end(&target, handle);
+  if (has_keys && !ended_login) send_end_session(&target, handle);
   return result;
 }
 

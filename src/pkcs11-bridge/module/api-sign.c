@@ -15,10 +15,10 @@ static CK_RV request_signature(struct work *work, uint8_t *signature)
   struct operation *operation = &work->operation;
   CK_RV result = operation_close(operation);
   if (result != CKR_OK) return result;
-  size_t room = 2 + CONFIG_LABEL_MAX + 8 + operation_room(operation);
-  uint8_t *buffer = malloc(room);
+  size_t capacity = 2 + CONFIG_LABEL_MAX + 8 + operation_encoded_max(operation);
+  uint8_t *buffer = malloc(capacity);
   if (buffer == NULL) return out_of_memory();
-  struct writer body = writer_over(buffer, room);
+  struct writer body = writer_over(buffer, capacity);
   write_text(&body, work->target.label);
   write_u64(&body, operation->key);
   operation_write(operation, &body);

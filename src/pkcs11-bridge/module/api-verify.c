@@ -15,10 +15,10 @@ static CK_RV request_verdict(struct work *work, const uint8_t *signature)
   struct operation *operation = &work->operation;
   CK_RV result = operation_close(operation);
   if (result != CKR_OK) return result;
-  size_t room = operation->public_key_size + operation_room(operation) + 2 + operation->signature_size;
-  uint8_t *buffer = malloc(room);
+  size_t capacity = operation->public_key_size + operation_encoded_max(operation) + 2 + operation->signature_size;
+  uint8_t *buffer = malloc(capacity);
   if (buffer == NULL) return out_of_memory();
-  struct writer body = writer_over(buffer, room);
+  struct writer body = writer_over(buffer, capacity);
   write_fixed(&body, operation->public_key, operation->public_key_size);
   operation_write(operation, &body);
   write_bytes(&body, signature, operation->signature_size);

@@ -30,7 +30,7 @@ void config_open(void)
 const char *config_path(void) { return path; }
 
 /* Records the first error only. Always returns false. */
-__attribute__((format(printf, 2, 3))) static bool wrong(char *why, const char *format, ...)
+__attribute__((format(printf, 2, 3))) static bool fail(char *why, const char *format, ...)
 {
   va_list arguments;
   va_start(arguments, format);
@@ -65,7 +65,7 @@ static bool parse_seconds(const char *name, const char *text, unsigned max_s, un
   /* Not strtoul(): glibc 2.38 renames it, so a build from a newer system would not load on an older one. */
   for (size_t i = 0; i < digits && digits < 8; i++) seconds = 10 * seconds + (unsigned long)(text[i] - '0');
   if (text[digits] != '\0' || seconds < 1 || seconds > max_s) {
-    return wrong(why, "%s must be a number of seconds from 1 to %u, not \"%.40s\"", name, max_s, text);
+    return fail(why, "%s must be a number of seconds from 1 to %u, not \"%.40s\"", name, max_s, text);
   }
   *milliseconds = (unsigned)seconds * 1000;
   return true;
@@ -77,13 +77,13 @@ static bool add_token(struct config *config, const char *label, char *why)
   static const char plain[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-";
   size_t length = strspn(label, plain);
   if (length < 1 || length > CONFIG_LABEL_MAX || label[length] != '\0') {
-    return wrong(why, "a token name must be 1 to %d letters, digits, dots, underscores and hyphens, not \"%.40s\"",
+    return fail(why, "a token name must be 1 to %d letters, digits, dots, underscores and hyphens, not \"%.40s\"",
                  CONFIG_LABEL_MAX, label);
   }
   for (size_t i = 0; i < config->token_count; i++) {
-    if (strcmp(config->tokens[i], label) == 0) return wrong(why, "the token %s is listed twice", label);
+    if (strcmp(config->tokens[i], label) == 0) return fail(why, "the token %s is listed twice", label);
   }
-  if (config->token_count == CONFIG_TOKENS_MAX) return wrong(why, "there are more than %d tokens", CONFIG_TOKENS_MAX);
+  if (config->token_count == CONFIG_TOKENS_MAX) return fail(why, "there are more than %d tokens", CONFIG_TOKENS_MAX);
   memcpy(config->tokens[config->token_count++], label, length + 1);
   return true;
 }
@@ -92,7 +92,7 @@ static bool set_socket(struct config *config, const char *name, char *why)
 {
   size_t length = strlen(name);
   if (name[0] != '/' || length > CONFIG_SOCKET_MAX) {
-    return wrong(why, "socket must be an absolute path of at most %d bytes, not \"%.120s\"", CONFIG_SOCKET_MAX, name);
+    return fail(why, "socket must be an absolute path of at most %d bytes, not \"%.120s\"", CONFIG_SOCKET_MAX, name);
   }
   memcpy(config->socket, name, length + 1);
   return true;
@@ -106,7 +106,7 @@ static bool apply(struct config *config, const char *key, const char *value, cha
   if (strcmp(key, "keygen-timeout") == 0) {
     return parse_seconds(key, value, KEYGEN_TIMEOUT_MAX_S, &config->keygen_timeout_ms, why);
   }
-  return wrong(why, "unknown setting \"%.40s\"; expected socket, token, timeout or keygen-timeout", key);
+  return fail(why, "unknown setting \"%.40s\"; expected socket, token, timeout or keygen-timeout", key);
 }
 
 /* Strips quotes and a trailing comment. Returns NULL if a quote is unclosed, or other text follows it. */
@@ -131,11 +131,11 @@ static bool parse_line(struct config *config, char *line, char *why)
   char *text = trim(line);
   if (text[0] == '\0' || text[0] == '#') return true;
   char *equals = strchr(text, '=');
-  if (equals == NULL) return wrong(why, "\"%.40s\" is not a setting; expected key = value", text);
+  if (equals == NULL) return fail(why, "\"%.40s\" is not a setting; expected key = value", text);
   *equals = '\0';
   char *key = trim(text), *value = unwrap(trim(equals + 1));
   for (char *at = key; *at != '\0'; at++) *at = lower(*at);
-  if (value == NULL) return wrong(why, "the quotes around the value of %.40s do not match", key);
+  if (value == NULL) return fail(why, "the quotes around the value of %.40s do not match", key);
   return apply(config, key, value, why);
 }
 
@@ -147,19 +147,19 @@ static bool parse(struct config *config, char *text, char *why)
     char *end = strpbrk(text, "\r\n"), cause[CONFIG_WHY_MAX / 2] = "";
     char *next = end == NULL ? NULL : end + (end[0] == '\r' && end[1] == '\n' ? 2 : 1);
     if (end != NULL) *end = '\0';
-    if (!parse_line(config, text, cause)) return wrong(why, "%s line %u: %s", path, number, cause);
+    if (!parse_line(config, text, cause)) return fail(why, "%s line %u: %s", path, number, cause);
     text = next;
   }
-  if (config->socket[0] == '\0') return wrong(why, "%s has no line socket = PATH (thsm-pkcs11d's socket)", path);
-  return config->token_count > 0 || wrong(why, "%s has no line token = NAME", path);
+  if (config->socket[0] == '\0') return fail(why, "%s has no line socket = PATH (thsm-pkcs11d's socket)", path);
+  return config->token_count > 0 || fail(why, "%s has no line token = NAME", path);
 }
 
 /* Returns the number of bytes read, or -1 with errno. Accepts a pipe, but waits at most PIPE_MS for data. */
-static ssize_t read_all(int fd, char *text, size_t room)
+static ssize_t read_all(int fd, char *text, size_t capacity)
 {
   size_t size = 0;
-  while (size < room) {
-    ssize_t got = read(fd, text + size, room - size);
+  while (size < capacity) {
+    ssize_t got = read(fd, text + size, capacity - size);
     if (got == 0) break;
     if (got > 0) size += (size_t)got;
     else if (errno == EAGAIN) {
@@ -172,28 +172,28 @@ static ssize_t read_all(int fd, char *text, size_t room)
 
 /* Anyone who can write the file can redirect the PIN to their own socket. The owner is not checked, because it
  * may be the daemon's user. */
-static bool is_untouched(int fd, char *why)
+static bool check_permissions(int fd, char *why)
 {
   struct stat found;
-  if (fstat(fd, &found) != 0) return wrong(why, "cannot stat %s: %s", path, strerror(errno));
+  if (fstat(fd, &found) != 0) return fail(why, "cannot stat %s: %s", path, strerror(errno));
   if ((found.st_mode & S_IWOTH) == 0) return true;
-  return wrong(why, "%s is world-writable; run: chmod go-w %s", path, path);
+  return fail(why, "%s is world-writable; run: chmod go-w %s", path, path);
 }
 
 static bool read_file(struct config *config, char *why)
 {
   int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
-  if (fd < 0) return wrong(why, "cannot open %s: %s", path, strerror(errno));
-  if (!is_untouched(fd, why)) {
+  if (fd < 0) return fail(why, "cannot open %s: %s", path, strerror(errno));
+  if (!check_permissions(fd, why)) {
     (void)close(fd);
     return false;
   }
   char *text = malloc(FILE_MAX + 1);
   ssize_t size = text == NULL ? -1 : read_all(fd, text, FILE_MAX + 1);
   bool good = false;
-  if (size < 0) (void)wrong(why, "cannot read %s: %s", path, strerror(errno));
-  else if (size > FILE_MAX) (void)wrong(why, "%s is longer than %d bytes: is it the right file?", path, FILE_MAX);
-  else if (memchr(text, '\0', (size_t)size) != NULL) (void)wrong(why, "%s is UTF-16 or binary: save it as UTF-8", path);
+  if (size < 0) (void)fail(why, "cannot read %s: %s", path, strerror(errno));
+  else if (size > FILE_MAX) (void)fail(why, "%s is longer than %d bytes: is it the right file?", path, FILE_MAX);
+  else if (memchr(text, '\0', (size_t)size) != NULL) (void)fail(why, "%s is UTF-16 or binary: save it as UTF-8", path);
   else {
     text[size] = '\0';
     good = parse(config, text, why);

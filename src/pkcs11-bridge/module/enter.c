@@ -21,7 +21,7 @@ CK_RV enter_object(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key, struct entere
 {
   CK_RV result = enter_with(handle, key, entered);
   if (result != CKR_OK) return result;
-  bool is_seen = entered->object != NULL && token_shows(&module.tokens[entered->target.slot], entered->object);
+  bool is_seen = entered->object != NULL && token_is_visible(&module.tokens[entered->target.slot], entered->object);
   if (is_seen) return CKR_OK;
   return module_leave_with(REFUSE(CKR_OBJECT_HANDLE_INVALID,
                                   "the object does not exist, or needs a login: log in and search for it again"));

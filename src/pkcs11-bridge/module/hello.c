@@ -14,7 +14,7 @@ static const char magic[8] = {'t', 'h', 's', 'm', '-', 'p', '1', '1'};
 
 enum { VERSION = 2, FEATURES = 1 /* reads the reason in an error reply */, PROGRAM_MAX = 64, WELCOME_SIZE = 15 };
 static atomic_uint features = UINT32_MAX; /* of the newest welcome */
-static atomic_bool was_said;
+static atomic_bool completed;
 
 enum status { STATUS_WELCOME = 0, STATUS_VERSION = 1, STATUS_BUSY = 2, STATUS_REFUSED = 3 };
 
@@ -38,7 +38,7 @@ static enum greeting refused(void)
   return GREETING_INCOMPATIBLE;
 }
 
-static enum greeting judge(const uint8_t *frame, size_t size)
+static enum greeting parse_welcome(const uint8_t *frame, size_t size)
 {
   struct reader reader = reader_over(frame, size);
   const uint8_t *greeting = read_fixed(&reader, sizeof magic);
@@ -51,12 +51,12 @@ static enum greeting judge(const uint8_t *frame, size_t size)
   if (status == STATUS_BUSY) return GREETING_BUSY;
   if (status != STATUS_WELCOME) return GREETING_NONE;
   atomic_store(&features, offered);
-  atomic_store(&was_said, true);
+  atomic_store(&completed, true);
   return GREETING_WELCOME;
 }
 
 bool hello_offers(uint32_t feature) { return (atomic_load(&features) & feature) != 0; }
-bool hello_was_said(void) { return atomic_load(&was_said); }
+bool hello_completed(void) { return atomic_load(&completed); }
 
 enum greeting hello(int fd, const uint8_t application[HELLO_APPLICATION_SIZE], int64_t silence_ms, int64_t deadline)
 {
@@ -84,5 +84,5 @@ enum greeting hello(int fd, const uint8_t application[HELLO_APPLICATION_SIZE], i
   struct reader reader = reader_over(answer, 4);
   if (read_u32(&reader) != WELCOME_SIZE) return incompatible(0);
   if (socket_receive(fd, answer + 4, WELCOME_SIZE, limit) != IO_OK) return GREETING_NONE;
-  return judge(answer + 4, WELCOME_SIZE);
+  return parse_welcome(answer + 4, WELCOME_SIZE);
 }

@@ -20,6 +20,6 @@ enum { FEATURE_TEMPLATES = 16, FEATURE_IMPORT = 32 };
 enum greeting hello(int fd, const uint8_t application[HELLO_APPLICATION_SIZE], int64_t silence_ms, int64_t deadline);
 /* Whether the most recently connected daemon has the feature. True before the first connection. */
 bool hello_offers(uint32_t feature);
-bool hello_was_said(void);
+bool hello_completed(void);
 
 #endif

@@ -21,7 +21,7 @@ struct key_template {
   CK_ULONG bits;
   bool in_session;
   bool is_undestroyable;
-  enum { UNSAID, NO, YES } signs, decrypts;
+  enum { UNSPECIFIED, NO, YES } signs, decrypts;
   const CK_ATTRIBUTE *allowed; /* CKA_ALLOWED_MECHANISMS, or NULL */
   struct key_names names, public_names;
   /* Harmless attributes that the key will not have as requested. */

@@ -19,7 +19,7 @@ struct refresh {
   struct object_list list;
   uint32_t total;
   bool unchanged;
-  bool old_will_do;
+  bool accepts_cached;
 };
 
 /* Parses one page of a KEYS reply. Returns CKR_DEVICE_ERROR if it is malformed. */
@@ -54,13 +54,13 @@ static CK_RV take_page(struct refresh *refresh, struct reader *body)
 /* With a cached list, the short timeout applies to each page, because thousands of keys take longer in total. */
 static int64_t limit_of(const struct refresh *refresh)
 {
-  return refresh->old_will_do ? target_within(&refresh->target, REFRESH_MS) : refresh->target.deadline;
+  return refresh->accepts_cached ? target_within(&refresh->target, REFRESH_MS) : refresh->target.deadline;
 }
 
 static void note_progress(const struct target *target)
 {
   if (module_enter_again(target->generation) != CKR_OK) return;
-  module.tokens[target->slot].heard_at = clock_now();
+  module.tokens[target->slot].progress_at = clock_now();
   module_leave();
 }
 
@@ -73,7 +73,7 @@ static CK_RV fetch(struct refresh *refresh)
     write_text(&body, target->label);
     write_fixed(&body, refresh->known, REVISION_SIZE);
     write_u32(&body, (uint32_t)refresh->list.count);
-    struct call call = {.op = OP_KEYS, .body = &body, .deadline = limit_of(refresh), .once = refresh->old_will_do};
+    struct call call = {.op = OP_KEYS, .body = &body, .deadline = limit_of(refresh), .once = refresh->accepts_cached};
     struct reply reply;
     CK_RV result = rpc_call(target->generation, &call, &reply);
     if (result == CKR_OK) result = take_page(refresh, &reply.body);
@@ -99,16 +99,16 @@ static bool is_unanswered(CK_RV result) { return result == CKR_DEVICE_ERROR || r
 static bool is_settled(const struct refresh *refresh, uint64_t wanted)
 {
   const struct token *token = &module.tokens[refresh->target.slot];
-  return token->listed >= wanted || (refresh->old_will_do && token->unanswered >= wanted);
+  return token->listed >= wanted || (refresh->accepts_cached && token->unanswered >= wanted);
 }
 
 /* Waits for other threads' requests. Returns true if this thread must send its own. Needs the lock. */
-static bool is_to_ask(const struct refresh *refresh, uint64_t wanted)
+static bool must_fetch(const struct refresh *refresh, uint64_t wanted)
 {
   const struct token *token = &module.tokens[refresh->target.slot];
   int64_t limit = limit_of(refresh);
   while (module.generation == refresh->target.generation && !is_settled(refresh, wanted)) {
-    int64_t now = clock_now(), stalled_at = token->heard_at + STALLED_MS;
+    int64_t now = clock_now(), stalled_at = token->progress_at + STALLED_MS;
     bool may_ask = token->readers < READERS_MAX;
     if (token->readers == 0 || (may_ask && now >= stalled_at)) return true;
     if (now >= limit) return false;
@@ -118,7 +118,7 @@ static bool is_to_ask(const struct refresh *refresh, uint64_t wanted)
 }
 
 /* Needs the lock. */
-static void keep(struct refresh *refresh, struct token *token, uint64_t number)
+static void store_list(struct refresh *refresh, struct token *token, uint64_t number)
 {
   if (number <= token->listed) return; /* a newer list has already arrived */
   token->listed = number;
@@ -131,13 +131,13 @@ static void keep(struct refresh *refresh, struct token *token, uint64_t number)
 }
 
 /* Needs the lock, and releases it. */
-static CK_RV ask(struct refresh *refresh)
+static CK_RV fetch_and_store(struct refresh *refresh)
 {
   struct token *token = &module.tokens[refresh->target.slot];
   uint64_t number = ++token->asked;
   if (token->loaded) memcpy(refresh->known, token->revision, REVISION_SIZE);
   token->readers++;
-  token->heard_at = clock_now();
+  token->progress_at = clock_now();
   module_leave();
 
   CK_RV result = fetch(refresh);
@@ -145,7 +145,7 @@ static CK_RV ask(struct refresh *refresh)
   CK_RV entered = module_enter_again(refresh->target.generation);
   if (entered == CKR_OK) {
     token->readers--;
-    if (result == CKR_OK) keep(refresh, token, number);
+    if (result == CKR_OK) store_list(refresh, token, number);
     if (is_unanswered(result) && number > token->unanswered) token->unanswered = number;
     module_wake();
     module_leave();
@@ -169,14 +169,14 @@ CK_RV keys_refresh(const struct target *target, enum need need)
   uint64_t wanted = token->asked + 1;
   /* The change succeeds even if this refresh fails. The next search then waits for a new list. */
   if (need == NEED_CHANGED && token->needed < wanted) token->needed = wanted;
-  bool is_right = token->listed >= token->needed;
-  refresh.old_will_do = token->loaded && (need == NEED_CHANGED || (need == NEED_SEARCH && is_right));
-  if (is_to_ask(&refresh, wanted)) {
-    result = ask(&refresh);
+  bool is_current = token->listed >= token->needed;
+  refresh.accepts_cached = token->loaded && (need == NEED_CHANGED || (need == NEED_SEARCH && is_current));
+  if (must_fetch(&refresh, wanted)) {
+    result = fetch_and_store(&refresh);
   } else {
     if (module.generation != target->generation) result = finalized_meanwhile();
     else if (!is_settled(&refresh, wanted)) result = list_overdue();
     module_leave();
   }
-  return refresh.old_will_do && is_unanswered(result) ? CKR_OK : result;
+  return refresh.accepts_cached && is_unanswered(result) ? CKR_OK : result;
 }

@@ -25,7 +25,7 @@ static atomic_bool is_debugged;
 void log_open(void) { atomic_store(&is_debugged, secure_getenv("THSM_PKCS11_DEBUG") != NULL); }
 
 /* Whether stderr is the terminal of a foreground job, and not a daemon's log, a file or a background job. */
-static bool is_watched(void)
+static bool is_foreground_terminal(void)
 {
   return isatty(STDERR_FILENO) == 1 && tcgetpgrp(STDERR_FILENO) == getpgrp();
 }
@@ -33,25 +33,25 @@ static bool is_watched(void)
 /* Suppresses the signals with which a write could kill or stop the application. */
 static void write_without_signal(int fd, const char *text, size_t size)
 {
-  sigset_t deadly, before, pending;
-  (void)sigemptyset(&deadly);
-  (void)sigaddset(&deadly, SIGPIPE);
-  (void)sigaddset(&deadly, SIGXFSZ);
-  (void)sigaddset(&deadly, SIGTTOU);
-  (void)pthread_sigmask(SIG_BLOCK, &deadly, &before);
+  sigset_t blocked, before, pending;
+  (void)sigemptyset(&blocked);
+  (void)sigaddset(&blocked, SIGPIPE);
+  (void)sigaddset(&blocked, SIGXFSZ);
+  (void)sigaddset(&blocked, SIGTTOU);
+  (void)pthread_sigmask(SIG_BLOCK, &blocked, &before);
   (void)sigpending(&pending);
   int caused = write(fd, text, size) >= 0 ? 0 : errno == EPIPE ? SIGPIPE : errno == EFBIG ? SIGXFSZ : 0;
   if (caused != 0 && sigismember(&pending, caused) == 0) {
     static const struct timespec now;
-    (void)sigemptyset(&deadly);
-    (void)sigaddset(&deadly, caused);
-    (void)sigtimedwait(&deadly, NULL, &now);
+    (void)sigemptyset(&blocked);
+    (void)sigaddset(&blocked, caused);
+    (void)sigtimedwait(&blocked, NULL, &now);
   }
   (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
 }
 
 /* Avoids stdio, because the application may hold its lock. */
-static void tell_standard_error(const char *text, size_t size)
+static void write_standard_error(const char *text, size_t size)
 {
   struct stat status;
   if (send(STDERR_FILENO, text, size, MSG_DONTWAIT | MSG_NOSIGNAL) >= 0 || errno != ENOTSOCK) return;
@@ -66,7 +66,7 @@ static void tell_standard_error(const char *text, size_t size)
 
 /* Avoids syslog(), which blocks if the logger does not read, and keeps using its descriptor even after the
  * application has closed and reused it. The logger adds the timestamp. */
-static void tell_syslog(const char *text)
+static void write_syslog(const char *text)
 {
   char message[900];
   int size = snprintf(message, sizeof message, "<%d>%.64s[%d]: %s", LOG_DAEMON | LOG_WARNING,
@@ -98,9 +98,9 @@ void log_line(const char *format, ...)
     if ((unsigned char)*at < ' ' || *at == 0x7f) *at = '?';
   }
   bool is_debug = atomic_load(&is_debugged);
-  if (!is_debug) tell_syslog(line);
-  if (!is_debug && !is_watched()) return;
+  if (!is_debug) write_syslog(line);
+  if (!is_debug && !is_foreground_terminal()) return;
   size_t size = strlen(line);
   line[size] = '\n';
-  tell_standard_error(line, size + 1);
+  write_standard_error(line, size + 1);
 }

@@ -30,7 +30,7 @@ static CK_RV check_still_logged_in(const struct target *target)
   bool logged_in = module.tokens[target->slot].logged_in;
   module_leave();
   if (logged_in) return CKR_OK;
-  tell_logout(target);
+  send_logout(target);
   return needs_login();
 }
 
@@ -73,7 +73,7 @@ CK_RV call_as_user(const struct target *target, struct call *call, struct reply 
   }
 }
 
-void tell_logout(const struct target *target)
+void send_logout(const struct target *target)
 {
   uint8_t buffer[2 + CONFIG_LABEL_MAX];
   struct writer body = writer_over(buffer, sizeof buffer);
@@ -146,7 +146,7 @@ static CK_RV accept_login(const struct target *target, CK_SESSION_HANDLE handle,
   /* Logins are serialized, so the only possible change is that the session was closed. */
   if (session_find(handle) == NULL) {
     module_leave();
-    tell_logout(target);
+    send_logout(target);
     return session_closed();
   }
   memcpy(secret_ticket(target->slot), ticket.data, TICKET_SIZE);
@@ -224,6 +224,6 @@ CK_RV C_Logout(CK_SESSION_HANDLE handle)
   module_forget_login(slot);
   module_leave();
   /* The daemon does not track the security officer's login. */
-  if (is_user) tell_logout(&target);
+  if (is_user) send_logout(&target);
   return CKR_OK;
 }

@@ -9,6 +9,6 @@
  * invalidated the ticket, logs the slot out and returns CKR_USER_NOT_LOGGED_IN. */
 CK_RV call_as_user(const struct target *target, struct call *call, struct reply *reply);
 /* Notifies the daemon of a logout. Does not wait for an unreachable daemon. */
-void tell_logout(const struct target *target);
+void send_logout(const struct target *target);
 
 #endif

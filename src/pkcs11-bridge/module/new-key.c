@@ -169,7 +169,7 @@ static CK_RV read_imported(struct key_template *key, const CK_ATTRIBUTE *templat
 CK_RV new_key_import(struct session *session, const CK_ATTRIBUTE *template, CK_ULONG count, CK_OBJECT_HANDLE *created)
 {
   /* Before the first connection, the daemon's configuration is unknown, and imports are off by default. */
-  if (!hello_was_said() || !hello_offers(FEATURE_IMPORT)) {
+  if (!hello_completed() || !hello_offers(FEATURE_IMPORT)) {
     struct target target = module_target(session->slot);
     module_leave();
     return unsupported_import(&target);

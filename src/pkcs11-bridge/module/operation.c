@@ -106,7 +106,7 @@ static CK_RV not_permitted(const struct object *key, CK_FLAGS purpose)
                 "keys verify or encrypt, and a pair has only one purpose", attribute_name(permission_for(purpose)).text);
 }
 
-static CK_RV check_room(const struct operation *operation)
+static CK_RV check_padding_fits(const struct operation *operation)
 {
   const struct mechanism *mechanism = &operation->mechanism;
   size_t size = operation->signature_size, used = hash_size(mechanism->hash) + 2;
@@ -136,7 +136,7 @@ static CK_RV init(struct operation *operation, const struct token *token, const 
   CK_RV result = mechanism_parse(&parsed, mechanism, purpose);
   if (result != CKR_OK) return result;
   if (key == NULL) return REFUSE(CKR_KEY_HANDLE_INVALID, "the key does not exist, or was destroyed: search for it again");
-  if (!token_shows(token, key)) return needs_login();
+  if (!token_is_visible(token, key)) return needs_login();
   if (!object_is(key, permission_for(purpose))) return not_permitted(key, purpose);
   struct operation begun = {.stage = STAGE_NONE, .mechanism = parsed, .key = key->handle};
   if (!take_public_key(&begun, key)) {
@@ -151,7 +151,7 @@ static CK_RV init(struct operation *operation, const struct token *token, const 
     return REFUSE(CKR_MECHANISM_PARAM_INVALID,
                   "the key's policy does not allow the hash of %s: thsm key show lists the hashes that it allows", name);
   }
-  result = check_room(&begun);
+  result = check_padding_fits(&begun);
   if (result != CKR_OK) return result;
   *operation = begun;
   if (parsed.hashes) hash_start(&operation->hash, parsed.hash);
@@ -338,7 +338,7 @@ void operation_write(const struct operation *operation, struct writer *body)
   else write_bytes(body, operation->data, operation->data_size);
 }
 
-size_t operation_room(const struct operation *operation)
+size_t operation_encoded_max(const struct operation *operation)
 {
   return 10 + operation->data_size + operation->message_size;
 }

@@ -39,6 +39,6 @@ CK_RV operation_feed(struct operation *operation, const uint8_t *data, size_t si
 CK_RV operation_close(struct operation *operation);
 /* Writes mechanism, hash, salt and data for SIGN and VERIFY. The second function bounds their size. */
 void operation_write(const struct operation *operation, struct writer *body);
-size_t operation_room(const struct operation *operation);
+size_t operation_encoded_max(const struct operation *operation);
 
 #endif

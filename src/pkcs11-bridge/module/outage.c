@@ -12,7 +12,7 @@ static struct {
   _Atomic int64_t given_up_at;
   _Atomic int64_t forgotten_at;
 } outages[OP_COUNT];
-static atomic_bool was_there;
+static atomic_bool was_reachable;
 
 static bool is_recent(int64_t at) { return at != 0 && clock_now() - at < KNOWN_MS; }
 
@@ -26,9 +26,9 @@ void outage_over(enum op op)
   atomic_store(&outages[op].forgotten_at, 0);
 }
 
-void outage_saw_daemon(bool is_there)
+void outage_saw_daemon(bool is_reachable)
 {
-  if (atomic_exchange(&was_there, is_there) == is_there) return;
+  if (atomic_exchange(&was_reachable, is_reachable) == is_reachable) return;
   for (enum op op = 0; op < OP_COUNT; op++) {
     if (!outage_is_known(op) || is_recent(atomic_load(&outages[op].forgotten_at))) continue;
     atomic_store(&outages[op].given_up_at, 0);

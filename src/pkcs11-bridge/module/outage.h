@@ -13,6 +13,6 @@ bool outage_is_known(enum op op);
 void outage_over(enum op op);
 /* Records whether the daemon is reachable. A change suggests a new daemon, and clears the known outages. That
  * happens only once per outage, because a daemon may restart repeatedly. */
-void outage_saw_daemon(bool is_there);
+void outage_saw_daemon(bool is_reachable);
 
 #endif

@@ -90,8 +90,8 @@ static CK_RV check_template(CK_OBJECT_CLASS class, const CK_ATTRIBUTE *template,
     CK_RV result = check_attribute(class, &template[i]);
     if (result != CKR_OK) return result;
   }
-  bool on_token = template_says(template, count, CKA_TOKEN);
-  if (on_token && template_says(template, count, CKA_PRIVATE)) {
+  bool on_token = template_is_true(template, count, CKA_TOKEN);
+  if (on_token && template_is_true(template, count, CKA_PRIVATE)) {
     return REFUSE(CKR_ATTRIBUTE_VALUE_INVALID, "certificates and data on the token are readable in the audit log, so they "
                   "cannot have CKA_PRIVATE = TRUE: remove the attribute, and store no secret");
   }
@@ -216,9 +216,9 @@ CK_RV stored_create(struct session *session, CK_OBJECT_CLASS class, const CK_ATT
 {
   CK_RV result = check_template(class, template, count);
   if (result != CKR_OK) return module_leave_with(result);
-  if (template_says(template, count, CKA_TOKEN)) return create_on_token(session, class, template, count, created);
+  if (template_is_true(template, count, CKA_TOKEN)) return create_on_token(session, class, template, count, created);
   struct token *token = &module.tokens[session->slot];
-  if (template_says(template, count, CKA_PRIVATE) && !token->logged_in) return module_leave_with(needs_login());
+  if (template_is_true(template, count, CKA_PRIVATE) && !token->logged_in) return module_leave_with(needs_login());
   struct object object = {0};
   if (build(&object, class, template, count)) return module_leave_with(token_adopt(token, session->handle, &object, created));
   object_clear(&object);

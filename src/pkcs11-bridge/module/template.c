@@ -24,7 +24,7 @@ const CK_ATTRIBUTE *template_find(const CK_ATTRIBUTE *template, CK_ULONG count, 
   return NULL;
 }
 
-bool template_says(const CK_ATTRIBUTE *template, CK_ULONG count, CK_ATTRIBUTE_TYPE type)
+bool template_is_true(const CK_ATTRIBUTE *template, CK_ULONG count, CK_ATTRIBUTE_TYPE type)
 {
   const CK_ATTRIBUTE *found = template_find(template, count, type);
   return found != NULL && found->ulValueLen == sizeof(CK_BBOOL) && *(const CK_BBOOL *)found->pValue != CK_FALSE;

@@ -12,7 +12,7 @@ CK_RV template_check(const CK_ATTRIBUTE *template, CK_ULONG count);
 /* The first attribute of a type; NULL when there is none. */
 const CK_ATTRIBUTE *template_find(const CK_ATTRIBUTE *template, CK_ULONG count, CK_ATTRIBUTE_TYPE type);
 /* Whether the template has a boolean attribute that is TRUE. */
-bool template_says(const CK_ATTRIBUTE *template, CK_ULONG count, CK_ATTRIBUTE_TYPE type);
+bool template_is_true(const CK_ATTRIBUTE *template, CK_ULONG count, CK_ATTRIBUTE_TYPE type);
 /* The curve that CKA_KEY_TYPE implies; CURVE_NONE for RSA. */
 CK_RV template_curve(const CK_ATTRIBUTE *template, CK_ULONG count, enum curve *curve);
 

@@ -57,7 +57,7 @@ void list_clear(struct object_list *list)
   *list = (struct object_list){0};
 }
 
-bool token_shows(const struct token *token, const struct object *object)
+bool token_is_visible(const struct token *token, const struct object *object)
 {
   return token->logged_in || !object_is(object, CKA_PRIVATE);
 }
@@ -96,9 +96,9 @@ static void remove_local(struct token *token, CK_OBJECT_HANDLE handle, CK_SESSIO
   struct object *items = token->local.items;
   size_t kept = 0;
   for (size_t i = 0; i < token->local.count; i++) {
-    bool is_meant = handle == 0 && owner == 0 ? object_is(&items[i], CKA_PRIVATE)
+    bool matches = handle == 0 && owner == 0 ? object_is(&items[i], CKA_PRIVATE)
                                               : items[i].handle == handle || items[i].owner == owner;
-    if (is_meant) object_clear(&items[i]);
+    if (matches) object_clear(&items[i]);
     else items[kept++] = items[i];
   }
   token->local.count = kept;

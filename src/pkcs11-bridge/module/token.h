@@ -7,7 +7,7 @@
 
 #include "object.h"
 
-enum { REVISION_SIZE = 16, DESTROYED_KEPT = 16, TOLD_KEPT = 32 };
+enum { REVISION_SIZE = 16, DESTROYED_KEPT = 16, REPORTED_KEPT = 32 };
 
 /* Objects with an index by handle. */
 struct object_list {
@@ -28,7 +28,7 @@ struct token {
   uint64_t unanswered; /* the newest unanswered request; threads with a cached list need not repeat it */
   uint64_t needed; /* older requests predate this application's latest change */
   unsigned readers; /* threads that are reading a list */
-  int64_t heard_at; /* when the latest page arrived, or the latest fetch began */
+  int64_t progress_at; /* when the latest page arrived, or the latest fetch began */
   uint8_t revision[REVISION_SIZE];
   struct object_list keys;
   struct object_list local; /* session objects in order of creation, so their handles ascend */
@@ -40,8 +40,8 @@ struct token {
   CK_OBJECT_HANDLE *originals;
   size_t original_count;
   /* Refused mechanisms that were reported to the daemon. */
-  CK_MECHANISM_TYPE told[TOLD_KEPT];
-  size_t told_count;
+  CK_MECHANISM_TYPE reported[REPORTED_KEPT];
+  size_t reported_count;
   /* The cached wrong-PIN flags, and their expiry time by clock_now(). */
   CK_FLAGS pin_flags;
   int64_t pin_flags_until;
@@ -55,7 +55,7 @@ const struct object *list_find(const struct object_list *list, CK_OBJECT_HANDLE 
 void list_clear(struct object_list *list);
 
 /* Whether the login state lets the application see the object. */
-bool token_shows(const struct token *token, const struct object *object);
+bool token_is_visible(const struct token *token, const struct object *object);
 /* The object by handle, hidden or not; NULL when there is none. */
 const struct object *token_find(const struct token *token, CK_OBJECT_HANDLE handle);
 /* Takes ownership of a session object. Clears it on failure. */

@@ -15,7 +15,7 @@ enum note {
 };
 
 /* Asks the daemon to log the refusal. Does not wait for an unreachable daemon. */
-static void tell_daemon(const struct target *target, enum note note)
+static void send_note(const struct target *target, enum note note)
 {
   uint8_t buffer[CONFIG_LABEL_MAX + 8];
   struct writer body = writer_over(buffer, sizeof buffer);
@@ -29,19 +29,19 @@ static void tell_daemon(const struct target *target, enum note note)
 
 CK_RV unsupported_import(const struct target *target)
 {
-  tell_daemon(target, NOTE_PRIVATE_KEY);
+  send_note(target, NOTE_PRIVATE_KEY);
   return REFUSE(CKR_ATTRIBUTE_VALUE_INVALID, "a private key cannot be imported through PKCS#11 unless pkcs11d.toml has "
                 "allowImport = true: set that and restart the daemon, or use thsm key import");
 }
 
 /* Records the mechanism, and returns whether it was already reported. A name server retries for each zone. */
-static bool is_told(const struct target *target, CK_MECHANISM_TYPE type)
+static bool was_reported(const struct target *target, CK_MECHANISM_TYPE type)
 {
   if (module_enter_again(target->generation) != CKR_OK) return true;
   struct token *token = &module.tokens[target->slot];
   bool found = false;
-  for (size_t i = 0; i < token->told_count && i < TOLD_KEPT; i++) found = found || token->told[i] == type;
-  if (!found) token->told[token->told_count++ % TOLD_KEPT] = type;
+  for (size_t i = 0; i < token->reported_count && i < REPORTED_KEPT; i++) found = found || token->reported[i] == type;
+  if (!found) token->reported[token->reported_count++ % REPORTED_KEPT] = type;
   module_leave();
   return found;
 }
@@ -55,13 +55,13 @@ static enum note note_for(CK_MECHANISM_TYPE type, CK_FLAGS purpose)
 
 CK_RV unsupported_curve(const struct target *target, CK_MECHANISM_TYPE type)
 {
-  if (!is_told(target, CKM_VENDOR_DEFINED | type)) tell_daemon(target, NOTE_CURVE);
+  if (!was_reported(target, CKM_VENDOR_DEFINED | type)) send_note(target, NOTE_CURVE);
   return curve_refused();
 }
 
 CK_RV unsupported_mechanism(const struct target *target, CK_MECHANISM_TYPE type, CK_FLAGS purpose,
                             const struct mechanism_list *allowed)
 {
-  if (!is_told(target, type)) tell_daemon(target, allowed != NULL ? NOTE_KEY_POLICY : note_for(type, purpose));
+  if (!was_reported(target, type)) send_note(target, allowed != NULL ? NOTE_KEY_POLICY : note_for(type, purpose));
   return mechanism_refused(type, purpose, allowed);
 }

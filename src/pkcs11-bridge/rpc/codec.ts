@@ -73,7 +73,7 @@ export class Reader {
 
 /** Builds a payload. Values out of range are programming mistakes and throw `RangeError`. */
 export class Writer {
-  readonly #pieces: Buffer[] = [];
+  readonly #chunks: Buffer[] = [];
   #size = 0;
 
   get size(): number {
@@ -81,31 +81,31 @@ export class Writer {
   }
 
   u8(value: number): this {
-    const piece = Buffer.alloc(1);
-    piece.writeUInt8(value);
-    return this.fixed(piece);
+    const chunk = Buffer.alloc(1);
+    chunk.writeUInt8(value);
+    return this.fixed(chunk);
   }
 
   u16(value: number): this {
-    const piece = Buffer.alloc(2);
-    piece.writeUInt16BE(value);
-    return this.fixed(piece);
+    const chunk = Buffer.alloc(2);
+    chunk.writeUInt16BE(value);
+    return this.fixed(chunk);
   }
 
   u32(value: number): this {
-    const piece = Buffer.alloc(4);
-    piece.writeUInt32BE(value);
-    return this.fixed(piece);
+    const chunk = Buffer.alloc(4);
+    chunk.writeUInt32BE(value);
+    return this.fixed(chunk);
   }
 
   u64(value: bigint): this {
-    const piece = Buffer.alloc(8);
-    piece.writeBigUInt64BE(value);
-    return this.fixed(piece);
+    const chunk = Buffer.alloc(8);
+    chunk.writeBigUInt64BE(value);
+    return this.fixed(chunk);
   }
 
   fixed(bytes: Uint8Array): this {
-    this.#pieces.push(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength));
+    this.#chunks.push(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength));
     this.#size += bytes.length;
     return this;
   }
@@ -119,6 +119,6 @@ export class Writer {
   }
 
   finish(): Buffer {
-    return Buffer.concat(this.#pieces, this.#size);
+    return Buffer.concat(this.#chunks, this.#size);
   }
 }

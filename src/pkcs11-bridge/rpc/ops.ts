@@ -167,7 +167,7 @@ export const parsers: Parsers = {
     input: readMechanism(reader),
     signature: reader.bytes(),
   }),
-  generate: readWish,
+  generate: readGenerate,
   "generate-pair": readPair,
   "generate-on-curve": (reader) => ({ ...readPair(reader), algorithm: readCurve(reader) }),
   "verify-on-curve": (reader) => ({
@@ -213,7 +213,7 @@ export const parsers: Parsers = {
   }),
 };
 
-function readWish(reader: Reader): Requests["generate"] {
+function readGenerate(reader: Reader): Requests["generate"] {
   return {
     token: reader.text(),
     operationId: Buffer.from(reader.fixed(16)),
@@ -232,7 +232,7 @@ function readKeyFlags(reader: Reader): Pick<Requests["generate"], "decrypts" | "
 
 function readPair(reader: Reader): Requests["generate-pair"] {
   return {
-    ...readWish(reader),
+    ...readGenerate(reader),
     publicLabel: reader.bytes(),
     publicId: reader.bytes(),
     session: reader.u64(),
