@@ -209,7 +209,7 @@ CK_RV C_Login(CK_SESSION_HANDLE handle, CK_USER_TYPE user, CK_UTF8CHAR_PTR pin, 
   return result;
 }
 
-/* C_Logout, section 5.6. Session objects are public, so they stay. */
+/* C_Logout, section 5.6. Private session objects are freed, and public ones stay. */
 CK_RV C_Logout(CK_SESSION_HANDLE handle)
 {
   struct session *session;
