@@ -27,7 +27,7 @@ export function leafOfMessage(hash: string): Buffer {
 }
 
 /** The leaf for a sequence number whose message is missing, foreign or unreadable. */
-export const leafOfNothing: Buffer = leafHash(Buffer.alloc(0));
+export const emptyLeaf: Buffer = leafHash(Buffer.alloc(0));
 
 /** The text that is signed. */
 export function checkpointText({ origin, size, root }: Checkpoint): string {

@@ -19,7 +19,7 @@ import { createCustodian, openCustodian, readCustodian } from "../custodians/key
 import { answerText, readRequest, type RestoreRequest } from "../custodians/restore-request.js";
 import { readSavedFile } from "../custodians/saved-file.js";
 import { describeError, HsmError, reasonOf } from "../errors.js";
-import { custodianFingerprint, guardText } from "../identity/custodian.js";
+import { custodianFingerprint, custodianSetText } from "../identity/custodian.js";
 import { writeFileDurably, writeSecretFile } from "../identity/secret-file.js";
 import { backupFiles } from "./key/backup-flags.js";
 import { print, prompted, readSecretText, printMessage, type GlobalOptions } from "./context.js";
@@ -185,7 +185,7 @@ async function checkPart(custodian: CustodianKey, file: string): Promise<Checked
     const bytes = await readSavedFile(file, "backup");
     const backup = readBackup(bytes);
     const guard = { custodians: custodiansOf(backup), opening: backup.opening };
-    const text = `key ${backup.label}, backup ${backupHash(bytes).slice(0, 16)}, can be opened by ${guardText(guard)}`;
+    const text = `key ${backup.label}, backup ${backupHash(bytes).slice(0, 16)}, can be opened by ${custodianSetText(guard)}`;
     const isForCustodian = backup.custodianKeys.includes(custodian.key);
     if (isForCustodian) (await openPart(custodian, backup)).fill(0);
     return { file, state: isForCustodian ? "right" : "none", text, backup };

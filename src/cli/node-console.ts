@@ -14,7 +14,7 @@ import { HsmError } from "../errors.js";
 import {
   approvalFingerprint,
   identityFingerprint,
-  OperatorConsole,
+  AdminConsole,
   type ConsoleState,
   type ShownRedeal,
   type ConsoleVerdict,
@@ -35,8 +35,8 @@ export async function waitForNode(isTaken: () => Promise<boolean>): Promise<bool
 }
 
 export function addConsoleCommands(node: Command, program: Command): void {
-  const openConsole = (): Promise<OperatorConsole> =>
-    OperatorConsole.open(program.opts<GlobalOptions>().config ?? defaultNodeConfig);
+  const openConsole = (): Promise<AdminConsole> =>
+    AdminConsole.open(program.opts<GlobalOptions>().config ?? defaultNodeConfig);
   node
     .command("approve")
     .description("on a node: review pending redeal requests, and release this node's shares")
@@ -227,7 +227,7 @@ function describe(change: readonly ShownRedeal[]): string {
 
 async function ask(
   options: GlobalOptions,
-  console: OperatorConsole,
+  console: AdminConsole,
   state: ConsoleState,
   run: readonly ShownRedeal[],
 ): Promise<void> {
@@ -262,7 +262,7 @@ async function ask(
 /** @throws HsmError `ERR_INVALID_ARGUMENT` for a hash that the node does not list; nothing is submitted then */
 async function decide(
   options: GlobalOptions,
-  console: OperatorConsole,
+  console: AdminConsole,
   { node, redeals }: ConsoleState,
   hashes: readonly string[],
   verdict: ConsoleVerdict,

@@ -13,8 +13,8 @@ import { readCluster, type Cluster } from "../identity/cluster.js";
 import { LoginSettings } from "../identity/login-settings.js";
 import { readConfig } from "../identity/settings-file.js";
 import { createLogger } from "../log.js";
-import { connectBus } from "../streams/connection.js";
-import { isPassing, provision, type Provisioned } from "../streams/provision.js";
+import { connectNats } from "../streams/connection.js";
+import { isTransient, provision, type Provisioned } from "../streams/provision.js";
 import { developmentLimits, type StreamLimits } from "../streams/settings.js";
 import { parseBytes } from "./bytes.js";
 import { print, printMessage, warnOfUnusedFlag, type GlobalOptions } from "./context.js";
@@ -52,7 +52,7 @@ export async function provisionCluster(options: ProvisionOptions): Promise<Provi
     try {
       return await attempt(options, file);
     } catch (error) {
-      if (!isPassing(error) || Date.now() > deadline) throw error;
+      if (!isTransient(error) || Date.now() > deadline) throw error;
       if (isFirst) printMessage(`waiting for NATS at ${servers.join(", ")}`);
     }
     await sleep(pauseMs);
@@ -86,7 +86,7 @@ async function attempt(options: ProvisionOptions, file: ProvisionerFile): Promis
 }
 
 function login({ config, cluster }: ProvisionerFile): Promise<NatsConnection> {
-  return connectBus({
+  return connectNats({
     servers: cluster.servers,
     name: provisioner,
     loginFile: config.loginFile,

@@ -10,7 +10,7 @@ import type { RestoreRequest } from "../custodians/restore-request.js";
 import { dsOf, keyTagOf } from "../dns/dnskey.js";
 import { algorithmName } from "../dns/names.js";
 import { identityFingerprint } from "../identity/console.js";
-import { guardText } from "../identity/custodian.js";
+import { custodianSetText } from "../identity/custodian.js";
 
 /** The proposal hash of a key that is restored as a new key, and therefore has no dealing. */
 const noProposal = "0".repeat(64);
@@ -20,9 +20,9 @@ export function describeRequest({ restores }: RestoreRequest, zone?: string): st
   // The entries of one request differ only in their keys.
   const [first] = restores;
   if (first === undefined) return "";
-  const { client, reason, parties, identities } = first.wish;
-  const lost = new Set(restores.flatMap(({ wish: request }) => request.lost ?? []));
-  const [expires] = restores.map(({ wish: request }) => request.expires).toSorted();
+  const { client, reason, parties, identities } = first.request;
+  const lost = new Set(restores.flatMap(({ request }) => request.lost ?? []));
+  const [expires] = restores.map(({ request }) => request.expires).toSorted();
   const what = restores.length === 1 ? "a key" : `${restores.length} keys`;
   return [
     `client     ${client} requests a restore of ${what}: ${quoted(reason)}`,
@@ -31,7 +31,7 @@ export function describeRequest({ restores }: RestoreRequest, zone?: string): st
     ),
     ...(lost.size === 0 ? [] : [`lost       ${[...lost].join(", ")}`]),
     `expires    ${expires}`,
-    ...restores.flatMap(({ wish: { proposal, threshold, restores: hash = "" }, backup }) => [
+    ...restores.flatMap(({ request: { proposal, threshold, restores: hash = "" }, backup }) => [
       ...(proposal === noProposal
         ? [
             "NEW KEY    the cluster has no record of the following key, or the key was deliberately destroyed",
@@ -47,7 +47,7 @@ export function describeRequest({ restores }: RestoreRequest, zone?: string): st
 
 function describeBackup(backup: Backup, hash: string, zone = backup.zone): string[] {
   const dnskeys = dnskeysIn(backup);
-  const who = guardText({ custodians: custodiansOf(backup), opening: backup.opening });
+  const who = custodianSetText({ custodians: custodiansOf(backup), opening: backup.opening });
   const [first] = dnskeys;
   const publicKey = first?.key ?? Buffer.from(backup.publicKey, "base64url");
   const choice = `  the backup does not state the DNSSEC algorithm: one of these ${dnskeys.length} must match`;

@@ -5,7 +5,7 @@ import type { Cluster } from "../identity/cluster.js";
 import { machineTag } from "../identity/process-file.js";
 import type { Logger } from "../log.js";
 import type { ThresholdKey } from "../scheme/index.js";
-import { connectBus, isConnected } from "../streams/connection.js";
+import { connectNats, isConnected } from "../streams/connection.js";
 import { Publisher } from "../streams/publish.js";
 import { StreamReader } from "../streams/read.js";
 import { BlameBook } from "./blame/blame-book.js";
@@ -53,7 +53,7 @@ export async function openBus(
   signal: AbortSignal,
   onFailure?: (reason: string) => void,
 ): Promise<Bus> {
-  const connection = await connectBus({
+  const connection = await connectNats({
     servers: cluster.servers,
     name: config.name,
     loginFile: config.loginFile,

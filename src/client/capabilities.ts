@@ -1,7 +1,7 @@
 /** @module Holds back messages that nodes of earlier releases would reject as malformed. */
 import { setTimeout as delay } from "node:timers/promises";
 import { HsmError } from "../errors.js";
-import type { Skill } from "../streams/beats.js";
+import type { NodeCapability } from "../streams/beats.js";
 import type { NodeHealth } from "./signing/node-health.js";
 
 /** Nodes announce their capabilities every five seconds. */
@@ -11,7 +11,7 @@ const pollMs = 100;
 const longestShortSalt = 64;
 
 export interface Need {
-  readonly skill: Skill;
+  readonly skill: NodeCapability;
   /** The subject of the error message. */
   readonly what: string;
 }

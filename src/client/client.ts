@@ -31,8 +31,8 @@ import type {
   TokenObject,
 } from "./api.js";
 import { softwareVersion } from "../package.js";
-import { endsOf } from "../streams/certificates.js";
-import { isConnected, obstacleOf } from "../streams/connection.js";
+import { expiriesOf } from "../streams/certificates.js";
+import { isConnected, diagnoseConnection } from "../streams/connection.js";
 import type { KeyRecord } from "../keys/key-record.js";
 import type { ObjectStored } from "../streams/objects.js";
 import { openBus, type Bus } from "./bus.js";
@@ -121,7 +121,7 @@ export class Client implements HsmClient {
       client: this.name,
       software: softwareVersion,
       isConnected: this.connected,
-      certificateEnds: tls === undefined ? {} : await endsOf(tls),
+      certificateEnds: tls === undefined ? {} : await expiriesOf(tls),
       signing: this.#bus === undefined ? undefined : signingMetrics(this.#bus),
     };
   }
@@ -548,7 +548,7 @@ export class Client implements HsmClient {
 
   /** Explains why THSM_KEY could not be read to its end. */
   #whyUnread({ connection, keys }: Bus): string {
-    const reason = obstacleOf(connection);
+    const reason = diagnoseConnection(connection);
     if (reason !== undefined) return reason;
     if (!isConnected(connection))
       return `NATS does not answer at ${this.#cluster.servers.join(", ")}`;

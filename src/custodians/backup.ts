@@ -16,8 +16,8 @@ import { possibleDnskeys, type Dnskey } from "../dns/dnskey.js";
 import { HsmError } from "../errors.js";
 import { maxCustodians, sealingKeyOf, type Custodian } from "../identity/custodian.js";
 import { fromBase64url, toBase64url, toHex } from "../util/encoding.js";
-import { guardFault, guardOf } from "../keys/backups.js";
-import type { Guard } from "../keys/key-record.js";
+import { custodianSetFault, namedCustodianSet } from "../keys/backups.js";
+import type { CustodianSet } from "../keys/key-record.js";
 import { dnskeyOf } from "../keys/public-key.js";
 import { joinSecret, partLength, shareSecret } from "../scheme/index.js";
 import { IsCustodianKeys, IsCustodianNames, IsOpening } from "../streams/backups.js";
@@ -124,7 +124,7 @@ const cipherNonce = Buffer.alloc(12);
 export async function sealBackup(
   privateKey: Uint8Array,
   subject: BackupSubject,
-  { custodians, opening }: Guard,
+  { custodians, opening }: CustodianSet,
 ): Promise<Uint8Array> {
   const { secret, parts } = shareSecret(opening, custodians.length, randomBytes);
   const padded = Buffer.alloc(paddedLength);
@@ -168,9 +168,9 @@ export function readBackup(bytes: Uint8Array): Backup {
   const sealed = parts.map((one) => validated(SealedPart, one, "ERR_INVALID_ARGUMENT"));
   const backup = Object.assign(new Backup(), rest, { parts: sealed });
   const { custodians, custodianKeys, commitments } = backup;
-  const guard = guardOf(backup);
+  const guard = namedCustodianSet(backup);
   const counts = [custodianKeys, commitments, parts].map(({ length }) => length);
-  const fault = guard === undefined ? "the backup lists no custodians" : guardFault(guard);
+  const fault = guard === undefined ? "the backup lists no custodians" : custodianSetFault(guard);
   if (fault === undefined && counts.every((count) => count === custodians.length)) return backup;
   throw new HsmError(
     "ERR_INVALID_ARGUMENT",
@@ -184,7 +184,7 @@ export function backupHash(bytes: Uint8Array): string {
 }
 
 export function custodiansOf(backup: BackupHead): readonly Custodian[] {
-  return guardOf(backup)?.custodians ?? [];
+  return namedCustodianSet(backup)?.custodians ?? [];
 }
 
 /** Every DNSKEY that the key can have as a KSK. */

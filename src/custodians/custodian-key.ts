@@ -3,7 +3,7 @@
  * sealed parts.
  */
 import { hkdfSync } from "node:crypto";
-import { custodianWord, type Custodian } from "../identity/custodian.js";
+import { custodianApprovalBytes, type Custodian } from "../identity/custodian.js";
 import { fromBase64url, toBase64url } from "../util/encoding.js";
 import { IdentityKey, seedLength } from "../identity/identity-key.js";
 import { createSealingKey, type SealingKey } from "../streams/sealing.js";
@@ -32,7 +32,7 @@ export async function custodianOf(name: string, seed: Uint8Array): Promise<Custo
   return {
     name,
     key: toBase64url(Buffer.concat(publicKeys)),
-    signApproval: (requestHash) => toBase64url(identity.sign(custodianWord(requestHash))),
+    signApproval: (requestHash) => toBase64url(identity.sign(custodianApprovalBytes(requestHash))),
     sign: (answer) => toBase64url(identity.sign(answer)),
     openSealed: (sealed, info) => sealing.openSealed(sealed, info),
   };

@@ -5,7 +5,12 @@
  */
 import { createHash } from "node:crypto";
 import { HsmError } from "../errors.js";
-import { custodianKey, custodianWord, hasSigned, inGroups } from "../identity/custodian.js";
+import {
+  custodianKey,
+  custodianApprovalBytes,
+  hasSigned,
+  inGroups,
+} from "../identity/custodian.js";
 import { memberName } from "../identity/names.js";
 import { assembleMessage, type SignedMessage } from "../streams/envelope.js";
 import { canonical, IsMessageHash } from "../streams/fields.js";
@@ -47,7 +52,7 @@ class RestoreEntry {
 export interface AskedRestore {
   /** Hash of the `redeal-wished` message, which covers all its terms. */
   readonly hash: string;
-  readonly wish: RedealWished;
+  readonly request: RedealWished;
   readonly backup: Backup;
 }
 
@@ -80,7 +85,7 @@ export function readRequest(bytes: Uint8Array): RestoreRequest {
     parseRestore(validated(RestoreEntry, one, "ERR_INVALID_ARGUMENT")),
   );
   // The custodian is shown these terms only once, for all keys.
-  if (new Set(asked.map(({ wish: request }) => termsOf(request))).size > 1) {
+  if (new Set(asked.map(({ request }) => termsOf(request))).size > 1) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
       "the keys in the request differ in client, reason or nodes",
@@ -111,7 +116,7 @@ function parseRestore({ key, payload, signature, backup: text }: RestoreEntry): 
       "the request does not match the backup that it contains",
     );
   }
-  return { hash: message.hash, wish: request, backup };
+  return { hash: message.hash, request, backup };
 }
 
 class AnswerFile {
@@ -125,7 +130,7 @@ class AnswerFile {
 }
 
 /** A custodian's part of one backup. */
-export class GivenPart implements Sealed {
+export class ReleasedPart implements Sealed {
   /** Hash of the restore request that the part is released for. */
   @IsMessageHash() readonly wish!: string;
   /** The custodian's signature over that hash. */
@@ -138,7 +143,7 @@ export interface RestoreAnswer {
   /** The name that the custodian claims. */
   readonly custodian: string;
   readonly key: string;
-  readonly parts: readonly GivenPart[];
+  readonly parts: readonly ReleasedPart[];
 }
 
 /**
@@ -155,7 +160,7 @@ export async function answerText(
   const own = restores.filter(({ backup }) => backup.custodianKeys.includes(custodian.key));
   const parts: object[] = [];
   let fault: unknown;
-  for (const { hash, wish: request, backup } of own.length === 0 ? restores : own) {
+  for (const { hash, request, backup } of own.length === 0 ? restores : own) {
     if (now >= Date.parse(request.expires)) {
       const text = `the request expired at ${request.expires}, according to this machine's clock`;
       throw new HsmError("ERR_EXPIRED", text);
@@ -188,9 +193,9 @@ export async function answerText(
 export function readAnswer(bytes: Uint8Array): RestoreAnswer {
   const file = validated(AnswerFile, parseJson(bytes), "ERR_INVALID_ARGUMENT");
   const { custodian, key } = file;
-  const parts = file.parts.map((one) => validated(GivenPart, one, "ERR_INVALID_ARGUMENT"));
+  const parts = file.parts.map((one) => validated(ReleasedPart, one, "ERR_INVALID_ARGUMENT"));
   const isSigned = parts.every(({ wish: request, signature }) =>
-    hasSigned({ key }, custodianWord(request), signature),
+    hasSigned({ key }, custodianApprovalBytes(request), signature),
   );
   if (isSigned && hasSigned({ key }, answerBytes(file.parts), file.signature)) {
     return { custodian, key, parts };

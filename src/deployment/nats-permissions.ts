@@ -3,7 +3,7 @@
  * Permissions filter, but do not authenticate: the server does not check reply subjects, so a member that can
  * fetch a stored message can have it published on any subject. Every message is therefore signed.
  */
-import { keptStreams, rollCall } from "../streams/subjects.js";
+import { keptStreams, statusProbeSubject } from "../streams/subjects.js";
 
 /** The subjects that one user may publish and subscribe to. All others are denied. */
 export interface NatsPermissions {
@@ -56,7 +56,7 @@ export function nodePermissions(name: string): NatsPermissions {
         "thsm.v1.stored.key.>",
         `thsm.v1.round.*.${name}.>`,
         `thsm.v1.prep.*.${name}.>`,
-        rollCall,
+        statusProbeSubject,
       ],
     },
   };
@@ -77,7 +77,7 @@ export function clientPermissions(name: string): NatsPermissions {
         directGet(`share.*.${name}.>`),
         directGet(`audit.client.${name}.>`),
         ...nodeRecord,
-        rollCall,
+        statusProbeSubject,
       ],
     },
     subscribe: {
@@ -120,7 +120,7 @@ export function operatorPermissions(name: string): NatsPermissions {
         directGet(`audit.operator.${name}`),
         ...nodeRecord,
         ...keyDirectory,
-        rollCall,
+        statusProbeSubject,
       ],
       // A snapshot would preserve sealed dealings, which the work queue must delete after delivery.
       deny: ["$JS.API.STREAM.SNAPSHOT.THSM_DEAL"],

@@ -52,7 +52,7 @@ const curves: ReadonlyMap<number, number> = new Map([
 ]);
 
 /** Whether a cluster can sign with this DNSSEC algorithm. */
-export function isOurs(algorithm: number): boolean {
+export function isSupportedAlgorithm(algorithm: number): boolean {
   return rsaAlgorithms.has(algorithm) || curves.has(algorithm);
 }
 
@@ -133,7 +133,7 @@ export function zoneKeyOf(record: ZoneRecord): ZoneKey | undefined {
   const data = keyRdataOf(record);
   if (data.length < 5) throw malformed(line, "the DNSKEY record is incomplete");
   const algorithm = data.readUInt8(3);
-  if (!isOurs(algorithm)) return undefined;
+  if (!isSupportedAlgorithm(algorithm)) return undefined;
   const key = data.subarray(4);
   const curve = curves.get(algorithm);
   if (curve !== undefined && key.length !== curve) {

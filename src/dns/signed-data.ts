@@ -28,7 +28,7 @@ export type ZoneRules = "current" | "0.2.0";
  * Describes why the bytes are not an RRset that a key may sign for the zone, or returns undefined if they are.
  * Runs on the main thread before any rate limit, so its time must be linear in the input.
  */
-export function recordSetFault(
+export function rrsetFault(
   bytes: Uint8Array,
   zone: string,
   rules: ZoneRules = "current",

@@ -20,7 +20,7 @@ import {
   type ExaminedMessage,
 } from "./exhibits.js";
 import { judge } from "./recombine.js";
-import { judgeWords } from "./round-messages.js";
+import { judgeRoundMessages } from "./round-messages.js";
 import { jobOfInput, sameTerms, type PartyShares, type SigningJob } from "./signing-job.js";
 
 /** The kinds of provable misbehaviour. */
@@ -171,7 +171,7 @@ function roundVerdict(
       hash: one.hash,
       heard: one.body.heard,
     }));
-    const found = judgeWords(cluster, key, dealing.parties, roundAnswers).find(
+    const found = judgeRoundMessages(cluster, key, dealing.parties, roundAnswers).find(
       (one) => one.isProven && one.node === node,
     );
     if (found === undefined) continue;

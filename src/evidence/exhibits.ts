@@ -7,7 +7,7 @@ import type { Cluster } from "../identity/cluster.js";
 import { isDealing, requestedDealing } from "../keys/dealing.js";
 import { thresholdKeyOf } from "../keys/group-key.js";
 import type { KeyRecord } from "../keys/key-record.js";
-import { KeyLives } from "../keys/key-lives.js";
+import { KeyTracker } from "../keys/key-lives.js";
 import type { ThresholdKey } from "../scheme/index.js";
 import type { AuditEvent } from "../streams/audit-events.js";
 import type { SignedMessage } from "../streams/envelope.js";
@@ -49,13 +49,13 @@ export interface NodeLink {
 export class Exhibits {
   readonly links: NodeLink[] = [];
   readonly examined: ExaminedMessage[] = [];
-  readonly #lives: KeyLives;
+  readonly #lives: KeyTracker;
   readonly #requests = new Map<string, SignRequest>();
   readonly #shares: { hash: string; body: ShareMessage }[] = [];
 
   /** @throws HsmError for a message with a wrong sender, or one that is out of order */
   constructor(cluster: Cluster, node: string, messages: readonly SignedMessage[]) {
-    this.#lives = new KeyLives(cluster);
+    this.#lives = new KeyTracker(cluster);
     for (const [index, message] of messages.entries()) this.#take(cluster, node, message, index);
   }
 

@@ -14,7 +14,7 @@ import { formatSubject, streamNames } from "../streams/subjects.js";
 import { weigh } from "./evidence.js";
 
 /** A report against a node that is neither withdrawn nor cleared. */
-export interface StandingBlame {
+export interface OpenBlame {
   readonly node: string;
   readonly verdict: Exclude<BlameVerdict, "withdrawn">;
   /** Set if the suspect is proven to have misbehaved, provided that at most this many nodes are hostile. */
@@ -31,7 +31,7 @@ export interface StandingBlame {
 const firstCooldownMs = 60_000;
 const maxCooldownMs = 3_600_000;
 
-type Withdrawn = Omit<StandingBlame, "verdict"> & { readonly verdict: "withdrawn" };
+type Withdrawn = Omit<OpenBlame, "verdict"> & { readonly verdict: "withdrawn" };
 
 export class Ledger {
   readonly #cluster: Cluster;
@@ -39,7 +39,7 @@ export class Ledger {
   /** By `client node`. Evidence is checked on the signing thread, so a client must not be able to occupy it. */
   readonly #cooldowns = new Map<string, { ms: number; untilMs: number }>();
   /** By `client node`. */
-  readonly #blames = new Map<string, StandingBlame | Withdrawn>();
+  readonly #blames = new Map<string, OpenBlame | Withdrawn>();
   /** Node → its clearances, except those superseded by one that is both stored and dated later. */
   readonly #cleared = new Map<string, { readonly seq: number; readonly ms: number }[]>();
 
@@ -80,7 +80,7 @@ export class Ledger {
   }
 
   /** The open reports against the node, proven ones first. */
-  of(node: string): StandingBlame[] {
+  of(node: string): OpenBlame[] {
     const cleared = this.#cleared.get(node) ?? [];
     return [...this.#blames.values()]
       .flatMap((one) => (one.verdict === "withdrawn" ? [] : [one]))

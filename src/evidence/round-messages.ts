@@ -39,7 +39,7 @@ interface RoundMessage {
  * Finds misbehaviour in the round messages of the answers to one request. `nodes` lists the nodes in party
  * order.
  */
-export function judgeWords(
+export function judgeRoundMessages(
   cluster: Cluster,
   key: ThresholdKey,
   nodes: readonly string[],

@@ -145,7 +145,7 @@ export class NodePlace {
 }
 
 /** The administrator's side of the console, located through node.toml. */
-export class OperatorConsole {
+export class AdminConsole {
   readonly #directory: string;
 
   private constructor(directory: string) {
@@ -153,9 +153,9 @@ export class OperatorConsole {
   }
 
   /** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` */
-  static async open(configFile: string): Promise<OperatorConsole> {
+  static async open(configFile: string): Promise<AdminConsole> {
     const { dataDir } = await readConfig(NodePlace, configFile, true);
-    return new OperatorConsole(join(dataDir, "console"));
+    return new AdminConsole(join(dataDir, "console"));
   }
 
   /** @throws HsmError `ERR_INVALID_CONFIG` if the node has not written its state, or this user cannot read it */

@@ -44,7 +44,7 @@ export function custodianText(one: Custodian): string {
 }
 
 /** Describes a custodian set and its threshold. */
-export function guardText(guard: {
+export function custodianSetText(guard: {
   readonly custodians: readonly Custodian[];
   readonly opening: number;
 }): string {
@@ -65,7 +65,7 @@ export function inGroups(hex: string): string {
  * The bytes that a custodian signs to approve a restore. They cover the request's hash, and so all its
  * content.
  */
-export function custodianWord(requestHash: string): Uint8Array {
+export function custodianApprovalBytes(requestHash: string): Uint8Array {
   return Buffer.concat([Buffer.from("thsm custodian v1\0"), fromHex(requestHash, "wish")]);
 }
 

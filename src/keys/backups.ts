@@ -3,13 +3,13 @@ import { keysOf } from "../identity/custodian.js";
 import type { KeyBackedUp } from "../streams/backups.js";
 import type { RedealWished } from "../streams/redeals.js";
 import { wasActivated, type DealingRecord } from "./dealing.js";
-import type { BackupRecord, Guard, KeyRecord, RedealRecord } from "./key-record.js";
+import type { BackupRecord, CustodianSet, KeyRecord, RedealRecord } from "./key-record.js";
 import { unknownProposal, conflict, unauthorised, type KeyRefusal } from "./refusal.js";
 
 /** The custodian set of a redeal request or a backup event. Undefined for a request without custodians. */
-export function guardOf(
+export function namedCustodianSet(
   named: Partial<Pick<RedealWished, "custodians" | "custodianKeys" | "opening">>,
-): Guard | undefined {
+): CustodianSet | undefined {
   const { custodians, custodianKeys = [], opening } = named;
   if (custodians === undefined || opening === undefined) return undefined;
   const length = Math.max(custodians.length, custodianKeys.length);
@@ -22,11 +22,11 @@ export function guardOf(
   };
 }
 
-/** The inverse of `guardOf`. */
-export function guardFields({
+/** The inverse of `namedCustodianSet`. */
+export function custodianSetFields({
   custodians,
   opening,
-}: Guard): Required<Pick<RedealWished, "custodians" | "custodianKeys" | "opening">> {
+}: CustodianSet): Required<Pick<RedealWished, "custodians" | "custodianKeys" | "opening">> {
   return {
     custodians: custodians.map(({ name }) => name),
     custodianKeys: custodians.map(({ key }) => key),
@@ -35,7 +35,7 @@ export function guardFields({
 }
 
 /** Why the custodian set is invalid, or undefined if it is valid. */
-export function guardFault({ custodians, opening }: Guard): string | undefined {
+export function custodianSetFault({ custodians, opening }: CustodianSet): string | undefined {
   if (custodians.some(({ name, key }) => name === "" || key === "")) {
     return "each custodian needs a name and a key";
   }
@@ -51,14 +51,14 @@ export function guardFault({ custodians, opening }: Guard): string | undefined {
 export function recordBackup(before: KeyRecord, event: KeyBackedUp): KeyRecord | KeyRefusal {
   const { backups, redeals } = before;
   const dealing = dealingWith(before, event.proposal);
-  const guard = guardOf(event);
+  const guard = namedCustodianSet(event);
   if (dealing === undefined || guard === undefined) return unknownProposal();
   if (event.client !== dealing.proposal.client) {
     return unauthorised(
       `only ${dealing.proposal.client}, which dealt the key, may record its backup`,
     );
   }
-  const fault = guardFault(guard);
+  const fault = custodianSetFault(guard);
   if (fault !== undefined) return conflict(fault);
   const known = backups.find((one) => one.dealing === dealing.hash);
   if (known !== undefined) {
@@ -77,10 +77,10 @@ export function recordBackup(before: KeyRecord, event: KeyBackedUp): KeyRecord |
 }
 
 /** The custodian set that the holders approved and released their shares for. A request alone is not enough. */
-function approvedCustodians(redeal: RedealRecord | undefined): Guard | undefined {
-  if (redeal?.wish.type !== "redeal-wished" || redeal.approved.size < redeal.needed)
+function approvedCustodians(redeal: RedealRecord | undefined): CustodianSet | undefined {
+  if (redeal?.request.type !== "redeal-wished" || redeal.approved.size < redeal.needed)
     return undefined;
-  return redeal.released.size > 0 ? guardOf(redeal.wish) : undefined;
+  return redeal.released.size > 0 ? namedCustodianSet(redeal.request) : undefined;
 }
 
 /**
@@ -122,6 +122,6 @@ function dealingWith({ dealing, others }: KeyRecord, hash: string): DealingRecor
   return [dealing, ...others].find((one) => one.hash === hash);
 }
 
-function textOf(guard: Guard | undefined): string {
+function textOf(guard: CustodianSet | undefined): string {
   return JSON.stringify([guard?.opening, guard?.custodians.map(({ name, key }) => [name, key])]);
 }

@@ -88,7 +88,13 @@ export function isDealing(event: { readonly type: string }): event is Dealing {
 export type PartyKeyEvent = Extract<KeyEvent, { party: number }>;
 
 /** The type of a party's event, independent of the kind of dealing. */
-export type Word = "ready" | "accepted" | "rejected" | "zone-known" | "confirmed" | "erased";
+export type PartyEventType =
+  | "ready"
+  | "accepted"
+  | "rejected"
+  | "zone-known"
+  | "confirmed"
+  | "erased";
 
 const partyEventTypes = {
   ready: "ready",
@@ -105,9 +111,9 @@ const partyEventTypes = {
   "refreshed-rejected": "rejected",
   "refreshed-confirmed": "confirmed",
   "refreshed-erased": "erased",
-} as const satisfies Record<PartyKeyEvent["type"], Word>;
+} as const satisfies Record<PartyKeyEvent["type"], PartyEventType>;
 
-export function wordOf({ type }: Pick<PartyKeyEvent, "type">): Word {
+export function partyEventTypeOf({ type }: Pick<PartyKeyEvent, "type">): PartyEventType {
   return partyEventTypes[type];
 }
 
@@ -150,7 +156,7 @@ export function afterParty(
   const { state, epoch, parties, accepted, rejected, ready, holders, confirmed, erased } = dealing;
   const hasEnded = state === "abandoned" || state === "retired";
   if (parties[party - 1] !== node) return unauthorised(`${node} is not party ${party} of this key`);
-  const eventType = wordOf(event);
+  const eventType = partyEventTypeOf(event);
   if (eventType === "erased") {
     // The node saw the dealing fail, whatever the log says now, so no activation may count on it.
     const hasGivenUp = epoch > 0 && !confirmed.has(party);

@@ -19,7 +19,7 @@ export function isKnownScheme(proposal: Proposal): boolean {
 }
 
 /** Whether the key was imported, so that others may know it. Imported RSA keys have their own scheme. */
-export function isFromElsewhere({ algorithm, scheme, imported }: Proposal): boolean {
+export function isImportedProposal({ algorithm, scheme, imported }: Proposal): boolean {
   if (imported === true) return true;
   return algorithm === shoupIntegers.algorithm && scheme === shoupIntegers.scheme;
 }
@@ -29,7 +29,9 @@ export function hasNewSize(proposal: Proposal): boolean {
   if (proposal.algorithm !== "rsa" || proposal.modulus === undefined) return false;
   const modulus = Buffer.from(proposal.modulus, "base64url");
   const isWholeBytes = (modulus[0] ?? 0) >= 0x80;
-  return !isWholeBytes || !(isFromElsewhere(proposal) || modulusSizes.includes(8 * modulus.length));
+  return (
+    !isWholeBytes || !(isImportedProposal(proposal) || modulusSizes.includes(8 * modulus.length))
+  );
 }
 
 /** How many compromised nodes the key tolerates. 0 for a scheme that this version does not know. */

@@ -10,7 +10,7 @@ import { claimedSender, type StoredMessage } from "../streams/envelope.js";
 import { parseSubject } from "../streams/subjects.js";
 import { dealingsOf } from "./key-life.js";
 import type { KeyRecord } from "./key-record.js";
-import { KeyLives } from "./key-lives.js";
+import { KeyTracker } from "./key-lives.js";
 
 /** Bounds the work for a forged log. */
 const maxHistories = 32;
@@ -69,7 +69,7 @@ function historiesIn(log: readonly StoredMessage[]): StoredMessage[][] {
 
 /** By the key's subject. */
 function versionsIn(cluster: Cluster, history: readonly StoredMessage[]): Map<string, Version> {
-  const lives = new KeyLives(cluster, { verify: claimedSender });
+  const lives = new KeyTracker(cluster, { verify: claimedSender });
   const found = new Map<
     string,
     { key: string; messages: StoredMessage[]; decisions: Set<string> }

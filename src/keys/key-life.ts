@@ -23,7 +23,7 @@ import {
   afterParty,
   ascending,
   newDealing,
-  wordOf,
+  partyEventTypeOf,
   type DealingRecord,
   type PartyKeyEvent,
 } from "./dealing.js";
@@ -187,7 +187,7 @@ function appliesTo({ kind }: DealingRecord, event: PartyKeyEvent): boolean {
   if (event.type === "zone-known") return true;
   const [first] = event.type.split("-");
   const eventKind = first === event.type ? "proposed" : first;
-  return eventKind === kind || (wordOf(event) === "erased" && eventKind !== "proposed");
+  return eventKind === kind || (partyEventTypeOf(event) === "erased" && eventKind !== "proposed");
 }
 
 function decide(

@@ -32,7 +32,7 @@ interface Provisional {
   checks: (() => boolean)[];
 }
 
-export interface KeyLivesOptions {
+export interface KeyTrackerOptions {
   readonly verify?: typeof verifyMessage | undefined;
   /**
    * Whether the reader needs a node's event, judged by its unverified fields. Other events are skipped
@@ -43,9 +43,9 @@ export interface KeyLivesOptions {
   readonly onRejudged?: (record: KeyRecord) => void;
 }
 
-export class KeyLives {
+export class KeyTracker {
   readonly #cluster: Cluster;
-  readonly #options: KeyLivesOptions;
+  readonly #options: KeyTrackerOptions;
   readonly #records = new Map<string, KeyRecord>();
   readonly #members: TokenMembers;
   /** Hashes of the clients' events. Anyone can store one again, so each is judged only where it first appears. */
@@ -53,7 +53,7 @@ export class KeyLives {
   readonly #provisional = new Map<string, Provisional>();
   #position = 0;
 
-  constructor(cluster: Cluster, options: KeyLivesOptions = {}) {
+  constructor(cluster: Cluster, options: KeyTrackerOptions = {}) {
     this.#options = options;
     this.#cluster = cluster;
     this.#members = new TokenMembers(cluster);

@@ -69,13 +69,13 @@ export interface KeyRecord {
 
 export type Members = Pick<Cluster, "find" | "mayUse">;
 
-export type Wish = RedealProposed | RedealWished;
+export type RedealRequest = RedealProposed | RedealWished;
 
 /** A redeal request and its progress. */
 export interface RedealRecord {
   /** Hash of the request. It identifies the redeal and the terms that were approved. */
   readonly hash: string;
-  readonly wish: Wish;
+  readonly request: RedealRequest;
   /** The backup to restore from. Undefined if the holders release their shares. */
   readonly backup: BackupRecord | undefined;
   /**
@@ -89,7 +89,7 @@ export interface RedealRecord {
   /** Holders that have released their shares, or are about to. */
   readonly released: ReadonlySet<string>;
   /** The keys of the custodians who have released their parts of the backup. */
-  readonly vouched: ReadonlySet<string>;
+  readonly custodianApprovals: ReadonlySet<string>;
   /** Hash of the resulting dealing. */
   readonly dealing: string | undefined;
   /** Why it ended. Undefined while it is open. */
@@ -100,7 +100,7 @@ export interface RedealRecord {
 export interface RefreshRecord {
   /** Hash of the `refresh-proposed` message, which identifies the attempt. */
   readonly hash: string;
-  readonly wish: RefreshProposed;
+  readonly request: RefreshProposed;
   /** Party → its one-time key. This map and `dealt` are cleared when the attempt ends. */
   readonly ready: ReadonlyMap<number, string>;
   /** Dealer → its commitments. */
@@ -114,12 +114,12 @@ export interface RefreshRecord {
 }
 
 /** A custodian set: any `opening` of these custodians can open the backup together. */
-export interface Guard {
+export interface CustodianSet {
   readonly custodians: readonly Custodian[];
   readonly opening: number;
 }
 
-export interface BackupRecord extends Guard {
+export interface BackupRecord extends CustodianSet {
   /** SHA-256 of the file. */
   readonly hash: string;
   /** The proposal hash of the dealing during which the backup was created. */

@@ -1,7 +1,7 @@
 /** @module A key's usage policy, as stated in its proposal. Nodes enforce it, and auditors check that they did. */
 import { createHash } from "node:crypto";
 import { absolute } from "../dns/names.js";
-import { recordSetFault, type ZoneRules } from "../dns/signed-data.js";
+import { rrsetFault, type ZoneRules } from "../dns/signed-data.js";
 import { fromHex } from "../util/encoding.js";
 import { schemeOf, type Scheme } from "../scheme/index.js";
 import type { Proposal } from "../streams/key-event.js";
@@ -37,7 +37,7 @@ export function policyFault(encodings: readonly string[], zone?: string): string
  * Why the key's policy forbids this request, or undefined if it allows it. The caller checks that the key is
  * active and that the client may use its token.
  */
-export function policyObstacle(
+export function policyViolation(
   request: Pick<
     SignRequest,
     "kind" | "client" | "dealing" | "algorithm" | "scheme" | "encoding" | "hash" | "inputs"
@@ -77,8 +77,8 @@ export function policyObstacle(
     : undefined;
 }
 
-/** Like `policyObstacle`, for the zone restriction. It is separate because earlier releases do not enforce it. */
-export function zoneObstacle(
+/** Like `policyViolation`, for the zone restriction. It is separate because earlier releases do not enforce it. */
+export function zoneViolation(
   { kind, inputs }: Pick<SignRequest, "kind" | "inputs">,
   proposal: Pick<Proposal, "zone">,
   rules?: ZoneRules,
@@ -91,13 +91,13 @@ export function zoneObstacle(
   return undefined;
 }
 
-/** Like `zoneObstacle`, for one message. */
+/** Like `zoneViolation`, for one message. */
 export function zoneFault(
   message: Uint8Array,
   { zone }: Pick<Proposal, "zone">,
   rules?: ZoneRules,
 ): string | undefined {
-  const fault = zone === undefined ? undefined : recordSetFault(message, zone, rules);
+  const fault = zone === undefined ? undefined : rrsetFault(message, zone, rules);
   return fault && `the key signs only RRsets of ${zone}, and this is ${fault}`;
 }
 

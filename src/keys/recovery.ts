@@ -9,10 +9,10 @@ import type { Cluster } from "../identity/cluster.js";
 import { verifyMessage, type StoredMessage } from "../streams/envelope.js";
 import { maxKeyPayloadBytes, type KeyEvent } from "../streams/keys.js";
 import { parseSubject, streamNames } from "../streams/subjects.js";
-import { wasActivated, wordOf } from "./dealing.js";
+import { wasActivated, partyEventTypeOf } from "./dealing.js";
 import { dealingsOf } from "./key-life.js";
 import type { KeyRecord } from "./key-record.js";
-import { KeyLives } from "./key-lives.js";
+import { KeyTracker } from "./key-lives.js";
 
 /** A node's key log, or THSM_KEY of an export. It is not trusted. */
 export interface KeySource {
@@ -63,7 +63,7 @@ export function planRecovery(
 ): RecoveryPlan {
   const read = itemReader(cluster);
   const keysAfter = (items: Iterable<Item>): Keys => {
-    const lives = new KeyLives(cluster);
+    const lives = new KeyTracker(cluster);
     for (const { event, message } of items)
       if (event !== undefined) lives.judge(event, message.hash);
     return new Map([...lives.all()].map((record) => [record.keyId, record]));
@@ -109,7 +109,7 @@ export function planRecovery(
 function itemReader(
   cluster: Cluster,
 ): (messages: readonly StoredMessage[]) => { items: Item[]; invalid: number } {
-  const opener = new KeyLives(cluster);
+  const opener = new KeyTracker(cluster);
   const known = new Map<string, Item[] | undefined>();
   const open = (message: StoredMessage): Item | undefined => {
     const subject = unlessRefused(() => parseSubject(message.subject));
@@ -125,7 +125,7 @@ function itemReader(
   };
   return (messages) => {
     const counts = new Map<string, number>();
-    const lives = new KeyLives(cluster);
+    const lives = new KeyTracker(cluster);
     const items: Item[] = [];
     let invalid = 0;
     for (const message of messages) {
@@ -259,7 +259,8 @@ function lostDealings(keys: Keys, items: readonly Item[]): string[] {
   const confirmers = new Map<string, Set<string>>();
   const warnings = new Set<string>();
   for (const { event } of items) {
-    if (event === undefined || !("party" in event) || wordOf(event) !== "confirmed") continue;
+    if (event === undefined || !("party" in event) || partyEventTypeOf(event) !== "confirmed")
+      continue;
     const record = keys.get(event.key);
     const nodes = (confirmers.get(event.proposal) ?? new Set()).add(event.node);
     confirmers.set(event.proposal, nodes);

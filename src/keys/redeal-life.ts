@@ -3,7 +3,7 @@
  * and when the new shares sign. A restore follows the same rules, with custodians in place of holders. No rule
  * depends on current token membership, so that a dealing stays valid after its client has left the token.
  */
-import { custodianWord, hasSigned } from "../identity/custodian.js";
+import { custodianApprovalBytes, hasSigned } from "../identity/custodian.js";
 import { isValidThreshold } from "../util/threshold.js";
 import type { KeyEvent } from "../streams/keys.js";
 import type {
@@ -19,8 +19,14 @@ import type {
   RedealVouched,
 } from "../streams/redeals.js";
 import type { KeyRefreshed } from "../streams/refreshes.js";
-import { guardFault, guardOf, isFinished } from "./backups.js";
-import type { Guard, KeyRecord, Members, RedealRecord, Wish } from "./key-record.js";
+import { custodianSetFault, namedCustodianSet, isFinished } from "./backups.js";
+import type {
+  CustodianSet,
+  KeyRecord,
+  Members,
+  RedealRecord,
+  RedealRequest,
+} from "./key-record.js";
 import {
   ascending,
   newDealing,
@@ -55,12 +61,12 @@ export function advanceRedeal(
     : applyClientEvent(members, before, redeal, event);
 }
 
-function isRedealRequest(event: KeyEvent): event is Wish {
+function isRedealRequest(event: KeyEvent): event is RedealRequest {
   return event.type === "redeal-proposed" || event.type === "redeal-wished";
 }
 
 /** The dealing that a request starts from, whose holders must approve. */
-export function baseOf({ dealing, others }: KeyRecord, { proposal }: Wish): DealingRecord {
+export function baseOf({ dealing, others }: KeyRecord, { proposal }: RedealRequest): DealingRecord {
   return others.find(({ hash }) => hash === proposal) ?? dealing;
 }
 
@@ -72,16 +78,16 @@ export function holderNames({ parties, holders }: DealingRecord): string[] {
  * The holders whose administrators are asked to approve. Nodes declared lost are excluded: otherwise an
  * attacker with a stolen node could keep its share valid by vetoing every redeal.
  */
-export function askedHolders(record: KeyRecord, request: Wish): string[] {
+export function askedHolders(record: KeyRecord, request: RedealRequest): string[] {
   const { lost = [] } = request;
   return holderNames(baseOf(record, request)).filter((node) => !lost.includes(node));
 }
 
 /** The longest lifetime of a redeal request, so that an approval does not stay usable indefinitely. */
-export const longestWishMs: number = 30 * 86_400_000;
+export const maxRedealLifetimeMs: number = 30 * 86_400_000;
 
 /** Whether the request can no longer be approved at time `now`. */
-export function isExpired({ wish: request }: Pick<RedealRecord, "wish">, now: number): boolean {
+export function isExpired({ request }: Pick<RedealRecord, "request">, now: number): boolean {
   return now >= Date.parse(request.expires);
 }
 
@@ -98,7 +104,7 @@ export function isOverdue(
 function propose(
   members: Members,
   before: KeyRecord,
-  request: Wish,
+  request: RedealRequest,
   hash: string,
 ): KeyRecord | KeyRefusal {
   const { state, dealing, others, redeals, backups } = before;
@@ -120,7 +126,7 @@ function propose(
       `${other} cannot be declared lost: it holds no share, or it is one of the new holders`,
     );
   const { restores, guard } = custodyIn(request);
-  const fault = guard && guardFault(guard);
+  const fault = guard && custodianSetFault(guard);
   if (fault !== undefined) return conflict(fault);
   // A backup whose dealing was never activated may be unapproved, or forged by a client.
   const backup = backups.find((one) => one.hash === restores && isFinished(before, one));
@@ -136,13 +142,13 @@ function propose(
   const approvals = approvalsFor(base, dealing, threshold, isWidening);
   const redeal: RedealRecord = {
     hash,
-    wish: request,
+    request,
     backup,
     needed: backup === undefined ? approvals : 0,
     seen: new Set(),
     approved: new Set(),
     released: new Set(),
-    vouched: new Set(),
+    custodianApprovals: new Set(),
     dealing: undefined,
     // With two concurrent requests, the second may name a dealing that the first has replaced.
     end:
@@ -162,8 +168,8 @@ const rememberedRequests = 16;
  */
 function withoutOldRequests(redeals: readonly RedealRecord[], client: string): RedealRecord[] {
   const unapproved = redeals.filter(
-    ({ wish: request, approved, vouched }) =>
-      request.client === client && approved.size + vouched.size === 0,
+    ({ request, approved, custodianApprovals }) =>
+      request.client === client && approved.size + custodianApprovals.size === 0,
   );
   const forgotten = unapproved.slice(0, -rememberedRequests);
   return redeals.filter((one) => !forgotten.includes(one));
@@ -202,15 +208,15 @@ export function approvalsFor(
 }
 
 /** The clients that may sign after the redeal. Undefined if they stay the same. */
-export function clientsIn(request: Wish): string[] | undefined {
+export function clientsIn(request: RedealRequest): string[] | undefined {
   return request.type === "redeal-wished" ? request.clients : undefined;
 }
 
 /** The backup that a request restores from, and the custodian set that it names. */
-export function custodyIn(request: Wish): { restores?: string; guard?: Guard } {
+export function custodyIn(request: RedealRequest): { restores?: string; guard?: CustodianSet } {
   if (request.type === "redeal-proposed") return {};
   const { restores } = request;
-  const guard = guardOf(request);
+  const guard = namedCustodianSet(request);
   return {
     ...(restores === undefined ? {} : { restores }),
     ...(guard === undefined ? {} : { guard }),
@@ -222,15 +228,17 @@ function applyCustodianApproval(
   redeal: RedealRecord,
   { client, custodian, signature, time }: RedealVouched,
 ): KeyRecord | KeyRefusal {
-  const { hash, wish: request, backup, vouched, end } = redeal;
+  const { hash, request, backup, custodianApprovals, end } = redeal;
   if (client !== request.client)
     return unauthorised(`only ${request.client}, which requested the restore, may publish this`);
   const known = backup?.custodians.find(({ key }) => key === custodian);
   if (known === undefined) return conflict("it names no custodian of the backup");
-  if (!hasSigned(known, custodianWord(hash), signature))
+  if (!hasSigned(known, custodianApprovalBytes(hash), signature))
     return conflict(`${known.name} has not signed this`);
   if (end !== undefined || isExpired(redeal, Date.parse(time))) return before;
-  return withRedeal(before, redeal, { vouched: new Set([...vouched, custodian]) });
+  return withRedeal(before, redeal, {
+    custodianApprovals: new Set([...custodianApprovals, custodian]),
+  });
 }
 
 function applyNodeEvent(
@@ -239,7 +247,7 @@ function applyNodeEvent(
   event: NodeRedealStep,
 ): KeyRecord | KeyRefusal {
   const { node, type } = event;
-  const { wish: request, needed, approved, released, seen, end } = redeal;
+  const { request, needed, approved, released, seen, end } = redeal;
   const isHolder = askedHolders(before, request).includes(node);
   const isAsked = isHolder || (type === "redeal-seen" && request.parties.includes(node));
   if (!isAsked) return unauthorised(`${node} has no share of this key`);
@@ -268,7 +276,7 @@ function applyClientEvent(
   event: RedealKnown | RedealEnded,
 ): KeyRecord | KeyRefusal {
   const { client } = event;
-  const { wish: request, seen, end } = redeal;
+  const { request, seen, end } = redeal;
   if (end !== undefined) return before;
   if (event.type === "redeal-known") {
     return withRedeal(before, redeal, { seen: new Set([...seen, client]) });
@@ -289,7 +297,7 @@ function applyClientEvent(
 function deal(before: KeyRecord, event: KeyRedealt, hash: string): KeyRecord | KeyRefusal {
   const redeal = before.redeals.find((one) => one.hash === event.redeal);
   if (redeal === undefined) return unknownProposal();
-  const { wish: request, released, backup, vouched, dealing, end } = redeal;
+  const { request, released, backup, custodianApprovals, dealing, end } = redeal;
   if (event.client !== request.client)
     return unauthorised(`only ${request.client}, which requested the redeal, may deal the key`);
   // With two concurrent dealers, the second has not seen the first one's epoch.
@@ -300,7 +308,7 @@ function deal(before: KeyRecord, event: KeyRedealt, hash: string): KeyRecord | K
   const isBacked =
     backup === undefined
       ? released.size >= baseOf(before, request).threshold
-      : vouched.size >= backup.opening;
+      : custodianApprovals.size >= backup.opening;
   if (end !== undefined && !isBacked) {
     // Any client can publish this without an approval, so it must not take the epoch of an approved dealing.
     if (dealing !== undefined || event.epoch !== nextEpoch(before)) return before;
@@ -389,16 +397,16 @@ function activate(before: KeyRecord, event: RedealtActivated): KeyRecord | KeyRe
   const next = before.others.find(({ hash }) => hash === event.proposal);
   const redeal = before.redeals.find(({ dealing }) => dealing === event.proposal);
   if (redeal === undefined) return unknownProposal();
-  if (event.client !== redeal.wish.client) {
+  if (event.client !== redeal.request.client) {
     return unauthorised(
-      `only ${redeal.wish.client}, which dealt the key, may activate the dealing`,
+      `only ${redeal.request.client}, which dealt the key, may activate the dealing`,
     );
   }
   if (before.state !== "active" || next?.state !== "proposed") return before;
   if (next.accepted.size < next.parties.length) {
     return conflict("not all its parties have accepted their shares");
   }
-  return takeOver(before, next, redeal.wish.lost);
+  return takeOver(before, next, redeal.request.lost);
 }
 
 /** Activates `next`, and ends all other open redeals and refreshes. */

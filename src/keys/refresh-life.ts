@@ -84,7 +84,7 @@ function propose(
   }
   const refresh: RefreshRecord = {
     hash,
-    wish: request,
+    request,
     ready: new Map(),
     dealt: new Map(),
     isDealt: false,
@@ -93,7 +93,7 @@ function propose(
   };
   // A client's new request implies that the process behind its earlier one is gone.
   const free = openRefreshes(before)
-    .filter((one) => one.wish.client === request.client)
+    .filter((one) => one.request.client === request.client)
     .reduce(
       (record, one) => finish(record, one, "the same client requested another refresh"),
       before,
@@ -116,7 +116,7 @@ function applyNodeEvent(
   event: RefreshReady | RefreshRefused | RefreshDealt,
 ): KeyRecord | KeyRefusal {
   const { node } = event;
-  const { ready, dealt, wish: request, end } = refresh;
+  const { ready, dealt, request, end } = refresh;
   const base = [before.dealing, ...before.others].find(({ hash }) => hash === request.proposal);
   const party = (base?.parties.indexOf(node) ?? -1) + 1;
   if (base === undefined || party === 0) return unauthorised(`${node} has no share of this key`);
@@ -165,8 +165,10 @@ function applyClientEvent(
       : { ...before, followers: new Set([...before.followers, client]) };
   }
   // If the client is gone, any holder can end the attempt with `refresh-refused`.
-  if (client !== refresh.wish.client)
-    return unauthorised(`only ${refresh.wish.client}, which requested the refresh, may cancel it`);
+  if (client !== refresh.request.client)
+    return unauthorised(
+      `only ${refresh.request.client}, which requested the refresh, may cancel it`,
+    );
   return refresh.end === undefined ? finish(before, refresh, event.reason) : before;
 }
 
@@ -176,7 +178,7 @@ function deal(
   event: KeyRefreshed,
   hash: string,
 ): KeyRecord | KeyRefusal {
-  const { wish: request, isDealt, dealing, end } = refresh;
+  const { request, isDealt, dealing, end } = refresh;
   if (event.client !== request.client)
     return unauthorised(
       `only ${request.client}, which requested the refresh, may publish its dealing`,
@@ -201,9 +203,9 @@ function activate(before: KeyRecord, event: RefreshedActivated): KeyRecord | Key
   const next = before.others.find(({ hash }) => hash === event.proposal);
   const refresh = before.refreshes.find(({ dealing }) => dealing === event.proposal);
   if (refresh === undefined) return unknownProposal();
-  if (event.client !== refresh.wish.client) {
+  if (event.client !== refresh.request.client) {
     return unauthorised(
-      `only ${refresh.wish.client}, which requested the refresh, may activate it`,
+      `only ${refresh.request.client}, which requested the refresh, may activate it`,
     );
   }
   if (before.state !== "active" || next?.state !== "proposed") return before;

@@ -8,7 +8,7 @@ import { IsPath, readConfig, settingsError } from "../identity/settings-file.js"
 import { silentLogger, type Logger } from "../log.js";
 import { Setting } from "../validation/setting.js";
 import type { TlsFiles } from "../streams/certificates.js";
-import { connectBus } from "../streams/connection.js";
+import { connectNats } from "../streams/connection.js";
 import { IsOptional, Matches } from "../validation/validators.js";
 
 /** What client.toml, operator.toml and auditor.toml have in common. */
@@ -70,7 +70,7 @@ export function connectMember(
   overrides: ConnectOverrides = {},
 ): Promise<NatsConnection> {
   const { name, loginFile } = config;
-  return connectBus({
+  return connectNats({
     servers: overrides.servers ?? cluster.servers,
     name,
     loginFile,

@@ -8,7 +8,7 @@ import type { NatsConnection } from "nats";
 import { describeError, HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import type { Logger } from "../log.js";
-import { connectBus } from "../streams/connection.js";
+import { connectNats } from "../streams/connection.js";
 import type { NodeConfig } from "./config.js";
 
 const startRetryMs = 1000;
@@ -31,7 +31,7 @@ export async function connectUnlessStopped({
   log,
   signal,
 }: BrokerOptions): Promise<NatsConnection> {
-  const connecting = connectBus({
+  const connecting = connectNats({
     servers: cluster.servers,
     name: config.name,
     loginFile: config.loginFile,

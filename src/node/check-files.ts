@@ -5,7 +5,7 @@ import { HsmError, reasonOf } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { isMissing } from "../identity/secret-file.js";
 import type { KeyRecord } from "../keys/key-record.js";
-import { KeyLives } from "../keys/key-lives.js";
+import { KeyTracker } from "../keys/key-lives.js";
 import { silentLogger } from "../log.js";
 import { claimedSender, type StoredMessage } from "../streams/envelope.js";
 import { keyLogName, readKeyLog } from "../streams/key-log.js";
@@ -113,7 +113,10 @@ async function loggedKeys(dataDir: string, cluster: Cluster): Promise<Map<string
     if (!isMissing(cause))
       throw new HsmError("ERR_JOURNAL", `cannot read ${path}: ${reasonOf(cause)}`, { cause });
   }
-  const lives = new KeyLives(cluster, { verify: claimedSender, needs: (type) => type !== "ready" });
+  const lives = new KeyTracker(cluster, {
+    verify: claimedSender,
+    needs: (type) => type !== "ready",
+  });
   for (const message of history) {
     try {
       lives.apply(message);

@@ -15,7 +15,7 @@ import { serveMetrics } from "../metrics/endpoint.js";
 import { arithmeticFor } from "../scheme/index.js";
 import type { Metric } from "../metrics/open-metrics.js";
 import { optionalSettings } from "../validation/setting.js";
-import { endingFiles, endsOf } from "../streams/certificates.js";
+import { expiringFiles, expiriesOf } from "../streams/certificates.js";
 import { checkShares, checkStateFiles } from "./check-files.js";
 import { NodeFile, readNodeConfig, type NodeConfig } from "./config.js";
 import { retryOnFullDisk } from "./storage/full-disk.js";
@@ -126,7 +126,7 @@ async function check({ config, cluster, key }: Loaded, isFullCheck: boolean): Pr
   const { loginFile, tls, dataDir } = config;
   await requireSecretFiles([loginFile, ...(tls === undefined ? [] : [tls.keyFile])]);
   const files = cluster.tlsOf({ tlsCert: tls?.certFile, tlsKey: tls?.keyFile });
-  const [expired] = files === undefined || !isFullCheck ? [] : await endingFiles(files, 0);
+  const [expired] = files === undefined || !isFullCheck ? [] : await expiringFiles(files, 0);
   if (expired !== undefined) throw new HsmError("ERR_INVALID_CONFIG", expired);
   if (cluster.find("node", config.name)?.retired === true) {
     const text = `${config.cluster} lists ${config.name} as retired, so it cannot log in to NATS`;
@@ -198,7 +198,7 @@ async function startMetrics(
   if (metrics === undefined) return;
   const files = cluster.tlsOf({ tlsCert: tls?.certFile, tlsKey: tls?.keyFile });
   const collect = async (): Promise<Metric[]> =>
-    nodeMetrics(name, holder.node?.snapshot(), files === undefined ? {} : await endsOf(files));
+    nodeMetrics(name, holder.node?.snapshot(), files === undefined ? {} : await expiriesOf(files));
   await serveMetrics(metrics, collect, log).catch((error: unknown) => {
     log.error(
       { event: "no-metrics", error: describeError(error) },

@@ -23,7 +23,7 @@ import {
 } from "./fields.js";
 
 /** Maximum number of evidence hashes in a result or a misbehaviour report. */
-export const mostEvidence = 64;
+export const maxEvidence = 64;
 
 /** Format version of session events. Version 1 had no hash chain. */
 export const sessionEventVersion = 2;
@@ -80,7 +80,7 @@ export class SigningResult extends SessionEvent {
   @MayBeAbsent() @IsList(/^[A-Za-z0-9_-]{1,64}$/, 1, 32, 64) readonly culprits?: string[];
   @MayBeAbsent() @IsList(/^[A-Za-z0-9_-]{1,64}$/, 1, 32, 64) readonly suspects?: string[];
   /** Hashes of the evidence. The `misbehaviour` events carry the messages themselves. */
-  @MayBeAbsent() @IsList(/^[0-9a-f]{64}$/, 1, mostEvidence, 64) readonly evidence?: string[];
+  @MayBeAbsent() @IsList(/^[0-9a-f]{64}$/, 1, maxEvidence, 64) readonly evidence?: string[];
   /** From first publication to valid signatures. */
   @IsCount() readonly elapsedMs!: number;
 }
@@ -130,7 +130,7 @@ export class Misbehaviour {
   /** The request concerned, if any. */
   @MayBeAbsent() @IsRandomId() readonly rid?: string;
   /** Hashes of the node's incriminating messages or, if the node was silent, of the unanswered request. */
-  @MayBeAbsent() @IsList(/^[0-9a-f]{64}$/, 1, mostEvidence, 64) readonly evidence?: string[];
+  @MayBeAbsent() @IsList(/^[0-9a-f]{64}$/, 1, maxEvidence, 64) readonly evidence?: string[];
   /** The messages themselves, if they fit, so that anyone can verify them. */
   @MayBeAbsent() @IsCarriedList() readonly messages?: CarriedMessage[];
   @IsTime() readonly time!: string;

@@ -46,7 +46,7 @@ export class Heartbeat {
  * "any-modulus-size": it accepts an RSA modulus of any size from 1024 to 4096 bits. "any-length": it accepts an
  * empty Ed25519 message, and PSS salts of more than 64 bytes.
  */
-export type Skill = "seats" | "any-modulus-size" | "any-length";
+export type NodeCapability = "seats" | "any-modulus-size" | "any-length";
 
 /**
  * The capabilities of this run of a node. They have a separate message because earlier releases reject a
@@ -62,7 +62,7 @@ export class NodeSkills {
 }
 
 /** Each list of keys in a `NodeReport` has at most this many ids, because every client receives it every second. */
-export const mostListedKeys = 256;
+export const maxListedKeys = 256;
 export const mostGrants = 1024;
 
 /**
@@ -100,11 +100,11 @@ export class NodeReport {
   /** The backlog of its consumer on THSM_REQ. */
   @MayBeAbsent() @IsCount() readonly lag?: number;
   /** Active keys whose record names this node as a holder, although it cannot use a share of that dealing. */
-  @IsList(/^[0-9a-f]{32}$/, 0, mostListedKeys, 32) readonly missing!: string[];
+  @IsList(/^[0-9a-f]{32}$/, 0, maxListedKeys, 32) readonly missing!: string[];
   /** The `ShareCause` of each key in `missing`. Later releases may add causes. */
-  @IsList(/^[a-z-]{1,40}$/, 0, mostListedKeys, 40) readonly causes!: string[];
+  @IsList(/^[a-z-]{1,40}$/, 0, maxListedKeys, 40) readonly causes!: string[];
   /** Keys of which it has a share that THSM_KEY has no record of. */
-  @IsList(/^[0-9a-f]{32}$/, 0, mostListedKeys, 32) readonly unrecorded!: string[];
+  @IsList(/^[0-9a-f]{32}$/, 0, maxListedKeys, 32) readonly unrecorded!: string[];
   /** Each in the format of `formatFault`. */
   @IsList(faultForm, 0, mostFaults, longestFault) readonly faults!: string[];
   @IsTime() readonly time!: string;

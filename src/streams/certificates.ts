@@ -23,8 +23,8 @@ const defaultPort = 4222;
 const maxPemBytes = 4 << 20;
 
 /** Returns a warning for each of the member's certificates that has expired, or expires within `withinMs`. */
-export async function endingFiles(files: TlsFiles, withinMs: number = warnMs): Promise<string[]> {
-  const { own, ca } = await endsOf(files);
+export async function expiringFiles(files: TlsFiles, withinMs: number = warnMs): Promise<string[]> {
+  const { own, ca } = await expiriesOf(files);
   return [
     ...expiryWarning(`certificate ${files.certFile}`, own, "renew", withinMs),
     ...expiryWarning(`CA ${files.caFile}`, ca, "replace", withinMs),
@@ -32,13 +32,16 @@ export async function endingFiles(files: TlsFiles, withinMs: number = warnMs): P
 }
 
 /** Expiry times, in milliseconds since 1970. */
-export async function endsOf({ caFile, certFile }: TlsFiles): Promise<{ own: number; ca: number }> {
+export async function expiriesOf({
+  caFile,
+  certFile,
+}: TlsFiles): Promise<{ own: number; ca: number }> {
   const [own, ca] = await Promise.all([expiryOf(certFile), expiryOf(caFile)]);
   return { own, ca };
 }
 
-/** As `endingFiles`, for the certificates of the NATS servers. Skips servers that do not respond. */
-export async function endingServers(
+/** As `expiringFiles`, for the certificates of the NATS servers. Skips servers that do not respond. */
+export async function expiringServers(
   servers: readonly string[],
   files: TlsFiles,
   timeoutMs: number = 5000,

@@ -14,13 +14,13 @@ import {
 import { describeError, HsmError } from "../errors.js";
 import { readSecretFile } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
-import { endingFiles, rejectionOf, type TlsFiles } from "./certificates.js";
+import { expiringFiles, rejectionOf, type TlsFiles } from "./certificates.js";
 import { describeFailure, explainFailure } from "./connect-failure.js";
 import { limitErrorOf } from "./greetings.js";
 import { guardInbound } from "./inbound.js";
 import { dialMs, Link, linkOf } from "./link.js";
 import { readLogin } from "./login.js";
-import { knownHoles } from "./server-versions.js";
+import { knownVulnerabilities } from "./server-versions.js";
 
 export interface NatsOptions {
   readonly servers: readonly string[];
@@ -47,7 +47,7 @@ const dayMs = 86_400_000;
 const inboxPrefixes = new WeakMap<NatsConnection, string>();
 
 /** @throws HsmError `ERR_BROKER_UNREACHABLE`, `ERR_ABORTED`, or what reading the files throws. */
-export async function connectBus(options: NatsOptions): Promise<NatsConnection> {
+export async function connectNats(options: NatsOptions): Promise<NatsConnection> {
   const { name, log } = options;
   // The library reads the key file without checking its permissions.
   if (options.tls !== undefined) (await readSecretFile(options.tls.keyFile)).fill(0);
@@ -79,7 +79,7 @@ export async function connectBus(options: NatsOptions): Promise<NatsConnection> 
     { event: "connected-to-nats", server: connection.getServer(), version },
     "connected to NATS",
   );
-  const vulnerabilities = knownHoles(version);
+  const vulnerabilities = knownVulnerabilities(version);
   if (vulnerabilities !== undefined)
     log.warn({ event: "old-nats-server", version, reason: vulnerabilities }, "old nats-server");
   return connection;
@@ -94,7 +94,7 @@ export function isConnected(connection: NatsConnection): boolean {
  * A likely reason for an unanswered request: the last reconnect failed, the login may not subscribe to its
  * replies, or the server runs without JetStream.
  */
-export function obstacleOf(connection: NatsConnection): string | undefined {
+export function diagnoseConnection(connection: NatsConnection): string | undefined {
   const link = linkOf(connection);
   if (!isConnected(connection)) return link?.failure;
   if (link?.isInboxDenied === true) {
@@ -147,7 +147,7 @@ async function firstConnection(
     } catch (error) {
       const cause = (tls && (await hiddenCauseOf(error, servers, tls))) ?? error;
       // A server closes the connection without explanation if the client's certificate has expired.
-      const expired = tls === undefined ? [] : await endingFiles(tls, 0).catch(() => []);
+      const expired = tls === undefined ? [] : await expiringFiles(tls, 0).catch(() => []);
       const failure = explainFailure(cause);
       const reason = `${failure.cause}; ${expired.join("; ") || failure.advice}`;
       const text = `cannot connect to NATS at ${servers.join(", ")}: ${reason}`;
@@ -219,7 +219,7 @@ function watch(connection: NatsConnection, { servers, log }: NatsOptions): void 
 function watchCertificates(files: TlsFiles, log: Logger): () => void {
   const check = async (): Promise<void> => {
     try {
-      for (const reason of await endingFiles(files))
+      for (const reason of await expiringFiles(files))
         log.warn({ event: "certificate-ends", reason }, "certificate ends");
     } catch (error) {
       log.warn(

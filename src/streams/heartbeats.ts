@@ -16,7 +16,7 @@ type Listener = Pick<NatsConnection, "subscribe">;
 const reportLifeMs = 10_000;
 const reports = new WeakMap<Listener, Map<string, { body: NodeReport; atMs: number }>>();
 
-/** The current report of each node, as far as `listenForBeats` has received them on this connection. */
+/** The current report of each node, as far as `listenForHeartbeats` has received them on this connection. */
 export function reportsOf(connection: Listener): Map<string, NodeReport> {
   const current = [...(reports.get(connection) ?? [])].filter(([, one]) => isCurrent(one));
   return new Map(current.map(([node, { body }]) => [node, body]));
@@ -39,7 +39,7 @@ function remember(connection: Listener, body: NodeReport): void {
  * Passes on each signed heartbeat and capability list, and keeps the reports for `reportsOf`. The callbacks
  * must not throw. The caller unsubscribes.
  */
-export function listenForBeats(
+export function listenForHeartbeats(
   cluster: Cluster,
   connection: Pick<NatsConnection, "subscribe">,
   onMessage: (beat: Heartbeat) => void,
@@ -52,7 +52,7 @@ export function listenForBeats(
   });
 }
 
-/** As `listenForBeats`, for the shares that holders release to the dealer of a redeal. */
+/** As `listenForHeartbeats`, for the shares that holders release to the dealer of a redeal. */
 export function listenForShares(
   cluster: Cluster,
   connection: Pick<NatsConnection, "subscribe">,

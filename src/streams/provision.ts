@@ -143,7 +143,7 @@ function requireSizes(
 }
 
 /** Whether the error is transient: the servers are starting, or have not yet elected a leader. */
-export function isPassing(error: unknown): boolean {
+export function isTransient(error: unknown): boolean {
   if (!(error instanceof HsmError)) return false;
   const { code, cause } = error;
   if (cause instanceof JetStreamApiError) {

@@ -6,7 +6,7 @@ import { randomUUID } from "node:crypto";
 import type { Msg, NatsConnection } from "nats";
 import { HsmError, type HsmErrorCode } from "../errors.js";
 import { readAck, type RefusedAck } from "./acks.js";
-import { isConnected, obstacleOf, onPublishDenied } from "./connection.js";
+import { isConnected, diagnoseConnection, onPublishDenied } from "./connection.js";
 import { messageHeaders, type SignedMessage } from "./envelope.js";
 import { linkOf, type LeaderRequests } from "./link.js";
 import type { StreamReader } from "./read.js";
@@ -314,7 +314,7 @@ export class Publisher {
         : `${stream} is full${detail}: export and rotate it, or raise its limit`;
       this.#fail(id, "ERR_STREAM_FULL", text);
     } else {
-      const diagnosis = obstacleOf(this.#connection);
+      const diagnosis = diagnoseConnection(this.#connection);
       const text = `no acknowledgement from ${stream} in time${detail}${diagnosis === undefined ? "" : `: ${diagnosis}`}`;
       this.#fail(id, "ERR_BROKER_UNREACHABLE", text);
     }

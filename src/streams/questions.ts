@@ -3,9 +3,9 @@ import { setTimeout as delay } from "node:timers/promises";
 import { createInbox, type Msg, type NatsConnection } from "nats";
 import { HsmError } from "../errors.js";
 import { oneLine } from "../util/one-line.js";
-import { inboxPrefixOf, obstacleOf, onPublishDenied } from "./connection.js";
+import { inboxPrefixOf, diagnoseConnection, onPublishDenied } from "./connection.js";
 import { linkOf, type LeaderRequests } from "./link.js";
-import { isPassing } from "./replies.js";
+import { isTransient } from "./replies.js";
 
 const tryMs = 2000;
 /**
@@ -96,12 +96,12 @@ export class JetStreamRequests {
       leaderRequests?.sent();
       const reply = await this.#attempt(subject, payload);
       if (reply === "denied") throw new ReadDenied(subject);
-      if (reply !== "silence" && !isPassing(reply)) {
+      if (reply !== "silence" && !isTransient(reply)) {
         leaderRequests?.answered();
         return reply;
       }
       if (performance.now() >= deadline || this.#connection.isClosed()) {
-        const reason = obstacleOf(this.#connection) ?? refusalIn(reply);
+        const reason = diagnoseConnection(this.#connection) ?? refusalIn(reply);
         throw new HsmError("ERR_BROKER_UNREACHABLE", `${reason} (${subject})`);
       }
       if (reply !== "silence") await delay(Math.min(maxElectionMs, electionMs * attempt));

@@ -34,7 +34,7 @@ export function isFound(reply: Msg): boolean {
 }
 
 /** Whether the reply is a transient error: the server has no leader, or is overloaded. */
-export function isPassing(reply: Msg): boolean {
+export function isTransient(reply: Msg): boolean {
   if (isFound(reply)) return false;
   const { code = 0 } = reply.headers ?? {};
   if (code !== 0) return code === tooManyRequests || code >= 500;

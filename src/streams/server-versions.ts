@@ -16,7 +16,7 @@ export const recommendedServer = "2.15.3 or later (2.14.10 or later in the 2.14 
  * A warning if this release has known vulnerabilities. Undefined if it has none, or the version cannot be
  * parsed.
  */
-export function knownHoles(version: string): string | undefined {
+export function knownVulnerabilities(version: string): string | undefined {
   const [major = NaN, minor = NaN, patch = NaN] = version
     .split(".")
     .map((part) => parseInt(part, 10));

@@ -157,7 +157,7 @@ export const allKeys = "thsm.v1.key.>";
 export const allDeals = "thsm.v1.deal.>";
 export const allBeats = "thsm.v1.beat.*";
 /** The status probe, which asks nodes for a heartbeat now. Its payload is ignored. */
-export const rollCall = "thsm.v1.call";
+export const statusProbeSubject = "thsm.v1.call";
 /** The events that determine which nodes clients avoid. */
 export const allBlames = "thsm.v1.audit.blame.*.*";
 export const allClears = "thsm.v1.audit.operator.*.*";

@@ -5,7 +5,7 @@ const maxSamples = 64;
 const minSamples = 8;
 const initialMs = 2000;
 const minTimeoutMs = 250;
-export const mostPatienceMs = 5000;
+export const maxAdaptiveTimeoutMs = 5000;
 /** The timeout is this multiple of the recent 95th percentile. */
 const lateFactor = 3;
 
@@ -18,10 +18,10 @@ const minLimitMs = 1000;
  * 25 s.
  */
 export function waitLimitMs(leftMs: number): number {
-  return Math.min(mostPatienceMs, Math.max(minLimitMs, leftMs / 4));
+  return Math.min(maxAdaptiveTimeoutMs, Math.max(minLimitMs, leftMs / 4));
 }
 
-export class Patience {
+export class AdaptiveTimeout {
   readonly #recent: number[] = [];
 
   /** Records a response time. */
@@ -34,6 +34,6 @@ export class Patience {
     if (this.#recent.length < minSamples) return initialMs;
     const sorted = this.#recent.toSorted((a, b) => a - b);
     const p95 = sorted[Math.floor(sorted.length * 0.95)] ?? initialMs;
-    return Math.min(mostPatienceMs, Math.max(minTimeoutMs, lateFactor * p95));
+    return Math.min(maxAdaptiveTimeoutMs, Math.max(minTimeoutMs, lateFactor * p95));
   }
 }

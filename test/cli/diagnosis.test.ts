@@ -15,7 +15,7 @@ import { createIdentity } from "../../src/cli/identity.js";
 import { readPart } from "../../src/deployment/public-part.js";
 import { identityFingerprint } from "../../src/identity/console.js";
 import { describeFailure, explainFailure } from "../../src/streams/connect-failure.js";
-import { knownHoles } from "../../src/streams/server-versions.js";
+import { knownVulnerabilities } from "../../src/streams/server-versions.js";
 import { run } from "../support/run.js";
 
 describe("diagnosis", () => {
@@ -121,8 +121,8 @@ describe("diagnosis", () => {
   });
 
   it("sends an old nats-server through 2.14", () => {
-    expect(knownHoles("2.10.27")).to.include("2.14.10 before");
-    expect(knownHoles("2.14.8")).not.to.include("before");
+    expect(knownVulnerabilities("2.10.27")).to.include("2.14.10 before");
+    expect(knownVulnerabilities("2.14.8")).not.to.include("before");
   });
 
   it("prints the streams' sizes for the chosen storage", () => {

@@ -6,12 +6,7 @@ import { connect, type HsmClient, type KeyInfo } from "../../src/client/index.js
 import { weigh } from "../../src/evidence/evidence.js";
 import { messagesOf } from "../../src/evidence/ledger.js";
 import { NodeHealth } from "../../src/client/signing/node-health.js";
-import {
-  Ledger,
-  ledgerSubjects,
-  readLedger,
-  type StandingBlame,
-} from "../../src/evidence/ledger.js";
+import { Ledger, ledgerSubjects, readLedger, type OpenBlame } from "../../src/evidence/ledger.js";
 import { verifySignature } from "../../src/client/verify.js";
 import type { Logger } from "../../src/log.js";
 import type { SigningResult } from "../../src/streams/audit-events.js";
@@ -96,18 +91,14 @@ describe("a lying node among five", function () {
     await session.close();
   }
 
-  async function standings(node: string): Promise<StandingBlame[]> {
+  async function standings(node: string): Promise<OpenBlame[]> {
     const ledger = new Ledger(cluster.cluster);
     await readLedger(ledger, ledgerSubjects(cluster.cluster), reader);
     return ledger.of(node);
   }
 
   /** Lets n3 lie until it is charged, and returns the charge as the stream has it. The result names it, too. */
-  async function charged(
-    behaviour: Behaviour,
-    key = keyId,
-    isInResult = true,
-  ): Promise<StandingBlame> {
+  async function charged(behaviour: Behaviour, key = keyId, isInResult = true): Promise<OpenBlame> {
     nodeOf(3).behaviour = behaviour;
     naming.length = 0;
     const client = await open();

@@ -7,7 +7,7 @@ import { Collector, type Answer } from "../../src/client/signing/collector.js";
 import { connect } from "../../src/client/index.js";
 import type { HsmError } from "../../src/errors.js";
 import { silentLogger } from "../../src/log.js";
-import { connectBus, isConnected } from "../../src/streams/connection.js";
+import { connectNats, isConnected } from "../../src/streams/connection.js";
 import { consume, type Delivery } from "../../src/streams/consume.js";
 import { signMessage, type SignedMessage } from "../../src/streams/envelope.js";
 import { Publisher } from "../../src/streams/publish.js";
@@ -115,13 +115,13 @@ describe("parts of the client on a bus", () => {
     const { port } = server.address() as AddressInfo;
     const options = { name: "alice", loginFile: join(cluster.dir, "alice.nk"), log: silentLogger };
     const servers = [`nats://127.0.0.1:${port}`];
-    const connection = await connectBus({ ...options, servers, timeoutMs: 20_000 });
+    const connection = await connectNats({ ...options, servers, timeoutMs: 20_000 });
     expect(tries).to.equal(2);
     await connection.close();
     server.close();
     const nobody = [`nats://127.0.0.1:${await reservePort()}`];
     await failure(
-      () => connectBus({ ...options, servers: nobody, timeoutMs: hourMs }),
+      () => connectNats({ ...options, servers: nobody, timeoutMs: hourMs }),
       "ERR_BROKER_UNREACHABLE",
     );
   });

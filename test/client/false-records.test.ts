@@ -9,7 +9,7 @@ import { restoreKeys } from "../../src/client/redeal/restore.js";
 import { sealBackup } from "../../src/custodians/backup.js";
 import { custodianOf } from "../../src/custodians/custodian-key.js";
 import { HsmError } from "../../src/errors.js";
-import { KeyLives } from "../../src/keys/key-lives.js";
+import { KeyTracker } from "../../src/keys/key-lives.js";
 import { cluster, say } from "../keys/members.js";
 import { examples } from "../streams/examples.js";
 import { failure } from "../support/errors.js";
@@ -32,7 +32,7 @@ describe("a false record by a client of another token", () => {
     await writeFile(file, privateKey.export({ format: "pem", type: "pkcs8" }), { mode: 0o600 });
     const { n: modulus } = publicKey.export({ format: "jwk" });
     const importAfter = (client: string): Promise<unknown> => {
-      const keys = new KeyLives(cluster);
+      const keys = new KeyTracker(cluster);
       keys.apply(
         say(client, { ...proposal, client, modulus, expires: "9999-01-01T00:00:00.000Z" }),
       );

@@ -2,13 +2,13 @@ import { expect } from "chai";
 import type { Bus } from "../../src/client/bus.js";
 import { awaitReceipts } from "../../src/client/keys/receipts.js";
 import { HsmError } from "../../src/errors.js";
-import { KeyLives } from "../../src/keys/key-lives.js";
+import { KeyTracker } from "../../src/keys/key-lives.js";
 import { cluster, say } from "../keys/members.js";
 import { examples } from "../streams/examples.js";
 
 describe("the wait for the erasure of old shares", () => {
   it("reports the finished operation if it is cancelled", async () => {
-    const lives = new KeyLives(cluster);
+    const lives = new KeyTracker(cluster);
     const proposed = say("alice", { ...examples["proposed"]?.body });
     const accepted = { ...examples["accepted"]?.body, proposal: proposed.hash };
     lives.apply(proposed);

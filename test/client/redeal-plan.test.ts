@@ -3,7 +3,7 @@ import { expect } from "chai";
 import { planOf } from "../../src/client/redeal/plan.js";
 import { proposedNumbers } from "../../src/keys/group-key.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { KeyLives } from "../../src/keys/key-lives.js";
+import { KeyTracker } from "../../src/keys/key-lives.js";
 import { dealOverIntegers } from "../../src/scheme/index.js";
 import { ShoupKey } from "../../src/scheme/rsa/shoup.js";
 import { cluster, say } from "../keys/members.js";
@@ -26,7 +26,7 @@ function oldKey(): KeyRecord {
   const terms = { scheme, ...proposedNumbers(record), threshold: 2, parties, minimum: 2 };
   const proposed = say("alice", { ...examples["proposed"]?.body, ...terms });
   const { hash: proposal } = proposed;
-  const lives = new KeyLives(cluster);
+  const lives = new KeyTracker(cluster);
   lives.apply(proposed);
   for (const [i, node] of parties.entries()) {
     lives.apply(say(node, { ...examples["accepted"]?.body, node, party: i + 1, proposal }));

@@ -6,7 +6,7 @@ import { toBase64url } from "../../src/util/encoding.js";
 import type { Complaint } from "../../src/keys/dealing.js";
 import { thresholdKeyOf } from "../../src/keys/group-key.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { KeyLives } from "../../src/keys/key-lives.js";
+import { KeyTracker } from "../../src/keys/key-lives.js";
 import { bytesToNumber, numberToBytes } from "../../src/scheme/math/bytes.js";
 import { schemeOf } from "../../src/scheme/index.js";
 import { inverse } from "../../src/scheme/math/inverse.js";
@@ -25,7 +25,7 @@ const { hash: proposal } = first;
 
 /** Two of n1, n2 and n3 sign with it. */
 function recordAfter(...messages: readonly StoredMessage[]): KeyRecord {
-  const lives = new KeyLives(cluster);
+  const lives = new KeyTracker(cluster);
   const accepted = nodes.map((node, i) =>
     say(node, { ...bodyOf("accepted"), node, party: i + 1, proposal }),
   );

@@ -19,7 +19,7 @@ import { messageHeaders, signMessage, type SignedMessage } from "../../src/strea
 import { StreamFollower } from "../../src/streams/follow.js";
 import { thresholdKeyOf } from "../../src/keys/group-key.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { KeyLives } from "../../src/keys/key-lives.js";
+import { KeyTracker } from "../../src/keys/key-lives.js";
 import { readRequest, readSealedShare } from "../../src/streams/open.js";
 import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader } from "../../src/streams/read.js";
@@ -64,7 +64,7 @@ export class ScriptedNode {
   readonly #cluster: TestCluster;
   readonly #stop = new AbortController();
   readonly #sealing = new Map<string, SealingKey>();
-  readonly #lives: KeyLives;
+  readonly #lives: KeyTracker;
   /** Keys that were really dealt; all others are `dealt`. */
   readonly #signers = new Map<string, KnownKey>();
   readonly #seen = new Set<string>();
@@ -89,7 +89,7 @@ export class ScriptedNode {
     this.#cluster = cluster;
     this.party = party;
     this.name = `n${party}`;
-    this.#lives = new KeyLives(cluster.cluster);
+    this.#lives = new KeyTracker(cluster.cluster);
   }
 
   async start(): Promise<this> {

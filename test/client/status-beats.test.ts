@@ -3,7 +3,7 @@ import { expect } from "chai";
 import type { Msg, NatsConnection, Subscription } from "nats";
 import { listen, statusFromHeartbeats } from "../../src/client/status/heartbeats.js";
 import { messageHeaders, signMessage } from "../../src/streams/envelope.js";
-import { formatSubject, rollCall } from "../../src/streams/subjects.js";
+import { formatSubject, statusProbeSubject } from "../../src/streams/subjects.js";
 import { HistoryBuilder } from "../audit/history.js";
 import { settled, VirtualClock } from "../support/virtual-clock.js";
 
@@ -46,7 +46,7 @@ describe("listening for a status", () => {
 
   it("ends soon after the last answer to its roll call, and knows rates", async () => {
     const { published, answer, endsSoon, said } = begin(true);
-    expect(published).to.deep.equal([rollCall]);
+    expect(published).to.deep.equal([statusProbeSubject]);
     for (const node of nodes.slice(1)) answer(node);
     expect(await endsSoon()).to.equal(false);
     answer(one);

@@ -7,8 +7,8 @@ import { sharesOf, unfinishedWork } from "../../src/client/status/shares.js";
 import { clusterFaultsOf } from "../../src/client/status/streams.js";
 import { findingsOf } from "../../src/client/status/warnings.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { KeyLives } from "../../src/keys/key-lives.js";
-import { mostListedKeys, type NodeHealthReport, type ShareGaps } from "../../src/streams/beats.js";
+import { KeyTracker } from "../../src/keys/key-lives.js";
+import { maxListedKeys, type NodeHealthReport, type ShareGaps } from "../../src/streams/beats.js";
 import { clusterDigest, grantOf } from "../../src/streams/cluster-digest.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import { cluster, clusterWith, say, withoutEve } from "../keys/members.js";
@@ -24,7 +24,7 @@ const event = (type: string, who: string, more: object): StoredMessage =>
 const parties = [1, 2, 3];
 
 function recordsAfter(...messages: StoredMessage[]): KeyRecord[] {
-  const lives = new KeyLives(cluster);
+  const lives = new KeyTracker(cluster);
   const accepted = parties.map((party) =>
     event("accepted", `n${party}`, { node: `n${party}`, party }),
   );
@@ -57,7 +57,7 @@ describe("thsm status, by the nodes' reports on their shares", () => {
 
   it("does not call a key lost because it, or many others, reached a rate limit", () => {
     const nodes = ["n1", "n2", "n3"];
-    const missing = Array.from({ length: mostListedKeys }, (_, i) =>
+    const missing = Array.from({ length: maxListedKeys }, (_, i) =>
       i.toString(16).padStart(32, "0"),
     );
     const causes = missing.map(() => "rate-limited");
@@ -90,7 +90,7 @@ describe("thsm status, by the nodes' reports on their shares", () => {
     const [verdict, warnings] = look(recordsAfter(), ["n1", "n2"], { missing: [keyId] });
     expect(verdict).to.equal("NO SIGNING");
     expect(warnings).to.match(/n2 lacks its share .* thsm cluster recover/);
-    const cutShort = Array.from({ length: mostListedKeys }, () => other);
+    const cutShort = Array.from({ length: maxListedKeys }, () => other);
     expect(look(recordsAfter(), ["n1", "n2"], { missing: cutShort })[0]).to.equal("NO SIGNING");
   });
 
@@ -239,7 +239,7 @@ describe("the warnings of thsm status on members and unfinished work", () => {
 
   it("name a redeal that waits, and a refresh that has expired", () => {
     const expires = "2026-01-01T00:10:00.000Z";
-    const open = { end: undefined, wish: { proposal: proposed.hash, client: "alice", expires } };
+    const open = { end: undefined, request: { proposal: proposed.hash, client: "alice", expires } };
     const redeal = { ...open, approved: new Set(), released: new Set(), needed: 2 };
     const records = recordsAfter().map((one) =>
       Object.assign({}, one, { redeals: [redeal], refreshes: [open] }),

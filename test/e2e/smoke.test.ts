@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
 import type { HsmClient, KeyInfo } from "../../src/client/index.js";
-import { OperatorConsole } from "../../src/identity/console.js";
+import { AdminConsole } from "../../src/identity/console.js";
 import type { ZoneReport } from "../../src/index.js";
 import { writeTldZone } from "../../tools/bench/tld-zone.js";
 import { eventually } from "../support/eventually.js";
@@ -43,7 +43,7 @@ describe("a cluster behind Knot", function () {
   async function redeal(keys: readonly KeyInfo[], reason: string): Promise<void> {
     const nodes = ["n1", "n2", "n3", "n4"];
     const approve = async (node: string): Promise<void> => {
-      const console = await OperatorConsole.open(join(cluster.dir, "nodes", node, "node.toml"));
+      const console = await AdminConsole.open(join(cluster.dir, "nodes", node, "node.toml"));
       const requests = await eventually(`the requests on ${node}`, async () => {
         const shown = (await console.state()).redeals.filter((one) => one.reason === reason);
         return shown.length === keys.length ? shown : undefined;

@@ -4,7 +4,7 @@ import { custodianOf, type CustodianKey } from "../../src/custodians/custodian-k
 import { presentBackup, recordOfBackup } from "../../src/keys/backups.js";
 import { oneHistory } from "../../src/keys/histories.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { KeyLives } from "../../src/keys/key-lives.js";
+import { KeyTracker } from "../../src/keys/key-lives.js";
 import type { HsmErrorCode } from "../../src/errors.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import { examples } from "../streams/examples.js";
@@ -21,7 +21,7 @@ const byClient = (type: string, proposal: string, more: object = {}, client = "a
   say(client, bodyOf(type, { proposal, client, ...more }));
 
 function after(...messages: readonly StoredMessage[]): KeyRecord {
-  const lives = new KeyLives(cluster);
+  const lives = new KeyTracker(cluster);
   for (const message of messages) lives.apply(message);
   const record = lives.get(keyId);
   if (record === undefined) throw new TypeError("no key");

@@ -4,7 +4,7 @@ import type { Bus } from "../../src/client/bus.js";
 import { resultOf } from "../../src/client/keys/destroy.js";
 import { endSessionKey, makePermanent } from "../../src/client/keys/session-keys.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { KeyLives } from "../../src/keys/key-lives.js";
+import { KeyTracker } from "../../src/keys/key-lives.js";
 import { HsmError } from "../../src/errors.js";
 import { signMessage, type StoredMessage } from "../../src/streams/envelope.js";
 import { reasonAfter, settingsKey, type NodeSettings } from "../../src/streams/erasures.js";
@@ -37,7 +37,7 @@ function announce(nodes: readonly string[], n: number, ...clients: string[]): St
 const all = ["n1", "n2", "n3", "n4"];
 
 function after(...messages: readonly StoredMessage[]): KeyRecord {
-  const lives = new KeyLives(cluster);
+  const lives = new KeyTracker(cluster);
   for (const message of messages) {
     try {
       lives.apply(message);
@@ -53,7 +53,7 @@ function after(...messages: readonly StoredMessage[]): KeyRecord {
 describe("the announcements' subject", () => {
   it("cannot be proposed as a key", () => {
     const event = { ...examples["proposed"]?.body, key: settingsKey } as KeyProposed;
-    expect(new KeyLives(cluster).judge(event, "")).to.include({ code: "ERR_CONFLICT" });
+    expect(new KeyTracker(cluster).judge(event, "")).to.include({ code: "ERR_CONFLICT" });
   });
 });
 
@@ -63,7 +63,7 @@ describe("a flood of announcements", () => {
     ({ ...body, node, n, members }) as NodeSettings;
 
   it("is refused beyond the limits, and only for its sender", () => {
-    const lives = new KeyLives(cluster);
+    const lives = new KeyTracker(cluster);
     const isTaken = (event: NodeSettings): boolean => lives.judge(event, "") === undefined;
     const short = Array.from({ length: 2100 }, (_, n) => settings("n1", n, ["zones/alice"]));
     expect(short.filter(isTaken)).to.have.lengthOf(2000);
@@ -80,7 +80,7 @@ describe("a flood of announcements", () => {
   });
 
   it("does not count the unchanged members of a large cluster against the limit", () => {
-    const lives = new KeyLives(cluster);
+    const lives = new KeyTracker(cluster);
     const members = Array.from({ length: 2000 }, (_, i) => `zones/c${i}`);
     for (let n = 0; n < 50; n++) lives.judge(settings("n1", n, members.slice(n)), "");
     expect(lives.settingsOf("n1")?.n).to.equal(49);
@@ -170,7 +170,7 @@ describe("a decision on a key", () => {
   });
 
   it("leaves the past signatures and objects of a former client valid, and no later ones", () => {
-    const lives = new KeyLives(cluster);
+    const lives = new KeyTracker(cluster);
     for (const message of [...announce(all, 10, "alice", "eve"), ...active]) lives.apply(message);
     expect(lives.mayUse("eve", "zones")).to.equal(true);
     const left = [...announce(all, 20, "alice"), ...announce(["n1"], 30, "alice", "mallory")];

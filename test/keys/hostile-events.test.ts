@@ -7,7 +7,7 @@ import { KeyHistory } from "../../src/audit/checks/key-history.js";
 import { HsmError } from "../../src/errors.js";
 import { oneHistory } from "../../src/keys/histories.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { KeyLives } from "../../src/keys/key-lives.js";
+import { KeyTracker } from "../../src/keys/key-lives.js";
 import { planRecovery } from "../../src/keys/recovery.js";
 import { silentLogger } from "../../src/log.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
@@ -74,7 +74,7 @@ function essence(record: KeyRecord | undefined): unknown {
 
 /** The key as a client reads it. Fails unless a node, the audit and the recovery read the same. */
 function agreedKey(messages: readonly StoredMessage[]): KeyRecord | undefined {
-  const client = new KeyLives(cluster);
+  const client = new KeyTracker(cluster);
   const ignored = new IgnoredMessages(silentLogger);
   const node = new KeyDirectory({ cluster, node: "n1", ignored, onChange: () => undefined });
   const audit = new KeyHistory(cluster, () => undefined);

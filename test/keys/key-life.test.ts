@@ -4,7 +4,7 @@ import { HsmError, type HsmErrorCode } from "../../src/errors.js";
 import { SealedShare } from "../../src/streams/deals.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { KeyLives } from "../../src/keys/key-lives.js";
+import { KeyTracker } from "../../src/keys/key-lives.js";
 import { createSealingKey, sealShare } from "../../src/streams/sealing.js";
 import { failure } from "../support/errors.js";
 import { examples } from "../streams/examples.js";
@@ -27,8 +27,8 @@ const paths: Readonly<Record<KeyRecord["state"], StoredMessage[]>> = {
   abandoned: [proposed, byClient("abandoned")],
   destroyed: [proposed, ...accepted, byClient("activated"), byClient("destroyed", "bob")],
 };
-function after(messages: readonly StoredMessage[]): KeyLives {
-  const lives = new KeyLives(cluster);
+function after(messages: readonly StoredMessage[]): KeyTracker {
+  const lives = new KeyTracker(cluster);
   for (const message of messages) lives.apply(message);
   return lives;
 }
@@ -97,12 +97,12 @@ describe("the life of a key", () => {
       { encodings: ["decrypt", "pss"] },
     ]) {
       const message = say("alice", bodyOf("proposed", more));
-      await failure(() => new KeyLives(cluster).apply(message), "ERR_CONFLICT");
+      await failure(() => new KeyTracker(cluster).apply(message), "ERR_CONFLICT");
     }
   });
 
   it("remembers a proposal by a client without the token, but not as authorised", () => {
-    const lives = new KeyLives(cluster);
+    const lives = new KeyTracker(cluster);
     lives.apply(say("alice", bodyOf("proposed", { token: "other" })));
     expect(lives.get(keyId)).to.include({ state: "proposed", isAuthorised: false });
   });
@@ -212,7 +212,7 @@ describe("the life of a key", () => {
     };
     fc.assert(
       fc.property(fc.array(fc.constantFrom(...anything), { maxLength: 60 }), (messages) => {
-        const lives = new KeyLives(cluster);
+        const lives = new KeyTracker(cluster);
         let state: string | undefined;
         for (const message of messages) {
           try {

@@ -9,7 +9,7 @@ import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import { KeyDirectory } from "../../src/node/keys/key-directory.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { KeyLives } from "../../src/keys/key-lives.js";
+import { KeyTracker } from "../../src/keys/key-lives.js";
 import { readKeyEvent, verifySender } from "../../src/streams/open.js";
 import { memoryCluster, storedMessage, type MemberName } from "../node/memory-cluster.js";
 import { examples } from "../streams/examples.js";
@@ -97,7 +97,7 @@ describe("the projections of THSM_KEY", () => {
           // Chance alone seldom comes far: each key first goes some way as it should.
           const begun = paths.flatMap((path, i) => path.slice(0, lengths[i]));
           const messages = [...begun, ...indices.flatMap((index) => anything[index] ?? [])];
-          const lives = new KeyLives(cluster);
+          const lives = new KeyTracker(cluster);
           const history = new KeyHistory(cluster, () => undefined);
           const directories = nodes.map((node) => {
             const ignored = new IgnoredMessages(silentLogger);

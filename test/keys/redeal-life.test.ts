@@ -8,7 +8,7 @@ import { HsmError } from "../../src/errors.js";
 import { nodesWithShare } from "../../src/keys/dealing.js";
 import { dealingsOf } from "../../src/keys/key-life.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { KeyLives } from "../../src/keys/key-lives.js";
+import { KeyTracker } from "../../src/keys/key-lives.js";
 import { canReplace } from "../../src/keys/redeal-life.js";
 import { erasureOf } from "../../src/node/keys/erasure-rule.js";
 import { KeyEntry } from "../../src/node/keys/key-directory.js";
@@ -96,8 +96,8 @@ function course(
 
 const next = course(first.hash, 1, ["n1", "n3"], ["n1", "n3", "n4"], { lost: ["n2"] });
 
-function after(...messages: readonly StoredMessage[]): KeyLives {
-  const lives = new KeyLives(cluster);
+function after(...messages: readonly StoredMessage[]): KeyTracker {
+  const lives = new KeyTracker(cluster);
   for (const message of messages) lives.apply(message);
   return lives;
 }
@@ -180,7 +180,7 @@ describe("a history in which another token's client has used up epochs under rel
   for (const [how, [epoch, ...claims]] of Object.entries(histories)) {
     it(`keeps the dealing that followed a claim ${how}`, () => {
       const real = course(first.hash, epoch, ["n1", "n3"], ["n1", "n3", "n4"]);
-      const lives = new KeyLives(cluster);
+      const lives = new KeyTracker(cluster);
       for (const message of [...made, ...claims, ...real.whole])
         lives.judge(readKeyEvent(message)!, message.hash);
       expect(lives.get(keyId)?.dealing).to.include({ epoch, hash: real.dealt.hash });

@@ -4,7 +4,7 @@ import * as fc from "fast-check";
 import { HsmError, type HsmErrorCode } from "../../src/errors.js";
 import { nodesWithShare } from "../../src/keys/dealing.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { KeyLives } from "../../src/keys/key-lives.js";
+import { KeyTracker } from "../../src/keys/key-lives.js";
 import { refreshCount } from "../../src/keys/refresh-life.js";
 import { silentLogger } from "../../src/log.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
@@ -80,8 +80,8 @@ const erased = nodes.map((node, i) =>
   byNode("refreshed-erased", node, first.hash, { party: i + 1 }),
 );
 
-function after(...messages: readonly StoredMessage[]): KeyLives {
-  const lives = new KeyLives(cluster);
+function after(...messages: readonly StoredMessage[]): KeyTracker {
+  const lives = new KeyTracker(cluster);
   for (const message of messages) lives.apply(message);
   return lives;
 }

@@ -1,6 +1,6 @@
 /** @module Keys that sign record sets of one zone only: what is one, and what everybody else may have tried to get signed. */
 import { expect } from "chai";
-import { recordSetFault } from "../../src/dns/signed-data.js";
+import { rrsetFault } from "../../src/dns/signed-data.js";
 import { policyFault } from "../../src/keys/policy.js";
 import { Chance } from "../support/random.js";
 import { replacements } from "../support/replace.js";
@@ -31,11 +31,11 @@ describe("a key's zone", () => {
     "an empty record": { ...www, records: [Buffer.of()] },
   };
   for (const [name, set] of Object.entries(right)) {
-    it(`takes ${name}`, () => expect(recordSetFault(signedData(set), zone)).to.equal(undefined));
+    it(`takes ${name}`, () => expect(rrsetFault(signedData(set), zone)).to.equal(undefined));
   }
 
   it("takes any zone below the root", () => {
-    expect(recordSetFault(signedData({ ...www, signer: "." }), ".")).to.equal(undefined);
+    expect(rrsetFault(signedData({ ...www, signer: "." }), ".")).to.equal(undefined);
   });
 
   const whole = signedData(www);
@@ -85,12 +85,12 @@ describe("a key's zone", () => {
     ],
   ];
   for (const [name, data, fault] of wrong) {
-    it(`refuses ${name}`, () => expect(recordSetFault(data, zone)).to.contain(fault));
+    it(`refuses ${name}`, () => expect(rrsetFault(data, zone)).to.contain(fault));
   }
 
   it("lets an audit accept what honest nodes of 0.2.0 sign, and nothing else", () => {
     const faults = [{ type: 0x3082 }, { owner: nameOf(256) }, { owner: "com." }].map((change) =>
-      recordSetFault(signedData({ ...www, ...change }), zone, "0.2.0"),
+      rrsetFault(signedData({ ...www, ...change }), zone, "0.2.0"),
     );
     expect(faults).to.deep.equal([undefined, undefined, "an RRset outside example.com."]);
   });
@@ -105,13 +105,13 @@ describe("a key's zone", () => {
       return buffer;
     };
     replace.value(Buffer, "from", counting as typeof Buffer.from);
-    expect(recordSetFault(data, zone)).to.contain("wrong label count");
+    expect(rrsetFault(data, zone)).to.contain("wrong label count");
     expect(copied).to.be.below(2 * data.length);
   });
 
   it("has an answer to whatever bytes there are", () => {
     const chance = new Chance("zone policy");
-    const answers = Array.from({ length: 3000 }, () => recordSetFault(chance.mutated(whole), zone));
+    const answers = Array.from({ length: 3000 }, () => rrsetFault(chance.mutated(whole), zone));
     expect(new Set(answers).size).to.be.above(5);
   });
 

@@ -10,7 +10,7 @@ import {
   checkpointDigest,
   isSignedBy,
   leafOfMessage,
-  leafOfNothing,
+  emptyLeaf,
   nodeNoteKey,
   originOf,
   parseCheckpoint,
@@ -42,7 +42,7 @@ const unexpected = (error: Error): void => {
 };
 const rootOf = (hashes: readonly string[]): string => {
   const tree = new GrowingTree();
-  for (const hash of hashes) tree.append(hash === "" ? leafOfNothing : leafOfMessage(hash));
+  for (const hash of hashes) tree.append(hash === "" ? emptyLeaf : leafOfMessage(hash));
   return tree.root().toString("hex");
 };
 const upTo = (size: number): string[] => Array.from({ length: size }, (_, at) => hashOf(at + 1));

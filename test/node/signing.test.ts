@@ -21,8 +21,13 @@ import { Heartbeat } from "../../src/streams/beats.js";
 import { readAuditEvent, readHeartbeat, readShare, verifySender } from "../../src/streams/open.js";
 import { StreamReader } from "../../src/streams/read.js";
 import type { SignRequest } from "../../src/streams/requests.js";
-import { listenForBeats } from "../../src/streams/heartbeats.js";
-import { answerSubject, formatSubject, rollCall, streamNames } from "../../src/streams/subjects.js";
+import { listenForHeartbeats } from "../../src/streams/heartbeats.js";
+import {
+  answerSubject,
+  formatSubject,
+  statusProbeSubject,
+  streamNames,
+} from "../../src/streams/subjects.js";
 import { testKey, privateKeyOf } from "../support/keys.js";
 import { digest, type FakeClient, type ProposedKey } from "./fake-client.js";
 import { randomId, timeFromNow } from "../support/ids.js";
@@ -378,11 +383,11 @@ describe("a node that serves", function () {
   it("answers four roll calls a beat, with an earlier beat and a new one, and counts on as before", async () => {
     const connection = await harness.connect("alice");
     const beats: Heartbeat[] = [];
-    listenForBeats(harness.cluster, connection, (beat) => {
+    listenForHeartbeats(harness.cluster, connection, (beat) => {
       if (beat.node === "n2") beats.push(beat);
     });
     await eventually("two beats", () => beats.length >= 2);
-    for (let i = 0; i < 100; i++) connection.publish(rollCall, "whatever");
+    for (let i = 0; i < 100; i++) connection.publish(statusProbeSubject, "whatever");
     const isRepeated = ({ beat }: Heartbeat, i: number): boolean =>
       beat < (beats[i - 1]?.beat ?? 0);
     await eventually("an answer", () => beats.some(isRepeated));

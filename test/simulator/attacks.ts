@@ -1,5 +1,5 @@
 /** @module What the attacker does with the clients and nodes that it owns. It reads THSM_KEY through an honest client's records. */
-import { guardFields } from "../../src/keys/backups.js";
+import { custodianSetFields } from "../../src/keys/backups.js";
 import { dealingsOf } from "../../src/keys/key-life.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { nextEpoch } from "../../src/keys/redeal-life.js";
@@ -57,7 +57,7 @@ export const attacks: Actions = {
       const { record, name } = pickKey(world, dice, "active") ?? {};
       if (record === undefined) return undefined;
       const client = pickIdentity(world, dice);
-      const twin = record.redeals.findLast(({ end }) => end === undefined)?.wish;
+      const twin = record.redeals.findLast(({ end }) => end === undefined)?.request;
       const request = wishFor(world, dice, record.dealing.hash, twin ?? record.dealing);
       const proposal = requestRedeal(world, client, record.keyId, request);
       if (world.setup.isBobStolen) copyNextRequest(world, dice);
@@ -186,7 +186,12 @@ function insertBackup(world: World, dice: Dice, record: KeyRecord): string | und
   if (ready === undefined || world.ledger.events.get(record.hash)?.client !== "bob")
     return undefined;
   const backup = dice.bytes(32).toString("hex");
-  const fields = { type: "backed-up", proposal: record.hash, backup, ...guardFields(accomplices) };
+  const fields = {
+    type: "backed-up",
+    proposal: record.hash,
+    backup,
+    ...custodianSetFields(accomplices),
+  };
   const forged = sign(world, "bob", record.keyId, { client: "bob", ...fields });
   world.broker.replace({
     created,

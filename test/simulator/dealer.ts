@@ -1,8 +1,8 @@
 /** @module Scripted honest clients that generate, refresh, redeal and restore keys, with the events of the real commands. */
 import { randomBytes } from "node:crypto";
 import { HsmError } from "../../src/errors.js";
-import { guardFields, presentBackup } from "../../src/keys/backups.js";
-import type { Guard, KeyRecord } from "../../src/keys/key-record.js";
+import { custodianSetFields, presentBackup } from "../../src/keys/backups.js";
+import type { CustodianSet, KeyRecord } from "../../src/keys/key-record.js";
 import { proposedNumbers } from "../../src/keys/group-key.js";
 import { dealingsOf, type DealingRecord } from "../../src/keys/key-life.js";
 import { nextEpoch } from "../../src/keys/redeal-life.js";
@@ -37,7 +37,7 @@ export interface Move extends Sharing {
   readonly approvers: readonly string[] | undefined;
 }
 
-const custodians: Guard = custodiansOf("ann", "ben");
+const custodians: CustodianSet = custodiansOf("ann", "ben");
 
 /** One run of one command. */
 export class Dealer {
@@ -61,7 +61,7 @@ export class Dealer {
       await this.#distribute(proposal);
       if (wanted.hasCustodians) {
         const backup = randomBytes(32).toString("hex");
-        await this.#say({ type: "backed-up", proposal, backup, ...guardFields(custodians) });
+        await this.#say({ type: "backed-up", proposal, backup, ...custodianSetFields(custodians) });
       }
       const accepted = wanted.parties.map((_, index) => index + 1);
       await this.#activate({ type: "activated", proposal, accepted });
@@ -116,7 +116,9 @@ export class Dealer {
       const now = await this.#until((one) => {
         const own = one.redeals.find(({ hash }) => hash === wish);
         if (own?.end !== undefined) throw new HsmError("ERR_CONFLICT", own.end);
-        return (own?.vouched.size === 2 || (own?.released.size ?? 0) >= base.threshold) && one;
+        return (
+          (own?.custodianApprovals.size === 2 || (own?.released.size ?? 0) >= base.threshold) && one
+        );
       });
       const numbers = dealNumbers(base.proposal.public);
       const own = { type: "redealt", redeal: wish, epoch: nextEpoch(now), public: numbers };

@@ -1,7 +1,7 @@
 /** @module Fields of key events that both honest clients and the attacker write. */
 import { hash as digestOf } from "node:crypto";
 import type { Custodian } from "../../src/identity/custodian.js";
-import type { Guard, KeyRecord } from "../../src/keys/key-record.js";
+import type { CustodianSet, KeyRecord } from "../../src/keys/key-record.js";
 import type { DealingRecord } from "../../src/keys/key-life.js";
 import { token } from "./members.js";
 import { dealNumbers, schemeName } from "./scheme.js";
@@ -39,7 +39,7 @@ function termsOf({ parties, threshold }: Sharing): object {
   return { parties, threshold, minimum: parties.length, time, expires };
 }
 
-export function custodiansOf(...names: string[]): Guard {
+export function custodiansOf(...names: string[]): CustodianSet {
   const custodians = names.map((name) => ({ name, key: digestOf("sha512", name, "base64url") }));
   return { custodians, opening: names.length };
 }

@@ -4,7 +4,7 @@ import { expect } from "chai";
 import type { NatsConnection } from "nats";
 import type { HsmErrorCode } from "../../src/errors.js";
 import { silentLogger } from "../../src/log.js";
-import { connectBus } from "../../src/streams/connection.js";
+import { connectNats } from "../../src/streams/connection.js";
 import {
   Publisher,
   PublishError,
@@ -45,7 +45,7 @@ describe("an answer to a message", () => {
   before(async () => {
     cluster = await startCluster({ nodes: ["n1", "n2"] });
     proxy = await NatsProxy.start(cluster.server.url);
-    connection = await connectBus({
+    connection = await connectNats({
       servers: [`nats://127.0.0.1:${proxy.port}`],
       name: "alice",
       loginFile: join(cluster.dir, "alice.nk"),

@@ -7,7 +7,7 @@ import { createUser } from "@nats-io/nkeys";
 import { expect } from "chai";
 import { Authority } from "../../src/deployment/tls.js";
 import { silentLogger } from "../../src/log.js";
-import { connectBus } from "../../src/streams/connection.js";
+import { connectNats } from "../../src/streams/connection.js";
 import { limitErrorOf } from "../../src/streams/greetings.js";
 import { startNatsServer } from "../support/nats-server.js";
 
@@ -33,7 +33,7 @@ describe("a NATS server with TLS that has reached max_connections", function () 
       expect((await limitErrorOf(server.url, 30_000))?.message).to.match(/maximum connections/);
       const tls = { caFile: certFile, certFile, keyFile };
       const options = { servers: [server.url], name: "op", loginFile, tls, log: silentLogger };
-      const outcome = await connectBus({ ...options, timeoutMs: 10_000 }).catch(String);
+      const outcome = await connectNats({ ...options, timeoutMs: 10_000 }).catch(String);
       expect(outcome).to.include("the server has reached its connection limit");
     } finally {
       holder.destroy();

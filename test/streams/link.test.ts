@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import type { NatsConnection } from "nats";
 import { silentLogger } from "../../src/log.js";
-import { connectBus, isConnected } from "../../src/streams/connection.js";
+import { connectNats, isConnected } from "../../src/streams/connection.js";
 import { dialMs } from "../../src/streams/link.js";
 import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader } from "../../src/streams/read.js";
@@ -77,7 +77,7 @@ describe("a connection to one of three servers", function () {
   async function connectTo(servers: readonly string[]): Promise<void> {
     const loginFile = join(cluster.dir, "alice.nk");
     const options = { name: "alice", loginFile, log: silentLogger, timeoutMs: 20_000 };
-    connection = await connectBus({ ...options, servers });
+    connection = await connectNats({ ...options, servers });
     publisher = new Publisher(connection, new StreamReader(connection), "alice");
     await publish();
   }

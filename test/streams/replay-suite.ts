@@ -4,7 +4,7 @@ import { jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { connect, type NatsConnection } from "nats";
 import { silentLogger } from "../../src/log.js";
-import { connectBus } from "../../src/streams/connection.js";
+import { connectNats } from "../../src/streams/connection.js";
 import { messageHeaders } from "../../src/streams/envelope.js";
 import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader } from "../../src/streams/read.js";
@@ -89,7 +89,7 @@ export function describeReplay(binary: string): void {
     function logIn(name: string): Promise<NatsConnection> {
       const servers = [`nats://127.0.0.1:${proxy.port}`];
       const loginFile = join(cluster.dir, `${name}.nk`);
-      return connectBus({ servers, name, loginFile, log: silentLogger, timeoutMs: 20_000 });
+      return connectNats({ servers, name, loginFile, log: silentLogger, timeoutMs: 20_000 });
     }
 
     function replay(from: number, to: number, by = connection): Promise<string[]> {

@@ -1,9 +1,9 @@
 import { expect } from "chai";
-import { knownHoles } from "../../src/streams/server-versions.js";
+import { knownVulnerabilities } from "../../src/streams/server-versions.js";
 
 describe("releases of nats-server", () => {
   it("with known holes are told from those without", () => {
-    const isOpen = (version: string): boolean => knownHoles(version) !== undefined;
+    const isOpen = (version: string): boolean => knownVulnerabilities(version) !== undefined;
     const open = [
       "2.9.10",
       "2.10.29",

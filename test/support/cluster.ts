@@ -16,7 +16,7 @@ import { parseCluster, readCluster, type Cluster } from "../../src/identity/clus
 import { createIdentityFile, readIdentityFile } from "../../src/identity/identity-file.js";
 import type { IdentityKey } from "../../src/identity/identity-key.js";
 import { silentLogger } from "../../src/log.js";
-import { connectBus } from "../../src/streams/connection.js";
+import { connectNats } from "../../src/streams/connection.js";
 import { provision } from "../../src/streams/provision.js";
 import { streamSettings, type StreamLimits } from "../../src/streams/settings.js";
 import { streamNames } from "../../src/streams/subjects.js";
@@ -132,7 +132,7 @@ export async function startCluster(options: TestClusterOptions = {}): Promise<Te
 
   const connections: NatsConnection[] = [];
   const connect = async (name: string): Promise<NatsConnection> => {
-    const connection = await connectBus({
+    const connection = await connectNats({
       servers: urls,
       name,
       loginFile: join(dir, `${name}.nk`),

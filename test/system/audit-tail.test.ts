@@ -7,7 +7,7 @@ import { expect } from "chai";
 import type { KeyInfo, TailLine } from "../../src/index.js";
 import { HsmError } from "../../src/errors.js";
 import { silentLogger } from "../../src/log.js";
-import { connectBus } from "../../src/streams/connection.js";
+import { connectNats } from "../../src/streams/connection.js";
 import { rejection } from "../support/errors.js";
 import { TestCluster, thsmProgram } from "../e2e/cluster.js";
 import { until } from "../support/until.js";
@@ -93,7 +93,7 @@ describe("thsm audit tail", function () {
       await sign(key.keyId, 1);
       return json.lines.some(({ type }) => type === "result");
     });
-    const c1 = await connectBus({
+    const c1 = await connectNats({
       servers: [cluster.env["NATS_URL"] ?? ""],
       name: "c1",
       loginFile: join(cluster.dir, "client", "login.nk"),

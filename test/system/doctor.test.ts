@@ -23,9 +23,9 @@ import type { DoctorFinding } from "../../src/cli/doctor/doctor-run.js";
 import { Authority, createTlsKey } from "../../src/deployment/tls.js";
 import { createWholeCluster } from "../../src/deployment/whole-cluster.js";
 import { silentLogger } from "../../src/log.js";
-import { connectBus } from "../../src/streams/connection.js";
+import { connectNats } from "../../src/streams/connection.js";
 import { greetings } from "../../src/streams/greetings.js";
-import { knownHoles } from "../../src/streams/server-versions.js";
+import { knownVulnerabilities } from "../../src/streams/server-versions.js";
 import { keptStreams } from "../../src/streams/subjects.js";
 import { natsServers, versionOf } from "../support/nats-servers.js";
 import { reservePort } from "../support/ports.js";
@@ -175,7 +175,7 @@ describe("thsm doctor", function () {
     const { at } = await healthy();
     const env = { ...root.env, THSM_PKCS11_CONF: at("client", "pkcs11.conf") };
     const { code, text } = await run(process.execPath, [thsmProgram, "doctor", at()], { env });
-    const isOld = knownHoles(versionOf(newest)) !== undefined;
+    const isOld = knownVulnerabilities(versionOf(newest)) !== undefined;
     if (isOld) expect(text).to.match(/^SERVER_OLD.*\n.*\n$/);
     else expect([code, text]).to.deep.equal([0, ""]);
   });
@@ -308,7 +308,7 @@ describe("thsm doctor", function () {
 
   it("names an old server", async function () {
     const old = findProgram("nats-server") ?? "";
-    if (knownHoles(versionOf(old)) === undefined) this.skip();
+    if (knownVulnerabilities(versionOf(old)) === undefined) this.skip();
     const { at } = await healthy();
     const folder = await copyOf("nats");
     const conf = join(folder, "server.conf");
@@ -355,7 +355,7 @@ describe("thsm doctor", function () {
     const site = await startSite("full");
     const { at } = site;
     await startNode(site, "n2", at("n2"));
-    const client = await connectBus({
+    const client = await connectNats({
       servers: [
         /"(tls:[^"]+)"/.exec(await readFile(at("client", "cluster.toml"), "utf8"))?.[1] ?? "",
       ],
@@ -553,7 +553,7 @@ describe("thsm doctor", function () {
     };
     const login = { servers, name: "op", loginFile: at("operator", "login.nk"), log: silentLogger };
     const failureWith = (files: Partial<typeof tls>): Promise<string> =>
-      connectBus({ ...login, tls: { ...tls, ...files }, timeoutMs: 3_600_000 }).then(
+      connectNats({ ...login, tls: { ...tls, ...files }, timeoutMs: 3_600_000 }).then(
         () => expect.fail("connected"),
         (error: Error) => error.message,
       );

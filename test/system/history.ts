@@ -12,7 +12,7 @@ import { openHistory, witnessedCheckpoint, type OpenHistory } from "../../src/in
 import type { VerifyOptions } from "../../src/audit/checks/verify.js";
 import { readCluster } from "../../src/identity/cluster.js";
 import { silentLogger } from "../../src/log.js";
-import { connectBus } from "../../src/streams/connection.js";
+import { connectNats } from "../../src/streams/connection.js";
 import { assembleMessage, type StoredMessage } from "../../src/streams/envelope.js";
 import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader } from "../../src/streams/read.js";
@@ -135,7 +135,7 @@ export async function republish(
         const folder = role === "client" ? "client" : join("nodes", author);
         const loginFile = join(dir, folder, "login.nk");
         const options = { servers, name: author, loginFile, log: silentLogger, timeoutMs: 30_000 };
-        const connection = await connectBus(options);
+        const connection = await connectNats(options);
         const publisher = new Publisher(connection, new StreamReader(connection), author);
         open = { publisher, close: () => connection.close() };
         publishers.set(author, open);

@@ -16,7 +16,7 @@ import { toBase64url } from "../../src/util/encoding.js";
 import { readIdentityFile } from "../../src/identity/identity-file.js";
 import type { IdentityKey } from "../../src/identity/identity-key.js";
 import { silentLogger, type Logger } from "../../src/log.js";
-import { connectBus } from "../../src/streams/connection.js";
+import { connectNats } from "../../src/streams/connection.js";
 import {
   chainStart,
   messageHeaders,
@@ -74,7 +74,13 @@ describe("bad members", function () {
       identity = (await readIdentityFile(join(at, "identity.json"))).openUnprotected();
       const loginFile = join(at, "login.nk");
       const log = silentLogger;
-      connection = await connectBus({ servers, name: "c2", loginFile, log, timeoutMs: patienceMs });
+      connection = await connectNats({
+        servers,
+        name: "c2",
+        loginFile,
+        log,
+        timeoutMs: patienceMs,
+      });
       reader = new StreamReader(connection);
       publisher = new Publisher(connection, reader, "c2");
       // Even a bad client would say who it is.

@@ -16,7 +16,7 @@ import { readCluster } from "../../src/identity/cluster.js";
 import { readNodeConfig } from "../../src/node/config.js";
 import { describeError } from "../../src/errors.js";
 import { silentLogger } from "../../src/log.js";
-import { connectBus } from "../../src/streams/connection.js";
+import { connectNats } from "../../src/streams/connection.js";
 import type { Provisioned } from "../../src/streams/provision.js";
 import { eventually } from "../support/eventually.js";
 import { startNatsServer, type NatsServer } from "../support/nats-server.js";
@@ -120,7 +120,7 @@ describe("thsm init and thsm provision", function () {
   /** With the provisioner's login, past `thsm provision`. */
   async function asProvisioner(work: (manager: JetStreamManager) => Promise<void>): Promise<void> {
     const cluster = await readCluster(at("provisioner", "cluster.toml"));
-    const connection = await connectBus({
+    const connection = await connectNats({
       servers: cluster.servers,
       name: "provisioner",
       loginFile: at("provisioner", "login.nk"),

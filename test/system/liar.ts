@@ -22,7 +22,7 @@ import {
   type GroupKey,
   type Hash,
 } from "../../src/scheme/index.js";
-import { connectBus } from "../../src/streams/connection.js";
+import { connectNats } from "../../src/streams/connection.js";
 import { consume } from "../../src/streams/consume.js";
 import {
   assembleMessage,
@@ -106,7 +106,7 @@ export class Liar {
     const share = parseKeyShare(await store.load(binding), group);
     const loginFile = join(at, "login.nk");
     const options = { servers, name, loginFile, log: silentLogger, timeoutMs: 30_000 };
-    const connection = await connectBus(options);
+    const connection = await connectNats(options);
     const chain = { n: 0, prev: "0".repeat(64) };
     for (const message of history) {
       const { node, n } = bodyOf(message);

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader } from "../../src/streams/read.js";
-import { knownHoles } from "../../src/streams/server-versions.js";
+import { knownVulnerabilities } from "../../src/streams/server-versions.js";
 import { startCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
 import { natsServers, outlastsFullDisk, versionOf } from "../support/nats-servers.js";
@@ -27,7 +27,7 @@ describe("a JetStream API call that a client names as its reply subject", () => 
           (await reader.state("THSM_KEY")) === undefined;
         const get = "$JS.API.DIRECT.GET.THSM_KEY";
         eve.publish(get, '{"seq":1}', { reply: "$JS.API.STREAM.DELETE.THSM_KEY" });
-        if (knownHoles(versionOf(binary)) === undefined) {
+        if (knownVulnerabilities(versionOf(binary)) === undefined) {
           // The server answers direct gets in order.
           await eve.request(get, '{"seq":1}', { timeout: 20_000 });
           expect(await isDeleted()).to.equal(false);

@@ -5,11 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { changeCluster } from "../../src/cli/cluster-change.js";
 import { createIdentity } from "../../src/cli/identity.js";
 import { provisionCluster } from "../../src/cli/provision.js";
-import {
-  OperatorConsole,
-  type ShownRedeal,
-  type ConsoleVerdict,
-} from "../../src/identity/console.js";
+import { AdminConsole, type ShownRedeal, type ConsoleVerdict } from "../../src/identity/console.js";
 import type { TestCluster } from "../e2e/cluster.js";
 import { until } from "../support/until.js";
 
@@ -76,7 +72,7 @@ export async function destroyNode(cluster: TestCluster, name: string): Promise<v
 
 /** What the operator of a node is asked, once there is a wish with this reason. `config`: its node.toml. */
 export async function shownAt(config: string, reason: string): Promise<ShownRedeal> {
-  const console = await OperatorConsole.open(config);
+  const console = await AdminConsole.open(config);
   let shown: ShownRedeal | undefined;
   await until(`${config} has a wish`, async () => {
     // A node that was never up has no console yet.
@@ -94,7 +90,7 @@ export async function sayAt(
   verdict: ConsoleVerdict = "approve",
 ): Promise<void> {
   const { hash } = await shownAt(config, reason);
-  await (await OperatorConsole.open(config)).say(hash, verdict);
+  await (await AdminConsole.open(config)).say(hash, verdict);
 }
 
 /** Operators who approve whatever they are shown, until the signal. */
@@ -105,7 +101,7 @@ export async function approveAll(
 ): Promise<void> {
   const said = new Set<string>();
   const consoles = await Promise.all(
-    nodes.map((node) => OperatorConsole.open(configOf(cluster, node))),
+    nodes.map((node) => AdminConsole.open(configOf(cluster, node))),
   );
   while (!signal.aborted) {
     for (const [node, console] of consoles.entries()) {

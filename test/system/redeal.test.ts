@@ -9,7 +9,7 @@ import { toHex } from "../../src/util/encoding.js";
 import { listenForShares } from "../../src/streams/heartbeats.js";
 import { readCluster } from "../../src/identity/cluster.js";
 import { readIdentityFile } from "../../src/identity/identity-file.js";
-import { connectBus } from "../../src/streams/connection.js";
+import { connectNats } from "../../src/streams/connection.js";
 import { messageHeaders, signMessage } from "../../src/streams/envelope.js";
 import { formatSubject } from "../../src/streams/subjects.js";
 import { silentLogger } from "../../src/log.js";
@@ -153,7 +153,7 @@ describe("a key that outlives its nodes", function () {
     const { key: own } = await identity.open(cluster.pin);
     const loginFile = `${cluster.dir}/client/login.nk`;
     const options = { servers, name: "c1", loginFile, log: silentLogger, timeoutMs: 60_000 };
-    const connection = await connectBus(options);
+    const connection = await connectNats(options);
     try {
       const subject = formatSubject({ kind: "key", key: key.keyId });
       for (const type of ["redeal-approved", "redeal-released"]) {
@@ -173,7 +173,7 @@ describe("a key that outlives its nodes", function () {
     "gives away no share without k approvals on consoles, for another request, or against a veto",
     async () => {
       const members = await readCluster(`${cluster.dir}/client/cluster.toml`);
-      const connection = await connectBus({
+      const connection = await connectNats({
         servers: members.servers,
         name: "auditor",
         loginFile: `${cluster.dir}/auditor/login.nk`,

@@ -10,7 +10,7 @@ import { readIdentityFile } from "../../src/identity/identity-file.js";
 import type { IdentityKey } from "../../src/identity/identity-key.js";
 import { readCluster } from "../../src/identity/cluster.js";
 import { silentLogger } from "../../src/log.js";
-import { connectBus } from "../../src/streams/connection.js";
+import { connectNats } from "../../src/streams/connection.js";
 import { messageHeaders, signMessage } from "../../src/streams/envelope.js";
 import type { RefreshReady } from "../../src/streams/refreshes.js";
 import { sealShare } from "../../src/streams/sealing.js";
@@ -71,7 +71,7 @@ describe("a key whose shares are refreshed", function () {
     const { servers } = await readCluster(join(folder, "cluster.toml"));
     const loginFile = join(folder, "login.nk");
     const options = { servers, name: node, loginFile, log: silentLogger, timeoutMs: 60_000 };
-    const connection = await connectBus(options);
+    const connection = await connectNats(options);
     try {
       await act(connection);
     } finally {

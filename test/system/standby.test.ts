@@ -6,7 +6,7 @@ import { connect, type HsmClient } from "../../src/client/index.js";
 import { readCluster } from "../../src/identity/cluster.js";
 import { readIdentityFile } from "../../src/identity/identity-file.js";
 import { silentLogger } from "../../src/log.js";
-import { connectBus } from "../../src/streams/connection.js";
+import { connectNats } from "../../src/streams/connection.js";
 import { messageHeaders, signMessage } from "../../src/streams/envelope.js";
 import { formatSubject } from "../../src/streams/subjects.js";
 import { failure } from "../support/errors.js";
@@ -173,7 +173,7 @@ describe("a token of two name servers", function () {
     });
     const { servers } = await readCluster(join(cluster.dir, "client", "cluster.toml"));
     const loginFile = join(at, "login.nk");
-    const copy = await connectBus({ servers, name: "c2", loginFile, log: silentLogger });
+    const copy = await connectNats({ servers, name: "c2", loginFile, log: silentLogger });
     try {
       const headers = messageHeaders(second);
       await copy.request(subject, second.payload, { headers, timeout: 60_000 });

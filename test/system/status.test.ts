@@ -9,7 +9,7 @@ import { expect } from "chai";
 import { writeMetrics } from "../../src/cli/status/metrics-file.js";
 import { clusterStatus, type ClusterStatus, type KeyInfo } from "../../src/client/index.js";
 import { silentLogger } from "../../src/log.js";
-import { connectBus } from "../../src/streams/connection.js";
+import { connectNats } from "../../src/streams/connection.js";
 import { nodeConsumers } from "../../src/streams/settings.js";
 import { run } from "../support/run.js";
 import { softwareVersion } from "../../src/package.js";
@@ -167,7 +167,7 @@ describe("thsm status", function () {
     withServerConf(
       (conf) => conf.replace('"$JS.API.STREAM.CREATE.THSM_REQ"', '"$JS.API.>"'),
       async () => {
-        const connection = await connectBus({
+        const connection = await connectNats({
           servers: [cluster.env["NATS_URL"] ?? ""],
           name: "provisioner",
           loginFile: join(cluster.dir, "provisioner/login.nk"),

@@ -9,7 +9,7 @@ import { jetstreamManager, type ClusterInfo } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { connect, type HsmClient } from "../../src/client/index.js";
 import { silentLogger } from "../../src/log.js";
-import { connectBus } from "../../src/streams/connection.js";
+import { connectNats } from "../../src/streams/connection.js";
 import { nodeConsumer } from "../../src/streams/settings.js";
 import { streamNames } from "../../src/streams/subjects.js";
 import { startServing, type NodeProcess } from "../node/harness.js";
@@ -107,7 +107,7 @@ async function untilAllGroups(
   avoided: number,
   condition: (group: ClusterInfo) => boolean,
 ): Promise<void> {
-  const connection = await connectBus({
+  const connection = await connectNats({
     servers: servers.filter((_, index) => index !== avoided).map(({ url }) => url),
     name: "op",
     loginFile: join(dir, "op.nk"),

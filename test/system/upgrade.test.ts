@@ -11,7 +11,7 @@ import type { KeyInfo } from "../../src/client/index.js";
 import { readCluster } from "../../src/identity/cluster.js";
 import { silentLogger } from "../../src/log.js";
 import { packageFolder } from "../../src/package.js";
-import { connectBus } from "../../src/streams/connection.js";
+import { connectNats } from "../../src/streams/connection.js";
 import { StreamReader } from "../../src/streams/read.js";
 import {
   allRequests,
@@ -167,7 +167,7 @@ for (const commit of commits) {
 async function newestRequest(cluster: TestCluster): Promise<Subject> {
   const { servers } = await readCluster(join(cluster.dir, "auditor", "cluster.toml"));
   const loginFile = join(cluster.dir, "auditor", "login.nk");
-  const connection = await connectBus({ servers, name: "auditor", loginFile, log: silentLogger });
+  const connection = await connectNats({ servers, name: "auditor", loginFile, log: silentLogger });
   try {
     const reader = new StreamReader(connection);
     const last = await reader.lastSeq(streamNames.requests, allRequests);

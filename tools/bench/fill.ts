@@ -9,7 +9,7 @@ import type { KeyInfo } from "../../src/client/index.js";
 import { toBase64url } from "../../src/util/encoding.js";
 import { readCluster } from "../../src/identity/cluster.js";
 import { silentLogger } from "../../src/log.js";
-import { connectBus } from "../../src/streams/connection.js";
+import { connectNats } from "../../src/streams/connection.js";
 import { formatSubject, type Subject } from "../../src/streams/subjects.js";
 
 const perAcknowledgement = 200;
@@ -30,7 +30,7 @@ export async function fill(
 ): Promise<void> {
   const { servers } = await readCluster(join(dir, "client", "cluster.toml"));
   const login = (name: string, folder: string): Promise<NatsConnection> =>
-    connectBus({ servers, name, loginFile: join(dir, folder, "login.nk"), log: silentLogger });
+    connectNats({ servers, name, loginFile: join(dir, folder, "login.nk"), log: silentLogger });
   const client = await login("c1", "client");
   const nodes = await Promise.all(
     ["n1", "n2", "n3"].map((name) => login(name, join("nodes", name))),

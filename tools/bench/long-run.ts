@@ -1,6 +1,6 @@
 /** @module For a bench in which another program signs for long: room in the streams, and how far it has got. */
 import type { openLive } from "../../src/audit/index.js";
-import { listenForBeats } from "../../src/streams/heartbeats.js";
+import { listenForHeartbeats } from "../../src/streams/heartbeats.js";
 import { developmentLimits, type StreamLimits } from "../../src/streams/settings.js";
 
 /** Bytes that a signature alone in its request leaves in a stream, at most: docs/storage.md. */
@@ -22,6 +22,6 @@ export function countSignatures(
   threshold: number,
 ): () => number {
   const shares = new Map<string, number>();
-  listenForBeats(cluster, connection, ({ node, signed = 0 }) => shares.set(node, signed));
+  listenForHeartbeats(cluster, connection, ({ node, signed = 0 }) => shares.set(node, signed));
   return () => Math.round([...shares.values()].reduce((sum, one) => sum + one, 0) / threshold);
 }

@@ -2,7 +2,7 @@
  * @module Stores the Merkle leaves of THSM_REQ in 32 bytes per request. Missing entries take no memory,
  * because sequence numbers are untrusted and a gap may have any size.
  */
-import { leafOfMessage, leafOfNothing } from "../../checkpoint/checkpoint.js";
+import { leafOfMessage, emptyLeaf } from "../../checkpoint/checkpoint.js";
 import { hashLength, type GrowingTree } from "../../checkpoint/merkle.js";
 
 const leavesPerChunk = 4096;
@@ -38,7 +38,7 @@ export class StreamLeaves {
     this.#size = seq;
     const at = (this.#count++ % leavesPerChunk) * hashLength;
     if (at === 0) this.#chunks.push(Buffer.alloc(leavesPerChunk * hashLength));
-    const leaf = hash === undefined ? leafOfNothing : leafOfMessage(hash);
+    const leaf = hash === undefined ? emptyLeaf : leafOfMessage(hash);
     leaf.copy(this.#chunks.at(-1) ?? leaf, at);
   }
 
@@ -70,10 +70,10 @@ export class StreamLeaves {
     const [run, next] = [this.#runs[low - 1], this.#runs[low]];
     const place = (run?.at ?? 0) + index - (run?.first ?? 0);
     if (next !== undefined && place >= next.at) {
-      return { leaf: leafOfNothing, count: next.first - index };
+      return { leaf: emptyLeaf, count: next.first - index };
     }
     const at = (place % leavesPerChunk) * hashLength;
-    const chunk = this.#chunks[Math.floor(place / leavesPerChunk)] ?? leafOfNothing;
+    const chunk = this.#chunks[Math.floor(place / leavesPerChunk)] ?? emptyLeaf;
     return { leaf: chunk.subarray(at, at + hashLength), count: 1 };
   }
 }

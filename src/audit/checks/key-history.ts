@@ -8,14 +8,14 @@ import { fromBase64url } from "../../util/encoding.js";
 import { followsFrom, isKnownScheme, thresholdKeyOf } from "../../keys/group-key.js";
 import {
   isDealing,
-  wordOf,
+  partyEventTypeOf,
   type Dealing,
   type DealingRecord,
-  type Word,
+  type PartyEventType,
 } from "../../keys/dealing.js";
 import { dealingsOf, isRefusal, recordIn } from "../../keys/key-life.js";
 import type { KeyRecord } from "../../keys/key-record.js";
-import { KeyLives } from "../../keys/key-lives.js";
+import { KeyTracker } from "../../keys/key-lives.js";
 import { baseOf } from "../../keys/redeal-life.js";
 import type { Proposal } from "../../streams/key-event.js";
 import type { KeyActivated, KeyEvent } from "../../streams/keys.js";
@@ -46,7 +46,7 @@ export interface AuditedKey {
 export class KeyHistory {
   readonly #cluster: Cluster;
   readonly #report: Reporter;
-  readonly #lives: KeyLives;
+  readonly #lives: KeyTracker;
   /** The dealings with valid public values, by proposal hash. */
   readonly #dealings = new Map<string, AuditedKey>();
   readonly #seen = new Set<string>();
@@ -54,7 +54,7 @@ export class KeyHistory {
   constructor(cluster: Cluster, report: Reporter) {
     this.#cluster = cluster;
     this.#report = report;
-    this.#lives = new KeyLives(cluster, { onRejudged: (record) => this.#updateDealings(record) });
+    this.#lives = new KeyTracker(cluster, { onRejudged: (record) => this.#updateDealings(record) });
   }
 
   get size(): number {
@@ -154,7 +154,7 @@ export class KeyHistory {
     const open = new Set(
       before.redeals.filter(({ end }) => end === undefined).map(({ hash }) => hash),
     );
-    for (const { hash, end, released, dealing, wish: request } of after.redeals) {
+    for (const { hash, end, released, dealing, request } of after.redeals) {
       const hasEnded = end !== undefined && open.has(hash);
       if (!hasEnded || dealing === after.dealing.hash) continue;
       if (released.size < baseOf(after, request).threshold) continue;
@@ -204,7 +204,7 @@ export class KeyHistory {
     const base = this.#dealings.get(before.dealing.hash)?.key;
     const math = schemeOf(body)?.refresh;
     if (refresh?.end !== undefined || !refresh || !base || !math) return undefined;
-    const commitments = refresh.wish.dealers.map((party) => bytesOf(refresh.dealt.get(party)));
+    const commitments = refresh.request.dealers.map((party) => bytesOf(refresh.dealt.get(party)));
     try {
       if (followsFrom(body, math.next(base, commitments))) return undefined;
     } catch (error) {
@@ -220,7 +220,7 @@ export class KeyHistory {
     if (isActivation(body)) {
       key.activation ??= { message, body };
     } else if ("party" in body) {
-      const numbers = numbersOf(key, wordOf(body));
+      const numbers = numbersOf(key, partyEventTypeOf(body));
       if (numbers?.has(body.party) === false) numbers.set(body.party, body.n);
     }
   }
@@ -241,7 +241,7 @@ export class KeyHistory {
 /** The map that stores the chain numbers of this kind of event. */
 function numbersOf(
   { acceptedAt, erasedAt, zoneKnownAt }: AuditedKey,
-  eventType: Word,
+  eventType: PartyEventType,
 ): Map<number, number> | undefined {
   if (eventType === "accepted") return acceptedAt;
   if (eventType === "erased") return erasedAt;
@@ -280,7 +280,7 @@ function dishonestEventFault(before: KeyRecord, body: KeyEvent): string | undefi
     ({ hash }) => hash === body.proposal,
   );
   if (dealing === undefined) return undefined;
-  const eventType = wordOf(body);
+  const eventType = partyEventTypeOf(body);
   if (eventType === "accepted") {
     if (dealing.accepted.has(body.party)) return "the node had already answered this dealing";
     const wasReady =

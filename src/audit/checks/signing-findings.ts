@@ -7,7 +7,7 @@ import type { AuditedKey } from "./key-history.js";
 import { limitOfProof } from "../../evidence/evidence.js";
 import type { Verdict } from "../../evidence/recombine.js";
 import { timeNear } from "./scope.js";
-import { judgeWords, type RoundVerdict } from "../../evidence/round-messages.js";
+import { judgeRoundMessages, type RoundVerdict } from "../../evidence/round-messages.js";
 import type { SigningJob } from "../../evidence/signing-job.js";
 import type { Signing } from "./signing-record.js";
 
@@ -182,7 +182,7 @@ function roundVerdictsOf(
   if (suspects.length === 0 || scheme?.wordsOf === undefined) return undefined;
   const nodes = key?.record.dealing.parties ?? [];
   return attempts.flatMap(({ hash }) =>
-    judgeWords(
+    judgeRoundMessages(
       cluster,
       scheme,
       nodes,

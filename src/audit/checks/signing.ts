@@ -1,5 +1,5 @@
 /** @module Checks whether a signing is complete, and whether an answer matches the request that it names. */
-import { policyObstacle, zoneObstacle } from "../../keys/policy.js";
+import { policyViolation, zoneViolation } from "../../keys/policy.js";
 import type { StoredMessage } from "../../streams/envelope.js";
 import type { SignRequest } from "../../streams/requests.js";
 import type { ShareMessage } from "../../streams/shares.js";
@@ -142,8 +142,8 @@ function checkKeyUse(
   const { kind } = request;
   const enforcesZone = n > (zoneKnownAt.get(party) ?? Infinity);
   const violation =
-    policyObstacle(request, record) ??
-    (enforcesZone ? zoneObstacle(request, record.proposal, "0.2.0") : undefined);
+    policyViolation(request, record) ??
+    (enforcesZone ? zoneViolation(request, record.proposal, "0.2.0") : undefined);
   if (violation !== undefined) {
     reportFinding(
       "AUDIT_SHARE_AGAINST_POLICY",

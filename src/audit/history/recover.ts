@@ -12,7 +12,7 @@ import { openMember, type OpenMember } from "../../members/member.js";
 import { readAck } from "../../streams/acks.js";
 import type { StoredMessage } from "../../streams/envelope.js";
 import { signatureHeaders } from "../../streams/headers.js";
-import { listenForBeats } from "../../streams/heartbeats.js";
+import { listenForHeartbeats } from "../../streams/heartbeats.js";
 import { maxKeyMessageBytes } from "../../streams/keys.js";
 import { StreamReader } from "../../streams/read.js";
 import { allKeys, parseSubject, streamNames } from "../../streams/subjects.js";
@@ -154,7 +154,7 @@ async function readStream({
 /** A running node would act on the half of the history that it has seen, and reject dealings that look overdue. */
 async function requireStoppedNodes({ cluster, connection }: OpenMember): Promise<void> {
   const running = new Set<string>();
-  const subscription = listenForBeats(cluster, connection, ({ node }) => running.add(node));
+  const subscription = listenForHeartbeats(cluster, connection, ({ node }) => running.add(node));
   await connection.flush();
   await delay(listenMs);
   subscription.unsubscribe();

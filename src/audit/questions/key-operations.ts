@@ -4,10 +4,10 @@
  */
 import type { Cluster } from "../../identity/cluster.js";
 import { wasActivated } from "../../keys/dealing.js";
-import { dnskeyNameOf, isFromElsewhere } from "../../keys/group-key.js";
+import { dnskeyNameOf, isImportedProposal } from "../../keys/group-key.js";
 import { dealingsOf, isRefusal } from "../../keys/key-life.js";
 import type { KeyRecord, RedealRecord } from "../../keys/key-record.js";
-import { KeyLives } from "../../keys/key-lives.js";
+import { KeyTracker } from "../../keys/key-lives.js";
 import type { KeyEvent } from "../../streams/keys.js";
 import type { AuditedEvent } from "../checks/audit-items.js";
 
@@ -37,14 +37,14 @@ const origins: ReadonlySet<KeyEvent["type"]> = new Set<KeyEvent["type"]>([
 ]);
 
 export class KeyOperations {
-  readonly #lives: KeyLives;
+  readonly #lives: KeyTracker;
   /** By message hash. */
   readonly #origins = new Map<string, Origin>();
   /** A key's final record does not name these events. */
   readonly #completed: KeyOperation[] = [];
 
   constructor(cluster: Cluster) {
-    this.#lives = new KeyLives(cluster);
+    this.#lives = new KeyTracker(cluster);
   }
 
   add({ stream, message, body }: AuditedEvent): void {
@@ -107,7 +107,7 @@ function describeOrigin(record: KeyRecord, firstKeyIds: Map<string, string>): En
   }
   firstKeyIds.set(publicKey, record.keyId);
   const text = "The key came from a key file or a backup. Any copy of it can still sign.";
-  return isFromElsewhere(first.proposal) ? [[record.hash, { kind: "import", text }]] : [];
+  return isImportedProposal(first.proposal) ? [[record.hash, { kind: "import", text }]] : [];
 }
 
 function describeLife(record: KeyRecord): Entry[] {
@@ -115,7 +115,7 @@ function describeLife(record: KeyRecord): Entry[] {
   return [
     // Any client can publish requests without end, so one that nobody approved is not listed.
     ...record.redeals
-      .filter(({ approved, vouched }) => approved.size + vouched.size > 0)
+      .filter(({ approved, custodianApprovals }) => approved.size + custodianApprovals.size > 0)
       .map((redeal) => [redeal.hash, describeRedeal(record, redeal)] as const),
     ...record.destructions.map(
       (hash) => [hash, { kind: "destruction", text: `${destroyed} stopped signing.` }] as const,
@@ -124,8 +124,8 @@ function describeLife(record: KeyRecord): Entry[] {
 }
 
 function describeRedeal(record: KeyRecord, redeal: RedealRecord): Described {
-  const { wish: request, backup, approved, released, vouched, end } = redeal;
-  const custodians = (backup?.custodians ?? []).filter(({ key }) => vouched.has(key));
+  const { request, backup, approved, released, custodianApprovals, end } = redeal;
+  const custodians = (backup?.custodians ?? []).filter(({ key }) => custodianApprovals.has(key));
   const names = custodians.map(({ name }) => name);
   const sources = backup === undefined ? [...released] : names;
   const what = backup === undefined ? "their shares" : "their parts of the backup";

@@ -6,7 +6,7 @@ import { fromDer } from "../../util/ecdsa-der.js";
 import { HsmError } from "../../errors.js";
 import { toBase64url } from "../../util/encoding.js";
 import { absolute, algorithmName, typeName } from "../../dns/names.js";
-import { isOurs, rrsigOf, zoneRecords, type Rrsig } from "../../dns/master-file.js";
+import { isSupportedAlgorithm, rrsigOf, zoneRecords, type Rrsig } from "../../dns/master-file.js";
 import { readZone } from "./zone-file.js";
 
 /** Which signings are meant. */
@@ -65,7 +65,7 @@ export async function parseQuestions(text: string): Promise<Question[]> {
 
 /** Whether the question is an RRSIG with an algorithm that the cluster does not support. */
 export function isForeign(question: Question): boolean {
-  return "rrsig" in question && !isOurs(question.rrsig?.algorithm ?? 0);
+  return "rrsig" in question && !isSupportedAlgorithm(question.rrsig?.algorithm ?? 0);
 }
 
 /** Describes a question for the user. */

@@ -3,8 +3,8 @@ import { oneLine } from "../../util/one-line.js";
 import type { Admitted } from "../checks/admit.js";
 import type { FindingFacts } from "../checks/findings.js";
 import { describePurge } from "../checks/purge-text.js";
-import { guardText } from "../../identity/custodian.js";
-import { guardOf } from "../../keys/backups.js";
+import { custodianSetText } from "../../identity/custodian.js";
+import { namedCustodianSet } from "../../keys/backups.js";
 import { namedText } from "../../evidence/named.js";
 import type { KeptStream } from "../../streams/subjects.js";
 
@@ -208,10 +208,10 @@ function describe(admitted: Admitted, names: TailContext): Description {
     }
     case "redeal-wished": {
       const to = `${body.threshold} of ${body.parties.join(",")}`;
-      const guard = guardOf(body);
+      const guard = namedCustodianSet(body);
       const how = [
         ...(body.restores === undefined ? [] : ["from a backup"]),
-        ...(guard === undefined ? [] : [`recoverable by ${guardText(guard)}`]),
+        ...(guard === undefined ? [] : [`recoverable by ${custodianSetText(guard)}`]),
         ...(body.clients === undefined ? [] : [`for the clients ${body.clients.join(",")}`]),
       ].join(", ");
       return { type, text: `requests a redeal to ${to}, ${how}: ${body.reason}` };
@@ -219,10 +219,10 @@ function describe(admitted: Admitted, names: TailContext): Description {
     case "redeal-vouched":
       return { type, text: "has received a custodian's approval and part of the backup" };
     case "backed-up": {
-      const guard = guardOf(body);
+      const guard = namedCustodianSet(body);
       return {
         type,
-        text: `key BACKED UP${guard === undefined ? "" : `: recoverable by ${guardText(guard)}`}`,
+        text: `key BACKED UP${guard === undefined ? "" : `: recoverable by ${custodianSetText(guard)}`}`,
       };
     }
     case "redeal-known":

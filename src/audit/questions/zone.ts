@@ -9,7 +9,7 @@ import { oneLine } from "../../util/one-line.js";
 import type { AuditItem } from "../checks/audit-items.js";
 import { algorithmName } from "../../dns/names.js";
 import {
-  isOurs,
+  isSupportedAlgorithm,
   rrsigOf,
   rsaAlgorithms,
   zoneKeyOf,
@@ -134,7 +134,7 @@ async function read(file: string, foreignKeys: ForeignKeys): Promise<Zone> {
     if (record.type !== "RRSIG") continue;
     rrsigs++;
     const rrsig = rrsigOf(record);
-    if (!isOurs(rrsig.algorithm)) {
+    if (!isSupportedAlgorithm(rrsig.algorithm)) {
       const algorithm = algorithmName(rrsig.algorithm);
       others[algorithm] = (others[algorithm] ?? 0) + 1;
     } else if (foreignKeys.isNamedBy(rrsig)) claimed.push([record, rrsig]);

@@ -13,7 +13,7 @@ import { readCluster, type Cluster } from "../../identity/cluster.js";
 import { writeSecretFile } from "../../identity/secret-file.js";
 import { createLogger } from "../../log.js";
 import { packageFolder } from "../../package.js";
-import { connectBus } from "../../streams/connection.js";
+import { connectNats } from "../../streams/connection.js";
 import type { StreamLimits } from "../../streams/settings.js";
 import { moduleConfig } from "../../deployment/cluster-files.js";
 import { fillDirectory } from "../../deployment/new-directory.js";
@@ -187,7 +187,7 @@ async function waitForNodes(
   processes: Processes,
   nodes: readonly { readonly name: string }[] = cluster.parties,
 ): Promise<void> {
-  const connection = await connectBus({
+  const connection = await connectNats({
     servers: cluster.servers,
     name: "auditor",
     loginFile: join(dir, folders.auditor, "login.nk"),

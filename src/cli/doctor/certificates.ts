@@ -2,7 +2,7 @@
 import { createPrivateKey, type KeyObject } from "node:crypto";
 import { basename } from "node:path";
 import { readSmallFile } from "../../util/small-file.js";
-import { endingFiles, readCertificates, type TlsFiles } from "../../streams/certificates.js";
+import { expiringFiles, readCertificates, type TlsFiles } from "../../streams/certificates.js";
 import { copy, restore, shellQuote } from "./cures.js";
 import type { DoctorRun } from "./doctor-run.js";
 
@@ -44,8 +44,8 @@ export async function checkCertificates(
     run.report("CLOCK_OFF", text, "timedatectl set-ntp true");
     return false;
   }
-  reportExpiries(run, await endingFiles(files));
-  return (await endingFiles(files, 0)).length === 0;
+  reportExpiries(run, await expiringFiles(files));
+  return (await expiringFiles(files, 0)).length === 0;
 }
 
 export function reportExpiries(run: DoctorRun, sentences: readonly string[]): void {

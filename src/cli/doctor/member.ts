@@ -140,7 +140,7 @@ async function checkKeys(run: DoctorRun, member: Member, cluster: Cluster): Prom
     run.report("SETTING_WRONG", text, edit(path));
   } else if (listed === undefined || (nkey !== undefined && !byLogin && identity && !byIdentity)) {
     const lack = listed === undefined ? `has no member ${name}` : `lists other keys for ${name}`;
-    const text = `${clusterFile} ${lack}: the file is outdated or from another cluster, or the keys were generated anew and never added with thsm cluster change`;
+    const text = `${clusterFile} ${lack}: the file is outdated or from another cluster, or the keys were generated again and never added with thsm cluster change`;
     run.report("SETTING_WRONG", text, copyCommand(member, clusterFile));
   } else if (listed.retired) {
     const text = `${clusterFile} lists ${name} as retired, so it cannot log in; disable its service, or add this machine under a new name (docs/members.md)`;

@@ -9,11 +9,11 @@ import { HsmError } from "../../errors.js";
 import type { Cluster, Role } from "../../identity/cluster.js";
 import { isLoopback } from "../../identity/names.js";
 import { silentLogger } from "../../log.js";
-import { endingServers, type TlsFiles } from "../../streams/certificates.js";
+import { expiringServers, type TlsFiles } from "../../streams/certificates.js";
 import { explainFailure } from "../../streams/connect-failure.js";
-import { connectBus } from "../../streams/connection.js";
+import { connectNats } from "../../streams/connection.js";
 import { addressOf, greetings, type Greeting } from "../../streams/greetings.js";
-import { knownHoles } from "../../streams/server-versions.js";
+import { knownVulnerabilities } from "../../streams/server-versions.js";
 import { renewal, reportExpiries } from "./certificates.js";
 import { edit, shellQuote } from "./cures.js";
 import { checkPermissions } from "./permissions.js";
@@ -67,13 +67,13 @@ export async function checkServers(
       checkVersion(run, greeting);
       run.recordCheck(`the login and permissions of ${name} on ${addressOf(server)}`);
       const options = { ...login, servers: [server], log: silentLogger, timeoutMs: loginMs };
-      const connection = await connectBus(options).catch((error: unknown) =>
+      const connection = await connectNats(options).catch((error: unknown) =>
         reportRefusal(run, login, server, error, unreachable),
       );
       if (connection === undefined) continue;
       opened.push(connection);
       if (tls !== undefined)
-        reportExpiries(run, await endingServers([server], tls, responseTimeoutMs));
+        reportExpiries(run, await expiringServers([server], tls, responseTimeoutMs));
       const isStoring = checkInfo(run, server, connection);
       if ((await checkPermissions(run, login, server, connection)) && isStoring) {
         good.push(connection);
@@ -130,7 +130,7 @@ function hasOddPort(server: string, servers: readonly string[]): boolean {
 }
 
 export function checkVersion(run: DoctorRun, { server, version = "" }: Greeting): void {
-  const vulnerabilities = knownHoles(version);
+  const vulnerabilities = knownVulnerabilities(version);
   if (vulnerabilities === undefined) return;
   const text = `the NATS server ${addressOf(server)}: ${vulnerabilities} (docs/upgrade.md, “nats-server”)`;
   const install = "install -m 755 nats-server-v*/nats-server /usr/local/bin/";

@@ -9,7 +9,7 @@ import type { HsmClient, KeyInfo, RecordedBackup } from "../../client/index.js";
 import { backupHash, readBackup, type Backup } from "../../custodians/backup.js";
 import { readSavedFile } from "../../custodians/saved-file.js";
 import { HsmError } from "../../errors.js";
-import { guardText } from "../../identity/custodian.js";
+import { custodianSetText } from "../../identity/custodian.js";
 import { oneLine } from "../../util/one-line.js";
 import { backupFiles } from "./backup-flags.js";
 import { backupsOf, print, withClient, type GlobalOptions } from "../context.js";
@@ -91,7 +91,7 @@ async function classify(file: string, recorded: readonly RecordedBackup[]): Prom
     return { file, state: "unknown", text };
   }
   const { label, keyId, keyState, opening, custodians, state } = known;
-  const guard = guardText({ custodians, opening });
+  const guard = custodianSetText({ custodians, opening });
   const named = { file, key: keyId };
   const name = `key ${label} (${keyId.slice(0, 8)}), backup ${hash.slice(0, 16)}`;
   if (keyState === "proposed") {

@@ -7,7 +7,7 @@ import type { NatsConnection, Subscription } from "nats";
 import { describeError, HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { Logger } from "../../log.js";
-import { mostEvidence, type BlameVerdict, type Misbehaviour } from "../../streams/audit-events.js";
+import { maxEvidence, type BlameVerdict, type Misbehaviour } from "../../streams/audit-events.js";
 import { carry } from "../../streams/carried.js";
 import { signMessage, type SignedMessage } from "../../streams/envelope.js";
 import { formatVersion } from "../../streams/fields.js";
@@ -327,7 +327,7 @@ function named(charges: readonly Recent[]): Named {
   };
   return Object.fromEntries(
     Object.entries(lists).flatMap(([field, all]) =>
-      all.length === 0 ? [] : [[field, [...new Set(all)].slice(0, mostEvidence)]],
+      all.length === 0 ? [] : [[field, [...new Set(all)].slice(0, maxEvidence)]],
     ),
   );
 }

@@ -13,7 +13,7 @@ import type { Answer, Collector } from "../signing/collector.js";
 import type { KeyRecords } from "../keys/key-records.js";
 import { weigh } from "../../evidence/evidence.js";
 import { judge } from "../../evidence/recombine.js";
-import { judgeWords } from "../../evidence/round-messages.js";
+import { judgeRoundMessages } from "../../evidence/round-messages.js";
 import { readRequest } from "../../streams/open.js";
 import type { BlameBook } from "./blame-book.js";
 
@@ -154,7 +154,12 @@ class Inquiry {
           ? [{ party, shares, heard, hash, attempt }]
           : [],
       );
-      for (const { party, node, guilt, text } of judgeWords(cluster, key, nodes, together)) {
+      for (const { party, node, guilt, text } of judgeRoundMessages(
+        cluster,
+        key,
+        nodes,
+        together,
+      )) {
         this.#charge(party, "suspect", guilt, `node ${node} ${text}`);
       }
       if (!key.anyQuorum) continue;

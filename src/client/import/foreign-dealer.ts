@@ -14,7 +14,7 @@ export class ImportDealer extends DealingProcess {
    * @throws HsmError for an unusable key; `ERR_ABORTED`; `ERR_KEY_ABANDONED` if the child has exited
    */
   async read(options: KeyFileOptions, signal: AbortSignal): Promise<ForeignKey | undefined> {
-    const reply = await this.ask({ op: "read", wish: options }, signal, (message) =>
+    const reply = await this.ask({ op: "read", options }, signal, (message) =>
       message.op === "read" ? message : undefined,
     );
     return reply.key;

@@ -45,7 +45,7 @@ async function handle(message: ToDealer): Promise<void> {
       return;
     }
     case "read": {
-      reply({ op: "read", ...(await loadKeyFile(message.wish)) });
+      reply({ op: "read", ...(await loadKeyFile(message.options)) });
       return;
     }
     case "deal": {

@@ -3,9 +3,9 @@
  * child. The only unencrypted secret in these messages is the passphrase of a key file.
  */
 import type { BackupSubject } from "../../custodians/backup.js";
-import type { GivenPart } from "../../custodians/restore-request.js";
+import type { ReleasedPart } from "../../custodians/restore-request.js";
 import type { HsmErrorCode } from "../../errors.js";
-import type { Guard } from "../../keys/key-record.js";
+import type { CustodianSet } from "../../keys/key-record.js";
 import type { PublicRecord, SchemeName } from "../../scheme/index.js";
 import type { SealedShare } from "../../streams/deals.js";
 import type { Addressee } from "../../streams/sealing.js";
@@ -17,14 +17,14 @@ export const keyFileDescriptor = 4;
 export type ToDealer =
   | ({ readonly op: "prepare"; readonly size: number } & SchemeName)
   /** Reads the key file that the child was started with. */
-  | { readonly op: "read"; readonly wish: KeyFileOptions }
+  | { readonly op: "read"; readonly options: KeyFileOptions }
   | { readonly op: "deal"; readonly parties: number; readonly threshold: number }
   | { readonly op: "seal"; readonly to: Addressee }
   /** Encrypts the dealt key for custodians. */
   | {
       readonly op: "back-up";
       readonly subject: Omit<BackupSubject, "publicKey">;
-      readonly guard: Guard;
+      readonly guard: CustodianSet;
     }
   /** Starts a reconstruction: creates the one-time key to which shares and backup parts are encrypted. */
   | { readonly op: "listen"; readonly key: string }
@@ -38,7 +38,7 @@ export type ToDealer =
       readonly key: string;
       /** The custodian's public keys. */
       readonly custodian: string;
-      readonly given: GivenPart;
+      readonly given: ReleasedPart;
       readonly backup: Uint8Array;
     }
   /** Reconstructs the key from the accepted shares or parts. The next `deal` deals it. */

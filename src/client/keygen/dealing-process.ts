@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { Writable } from "node:stream";
 import type { BackupSubject } from "../../custodians/backup.js";
 import { HsmError } from "../../errors.js";
-import type { Guard } from "../../keys/key-record.js";
+import type { CustodianSet } from "../../keys/key-record.js";
 import { packageFolder } from "../../package.js";
 import type { SealedShare } from "../../streams/deals.js";
 import type { Addressee } from "../../streams/sealing.js";
@@ -63,7 +63,7 @@ export class DealingProcess {
    */
   async backUp(
     subject: Omit<BackupSubject, "publicKey">,
-    guard: Guard,
+    guard: CustodianSet,
     signal: AbortSignal,
   ): Promise<Uint8Array> {
     return await this.ask({ op: "back-up", subject, guard }, signal, (message) =>

@@ -7,8 +7,8 @@ import { join, resolve } from "node:path";
 import { backupHash, type BackupSubject } from "../../custodians/backup.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
-import { guardFault, guardFields } from "../../keys/backups.js";
-import type { Guard, KeyRecord } from "../../keys/key-record.js";
+import { custodianSetFault, custodianSetFields } from "../../keys/backups.js";
+import type { CustodianSet, KeyRecord } from "../../keys/key-record.js";
 import { majorityOf } from "../../util/threshold.js";
 import type { BackupWish } from "../api.js";
 import type { Bus } from "../bus.js";
@@ -23,7 +23,7 @@ export interface BackupContext {
 }
 
 /** The custodians and their threshold, which defaults to a majority. */
-export function custodianSetOf({ custodians, opening }: BackupWish): Guard {
+export function custodianSetOf({ custodians, opening }: BackupWish): CustodianSet {
   return { custodians, opening: opening ?? majorityOf(custodians.length) };
 }
 
@@ -36,7 +36,7 @@ export async function requireBackup(options: BackupWish): Promise<void> {
   const guard = custodianSetOf(options);
   const placeholder = { keyId: "0".repeat(32), hash: "0".repeat(64) };
   requireShape([backedUp(placeholder.hash, guard)], "nobody", placeholder);
-  const fault = guardFault(guard);
+  const fault = custodianSetFault(guard);
   if (fault !== undefined) throw new HsmError("ERR_INVALID_ARGUMENT", fault);
   try {
     await mkdir(directory, { recursive: true });
@@ -47,8 +47,8 @@ export async function requireBackup(options: BackupWish): Promise<void> {
   }
 }
 
-function backedUp(hash: string, guard: Guard): Decision {
-  return { type: "backed-up", backup: hash, ...guardFields(guard) };
+function backedUp(hash: string, guard: CustodianSet): Decision {
+  return { type: "backed-up", backup: hash, ...custodianSetFields(guard) };
 }
 
 /**

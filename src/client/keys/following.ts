@@ -46,7 +46,7 @@ export class Following {
   }
 
   #answerTo(record: KeyRecord, redeal: RedealRecord): Decision | undefined {
-    const { wish: request, seen, end } = redeal;
+    const { request, seen, end } = redeal;
     if (end !== undefined) return undefined;
     if (isOverdue(record, redeal, Date.now())) {
       return { type: "redeal-ended", reason: "the request expired before the redeal finished" };

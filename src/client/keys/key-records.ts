@@ -5,7 +5,7 @@ import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { fromHex, toBase64url } from "../../util/encoding.js";
 import {
-  isFromElsewhere,
+  isImportedProposal,
   isKnownScheme,
   pointOf,
   rsaPublicKeyOf,
@@ -14,11 +14,11 @@ import {
   publicNumbersOf,
 } from "../../keys/group-key.js";
 import { publicKeyDer } from "../../keys/public-key.js";
-import { isDealing, nodesWithShare, wordOf } from "../../keys/dealing.js";
+import { isDealing, nodesWithShare, partyEventTypeOf } from "../../keys/dealing.js";
 import { isFinished, presentBackup } from "../../keys/backups.js";
 import { recordInDealing, type DealingRecord } from "../../keys/key-life.js";
 import type { KeyRecord } from "../../keys/key-record.js";
-import { KeyLives } from "../../keys/key-lives.js";
+import { KeyTracker } from "../../keys/key-lives.js";
 import type { Logger } from "../../log.js";
 import { keyAlgorithms, type ThresholdKey } from "../../scheme/index.js";
 import type { SignedMessage, StoredMessage } from "../../streams/envelope.js";
@@ -32,7 +32,7 @@ import { encodings, hashes, type KeyInfo, type RateLimit, type RecordedBackup } 
 
 export class KeyRecords {
   readonly #cluster: Cluster;
-  readonly #lives: KeyLives;
+  readonly #lives: KeyTracker;
   readonly #follower: StreamFollower;
   /** By the hash of the dealing's proposal. */
   readonly #keys = new Map<string, ThresholdKey>();
@@ -46,7 +46,7 @@ export class KeyRecords {
 
   constructor(cluster: Cluster, connection: NatsConnection, reader: StreamReader, log: Logger) {
     this.#cluster = cluster;
-    this.#lives = new KeyLives(cluster);
+    this.#lives = new KeyTracker(cluster);
     this.#reader = reader;
     this.#log = log;
     this.objects = new TokenObjects(this.#lives);
@@ -95,7 +95,7 @@ export class KeyRecords {
           "a key uses a signature scheme that this version does not support",
         );
     }
-    if (event !== undefined && "party" in event && wordOf(event) === "accepted") {
+    if (event !== undefined && "party" in event && partyEventTypeOf(event) === "accepted") {
       this.#sequences.set(`${event.proposal} ${event.party}`, message.seq);
     }
     return event !== undefined;
@@ -283,7 +283,7 @@ export class KeyRecords {
         const nodes = nodesWithShare(one);
         return nodes.length === 0 || one.state === "proposed" ? [] : [{ epoch: one.epoch, nodes }];
       }),
-      ...(isFromElsewhere(proposal) ? { isImported: true } : {}),
+      ...(isImportedProposal(proposal) ? { isImported: true } : {}),
       ...backupOf(record),
       ...metadataOf(record),
     };

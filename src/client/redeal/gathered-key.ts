@@ -2,7 +2,7 @@
  * @module Reconstructs a key from its holders' shares, or from custodians' parts of a backup. Runs only in the
  * dealer process. Everything here is secret except the public one-time key.
  */
-import { answerInfo, type GivenPart } from "../../custodians/restore-request.js";
+import { answerInfo, type ReleasedPart } from "../../custodians/restore-request.js";
 import { openBackup, requirePart, type Backup } from "../../custodians/backup.js";
 import { HsmError } from "../../errors.js";
 import { openKey, schemeOf, type PublicRecord, type Scheme } from "../../scheme/index.js";
@@ -62,7 +62,7 @@ export class GatheredKey {
   }
 
   /** @throws HsmError `ERR_INVALID_KEY_SHARE` unless it is that custodian's part of the backup */
-  async takePart(custodian: string, given: GivenPart, backup: Backup): Promise<void> {
+  async takePart(custodian: string, given: ReleasedPart, backup: Backup): Promise<void> {
     const index = backup.custodianKeys.indexOf(custodian);
     const part = await this.#oneTime.openSealed(given, answerInfo(given.wish, custodian));
     try {

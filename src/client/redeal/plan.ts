@@ -2,8 +2,8 @@
 import { backupHash, type Backup } from "../../custodians/backup.js";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { guardFields } from "../../keys/backups.js";
-import type { Guard, KeyRecord, Wish } from "../../keys/key-record.js";
+import { custodianSetFields } from "../../keys/backups.js";
+import type { CustodianSet, KeyRecord, RedealRequest } from "../../keys/key-record.js";
 import { proposedNumbers, thresholdKeyOf } from "../../keys/group-key.js";
 import { recordIn } from "../../keys/key-life.js";
 import { approvalsFor, canReplace, holderNames, nextEpoch } from "../../keys/redeal-life.js";
@@ -28,7 +28,7 @@ export interface Plan {
   readonly needed: number;
   readonly clients?: readonly string[];
   /** The custodians of a new backup. */
-  readonly guard?: Guard;
+  readonly guard?: CustodianSet;
   /** For a restore: the backup that is used instead of shares. */
   readonly backup?: OpenedBackup;
 }
@@ -138,7 +138,7 @@ export function requestBody(
   sealingKey: string,
   reason: string,
   lifetimeMs: number,
-): Wish {
+): RedealRequest {
   const now = Date.now();
   const body = {
     version: formatVersion,
@@ -160,7 +160,7 @@ export function requestBody(
   }
   const custody = {
     type: "redeal-wished",
-    ...(guard === undefined ? {} : guardFields(guard)),
+    ...(guard === undefined ? {} : custodianSetFields(guard)),
     ...(clients === undefined ? {} : { clients }),
     ...(backup === undefined ? {} : { restores: backupHash(backup.bytes) }),
   };

@@ -7,7 +7,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { describeError, HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { RedealRecord } from "../../keys/key-record.js";
-import { longestWishMs } from "../../keys/redeal-life.js";
+import { maxRedealLifetimeMs } from "../../keys/redeal-life.js";
 import type { SealedShare } from "../../streams/deals.js";
 import { signMessage, type SignedMessage } from "../../streams/envelope.js";
 import { listenForShares } from "../../streams/heartbeats.js";
@@ -75,8 +75,8 @@ export async function redealKeys(
 ): Promise<RedealResult[]> {
   const { bus, cluster } = context;
   const { wishes: requests, lost = [], backup: backupOptions, timeoutMs = approvalMs } = options;
-  if (timeoutMs > longestWishMs) {
-    const text = `a request can wait for approval for at most ${longestWishMs / 86_400_000} days: reduce --wait`;
+  if (timeoutMs > maxRedealLifetimeMs) {
+    const text = `a request can wait for approval for at most ${maxRedealLifetimeMs / 86_400_000} days: reduce --wait`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   if (backupOptions !== undefined) await requireBackup(backupOptions);
@@ -167,7 +167,7 @@ class RedealRun {
   async #propose(plan: Plan, timeoutMs: number): Promise<void> {
     const { bus, cluster, client } = this.#context;
     const { keyId, redeals } = plan.record;
-    for (const { hash, wish: request, end } of redeals) {
+    for (const { hash, request, end } of redeals) {
       // Cancel this client's earlier request, whose process has presumably died.
       if (end !== undefined || request.client !== client) continue;
       await this.#end({ record: plan.record, hash }, "a newer request replaced it");
@@ -277,7 +277,7 @@ class RedealRun {
     const { bus, client } = this.#context;
     for (const { record, hash } of this.#open.values()) {
       const open = (bus.keys.record(record.keyId)?.redeals ?? []).filter(
-        ({ wish: request, end }) => request.client === client && end === undefined,
+        ({ request, end }) => request.client === client && end === undefined,
       );
       const other = open.find((one) => one.hash !== hash);
       // The other process may have displaced this run's request with many of its own.

@@ -5,7 +5,7 @@
 import { HsmError } from "../../errors.js";
 import type { PublicRecord } from "../../scheme/index.js";
 import type { SealedShare } from "../../streams/deals.js";
-import type { GivenPart } from "../../custodians/restore-request.js";
+import type { ReleasedPart } from "../../custodians/restore-request.js";
 import type { ToDealer } from "../keygen/dealer-protocol.js";
 import { DealingProcess } from "../keygen/dealing-process.js";
 
@@ -43,7 +43,7 @@ export class Redealer extends DealingProcess {
   async takePart(
     key: string,
     custodian: string,
-    given: GivenPart,
+    given: ReleasedPart,
     backup: Uint8Array,
     signal: AbortSignal,
   ): Promise<void> {

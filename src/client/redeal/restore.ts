@@ -5,8 +5,8 @@
 import { backupHash, readBackup } from "../../custodians/backup.js";
 import { readSavedFile } from "../../custodians/saved-file.js";
 import { HsmError, reasonOf } from "../../errors.js";
-import { guardText } from "../../identity/custodian.js";
-import { guardOf, isFinished, recordOfBackup } from "../../keys/backups.js";
+import { custodianSetText } from "../../identity/custodian.js";
+import { namedCustodianSet, isFinished, recordOfBackup } from "../../keys/backups.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { RedealResult, RestoreOptions } from "../api.js";
 import { restoreAsNew, type RestoreContext } from "./restore-as-new.js";
@@ -148,8 +148,8 @@ function bestOfEach(
     const [best, ...rest] = ranked;
     if (best === undefined) throw new TypeError("unreachable");
     const names = ranked.map(({ backup: { path, file } }) => {
-      const guard = guardOf(file);
-      return `${path} from ${file.time}${guard === undefined ? "" : `, restorable by ${guardText(guard)}`}`;
+      const guard = namedCustodianSet(file);
+      return `${path} from ${file.time}${guard === undefined ? "" : `, restorable by ${custodianSetText(guard)}`}`;
     });
     if (rest.length > 0 && ranked.some(({ record }) => record === undefined)) {
       const text = `key ${best.backup.file.label} is not recorded and has several backups. Specify one of them: ${names.join("; ")}`;

@@ -164,7 +164,7 @@ class RefreshRun {
     if (unresponsive.length > 0)
       return { reason: noResponseText(unresponsive), isTransient: false };
 
-    const { dealers } = ready.wish;
+    const { dealers } = ready.request;
     const dealt = await this.#until(
       hash,
       dealMs,

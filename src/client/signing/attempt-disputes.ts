@@ -1,5 +1,5 @@
 /** @module The disputes that the answers to a failed attempt imply, and the charge for a dispute that lasts. */
-import { judgeWords } from "../../evidence/round-messages.js";
+import { judgeRoundMessages } from "../../evidence/round-messages.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { SignedMessage } from "../../streams/envelope.js";
@@ -35,7 +35,7 @@ export function disputesOfShares(
     hash,
     attempt: { request, parties },
   }));
-  const misbehaving = judgeWords(cluster, key, record.dealing.parties, withRounds);
+  const misbehaving = judgeRoundMessages(cluster, key, record.dealing.parties, withRounds);
   return misbehaving.length > 0
     ? misbehaving.map(({ node }) => [node])
     : [nodesOf(record, parties)];

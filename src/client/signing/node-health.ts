@@ -5,9 +5,9 @@
 import type { NatsConnection, Subscription } from "nats";
 import type { Cluster } from "../../identity/cluster.js";
 import { Counts } from "../../metrics/measures.js";
-import type { Heartbeat, NodeSkills, Skill } from "../../streams/beats.js";
-import { Patience, waitLimitMs } from "../../util/adaptive-timeout.js";
-import { listenForBeats } from "../../streams/heartbeats.js";
+import type { Heartbeat, NodeSkills, NodeCapability } from "../../streams/beats.js";
+import { AdaptiveTimeout, waitLimitMs } from "../../util/adaptive-timeout.js";
+import { listenForHeartbeats } from "../../streams/heartbeats.js";
 import type { AnswerKind } from "../../streams/shares.js";
 import { Disputes, type Dispute } from "./disputes.js";
 
@@ -85,7 +85,7 @@ export interface NodeSeen {
 export class NodeHealth {
   readonly disputes: Disputes;
   readonly #states = new Map<string, NodeState>();
-  readonly #patience = new Patience();
+  readonly #patience = new AdaptiveTimeout();
   readonly #avoided = new Set<string>();
   readonly #subscription: Subscription;
   readonly #timer: NodeJS.Timeout;
@@ -126,7 +126,7 @@ export class NodeHealth {
       if (this.#heardAny) this.#listened += 1;
     }, tickMs);
     this.#timer.unref();
-    this.#subscription = listenForBeats(
+    this.#subscription = listenForHeartbeats(
       cluster,
       connection,
       (beat) => this.#beat(beat),
@@ -158,7 +158,7 @@ export class NodeHealth {
   }
 
   /** Whether all live nodes have announced the capability. Nodes of earlier releases announce none. */
-  haveAll(skill: Skill): boolean {
+  haveAll(skill: NodeCapability): boolean {
     const alive = [...this.#states.values()].filter(isHeard);
     return alive.length > 0 && alive.every((state) => hasCapability(state, skill));
   }
@@ -168,7 +168,7 @@ export class NodeHealth {
    * first condition counts only after all nodes have had time to announce, so that a hostile node cannot make
    * itself indispensable by announcing first.
    */
-  haveEnough(skill: Skill, nodes: readonly string[], count: number): boolean {
+  haveEnough(skill: NodeCapability, nodes: readonly string[], count: number): boolean {
     if (this.haveAll(skill)) return true;
     const states = nodes.flatMap((node) => this.#states.get(node) ?? []);
     const capable = states.filter((state) => isHeard(state) && hasCapability(state, skill));
@@ -176,7 +176,7 @@ export class NodeHealth {
   }
 
   /** Whether the node sends heartbeats, but has not announced the capability. */
-  lacks(node: string, skill: Skill): boolean {
+  lacks(node: string, skill: NodeCapability): boolean {
     const state = this.#states.get(node);
     return state !== undefined && isHeard(state) && !hasCapability(state, skill);
   }
@@ -348,7 +348,7 @@ function isHeard({ silence }: NodeState): boolean {
   return silence < silentAfter;
 }
 
-function hasCapability({ boot, skills }: NodeState, skill: Skill): boolean {
+function hasCapability({ boot, skills }: NodeState, skill: NodeCapability): boolean {
   return skills?.boot === boot && skills.skills.includes(skill);
 }
 

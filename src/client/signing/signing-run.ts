@@ -10,7 +10,7 @@ import { fromBase64url, toBase64url, toHex } from "../../util/encoding.js";
 import { requestedDealing } from "../../keys/dealing.js";
 import { mayBeStolen } from "../../keys/group-key.js";
 import type { KeyRecord } from "../../keys/key-record.js";
-import { mostPatienceMs, waitLimitMs } from "../../util/adaptive-timeout.js";
+import { maxAdaptiveTimeoutMs, waitLimitMs } from "../../util/adaptive-timeout.js";
 import {
   QuorumTracker,
   type Accusation,
@@ -694,7 +694,7 @@ export class SigningRun {
 
 /** By then an honest node has answered, even if it waited for a peer in vain. */
 function dueMs({ heardMs }: SentAttempt): number {
-  return heardMs + mostPatienceMs + refusalMs;
+  return heardMs + maxAdaptiveTimeoutMs + refusalMs;
 }
 
 function holdersOf({ state, dealing }: KeyRecord): readonly number[] {

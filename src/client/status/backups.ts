@@ -37,11 +37,11 @@ export function custodyOf(records: Iterable<KeyRecord>, now: number): KeyCustody
       guards.set(name, { opening, custodians: custodians.map(custodianText), keys });
     }
     for (const redeal of redeals) {
-      const { backup: source, wish: request, end, vouched } = redeal;
+      const { backup: source, request, end, custodianApprovals } = redeal;
       if (source === undefined || end !== undefined || isExpired(redeal, now)) continue;
       warnings.push(
         `client ${request.client} is restoring key ${label} (${keyId.slice(0, 8)}) from a backup to ${request.parties.join(", ")}: ` +
-          `${vouched.size} of ${source.opening} custodians have approved; the stated reason is: ${request.reason}`,
+          `${custodianApprovals.size} of ${source.opening} custodians have approved; the stated reason is: ${request.reason}`,
       );
     }
   }

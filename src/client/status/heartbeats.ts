@@ -2,8 +2,8 @@
 import { setTimeout as delay } from "node:timers/promises";
 import type { OpenMember } from "../../members/member.js";
 import type { Heartbeat } from "../../streams/beats.js";
-import { listenForBeats } from "../../streams/heartbeats.js";
-import { rollCall } from "../../streams/subjects.js";
+import { listenForHeartbeats } from "../../streams/heartbeats.js";
+import { statusProbeSubject } from "../../streams/subjects.js";
 import type { NodeStatus } from "./types.js";
 import { atMost } from "../deadline.js";
 
@@ -54,12 +54,12 @@ export function listen(
       await delay(Math.max(0, restMs), undefined, { ref: false });
       if (cluster.parties.every(isSettled)) resolve();
     };
-    listenForBeats(cluster, connection, (body) => {
+    listenForHeartbeats(cluster, connection, (body) => {
       heard.set(body.node, hear(body, heard.get(body.node)));
       if (cluster.parties.every(isSettled)) void end();
     });
   });
-  if (isCalling) connection.publish(rollCall);
+  if (isCalling) connection.publish(statusProbeSubject);
   return { heard, settled: atMost(listenMs, [all]) };
 }
 

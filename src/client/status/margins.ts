@@ -7,7 +7,7 @@ import { presentBackup } from "../../keys/backups.js";
 import { hasNewSize } from "../../keys/group-key.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { holderNames } from "../../keys/redeal-life.js";
-import { mostListedKeys, shareCauses, type NodeHealthReport } from "../../streams/beats.js";
+import { maxListedKeys, shareCauses, type NodeHealthReport } from "../../streams/beats.js";
 import { clusterDigest, grantOf } from "../../streams/cluster-digest.js";
 import { isClusterFault, parseFault, type Fault } from "../../streams/faults.js";
 
@@ -157,7 +157,7 @@ function indexOf(report: NodeHealthReport, cluster: Cluster): ReportIndex {
   const causes = new Map(report.missing.map((keyId, i) => [keyId, lackOf(report.causes[i])]));
   // Rate-limited keys come last, so a list that ends with one has every fault.
   const isCutShort =
-    report.missing.length === mostListedKeys && report.causes.at(-1) !== "rate-limited";
+    report.missing.length === maxListedKeys && report.causes.at(-1) !== "rate-limited";
   const isForeign = report.cluster !== clusterDigest(cluster);
   const unrecorded = new Set(isForeign ? report.unrecorded : []);
   const grants = isForeign && report.grants !== undefined ? new Set(report.grants) : undefined;

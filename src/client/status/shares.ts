@@ -152,23 +152,24 @@ export function unfinishedWork(records: readonly KeyRecord[], now: number): Stat
   const active = records.filter(({ state }) => state === "active");
   const redealText = ({ redeals, dealing }: KeyRecord): string | undefined => {
     const open = redeals.filter(
-      (one) => one.end === undefined && one.wish.proposal === dealing.hash,
+      (one) => one.end === undefined && one.request.proposal === dealing.hash,
     );
     const waiting = open.find((one) => one.backup === undefined && !isExpired(one, now));
     if (waiting !== undefined) {
-      const { wish: request, approved, needed } = waiting;
+      const { request, approved, needed } = waiting;
       return `: a redeal by client ${request.client} is not finished, and ${approved.size} of ${needed} nodes have approved it. Node administrators can review it with thsm node approve. If nobody ordered it, run thsm node reject, and treat that client as compromised`;
     }
     const cut = open.find((one) => one.released.size > 0 && isExpired(one, now));
-    return cut && `: a redeal by client ${cut.wish.client} was interrupted. Run it again`;
+    return cut && `: a redeal by client ${cut.request.client} was interrupted. Run it again`;
   };
   const refreshText = (record: KeyRecord): string | undefined => {
     const cut = openRefreshes(record).find(
-      ({ wish: request }) =>
+      ({ request }) =>
         request.proposal === record.dealing.hash && now >= Date.parse(request.expires),
     );
     return (
-      cut && `: a refresh by client ${cut.wish.client} was interrupted. Run thsm key refresh again`
+      cut &&
+      `: a refresh by client ${cut.request.client} was interrupted. Run thsm key refresh again`
     );
   };
   return [

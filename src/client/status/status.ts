@@ -4,12 +4,12 @@
  */
 import { HsmError } from "../../errors.js";
 import type { Role } from "../../identity/cluster.js";
-import { endingFiles, endingServers } from "../../streams/certificates.js";
+import { expiringFiles, expiringServers } from "../../streams/certificates.js";
 import { greetings, type Greeting } from "../../streams/greetings.js";
 import { nodesWithShare, unconfirmedNodes } from "../../keys/dealing.js";
 import { retentionOf } from "../../keys/destruction.js";
 import type { KeyRecord, KeyState } from "../../keys/key-record.js";
-import { KeyLives } from "../../keys/key-lives.js";
+import { KeyTracker } from "../../keys/key-lives.js";
 import { StreamReader } from "../../streams/read.js";
 import { clusterDigest } from "../../streams/cluster-digest.js";
 import { reportsOf } from "../../streams/heartbeats.js";
@@ -323,7 +323,7 @@ async function nodesOf(
 /** Warns of certificates that expire soon: the member's own, and the servers', which nothing else monitors. */
 async function certificateWarnings({ cluster, tls }: OpenMember): Promise<string[]> {
   if (tls === undefined) return [];
-  return (await Promise.all([endingFiles(tls), endingServers(cluster.servers, tls)])).flat();
+  return (await Promise.all([expiringFiles(tls), expiringServers(cluster.servers, tls)])).flat();
 }
 
 async function blamesOf({ cluster }: OpenMember, reader: StreamReader): Promise<BlameStatus[]> {
@@ -354,7 +354,7 @@ interface KeySummary {
 
 async function keysOf({ cluster }: OpenMember, reader: StreamReader): Promise<KeySummary> {
   // Skip `ready` events. They matter only to the dealer, and make up two in five of a key's events.
-  const lives = new KeyLives(cluster, { needs: (type) => type !== "ready" });
+  const lives = new KeyTracker(cluster, { needs: (type) => type !== "ready" });
   const last = await reader.lastSeq(streamNames.keys, allKeys);
   for await (const entry of reader.replay(streamNames.keys, 1, last)) {
     try {

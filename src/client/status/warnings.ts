@@ -1,6 +1,6 @@
 /** @module Derives the warnings and notes of `thsm status` from the collected state. */
 import { addressOf, type Greeting } from "../../streams/greetings.js";
-import { knownHoles } from "../../streams/server-versions.js";
+import { knownVulnerabilities } from "../../streams/server-versions.js";
 import { streamNames } from "../../streams/subjects.js";
 import { clockAlarmMs, compareClocks } from "../clocks.js";
 import { isBehind, type Standing } from "./health.js";
@@ -166,7 +166,7 @@ export function notesOf({
   const outdated = nodes.filter(({ software }) => software === "0.1.0").map(({ node }) => node);
   const servers = new Set([server, ...greetings.flatMap(({ version }) => version ?? [])]);
   return [
-    ...[...servers].toSorted().flatMap((version) => knownHoles(version) ?? []),
+    ...[...servers].toSorted().flatMap((version) => knownVulnerabilities(version) ?? []),
     ...(versions.size > 1
       ? [`the nodes run different versions: ${[...versions].toSorted().join(", ")}`]
       : []),

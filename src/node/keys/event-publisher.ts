@@ -2,7 +2,7 @@
 import { describeError, HsmError, PieceError } from "../../errors.js";
 import type { Logger } from "../../log.js";
 import { formatVersion } from "../../streams/fields.js";
-import type { Word } from "../../keys/dealing.js";
+import type { PartyEventType } from "../../keys/dealing.js";
 import type { ErasureClosed, ErasureScheduled, NodeSettings } from "../../streams/erasures.js";
 import type { RedealEvent } from "../../streams/redeals.js";
 import type { RefreshedRejected, RefreshEvent } from "../../streams/refreshes.js";
@@ -22,7 +22,7 @@ export interface KeyEventPublisherOptions {
 
 /** A party's event about a dealing. */
 type PartyEventBody =
-  | { readonly type: Exclude<Word, "ready" | "rejected"> }
+  | { readonly type: Exclude<PartyEventType, "ready" | "rejected"> }
   | { readonly type: "ready"; readonly sealingKey: string }
   | ({ readonly type: "rejected" } & Pick<
       RefreshedRejected,

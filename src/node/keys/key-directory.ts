@@ -4,12 +4,12 @@
  */
 import { HsmError, type HsmErrorCode } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { wordOf, type DealingRecord, type Word } from "../../keys/dealing.js";
+import { partyEventTypeOf, type DealingRecord, type PartyEventType } from "../../keys/dealing.js";
 import { thresholdKeyOf } from "../../keys/group-key.js";
 import { mistakesForSessionKey } from "../../keys/destruction.js";
 import { dealingsOf, isDead, recordIn } from "../../keys/key-life.js";
 import type { KeyRecord, KeyState } from "../../keys/key-record.js";
-import { KeyLives } from "../../keys/key-lives.js";
+import { KeyTracker } from "../../keys/key-lives.js";
 import { isRedealStep } from "../../keys/redeal-life.js";
 import { isRefreshStep } from "../../keys/refresh-life.js";
 import type { ThresholdKey } from "../../scheme/index.js";
@@ -38,7 +38,7 @@ export class KeyEntry {
   /**
    * The events that this node has published for the dealing, including those that are only journaled so far.
    */
-  readonly published: Set<Word> = new Set<Word>();
+  readonly published: Set<PartyEventType> = new Set<PartyEventType>();
   /** When a client last requested a signature with this dealing, by the monotonic clock. */
   lastRequestMs: number = -Infinity;
   #key: ThresholdKey | undefined;
@@ -125,7 +125,7 @@ const reportEveryMs = 60_000;
 
 export class KeyDirectory {
   readonly #options: KeyDirectoryOptions;
-  readonly #lives: KeyLives;
+  readonly #lives: KeyTracker;
   /** By dealing: the hash of its proposal. */
   readonly #entries = new Map<string, KeyEntry>();
   /** The redeal and erasure steps that this node has published, as `hash type`. */
@@ -141,7 +141,7 @@ export class KeyDirectory {
 
   constructor(options: KeyDirectoryOptions) {
     this.#options = options;
-    this.#lives = new KeyLives(options.cluster, {
+    this.#lives = new KeyTracker(options.cluster, {
       verify: options.verify,
       needs: (type, node) =>
         neededFromAll.has(type) || (neededFromSelf.has(type) && node === options.node),
@@ -233,7 +233,7 @@ export class KeyDirectory {
   }
 
   #remember(event: KeyEvent): void {
-    if ("party" in event) this.#entries.get(event.proposal)?.published.add(wordOf(event));
+    if ("party" in event) this.#entries.get(event.proposal)?.published.add(partyEventTypeOf(event));
     else if (isRedealStep(event) && "node" in event) {
       this.#steps.add(`${event.proposal} ${event.type}`);
     } else if (event.type === "erasure-scheduled" || event.type === "closed") {
@@ -269,7 +269,7 @@ export class KeyDirectory {
       this.#ignore("ERR_UNKNOWN_SENDER", `${event.client} has no token ${event.token}`);
     }
     // Another party's event requires no action, unless it is a confirmation, which may settle a dealing.
-    const isSettling = "party" in event && wordOf(event) === "confirmed";
+    const isSettling = "party" in event && partyEventTypeOf(event) === "confirmed";
     const isForAll = isOwn || isSettling || !("node" in event);
     for (const entry of isForAll ? this.#entriesOf(record) : changed) onChange(entry);
     if (isRedealStep(event)) onRedeal?.(record);

@@ -18,7 +18,7 @@ import {
   custodyIn,
   holderNames,
   isExpired,
-  longestWishMs,
+  maxRedealLifetimeMs,
 } from "../../keys/redeal-life.js";
 import type { Logger } from "../../log.js";
 import { messageHeaders, signMessage, type SignedMessage } from "../../streams/envelope.js";
@@ -134,48 +134,48 @@ export class Redeals {
     verdicts: ReadonlyMap<string, string>,
   ): Promise<ShownRedeal[]> {
     const { node, log } = this.#options;
-    const { hash, wish, backup, approved, released, needed, dealing } = redeal;
-    const base = baseOf(record, wish);
-    const isHolder = askedHolders(record, wish).includes(node);
-    if (!isHolder && !wish.parties.includes(node)) return [];
+    const { hash, request, backup, approved, released, needed, dealing } = redeal;
+    const base = baseOf(record, request);
+    const isHolder = askedHolders(record, request).includes(node);
+    if (!isHolder && !request.parties.includes(node)) return [];
     const reason = this.#refusalReason(record, redeal);
     if (reason !== undefined) {
       if (!this.#published.has(`${hash} obstacle`))
         log.error(
-          { event: "no-re-deal", key: wish.key, obstacle: reason },
+          { event: "no-re-deal", key: request.key, obstacle: reason },
           "redeal request refused",
         );
       this.#published.add(`${hash} obstacle`);
       return [];
     }
-    await this.#publishOnce("redeal-seen", wish.key, hash);
+    await this.#publishOnce("redeal-seen", request.key, hash);
     if (!isHolder) return [];
     // A restore is approved by the custodians, not by the holders.
     if (backup !== undefined) return [this.#shownOf(record, redeal, base)];
     const verdict = verdicts.get(hash);
-    if (verdict === "reject") await this.#publishOnce("redeal-vetoed", wish.key, hash);
+    if (verdict === "reject") await this.#publishOnce("redeal-vetoed", request.key, hash);
     if (verdict === "approve") {
-      await this.#publishOnce("redeal-approved", wish.key, hash);
+      await this.#publishOnce("redeal-approved", request.key, hash);
       // Count only the approvals on THSM_KEY, which all other members see too.
       const isApproved = approved.has(node) && approved.size >= needed;
-      if (isApproved) await this.#publishOnce("redeal-released", wish.key, hash);
+      if (isApproved) await this.#publishOnce("redeal-released", request.key, hash);
       if (released.has(node) && dealing === undefined) await this.#send(base, redeal);
     }
     return [this.#shownOf(record, redeal, base)];
   }
 
   /** Why this node refuses the request, if it does. Identities are checked against its own cluster.toml. */
-  #refusalReason({ proposal }: KeyRecord, { wish }: RedealRecord): string | undefined {
+  #refusalReason({ proposal }: KeyRecord, { request }: RedealRecord): string | undefined {
     const { cluster, now } = this.#options;
-    if (!cluster.mayUse(wish.client, proposal.token)) {
-      return `client ${wish.client} may not use token ${proposal.token}`;
+    if (!cluster.mayUse(request.client, proposal.token)) {
+      return `client ${request.client} may not use token ${proposal.token}`;
     }
-    if (Date.parse(wish.expires) > now() + longestWishMs) {
-      return `the request expires too far in the future (${wish.expires})`;
+    if (Date.parse(request.expires) > now() + maxRedealLifetimeMs) {
+      return `the request expires too far in the future (${request.expires})`;
     }
-    const other = wish.parties.find((name, index) => {
+    const other = request.parties.find((name, index) => {
       const member = cluster.find("node", name);
-      return member?.identity.text !== wish.identities[index] || member?.retired === true;
+      return member?.identity.text !== request.identities[index] || member?.retired === true;
     });
     return other === undefined
       ? undefined
@@ -198,13 +198,13 @@ export class Redeals {
     connection.publish(message.subject, message.payload, { headers: messageHeaders(message) });
   }
 
-  async #seal({ epoch }: DealingRecord, { hash, wish }: RedealRecord): Promise<SignedMessage> {
+  async #seal({ epoch }: DealingRecord, { hash, request }: RedealRecord): Promise<SignedMessage> {
     const { node, key, directory, store } = this.#options;
-    const entry = directory.find(wish.key, epoch);
-    if (entry === undefined) throw new TypeError(`no dealing ${epoch} of ${wish.key}`);
-    const { client, sealingKey } = wish;
+    const entry = directory.find(request.key, epoch);
+    if (entry === undefined) throw new TypeError(`no dealing ${epoch} of ${request.key}`);
+    const { client, sealingKey } = request;
     const { party } = entry;
-    const to = { key: wish.key, epoch, client, node, party, proposal: hash, sealingKey };
+    const to = { key: request.key, epoch, client, node, party, proposal: hash, sealingKey };
     const share = await store.load(entry.binding);
     try {
       const sealed = await sealShare(to, share);
@@ -216,12 +216,12 @@ export class Redeals {
 
   #shownOf(
     { label, proposal, dealing: current }: KeyRecord,
-    { hash, wish, backup, needed, approved }: RedealRecord,
+    { hash, request, backup, needed, approved }: RedealRecord,
     base: DealingRecord,
   ): ShownRedeal {
-    const clients = clientsIn(wish);
-    const guard = backup ?? custodyIn(wish).guard;
-    const { key, client, reason, expires, threshold, parties, identities, lost = [] } = wish;
+    const clients = clientsIn(request);
+    const guard = backup ?? custodyIn(request).guard;
+    const { key, client, reason, expires, threshold, parties, identities, lost = [] } = request;
     return {
       hash,
       key,

@@ -151,7 +151,7 @@ export class Refreshes {
     const base = this.#baseOf(keyId, refresh);
     const math = base && refreshOf(base);
     if (base === undefined || math === undefined) return undefined;
-    const dealers = refresh.wish.dealers;
+    const dealers = refresh.request.dealers;
     const dealt = dealers.map((party) => refresh.dealt.get(party) ?? []);
     const commitments = dealt.map(bytesOf);
     if (attempt.dueMs === undefined && !followsFrom(proposal, math.next(base.key(), commitments))) {
@@ -222,7 +222,7 @@ export class Refreshes {
    * node acts at once if another process has announced a one-time key in its name.
    */
   async #end({ keyId }: KeyRecord, refresh: RefreshRecord): Promise<void> {
-    const { hash, ready, wish } = refresh;
+    const { hash, ready, request } = refresh;
     const party = this.#baseOf(keyId, refresh)?.party ?? 0;
     const announced = ready.get(party);
     const isForeignKey =
@@ -232,7 +232,7 @@ export class Refreshes {
       await this.#refuse(
         keyId,
         hash,
-        `the refresh expired at ${wish.expires}, by this node's clock`,
+        `the refresh expired at ${request.expires}, by this node's clock`,
       );
     }
   }
@@ -250,7 +250,7 @@ export class Refreshes {
 
   async #step(record: KeyRecord, refresh: RefreshRecord): Promise<void> {
     const { store } = this.#options;
-    const { hash, ready, wish } = refresh;
+    const { hash, ready, request } = refresh;
     const { keyId } = record;
     const base = this.#baseOf(keyId, refresh);
     if (base === undefined || base.party === 0 || this.#declined.has(hash)) return;
@@ -265,7 +265,7 @@ export class Refreshes {
     // A different key comes from an earlier run or a clone. This process's own announcement will end the
     // attempt.
     if (ready.get(base.party) !== attempt.announcedKey || attempt.sealingKey === undefined) return;
-    const isDealer = wish.dealers.includes(base.party);
+    const isDealer = request.dealers.includes(base.party);
     if (
       isDealer &&
       attempt.sealed === undefined &&
@@ -297,14 +297,18 @@ export class Refreshes {
   }
 
   /** Why this node refuses the refresh, if it does. The client is checked against its own cluster.toml. */
-  #refusalReason(record: KeyRecord, { wish }: RefreshRecord, base: KeyEntry): string | undefined {
+  #refusalReason(
+    record: KeyRecord,
+    { request }: RefreshRecord,
+    base: KeyEntry,
+  ): string | undefined {
     const { cluster, node, now, store } = this.#options;
     const { proposal } = base.record;
-    if (!cluster.mayUse(wish.client, proposal.token)) {
-      return `client ${wish.client} may not use token ${proposal.token}`;
+    if (!cluster.mayUse(request.client, proposal.token)) {
+      return `client ${request.client} may not use token ${proposal.token}`;
     }
-    if (Date.parse(wish.expires) > now() + longestMs)
-      return `the refresh expires too far in the future (${wish.expires})`;
+    if (Date.parse(request.expires) > now() + longestMs)
+      return `the refresh expires too far in the future (${request.expires})`;
     const most = refreshOf(base)?.most;
     if (most === undefined) return `shares of ${proposal.algorithm} keys cannot be refreshed`;
     if (refreshCount(record) >= most)
@@ -332,14 +336,14 @@ export class Refreshes {
   async #deal(base: KeyEntry, refresh: RefreshRecord, attempt: RefreshAttempt): Promise<void> {
     const { node, key } = this.#options;
     const { keyId, dealing } = base.record;
-    const { hash, wish, ready } = refresh;
+    const { hash, request, ready } = refresh;
     const contribution = await refreshOf(base)?.contribute(base.key());
     if (contribution === undefined) return;
     const sealed = new Map<number, SignedMessage>();
     const commitments = contribution.commitments.map(toBase64url);
     try {
       for (const [party, sealingKey] of ready) {
-        const about = { key: keyId, epoch: dealing.epoch, client: wish.client, proposal: hash };
+        const about = { key: keyId, epoch: dealing.epoch, client: request.client, proposal: hash };
         const subShare = contribution.pieceOf(party);
         const tagged = Buffer.concat([commitmentTag(commitments), subShare]);
         subShare.fill(0);
@@ -383,7 +387,7 @@ export class Refreshes {
         subShare.key === attempt.keyId &&
         subShare.epoch === base?.record.dealing.epoch &&
         subShare.party === base.party &&
-        refresh?.wish.dealers.includes(dealer) === true;
+        refresh?.request.dealers.includes(dealer) === true;
       if (!isExpected || attempt.subShares.has(dealer)) return;
       verifySender(cluster, message, subShare, "node");
       attempt.subShares.set(dealer, subShare);
@@ -395,14 +399,14 @@ export class Refreshes {
   }
 
   /** Negative until the attempt expires. */
-  #overdueMs({ wish }: RefreshRecord): number {
-    return this.#options.now() - Date.parse(wish.expires);
+  #overdueMs({ request }: RefreshRecord): number {
+    return this.#options.now() - Date.parse(request.expires);
   }
 
   /** The entry for the dealing that is being refreshed. */
-  #baseOf(keyId: string, { wish }: RefreshRecord): KeyEntry | undefined {
+  #baseOf(keyId: string, { request }: RefreshRecord): KeyEntry | undefined {
     const current = this.#options.directory.find(keyId);
-    return current?.record.dealing.hash === wish.proposal ? current : undefined;
+    return current?.record.dealing.hash === request.proposal ? current : undefined;
   }
 
   /** The entry for the resulting dealing, once it is recorded. */

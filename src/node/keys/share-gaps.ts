@@ -1,5 +1,5 @@
 /** @module Where this node's shares and THSM_KEY disagree: shares that it cannot use, and shares without a record. */
-import { mostListedKeys, type ShareCause, type ShareGaps } from "../../streams/beats.js";
+import { maxListedKeys, type ShareCause, type ShareGaps } from "../../streams/beats.js";
 import type { Custody } from "./custody.js";
 import type { KeyEntry } from "./key-directory.js";
 import type { KeyStore } from "./key-store.js";
@@ -45,11 +45,11 @@ export function shareGapsOf(parts: ShareGapParts): ShareGaps {
     .toSorted(
       ([, one], [, other]) => Number(one === "rate-limited") - Number(other === "rate-limited"),
     )
-    .slice(0, mostListedKeys);
+    .slice(0, maxListedKeys);
   const unrecorded = parts.custody.kept.filter(({ cause }) => cause === "unrecorded");
   return {
     missing: unusable.map(([key]) => key),
     causes: unusable.map(([, cause]) => cause),
-    unrecorded: [...new Set(unrecorded.map(({ key }) => key))].slice(0, mostListedKeys),
+    unrecorded: [...new Set(unrecorded.map(({ key }) => key))].slice(0, maxListedKeys),
   };
 }

@@ -2,7 +2,7 @@
 import type { NodeIgnored, NodeStarted } from "../../streams/audit-events.js";
 import type { SignedMessage } from "../../streams/envelope.js";
 import { formatVersion } from "../../streams/fields.js";
-import { formatSubject, rollCall, streamNames } from "../../streams/subjects.js";
+import { formatSubject, statusProbeSubject, streamNames } from "../../streams/subjects.js";
 import type { NodeSnapshot } from "./snapshot.js";
 import type { Health } from "./health.js";
 import type { IgnoredMessages } from "./ignored.js";
@@ -66,7 +66,7 @@ export class Announcements {
 
   /** If server.conf does not let nodes subscribe to probes, callers wait for regular heartbeats instead. */
   answerStatusProbes(): void {
-    this.#options.connection.subscribe(rollCall, {
+    this.#options.connection.subscribe(statusProbeSubject, {
       callback: (error) => {
         if (error === null && this.#probes++ < maxProbes) this.#answer();
       },

@@ -8,7 +8,7 @@ import type {
   NodeReport,
   NodeSkills,
   NodeHealthReport,
-  Skill,
+  NodeCapability,
 } from "../../streams/beats.js";
 import { messageHeaders, signMessage, type SignedMessage } from "../../streams/envelope.js";
 import { formatVersion } from "../../streams/fields.js";
@@ -50,7 +50,7 @@ export class HeartbeatSender {
     connection.publish(message.subject, message.payload, { headers: messageHeaders(message) });
   }
 
-  sendCapabilities(skills: readonly Skill[]): void {
+  sendCapabilities(skills: readonly NodeCapability[]): void {
     this.#signAndSend({ ...this.#head(), skills: [...skills] });
   }
 

@@ -6,7 +6,7 @@ import type { HsmErrorCode } from "../../errors.js";
 import type { Histogram } from "../../metrics/measures.js";
 import { softwareVersion } from "../../package.js";
 import { isConnected } from "../../streams/connection.js";
-import type { ShareCause, Skill } from "../../streams/beats.js";
+import type { ShareCause, NodeCapability } from "../../streams/beats.js";
 import type { Fault } from "../../streams/faults.js";
 import type { Room } from "../../streams/room.js";
 import type { Custody } from "../keys/custody.js";
@@ -22,7 +22,7 @@ import type { SigningPool } from "../signing/signing-pool.js";
 export interface NodeSnapshot {
   readonly node: string;
   readonly software: string;
-  readonly skills: readonly Skill[];
+  readonly skills: readonly NodeCapability[];
   readonly isConnected: boolean;
   /** Why the node refuses to sign, if it does. */
   readonly halted: string | undefined;

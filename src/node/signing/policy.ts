@@ -4,7 +4,7 @@
  */
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { policyObstacle, zoneObstacle } from "../../keys/policy.js";
+import { policyViolation, zoneViolation } from "../../keys/policy.js";
 import type { SignRequest } from "../../streams/requests.js";
 import type { KeyEntry } from "../keys/key-directory.js";
 
@@ -55,7 +55,7 @@ export function requireAllowed(request: SignRequest, key: KeyEntry, cluster: Clu
     throw new HsmError("ERR_UNKNOWN_KEY", `key ${request.key} has no epoch ${request.epoch}`);
   }
   requireState(key, request.kind === "test" ? ["proposed", "active"] : ["active"]);
-  const violation = policyObstacle(request, key.record) ?? zoneObstacle(request, proposal);
+  const violation = policyViolation(request, key.record) ?? zoneViolation(request, proposal);
   if (violation !== undefined) throw new HsmError("ERR_REFUSED_BY_POLICY", violation);
   // A redeal may have removed the client, and one node can keep the earlier shares from being erased.
   const { clients } = key.life.record.proposal;

@@ -8,7 +8,7 @@ import { describeError, HsmError, RoundError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { toBase64url } from "../../util/encoding.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
-import { mostPatienceMs, Patience, waitLimitMs } from "../../util/adaptive-timeout.js";
+import { maxAdaptiveTimeoutMs, AdaptiveTimeout, waitLimitMs } from "../../util/adaptive-timeout.js";
 import { messageHeaders, type SignedMessage } from "../../streams/envelope.js";
 import { verifySender } from "../../streams/open.js";
 import {
@@ -78,7 +78,7 @@ export class Rounds {
   readonly #options: RoundsOptions;
   readonly #rounds = new Map<string, RoundState>();
   readonly #quota = new FairQuota(maxBytes);
-  readonly #timeout = new Patience();
+  readonly #timeout = new AdaptiveTimeout();
   /** The newest round that failed because a node was late: its nodes, and how long that node took. */
   #late = { nodes: "", tookMs: 0, untilMs: 0 };
 
@@ -144,7 +144,8 @@ export class Rounds {
     }
     this.#timeout.learn(performance.now() - openedMs);
     // All parties have opened the round, so they stop asking soon. A busy node would waste tens of megabytes.
-    if (received().length === nodes.size) round.keptUntilMs = performance.now() + mostPatienceMs;
+    if (received().length === nodes.size)
+      round.keptUntilMs = performance.now() + maxAdaptiveTimeoutMs;
     return [...nodes.values()].map(wordsOf);
   }
 

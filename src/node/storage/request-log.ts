@@ -3,7 +3,7 @@
  * out of order. Each hash is on disk before the request is acknowledged, so none is missed. A different message
  * at a known position means that the stream was altered.
  */
-import { leafOfMessage, leafOfNothing } from "../../checkpoint/checkpoint.js";
+import { leafOfMessage, emptyLeaf } from "../../checkpoint/checkpoint.js";
 import type { GrowingTree } from "../../checkpoint/merkle.js";
 import { HsmError } from "../../errors.js";
 import { LeafFile, type Leaf, type LeafFileOptions } from "./leaf-file.js";
@@ -111,7 +111,7 @@ export class RequestLog {
       if (next === undefined) return;
       this.#onNext(this.#tree, next.storedAt);
       this.#ahead.delete(next.seq);
-      this.#tree.append(next.hash === "" ? leafOfNothing : leafOfMessage(next.hash));
+      this.#tree.append(next.hash === "" ? emptyLeaf : leafOfMessage(next.hash));
     }
   }
 }

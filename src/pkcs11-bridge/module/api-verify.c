@@ -1,4 +1,4 @@
-/* Verification: PKCS#11 v2.40 section 5.13. The module sends the public key to the daemon, so that session
+/* C_Verify and its relatives. The module sends the public key to the daemon, so that session
  * objects work and no login is needed. */
 #include <stdlib.h>
 

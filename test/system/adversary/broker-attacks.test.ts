@@ -17,7 +17,7 @@ import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { toBase64url } from "../../../src/util/encoding.js";
 import { silentLogger } from "../../../src/log.js";
-import { connectBus } from "../../../src/streams/connection.js";
+import { connectNats } from "../../../src/streams/connection.js";
 import { assembleMessage, verifyMessage } from "../../../src/streams/envelope.js";
 import { StreamReader } from "../../../src/streams/read.js";
 import { nodeConsumer } from "../../../src/streams/settings.js";
@@ -71,7 +71,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
       const { servers } = await readCluster(join(cluster.dir, "provisioner/cluster.toml"));
       const loginFile = join(cluster.dir, folder, "login.nk");
       const options = { servers, name, loginFile, log: silentLogger, timeoutMs: patienceMs };
-      const connection = await connectBus(options);
+      const connection = await connectNats(options);
       open.push(connection);
       return connection;
     }
@@ -295,7 +295,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
       const options = { servers, name: "c1", loginFile, log: silentLogger, timeoutMs: patienceMs };
       const [sig] = await Promise.all([
         signature,
-        failure(connectBus(options), "ERR_BROKER_UNREACHABLE"),
+        failure(connectNats(options), "ERR_BROKER_UNREACHABLE"),
       ]);
       for (const socket of sockets) socket.destroy();
       rogue.close();

@@ -9,7 +9,7 @@ import { readIdentityFile } from "../../../src/identity/identity-file.js";
 import { silentLogger } from "../../../src/log.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { KeyStore } from "../../../src/node/keys/key-store.js";
-import { connectBus } from "../../../src/streams/connection.js";
+import { connectNats } from "../../../src/streams/connection.js";
 import { signMessage } from "../../../src/streams/envelope.js";
 import { readShare, verifySender } from "../../../src/streams/open.js";
 import { Publisher } from "../../../src/streams/publish.js";
@@ -63,7 +63,7 @@ describe("keys that are over, and keys of others", function () {
   async function answerOf(node: string, party: number, keyId: string): Promise<string> {
     const members = await readCluster(join(cluster.dir, "client/cluster.toml"));
     const key = (await readIdentityFile(join(second2, "identity.json"))).openUnprotected();
-    const connection = await connectBus({
+    const connection = await connectNats({
       servers: members.servers,
       name: "c2",
       loginFile: join(second2, "login.nk"),

@@ -11,9 +11,9 @@ import type { NatsConnection } from "nats";
 import type { HsmClient } from "../../../src/client/index.js";
 import { readCluster, type Cluster } from "../../../src/identity/cluster.js";
 import { silentLogger } from "../../../src/log.js";
-import { connectBus } from "../../../src/streams/connection.js";
+import { connectNats } from "../../../src/streams/connection.js";
 import type { KeyRecord } from "../../../src/keys/key-record.js";
-import { KeyLives } from "../../../src/keys/key-lives.js";
+import { KeyTracker } from "../../../src/keys/key-lives.js";
 import { StreamReader } from "../../../src/streams/read.js";
 import { allKeys, streamNames } from "../../../src/streams/subjects.js";
 import { TestCluster, type ClusterOptions } from "../../e2e/cluster.js";
@@ -56,7 +56,7 @@ export class Stage {
   readonly auditor: NatsConnection;
   readonly #reader: StreamReader;
   /** THSM_KEY up to this number. */
-  #lives: KeyLives;
+  #lives: KeyTracker;
   #applied = 0;
   #dealer: ChildProcess | undefined;
   /** The same client in this process, which signs while the dealer is busy or dead. */
@@ -69,7 +69,7 @@ export class Stage {
     this.#members = members;
     this.auditor = auditor;
     this.#reader = new StreamReader(auditor);
-    this.#lives = new KeyLives(members);
+    this.#lives = new KeyTracker(members);
   }
 
   /** A dead dealer's proposal expires after 1.5 times `enrollmentMs`, and its scenario waits for that. */
@@ -80,7 +80,7 @@ export class Stage {
       prepare: (fresh) => prepare(fresh, enrollmentMs),
     });
     const members = await readCluster(join(cluster.dir, "auditor/cluster.toml"));
-    const auditor = await connectBus({
+    const auditor = await connectNats({
       servers: members.servers,
       name: "auditor",
       loginFile: join(cluster.dir, "auditor/login.nk"),
@@ -172,7 +172,7 @@ export class Stage {
       await this.cluster.kill("nats");
       await this.cluster.up();
       // A server that was killed may have lost its newest messages.
-      this.#lives = new KeyLives(this.#members);
+      this.#lives = new KeyTracker(this.#members);
       this.#applied = 0;
     } else {
       await this.cluster.kill(victim);
