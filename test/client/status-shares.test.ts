@@ -73,7 +73,10 @@ describe("thsm status, by the nodes' reports on their shares", () => {
   it("does not count a downgraded node for an RSA size that it cannot use", () => {
     const sized = (bytes: number, first: number): KeyRecord[] => {
       const modulus = Buffer.alloc(bytes, first).toString("base64url");
-      return recordsAfter().map((one) => ({ ...one, proposal: { ...one.proposal, modulus } }));
+      return recordsAfter().map((one) => ({
+        ...one,
+        proposal: Object.assign(one.proposal, { modulus }),
+      }));
     };
     expect(look(sized(256, 0xff), ["n3"], {})[0]).to.equal("SIGNING WORKS");
     for (const records of [sized(160, 0xff), sized(256, 0x0f)]) {
