@@ -7,6 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { healthOf } from "../../src/client/status/health.js";
+import { knotFindings } from "../../src/cli/status/knot.js";
 import { localFindings, lockoutOf, withLocalFaults } from "../../src/cli/status/local.js";
 import { commonOffsetMs } from "../../src/client/clocks.js";
 import { createWholeCluster } from "../../src/deployment/whole-cluster.js";
@@ -27,6 +28,11 @@ describe("the status of a name server", function () {
   const at = (path: string): string => join(root, path);
   const put = (path: string, text: string): Promise<void> =>
     writeFile(at(path), text, { mode: 0o600 });
+
+  function setSocketMode(mode: string): Promise<void> {
+    const text = `client = "client.toml"\nsocket = "${at("socket")}"\nsocketMode = "${mode}"\n`;
+    return put("client/pkcs11d.toml", text);
+  }
 
   async function codes(file = "client/client.toml"): Promise<string[]> {
     return (await localFindings(at(file))).map(({ code }) => code);
@@ -57,6 +63,7 @@ describe("the status of a name server", function () {
     daemon = createServer((socket) => socket.on("error", () => undefined).end(answer));
     await once(daemon.listen(at("socket")), "listening");
     await chmod(at("socket"), 0o660);
+    await setSocketMode("0660");
     await chmod(at("client"), 0o755);
     await mkdir(at("state"), 0o700);
     await put("client/pkcs11.conf", `socket = ${at("socket")}\ntoken = dns\n`);
@@ -103,6 +110,7 @@ describe("the status of a name server", function () {
     await chmod(at("client/pkcs11.conf"), 0o600);
     expect(await codes()).to.deep.equal(["module-config"]);
     await chmod(at("socket"), 0o600);
+    await setSocketMode("0600");
     expect(await codes()).to.deep.equal([]);
     for (const text of [
       `socket = ${at("other")}\ntoken = dns\n`,
@@ -114,6 +122,28 @@ describe("the status of a name server", function () {
     }
   });
 
+  it("warns of a socket whose mode differs from what the daemon admits", async () => {
+    await setSocketMode("0600");
+    expect(await codes()).to.deep.equal(["socket-closed"]);
+  });
+
+  it("warns of a wrong token, module or PIN file in knot.conf", async () => {
+    async function faults(token: string, module: string): Promise<string> {
+      const config = `pkcs11:token=${token};pin-source=${at("absent.pin")} ${module}`;
+      await put(
+        "knot.conf",
+        `keystore:\n  - id: a\n    backend: pkcs11\n    config: "${config}"\n`,
+      );
+      const found = await knotFindings(at("knot.conf"), ["dns"], at("client/client.toml"));
+      return found.map(({ text }) => text).join("\n");
+    }
+    expect(await faults("dnssec", at("libthsm-pkcs11.so")))
+      .to.include("names the token dnssec")
+      .and.include("libthsm-pkcs11.so, which does not exist")
+      .and.include("absent.pin, which does not exist");
+    expect(await faults("other", "/absent/libsofthsm2.so")).to.equal("");
+  });
+
   it("warns when a Knot that uses the module may not open the socket", async function () {
     if (process.geteuid?.() !== 0) this.skip();
     const [uid, gid, otherGid] = [54_321, 54_322, 54_323];
@@ -122,8 +152,11 @@ describe("the status of a name server", function () {
     await chown(at("socket"), 0, otherGid);
     expect(await lockout(), "Knot is not running").to.equal(undefined);
     const options = { argv0: "knotd", uid, gid, cwd: "/" };
-    knot = spawn("/bin/sh", ["-s", "--", "-c", at("knot.conf")], options);
-    await once(knot, "spawn");
+    const shell = spawn("/bin/sh", ["-s", "--", "-c", at("knot.conf")], options);
+    knot = shell;
+    // /proc shows the command line only after the exec is complete.
+    shell.stdin.write("echo\n");
+    await once(shell.stdout, "data");
     expect(await lockout(), "knot.conf is unreadable").to.include("may not connect");
     await put("knot.conf", '# config: "pkcs11:token=dns /usr/lib/libthsm-pkcs11.so"\n');
     expect(await lockout(), "Knot has no use for the token").to.equal(undefined);

@@ -154,6 +154,7 @@ describe("the margin of a key", () => {
       expect(text).to.include(
         `only 1 of the 2 necessary shares is left (n1: ${cause}, n2: ${cause})`,
       );
+      expect(text).to.include("First run thsm doctor on n1, n2").and.not.include("impossible");
     });
   }
 
@@ -163,6 +164,18 @@ describe("the margin of a key", () => {
       expect([spare, codes]).to.deep.equal([-1, ["key-without-quorum", "share-unusable"]]);
     });
   }
+
+  it("warns while the last key of a token is destroyed and can be revived", () => {
+    const destroyed = event("destroyed", "alice", { client: "alice" });
+    const time = "2026-03-01T00:00:00.000Z";
+    const delayed = ["n1", "n2", "n3"].map((node) =>
+      event("erasure-scheduled", node, { node, id: destroyed.hash, seconds: 86_400, time }),
+    );
+    expect(judge(viewOf([]), recordsAfter(destroyed))[1]).to.deep.equal([]);
+    const { findings, needs } = sharesOf(recordsAfter(destroyed, ...delayed), viewOf([]));
+    expect(findings.map(({ code }) => code)).to.deep.equal(["key-destroyed"]);
+    expect(needs).to.deep.equal([{ threshold: 2, holders: [] }]);
+  });
 
   it("names keys that a retired node holds", () => {
     const retiring = (...nodes: string[]): MarginView => ({

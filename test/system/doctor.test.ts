@@ -201,7 +201,11 @@ describe("thsm doctor", function () {
       async () => {
         const folder = await copyOf("operator");
         await writeFile(join(folder, "ca.pem"), Authority.create("another").pem.cert);
-        await expectFinding("CERTIFICATE_CA", /^cp -a \S+ca\.pem \S+ca\.pem$/, doctor([folder]));
+        await expectFinding(
+          "CERTIFICATE_CA",
+          /^cp -a \S+ca\.pem \S+ca\.pem +# first fetch the source from the admin workstation$/,
+          doctor([folder]),
+        );
       },
       async () => {
         const folder = await copyOf("client");
@@ -385,7 +389,7 @@ describe("thsm doctor", function () {
     await reloadNats(site, reduced);
     const outcome = await doctor([site.at("operator")]);
     await reloadNats(site, text);
-    const cure = /^thsm cluster change --dir \S+ --token dns=c1$/;
+    const cure = /^thsm cluster change --dir \S+ --token dns=c1 +# on the admin workstation; /;
     const found = outcome.findings.find(({ code }) => code === "PERMISSION_MISSING");
     expect(found?.command, outcome.text).to.match(cure);
     expect(found?.text).to.include("thsm.v1.audit.operator.op");

@@ -1,5 +1,6 @@
 /** @module How the DNS software on this machine is configured to log in: its user, module, token and PIN. */
 import { stat } from "node:fs/promises";
+import { resolve } from "node:path";
 import { unescape } from "node:querystring";
 import { readText } from "../../identity/settings-file.js";
 import { readerFor } from "./authors.js";
@@ -20,6 +21,8 @@ export interface Application {
   readonly module?: string;
   /** Knot only: the zones that it signs with this keystore, each with its final dot. */
   readonly zones?: readonly string[];
+  /** Knot only: the directories of its databases. */
+  readonly databases?: readonly string[];
   /** If undefined, the first token in pkcs11.conf is used. */
   readonly token?: string | undefined;
   /** The path of a PIN file, or the PIN itself. */
@@ -27,6 +30,7 @@ export interface Application {
 }
 
 export const knotConfig = "/etc/knot/knot.conf";
+export const knotRestart = "systemctl restart knot";
 const supported = ["rsasha256", "rsasha512", "ecdsap256sha256", "ed25519"];
 
 /** Guesses which application reads a PIN file. If the file is group-readable, its user is that group's user. */
@@ -63,7 +67,16 @@ export async function knotOf(
   const { running: own, user } = ownProcesses(run, "knotd", all, reader, users);
   const running = own.find((one) => one.user.uid === user.uid);
   const find = (problem: string): void =>
-    run.report("SETTING_WRONG", `${configFile}: ${problem}`, `${edit(configFile)} && knotc reload`);
+    run.report(
+      "SETTING_WRONG",
+      `${configFile}: ${problem}`,
+      `${edit(configFile)} && ${knotRestart}`,
+    );
+  const [database] = section("database");
+  const databases = Object.entries({ "kasp-db": "keys", "journal-db": "journal" }).map(
+    ([name, usual]) =>
+      resolve(database?.get("storage") ?? "/var/lib/knot", database?.get(name) ?? usual),
+  );
   return ours.flatMap((store) => {
     const id = store.get("id") ?? "";
     const policies = section("policy").filter((one) =>
@@ -103,7 +116,6 @@ export async function knotOf(
     const pin = value === undefined ? attribute("pin-source") : inline(value, configFile);
     if (pin === undefined)
       find(`the config of keystore ${id} has neither pin-source nor pin-value`);
-    const restart = "systemctl restart knot";
     const token = attribute("token");
     const zones = section("zone").flatMap((zone) => {
       const wanted = zone.get("template") ?? "default";
@@ -114,7 +126,20 @@ export async function knotOf(
       const domain = zone.get("domain")?.toLowerCase() ?? "";
       return isSigned && /^(\w[\w./-]*|\.)$/.test(domain) ? [domain.replace(/\.?$/, ".")] : [];
     });
-    return [{ name: "Knot", configFile, user, running, restart, module, zones, token, pin }];
+    return [
+      {
+        name: "Knot",
+        configFile,
+        user,
+        running,
+        restart: knotRestart,
+        module,
+        zones,
+        databases,
+        token,
+        pin,
+      },
+    ];
   });
 }
 

@@ -3,7 +3,7 @@ import { createPrivateKey, type KeyObject } from "node:crypto";
 import { basename } from "node:path";
 import { readSmallFile } from "../../util/small-file.js";
 import { expiringFiles, readCertificates, type TlsFiles } from "../../streams/certificates.js";
-import { copy, restore, shellQuote } from "./cures.js";
+import { copy, onWorkstation, restore, shellQuote } from "./cures.js";
 import type { DoctorRun } from "./doctor-run.js";
 
 export const renewal = "thsm cluster renew --dir ./cluster";
@@ -56,7 +56,7 @@ export function reportExpiries(run: DoctorRun, sentences: readonly string[]): vo
       run.report("CERTIFICATE_ENDS", sentence, command, what);
     } else {
       const clock = what.includes(" expired ") ? ` (this machine's date is ${today()})` : "";
-      const command = `${renewal}    # on the admin workstation; then copy the files that it names`;
+      const command = onWorkstation(renewal);
       run.report("CERTIFICATE_ENDS", what + clock, command, what);
     }
   }

@@ -1,9 +1,9 @@
 /** @module A client's own files: everything that a login, a new key and its backup need. */
 import { stat } from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import { IdentityLock, readClientConfig } from "../../client/index.js";
 import { readCustodian } from "../../custodians/key-file.js";
-import { copy, edit, runAs, shellQuote } from "./cures.js";
+import { chain, copy, edit, onWorkstation, runAs, shellQuote } from "./cures.js";
 import { checkDirectory } from "./directories.js";
 import { checkSecret, checkSettings } from "./files.js";
 import type { Member } from "./member.js";
@@ -62,7 +62,9 @@ export async function checkClient(
     run.report(
       "TOKEN_WRONG",
       text,
-      `thsm cluster change --dir ./cluster --token ${shellQuote(`${token?.name}=${clients}`)}`,
+      onWorkstation(
+        `thsm cluster change --dir ./cluster --token ${shellQuote(`${token?.name}=${clients}`)}`,
+      ),
     );
   }
   const unlock = `${runAs(owner)}thsm --config ${shellQuote(path)} pin unlock`;
@@ -89,7 +91,10 @@ async function checkCustodians(
 ): Promise<void> {
   const custodians = [];
   for (const file of files) {
-    const fetch = `${copy(owner, "NAME.custodian.toml", file)}    # from that custodian`;
+    const fetch = chain(
+      copy(owner, shellQuote(basename(file)), file),
+      "    # first get this public file from its custodian",
+    );
     if (!(await run.passes(file, () => checkSettings(run, owner, file, fetch)))) continue;
     const custodian = await asOwner(owner, () =>
       run.attempt("SETTING_WRONG", fetch, () => readCustodian(file)),

@@ -13,9 +13,9 @@ import {
 import { streamNames } from "../../streams/subjects.js";
 import { reportExpiries } from "./certificates.js";
 import type { DoctorCode } from "./codes.js";
-import { shellQuote } from "./cures.js";
+import { onWorkstation, shellQuote } from "./cures.js";
 import type { DoctorRun } from "./doctor-run.js";
-import { reload, restart } from "./servers.js";
+import { restart } from "./servers.js";
 import {
   findLostStore,
   maxClockSkewMs,
@@ -28,49 +28,56 @@ import {
 } from "./streams.js";
 
 const sync = "timedatectl set-ntp true";
-const onItsHost = "thsm doctor    # on that node's host";
+const onItsHost = "thsm doctor    # on NODE";
 const onServers = "thsm doctor    # on each NATS server";
+const addClient = onWorkstation("thsm cluster change --dir ./cluster --token NAME=CLIENTS");
+const asClient = (command: string): string =>
+  `runuser -u thsm -- thsm key ${command}    # on a name server`;
 
 /** NODE and KEY in a command stand for the warning's node and its first key. */
 export const cures: Partial<Record<WarningCode, readonly [DoctorCode, command: string]>> = {
   "server-away": ["SERVER_AWAY", onServers],
-  "server-stopped": ["DISK_FULL", `${restart}    # on that server, after freeing space`],
+  "server-stopped": [
+    "JETSTREAM_OFF",
+    `thsm doctor; ${restart}    # on that server; correct its findings before the restart`,
+  ],
   "server-behind": ["STATUS", onServers],
-  "permission-denied": ["PERMISSION_MISSING", `${reload}    # after restoring server.conf`],
+  "permission-denied": ["PERMISSION_MISSING", onServers],
   "node-away": [
     "NODE_AWAY",
     "thsm doctor    # on its host, for the cause; if it was only stopped: systemctl start thsm-node@node",
   ],
   "node-twice": ["NODE_TWICE", "systemctl disable --now thsm-node@node    # on the copy's host"],
-  "node-halted": ["NODE_REFUSES", "thsm audit verify    # docs/incidents.md"],
+  "node-halted": ["NODE_REFUSES", "thsm audit verify    # as the auditor; see docs/incidents.md"],
   "node-disk-full": ["DISK_FULL", onItsHost],
   "request-lifetime": [
     "SETTING_WRONG",
-    "$EDITOR /etc/thsm/node.toml    # on NODE; then restart it",
+    "$EDITOR /etc/thsm/node.toml && systemctl restart thsm-node@node    # on NODE",
   ],
   "cluster-file-differs": [
     "SETTING_WRONG",
-    "cp -a cluster/NAME/cluster.toml /etc/thsm/    # on the outdated host; then restart its service",
+    "cp cluster/NAME/cluster.toml /etc/thsm/    # on the outdated host, with the file from the admin workstation; then restart thsm-node@node or thsm-pkcs11d there",
   ],
-  "client-without-token": [
-    "TOKEN_WRONG",
-    "thsm cluster change --dir ./cluster --token NAME=CLIENTS",
-  ],
-  "key-without-client": ["TOKEN_WRONG", "thsm cluster change --dir ./cluster --token NAME=CLIENTS"],
+  "client-without-token": ["TOKEN_WRONG", addClient],
+  "key-without-client": ["TOKEN_WRONG", addClient],
   "share-unusable": ["KEY_SHARES", onItsHost],
   "share-unrecorded": [
     "KEY_SHARES",
     "thsm audit verify    # erase nothing before you know the cause",
   ],
-  "older-shares": ["KEY_SHARES", "thsm key show KEY"],
-  "key-needs-restore": ["KEY_SHARES", "thsm key restore --help    # docs/backup.md"],
+  "older-shares": ["KEY_SHARES", asClient("show KEY")],
+  "key-needs-restore": [
+    "KEY_SHARES",
+    "thsm doctor    # on each of those nodes; only if their shares are gone, follow docs/backup.md",
+  ],
+  "key-destroyed": ["KEY_SHARES", asClient("keep KEY")],
   "key-without-quorum": ["KEY_SHARES", "thsm doctor    # on each of those nodes"],
-  "key-not-moved": ["KEY_SHARES", "thsm key redeal --all"],
+  "key-not-moved": ["KEY_SHARES", asClient("redeal --all")],
   "redeal-unfinished": [
     "STATUS",
     "thsm key show KEY    # if nobody ordered this redeal, veto it on a node with thsm node reject, and treat the client as compromised",
   ],
-  "refresh-unfinished": ["STATUS", "thsm key refresh KEY"],
+  "refresh-unfinished": ["STATUS", asClient("refresh KEY")],
 };
 
 export async function checkCluster(run: DoctorRun, configFile: string): Promise<void> {
@@ -78,7 +85,7 @@ export async function checkCluster(run: DoctorRun, configFile: string): Promise<
   const status = await clusterStatus(configFile);
   checkClocks(run, status.nodes);
   for (const { node, verdict, text } of status.blames) {
-    const command = `thsm node clear ${shellQuote(node)} --reason "memory replaced"`;
+    const command = `thsm node clear ${shellQuote(node)} --reason "memory replaced"    # as the operator`;
     const remedy =
       "repair or replace the node before you clear it (docs/incidents.md, “A misbehaving node”)";
     run.report("NODE_REFUSES", `node ${node} is a ${verdict}: ${text}; ${remedy}`, command);
@@ -97,7 +104,17 @@ function relay(run: DoctorRun, finding: StatusFinding, status: ClusterStatus): v
   if (code === "permission-denied" && node === undefined && has("PERMISSION_MISSING")) return;
   if (code === "no-signing" && run.findings.some((one) => one.code !== "SERVER_OLD")) return;
   const isStoreGone = status.standing.servers.missing.length > 0;
-  if (code === "cannot-publish" && isStoreGone) return;
+  const isLimited = run.findings.some((one) => one.text.includes("has max_payload"));
+  const isStopped = status.standing.servers.stopped.length > 0;
+  if (code === "server-stopped" && isLimited) return;
+  if (code === "cannot-publish" && (isStoreGone || isLimited || isStopped)) return;
+  if (code === "key-destroyed" && run.has("KNOT_ZONE", key)) return;
+  // The findings on the nodes already name the cause.
+  if (
+    code === "key-without-quorum" &&
+    status.findings.some((one) => one.code === "request-lifetime")
+  )
+    return;
   if (code === "node-halted" && isStoreGone && findLostStore(run, node ?? "", text)) return;
   if (code === "stream-missing") reportMissing(run, status.standing.servers.missing);
   else if (code === "stream-leaderless") reportNoLeader(run, text);

@@ -24,7 +24,7 @@ export const doctorCodes = {
     advice: "Give that user access to every directory in the program's path.",
   },
   SETTING_WRONG: {
-    meaning: "A program rejects its configuration file.",
+    meaning: "A program rejects its configuration file, or a setting keeps it from working.",
     advice: "Correct the setting: see docs/configuration.md.",
   },
   KEY_WRONG: {
@@ -81,7 +81,7 @@ export const doctorCodes = {
     advice: "Copy the certificate from the admin workstation again.",
   },
   SERVER_AWAY: {
-    meaning: "A NATS server is down or unreachable.",
+    meaning: "A NATS server is down or unreachable, or the network to it is slow or loses packets.",
     advice: "See docs/troubleshooting.md, “NATS is unreachable”.",
   },
   SERVER_OLD: {
@@ -133,8 +133,9 @@ export const doctorCodes = {
     advice: "See docs/troubleshooting.md, “A node that does not start”.",
   },
   KEY_SHARES: {
-    meaning: "Nodes lack usable shares of a key.",
-    advice: "Redeal the key. If fewer than k shares remain, restore it: see docs/backup.md.",
+    meaning: "Nodes lack usable shares of a key, or all keys of a token are destroyed.",
+    advice:
+      "Run `thsm doctor` on those nodes. If a share is lost, redeal the key. If fewer than k shares remain, restore it: see docs/backup.md.",
   },
   NODE_TWICE: {
     meaning:
@@ -153,7 +154,8 @@ export const doctorCodes = {
   },
   SOCKET_CLOSED: {
     meaning: "An application's user may not connect to the daemon's socket.",
-    advice: "Add the user to the socket's group, and restart the application.",
+    advice:
+      "Give the socket mode 660 in its configuration, add the user to its group, and restart the daemon and the application.",
   },
   TOKEN_WRONG: {
     meaning: "The application, `pkcs11.conf` and `cluster.toml` do not name the same token.",
@@ -177,7 +179,7 @@ export const doctorCodes = {
     advice: "Run `thsm pin unlock`: see docs/pins.md.",
   },
   KNOT_ZONE: {
-    meaning: "Knot has not loaded a signed zone, or has stopped signing it.",
+    meaning: "Knot has not loaded a signed zone, has stopped signing it, or needs a destroyed key.",
     advice: "Correct the other findings, and restart Knot.",
   },
   SIGNING: {

@@ -16,9 +16,34 @@ const packagedDirectories: Readonly<Record<string, readonly string[]>> = {
   nats: ["/var/lib/nats"],
 };
 
-/** Quotes a shell argument. Line breaks are removed, because they would end a shell comment. */
+const commentMark = "    # ";
+
+/**
+ * Quotes a shell argument. Line breaks are removed, because they would end a shell comment. The result never
+ * contains `commentMark`.
+ */
 export function shellQuote(text: string): string {
-  return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${oneLine(text).replaceAll("'", "'\\''")}'`;
+  if (/^[\w@%+=:,./-]+$/.test(text)) return text;
+  return `'${oneLine(text).replaceAll("'", "'\\''").replaceAll(" #", " ''#")}'`;
+}
+
+/** Joins commands with `&&`, and moves their comments to the end. An empty command is skipped. */
+export function chain(...steps: string[]): string {
+  const parts = steps.map((step) => step.split(commentMark));
+  const commands = parts.flatMap(([command]) => command || []).join(" && ");
+  const comments = parts.flatMap((part) => part.slice(1)).join("; ");
+  return comments === "" ? commands : commands + commentMark + comments;
+}
+
+/** A command that regenerates the members' files, which have no effect until they are installed. */
+export function onWorkstation(command: string): string {
+  return `${command}    # on the admin workstation; then install the files that it names, and restart the services that use them`;
+}
+
+/** Adds the unit's setting that keeps the effect of `command` after the service's next start. */
+export function lasting(command: string, unit: string | undefined, setting: string): string {
+  if (unit === undefined) return command;
+  return `${command} && systemctl edit ${unit}    # under [Service], set ${setting}`;
 }
 
 export function edit(path: string): string {
@@ -121,6 +146,11 @@ export function share(user: Owner, path: string): string {
   return `chgrp ${shellQuote(groupName(user.gid))} ${file} && chmod 640 ${file}`;
 }
 
+const origins: Readonly<Record<string, string>> = {
+  cluster: "first fetch the source from the admin workstation",
+  BACKUP: "BACKUP stands for your backup of this machine",
+};
+
 /** `source` must already be quoted. */
 export function copy(user: Owner, source: string, path: string): string {
   const isDirectoryCopy = source.endsWith("/.");
@@ -131,7 +161,15 @@ export function copy(user: Owner, source: string, path: string): string {
   // A whole directory is copied into `path`, where cp would follow links.
   const authors = isDirectoryCopy ? controllersOf(user, join(path, "any")) : [];
   if (authors.length > 0) return inspect(path, authors);
-  return asRoot(user, path, command, false);
+  const [folder = ""] = source.split("/");
+  const isEdited = /\.(conf|toml)$/.test(path) && statOf(path) !== undefined;
+  const notes = [origins[folder], isEdited && "this discards local edits"].filter(Boolean);
+  return asRoot(
+    user,
+    path,
+    (...args) => chain([command(...args), ...notes].join(commentMark)),
+    false,
+  );
 }
 
 export function restore(user: Owner, path: string): string {

@@ -7,6 +7,7 @@ import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { HsmError } from "../../errors.js";
+import { loadAddon } from "../../native/kernel.js";
 
 /** The PKCS#11 return values that the doctor tells apart. */
 export const ckr = { OK: 0, PIN_INCORRECT: 0xa0, PIN_LOCKED: 0xa4 } as const;
@@ -53,6 +54,14 @@ export class DaemonProbe {
       socket.destroy();
       throw error;
     }
+  }
+
+  /** Whether systemd opened the socket. Also true if the listener is in another PID namespace, and so unknown. */
+  get isActivated(): boolean {
+    const handle: unknown = Reflect.get(this.#socket, "_handle");
+    const fd: unknown = handle instanceof Object && Reflect.get(handle, "fd");
+    const [pid = 0] = (typeof fd === "number" && loadAddon().peer(fd)) || [];
+    return pid <= 1;
   }
 
   /** Returns the PKCS#11 return value. */

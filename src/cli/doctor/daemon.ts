@@ -14,6 +14,7 @@ import { runDaemonCheck } from "./programs.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { eventsOf, noteProblems, readLog } from "./service-log.js";
 import {
+  applyCommand,
   findFrozen,
   findService,
   lastFailureOf,
@@ -29,6 +30,7 @@ import {
 export class DaemonFile {
   @IsString() readonly socket!: string;
   @IsString() readonly client!: string;
+  @IsString() readonly socketMode: string = "0600";
   @IsBoolean() readonly allowSha1: boolean = false;
 }
 
@@ -41,6 +43,8 @@ export interface Daemon {
   readonly clientFile: string | undefined;
   /** Undefined until its socket has been tried. */
   isAnswering?: boolean;
+  /** Whether systemd opened the socket, in which case `socketMode` has no effect. */
+  isActivated?: boolean;
 }
 
 export async function readDaemon(run: DoctorRun, path: string): Promise<Daemon | undefined> {
@@ -71,7 +75,10 @@ export async function checkDaemon(
   const { service: before, owner } = ownService(run, daemon.service, reader, user, undefined);
   const isValid = await run.passes(path, async () => {
     await checkSettings(run, owner, path);
-    if (isClientGood) await asOwner(owner, () => runDaemonCheck(run, path));
+    if (!isClientGood) return;
+    await run.withRestart(applyCommand(before, owner), () =>
+      asOwner(owner, () => runDaemonCheck(run, path)),
+    );
   });
   const isExplained = !isValid || client?.login === undefined;
   run.recordCheck(`whether the daemon answers on ${config.socket}`);
@@ -92,6 +99,7 @@ export async function checkDaemon(
     return;
   }
   daemon.isAnswering = true;
+  daemon.isActivated = probe.isActivated;
   try {
     const [token] = client?.login?.cluster.tokensOf(client.login.name) ?? [];
     const code = isClientGood && token !== undefined ? await probe.listKeys(token.name) : ckr.OK;

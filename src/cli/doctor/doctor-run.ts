@@ -1,7 +1,7 @@
 /** @module One run of `thsm doctor`: the checks that ran, the findings, and notes on what was seen or skipped. */
 import { reasonOf } from "../../errors.js";
 import type { DoctorCode } from "./codes.js";
-import { chmod, chown } from "./cures.js";
+import { chain, chmod, chown } from "./cures.js";
 import { currentUser, type Owner } from "./owner.js";
 
 export interface DoctorFinding {
@@ -11,10 +11,15 @@ export interface DoctorFinding {
   readonly command: string;
 }
 
+/** A command that rewrites a file. */
+const rewrites = /(^|&& |-- )(\$EDITOR|cp|sed|tee|echo|install -m) /;
+
 export class DoctorRun {
   readonly looked: string[] = [];
   /** Skipped checks and errors that a service logged recently. A note does not change the exit code. */
   readonly notes: string[] = [];
+  /** Errors from the services' logs. They become notes only if no finding explains them. */
+  readonly logged: string[] = [];
   /** The user whose configuration is being checked. Suggested commands depend on the paths that user controls. */
   user: Owner = currentUser();
   readonly #findings = new Map<string, DoctorFinding>();
@@ -51,6 +56,23 @@ export class DoctorRun {
   ): void {
     const found = this.#findings.get(`${code} ${subject}`);
     if (found !== undefined) this.#findings.set(`${code} ${subject}`, { code, ...change(found) });
+  }
+
+  /**
+   * Adds `restart` to each command with which `checks` suggest rewriting a file. While there are several findings,
+   * it is only a comment, because the service might not start again before all are corrected.
+   */
+  async withRestart<T>(restart: string | undefined, checks: () => Promise<T>): Promise<T> {
+    const before = new Set(this.#findings.keys());
+    const result = await checks();
+    const added = [...this.#findings].filter(([key]) => !before.has(key));
+    for (const [key, found] of restart === undefined ? [] : added) {
+      if (!rewrites.test(found.command) || /restart |reload/.test(found.command)) continue;
+      const step =
+        added.length === 1 ? `${restart}` : `    # after the last correction: ${restart}`;
+      this.#findings.set(key, { ...found, command: chain(found.command, step) });
+    }
+    return result;
   }
 
   /** Drops a finding for which a later check has found the real cause. */

@@ -6,7 +6,14 @@
 import { existsSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
 import { HsmError } from "../../errors.js";
-import { knotOf, openDnssecOf, readerOf, type Application } from "./applications.js";
+import {
+  knotConfig,
+  knotOf,
+  knotRestart,
+  openDnssecOf,
+  readerOf,
+  type Application,
+} from "./applications.js";
 import { readerFor } from "./authors.js";
 import { checkClient } from "./client.js";
 import { checkCluster } from "./cluster-view.js";
@@ -18,12 +25,12 @@ import { checkLogin, readMember, type Member } from "./member.js";
 import { moduleConfigPath, readModuleConfig } from "./module-config.js";
 import { checkNatsServer } from "./nats-server.js";
 import { checkNode } from "./node.js";
-import { asOwner, canBecome, currentUser } from "./owner.js";
+import { asOwner, canBecome, currentUser, userNamed } from "./owner.js";
 import { isRightPin, readPin } from "./pin.js";
 import { findPlaces, type Place } from "./places.js";
 import { loadModule, checkP11Kit, trySigning } from "./programs.js";
 import { DoctorRun } from "./doctor-run.js";
-import { findService } from "./service.js";
+import { applyCommand, findService } from "./service.js";
 import { checkPlan } from "./workstation.js";
 
 export interface DoctorOptions {
@@ -49,6 +56,15 @@ const loginCodes = new Set([
   "SERVER_AWAY",
   "SERVER_REFUSES",
   "SOCKET_WRONG",
+]);
+
+/** These findings do not explain an error in a service's log. */
+const hardeningCodes = new Set([
+  "SERVER_OLD",
+  "SWAP",
+  "CORE_DUMPS",
+  "DISK_SMALL",
+  "PERMISSION_LEFT",
 ]);
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` if there is nothing to check, or nothing that a flag could apply to */
@@ -96,7 +112,10 @@ export async function examine(
 
   const [daemon] = daemons;
   const client = clientOf(daemon);
-  const moduleConfig = await checkModule(run, pathsOf("module"), daemons, clientOf, options);
+  const hasKnot = pathsOf("knot").includes(knotConfig);
+  const moduleConfig = await run.withRestart(hasKnot ? knotRestart : undefined, () =>
+    checkModule(run, pathsOf("module"), daemons, clientOf, options),
+  );
   const components = {
     client: client?.member,
     isClientGood: client?.isGood ?? true,
@@ -129,6 +148,19 @@ export async function examine(
       asOwner(watcher.owner, () => checkCluster(run, watcher.path)),
     );
   }
+  if (run.findings.every(({ code }) => hardeningCodes.has(code)))
+    for (const line of run.logged) run.note(line);
+  return run;
+}
+
+/** Runs only the checks of Knot's configuration, login and zones, for `thsm status`. */
+export async function examineKnot(knotFile: string, clientFile: string): Promise<DoctorRun> {
+  const run = new DoctorRun();
+  const reader = readerFor(run, clientFile);
+  const service = await findService("thsm-pkcs11d", clientFile);
+  const client = reader && (await readMember(run, clientFile, reader, service));
+  const components = { client, isClientGood: true };
+  await checkApplications(run, await knotOf(run, knotFile, undefined), components, {});
   return run;
 }
 
@@ -140,7 +172,9 @@ async function checkMember(
   const reader = readerFor(run, path, daemon?.reader);
   if (reader === undefined) return undefined;
   const found = daemon?.service ?? (await findService("thsm-node", path));
-  const member = await readMember(run, path, reader, found);
+  // Any user can forge a command line, so a process id must not appear in a command before its owner is known.
+  const restart = found.unit && applyCommand(found, userNamed("thsm-node") ?? reader);
+  const member = await run.withRestart(restart, () => readMember(run, path, reader, found));
   if (member === undefined) return undefined;
   const { file, login, owner, service } = member;
   if (file.dataDir !== undefined) {
@@ -153,7 +187,8 @@ async function checkMember(
       : login.role === "client";
   let pinSource: string | undefined;
   const isGood = await run.passes(path, async () => {
-    if (isClient) pinSource = await checkClient(run, member, daemon && service);
+    if (isClient)
+      pinSource = await run.withRestart(restart, () => checkClient(run, member, daemon && service));
     if (login?.role === "node")
       run.report("SETTING_WRONG", `${path}: dataDir is missing`, edit(path));
   });
@@ -214,7 +249,9 @@ async function checkApplications(
   for (const application of isKnown ? found : [...found, await readerOf(file)]) {
     let isRight = false;
     const isGood = await run.passes(`the login of ${application.name}`, async () => {
-      const pin = await checkApplication(run, application, components);
+      const pin = await run.withRestart(application.running && application.restart, () =>
+        checkApplication(run, application, components),
+      );
       isRight = pin !== undefined;
       if (file === undefined || application.pin === file) result = pin?.text ?? result;
     });

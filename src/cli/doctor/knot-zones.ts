@@ -3,15 +3,19 @@
  *
  * @module
  */
-import { connect } from "../../client/index.js";
+import { open } from "node:fs/promises";
+import { join } from "node:path";
+import { connect, type DestroyedKey } from "../../client/index.js";
 import { silentLogger } from "../../log.js";
 import { findProgram } from "../programs.js";
 import type { Application } from "./applications.js";
-import { runAs, shellQuote } from "./cures.js";
+import { chain, chown, edit, runAs, shellQuote } from "./cures.js";
+import { codeOf } from "./files.js";
 import type { Member } from "./member.js";
 import { asOwner, type Owner } from "./owner.js";
 import { runProgram, type ProgramResult } from "./programs.js";
 import type { DoctorRun } from "./doctor-run.js";
+import { statOf } from "./trust.js";
 
 /** Limits the zones checked, because keymgr needs a process and a login for each. */
 const maxZonesCompared = 5;
@@ -24,13 +28,22 @@ export async function checkZones(
   application: Application,
   client: Member | undefined,
 ): Promise<void> {
-  const { configFile, user, running, zones = [], restart = "" } = application;
+  const { configFile, user, running, zones = [], databases = [], restart = "" } = application;
   if (configFile === undefined || zones.length === 0) return;
+  const syntax = await runKnotTool(user, "knotc", ["-c", configFile, "conf-check"]);
+  if (syntax?.code === 1 && /^error: config/m.test(syntax.out + syntax.error)) {
+    const text = `Knot rejects ${configFile}: ${(syntax.out + syntax.error).split("\n")[0]}`;
+    run.report("SETTING_WRONG", text, `${edit(configFile)} && ${restart}`);
+    return;
+  }
+  // keymgr leaves files that Knot cannot open if it is run as root.
+  for (const path of databases) await checkDatabase(run, user, path, restart);
   if (running === undefined) {
     if (configFile.startsWith("/etc/"))
       run.note(`Knot is not running; to start it, run: ${restart}`);
     return;
   }
+  const mayHaveFailed = client === undefined || run.logged.length > 0;
   const isBlocked = run.findings.length > 0;
   run.recordCheck("whether Knot has loaded and signed its zones");
   const status = await runKnotTool(user, "knotc", ["-c", configFile, "-t", "5", "zone-status"]);
@@ -45,9 +58,35 @@ export async function checkZones(
     const why =
       status === undefined ? "knotc is not on the PATH" : `${status.error}${status.out}`.trim();
     run.note(`could not ask Knot for its zones: ${why}`);
-  } else if (isBlocked) {
+  } else if (
+    isBlocked &&
+    mayHaveFailed &&
+    !run.findings.some(({ command }) => command.includes(restart))
+  ) {
     run.note(
       `after you have corrected the findings, run knotc zone-sign, so that Knot repeats what has failed; if that fails, run: ${restart}`,
+    );
+  }
+}
+
+async function checkDatabase(
+  run: DoctorRun,
+  user: Owner,
+  path: string,
+  restart: string,
+): Promise<void> {
+  for (const file of [join(path, "data.mdb"), join(path, "lock.mdb")]) {
+    if (statOf(file)?.isFile() === false) continue;
+    const error: unknown = await asOwner(user, async () => (await open(file, "r+")).close()).catch(
+      (cause: unknown) => cause,
+    );
+    if (codeOf(error) !== "EACCES") continue;
+    const text = `Knot runs as ${user.name}, who cannot open its database in ${path}`;
+    run.report(
+      "FILE_OWNER",
+      text,
+      chain(chown(user, path, true), `${runAs(user)}chmod -R u+rwX ${shellQuote(path)}`, restart),
+      path,
     );
   }
 }
@@ -72,7 +111,7 @@ export function privateKeysOf(list: string): string[] {
 /** Returns whether a key is missing. */
 async function checkKeys(
   run: DoctorRun,
-  { configFile = "", user, token, zones = [] }: Application,
+  { configFile = "", user, token, zones = [], restart }: Application,
   client: Member,
   stuck: readonly string[],
 ): Promise<boolean> {
@@ -84,29 +123,43 @@ async function checkKeys(
     listed.set(zone, privateKeysOf(result?.out ?? ""));
   }
   // Read the token last, so that the list includes any key that Knot has generated in the meantime.
-  const ids = await asOwner(client.owner, () => keyIdsOf(client.path, token)).catch(
-    () => undefined,
-  );
-  if (ids === undefined) return false;
+  const keys = await asOwner(client.owner, () => keysOf(client.path, token)).catch(() => undefined);
+  if (keys === undefined) return false;
+  const thsm = `${runAs(client.owner)}thsm --config ${shellQuote(client.path)}`;
   let isLost = false;
-  for (const [zone, keys] of listed) {
-    const lost = keys.filter((id) => !ids.has(id));
-    if (lost.length === 0) continue;
-    const text = `Knot's zone ${zone} has the key ${lost.join(", ")}, which is not on the token ${token}: it was destroyed, or is in another token or keystore. If it was destroyed, revive it with thsm key keep KEYID, or restore it (docs/backup.md)`;
-    const thsm = `${runAs(client.owner)}thsm --config ${shellQuote(client.path)}`;
-    // A zone that is being moved to the token still has keys in its earlier keystore.
-    if (stuck.includes(zone)) run.report("KNOT_ZONE", text, `${thsm} key list --destroyed`);
-    else run.note(text);
-    isLost = true;
+  for (const [zone, ids] of listed) {
+    for (const id of ids.filter((one) => !keys.ids.has(one))) {
+      isLost = true;
+      // Knot uses a key's id as its label.
+      const destroyed = keys.destroyed.findLast(({ label }) => label === id);
+      const start = `Knot's zone ${zone} needs the key ${id}, which`;
+      if (destroyed !== undefined) {
+        const { keyId, isRevivable } = destroyed;
+        const command = isRevivable
+          ? `${thsm} key keep ${keyId} && ${restart}    # asks for the PIN`
+          : `${thsm} key restore --help    # restore it (docs/backup.md); without a backup, roll the zone's key`;
+        run.report("KNOT_ZONE", `${start} was destroyed`, command, keyId);
+        continue;
+      }
+      const text = `${start} is not on the token ${token}: an application has deleted it, or it is in another token or keystore`;
+      const command = `${thsm} key keep ${id} && ${restart}    # if it was deleted; see also: thsm key list --destroyed`;
+      // A zone that is being moved to the token still has keys in its earlier keystore.
+      if (stuck.includes(zone)) run.report("KNOT_ZONE", text, command);
+      else run.note(text);
+    }
   }
   return isLost;
 }
 
-async function keyIdsOf(configFile: string, token: string): Promise<Set<string>> {
+async function keysOf(
+  configFile: string,
+  token: string,
+): Promise<{ ids: Set<string>; destroyed: readonly DestroyedKey[] }> {
   const client = await connect({ configFile, log: silentLogger });
   try {
     const keys = await client.keys(token, { timeoutMs: keysMs });
-    return new Set(keys.map(({ id }) => Buffer.from(id).toString("hex")));
+    const ids = new Set(keys.map(({ id }) => Buffer.from(id).toString("hex")));
+    return { ids, destroyed: await client.destroyedKeys(token, { timeoutMs: keysMs }) };
   } finally {
     await client.close();
   }

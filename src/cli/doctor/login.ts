@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { stat } from "node:fs/promises";
 import type { Application } from "./applications.js";
-import { asFileOwner, edit, runAs, shellQuote } from "./cures.js";
+import { asFileOwner, chain, edit, shellQuote } from "./cures.js";
 import { ckr, DaemonProbe } from "./daemon-probe.js";
 import { canRead, codeOf, findClosedDirectory } from "./files.js";
 import type { Member } from "./member.js";
@@ -10,9 +10,10 @@ import { moduleConfigPath, readModuleConfig } from "./module-config.js";
 import { asOwner, canBecome, groupName, userNamed, userWith, type Owner } from "./owner.js";
 import { isRightPin, readPin, type Pin } from "./pin.js";
 import { readProc } from "./processes.js";
-import { installedModule, loadModule } from "./programs.js";
+import { installedModule, loadModule, packagedModule, reinstall } from "./programs.js";
 import type { Daemon } from "./daemon.js";
 import type { DoctorRun } from "./doctor-run.js";
+import { startCommand } from "./service.js";
 import { authorsOf, isTrusted, namesOf, resolvePath } from "./trust.js";
 
 /** The other components that this run has found on the machine. */
@@ -20,10 +21,10 @@ export interface LocalComponents {
   readonly client: Member | undefined;
   /** False if the client is on this machine, and its files have findings. */
   readonly isClientGood: boolean;
-  readonly daemon: Daemon | undefined;
-  readonly moduleConfig: string | undefined;
+  readonly daemon?: Daemon | undefined;
+  readonly moduleConfig?: string | undefined;
   /** The file that --module names. */
-  readonly module: string | undefined;
+  readonly module?: string | undefined;
 }
 
 /** Returns the application's PIN, if it is the right one. */
@@ -40,7 +41,8 @@ export async function checkApplication(
   run.user = user;
   const correct = configFile === undefined ? undefined : edit(configFile);
   if (module !== undefined) {
-    const hint = `${correct}    # the module is ${installedModule()}`;
+    const hint =
+      module === packagedModule ? reinstall : `${correct}    # the module is ${installedModule()}`;
     const isReadable = !module.includes("/") || (await canRead(run, user, module, "public", hint));
     if (isReadable) await loadIfTrusted(run, application, module, moduleFlag);
   }
@@ -85,6 +87,7 @@ export async function checkApplication(
   const probe = await connectAs(
     run,
     application,
+    daemon,
     config.socket,
     controller.isAuthor || authorsOf(path).length > 0,
   );
@@ -146,6 +149,7 @@ function untrustedUsersOf(
 async function connectAs(
   run: DoctorRun,
   { name, user, running, restart = "" }: Application,
+  daemon: Daemon | undefined,
   socket: string,
   isChosen: boolean,
 ): Promise<DaemonProbe | undefined> {
@@ -180,21 +184,13 @@ async function connectAs(
       `${start}, which may not be the daemon's socket`,
       `namei -l ${shellQuote(socket)}`,
     );
-  } else if ((mode & 0o060) !== 0o060 || gid === 0) {
-    const own = shellQuote(groupName(listener.gid));
-    const text = `${start} (group ${group}, mode ${(mode & 0o777).toString(8)}). For later starts, set SocketGroup and SocketMode=0660 in thsm-pkcs11d.socket, or without systemd socketMode = "0660" in pkcs11d.toml. ${user.name} must be in the socket's group`;
-    const as = isExposed ? runAs(listener) : "";
-    const regroup = gid === 0 && uid !== 0 ? `${as}chgrp ${own} ${shellQuote(socket)} && ` : "";
-    run.report(
-      "SOCKET_CLOSED",
-      text,
-      isExposed && uid === 0
-        ? "systemctl restart thsm-pkcs11d.socket"
-        : `${regroup}${as}chmod 660 ${shellQuote(socket)}`,
-    );
-  } else if (listed.groups.includes(gid)) {
-    const text = `${start}, because the daemon started when the socket had another group or mode`;
-    run.report("SOCKET_CLOSED", text, "systemctl restart thsm-pkcs11d");
+  } else if ((mode & 0o060) !== 0o060 || gid === 0 || listed.groups.includes(gid)) {
+    const [cause, command] = socketCure(daemon, listener);
+    const join = listed.groups.includes(gid)
+      ? ""
+      : `; ${user.name} must also be in the socket's group`;
+    const text = `${start} (group ${group}, mode ${(mode & 0o777).toString(8)}): ${cause}${join}`;
+    run.report("SOCKET_CLOSED", text, chain(command, restart));
   } else {
     const command = `adduser ${shellQuote(user.name)} ${shellQuote(group)}${restart && ` && ${restart}`}`;
     run.report(
@@ -204,6 +200,32 @@ async function connectAs(
     );
   }
   return undefined;
+}
+
+/** The daemon decides at its start whom it admits, so a chmod of the socket is never enough. */
+export function socketCure(
+  daemon: Daemon | undefined,
+  listener: Owner,
+): [cause: string, command: string] {
+  if (daemon?.config === undefined || daemon.isActivated !== false) {
+    return [
+      "the daemon admits the socket's group only if the socket had mode 660 when the daemon started",
+      "systemctl edit thsm-pkcs11d.socket && systemctl restart thsm-pkcs11d.socket thsm-pkcs11d    # under [Socket], set SocketGroup=thsm and SocketMode=0660",
+    ];
+  }
+  const { service, reader, config } = daemon;
+  const own = service.running.filter(({ user }) => user.uid === listener.uid);
+  const restart = service.unit
+    ? `systemctl restart ${service.unit}`
+    : startCommand({ ...service, running: own }, listener);
+  if ((Number.parseInt(config.socketMode, 8) & 0o060) === 0o060)
+    return ["the socket or socketMode was changed after the daemon started", restart];
+  const set = (file: string): string =>
+    `sed -i -e '/^ *socketMode/d' -e '1i socketMode = "0660"' ${file}`;
+  return [
+    `${service.configFile} lacks socketMode = "0660", so the daemon admits only its own user`,
+    chain(asFileOwner(reader, service.configFile, set), restart),
+  ];
 }
 
 function reportRefusal(

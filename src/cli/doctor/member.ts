@@ -12,10 +12,11 @@ import { readIdentityFile } from "../../identity/identity-file.js";
 import { LoginSettings } from "../../identity/login-settings.js";
 import { IsPath, readConfig, readText } from "../../identity/settings-file.js";
 import { readLogin } from "../../streams/login.js";
-import { IsOptional, IsString } from "../../validation/validators.js";
+import { IsInt, IsOptional, IsString } from "../../validation/validators.js";
 import { checkCertificates } from "./certificates.js";
 import { copy, edit, folderOf, restore, substitute, shellQuote } from "./cures.js";
 import { canRead, checkSecret, checkSettings } from "./files.js";
+import { checkLink } from "./link.js";
 import { checkPath } from "./network.js";
 import { asOwner, packagedUser, type Owner } from "./owner.js";
 import type { DoctorRun } from "./doctor-run.js";
@@ -30,6 +31,7 @@ export class MemberFile extends LoginSettings {
   @IsOptional() @IsPath() readonly identityFile?: string;
   /** Nodes only. */
   @IsOptional() @IsPath() readonly dataDir?: string;
+  @IsOptional() @IsInt() readonly maxRequestLifetimeMs?: number;
   /** Clients only. */
   @IsOptional() @IsPath() readonly pinAttemptsFile?: string;
 }
@@ -184,13 +186,15 @@ export async function checkLogin(
   if (login === undefined) return false;
   run.user = owner;
   const unreachable: Unreachable[] = [];
+  const { servers } = login.cluster;
+  const areUsable = await Promise.all(servers.map((server) => checkLink(run, server)));
+  const usable = servers.filter((_, i) => areUsable[i]);
   const isConnected = await asOwner(owner, () =>
-    checkServers(run, login, unreachable, async (connection) => {
+    checkServers(run, login, usable, unreachable, async (connection) => {
       const isGood = await run.passes("the streams", () => checkStreams(run, login, connection));
       if (isGood) await more?.(connection);
     }),
   );
-  for (const one of unreachable)
-    await checkPath(run, owner, one, login.cluster.servers, service.running[0]?.pid);
+  for (const one of unreachable) await checkPath(run, owner, one, servers, service.running[0]?.pid);
   return isConnected;
 }

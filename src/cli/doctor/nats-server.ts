@@ -3,20 +3,21 @@ import { once } from "node:events";
 import { statfs } from "node:fs/promises";
 import { get } from "node:http";
 import { connect, isIP } from "node:net";
-import { dirname, resolve } from "node:path";
+import { dirname } from "node:path";
 import { json } from "node:stream/consumers";
-import { maxPayload } from "../../deployment/nats-config.js";
+import { setTimeout as delay } from "node:timers/promises";
 import { readText } from "../../identity/settings-file.js";
 import { readCertificates } from "../../streams/certificates.js";
 import { explainFailure } from "../../streams/connect-failure.js";
 import { greetings } from "../../streams/greetings.js";
 import { readerFor } from "./authors.js";
 import { checkCertificates } from "./certificates.js";
-import { copy, edit, folderOf, shellQuote } from "./cures.js";
+import { chain, copy, edit, shellQuote } from "./cures.js";
 import { checkDirectory, checkContents, roughly } from "./directories.js";
 import { canRead, codeOf, checkSharedSecret } from "./files.js";
 import { blockingRules } from "./firewall.js";
-import { checkStore } from "./nats-store.js";
+import { ServerConfig, settingFaults } from "./nats-settings.js";
+import { checkStore, reservedBytes } from "./nats-store.js";
 import { asOwner, packagedUser, type Owner } from "./owner.js";
 import { reportLeftovers } from "./permissions.js";
 import { runNatsServerCheck } from "./programs.js";
@@ -24,6 +25,7 @@ import type { DoctorRun } from "./doctor-run.js";
 import { responseTimeoutMs, checkVersion, reload } from "./servers.js";
 import { readLog } from "./service-log.js";
 import {
+  applyCommand,
   changedSince,
   findFrozen,
   findService,
@@ -37,39 +39,8 @@ import {
 } from "./service.js";
 import { ownerOf } from "./trust.js";
 
-/** The settings of a server.conf that `thsm` generated, with or without later edits. */
-class ServerConfig {
-  readonly path: string;
-  readonly text: string;
-
-  constructor(path: string, text: string) {
-    this.path = path;
-    this.text = text.replaceAll(/^[ \t]*(#|\/\/).*$/gm, "");
-  }
-
-  /** Returns values in file order, in which the client endpoint precedes the route endpoint. */
-  values(name: string): string[] {
-    const setting = new RegExp(`^[ \\t]*${name}[ \\t]*[:=][ \\t]*"?([^"\\n#]*[^"\\s#])`, "gm");
-    return [...this.text.matchAll(setting)].map(([, value = ""]) => value);
-  }
-
-  paths(name: string): string[] {
-    return this.values(name).map((value) => resolve(dirname(this.path), value));
-  }
-
-  /** Undefined if the setting is absent. K, M, G and T are powers of 1000, and KB, MB, GB and TB of 1024. */
-  bytes(name: string): number | undefined {
-    const [, digits, unit = "", binary] =
-      /^(\d+)([KMGT])?(i?B)?$/i.exec(this.values(name)[0] ?? "") ?? [];
-    const power = unit === "" ? 0 : "KMGT".indexOf(unit.toUpperCase()) + 1;
-    return digits === undefined ? undefined : Number(digits) * (binary ? 1024 : 1000) ** power;
-  }
-
-  /** The admin workstation's folder for this server. */
-  get folder(): string {
-    return folderOf(this.values("server_name")[0]);
-  }
-}
+/** Members reconnect within this time after the server's start. */
+const reconnectMs = 12_000;
 
 export async function checkNatsServer(run: DoctorRun, path: string): Promise<void> {
   const reader = readerFor(run, path);
@@ -82,7 +53,9 @@ export async function checkNatsServer(run: DoctorRun, path: string): Promise<voi
     packagedUser("nats", path, "/etc/nats"),
     ownerOf([...config.paths("key_file"), ...config.paths("store_dir"), path]),
   );
-  const isValid = await run.passes(path, () => checkFiles(run, config, owner, service));
+  const isValid = await run.passes(path, () =>
+    run.withRestart(applyCommand(service, owner), () => checkFiles(run, config, owner, service)),
+  );
   const [store] = config.paths("store_dir");
   if (store !== undefined)
     await checkStore(run, owner, store, config.text, startCommand(service, owner));
@@ -141,7 +114,7 @@ async function checkFiles(
   service: Service,
 ): Promise<void> {
   const { path, folder } = config;
-  const original = copy(owner, `${folder}/server.conf`, path);
+  const correct = `${edit(path)}    # the generated file is ${folder}/server.conf on the admin workstation`;
   const [keys, authorities] = [config.paths("key_file"), config.paths("ca_file")];
   const isReadable = await run.passes(`the TLS files of ${path}`, async () => {
     await canRead(run, owner, path, "public");
@@ -169,17 +142,19 @@ async function checkFiles(
   });
   const isAccepted =
     isReadable &&
-    (await run.passes(path, () => asOwner(owner, () => runNatsServerCheck(run, path, original))));
+    (await run.passes(path, () => asOwner(owner, () => runNatsServerCheck(run, path, correct))));
   const [store] = config.paths("store_dir");
   if (store === undefined) {
     const text = `${path} has no jetstream section with a store_dir, so this server stores nothing`;
-    if (isAccepted)
-      run.report("JETSTREAM_OFF", text, `${original} && ${startCommand(service, owner)}`, path);
+    if (isAccepted) run.report("JETSTREAM_OFF", text, correct, path);
     return;
   }
-  if ((config.bytes("max_payload") ?? maxPayload) < maxPayload) {
-    const text = `${path} has max_payload: ${config.bytes("max_payload")}, so the server rejects long messages: set it to ${maxPayload}`;
-    run.report("SETTING_WRONG", text, `${edit(path)} && ${reload}`);
+  if (isAccepted) {
+    const [hosts, reserved] = await asOwner(owner, () =>
+      Promise.all([hostsOf(config), reservedBytes(store)]),
+    );
+    for (const fault of settingFaults(config, hosts, reserved))
+      run.report("SETTING_WRONG", `${path} ${fault}`, correct);
   }
   const directory = {
     path: store,
@@ -190,12 +165,19 @@ async function checkFiles(
   await checkDirectory(run, owner, directory);
   const used = await checkContents(run, owner, store);
   const disk = await statfs(store).catch(() => undefined);
-  const limit = config.bytes("max_file");
+  const limit = config.amount("max_file");
   if (disk === undefined || limit === undefined) return;
   const capacity = used + disk.bavail * disk.bsize;
   if (limit <= capacity) return;
   const text = `${path} lets JetStream store ${roughly(limit)} (max_file, twice --storage), but the disk of ${store} has room for only ${roughly(capacity)}. A full disk disables JetStream: enlarge the disk, or keep the streams' capacities and max_file below its size (docs/storage.md, “Stream capacity”)`;
   run.report("DISK_SMALL", text, `df -h ${shellQuote(store)}`);
+}
+
+/** The names and addresses in the certificate that members see. */
+async function hostsOf(config: ServerConfig): Promise<string[]> {
+  const [file] = config.paths("cert_file");
+  const [own] = file === undefined ? [] : await readCertificates(file).catch(() => []);
+  return own?.subjectAltName?.split(", ").map((one) => one.slice(one.indexOf(":") + 1)) ?? [];
 }
 
 /** Members and the other servers know a server by the name that it advertises. */
@@ -209,11 +191,7 @@ async function checkHostName(
   if (host === undefined || own === undefined) return;
   if ((isIP(host) === 0 ? own.checkHost(host) : own.checkIP(host)) !== undefined) return;
   const text = `${certFile} is for ${own.subjectAltName ?? "no host"}, but this server advertises ${host}: the certificate or server.conf is not this server's`;
-  run.report(
-    "CERTIFICATE_WRONG",
-    text,
-    `${copy(run.user, "cluster/NAME/.", dirname(config.path))} && ${reload}`,
-  );
+  run.report("CERTIFICATE_WRONG", text, copy(run.user, "cluster/NAME/.", dirname(config.path)));
 }
 
 async function checkRunning(
@@ -257,13 +235,16 @@ async function checkRunning(
   ];
   const changed = await changedSince(files, Date.parse(String(varz["config_load_time"])) + 1000);
   if (changed.length > 0 && isValid) {
-    const text = `${changed.join(", ")} changed after nats-server last loaded its configuration; if a reload is not enough, restart the server${logged(/reload/)}`;
-    run.report("RESTART_NEEDED", text, reload);
+    const text = `${changed.join(", ")} changed after nats-server last loaded its configuration${logged(/reload/)}`;
+    run.report("RESTART_NEEDED", text, changed.includes(path) ? restart : reload);
+  } else if (isValid && errors.some((line) => isRecent(line) && /maximum payload/.test(line))) {
+    const text = `nats-server rejects long messages although ${path} allows them, because a reload does not change the limits of existing connections`;
+    run.report("RESTART_NEEDED", text, restart);
   }
   const [connections, limit] = [Number(varz["connections"]), Number(varz["max_connections"])];
   if (connections >= 0.9 * limit) {
     const text = `nats-server has ${connections} connections, and max_connections is ${limit}: raise it, or stop the program that holds them`;
-    run.report("SERVER_REFUSES", text, `${edit(path)} && ${reload}`);
+    run.report("SERVER_REFUSES", text, chain(edit(path), reload));
   }
   const routes = [...config.text.matchAll(/nats-route:\/\/([^"\s]+)/g)].map(
     ([, one]) => `nats://${one}`,
@@ -283,6 +264,41 @@ async function checkRunning(
   if (health !== undefined && health["status"] !== "ok" && hasJetStream !== false) {
     const text = `nats-server reports that it is not healthy: ${String(health["error"])}${logged(/./)}. A server that is catching up recovers by itself`;
     run.report("JETSTREAM_OFF", text, restart, path);
+  }
+  // With several servers, the nodes may all be connected to the others.
+  if (routes.length > 0 || !isValid || changed.length > 0) return;
+  const absent = await absentNodes(config, port, Date.parse(String(varz["start"])));
+  if (absent.length === 0) return;
+  if (absent.length < config.nodes.length) {
+    const text = `these nodes are not connected to nats-server: ${absent.join(", ")}`;
+    run.report("NODE_AWAY", text, "thsm doctor    # on each of those nodes");
+    return;
+  }
+  const hosts = await asOwner(owner, () => hostsOf(config));
+  const { additions, folder } = config;
+  const facts = [
+    `The server listens on ${String(varz["host"])}:${String(varz["port"])}`,
+    ...(hosts.length > 0 ? [`its certificate is for ${hosts.join(", ")}`] : []),
+    ...(additions.length > 0 ? [`${path} has the added settings ${additions.join(", ")}`] : []),
+  ];
+  const text = `no node is connected to nats-server. ${facts.join(", and ")}. If the nodes are running, compare this with servers in their cluster.toml (the default port is 4222), and check the firewall${logged(/./)}`;
+  const compare = `${edit(path)}    # only if it differs from ${folder}/server.conf on the admin workstation; otherwise run thsm doctor on a node`;
+  run.report("SERVER_REFUSES", text, chain(compare, restart));
+}
+
+/** A line of nats-server's log begins with the local time, unless it goes to the journal without one. */
+function isRecent(line: string): boolean {
+  return Date.parse(/\d{4}\/\d\d\/\d\d [\d:]+/.exec(line)?.[0] ?? "") > Date.now() - 120_000;
+}
+
+/** Shortly after the server's start, waits for the nodes to reconnect. */
+async function absentNodes(config: ServerConfig, port: string, startMs: number): Promise<string[]> {
+  const waitMs = Math.min(reconnectMs, startMs + reconnectMs - Date.now());
+  for (const endMs = performance.now() + waitMs; ; await delay(250)) {
+    const page = await monitor(port, "connz");
+    const names = JSON.stringify(page ?? "");
+    const absent = config.nodes.filter((node) => page && !names.includes(`"thsm ${node}"`));
+    if (absent.length === 0 || !(performance.now() < endMs)) return absent;
   }
 }
 

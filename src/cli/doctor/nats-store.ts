@@ -2,10 +2,12 @@
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { keptStreams, streamNames } from "../../streams/subjects.js";
+import { readSmallFile } from "../../util/small-file.js";
 import { shellQuote } from "./cures.js";
 import { codeOf } from "./files.js";
 import { asOwner, type Owner } from "./owner.js";
 import type { DoctorRun } from "./doctor-run.js";
+import { statOf } from "./trust.js";
 
 /** `config` is the text of server.conf, whose permissions name each node's consumer. */
 export async function checkStore(
@@ -55,6 +57,16 @@ export async function checkStore(
       ? `findmnt -T ${shellQuote(store)}; lsblk -f    # stop nats-server, mount or put back the store, then: ${restart}`
       : `mount ${shellQuote(volume)} && ${restart}`;
   run.report("STREAM_MISSING", text, command, store);
+}
+
+/** The sum of the capacities of the cluster's streams in this store. */
+export async function reservedBytes(store: string): Promise<number> {
+  const sizes = Object.values(streamNames).map(async (name) => {
+    const file = join(store, "jetstream", "THSM", "streams", name, "meta.inf");
+    const text = statOf(file)?.isFile() ? await readSmallFile(file, 1 << 16).catch(() => "") : "";
+    return Number(/"max_bytes":(\d+)/.exec(text.toString())?.[1] ?? 0);
+  });
+  return (await Promise.all(sizes)).reduce((sum, size) => sum + size, 0);
 }
 
 /** A mount point above `path` that /etc/fstab lists and that is not mounted. */

@@ -31,7 +31,7 @@ export interface PathFacts {
 const stages: Record<PathFacts["stage"], string> = {
   refused: "the TCP connection is refused",
   silent: "the TCP connection does not open (no answer to the SYN)",
-  mute: "the TCP connection opens, but no greeting follows, so nats-server is frozen or overloaded, or another program listens there",
+  mute: "the TCP connection opens, but no greeting follows: nats-server may be frozen or overloaded, another program may listen there, or the network may drop packets",
   stalled: "the server's greeting arrives, but the TLS handshake or the login stalls",
 };
 
@@ -48,7 +48,8 @@ export async function checkPath(
   const addresses = await addressesOf(host);
   const [address] = addresses;
   if (address === undefined) return;
-  const isOpen = failure === "silent" && (await asOwner(owner, () => opens(address, port)));
+  const time = (): Promise<number> => connectTimeMs(address, port, responseTimeoutMs / 2);
+  const isOpen = failure === "silent" && (await asOwner(owner, time)) < Infinity;
   const stage: PathFacts["stage"] = isOpen ? "mute" : failure;
   const others = servers
     .filter((one) => one !== server)
@@ -137,12 +138,12 @@ export function explainPath(
   return finding(cause, command);
 }
 
-function endpointOf(server: string): { host: string; port: number } {
+export function endpointOf(server: string): { host: string; port: number } {
   const { hostname, port } = new URL(server);
   return { host: hostname.replaceAll(/[[\]]/g, ""), port: Number(port || 4222) };
 }
 
-async function addressesOf(host: string): Promise<string[]> {
+export async function addressesOf(host: string): Promise<string[]> {
   const found = await lookup(host, { all: true }).catch(() => []);
   return [...new Set(found.map(({ address }) => address))];
 }
@@ -161,21 +162,21 @@ async function dnsAddressesOf(host: string): Promise<string[]> {
   return (await Promise.all(answers.map((one) => one.catch(() => [])))).flat();
 }
 
-async function opens(host: string, port: number): Promise<boolean> {
-  const socket = connect({ host, port });
-  const timer = setTimeout(() => socket.destroy(new Error("no response")), responseTimeoutMs / 2);
+/** The duration of the TCP handshake, or Infinity if it fails. */
+export async function connectTimeMs(host: string, port: number, limitMs: number): Promise<number> {
+  const socket = connect({ host, port }).on("error", () => undefined);
+  const startMs = performance.now();
   try {
-    await once(socket, "connect");
-    return true;
+    await once(socket, "connect", { signal: AbortSignal.timeout(limitMs) });
+    return performance.now() - startMs;
   } catch {
-    return false;
+    return Infinity;
   } finally {
-    clearTimeout(timer);
     socket.destroy();
   }
 }
 
-async function routeOf(address: string): Promise<PathFacts["route"]> {
+export async function routeOf(address: string): Promise<PathFacts["route"]> {
   const ip = findProgram("ip");
   if (ip === undefined) return undefined;
   const { code, out, error } = await runProgram(ip, ["route", "get", address]);

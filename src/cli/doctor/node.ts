@@ -1,13 +1,14 @@
 /** @module A node's own machine: its data directory, its process, and why it does not run. */
 import { existsSync } from "node:fs";
 import type { NatsConnection } from "nats";
+import { ClientConfig } from "../../client/config.js";
 import { unlessRefused } from "../../errors.js";
 import { isLocked } from "../../identity/process-lock.js";
 import { verifyMessage } from "../../streams/envelope.js";
 import { StreamReader } from "../../streams/read.js";
 import { streamNames } from "../../streams/subjects.js";
 import { parseJson } from "../../validation/validate.js";
-import { shellQuote } from "./cures.js";
+import { chain, edit, shellQuote } from "./cures.js";
 import { checkDirectory, checkContents } from "./directories.js";
 import { checkLogin, type Member } from "./member.js";
 import { asOwner } from "./owner.js";
@@ -17,6 +18,7 @@ import type { DoctorRun } from "./doctor-run.js";
 import type { Login } from "./servers.js";
 import { eventsOf, noteProblems, readLog } from "./service-log.js";
 import {
+  applyCommand,
   findFrozen,
   lastFailureOf,
   checkRunningService,
@@ -51,8 +53,16 @@ export async function checkNode(
   let isValid = false;
   if (login !== undefined && isWritable) {
     isValid = await run.passes(`the files of node ${name}`, async () => {
-      journaled = await asOwner(owner, () => runNodeCheck(run, path, name, !isRunning));
+      await run.withRestart(applyCommand(service, owner), async () => {
+        journaled = await asOwner(owner, () => runNodeCheck(run, path, name, !isRunning));
+      });
     });
+    const { maxRequestLifetimeMs = Infinity } = file;
+    const { timeoutMs } = new ClientConfig();
+    if (maxRequestLifetimeMs < timeoutMs) {
+      const text = `${path} has maxRequestLifetimeMs = ${maxRequestLifetimeMs}, so node ${name} refuses the requests of clients with the default timeout of ${timeoutMs} ms: remove the setting`;
+      run.report("SETTING_WRONG", text, chain(edit(path), applyCommand(service, owner) ?? ""));
+    }
   }
   let published = 0;
   const isConnected = await checkLogin(run, member, async (connection) => {
@@ -103,7 +113,7 @@ async function checkProcess(
   const history = events.findLast(({ event }) => /^history-(broken|is-whole)/.test(event));
   if (history?.event === "history-broken" && !findLostStore(run, file.name ?? "", history.text)) {
     const text = `node ${file.name} refuses to sign: ${history.text} (docs/incidents.md, “The audit log was altered”)${storeHint(history.text)}`;
-    run.report("NODE_REFUSES", text, "thsm audit verify", file.name);
+    run.report("NODE_REFUSES", text, "thsm audit verify    # as the auditor", file.name);
   }
   if (isHeld === false && events.some(({ event }) => event === "serving")) {
     const text = `node ${file.name} (process ${pid}) does not hold the lock in ${dataDir}: the directory was emptied, replaced or unmounted, or dataDir was changed. Do not restart the node before the original is back, because its shares may now exist only in its memory`;

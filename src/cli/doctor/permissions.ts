@@ -12,7 +12,7 @@ import { addressOf } from "../../streams/greetings.js";
 import { probeHeaders } from "../../streams/probe.js";
 import { keptStreams } from "../../streams/subjects.js";
 import type { Cluster, Role } from "../../identity/cluster.js";
-import { shellQuote } from "./cures.js";
+import { onWorkstation, shellQuote } from "./cures.js";
 import type { DoctorRun } from "./doctor-run.js";
 
 interface ProbedMember {
@@ -20,6 +20,13 @@ interface ProbedMember {
   readonly role: Role | "provisioner";
   readonly cluster: Cluster;
 }
+
+export const permissionsByRole: Readonly<Record<Role, (name: string) => NatsPermissions>> = {
+  node: nodePermissions,
+  client: clientPermissions,
+  operator: operatorPermissions,
+  auditor: auditorPermissions,
+};
 
 /** Subjects that streams capture. A stream rejects the probe because of its header. */
 const stored = /^thsm\.v1\.(req|share|audit|key|deal)\./;
@@ -79,9 +86,9 @@ export async function checkPermissions(
   if (left.length > 0) reportLeftovers(run, `the NATS server ${address}`, left);
   const [token] = cluster.tokens;
   const same = `--token ${shellQuote(`${token?.name}=${token?.clients.join(",")}`)}`;
-  const command = `thsm cluster change --dir ./cluster ${same}`;
+  const command = onWorkstation(`thsm cluster change --dir ./cluster ${same}`);
   const remedy =
-    "regenerate server.conf on the admin workstation, copy it to that server, and reload the server";
+    "regenerate server.conf on the admin workstation, copy it to that server, and restart the server";
   if (limit !== undefined) {
     run.report(
       "SERVER_REFUSES",
@@ -100,17 +107,11 @@ export function reportLeftovers(run: DoctorRun, where: string, subjects: readonl
   run.report(
     "PERMISSION_LEFT",
     text,
-    "$EDITOR /etc/nats/server.conf && nats-server --signal reload",
+    "$EDITOR /etc/nats/server.conf && nats-server --signal reload    # on that NATS server",
   );
 }
 
 function permissionsOf({ name, role, cluster }: ProbedMember): NatsPermissions {
   if (role === "provisioner") return provisionerPermissions(cluster.parties.map((one) => one.name));
-  const byRole = {
-    node: nodePermissions,
-    client: clientPermissions,
-    operator: operatorPermissions,
-    auditor: auditorPermissions,
-  };
-  return byRole[role](name);
+  return permissionsByRole[role](name);
 }

@@ -36,7 +36,7 @@ function rewrite(file: string, user: Owner): string {
   const owners = isMine
     ? ""
     : ` -o ${shellQuote(userWith(uid, gid).name)} -g ${shellQuote(groupName(gid))}`;
-  const how = "    # then type the PIN, Enter, Ctrl-D";
+  const how = "    # type the PIN, Enter, Ctrl-D";
   const install = `install -m ${(mode & 0o777).toString(8)}${owners} /dev/stdin ${shellQuote(resolve(file))}${how}`;
   if (uid === 0 || found === undefined || isMine) return unlessUntrusted(user, file, install);
   return asFileOwner(user, file, (path) => `tee ${path} >/dev/null${how}`, install);

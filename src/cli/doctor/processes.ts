@@ -2,6 +2,7 @@
 import type { Stats } from "node:fs";
 import { readdir, readFile, realpath, readlink, stat as statFile } from "node:fs/promises";
 import { basename, join, resolve } from "node:path";
+import { lasting } from "./cures.js";
 import { asOwner, userWith, type Owner } from "./owner.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { statOf } from "./trust.js";
@@ -135,16 +136,21 @@ async function hasOpen(pid: number, { dev, ino }: Stats): Promise<boolean> {
 }
 
 /** Checks whether a process's memory, which holds secrets, can reach the disk through a core dump or swap. */
-export async function checkMemory(run: DoctorRun, program: string, pid: number): Promise<void> {
+export async function checkMemory(
+  run: DoctorRun,
+  program: string,
+  pid: number,
+  unit: string | undefined,
+): Promise<void> {
   run.recordCheck(`core dumps and swap of ${program} (process ${pid})`);
   const [, core = "0"] = /^Max core file size\s+(\S+)/m.exec(await readProc(pid, "limits")) ?? [];
   if (core !== "0") {
     const text = `${program} (process ${pid}) may write its memory to disk if it crashes; to disable core dumps permanently, set LimitCORE=0 in its systemd unit`;
-    run.report("CORE_DUMPS", text, `prlimit --pid ${pid} --core=0:0`);
+    run.report("CORE_DUMPS", text, lasting(`prlimit --pid ${pid} --core=0:0`, unit, "LimitCORE=0"));
   }
   if (await maySwap(pid)) {
     const text = `the memory of ${program} (process ${pid}) may be swapped to disk; set MemorySwapMax=0 in its systemd unit, or disable swap`;
-    run.report("SWAP", text, "swapoff -a");
+    run.report("SWAP", text, lasting("swapoff -a", unit, "MemorySwapMax=0"));
   }
 }
 

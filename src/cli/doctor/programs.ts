@@ -22,7 +22,9 @@ const programs = join(packageFolder, "dist/programs");
 const installed = join(packageFolder, "dist/module/libthsm-pkcs11.so");
 const p11KitEntry = "/usr/share/p11-kit/modules/threshold-hsm.module";
 const harmless = /^(PATH|LANG|LC_\w+|TZ|THSM_(ARITHMETIC|PKCS11_\w+))$/;
-const reinstall = "apt-get install --reinstall threshold-hsm-module";
+const machine = process.arch === "arm64" ? "aarch64" : "x86_64";
+export const packagedModule: string = `/usr/lib/${machine}-linux-gnu/pkcs11/libthsm-pkcs11.so`;
+export const reinstall = "apt-get install --reinstall threshold-hsm-module";
 
 export interface ProgramResult {
   readonly code: number | null;
@@ -55,7 +57,7 @@ export async function runNodeCheck(
     run.report(
       "KEY_SHARES",
       `node ${name}: ${text}`,
-      "thsm key redeal KEY    # on a name server, unless thsm status asks for a restore",
+      "runuser -u thsm -- thsm key redeal KEY    # on a name server; first start any stopped node, because the redeal needs k intact shares",
       configFile,
     );
   } else {
@@ -65,7 +67,7 @@ export async function runNodeCheck(
 }
 
 export function replaceCommand(node: string): string {
-  return `thsm cluster change --dir ./cluster --retire ${shellQuote(node)} NEW.public.toml    # only if the original data is lost`;
+  return `thsm cluster change --dir ./cluster --retire ${shellQuote(node)} NEW.public.toml    # on the admin workstation, and only if the original data is lost; then follow docs/members.md, “Replace a node”`;
 }
 
 /** One element of the list that `thsm-pkcs11d --check --json` prints. */
@@ -131,7 +133,7 @@ export async function trySigning(
 export async function runNatsServerCheck(
   run: DoctorRun,
   configFile: string,
-  restore: string,
+  command: string,
 ): Promise<void> {
   const program = findProgram("nats-server");
   if (program === undefined) {
@@ -142,7 +144,7 @@ export async function runNatsServerCheck(
   const { code, out, error } = await runProgram(program, ["-t", "-c", configFile]);
   if (code === 0) return;
   const text = `nats-server rejects ${configFile}: ${(error || out).trim()}`;
-  run.report("SETTING_WRONG", text, restore);
+  run.report("SETTING_WRONG", text, command);
 }
 
 /** Tests dlopen() on the module. Node.js loads the library before it rejects it as not being an addon. */
@@ -162,9 +164,7 @@ export async function loadModule(
 
 /** Returns the packaged module if it is installed, or else the copy that ships with this program. */
 export function installedModule(): string {
-  const machine = process.arch === "arm64" ? "aarch64" : "x86_64";
-  const packaged = `/usr/lib/${machine}-linux-gnu/pkcs11/libthsm-pkcs11.so`;
-  return existsSync(packaged) ? packaged : installed;
+  return existsSync(packagedModule) ? packagedModule : installed;
 }
 
 export async function checkP11Kit(run: DoctorRun): Promise<void> {

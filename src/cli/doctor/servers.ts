@@ -41,6 +41,8 @@ export const responseTimeoutMs = 3000;
 const loginMs = 10_000;
 export const restart = "systemctl restart nats-server";
 export const reload = "nats-server --signal reload";
+/** A reload does not apply most limits to existing connections, and refuses to change other settings. */
+export const editAndRestart: string = `$EDITOR /etc/nats/server.conf && ${restart}`;
 
 /**
  * Tries every server, because a member uses only one until that one fails. Runs `use` on a connection to a
@@ -50,14 +52,15 @@ export const reload = "nats-server --signal reload";
 export async function checkServers(
   run: DoctorRun,
   login: Login,
+  servers: readonly string[],
   unreachable: Unreachable[],
   use: (connection: NatsConnection) => Promise<void>,
 ): Promise<boolean> {
-  const { cluster, tls, name } = login;
+  const { tls, name } = login;
   const good: NatsConnection[] = [];
   const opened: NatsConnection[] = [];
   try {
-    for (const greeting of await greetings(cluster.servers, responseTimeoutMs)) {
+    for (const greeting of await greetings(servers, responseTimeoutMs)) {
       const { server, absence } = greeting;
       run.recordCheck(`the NATS server ${addressOf(server)}`);
       if (absence !== undefined) {
@@ -89,9 +92,11 @@ export async function checkServers(
 /** Prefixes a command for the server's host. */
 export function on(server: string, command: string): string {
   const { hostname } = new URL(server);
-  return isLoopback(hostname)
-    ? command
-    : `ssh ${hostname.startsWith("-") ? "-- " : ""}${shellQuote(hostname)} ${command}`;
+  if (isLoopback(hostname)) return command;
+  const host = `${hostname.startsWith("-") ? "-- " : ""}${shellQuote(hostname)}`;
+  return /[$;&*]/.test(command)
+    ? `ssh -t ${host} ${shellQuote(command)}`
+    : `ssh ${host} ${command}`;
 }
 
 function reportAbsence(
@@ -114,7 +119,9 @@ function reportAbsence(
     find(`the other servers in ${clusterFile} have another port`, edit(clusterFile));
   } else if (failure === "refused") {
     const advice = `nothing listens there. If nats-server is running, compare listen in its server.conf with servers in ${clusterFile}, and check the firewall`;
-    find(advice, on(server, restart));
+    // If nats-server is running or cannot start, only the doctor on its host can tell why.
+    const isLocal = isLoopback(new URL(server).hostname);
+    find(advice, isLocal ? restart : on(server, "systemctl start nats-server; thsm doctor"));
   } else if (failure === "silent") {
     const advice = `the host is down, a firewall drops the packets, nats-server is frozen, or the address or port in ${clusterFile} is wrong`;
     find(advice, on(server, "thsm doctor"));
@@ -134,7 +141,7 @@ export function checkVersion(run: DoctorRun, { server, version = "" }: Greeting)
   if (vulnerabilities === undefined) return;
   const text = `the NATS server ${addressOf(server)}: ${vulnerabilities} (docs/upgrade.md, “nats-server”)`;
   const install = "install -m 755 nats-server-v*/nats-server /usr/local/bin/";
-  run.report("SERVER_OLD", text, `${on(server, install)} && ${on(server, restart)}`);
+  run.report("SERVER_OLD", text, on(server, `${install} && ${restart}`));
 }
 
 /** The member's own files were checked before, so the cause is probably on the server. */
@@ -150,14 +157,24 @@ function reportRefusal(
   const start = `${login.name} cannot connect to the NATS server ${addressOf(server)}: ${cause}`;
   const text = `${start}; ${advice}`;
   const after = (file: string): string =>
-    `${on(server, reload)}    # after copying that server's ${file} from ./cluster to /etc/nats`;
+    `${on(server, reload)}    # after copying that server's ${file} from ./cluster on the admin workstation to its /etc/nats`;
   if (kind === "login") {
     const why = `${login.loginFile} matches ${login.clusterFile}, so the server has not loaded a server.conf with this member, or the member was retired and this cluster.toml is outdated`;
     run.report("SERVER_REFUSES", `${start}; ${why}`, after("server.conf"));
   } else if (kind === "server-certificate-dates") {
-    run.report("CERTIFICATE_ENDS", text, `${renewal} && ${after("tls/server.crt")}`, server);
+    run.report(
+      "CERTIFICATE_ENDS",
+      text,
+      `${renewal}    # on the admin workstation; then copy the server's tls/server.crt to its /etc/nats/tls, and run: ${on(server, reload)}`,
+      server,
+    );
   } else if (kind === "server-certificate-name") {
-    run.report("CERTIFICATE_WRONG", text, edit(login.clusterFile), server);
+    run.report(
+      "CERTIFICATE_WRONG",
+      text,
+      `${after("tls/server.crt")}; if the name is wrong instead: ${edit(login.clusterFile)}`,
+      server,
+    );
   } else if (kind === "server-certificate-ca" || kind === "own-certificate") {
     run.report("CERTIFICATE_CA", text, after("tls/server.crt and tls/ca.crt"), server);
   } else {
@@ -180,10 +197,10 @@ function checkInfo(run: DoctorRun, server: string, { info }: NatsConnection): bo
   if (info === undefined) return true;
   if (info.max_payload < maxPayload) {
     const text = `the NATS server ${address} has max_payload ${info.max_payload}, so it rejects long messages: set max_payload: ${maxPayload} in its server.conf`;
-    run.report("SETTING_WRONG", text, on(server, reload), `max_payload ${address}`);
+    run.report("SETTING_WRONG", text, on(server, editAndRestart), `max_payload ${address}`);
   }
   if (info.jetstream === true) return true;
-  const text = `JetStream is disabled on the NATS server ${address}, so it stores nothing: free space on its disk, or restore the jetstream section of its server.conf, and then restart it`;
-  run.report("JETSTREAM_OFF", text, on(server, restart), info.server_name);
+  const text = `JetStream is disabled on the NATS server ${address}, so it stores nothing: its disk may have been full, or its server.conf may lack the jetstream section`;
+  run.report("JETSTREAM_OFF", text, on(server, "thsm doctor"), info.server_name);
   return false;
 }

@@ -11,7 +11,7 @@ const maxLines = 2000;
 const maxBytes = 1 << 19;
 /** Linux's O_PATH, which Node.js does not name. */
 const openPathOnly = 0o10_000_000;
-const recentMs = 15 * 60_000;
+const recentMs = 5 * 60_000;
 const maxNotes = 5;
 const [warnLevel, errorLevel] = [40, 50];
 /** Other checks try the connection and the streams, and report their present state. */
@@ -124,6 +124,6 @@ export function noteProblems(run: DoctorRun, program: string, events: readonly L
     const advice = Object.entries(errorAdvice).find(([code]) => text.includes(`(${code})`));
     const remedy = advice === undefined ? "" : `. ${advice[1].advice.replaceAll("`", "")}`;
     const time = new Date(timeMs).toISOString();
-    run.note(`${program} logged ${event} at ${time}: ${text.slice(0, 1000)}${remedy}`);
+    run.logged.push(`${program} logged ${event} at ${time}: ${text.slice(0, 1000)}${remedy}`);
   }
 }

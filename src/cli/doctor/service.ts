@@ -7,7 +7,7 @@ import { failureFileOf, recoveredMs } from "../../process/last-failure.js";
 import { readSmallFile } from "../../util/small-file.js";
 import { findProgram } from "../programs.js";
 import type { DoctorCode } from "./codes.js";
-import { runAs, shellQuote } from "./cures.js";
+import { chain, lasting, runAs, shellQuote } from "./cures.js";
 import { asOwner, type Owner } from "./owner.js";
 import { runProgram } from "./programs.js";
 import { checkMemory, ownProcesses, processesOf, readProc, type Running } from "./processes.js";
@@ -31,6 +31,7 @@ const codes: Record<Service["program"], DoctorCode> = {
 };
 /** /proc gives a start time to about a second. */
 const startMarginMs = 2000;
+const minFileBytes = 2 ** 30;
 
 export async function findService(
   program: Service["program"],
@@ -85,6 +86,17 @@ export function startCommand(
   const start = `${runAs(owner)}${program} --config ${shellQuote(configFile)}`;
   const [first] = running;
   return first === undefined ? start : `kill ${first.pid}    # and when it has exited: ${start}`;
+}
+
+/**
+ * The command that makes a running service read its files again. A node first checks its files, because it may have
+ * a share only in memory.
+ */
+export function applyCommand(service: Service, owner: Owner): string | undefined {
+  const { program, configFile, running } = service;
+  if (running.length === 0) return undefined;
+  const check = `${runAs(owner)}${program} --check-files --config ${shellQuote(configFile)}`;
+  return chain(program === "thsm-node" ? check : "", startCommand(service, owner));
 }
 
 /**
@@ -185,12 +197,21 @@ export async function checkRunningService(run: DoctorRun, service: Service): Pro
   } = service;
   if (first === undefined) return;
   const { pid } = first;
-  if (program !== "nats-server") await checkMemory(run, program, pid);
-  const [, limit] = /^Max open files\s+(\d+)/m.exec(await readProc(pid, "limits")) ?? [];
+  if (program !== "nats-server") await checkMemory(run, program, pid, unit);
+  const limits = await readProc(pid, "limits");
+  const limitOf = (name: string): number =>
+    Number(new RegExp(`^Max ${name}\\s+(\\d+)`, "m").exec(limits)?.[1] ?? Infinity);
   const open = (await readdir(`/proc/${pid}/fd`).catch(() => [])).length;
-  if (open >= 0.9 * Number(limit)) {
-    const text = `${program} (process ${pid}) has ${open} files open, and its limit is ${limit}; to raise it permanently, set LimitNOFILE in its systemd unit`;
-    run.report(codes[program], text, `prlimit --pid ${pid} --nofile=16384`);
+  if (open >= 0.9 * limitOf("open files")) {
+    const text = `${program} (process ${pid}) has ${open} files open, and its limit is ${limitOf("open files")}`;
+    const raise = `prlimit --pid ${pid} --nofile=16384`;
+    run.report(codes[program], text, lasting(raise, unit, "LimitNOFILE=16384"));
+  }
+  if (limitOf("file size") < minFileBytes) {
+    const text = `${program} (process ${pid}) may not write files larger than ${limitOf("file size")} bytes`;
+    const raise = `prlimit --pid ${pid} --fsize=unlimited`;
+    const restart = unit === undefined ? "" : `systemctl restart ${unit}`;
+    run.report(codes[program], text, chain(lasting(raise, unit, "LimitFSIZE=infinity"), restart));
   }
   const systemctl = findProgram("systemctl");
   if (unit === undefined || systemctl === undefined || !existsSync("/run/systemd/system")) return;

@@ -18,7 +18,7 @@ import { nodeConsumers, sizedStreams, sizeFlagsLike } from "../../streams/settin
 import { keptStreams, streamNames } from "../../streams/subjects.js";
 import { roughly } from "./directories.js";
 import type { DoctorRun } from "./doctor-run.js";
-import { responseTimeoutMs, restart, type Login } from "./servers.js";
+import { editAndRestart, responseTimeoutMs, type Login } from "./servers.js";
 
 export const maxClockSkewMs = 1000;
 export const provision = "thsm provision --dir ./cluster";
@@ -85,7 +85,7 @@ function reportQueryFailure(run: DoctorRun, what: string, error: unknown): void 
   if (/permission/i.test(reason)) return;
   if (/not enabled/i.test(reason)) {
     const text = `NATS answers, but JetStream is not enabled for the account THSM (${reason}): restore the generated server.conf on the servers`;
-    run.report("JETSTREAM_OFF", text, restart, "account");
+    run.report("JETSTREAM_OFF", text, `${editAndRestart}    # on each NATS server`, "account");
   } else reportNoLeader(run, `${what}: ${reason}`);
 }
 
@@ -113,7 +113,7 @@ export function reportMissing(
     run.report("STREAM_MISSING", text, findStore, "streams");
     return;
   }
-  const text = `${start}. If a store with them still exists, put it back. Otherwise create them with the capacity that they had or need (docs/storage.md, “Stream capacity”). If they existed before, the audit log has lost their entries: see docs/recovery.md`;
+  const text = `${start}. If a store with them still exists, put it back. Otherwise create them on the admin workstation with the capacity that they had or need (docs/storage.md, “Stream capacity”). If they existed before, the audit log has lost their entries: see docs/recovery.md`;
   run.report("STREAM_MISSING", text, create, "streams");
 }
 
@@ -148,7 +148,10 @@ export function reportFull(run: DoctorRun, stream: string, text: string): void {
   const kind = sizedStreams.find((one) => streamNames[one] === stream);
   const grow = `${provision} --grow --${kind ?? "requests"} SIZE`;
   // A rotation keeps all of THSM_KEY.
-  const command = kind === "keys" ? grow : `thsm audit rotate /archive/$(date +%F)    # or ${grow}`;
+  const command =
+    kind === "keys"
+      ? `${grow}    # on the admin workstation`
+      : `thsm audit rotate /archive/$(date +%F)    # as the auditor; or on the admin workstation: ${grow}`;
   run.report("STREAM_FILLS", `${text}; do the following ${permitChanges}`, command, stream);
 }
 
@@ -188,7 +191,11 @@ async function checkConsumers(
       if (paused === true) states.push("is paused");
       if (states.length === 0) continue;
       const text = `${what} ${states.join(" and ")}, so node ${node} misses messages (docs/troubleshooting.md, “Recreate a node's consumer”)`;
-      run.report("CONSUMER_WRONG", text, `nats consumer rm ${stream} ${name} && ${provision}`);
+      run.report(
+        "CONSUMER_WRONG",
+        text,
+        `nats consumer rm ${stream} ${name} && ${provision}    # on the admin workstation, while the node is stopped`,
+      );
     } catch (error) {
       if (isApiError(error, JetStreamApiCodes.StreamNotFound)) reportMissing(run, [stream]);
       else if (!isApiError(error, JetStreamApiCodes.ConsumerNotFound))
@@ -212,7 +219,7 @@ async function checkAccount(run: DoctorRun, manager: JetStreamManager): Promise<
   const { storage, limits } = await manager.getAccountInfo();
   if (limits.max_storage <= 0 || storage < alarmFraction * limits.max_storage) return;
   const text = `the streams take ${roughly(storage)} of the ${roughly(limits.max_storage)} that max_file of the account THSM allows: raise it in each server.conf (docs/storage.md, “Enlarge the streams”)`;
-  run.report("STREAM_FILLS", text, "$EDITOR /etc/nats/server.conf && nats-server --signal reload");
+  run.report("STREAM_FILLS", text, `${editAndRestart}    # on each NATS server`);
 }
 
 /** nats-server reports its time since version 2.10. */

@@ -14,8 +14,9 @@ import {
   warnOfUnusedFlag,
   type GlobalOptions,
 } from "../context.js";
+import { asOwner } from "../doctor/owner.js";
 import { statusMetrics, writeMetrics } from "./metrics-file.js";
-import { localFindings, withLocalFaults } from "./local.js";
+import { localFindings, userFor, withLocalFaults } from "./local.js";
 import { formatStatus } from "./text.js";
 
 interface StatusFlags {
@@ -47,7 +48,8 @@ auditor sees everything. A client cannot see the sizes of the streams, and an
 operator cannot see response times. On a terminal, nodes and streams are shown
 as tables. Scripts should prefer --json, which has each key's margin and a code
 for each warning. A client also checks its own daemon, PIN attempts, pkcs11.conf
-and Knot's access to the socket. See docs/monitoring.md, “Status”.
+and Knot's configuration. Root acts as the configuration's owner, and also checks
+Knot's login, zones and keys. See docs/monitoring.md, “Status”.
 
 Example:
   thsm status --as /etc/thsm/auditor.toml
@@ -63,10 +65,11 @@ configuration is invalid, 3 there are warnings.`,
       const file = flags.as ?? standard ?? configFile(options);
       // Monitoring runs are not interactive, so they can afford the full wait.
       const isQuick = flags.watch !== true && flags.metrics === undefined;
+      const user = await userFor(file);
       for (;;) {
         try {
-          const seen = await clusterStatus(file, { isQuick });
-          const local = await localFindings(file);
+          const seen = await asOwner(user, () => clusterStatus(file, { isQuick }));
+          const local = await localFindings(file, user);
           const findings = [...seen.findings, ...local];
           const status = {
             ...seen,

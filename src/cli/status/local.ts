@@ -1,6 +1,6 @@
 /**
- * Detects local faults that stop applications from signing although the cluster works: daemon, socket, PIN and
- * pkcs11.conf.
+ * Detects local faults that stop applications from signing although the cluster works: daemon, socket, PIN,
+ * pkcs11.conf and Knot.
  *
  * @module
  */
@@ -21,13 +21,26 @@ import { readCluster } from "../../identity/cluster.js";
 import { loadAddon } from "../../native/kernel.js";
 import { IsOptional, IsString } from "../../validation/validators.js";
 import { knotConfig } from "../doctor/applications.js";
+import { readerFor } from "../doctor/authors.js";
 import { DaemonProbe } from "../doctor/daemon-probe.js";
-import { groupName, membersOf, userNamed } from "../doctor/owner.js";
+import { DoctorRun } from "../doctor/doctor-run.js";
+import { MemberFile } from "../doctor/member.js";
+import {
+  asOwner,
+  currentUser,
+  groupName,
+  membersOf,
+  userNamed,
+  type Owner,
+} from "../doctor/owner.js";
 import { processesOf } from "../doctor/processes.js";
+import { ownerOf } from "../doctor/trust.js";
+import { knotFindings } from "./knot.js";
 
 class DaemonFile {
   @IsString() readonly socket!: string;
   @IsString() readonly client!: string;
+  @IsString() readonly socketMode: string = "0600";
   @IsOptional() @IsString({ each: true }) readonly peers?: string | readonly string[];
 }
 
@@ -41,12 +54,39 @@ const enabledUnit = "/etc/systemd/system/sockets.target.wants/thsm-pkcs11d.socke
 const certainCodes = new Set(["daemon-away", "pin-locked", "login-impossible"]);
 const doctor = "run thsm doctor as root";
 
-/** Empty unless `configFile` is a client's. Files that cannot be read are left to `thsm doctor`. */
-export async function localFindings(configFile: string): Promise<StatusFinding[]> {
-  const config = await readClientConfig(configFile).catch(() => undefined);
-  if (config === undefined) return [];
-  const checks = [pinFindings(config), daemonFindings(resolve(configFile), config)];
-  return (await Promise.all(checks.map((check) => check.catch(() => [])))).flat();
+/**
+ * Empty unless `configFile` is a client's. Files that cannot be read are left to `thsm doctor`. Root checks the
+ * client's files as `user`.
+ */
+export async function localFindings(
+  configFile: string,
+  user: Owner = currentUser(),
+): Promise<StatusFinding[]> {
+  const file = resolve(configFile);
+  const { findings, tokens } = await asOwner(user, async () => {
+    const config = await readClientConfig(file).catch(() => undefined);
+    if (config === undefined) return { findings: [] };
+    const checks = [pinFindings(config), daemonFindings(file, config)];
+    const found = (await Promise.all(checks.map((check) => check.catch(() => [])))).flat();
+    const module = dirname(file) === standardDirectory ? loadAddon().moduleConfig() : undefined;
+    return { findings: found, tokens: module && "tokens" in module ? module.tokens : undefined };
+  });
+  // Knot's checks include a login, which would reset the count of wrong PINs.
+  if (findings.length > 0 || tokens === undefined) return findings;
+  return await knotFindings(knotConfig, tokens, file);
+}
+
+/** Root acts as the user who can modify the configuration, or else as the owner of the login key. */
+export async function userFor(configFile: string): Promise<Owner> {
+  const self = currentUser();
+  if (self.uid !== 0) return self;
+  const reader = readerFor(new DoctorRun(), resolve(configFile));
+  if (reader === undefined) return self;
+  const read = (): Promise<MemberFile> => readConfig(MemberFile, configFile, true);
+  const file = await asOwner(reader, read).catch(() => undefined);
+  const owner = file && ownerOf([file.loginFile]);
+  if (owner?.uid === 0) return self;
+  return reader.isAuthor === true && owner !== undefined ? reader : (owner ?? self);
 }
 
 /** The cluster's verdict, corrected by what `localFindings` has found. */
@@ -54,7 +94,7 @@ export function withLocalFaults(standing: Standing, local: readonly StatusFindin
   if (local.length === 0 || standing.signing === "fails") return standing;
   const isCertain = local.some(({ code }) => certainCodes.has(code));
   const verdict = isCertain ? "NO SIGNING" : "CANNOT SEE WHETHER SIGNING WORKS";
-  const codes = local.map(({ code }) => code).join(" ");
+  const codes = [...new Set(local.map(({ code }) => code))].join(" ");
   const summary = `${standing.summary.replace(/^[^;]*/, verdict)}; this host: ${codes}`;
   return { ...standing, signing: isCertain ? "fails" : "unknown", summary };
 }
@@ -80,13 +120,14 @@ async function daemonFindings(configFile: string, config: ClientConfig): Promise
   const {
     socket,
     client,
+    socketMode,
     peers = [],
   } = await readConfig(DaemonFile, join(directory, "pkcs11d.toml"), true);
   if (resolve(directory, client) !== configFile) return [];
   // Every client's directory has a pkcs11d.toml, also on a machine that uses only the command line or the library.
   if (!existsSync(socket) && !(directory === standardDirectory && (await isDaemonExpected())))
     return [];
-  const failure = await probeFailure(socket);
+  const { failure, isActivated } = await probe(socket);
   const fault = await moduleFault(directory, socket, config).catch(() => undefined);
   const findings: StatusFinding[] = [];
   if (failure !== undefined) {
@@ -105,7 +146,8 @@ async function daemonFindings(configFile: string, config: ClientConfig): Promise
   }
   const knot = directory === standardDirectory ? userNamed("knot") : undefined;
   const lockout =
-    knot && (await lockoutOf(knotConfig, knot.uid, socket, peers).catch(() => undefined));
+    (knot && (await lockoutOf(knotConfig, knot.uid, socket, peers).catch(() => undefined))) ??
+    (isActivated === false && peers.length === 0 ? await modeFault(socket, socketMode) : undefined);
   if (lockout !== undefined)
     findings.push({ code: "socket-closed", text: `${lockout}: ${doctor}` });
   return findings;
@@ -163,16 +205,26 @@ async function isDaemonExpected(): Promise<boolean> {
   return existsSync(enabledUnit) || /^thsm:[^:]*:\d+:./m.test(await readFile("/etc/group", "utf8"));
 }
 
-async function probeFailure(socket: string): Promise<string | undefined> {
+async function probe(socket: string): Promise<{ failure?: string; isActivated?: boolean }> {
   try {
-    (await DaemonProbe.connect(socket, daemonMs)).close();
-    return undefined;
+    const daemon = await DaemonProbe.connect(socket, daemonMs);
+    const { isActivated } = daemon;
+    daemon.close();
+    return { isActivated };
   } catch (error) {
     const code = error instanceof Error && "code" in error ? String(error.code) : "";
     // Applications may have access even though the current user does not.
-    if (code === "EACCES" || code === "ERR_REFUSED_BY_POLICY") return undefined;
-    return code === "ENOENT" || code === "ECONNREFUSED" ? "nothing listens there" : reasonOf(error);
+    if (code === "EACCES" || code === "ERR_REFUSED_BY_POLICY") return {};
+    const isAbsent = code === "ENOENT" || code === "ECONNREFUSED";
+    return { failure: isAbsent ? "nothing listens there" : reasonOf(error) };
   }
+}
+
+/** The group can connect only if both the socket's mode and `socketMode` allow it. */
+async function modeFault(socket: string, socketMode: string): Promise<string | undefined> {
+  const { mode } = await stat(socket);
+  if (((mode ^ Number.parseInt(socketMode, 8)) & 0o020) === 0) return undefined;
+  return `${socket} has mode ${(mode & 0o777).toString(8)}, but socketMode in pkcs11d.toml is ${socketMode}, so the socket's group may be unable to connect`;
 }
 
 /** Checks only the file that the module would read, and only if it is in the directory of client.toml. */

@@ -31,15 +31,18 @@ export function deletionNotesOf(
       ? `${which} cannot be revived: too few of its holders have a deletion delay`
       : `${which} can be revived for ${duration(seconds)}: enough of its holders keep their shares that long`;
   });
-  const revivable = records.flatMap((record) => {
-    if (record.state !== "destroyed") return [];
-    const { isRevivable, revivableUntil, scheduled } = resultOf(record);
-    // Without a reported delay, the nodes are erasing their shares right now.
-    if (!isRevivable || scheduled.length === 0) return [];
-    const until = revivableUntil ?? "the nodes' administrators erase its shares";
+  const revivable = records.filter(canBeRevived).map((record) => {
+    const until = resultOf(record).revivableUntil ?? "the nodes' administrators erase its shares";
     return `key ${record.label} is destroyed and can be revived until ${until}: thsm key keep ${record.keyId}`;
   });
   return [...(delays.some(({ longest }) => longest > 0) ? delayNotes : []), ...revivable];
+}
+
+export function canBeRevived(record: KeyRecord): boolean {
+  if (record.state !== "destroyed") return false;
+  const { isRevivable, scheduled } = resultOf(record);
+  // Without a reported delay, the nodes are erasing their shares right now.
+  return isRevivable && scheduled.length > 0;
 }
 
 /** Rounded down, in the largest unit that fits twice. */

@@ -45,6 +45,8 @@ export const warningCodes = [
   "login-impossible",
   "module-config",
   "socket-closed",
+  "knot-fault",
+  "key-destroyed",
 ] as const;
 
 /** The kind of a warning. Later releases may add codes. */

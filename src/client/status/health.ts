@@ -108,7 +108,7 @@ export interface Facts {
    * receive answers directly, even if that stream stores none.
    */
   readonly areBacklogsKnown?: boolean;
-  /** The asking client has no token, or lacks a NATS permission that signing needs. */
+  /** The asking client has no token, has lost all its keys, or lacks a NATS permission that signing needs. */
   readonly isExcluded?: boolean;
 }
 

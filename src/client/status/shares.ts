@@ -13,12 +13,13 @@ import {
   type LackCause,
   type MarginView,
 } from "./margins.js";
+import { canBeRevived } from "./deletions.js";
 import type { KeyNeeds } from "./health.js";
 import { findingsByKeys, type StatusFinding } from "./findings.js";
 
 export interface Shares {
   readonly margins: readonly KeyMargin[];
-  /** One for each active key, and one without holders for each key whose record is lost. */
+  /** One for each active key, and one without holders for each key whose record is lost or that has left its token empty. */
   readonly needs: readonly KeyNeeds[];
   readonly findings: readonly StatusFinding[];
 }
@@ -30,7 +31,14 @@ const restore = "thsm key restore (docs/backup.md)";
 export function sharesOf(records: readonly KeyRecord[], view: MarginView): Shares {
   const margins = marginsOf(records, view);
   const needs = margins.map(({ threshold, usable }) => ({ threshold, holders: usable }));
+  const destroyed = lastDestroyedKeys(records, view);
   const findings = [
+    ...findingsByKeys(
+      "key-destroyed",
+      destroyed,
+      ({ keyId, proposal }) =>
+        ` is destroyed, and token ${proposal.token} has no active key. If that was a mistake, run thsm key keep ${keyId}`,
+    ),
     ...findingsByKeys("key-needs-restore", margins, lossText),
     ...findingsByKeys("key-without-quorum", margins, quorumText),
     ...findingsByKeys("key-without-client", margins, ({ token, lacking }) =>
@@ -42,7 +50,25 @@ export function sharesOf(records: readonly KeyRecord[], view: MarginView): Share
     ...findingsByKeys("key-not-moved", margins, retiredText),
     ...unfinishedWork(records, Date.now()),
   ];
-  return { margins, needs: [...needs, ...unrecordedKeys(records, view)], findings };
+  const gone = destroyed.map(({ dealing: { threshold } }) => ({ threshold, holders: [] }));
+  return { margins, needs: [...needs, ...gone, ...unrecordedKeys(records, view)], findings };
+}
+
+/** The revivable keys of tokens that have no active key. A client is told only of its own tokens. */
+function lastDestroyedKeys(
+  records: readonly KeyRecord[],
+  { cluster, client }: MarginView,
+): KeyRecord[] {
+  const inUse = new Set(
+    records.flatMap(({ state, proposal }) => (state === "active" ? proposal.token : [])),
+  );
+  const tokens = (client === undefined ? cluster.tokens : cluster.tokensOf(client)).map(
+    ({ name }) => name,
+  );
+  return records.filter((record) => {
+    const { token } = record.proposal;
+    return tokens.includes(token) && !inUse.has(token) && canBeRevived(record);
+  });
 }
 
 function lackingText(lacking: KeyMargin["lacking"]): string {
@@ -60,9 +86,14 @@ function lossText({
   const lost = lacking.filter(({ cause }) => isLoss(cause));
   const left = usable.length + lacking.length - lost.length;
   const remedy = hasBackup
-    ? `Restore from the backup with ${restore}`
-    : "There is no backup to restore from: put the lost share files or nodes back, or replace the key";
-  return `: only ${left} of the ${threshold} necessary shares ${left === 1 ? "is" : "are"} left (${lackingText(lost)}), so a redeal is impossible. ${remedy}`;
+    ? `restore the key from its backup with ${restore}`
+    : "replace the key, because it has no backup";
+  const start = `: only ${left} of the ${threshold} necessary shares ${left === 1 ? "is" : "are"} left (${lackingText(lost)})`;
+  const nodes = lost.flatMap(({ node, cause }) => (cause === "retired" ? [] : node));
+  if (nodes.length === 0)
+    return `${start}, so a redeal is impossible. Put the retired nodes back, or ${remedy}`;
+  // A node reports a file that it may not open as damaged, and one on an unmounted disk as missing.
+  return `${start}. First run thsm doctor on ${nodes.join(", ")}: a share file that is only inaccessible is not lost. If the files are lost, ${remedy}`;
 }
 
 function quorumText({

@@ -5,6 +5,7 @@
 import { HsmError } from "../../errors.js";
 import type { Role } from "../../identity/cluster.js";
 import { expiringFiles, expiringServers } from "../../streams/certificates.js";
+import { explainFailure } from "../../streams/connect-failure.js";
 import { greetings, type Greeting } from "../../streams/greetings.js";
 import { nodesWithShare, unconfirmedNodes } from "../../keys/dealing.js";
 import { retentionOf } from "../../keys/destruction.js";
@@ -72,10 +73,13 @@ export async function clusterStatus(
   const servers = greeted.flatMap(({ server, absence }) => (absence === undefined ? [server] : []));
   const unseen = (cause: HsmError): UnseenStatusError => {
     const nodes = cluster.parties.map(({ name }) => ({ node: name, alive: false, refuses: false }));
-    return new UnseenStatusError(
-      healthOf({ nodes, greetings: greeted, isConnected: false }),
-      cause,
-    );
+    // No member can connect to a server whose certificate has expired.
+    const isExpired =
+      cause.cause !== undefined && explainFailure(cause.cause).kind === "server-certificate-dates";
+    const seen = isExpired
+      ? greeted.map(({ server }) => ({ server, absence: cause.message }))
+      : greeted;
+    return new UnseenStatusError(healthOf({ nodes, greetings: seen, isConnected: false }), cause);
   };
   // Do not try to connect: a frozen server would make that take too long.
   if (servers.length === 0) throw unseen(unreachableError(greeted));
@@ -199,6 +203,10 @@ function judge(
   const faults = clusterFaultsOf(streams.views, [...reports.values()]);
   const isDenied = (node: string): boolean =>
     ownFaults(reports.get(node)).some(({ code }) => code === "permission-denied");
+  const isTokenEmpty =
+    client !== undefined &&
+    shares?.findings.some(({ code }) => code === "key-destroyed") === true &&
+    !shares.margins.some(({ token }) => cluster.mayUse(client, token));
   const standing = healthOf({
     nodes: facts,
     greetings: greeted,
@@ -207,7 +215,7 @@ function judge(
     streams: streams.views.map((one) => copiesOf(one, faults)),
     isUnheard: nodes.some(({ node, lacks }) => lacks === "streams" && !isDenied(node)),
     areBacklogsKnown: [...working].every((node) => reports.has(node)),
-    isExcluded: exclusion !== undefined || streams.denied.length > 0,
+    isExcluded: exclusion !== undefined || isTokenEmpty || streams.denied.length > 0,
   });
   const findings = [
     ...(exclusion === undefined ? [] : [exclusion]),

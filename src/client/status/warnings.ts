@@ -129,7 +129,7 @@ function findingsOfServers({
       "server-stopped",
       stopped.map(
         (server) =>
-          `NATS server ${server} is running but stores nothing, because its disk is or was full: free some space and restart nats-server (docs/troubleshooting.md, “A full disk”)`,
+          `NATS server ${server} is running but stores nothing, for example after a full disk or a lowered limit: run thsm doctor there, correct its findings, and restart nats-server`,
       ),
     ),
     ...coded(

@@ -39,7 +39,9 @@ function guessClockFault(leftWhenStored: number, drift: number, clock: Clock): s
       "or this node's clock is wrong"
     );
   }
-  return `it was already invalid when the NATS server stored it (${describe(drift)}), so the client's clock is wrong`;
+  const otherwise =
+    leftWhenStored > 0 ? ", or its timeout exceeds this node's maxRequestLifetimeMs" : "";
+  return `it was already invalid when the NATS server stored it (${describe(drift)}), so the client's clock is wrong${otherwise}`;
 }
 
 /**

@@ -1,0 +1,62 @@
+/** @module Packet loss and delay between this machine and a NATS server. */
+import { addressOf } from "../../streams/greetings.js";
+import { isLoopback } from "../../identity/names.js";
+import { shellQuote } from "./cures.js";
+import type { DoctorRun } from "./doctor-run.js";
+import { blockingRules } from "./firewall.js";
+import { addressesOf, connectTimeMs, endpointOf, routeOf } from "./network.js";
+import { responseTimeoutMs } from "./servers.js";
+
+const probes = 20;
+/** Linux repeats an unanswered SYN after one second. */
+const retransmittedMs = 900;
+const toleratedLosses = 2;
+/** A signature takes several round trips. */
+const slowMs = 500;
+
+export interface LinkFault {
+  readonly text: string;
+  /** Other checks would fail at random over this link, and name wrong causes. */
+  readonly isUnusable: boolean;
+}
+
+/** `timesMs`: how long each TCP handshake took, or Infinity. The server's kernel answers even if nats-server is busy. */
+export function linkFault(timesMs: readonly number[]): LinkFault | undefined {
+  const fastestMs = Math.min(...timesMs);
+  if (fastestMs === Infinity) return undefined;
+  const lost = timesMs.filter((ms) => ms - fastestMs > retransmittedMs).length;
+  if (lost > toleratedLosses) {
+    const text = `loses packets: ${lost} of ${timesMs.length} TCP handshakes had to be repeated or failed`;
+    return { text, isUnusable: lost > 2 * toleratedLosses };
+  }
+  if (fastestMs < slowMs) return undefined;
+  return { text: `is slow: a round trip takes ${Math.round(fastestMs)} ms`, isUnusable: false };
+}
+
+/** Returns whether the link is good enough for other checks. Must not run inside `asOwner`: see `checkPath`. */
+export async function checkLink(run: DoctorRun, server: string): Promise<boolean> {
+  const { host, port } = endpointOf(server);
+  const [address] = isLoopback(host) ? [] : await addressesOf(host);
+  if (address === undefined) return true;
+  run.recordCheck(`packet loss and delay on the way to ${addressOf(server)}`);
+  const times = Array.from({ length: probes }, () =>
+    connectTimeMs(address, port, responseTimeoutMs),
+  );
+  const fault = linkFault(await Promise.all(times));
+  if (fault === undefined) return true;
+  const rules = (await blockingRules({ addresses: [address], port })) ?? [];
+  const device = shellQuote(/\bdev (\S+)/.exec((await routeOf(address))?.text ?? "")?.[1] ?? "DEV");
+  const [cause, command] =
+    rules.length > 0
+      ? [
+          `This machine's firewall drops packets (${rules.map(({ text }) => text).join("; ")})`,
+          `${rules.map((one) => one.command).join(" && ")}    # also correct the firewall's saved configuration`,
+        ]
+      : [
+          "If other members have no such finding, the fault is on this machine's side",
+          `ping -c 20 ${address}; ip -s link show ${device}; tc qdisc show dev ${device}    # repair the link, or remove what shapes its traffic: tc qdisc del dev ${device} root`,
+        ];
+  const text = `the network between this machine and the NATS server ${addressOf(server)} ${fault.text}. ${cause}`;
+  run.report("SERVER_AWAY", text, command, addressOf(server));
+  return !fault.isUnusable;
+}

@@ -1,0 +1,37 @@
+/** @module What `thsm status` finds in Knot's configuration and, as root, in its login and its zones. */
+import { stat } from "node:fs/promises";
+import type { StatusFinding } from "../../client/index.js";
+import { knotOf } from "../doctor/applications.js";
+import { DoctorRun } from "../doctor/doctor-run.js";
+import { examineKnot } from "../doctor/examine.js";
+import { codeOf } from "../doctor/files.js";
+
+/** `tokens`: those that the module offers. Root checks the login and the zones too, with the client in `clientFile`. */
+export async function knotFindings(
+  knotFile: string,
+  tokens: readonly string[],
+  clientFile: string,
+): Promise<StatusFinding[]> {
+  const applications = await knotOf(new DoctorRun(), knotFile, undefined).catch(() => []);
+  const ours = applications.filter(
+    ({ module = "", token = "" }) => module.includes("libthsm") || tokens.includes(token),
+  );
+  const faults: string[] = [];
+  for (const { module, token, pin } of ours) {
+    if (token !== undefined && !tokens.includes(token))
+      faults.push(`${knotFile} names the token ${token}, but this host has ${tokens.join(", ")}`);
+    for (const file of [module, pin]) {
+      if (typeof file !== "string" || !file.startsWith("/")) continue;
+      if (codeOf(await stat(file).catch((error: unknown) => error)) === "ENOENT")
+        faults.push(`${knotFile} names ${file}, which does not exist`);
+    }
+  }
+  if (faults.length === 0 && ours.length > 0 && process.geteuid?.() === 0) {
+    const { findings } = await examineKnot(knotFile, clientFile);
+    faults.push(...findings.map(({ text }) => text));
+  }
+  return faults.map((fault) => ({
+    code: "knot-fault",
+    text: `Knot may be unable to sign: ${fault}. Run thsm doctor as root`,
+  }));
+}
