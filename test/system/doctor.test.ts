@@ -424,6 +424,10 @@ describe("thsm doctor", function () {
       [take("identity.json"), /^KEY_WRONG \S+identity\.json .* belongs to node n2/],
       [take("cert.pem"), /^CERTIFICATE_WRONG .*CN=n2.* → cp -a cluster\/n1\/cert\.pem /],
       [take("node.toml"), /^SETTING_WRONG .* its keys are those of node n1/],
+      [
+        (dir) => replaceIn(join(dir, "node.toml"), /$/, "maxRequestLifetimeMs = 5000\n"),
+        /^SETTING_WRONG .* maxRequestLifetimeMs = 5000/,
+      ],
       [empty("key.pem"), /^CERTIFICATE_WRONG \S+key\.pem does not contain/],
       [empty("node.toml"), /^SETTING_WRONG \S+node\.toml: .* is missing/],
       [(dir) => rm(join(dir, "node.toml")), /^FILE_MISSING .* not its node\.toml/],

@@ -208,7 +208,9 @@ async function checkRunning(
   await checkRunningService(run, service);
   const lines = await readLog(service.unit, service.running[0]?.pid);
   const start = lines.findLastIndex((line) => line.includes("Starting nats-server"));
-  const errors = lines.slice(start + 1).filter((line) => line.includes("[ERR]"));
+  // The doctor's own probes close their connections before the TLS handshake.
+  const probed = /TLS handshake error: (EOF|.*(reset by peer|broken pipe))/;
+  const errors = lines.slice(start + 1).filter((one) => one.includes("[ERR]") && !probed.test(one));
   const logged = (pattern: RegExp): string => {
     const line = errors.findLast((one) => pattern.test(one));
     return line === undefined ? "" : `; it logged: ${line.slice(line.indexOf("[ERR]") + 6)}`;
@@ -237,9 +239,6 @@ async function checkRunning(
   if (changed.length > 0 && isValid) {
     const text = `${changed.join(", ")} changed after nats-server last loaded its configuration${logged(/reload/)}`;
     run.report("RESTART_NEEDED", text, changed.includes(path) ? restart : reload);
-  } else if (isValid && errors.some((line) => isRecent(line) && /maximum payload/.test(line))) {
-    const text = `nats-server rejects long messages although ${path} allows them, because a reload does not change the limits of existing connections`;
-    run.report("RESTART_NEEDED", text, restart);
   }
   const [connections, limit] = [Number(varz["connections"]), Number(varz["max_connections"])];
   if (connections >= 0.9 * limit) {
@@ -284,11 +283,6 @@ async function checkRunning(
   const text = `no node is connected to nats-server. ${facts.join(", and ")}. If the nodes are running, compare this with servers in their cluster.toml (the default port is 4222), and check the firewall${logged(/./)}`;
   const compare = `${edit(path)}    # only if it differs from ${folder}/server.conf on the admin workstation; otherwise run thsm doctor on a node`;
   run.report("SERVER_REFUSES", text, chain(compare, restart));
-}
-
-/** A line of nats-server's log begins with the local time, unless it goes to the journal without one. */
-function isRecent(line: string): boolean {
-  return Date.parse(/\d{4}\/\d\d\/\d\d [\d:]+/.exec(line)?.[0] ?? "") > Date.now() - 120_000;
 }
 
 /** Shortly after the server's start, waits for the nodes to reconnect. */

@@ -60,6 +60,7 @@ export async function checkNode(
     const { maxRequestLifetimeMs = Infinity } = file;
     const { timeoutMs } = new ClientConfig();
     if (maxRequestLifetimeMs < timeoutMs) {
+      isValid = false;
       const text = `${path} has maxRequestLifetimeMs = ${maxRequestLifetimeMs}, so node ${name} refuses the requests of clients with the default timeout of ${timeoutMs} ms: remove the setting`;
       run.report("SETTING_WRONG", text, chain(edit(path), applyCommand(service, owner) ?? ""));
     }
