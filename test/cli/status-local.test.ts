@@ -131,10 +131,10 @@ describe("the status of a name server", function () {
     async function faults(token: string, module: string): Promise<string> {
       const config = `pkcs11:token=${token};pin-source=${at("absent.pin")} ${module}`;
       await put(
-        "knot.conf",
+        "wrong-knot.conf",
         `keystore:\n  - id: a\n    backend: pkcs11\n    config: "${config}"\n`,
       );
-      const found = await knotFindings(at("knot.conf"), ["dns"], at("client/client.toml"));
+      const found = await knotFindings(at("wrong-knot.conf"), ["dns"], at("client/client.toml"));
       return found.map(({ text }) => text).join("\n");
     }
     expect(await faults("dnssec", at("libthsm-pkcs11.so")))

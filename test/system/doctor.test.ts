@@ -10,6 +10,7 @@ import { expect } from "chai";
 import { createUser } from "@nats-io/nkeys";
 import { examine, type DoctorOptions } from "../../src/cli/doctor/examine.js";
 import { installedModule } from "../../src/cli/doctor/programs.js";
+import { clusterStatus } from "../../src/client/index.js";
 import { readCluster } from "../../src/identity/cluster.js";
 import type { StreamLimits } from "../../src/streams/settings.js";
 import {
@@ -393,6 +394,16 @@ describe("thsm doctor", function () {
     const found = outcome.findings.find(({ code }) => code === "PERMISSION_MISSING");
     expect(found?.command, outcome.text).to.match(cure);
     expect(found?.text).to.include("thsm.v1.audit.operator.op");
+  });
+
+  it("names a limit on subscriptions, under which the status is not green", async () => {
+    const site = await startSite("limited");
+    const conf = site.at("nats", "server.conf");
+    const text = await readFile(conf, "utf8");
+    await reloadNats(site, text.replace("  THSM {\n", "$&    limits { max_subs: 6 }\n"));
+    const { findings } = await clusterStatus(site.at("operator", "operator.toml"));
+    expect(findings.map((one) => one.text).join()).to.include("fewer subscriptions");
+    expectAll(await findingsOf([conf]), /^SETTING_WRONG .* max_subs: 6/);
   });
 
   /** In this process, which saves the start of a program. Each finding is "CODE text → command". */

@@ -220,12 +220,14 @@ export function socketCure(
     : startCommand({ ...service, running: own }, listener);
   if ((Number.parseInt(config.socketMode, 8) & 0o060) === 0o060)
     return ["the socket or socketMode was changed after the daemon started", restart];
-  const set = (file: string): string =>
-    `sed -i -e '/^ *socketMode/d' -e '1i socketMode = "0660"' ${file}`;
   return [
     `${service.configFile} lacks socketMode = "0660", so the daemon admits only its own user`,
-    chain(asFileOwner(reader, service.configFile, set), restart),
+    chain(asFileOwner(reader, service.configFile, setSocketMode), restart),
   ];
+}
+
+function setSocketMode(file: string): string {
+  return `sed -i -e '/^ *socketMode/d' -e '1i socketMode = "0660"' ${file}`;
 }
 
 function reportRefusal(

@@ -1,7 +1,6 @@
 /** @module A node's own machine: its data directory, its process, and why it does not run. */
 import { existsSync } from "node:fs";
 import type { NatsConnection } from "nats";
-import { ClientConfig } from "../../client/config.js";
 import { unlessRefused } from "../../errors.js";
 import { isLocked } from "../../identity/process-lock.js";
 import { verifyMessage } from "../../streams/envelope.js";
@@ -28,6 +27,9 @@ import {
   type Service,
 } from "./service.js";
 import { findLostStore, storeHint } from "./streams.js";
+
+/** The default of `timeoutMs` in client.toml. */
+const clientTimeoutMs = 25_000;
 
 export async function checkNode(
   run: DoctorRun,
@@ -58,10 +60,9 @@ export async function checkNode(
       });
     });
     const { maxRequestLifetimeMs = Infinity } = file;
-    const { timeoutMs } = new ClientConfig();
-    if (maxRequestLifetimeMs < timeoutMs) {
+    if (maxRequestLifetimeMs < clientTimeoutMs) {
       isValid = false;
-      const text = `${path} has maxRequestLifetimeMs = ${maxRequestLifetimeMs}, so node ${name} refuses the requests of clients with the default timeout of ${timeoutMs} ms: remove the setting`;
+      const text = `${path} has maxRequestLifetimeMs = ${maxRequestLifetimeMs}, so node ${name} refuses the requests of clients with the default timeout of ${clientTimeoutMs} ms: remove the setting`;
       run.report("SETTING_WRONG", text, chain(edit(path), applyCommand(service, owner) ?? ""));
     }
   }

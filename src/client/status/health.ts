@@ -43,7 +43,7 @@ export interface ServerReserve extends Reserve {
 }
 
 export interface Standing {
-  /** `partly`: only some keys can sign. `unknown`: NATS did not admit the asking member. */
+  /** `partly`: only some keys can sign. `unknown`: NATS did not admit the asking member, or a fault may stop signing. */
   readonly signing: "works" | "partly" | "fails" | "unknown";
   /** A one-line summary for the person on call. */
   readonly summary: string;
@@ -110,6 +110,8 @@ export interface Facts {
   readonly areBacklogsKnown?: boolean;
   /** The asking client has no token, has lost all its keys, or lacks a NATS permission that signing needs. */
   readonly isExcluded?: boolean;
+  /** A limit of NATS may keep nodes from signing without their noticing it. */
+  readonly isDoubtful?: boolean;
 }
 
 /** A leader hears from each replica every second. */
@@ -149,6 +151,7 @@ function signingOf(facts: Facts, servers: ServerReserve): Standing["signing"] {
   const { total, away, stopped } = servers;
   const isMinority = total - away.length - stopped.length < majorityOf(total);
   if (isBlocked || isMinority || keys === undefined) return "fails";
+  if (facts.isDoubtful === true) return "unknown";
   if (keys.length === 0) return nodes.some(isUsable) ? "works" : "fails";
   const usable = usableKeys(facts);
   if (usable === keys.length) return "works";

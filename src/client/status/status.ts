@@ -30,6 +30,7 @@ import type { StatusFinding } from "./findings.js";
 import { exclusionOf, findingsOfMembers } from "./members.js";
 import { sharesOf } from "./shares.js";
 import {
+  areSubscriptionsLimited,
   clusterFaultsOf,
   copiesOf,
   findingsOfStreams,
@@ -124,6 +125,7 @@ interface Observed {
   readonly streams: StreamsSeen;
   readonly endings: readonly string[];
   readonly retiredConsumers: readonly string[];
+  readonly isLimited: boolean;
 }
 
 async function observe(
@@ -163,6 +165,7 @@ async function observe(
     streams,
     endings,
     retiredConsumers,
+    isLimited: await areSubscriptionsLimited(member),
   };
 }
 
@@ -211,6 +214,7 @@ function judge(
     nodes: facts,
     greetings: greeted,
     isConnected: true,
+    isDoubtful: observed.isLimited,
     keys: shares?.needs,
     streams: streams.views.map((one) => copiesOf(one, faults)),
     isUnheard: nodes.some(({ node, lacks }) => lacks === "streams" && !isDenied(node)),
@@ -219,6 +223,7 @@ function judge(
   });
   const findings = [
     ...(exclusion === undefined ? [] : [exclusion]),
+    ...(observed.isLimited ? [subscriptionLimit] : []),
     ...findingsOfStreams(streams, faults, isEveryServerUp),
     ...findingsOfMembers(nodes, view, requestMs),
     ...(ownOffsetMs === undefined ? [] : [ownClockFinding(ownOffsetMs)]),
@@ -230,6 +235,11 @@ function judge(
   ];
   return { standing, margins: shares?.margins ?? [], findings };
 }
+
+const subscriptionLimit: StatusFinding = {
+  code: "permission-denied",
+  text: "NATS allows fewer subscriptions than a node needs: remove max_subscriptions from server.conf, and restart the NATS servers",
+};
 
 function ownClockFinding(offsetMs: number): StatusFinding {
   const side = offsetMs > 0 ? "behind" : "ahead of";

@@ -25,6 +25,8 @@ const answerMs = 3000;
 /** A client asks several times, because a stream may be electing its leader, or a frozen server may get the question. */
 const attemptsMs = [300, 600, 900, 1500];
 const retryMs = 400;
+const flushMs = 1000;
+const nodeSubscriptions = 9;
 const nanosInMs = 1_000_000;
 
 export interface StreamView {
@@ -234,4 +236,25 @@ export async function notesOnRetiredConsumers(member: OpenMember): Promise<strin
   return [
     `retired nodes still have consumers on THSM_REQ (${consumers.join(", ")}): their backlog grows but takes no space, so exclude them from your monitoring`,
   ];
+}
+
+/**
+ * Whether NATS limits a connection to fewer subscriptions than a node needs. Such a node still sends heartbeats,
+ * but misses requests or round messages.
+ */
+export async function areSubscriptionsLimited({ connection, name }: OpenMember): Promise<boolean> {
+  if (connection.isClosed()) return false;
+  let isLimited = false;
+  void (async () => {
+    for await (const status of connection.status())
+      isLimited ||= status.type === "error" && /maximum subscriptions/i.test(status.error.message);
+  })();
+  const probes = Array.from({ length: nodeSubscriptions }, (_, i) =>
+    connection.subscribe(`_INBOX_${name}.probe.${i}`, { callback: () => undefined }),
+  );
+  for (const one of probes) one.unsubscribe();
+  // The server answers in order, and the second flush lets the loop above see the last refusal.
+  const flushed = connection.flush().then(() => connection.flush());
+  await Promise.race([flushed.catch(() => undefined), delay(flushMs, undefined, { ref: false })]);
+  return isLimited;
 }
