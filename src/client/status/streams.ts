@@ -255,6 +255,9 @@ export async function areSubscriptionsLimited({ connection, name }: OpenMember):
   for (const one of probes) one.unsubscribe();
   // The server answers in order, and the second flush lets the loop above see the last refusal.
   const flushed = connection.flush().then(() => connection.flush());
-  await Promise.race([flushed.catch(() => undefined), delay(flushMs, undefined, { ref: false })]);
+  const timer = new AbortController();
+  const late = delay(flushMs, undefined, { signal: timer.signal });
+  await Promise.race([flushed, late]).catch(() => undefined);
+  timer.abort();
   return isLimited;
 }
