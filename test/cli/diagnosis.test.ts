@@ -64,8 +64,8 @@ describe("diagnosis", () => {
     const lines = [line(3_600_000, "old (ERR_EXPIRED)"), line(2, policy), "{", line(1, policy)];
     const round = new DoctorRun();
     noteProblems(round, "thsm-pkcs11d", eventsOf(lines, 0));
-    expect(round.notes).to.have.length(1);
-    expect(round.notes[0]).to.include(policy).and.include("thsm key show");
+    expect(round.logged).to.have.length(1);
+    expect(round.logged[0]).to.include(policy).and.include("thsm key show");
   });
 
   it("ignores no flag", async () => {
