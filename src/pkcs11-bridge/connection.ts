@@ -152,8 +152,10 @@ export class Connection {
       );
       this.#refuse("version");
     } else if (this.#refusal !== undefined) {
-      const fields = { program: hello.program, reason: this.#refusal };
-      this.#services.log.warn({ event: "connection-refused", ...fields }, "connection refused");
+      this.#services.log.warn(
+        { event: "connection-refused", program: hello.program, reason: this.#refusal },
+        "connection refused",
+      );
       this.#refuse("refused");
     } else if (applications.exceededLimit(hello, this.#user) !== undefined) {
       this.#refuse("busy");
@@ -234,12 +236,12 @@ export class Connection {
     if (this.#services.stop.aborted) return void this.#socket.destroy();
     const code = ckrOf(error, name);
     this.#services.countCall(name, code);
-    const fields = { op: name, ckr: code, reason: describeError(error) };
+    const reason = describeError(error);
     if (code === ckr.GENERAL_ERROR)
-      application.log.error({ event: "call-failed", ...fields }, "call failed");
+      application.log.error({ event: "call-failed", op: name, ckr: code, reason }, "call failed");
     else if (routineCodes.has(code))
-      application.log.debug({ event: "call-failed", ...fields }, "call failed");
-    else application.log.warn({ event: "call-failed", ...fields }, "call failed");
+      application.log.debug({ event: "call-failed", op: name, ckr: code, reason }, "call failed");
+    else application.log.warn({ event: "call-failed", op: name, ckr: code, reason }, "call failed");
     const sendsReason = this.#hello?.readsReasons === true && !internalCodes.has(code);
     const body = sendsReason
       ? new Writer().text(reasonOf(error).slice(0, maxReason)).finish()

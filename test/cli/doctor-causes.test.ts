@@ -94,13 +94,13 @@ describe("the doctor's explanation of an unreachable server", () => {
   });
 
   it("blames /etc/hosts if the running service or DNS knows another address", () => {
-    const cure = /→ \$EDITOR \/etc\/hosts +# give nats.example.net the address 192.0.2.9$/;
+    const cure = /→ \$\{EDITOR:-vi\} \/etc\/hosts +# give nats.example.net the address 192.0.2.9$/;
     expect(explain({ connected: ["192.0.2.9"] }))
       .to.match(cure)
       .and.include("resolves to 192.0.2.7 (/etc/hosts)")
       .and.include("do not restart");
     expect(explain({ inDns: ["192.0.2.9"] })).to.match(cure);
-    expect(explain({ inDns: ["192.0.2.7"], connected: ["192.0.2.7"] })).to.not.include("$EDITOR");
+    expect(explain({ inDns: ["192.0.2.7"], connected: ["192.0.2.7"] })).to.not.include("EDITOR");
   });
 
   it("names a local firewall rule or a missing route", () => {

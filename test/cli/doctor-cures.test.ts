@@ -7,6 +7,7 @@ import { linkFault } from "../../src/cli/doctor/link.js";
 import { socketCure } from "../../src/cli/doctor/login.js";
 import { ServerConfig, settingFaults } from "../../src/cli/doctor/nats-settings.js";
 import { currentUser } from "../../src/cli/doctor/owner.js";
+import { editAndRestart } from "../../src/cli/doctor/servers.js";
 import { renderNatsConfig, type NatsUser } from "../../src/deployment/nats-config.js";
 
 const user = (name: string): NatsUser => ({ name, nkey: createUser().getPublicKey() });
@@ -84,10 +85,23 @@ describe("the doctor's commands", () => {
   }
 
   it("restart a service after an edit, but not before the last one", async () => {
-    expect(await commandsAfter("a")).to.deep.equal(["$EDITOR a && restart it    # set x"]);
-    expect((await commandsAfter("a", "b"))[0]).to.equal(
-      "$EDITOR a    # set x; after the last correction: restart it",
+    expect(await commandsAfter("/a")).to.deep.equal(["${EDITOR:-vi} /a && restart it    # set x"]);
+    expect((await commandsAfter("/a", "b"))[0]).to.equal(
+      "${EDITOR:-vi} /a    # set x; after the last correction: restart it",
     );
+  });
+
+  it("postpone a restart for a fault that another check finds, but not for hardening", async () => {
+    const run = new DoctorRun();
+    await run.withRestart("restart it", async () => run.report("SETTING_WRONG", "a", edit("/a")));
+    run.report("SWAP", "swap", "swapoff -a");
+    expect(run.findings[0]?.command).to.match(/a && restart it$/);
+    run.report("PIN_LOCKED", "locked", "thsm pin unlock");
+    expect(run.findings[0]?.command).to.match(/a +# after the last correction: restart it$/);
+  });
+
+  it("check the syntax of server.conf before a restart", () => {
+    expect(editAndRestart).to.match(/^\$\{EDITOR:-vi\} \S+ && nats-server -t -c \S+ && systemctl /);
   });
 
   it("do not mistake part of a path for a comment", () => {

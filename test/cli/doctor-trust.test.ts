@@ -7,11 +7,15 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect } from "chai";
 import { cures } from "../../src/cli/doctor/cluster-view.js";
+import { edit } from "../../src/cli/doctor/cures.js";
 import { examine, type DoctorOptions } from "../../src/cli/doctor/examine.js";
+import { MemberFile } from "../../src/cli/doctor/member.js";
 import { asOwner, userWith } from "../../src/cli/doctor/owner.js";
 import { runProgram } from "../../src/cli/doctor/programs.js";
 import { DoctorRun } from "../../src/cli/doctor/doctor-run.js";
 import { readLog } from "../../src/cli/doctor/service-log.js";
+import { actAs, userFor } from "../../src/cli/status/user.js";
+import { readConfig } from "../../src/client/index.js";
 
 const [nobody, other] = [65_534, 54_321];
 
@@ -124,6 +128,27 @@ describe("the doctor among untrusted users", function () {
     expect(wished).not.to.include("did not load");
     const roots = await report([put("knot.conf", knotText("pin-value=1", ours)), module]);
     expect(roots).to.include(`MODULE applications cannot load ${ours}`);
+  });
+
+  it("suggests editing a user's file as that user", () => {
+    expect(edit(put("theirs/a.toml", "", nobody))).to.equal(
+      `runuser --pty -u nobody -- \${EDITOR:-vi} ${at("theirs/a.toml")}`,
+    );
+  });
+
+  it("never runs thsm status as root on a configuration that another user can modify", async () => {
+    for (const login of [put("root.nk", "", 0, 0o600), at("absent")])
+      expect((await userFor(putNode("theirs", nobody, login))).uid).to.equal(nobody);
+    expect((await userFor(put("theirs/bad.toml", "?", nobody))).uid).to.equal(nobody);
+    const refusal = (file: string): Promise<unknown> => userFor(file).catch(String);
+    expect(await refusal(put("theirs/b.toml", "", other))).to.include("namei -l");
+    const roots = putNode("roots", 0);
+    expect((await userFor(roots)).uid).to.equal(0);
+    put("roots/cluster.toml", "", nobody);
+    expect(await refusal(roots)).to.match(/nobody can modify or replace \S+cluster\.toml/);
+    const closed = put("theirs/closed.toml", "", 0, 0o600);
+    const reading = actAs(await userFor(closed), closed, () => readConfig(MemberFile, closed));
+    expect(await reading.catch(String)).to.include("a directory that only root can modify");
   });
 
   it("takes no other file in a directory for Knot's", async () => {

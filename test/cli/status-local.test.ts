@@ -1,5 +1,5 @@
 /** @module What `thsm status` finds on a name server although the cluster works. */
-import { spawn, type ChildProcess } from "node:child_process";
+import { execFileSync, spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { chmod, chown, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { createServer, type Server } from "node:net";
@@ -7,7 +7,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { healthOf } from "../../src/client/status/health.js";
-import { knotFindings } from "../../src/cli/status/knot.js";
+import { knotOf, openDnssecOf } from "../../src/cli/doctor/applications.js";
+import { DoctorRun } from "../../src/cli/doctor/doctor-run.js";
+import { userWith } from "../../src/cli/doctor/owner.js";
+import { knotFindings, warningOf } from "../../src/cli/status/knot.js";
 import { localFindings, lockoutOf, withLocalFaults } from "../../src/cli/status/local.js";
 import { commonOffsetMs } from "../../src/client/clocks.js";
 import { createWholeCluster } from "../../src/deployment/whole-cluster.js";
@@ -106,6 +109,40 @@ describe("the status of a name server", function () {
     expect(await codes()).to.deep.equal(["login-impossible"]);
   });
 
+  it("warns root of a directory in which the daemon cannot count PIN attempts", async function () {
+    if (process.geteuid?.() !== 0) this.skip();
+    const nobody = userWith(65_534, 65_534);
+    const found = async (): Promise<string[]> =>
+      (await localFindings(at("client/client.toml"), nobody)).map(({ code }) => code);
+    await Promise.all([chmod(root, 0o755), chmod(at("state"), 0o755)]);
+    execFileSync("chown", ["-R", "65534", at("client")]);
+    try {
+      expect(await found()).to.include("login-impossible");
+      await chown(at("state"), nobody.uid, nobody.gid);
+      expect(await found()).not.to.include("login-impossible");
+    } finally {
+      execFileSync("chown", ["-R", "0", at("client")]);
+    }
+  });
+
+  it("does not take SoftHSM for our module", async () => {
+    const [soft, ours] = ["/absent/libsofthsm2.so", "/absent/libthsm-pkcs11.so"];
+    const run = new DoctorRun();
+    async function modulesOf(...modules: string[]): Promise<unknown[]> {
+      const stores = modules.map(
+        (module, id) =>
+          `  - id: s${id}\n    backend: pkcs11\n    config: "pkcs11:token=dns;pin-source=/etc/thsm/pin ${module}"\n`,
+      );
+      await put("two-knot.conf", `keystore:\n${stores.join("")}`);
+      return (await knotOf(run, at("two-knot.conf"), undefined)).map(({ module }) => module);
+    }
+    expect(await modulesOf(soft)).to.deep.equal([]);
+    expect(await modulesOf(soft, ours)).to.deep.equal([ours]);
+    expect(run.findings[0]?.command).to.match(/ conf-check && systemctl restart knot$/);
+    await put("conf.xml", `<Repository name="a"><Module>${soft}</Module></Repository>`);
+    expect(await openDnssecOf(run, at("conf.xml"))).to.deep.equal([]);
+  });
+
   it("warns of a pkcs11.conf that is wrong, or closed to the socket's users", async () => {
     await chmod(at("client/pkcs11.conf"), 0o600);
     expect(await codes()).to.deep.equal(["module-config"]);
@@ -187,6 +224,11 @@ describe("the first line of thsm status on a name server", () => {
       keys: [{ threshold: 2, holders: ["n1", "n2", "n3"] }],
     });
     expect(withLocalFaults(healthy, []).summary).to.match(/^SIGNING WORKS; nodes/);
+    const open = warningOf({ code: "FILE_MODE", text: "pin has mode 644" });
+    const skipped = warningOf({ code: "UNCHECKED", text: "did not try the login" });
+    expect(withLocalFaults(healthy, [open, skipped])).to.deep.equal(healthy);
+    const closed = warningOf({ code: "FILE_MODE", text: "knot cannot read pin" });
+    expect(withLocalFaults(healthy, [closed]).signing).to.equal("unknown");
     const down = withLocalFaults(healthy, [{ code: "daemon-away", text: "" }]);
     expect(down.signing).to.equal("fails");
     expect(down.summary).to.match(/^NO SIGNING; nodes: 3 of 3 .*; this host: daemon-away$/);

@@ -102,6 +102,7 @@ describe("thsm status, by the nodes' reports on their shares", () => {
     const [verdict, warnings] = look([], ["n1"], { unrecorded });
     expect(verdict).to.equal("NO SIGNING");
     expect(warnings).to.match(/no record of.* thsm cluster recover.* thsm node erase/);
+    expect(warnings).to.include("only if you ordered a redeal").and.not.include("never erases");
     expect(look(recordsAfter(), ["n1", "n2"], { unrecorded })[0]).to.equal(
       "SIGNING WORKS WITH 1 OF 2 KEYS",
     );
@@ -120,7 +121,9 @@ describe("thsm status, by the nodes' reports on their shares", () => {
     const [absent, keeping] = findingsOf({ nodes: [], blames: [], olderShares: [older] }).map(
       ({ text }) => text,
     );
-    expect(absent).to.include("but n1 still has a share of epoch 0: start that node");
+    expect(absent)
+      .to.include("but n1 still has a share of epoch 0: start that node")
+      .and.not.include("erase");
     expect(keeping)
       .to.include("n2 deliberately keeps a share")
       .and.include(`thsm node erase ${keyId}`);
@@ -174,7 +177,7 @@ describe("the margin of a key", () => {
     expect(judge(viewOf([]), recordsAfter(destroyed))[1]).to.deep.equal([]);
     const { findings, needs } = sharesOf(recordsAfter(destroyed, ...delayed), viewOf([]));
     expect(findings.map(({ code }) => code)).to.deep.equal(["key-destroyed"]);
-    expect(needs).to.deep.equal([{ threshold: 2, holders: [] }]);
+    expect(needs, "a destroyed key does not count in the verdict").to.deep.equal([]);
   });
 
   it("names keys that a retired node holds", () => {

@@ -1,10 +1,11 @@
 /** @module How the DNS software on this machine is configured to log in: its user, module, token and PIN. */
+import { existsSync } from "node:fs";
 import { stat } from "node:fs/promises";
-import { resolve } from "node:path";
+import { basename, resolve } from "node:path";
 import { unescape } from "node:querystring";
 import { readText } from "../../identity/settings-file.js";
 import { readerFor } from "./authors.js";
-import { edit } from "./cures.js";
+import { edit, runAs, shellQuote } from "./cures.js";
 import { asOwner, currentUser, packagedUser, userNamed, userOfGroup, type Owner } from "./owner.js";
 import type { Pin } from "./pin.js";
 import { ownProcesses, processesOf, type Running } from "./processes.js";
@@ -33,6 +34,20 @@ export const knotConfig = "/etc/knot/knot.conf";
 export const knotRestart = "systemctl restart knot";
 const supported = ["rsasha256", "rsasha512", "ecdsap256sha256", "ed25519"];
 
+/** Only the start of the file's name counts, because "softhsm" also contains "thsm". */
+export function isOurModule(module: string): boolean {
+  return /^(lib)?thsm/.test(basename(module));
+}
+
+/** Knot's only PKCS#11 keystore is also checked if it uses p11-kit, or if its module may be mistyped. */
+function isOurKeystore(config: string, isOnly: boolean): boolean {
+  const [, module] = /^pkcs11:\S* (\S.*)$/.exec(config) ?? [];
+  if (module === undefined)
+    return config.includes("libthsm") || (isOnly && !/softhsm/i.test(config));
+  const isAbsent = module.startsWith("/") && !existsSync(module) && !/softhsm/i.test(module);
+  return isOurModule(module) || (isOnly && (isAbsent || module.includes("p11-kit")));
+}
+
 /** Guesses which application reads a PIN file. If the file is group-readable, its user is that group's user. */
 export async function readerOf(pinFile: string): Promise<Application> {
   const found = await stat(pinFile).catch(() => undefined);
@@ -56,9 +71,11 @@ export async function knotOf(
   const section = (name: string): Map<string, string>[] =>
     items.filter((one) => one.get("") === name);
   const stores = section("keystore").filter((one) => one.get("backend") === "pkcs11");
-  const ours = stores.filter((one) => stores.length === 1 || one.get("config")?.includes("thsm"));
+  const ours = stores.filter((one) => isOurKeystore(one.get("config") ?? "", stores.length === 1));
   if (ours.length === 0) {
-    run.note(`did not try Knot's login: ${configFile} itself has no keystore with backend pkcs11`);
+    run.note(
+      `did not try Knot's login: ${configFile} itself has no keystore with backend pkcs11 and libthsm-pkcs11.so`,
+    );
     return [];
   }
   const [named = ""] = section("server")[0]?.get("user")?.split(":") ?? [];
@@ -66,12 +83,9 @@ export async function knotOf(
   const users = [userNamed(named) ?? packagedUser("knot", configFile, "/etc/knot"), reader];
   const { running: own, user } = ownProcesses(run, "knotd", all, reader, users);
   const running = own.find((one) => one.user.uid === user.uid);
+  const restart = `${runAs(user)}knotc -c ${shellQuote(configFile)} conf-check && ${knotRestart}`;
   const find = (problem: string): void =>
-    run.report(
-      "SETTING_WRONG",
-      `${configFile}: ${problem}`,
-      `${edit(configFile)} && ${knotRestart}`,
-    );
+    run.reportWithRestart("SETTING_WRONG", `${configFile}: ${problem}`, edit(configFile), restart);
   const [database] = section("database");
   const databases = Object.entries({ "kasp-db": "keys", "journal-db": "journal" }).map(
     ([name, usual]) =>
@@ -96,10 +110,11 @@ export async function knotOf(
         find(`${start}, but the token supports only ${supported.join(", ")}`);
       } else if (allowsSha1 === false) {
         const problem = `${configFile}: ${start}, so the next key that Knot generates cannot sign: set allowSha1 = true in pkcs11d.toml`;
-        run.report(
+        run.reportWithRestart(
           "SETTING_WRONG",
           problem,
-          "$EDITOR /etc/thsm/pkcs11d.toml && systemctl restart thsm-pkcs11d",
+          edit("/etc/thsm/pkcs11d.toml"),
+          "systemctl restart thsm-pkcs11d",
         );
       }
     }
@@ -132,7 +147,7 @@ export async function knotOf(
         configFile,
         user,
         running,
-        restart: knotRestart,
+        restart,
         module,
         zones,
         databases,
@@ -169,7 +184,7 @@ export async function openDnssecOf(run: DoctorRun, configFile: string): Promise<
     reader.isAuthor === true ? reader : (userNamed(element(text, "User") ?? "") ?? reader);
   return text.split("<Repository ").flatMap((repository) => {
     const [module, pin] = [element(repository, "Module"), element(repository, "PIN")];
-    if (module?.includes("thsm") !== true) return [];
+    if (module === undefined || !isOurModule(module)) return [];
     const token = element(repository, "TokenLabel");
     const given = pin === undefined ? undefined : inline(pin, configFile);
     return [{ name: "OpenDNSSEC", configFile, user, module, token, pin: given }];

@@ -13,7 +13,7 @@ import {
 import { streamNames } from "../../streams/subjects.js";
 import { reportExpiries } from "./certificates.js";
 import type { DoctorCode } from "./codes.js";
-import { onWorkstation, shellQuote } from "./cures.js";
+import { editor, onWorkstation, shellQuote } from "./cures.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { restart } from "./servers.js";
 import {
@@ -52,7 +52,7 @@ export const cures: Partial<Record<WarningCode, readonly [DoctorCode, command: s
   "node-disk-full": ["DISK_FULL", onItsHost],
   "request-lifetime": [
     "SETTING_WRONG",
-    "$EDITOR /etc/thsm/node.toml && systemctl restart thsm-node@node    # on NODE",
+    `${editor} /etc/thsm/node.toml && systemctl restart thsm-node@node    # on NODE`,
   ],
   "cluster-file-differs": [
     "SETTING_WRONG",

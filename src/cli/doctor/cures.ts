@@ -6,7 +6,7 @@
  */
 import { basename, dirname, join, resolve } from "node:path";
 import { oneLine } from "../../util/one-line.js";
-import { groupName, userWith, type Owner } from "./owner.js";
+import { currentUser, groupName, userWith, type Owner } from "./owner.js";
 import { namesOf, resolvePath, statOf } from "./trust.js";
 
 /** These directories are assigned to their users by the packages, not by a configuration. */
@@ -46,8 +46,14 @@ export function lasting(command: string, unit: string | undefined, setting: stri
   return `${command} && systemctl edit ${unit}    # under [Service], set ${setting}`;
 }
 
+/** Without the default, an unset EDITOR would make the shell execute the file. */
+export const editor = "${EDITOR:-vi}";
+
+/** An editor runs its user's start-up files, so another user's editor gets a terminal of its own. */
 export function edit(path: string): string {
-  return `$EDITOR ${shellQuote(path)}`;
+  const own = `${editor} ${shellQuote(path)}`;
+  const command = asFileOwner(currentUser(), path, (file) => `${editor} ${file}`, own);
+  return command.replace(/^runuser /, "runuser --pty ");
 }
 
 /** The prefix that runs a command as this user. */

@@ -12,7 +12,16 @@ export interface DoctorFinding {
 }
 
 /** A command that rewrites a file. */
-const rewrites = /(^|&& |-- )(\$EDITOR|cp|sed|tee|echo|install -m) /;
+const rewrites = /(^|&& |-- )(\$\{EDITOR:-vi\}|cp|sed|tee|echo|install -m) /;
+
+/** These findings explain no error in a service's log, and keep no service from starting. */
+export const hardeningCodes: ReadonlySet<DoctorCode> = new Set<DoctorCode>([
+  "SERVER_OLD",
+  "SWAP",
+  "CORE_DUMPS",
+  "DISK_SMALL",
+  "PERMISSION_LEFT",
+]);
 
 export class DoctorRun {
   readonly looked: string[] = [];
@@ -23,11 +32,26 @@ export class DoctorRun {
   /** The user whose configuration is being checked. Suggested commands depend on the paths that user controls. */
   user: Owner = currentUser();
   readonly #findings = new Map<string, DoctorFinding>();
+  /** The restart that must follow a finding's command, by the finding's key. */
+  readonly #restarts = new Map<string, string>();
   #count = 0;
 
-  /** Each finding appears once, even if several members are affected. */
+  /**
+   * Each finding appears once, even if several members are affected. While there are other faults, a restart is only
+   * a comment, because the service might not start again before all are corrected.
+   */
   get findings(): readonly DoctorFinding[] {
-    return [...this.#findings.values()];
+    const all = [...this.#findings];
+    const faults = all.filter(([, { code }]) => !hardeningCodes.has(code));
+    return all.map(([key, found]) => {
+      const restart = this.#restarts.get(key);
+      if (restart === undefined) return found;
+      // `namei` only inspects a path, so it leaves the fault in place.
+      const isLast =
+        faults.every(([other]) => other === key) && !found.command.startsWith("namei ");
+      const step = isLast ? restart : `    # after the last correction: ${restart}`;
+      return { code: found.code, text: found.text, command: chain(found.command, step) };
+    });
   }
 
   recordCheck(what: string): void {
@@ -44,6 +68,18 @@ export class DoctorRun {
     if (!this.has(code, subject)) this.#findings.set(`${code} ${subject}`, { code, text, command });
   }
 
+  /** Like `report`, for a correction that takes effect only after `restart`. */
+  reportWithRestart(
+    code: DoctorCode,
+    text: string,
+    command: string,
+    restart: string | undefined,
+    subject: string = text,
+  ): void {
+    if (restart && !this.has(code, subject)) this.#restarts.set(`${code} ${subject}`, restart);
+    this.report(code, text, command, subject);
+  }
+
   has(code: DoctorCode, subject: string): boolean {
     return this.#findings.has(`${code} ${subject}`);
   }
@@ -58,19 +94,14 @@ export class DoctorRun {
     if (found !== undefined) this.#findings.set(`${code} ${subject}`, { code, ...change(found) });
   }
 
-  /**
-   * Adds `restart` to each command with which `checks` suggest rewriting a file. While there are several findings,
-   * it is only a comment, because the service might not start again before all are corrected.
-   */
+  /** Adds `restart` to each command with which `checks` suggest rewriting a file. */
   async withRestart<T>(restart: string | undefined, checks: () => Promise<T>): Promise<T> {
     const before = new Set(this.#findings.keys());
     const result = await checks();
-    const added = [...this.#findings].filter(([key]) => !before.has(key));
-    for (const [key, found] of restart === undefined ? [] : added) {
-      if (!rewrites.test(found.command) || /restart |reload/.test(found.command)) continue;
-      const step =
-        added.length === 1 ? `${restart}` : `    # after the last correction: ${restart}`;
-      this.#findings.set(key, { ...found, command: chain(found.command, step) });
+    for (const [key, { command }] of this.#findings) {
+      if (restart === undefined || before.has(key) || this.#restarts.has(key)) continue;
+      if (rewrites.test(command) && !/restart |reload/.test(command))
+        this.#restarts.set(key, restart);
     }
     return result;
   }
@@ -78,6 +109,7 @@ export class DoctorRun {
   /** Drops a finding for which a later check has found the real cause. */
   withdraw(code: DoctorCode, subject: string): void {
     this.#findings.delete(`${code} ${subject}`);
+    this.#restarts.delete(`${code} ${subject}`);
   }
 
   /**

@@ -29,7 +29,7 @@ import { asOwner, canBecome, currentUser, userNamed } from "./owner.js";
 import { isRightPin, readPin } from "./pin.js";
 import { findPlaces, type Place } from "./places.js";
 import { loadModule, checkP11Kit, trySigning } from "./programs.js";
-import { DoctorRun } from "./doctor-run.js";
+import { DoctorRun, hardeningCodes } from "./doctor-run.js";
 import { applyCommand, findService } from "./service.js";
 import { checkPlan } from "./workstation.js";
 
@@ -56,15 +56,6 @@ const loginCodes = new Set([
   "SERVER_AWAY",
   "SERVER_REFUSES",
   "SOCKET_WRONG",
-]);
-
-/** These findings do not explain an error in a service's log. */
-const hardeningCodes = new Set([
-  "SERVER_OLD",
-  "SWAP",
-  "CORE_DUMPS",
-  "DISK_SMALL",
-  "PERMISSION_LEFT",
 ]);
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` if there is nothing to check, or nothing that a flag could apply to */

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { connect, type DestroyedKey } from "../../client/index.js";
 import { silentLogger } from "../../log.js";
 import { findProgram } from "../programs.js";
-import type { Application } from "./applications.js";
+import { knotRestart, type Application } from "./applications.js";
 import { chain, chown, edit, runAs, shellQuote } from "./cures.js";
 import { codeOf } from "./files.js";
 import type { Member } from "./member.js";
@@ -33,7 +33,7 @@ export async function checkZones(
   const syntax = await runKnotTool(user, "knotc", ["-c", configFile, "conf-check"]);
   if (syntax?.code === 1 && /^error: config/m.test(syntax.out + syntax.error)) {
     const text = `Knot rejects ${configFile}: ${(syntax.out + syntax.error).split("\n")[0]}`;
-    run.report("SETTING_WRONG", text, `${edit(configFile)} && ${restart}`);
+    run.reportWithRestart("SETTING_WRONG", text, edit(configFile), restart);
     return;
   }
   // keymgr leaves files that Knot cannot open if it is run as root.
@@ -61,7 +61,7 @@ export async function checkZones(
   } else if (
     isBlocked &&
     mayHaveFailed &&
-    !run.findings.some(({ command }) => command.includes(restart))
+    !run.findings.some(({ command }) => command.includes(knotRestart))
   ) {
     run.note(
       `after you have corrected the findings, run knotc zone-sign, so that Knot repeats what has failed; if that fails, run: ${restart}`,
@@ -82,10 +82,11 @@ async function checkDatabase(
     );
     if (codeOf(error) !== "EACCES") continue;
     const text = `Knot runs as ${user.name}, who cannot open its database in ${path}`;
-    run.report(
+    run.reportWithRestart(
       "FILE_OWNER",
       text,
-      chain(chown(user, path, true), `${runAs(user)}chmod -R u+rwX ${shellQuote(path)}`, restart),
+      chain(chown(user, path, true), `${runAs(user)}chmod -R u+rwX ${shellQuote(path)}`),
+      restart,
       path,
     );
   }
@@ -136,15 +137,16 @@ async function checkKeys(
       if (destroyed !== undefined) {
         const { keyId, isRevivable } = destroyed;
         const command = isRevivable
-          ? `${thsm} key keep ${keyId} && ${restart}    # asks for the PIN`
+          ? `${thsm} key keep ${keyId}    # asks for the PIN`
           : `${thsm} key restore --help    # restore it (docs/backup.md); without a backup, roll the zone's key`;
-        run.report("KNOT_ZONE", `${start} was destroyed`, command, keyId);
+        const after = isRevivable ? restart : undefined;
+        run.reportWithRestart("KNOT_ZONE", `${start} was destroyed`, command, after, keyId);
         continue;
       }
       const text = `${start} is not on the token ${token}: an application has deleted it, or it is in another token or keystore`;
-      const command = `${thsm} key keep ${id} && ${restart}    # if it was deleted; see also: thsm key list --destroyed`;
+      const command = `${thsm} key keep ${id}    # if it was deleted; see also: thsm key list --destroyed`;
       // A zone that is being moved to the token still has keys in its earlier keystore.
-      if (stuck.includes(zone)) run.report("KNOT_ZONE", text, command);
+      if (stuck.includes(zone)) run.reportWithRestart("KNOT_ZONE", text, command, restart);
       else run.note(text);
     }
   }

@@ -12,7 +12,7 @@ import { explainFailure } from "../../streams/connect-failure.js";
 import { greetings } from "../../streams/greetings.js";
 import { readerFor } from "./authors.js";
 import { checkCertificates } from "./certificates.js";
-import { chain, copy, edit, shellQuote } from "./cures.js";
+import { chain, copy, edit, runAs, shellQuote } from "./cures.js";
 import { checkDirectory, checkContents, roughly } from "./directories.js";
 import { canRead, codeOf, checkSharedSecret } from "./files.js";
 import { blockingRules } from "./firewall.js";
@@ -282,7 +282,8 @@ async function checkRunning(
   ];
   const text = `no node is connected to nats-server. ${facts.join(", and ")}. If the nodes are running, compare this with servers in their cluster.toml (the default port is 4222), and check the firewall${logged(/./)}`;
   const compare = `${edit(path)}    # only if it differs from ${folder}/server.conf on the admin workstation; otherwise run thsm doctor on a node`;
-  run.report("SERVER_REFUSES", text, chain(compare, restart));
+  const check = `${runAs(owner)}nats-server -t -c ${shellQuote(path)}`;
+  run.reportWithRestart("SERVER_REFUSES", text, compare, chain(check, restart));
 }
 
 /** Shortly after the server's start, waits for the nodes to reconnect. */

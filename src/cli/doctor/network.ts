@@ -5,7 +5,7 @@ import { readFile } from "node:fs/promises";
 import { connect, isIP } from "node:net";
 import { addressOf } from "../../streams/greetings.js";
 import { findProgram } from "../programs.js";
-import { shellQuote } from "./cures.js";
+import { editor, shellQuote } from "./cures.js";
 import { blockingRules, type Rule } from "./firewall.js";
 import { asOwner, type Owner } from "./owner.js";
 import { runProgram } from "./programs.js";
@@ -94,7 +94,7 @@ export function explainPath(
   });
   const [working] = connected.filter(isNew);
   const correct = (right: string): string =>
-    `$EDITOR /etc/hosts    # give ${shellQuote(host)} the address ${right}${inHosts.length > 0 ? "" : ", or correct its DNS record"}`;
+    `${editor} /etc/hosts    # give ${shellQuote(host)} the address ${right}${inHosts.length > 0 ? "" : ", or correct its DNS record"}`;
   if (working !== undefined && isIP(host) === 0) {
     const cause = `The running service is still connected to ${working}, so the name probably has a wrong address now: do not restart the service before you correct it`;
     return finding(cause, correct(working));

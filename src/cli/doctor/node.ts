@@ -7,7 +7,7 @@ import { verifyMessage } from "../../streams/envelope.js";
 import { StreamReader } from "../../streams/read.js";
 import { streamNames } from "../../streams/subjects.js";
 import { parseJson } from "../../validation/validate.js";
-import { chain, edit, shellQuote } from "./cures.js";
+import { edit, shellQuote } from "./cures.js";
 import { checkDirectory, checkContents } from "./directories.js";
 import { checkLogin, type Member } from "./member.js";
 import { asOwner } from "./owner.js";
@@ -63,7 +63,7 @@ export async function checkNode(
     if (maxRequestLifetimeMs < clientTimeoutMs) {
       isValid = false;
       const text = `${path} has maxRequestLifetimeMs = ${maxRequestLifetimeMs}, so node ${name} refuses the requests of clients with the default timeout of ${clientTimeoutMs} ms: remove the setting`;
-      run.report("SETTING_WRONG", text, chain(edit(path), applyCommand(service, owner) ?? ""));
+      run.reportWithRestart("SETTING_WRONG", text, edit(path), applyCommand(service, owner));
     }
   }
   let published = 0;

@@ -12,7 +12,7 @@ import { addressOf } from "../../streams/greetings.js";
 import { probeHeaders } from "../../streams/probe.js";
 import { keptStreams } from "../../streams/subjects.js";
 import type { Cluster, Role } from "../../identity/cluster.js";
-import { onWorkstation, shellQuote } from "./cures.js";
+import { editor, onWorkstation, shellQuote } from "./cures.js";
 import type { DoctorRun } from "./doctor-run.js";
 
 interface ProbedMember {
@@ -107,7 +107,7 @@ export function reportLeftovers(run: DoctorRun, where: string, subjects: readonl
   run.report(
     "PERMISSION_LEFT",
     text,
-    "$EDITOR /etc/nats/server.conf && nats-server --signal reload    # on that NATS server",
+    `${editor} /etc/nats/server.conf && nats-server --signal reload    # on that NATS server`,
   );
 }
 

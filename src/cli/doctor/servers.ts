@@ -15,7 +15,7 @@ import { connectNats } from "../../streams/connection.js";
 import { addressOf, greetings, type Greeting } from "../../streams/greetings.js";
 import { knownVulnerabilities } from "../../streams/server-versions.js";
 import { renewal, reportExpiries } from "./certificates.js";
-import { edit, shellQuote } from "./cures.js";
+import { edit, editor, shellQuote } from "./cures.js";
 import { checkPermissions } from "./permissions.js";
 import type { DoctorRun } from "./doctor-run.js";
 
@@ -42,7 +42,7 @@ const loginMs = 10_000;
 export const restart = "systemctl restart nats-server";
 export const reload = "nats-server --signal reload";
 /** A reload does not apply most limits to existing connections, and refuses to change other settings. */
-export const editAndRestart: string = `$EDITOR /etc/nats/server.conf && ${restart}`;
+export const editAndRestart: string = `${editor} /etc/nats/server.conf && nats-server -t -c /etc/nats/server.conf && ${restart}`;
 
 /**
  * Tries every server, because a member uses only one until that one fails. Runs `use` on a connection to a

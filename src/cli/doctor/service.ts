@@ -95,8 +95,9 @@ export function startCommand(
 export function applyCommand(service: Service, owner: Owner): string | undefined {
   const { program, configFile, running } = service;
   if (running.length === 0) return undefined;
-  const check = `${runAs(owner)}${program} --check-files --config ${shellQuote(configFile)}`;
-  return chain(program === "thsm-node" ? check : "", startCommand(service, owner));
+  const flags = program === "nats-server" ? "-t -c" : "--check-files --config";
+  const check = `${runAs(owner)}${program} ${flags} ${shellQuote(configFile)}`;
+  return chain(program === "thsm-pkcs11d" ? "" : check, startCommand(service, owner));
 }
 
 /**

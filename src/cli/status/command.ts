@@ -14,10 +14,10 @@ import {
   warnOfUnusedFlag,
   type GlobalOptions,
 } from "../context.js";
-import { asOwner } from "../doctor/owner.js";
 import { statusMetrics, writeMetrics } from "./metrics-file.js";
-import { localFindings, userFor, withLocalFaults } from "./local.js";
+import { localFindings, withLocalFaults } from "./local.js";
 import { formatStatus } from "./text.js";
+import { actAs, userFor } from "./user.js";
 
 interface StatusFlags {
   readonly as?: string;
@@ -68,7 +68,7 @@ configuration is invalid, 3 there are warnings.`,
       const user = await userFor(file);
       for (;;) {
         try {
-          const seen = await asOwner(user, () => clusterStatus(file, { isQuick }));
+          const seen = await actAs(user, file, () => clusterStatus(file, { isQuick }));
           const local = await localFindings(file, user);
           const findings = [...seen.findings, ...local];
           const status = {

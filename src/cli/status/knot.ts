@@ -1,8 +1,8 @@
 /** @module What `thsm status` finds in Knot's configuration and, as root, in its login and its zones. */
 import { stat } from "node:fs/promises";
 import type { StatusFinding } from "../../client/index.js";
-import { knotOf } from "../doctor/applications.js";
-import { DoctorRun } from "../doctor/doctor-run.js";
+import { isOurModule, knotOf } from "../doctor/applications.js";
+import { DoctorRun, type DoctorFinding } from "../doctor/doctor-run.js";
 import { examineKnot } from "../doctor/examine.js";
 import { codeOf } from "../doctor/files.js";
 
@@ -14,7 +14,7 @@ export async function knotFindings(
 ): Promise<StatusFinding[]> {
   const applications = await knotOf(new DoctorRun(), knotFile, undefined).catch(() => []);
   const ours = applications.filter(
-    ({ module = "", token = "" }) => module.includes("libthsm") || tokens.includes(token),
+    ({ module = "", token = "" }) => isOurModule(module) || tokens.includes(token),
   );
   const faults: string[] = [];
   for (const { module, token, pin } of ours) {
@@ -28,10 +28,25 @@ export async function knotFindings(
   }
   if (faults.length === 0 && ours.length > 0 && process.geteuid?.() === 0) {
     const { findings } = await examineKnot(knotFile, clientFile);
-    faults.push(...findings.map(({ text }) => text));
+    return findings.map(warningOf);
   }
-  return faults.map((fault) => ({
+  return faults.map(faultOf);
+}
+
+/** A skipped check, a file that is too open and an unused keystore do not stop signing. */
+export function warningOf({ code, text }: Pick<DoctorFinding, "code" | "text">): StatusFinding {
+  const isHarmless =
+    code === "UNCHECKED" ||
+    (code === "FILE_MODE" && !text.includes(" cannot ")) ||
+    text.includes(": no policy has keystore: ");
+  return isHarmless
+    ? { code: "knot-setup", text: `${text}. Run thsm doctor as root` }
+    : faultOf(text);
+}
+
+function faultOf(fault: string): StatusFinding {
+  return {
     code: "knot-fault",
     text: `Knot may be unable to sign: ${fault}. Run thsm doctor as root`,
-  }));
+  };
 }

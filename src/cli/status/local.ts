@@ -21,10 +21,7 @@ import { readCluster } from "../../identity/cluster.js";
 import { loadAddon } from "../../native/kernel.js";
 import { IsOptional, IsString } from "../../validation/validators.js";
 import { knotConfig } from "../doctor/applications.js";
-import { readerFor } from "../doctor/authors.js";
 import { DaemonProbe } from "../doctor/daemon-probe.js";
-import { DoctorRun } from "../doctor/doctor-run.js";
-import { MemberFile } from "../doctor/member.js";
 import {
   asOwner,
   currentUser,
@@ -34,7 +31,6 @@ import {
   type Owner,
 } from "../doctor/owner.js";
 import { processesOf } from "../doctor/processes.js";
-import { ownerOf } from "../doctor/trust.js";
 import { knotFindings } from "./knot.js";
 
 class DaemonFile {
@@ -76,25 +72,13 @@ export async function localFindings(
   return await knotFindings(knotConfig, tokens, file);
 }
 
-/** Root acts as the user who can modify the configuration, or else as the owner of the login key. */
-export async function userFor(configFile: string): Promise<Owner> {
-  const self = currentUser();
-  if (self.uid !== 0) return self;
-  const reader = readerFor(new DoctorRun(), resolve(configFile));
-  if (reader === undefined) return self;
-  const read = (): Promise<MemberFile> => readConfig(MemberFile, configFile, true);
-  const file = await asOwner(reader, read).catch(() => undefined);
-  const owner = file && ownerOf([file.loginFile]);
-  if (owner?.uid === 0) return self;
-  return reader.isAuthor === true && owner !== undefined ? reader : (owner ?? self);
-}
-
 /** The cluster's verdict, corrected by what `localFindings` has found. */
 export function withLocalFaults(standing: Standing, local: readonly StatusFinding[]): Standing {
-  if (local.length === 0 || standing.signing === "fails") return standing;
-  const isCertain = local.some(({ code }) => certainCodes.has(code));
+  const faults = local.filter(({ code }) => code !== "knot-setup");
+  if (faults.length === 0 || standing.signing === "fails") return standing;
+  const isCertain = faults.some(({ code }) => certainCodes.has(code));
   const verdict = isCertain ? "NO SIGNING" : "CANNOT SEE WHETHER SIGNING WORKS";
-  const codes = [...new Set(local.map(({ code }) => code))].join(" ");
+  const codes = [...new Set(faults.map(({ code }) => code))].join(" ");
   const summary = `${standing.summary.replace(/^[^;]*/, verdict)}; this host: ${codes}`;
   return { ...standing, signing: isCertain ? "fails" : "unknown", summary };
 }
@@ -192,6 +176,10 @@ async function countingFault(config: ClientConfig): Promise<string | undefined> 
   const directory = dirname(pinAttemptsFile);
   try {
     await access(directory, constants.W_OK);
+    // `access` tests the real user, who may be root. The group's bits also show what an access control list grants.
+    const { uid, mode } = await stat(directory);
+    if (identity.uid !== 0 && (mode & (uid === identity.uid ? 0o200 : 0o022)) === 0)
+      return `${currentUser().name} cannot write to ${directory}`;
     await (await IdentityLock.of(config)).pinState();
     const { blocks, bavail } = await statfs(directory);
     return blocks > 0 && bavail === 0 ? `the disk of ${directory} is full` : undefined;

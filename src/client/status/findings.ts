@@ -46,6 +46,7 @@ export const warningCodes = [
   "module-config",
   "socket-closed",
   "knot-fault",
+  "knot-setup",
   "key-destroyed",
 ] as const;
 

@@ -19,7 +19,7 @@ import { findingsByKeys, type StatusFinding } from "./findings.js";
 
 export interface Shares {
   readonly margins: readonly KeyMargin[];
-  /** One for each active key, and one without holders for each key whose record is lost or that has left its token empty. */
+  /** One for each active key, and one without holders for each key whose record is lost. */
   readonly needs: readonly KeyNeeds[];
   readonly findings: readonly StatusFinding[];
 }
@@ -50,8 +50,7 @@ export function sharesOf(records: readonly KeyRecord[], view: MarginView): Share
     ...findingsByKeys("key-not-moved", margins, retiredText),
     ...unfinishedWork(records, Date.now()),
   ];
-  const gone = destroyed.map(({ dealing: { threshold } }) => ({ threshold, holders: [] }));
-  return { margins, needs: [...needs, ...gone, ...unrecordedKeys(records, view)], findings };
+  return { margins, needs: [...needs, ...unrecordedKeys(records, view)], findings };
 }
 
 /** The revivable keys of tokens that have no active key. A client is told only of its own tokens. */
@@ -149,7 +148,7 @@ function findingsOfNodes(records: readonly KeyRecord[], { reports }: MarginView)
       return { code: "share-unusable", node, keys, text };
     });
     if (unrecorded.length === 0) return findings;
-    const text = `node ${node} has a share of ${named(unrecorded)} that THSM_KEY has no record of, or that is damaged: if the NATS store was lost or rolled back, ${recover}; if the node's cluster.toml is outdated, replace it; if a redeal has replaced the share, or it is not needed, run thsm node erase on that node, which never erases a share that signs`;
+    const text = `node ${node} has a share of ${named(unrecorded)} that THSM_KEY has no record of, or that is damaged: if the NATS store was lost or rolled back, ${recover}; if the node's cluster.toml is outdated, replace it; run thsm node erase on that node only if you ordered a redeal to replace a damaged share and the key signs`;
     return findings.concat({ code: "share-unrecorded", node, keys: unrecorded, text });
   });
 }

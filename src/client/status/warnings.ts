@@ -109,7 +109,7 @@ function warningsOfOlder({
   const others = nodes.filter((node) => !keeping.includes(node));
   const waiting =
     unconfirmed.length === 0
-      ? `${others.join(", ")} still has a share of epoch ${epoch}: start that node, or replace it if it is permanently gone. If it is running, the old file may be damaged: run thsm node erase there`
+      ? `${others.join(", ")} still has a share of epoch ${epoch}: start that node, or replace it if it is permanently gone`
       : `the shares of epoch ${epoch} are kept until ${unconfirmed.join(", ")} has confirmed its new share: start or replace that node`;
   const kept = `${keeping.join(", ")} deliberately keeps a share of epoch ${epoch}. If the newer shares were dealt with your consent, run thsm node erase ${keyId} on that node. Otherwise erase nothing and see docs/recovery.md, “After a restore that nobody ordered”`;
   return [
