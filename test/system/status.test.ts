@@ -15,6 +15,7 @@ import { run } from "../support/run.js";
 import { softwareVersion } from "../../src/package.js";
 import { reservePort } from "../support/ports.js";
 import { nodeProgram, TestCluster, thsmProgram } from "../e2e/cluster.js";
+import { reloadNats } from "./new-nodes.js";
 import { until } from "../support/until.js";
 
 /** Undoes a change whether or not `work` succeeds. */
@@ -133,15 +134,21 @@ describe("thsm status", function () {
   async function comesTo(expected: string, members = [client, operator]): Promise<void> {
     for (const member of members) {
       let seen = "";
-      await until("the status", async () => {
-        const { standing, findings } = await clusterStatus(cluster.env[member] ?? "", {
-          isQuick: true,
-        });
-        // Whether a node happens to publish to a broken stream is a matter of timing.
-        const codes = findings.map(({ code }) => code).filter((code) => code !== "cannot-publish");
-        seen = [standing.signing, ...new Set(codes)].join(" ");
-        return seen === expected;
-      }).catch(() => expect(seen, member).to.equal(expected));
+      await until(
+        "the status",
+        async () => {
+          const { standing, findings } = await clusterStatus(cluster.env[member] ?? "", {
+            isQuick: true,
+          });
+          // Whether a node happens to publish to a broken stream is a matter of timing.
+          const codes = findings
+            .map(({ code }) => code)
+            .filter((code) => code !== "cannot-publish");
+          seen = [standing.signing, ...new Set(codes)].join(" ");
+          return seen === expected;
+        },
+        60_000,
+      ).catch(() => expect(seen, member).to.equal(expected));
     }
   }
 
@@ -151,11 +158,9 @@ describe("thsm status", function () {
   ): Promise<void> {
     const path = join(cluster.dir, "nats/server.conf");
     const conf = await readFile(path, "utf8");
-    const { pid } = JSON.parse(await readFile(join(cluster.dir, "run/nats.json"), "utf8")) as {
-      pid: number;
-    };
-    const load = (text: string): Promise<unknown> =>
-      writeFile(path, text).then(() => process.kill(pid, "SIGHUP"));
+    // A login that overlaps with a reload could keep the earlier permissions.
+    const load = (text: string): Promise<void> =>
+      writeFile(path, text).then(() => reloadNats(cluster));
     expect(edit(conf)).to.not.equal(conf);
     await load(edit(conf));
     await andThen(body(), () => load(conf));
@@ -174,15 +179,6 @@ describe("thsm status", function () {
           log: silentLogger,
         });
         const manager = await jetstreamManager(connection, { checkAPI: false });
-        await until("the reload", () =>
-          manager.streams
-            .names()
-            .next()
-            .then(
-              () => true,
-              () => false,
-            ),
-        );
         await andThen(body(manager), () => connection.close());
       },
     );
