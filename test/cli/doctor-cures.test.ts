@@ -51,6 +51,11 @@ describe("the doctor's reading of server.conf", () => {
       [/$/, 'write_deadline: "2ms"\n', "write_deadline: 2ms"],
       [/$/, "authorization { timeout: 0.001 }\n", "timeout: 0.001"],
       [/32M, max_file: \d+/, "32M, max_file: 1K", "max_file: 1K"],
+      [
+        /max_file: \d+/,
+        "max_file: 100M",
+        "100M, which is less than the sum of the accounts' limits",
+      ],
       [/^tls \{[^}]*\}/m, "", "no tls section"],
       [/jetstream \{ max_mem: 32M.*/, "", "JetStream for the account"],
       ['"thsm.v1.beat.n2"', '# "thsm.v1.beat.n2"', "node n2 to use thsm.v1.beat.n2"],

@@ -434,6 +434,32 @@ describe("thsm doctor", function () {
       [take("login.nk"), /^KEY_WRONG \S+login\.nk .* belongs to node n2/],
       [take("identity.json"), /^KEY_WRONG \S+identity\.json .* belongs to node n2/],
       [take("cert.pem"), /^CERTIFICATE_WRONG .*CN=n2.* → cp -a cluster\/n1\/cert\.pem /],
+      [take("key.pem"), /^CERTIFICATE_WRONG .* the key was replaced.* → cp -a BACKUP\/key\.pem /],
+      [
+        async (dir) => {
+          const { key, request } = createTlsKey("n1");
+          const subject = { name: "n1", hosts: [], usage: "member" } as const;
+          await writeFile(join(dir, "key.pem"), key);
+          await writeFile(
+            join(dir, "cert.pem"),
+            Authority.create("Corp").certify(request, subject),
+          );
+        },
+        /^CERTIFICATE_CA .* issued by CN=Corp.* → cp -a cluster\/n1\/cert\.pem /,
+      ],
+      [(dir) => chmod(join(dir, "ca.pem"), 0o666), /^FILE_MODE .* → chmod go-w \S+ca\.pem$/],
+      [
+        (dir) => Promise.all([dir, join(dir, "node.toml")].map((one) => chmod(one, 0o777))).then(),
+        /^FILE_MODE every user .* → chmod go-w \S+$/,
+      ],
+      [
+        async (dir) => {
+          await mkdir(join(dir, "data/keys"), { recursive: true, mode: 0o700 });
+          await writeFile(join(dir, "data/keys", `${"0".repeat(32)}.share`), "", { mode: 0o600 });
+          await rm(join(dir, "data/secret"), { force: true });
+        },
+        /^NODE_DATA \S+secret is missing.* do not restart it.* → thsm cluster change /,
+      ],
       [take("node.toml"), /^SETTING_WRONG .* its keys are those of node n1/],
       [
         (dir) => replaceIn(join(dir, "node.toml"), /$/, "maxRequestLifetimeMs = 5000\n"),

@@ -19,12 +19,18 @@ export function readerFor(run: DoctorRun, path: string, namer?: Owner): Owner | 
     return run.user;
   }
   const text = `${namesOf(authors)} can modify or replace ${path}, so it was not checked: only root and the user of its program may have write access to the file and its directories`;
-  let open = resolvePath(path).real;
-  const isOpen = (): boolean => ((statOf(open)?.mode ?? 0) & 0o1002) === 0o002;
-  while (open !== dirname(open) && !isOpen()) open = dirname(open);
+  // Only the outermost entry that every user can write has a path that they cannot redirect.
+  let open: string | undefined;
+  for (let at = resolvePath(path).real; at !== dirname(at); at = dirname(at)) {
+    if (((statOf(at)?.mode ?? 0) & 0o1002) === 0o002) open = at;
+  }
   if (!authors.includes(anybody))
     run.report("FILE_OWNER", text, `namei -l ${shellQuote(path)}`, path);
-  else if (!isOpen() || inherited.length > 0 || resolvePath(path).linkControllers.length > 0)
+  else if (
+    open === undefined ||
+    inherited.length > 0 ||
+    resolvePath(path).linkControllers.length > 0
+  )
     run.report("FILE_MODE", text, inspect(path, authors), path);
   else run.report("FILE_MODE", text, chmod(currentUser(), open, "go-w"), path);
   return undefined;

@@ -3,10 +3,13 @@ import { createPrivateKey, type KeyObject } from "node:crypto";
 import { basename } from "node:path";
 import { readSmallFile } from "../../util/small-file.js";
 import { expiringFiles, readCertificates, type TlsFiles } from "../../streams/certificates.js";
-import { copy, onWorkstation, restore, shellQuote } from "./cures.js";
+import { chmod, copy, onWorkstation, restore, shellQuote } from "./cures.js";
 import type { DoctorRun } from "./doctor-run.js";
+import { resolvePath, statOf } from "./trust.js";
 
 export const renewal = "thsm cluster renew --dir ./cluster";
+/** The names of the CAs that `thsm` creates begin like this. */
+const clusterCa = /^CN=Threshold HSM /;
 const maxKeyBytes = 1 << 20;
 
 /** Returns whether a connection can succeed. `folder` holds the certificates on the admin workstation. */
@@ -25,18 +28,37 @@ export async function checkCertificates(
   const authorities = await run.attempt("CERTIFICATE_CA", fetch(caFile), () =>
     readCertificates(caFile),
   );
+  for (const file of new Set([certFile, caFile])) {
+    if (((statOf(resolvePath(file).real)?.mode ?? 0) & 0o002) === 0) continue;
+    run.report("FILE_MODE", `every user can modify ${file}`, chmod(run.user, file, "go-w"));
+  }
   const key = await readKey(run, keyFile);
   if (own === undefined || authorities === undefined || key === undefined) return false;
   const subject = own.subject.replaceAll("\n", ", ");
+  // During a CA rollover, the CA file contains several certificates.
+  const isIssued = authorities.some(({ publicKey }) => own.verify(publicKey));
   if (!own.checkPrivateKey(key)) {
-    const text = `${certFile}, which was issued to ${subject}, is not for the key in ${keyFile}; if the certificate is the right one, restore the key from a backup`;
-    run.report("CERTIFICATE_WRONG", text, fetch(certFile));
+    // If this member's own certificate is in place, copying it again would change nothing.
+    const isOwn = folder.split("/")[1] === subject.replace(/^CN=/, "") && isIssued;
+    const fault = `${certFile}, which was issued to ${subject}, is not for the key in ${keyFile}`;
+    if (isOwn) {
+      const text = `${fault}. The certificate is this machine's, so the key was replaced: restore it. Without a copy, replace the member (docs/members.md)`;
+      run.report("CERTIFICATE_WRONG", text, restore(run.user, keyFile));
+    } else {
+      run.report("CERTIFICATE_WRONG", fault, fetch(certFile));
+    }
     return false;
   }
-  // During a CA rollover, the CA file contains several certificates.
-  if (!authorities.some(({ publicKey }) => own.verify(publicKey))) {
-    const text = `${certFile} was not issued by the CA in ${caFile}, so TLS connections would fail; if the CA is the right one, copy the certificate from ${folder} instead`;
-    run.report("CERTIFICATE_CA", text, fetch(caFile));
+  if (!isIssued) {
+    const names = authorities.map((one) => one.subject).join(", ");
+    const fault = `${certFile} was issued by ${own.issuer.replaceAll("\n", ", ")}, and not by the CA in ${caFile} (${names}), so TLS connections would fail`;
+    if (clusterCa.test(own.issuer)) {
+      const text = `${fault}; if the CA is the right one, copy the certificate from ${folder} instead`;
+      run.report("CERTIFICATE_CA", text, fetch(caFile));
+    } else {
+      const text = `${fault}. Members accept only the cluster's CA: put its certificate back, and also the earlier ${keyFile} if that was replaced`;
+      run.report("CERTIFICATE_CA", text, fetch(certFile));
+    }
     return false;
   }
   if (Date.parse(own.validFrom) > Date.now()) {

@@ -114,11 +114,17 @@ export function settingFaults(
       ),
     ),
   );
-  // The first two limits are those of the server and of the account THSM.
-  for (const value of config.values("max_file|max_file_store").slice(0, 2)) {
-    if ((amountOf(value) ?? Infinity) >= reservedBytes) continue;
+  // The server's limit comes first, and that of the account THSM second.
+  const [ofServer = "", ...ofAccounts] = config.values("max_file|max_file_store");
+  const promised = ofAccounts.reduce((sum, value) => sum + (amountOf(value) ?? 0), 0);
+  const limits = [
+    [ofServer, Math.max(promised, reservedBytes), "the sum of the accounts' limits"],
+    [ofAccounts[0] ?? "", reservedBytes, "the capacity of the streams"],
+  ] as const;
+  for (const [value, minimum, what] of limits) {
+    if ((amountOf(value) ?? Infinity) >= minimum) continue;
     faults.push(
-      `has max_file: ${value}, which is less than the capacity of the streams: set it to at least ${reservedBytes}`,
+      `has max_file: ${value}, which is less than ${what}: set it to at least ${minimum}`,
     );
   }
   const [, host, port] = /^(.*):(\d+)$/.exec(config.values("listen")[0] ?? "") ?? [];

@@ -53,6 +53,10 @@ export async function runNodeCheck(
   } else if (text.endsWith("(ERR_JOURNAL)")) {
     const advice = `Do not keep restarting node ${name} (docs/troubleshooting.md, “A node that does not start”)`;
     run.report("NODE_DATA", `${text}. ${advice}`, replaceCommand(name), configFile);
+  } else if (/\/secret( is missing|: expected)/.test(text)) {
+    const [fault] = text.split(/: (?=restore it)| \(ERR_/);
+    const advice = `Without that file, node ${name} loses its shares when it stops, so do not restart it. Put the file back if you can. Otherwise replace the node (docs/members.md, “Replace a node”)`;
+    run.report("NODE_DATA", `${fault}. ${advice}`, replaceCommand(name), configFile);
   } else if (text.endsWith("(ERR_INVALID_KEY_SHARE)")) {
     run.report(
       "KEY_SHARES",

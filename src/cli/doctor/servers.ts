@@ -176,7 +176,8 @@ function reportRefusal(
       server,
     );
   } else if (kind === "server-certificate-ca" || kind === "own-certificate") {
-    run.report("CERTIFICATE_CA", text, after("tls/server.crt and tls/ca.crt"), server);
+    const command = `${after("tls/server.crt and tls/ca.crt")}; thsm doctor there names the wrong file`;
+    run.report("CERTIFICATE_CA", text, command, server);
   } else {
     run.report("SERVER_REFUSES", text, on(server, "thsm doctor"));
     if (kind === "silent")
