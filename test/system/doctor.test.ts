@@ -449,7 +449,7 @@ describe("thsm doctor", function () {
       ],
       [(dir) => chmod(join(dir, "ca.pem"), 0o666), /^FILE_MODE .* → chmod go-w \S+ca\.pem$/],
       [
-        (dir) => Promise.all([dir, join(dir, "node.toml")].map((one) => chmod(one, 0o777))).then(),
+        (dir) => chmod(dir, 0o777).then(() => chmod(join(dir, "node.toml"), 0o777)),
         /^FILE_MODE every user .* → chmod go-w \S+$/,
       ],
       [
