@@ -21,7 +21,9 @@ export interface CheckResult {
   readonly text: string;
 }
 
-const clusterMs = 5_000;
+const connectMs = 5_000;
+/** Reading many keys on a busy host takes longer than connecting. */
+const readMs = 15_000;
 
 /** Yields the results in order. Skips checks that depend on a failed one. */
 export async function* checkDaemon(path: string): AsyncGenerator<CheckResult> {
@@ -66,7 +68,10 @@ async function* checkToken(
   reasons: ReadonlySet<string>,
 ): AsyncGenerator<CheckResult> {
   const { result, value: keys } = await runCheck("cluster", async () => {
-    const list = client.keys(token, { timeoutMs: clusterMs });
+    const list = client.keys(token, { timeoutMs: connectMs }).catch(async (error: unknown) => {
+      if (!(await client.figures()).isConnected) throw error;
+      return await client.keys(token, { timeoutMs: readMs });
+    });
     const text = `NATS is reachable, and the keys of token ${token} can be read`;
     return [
       await list.catch((error: unknown) => Promise.reject(withReasons(error, reasons))),

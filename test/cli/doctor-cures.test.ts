@@ -56,6 +56,7 @@ describe("the doctor's reading of server.conf", () => {
         "max_file: 100M",
         "100M, which is less than the sum of the accounts' limits",
       ],
+      [/^tls \{/m, "tls {\n  handshake_first: true", "handshake_first"],
       [/^tls \{[^}]*\}/m, "", "no tls section"],
       [/jetstream \{ max_mem: 32M.*/, "", "JetStream for the account"],
       ['"thsm.v1.beat.n2"', '# "thsm.v1.beat.n2"', "node n2 to use thsm.v1.beat.n2"],

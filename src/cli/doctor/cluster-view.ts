@@ -47,7 +47,10 @@ export const cures: Partial<Record<WarningCode, readonly [DoctorCode, command: s
     "NODE_AWAY",
     "thsm doctor    # on its host, for the cause; if it was only stopped: systemctl start thsm-node@node",
   ],
-  "node-twice": ["NODE_TWICE", "systemctl disable --now thsm-node@node    # on the copy's host"],
+  "node-twice": [
+    "NODE_TWICE",
+    "systemctl disable --now thsm-node@node    # on the copy's host; then replace the node before you restart the original, whose journal lacks the copy's messages (docs/members.md, “Replace a node”)",
+  ],
   "node-halted": ["NODE_REFUSES", "thsm audit verify    # as the auditor; see docs/incidents.md"],
   "node-disk-full": ["DISK_FULL", onItsHost],
   "request-lifetime": [

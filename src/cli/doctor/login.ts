@@ -1,6 +1,7 @@
 /** @module An application's login, step by step as its own user: module, pkcs11.conf, socket, token and PIN. */
 import { existsSync } from "node:fs";
 import { stat } from "node:fs/promises";
+import { dirname } from "node:path";
 import type { Application } from "./applications.js";
 import { asFileOwner, chain, edit, shellQuote } from "./cures.js";
 import { ckr, DaemonProbe } from "./daemon-probe.js";
@@ -171,7 +172,14 @@ async function connectAs(
     run.report("RESTART_NEEDED", text, restart);
     return undefined;
   }
-  if (await findClosedDirectory(run, { ...user, isAuthor: isChosen }, socket)) return undefined;
+  // The daemon's user can open its own directory anyway, so naming it gains that user nothing.
+  const { found, controllers } = resolvePath(dirname(socket));
+  const isDaemons =
+    socket === daemon?.config?.socket &&
+    found?.uid === daemon.reader.uid &&
+    controllers.length === 0;
+  if (await findClosedDirectory(run, { ...user, isAuthor: isChosen && !isDaemons }, socket))
+    return undefined;
   const { uid, gid, mode } = await stat(socket);
   const start = `${name} runs as ${user.name}, who may not connect to ${socket}`;
   const group = groupName(gid);

@@ -134,6 +134,8 @@ export function settingFaults(
       `listens only on ${host}, so other machines cannot reach it as ${remote.join(", ")}: set listen: "0.0.0.0:${port}"`,
     );
   }
+  if (config.values("handshake_first")[0] === "true")
+    faults.push("has handshake_first: true, which members do not support: remove that line");
   if (nodes.length === 0) return faults;
   if (host !== undefined && !isLoopback(host) && config.values("cert_file").length === 0)
     faults.push("has no tls section, but members connect only with TLS: put the section back");

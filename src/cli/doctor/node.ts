@@ -74,7 +74,11 @@ export async function checkNode(
   const failure = await lastFailureOf(service, owner);
   const isBehind = journaled !== undefined && published > journaled;
   // If the journal could be compared with the streams, it may have been repaired since that failure.
-  const isJournalBad = isWritable && published === 0 && failure?.endsWith("(ERR_JOURNAL)") === true;
+  // That comparison covers only the journal's length, so it cannot rule out a message that differs.
+  const isJournalBad =
+    isWritable &&
+    failure?.endsWith("(ERR_JOURNAL)") === true &&
+    (published === 0 || failure.includes(" differs between "));
   if (run.has("NODE_DATA", path)) return;
   if (isBehind || isJournalBad) {
     // An old copy also lacks the newer shares, and a redeal would not fix the cause.
