@@ -460,6 +460,13 @@ describe("thsm doctor", function () {
         },
         /^NODE_DATA \S+secret is missing.* do not restart it.* → thsm cluster change /,
       ],
+      [
+        async (dir) => {
+          await writeFile(`${dir}.pem`, Authority.create("Corp").pem.cert);
+          await replaceIn(join(dir, "cluster.toml"), /tlsCa = .*/, `tlsCa = "${dir}.pem"`);
+        },
+        /^CERTIFICATE_CA .* \(ca_file or tlsCa\) must name .*cluster\.toml$/,
+      ],
       [take("node.toml"), /^SETTING_WRONG .* its keys are those of node n1/],
       [
         (dir) => replaceIn(join(dir, "node.toml"), /$/, "maxRequestLifetimeMs = 5000\n"),
@@ -497,6 +504,20 @@ describe("thsm doctor", function () {
       /^SETTING_WRONG .* threshold = 3, but the cluster has only 2 nodes/,
       /^PIN_LOCKED .* → thsm --config \S+ pin unlock$/,
     );
+  });
+
+  it("names a truncated key backup", async () => {
+    const folder = await copyOf("client");
+    const file = join(folder, "client.toml");
+    await replaceIn(
+      file,
+      "threshold = 2\n",
+      'threshold = 2\nbackupDirectory = "backups"\ncustodians = ["a.toml", "b.toml"]\n',
+    );
+    await mkdir(join(folder, "backups"), { mode: 0o700 });
+    await writeFile(join(folder, "backups", "key-0.backup"), '{"version":1,');
+    const [first] = await findingsOf([file]);
+    expect(first).to.match(/^BACKUP_DAMAGED \S+key-0\.backup .* → cp -a BACKUP\/key-0\.backup /);
   });
 
   it("logs in as Knot does, and keeps its PIN file readable", async function () {

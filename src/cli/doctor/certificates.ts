@@ -1,9 +1,9 @@
 /** @module Whether a certificate, its key and its CA belong together, and are valid now. */
 import { createPrivateKey, type KeyObject } from "node:crypto";
-import { basename } from "node:path";
+import { basename, dirname } from "node:path";
 import { readSmallFile } from "../../util/small-file.js";
 import { expiringFiles, readCertificates, type TlsFiles } from "../../streams/certificates.js";
-import { chmod, copy, onWorkstation, restore, shellQuote } from "./cures.js";
+import { chmod, copy, edit, onWorkstation, restore, shellQuote } from "./cures.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { resolvePath, statOf } from "./trust.js";
 
@@ -17,6 +17,7 @@ export async function checkCertificates(
   run: DoctorRun,
   files: TlsFiles,
   folder: string,
+  configFile: string,
 ): Promise<boolean> {
   const { certFile, keyFile, caFile } = files;
   run.recordCheck(`${certFile}, its key and its CA`);
@@ -50,9 +51,11 @@ export async function checkCertificates(
     return false;
   }
   if (!isIssued) {
-    const names = authorities.map((one) => one.subject).join(", ");
-    const fault = `${certFile} was issued by ${own.issuer.replaceAll("\n", ", ")}, and not by the CA in ${caFile} (${names}), so TLS connections would fail`;
-    if (clusterCa.test(own.issuer)) {
+    const fault = `${certFile} was issued by ${own.issuer.replaceAll("\n", ", ")}, and not by a CA in ${caFile}, so TLS connections would fail`;
+    if (clusterCa.test(own.issuer) && dirname(caFile) !== dirname(certFile)) {
+      const text = `${fault}. The setting for the CA (ca_file or tlsCa) must name the cluster's own CA, which is installed in ${dirname(certFile)}`;
+      run.report("CERTIFICATE_CA", text, edit(configFile));
+    } else if (clusterCa.test(own.issuer)) {
       const text = `${fault}; if the CA is the right one, copy the certificate from ${folder} instead`;
       run.report("CERTIFICATE_CA", text, fetch(caFile));
     } else {

@@ -1,9 +1,12 @@
 /** @module A client's own files: everything that a login, a new key and its backup need. */
-import { stat } from "node:fs/promises";
+import { readdir, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { IdentityLock, readClientConfig } from "../../client/index.js";
+import { readBackup } from "../../custodians/backup.js";
 import { readCustodian } from "../../custodians/key-file.js";
-import { chain, copy, edit, onWorkstation, runAs, shellQuote } from "./cures.js";
+import { readSavedFile } from "../../custodians/saved-file.js";
+import { HsmError } from "../../errors.js";
+import { chain, copy, edit, onWorkstation, restore, runAs, shellQuote } from "./cures.js";
 import { checkDirectory } from "./directories.js";
 import { checkSecret, checkSettings } from "./files.js";
 import type { Member } from "./member.js";
@@ -46,6 +49,7 @@ export async function checkClient(
       isCreated: true,
       service,
     });
+    await asOwner(owner, () => checkBackups(run, member, backupDirectory));
     await checkCustodians(run, member, config.custodians ?? [], config.custodianThreshold);
   }
   if (login === undefined) return undefined;
@@ -81,6 +85,23 @@ export async function checkClient(
     );
   }
   return config.pinSource && (await checkPinSource(run, member, config.pinSource));
+}
+
+/** Checks only each file's form. `thsm key backup verify` also compares it with the key's record. */
+async function checkBackups(run: DoctorRun, { owner }: Member, directory: string): Promise<void> {
+  run.recordCheck(`the backups in ${directory}`);
+  const entries = await readdir(directory, { withFileTypes: true }).catch(() => []);
+  for (const { name } of entries.filter((one) => one.isFile() && one.name.endsWith(".backup"))) {
+    const file = join(directory, name);
+    try {
+      readBackup(await readSavedFile(file, "backup"));
+    } catch (error) {
+      // Custodians and administrators may have made the files inaccessible on purpose.
+      if (!(error instanceof HsmError)) continue;
+      const text = `${file} cannot restore its key: ${error.message}. Put back a copy, or create a new backup (docs/backup.md)`;
+      run.report("BACKUP_DAMAGED", text, restore(owner, file));
+    }
+  }
 }
 
 async function checkCustodians(

@@ -20,8 +20,9 @@ export const doctorCodes = {
     advice: "Correct its mode with `chmod`.",
   },
   PROGRAM_UNREADABLE: {
-    meaning: "A service's user cannot read the program that it must run.",
-    advice: "Give that user access to every directory in the program's path.",
+    meaning: "A service's user cannot read or execute its program.",
+    advice:
+      "Give that user access to every directory in the program's path, or reinstall the program.",
   },
   SETTING_WRONG: {
     meaning: "A program rejects its configuration file, or a setting keeps it from working.",
@@ -177,6 +178,10 @@ export const doctorCodes = {
   PIN_LOCKED: {
     meaning: "The PIN is locked after too many wrong attempts.",
     advice: "Run `thsm pin unlock`: see docs/pins.md.",
+  },
+  BACKUP_DAMAGED: {
+    meaning: "A file in `backupDirectory` cannot be read as a key backup.",
+    advice: "Put back a copy, or create a new backup: see docs/backup.md.",
   },
   KNOT_ZONE: {
     meaning: "Knot has not loaded a signed zone, has stopped signing it, or needs a destroyed key.",

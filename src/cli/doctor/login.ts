@@ -159,6 +159,13 @@ async function connectAs(
   const outcome = await attempt(user);
   if (outcome instanceof DaemonProbe) return outcome;
   const code = codeOf(outcome);
+  if (code === "ERR_CONFLICT" && daemon !== undefined) {
+    const { configFile } = daemon.service;
+    const text = `${name} cannot open another connection to the daemon: raise or remove maxConnections, maxConnectionsPerUser and maxConnectionsPerApplication in ${configFile}, or stop the program that holds the connections`;
+    const apply = "systemctl restart thsm-pkcs11d.socket thsm-pkcs11d";
+    run.reportWithRestart("DAEMON", text, edit(configFile), apply);
+    return undefined;
+  }
   if (code !== "EACCES" && code !== "ERR_REFUSED_BY_POLICY") {
     const text = `${name} cannot reach the daemon at ${socket}: ${String(outcome)}`;
     run.report("DAEMON", text, "systemctl restart thsm-pkcs11d.socket thsm-pkcs11d");

@@ -109,7 +109,8 @@ async function readLoginOf(run: DoctorRun, member: Member): Promise<Login | unde
       if (!(await canRead(run, owner, tls.caFile, "public", copyCommand(member, tls.caFile))))
         return;
       const folder = folderOf(name);
-      if (!(await asOwner(owner, () => checkCertificates(run, tls, folder)))) return;
+      if (!(await asOwner(owner, () => checkCertificates(run, tls, folder, member.file.cluster))))
+        return;
     }
     login = { name, role, cluster, clusterFile, loginFile, tls };
   });

@@ -57,8 +57,11 @@ export async function checkNatsServer(run: DoctorRun, path: string): Promise<voi
     run.withRestart(applyCommand(service, owner), () => checkFiles(run, config, owner, service)),
   );
   const [store] = config.paths("store_dir");
-  if (store !== undefined)
-    await checkStore(run, owner, store, config.text, startCommand(service, owner));
+  const hasStore =
+    store === undefined ||
+    (await run.passes(store, () =>
+      checkStore(run, owner, store, config.text, startCommand(service, owner)),
+    ));
   const changes = config.text.match(
     /\$JS\.API\.(STREAM\.(UPDATE|DELETE|PURGE|MSG\.DELETE)|CONSUMER\.DELETE)\.[^"\s]+/g,
   );
@@ -79,7 +82,8 @@ export async function checkNatsServer(run: DoctorRun, path: string): Promise<voi
   if (greeting !== undefined && greeting.absence === undefined) {
     checkVersion(run, greeting);
     await checkRunning(run, config, service, owner, {
-      isValid,
+      // A restart on the wrong store would stop signing.
+      isValid: isValid && hasStore,
       hasJetStream: greeting.hasJetStream,
     });
   } else if (first === undefined && greeting?.failure !== "refused") {
@@ -135,7 +139,7 @@ async function checkFiles(
       }
       if (!canOpen.every(Boolean)) continue;
       await asOwner(owner, async () => {
-        if (await checkCertificates(run, files, `${folder}/tls`))
+        if (await checkCertificates(run, files, `${folder}/tls`, path))
           await checkHostName(run, config, certFile);
       });
     }

@@ -147,6 +147,11 @@ export async function runNatsServerCheck(
   run.recordCheck(`nats-server -t on ${configFile}`);
   const { code, out, error } = await runProgram(program, ["-t", "-c", configFile]);
   if (code === 0) return;
+  if (code === null || code >= 126) {
+    const text = `${program} crashes or cannot be executed, so the program itself is damaged: install it again (docs/install.md)`;
+    run.report("PROGRAM_UNREADABLE", text, `${shellQuote(program)} -v    # after reinstalling it`);
+    return;
+  }
   const text = `nats-server rejects ${configFile}: ${(error || out).trim()}`;
   run.report("SETTING_WRONG", text, command);
 }
