@@ -113,7 +113,9 @@ const cases: Readonly<Record<string, Case>> = {
   },
 };
 
-describe("the alerts for Prometheus", () => {
+describe("the alerts for Prometheus", function () {
+  // promtool simulates weeks of samples, which takes about 15 s of processor time.
+  this.timeout(300_000);
   const text = readFileSync(file, "utf8");
   const alerts = [...text.matchAll(/- alert: (\w+)/g)].map(([, name = ""]) => name);
 
