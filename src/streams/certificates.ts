@@ -9,6 +9,7 @@ import { connect as connectSocket } from "node:net";
 import { connect as connectTls, type TLSSocket } from "node:tls";
 import { HsmError } from "../errors.js";
 import { readSmallFile } from "../util/small-file.js";
+import { endpointOf } from "./greetings.js";
 
 /** A member's TLS files, which nats.js reads for each connection. */
 export interface TlsFiles {
@@ -19,7 +20,6 @@ export interface TlsFiles {
 
 const dayMs = 86_400_000;
 const warnMs = 30 * dayMs;
-const defaultPort = 4222;
 const maxPemBytes = 4 << 20;
 
 /** Returns a warning for each of the member's certificates that has expired, or expires within `withinMs`. */
@@ -125,16 +125,11 @@ async function withHandshake<T>(
   timeoutMs: number,
   use: (encrypted: TLSSocket, signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
-  const { hostname, port } = new URL(server);
   // The timer of AbortSignal.timeout() would not keep the process alive once the server has closed the socket.
   const deadline = new AbortController();
   const { signal } = deadline;
   const timer = setTimeout(() => deadline.abort(), timeoutMs);
-  const socket = connectSocket({
-    host: hostname.replaceAll(/[[\]]/g, ""),
-    port: Number(port || defaultPort),
-    signal,
-  });
+  const socket = connectSocket({ ...endpointOf(server), signal });
   // A failure is emitted on both the TCP and the TLS socket. An unhandled one would crash the process.
   socket.on("error", () => undefined);
   try {

@@ -30,6 +30,12 @@ export async function greetings(
   return await Promise.all(servers.map((server) => greetingOf(server, timeoutMs)));
 }
 
+/** The arguments of a TCP connection to the server. An IPv6 address has no brackets. */
+export function endpointOf(server: string): { host: string; port: number } {
+  const { hostname, port } = new URL(server);
+  return { host: hostname.replaceAll(/[[\]]/g, ""), port: Number(port || defaultPort) };
+}
+
 /** `host:port`, for display. */
 export function addressOf(server: string): string {
   const { hostname, port } = new URL(server);
@@ -41,9 +47,7 @@ export function addressOf(server: string): string {
  * TLS sees only a failed handshake.
  */
 export async function limitErrorOf(server: string, timeoutMs: number): Promise<Error | undefined> {
-  const { hostname, port } = new URL(server);
-  const host = hostname.replaceAll(/[[\]]/g, "");
-  const socket = connect({ host, port: Number(port || defaultPort) });
+  const socket = connect(endpointOf(server));
   const timer = setTimeout(() => socket.destroy(), timeoutMs);
   let tail = "";
   socket.on("error", () => undefined);
@@ -55,9 +59,7 @@ export async function limitErrorOf(server: string, timeoutMs: number): Promise<E
 }
 
 async function greetingOf(server: string, timeoutMs: number): Promise<Greeting> {
-  const { hostname, port } = new URL(server);
-  const host = hostname.replaceAll(/[[\]]/g, "");
-  const socket = connect({ host, port: Number(port || defaultPort) });
+  const socket = connect(endpointOf(server));
   try {
     return { server, ...parseGreeting(await firstLine(socket, timeoutMs)) };
   } catch (error) {

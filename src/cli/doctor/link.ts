@@ -1,10 +1,10 @@
 /** @module Packet loss and delay between this machine and a NATS server. */
-import { addressOf } from "../../streams/greetings.js";
+import { addressOf, endpointOf } from "../../streams/greetings.js";
 import { isLoopback } from "../../identity/names.js";
 import { shellQuote } from "./cures.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { blockingRules } from "./firewall.js";
-import { addressesOf, connectTimeMs, endpointOf, routeOf } from "./network.js";
+import { addressesOf, connectTimeMs, routeOf } from "./network.js";
 import { responseTimeoutMs } from "./servers.js";
 
 const probes = 20;

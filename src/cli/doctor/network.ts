@@ -3,7 +3,7 @@ import { lookup, Resolver } from "node:dns/promises";
 import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { connect, isIP } from "node:net";
-import { addressOf } from "../../streams/greetings.js";
+import { addressOf, endpointOf } from "../../streams/greetings.js";
 import { findProgram } from "../programs.js";
 import { editor, shellQuote } from "./cures.js";
 import { blockingRules, type Rule } from "./firewall.js";
@@ -136,11 +136,6 @@ export function explainPath(
       : `The address or port is wrong, the host is down, or a firewall there or on the way drops the packets. ${seen}`;
   const command = `ping -c 3 ${address}; nft list ruleset    # if that is the server's address, allow TCP port ${port} from this machine on the way; then: ${remote}`;
   return finding(cause, command);
-}
-
-export function endpointOf(server: string): { host: string; port: number } {
-  const { hostname, port } = new URL(server);
-  return { host: hostname.replaceAll(/[[\]]/g, ""), port: Number(port || 4222) };
 }
 
 export async function addressesOf(host: string): Promise<string[]> {

@@ -22,6 +22,7 @@ import { loadAddon } from "../../native/kernel.js";
 import { IsOptional, IsString } from "../../validation/validators.js";
 import { knotConfig } from "../doctor/applications.js";
 import { DaemonProbe } from "../doctor/daemon-probe.js";
+import { codeOf } from "../doctor/files.js";
 import {
   asOwner,
   currentUser,
@@ -200,7 +201,7 @@ async function probe(socket: string): Promise<{ failure?: string; isActivated?: 
     daemon.close();
     return { isActivated };
   } catch (error) {
-    const code = error instanceof Error && "code" in error ? String(error.code) : "";
+    const code = codeOf(error);
     // Applications may have access even though the current user does not.
     if (code === "EACCES" || code === "ERR_REFUSED_BY_POLICY") return {};
     const isAbsent = code === "ENOENT" || code === "ECONNREFUSED";
