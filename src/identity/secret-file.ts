@@ -140,7 +140,8 @@ export async function writeFileDurably(
         await file.chown(uid, gid);
       }
       // The umask may have restricted it. A chmod by path would follow a link that replaces the file.
-      await file.chmod(mode);
+      // Removable media may refuse modes. The file is then no more open than `mode`.
+      await file.chmod(mode).catch(() => undefined);
       await file.writeFile(bytes);
       await file.sync();
     } finally {
