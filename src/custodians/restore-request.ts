@@ -194,8 +194,8 @@ export function readAnswer(bytes: Uint8Array): RestoreAnswer {
   const file = validated(AnswerFile, parseJson(bytes), "ERR_INVALID_ARGUMENT");
   const { custodian, key } = file;
   const parts = file.parts.map((one) => validated(ReleasedPart, one, "ERR_INVALID_ARGUMENT"));
-  const isSigned = parts.every(({ wish: request, signature }) =>
-    hasSigned({ key }, custodianApprovalBytes(request), signature),
+  const isSigned = parts.every(({ wish: requestHash, signature }) =>
+    hasSigned({ key }, custodianApprovalBytes(requestHash), signature),
   );
   if (isSigned && hasSigned({ key }, answerBytes(file.parts), file.signature)) {
     return { custodian, key, parts };

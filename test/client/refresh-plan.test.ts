@@ -40,13 +40,13 @@ describe("a plan to refresh a key", () => {
   it("gives way to a re-deal when as many holders know of it as sign, and not to one that nobody sees", () => {
     const identities = nodes.map((node) => keyOf(node).publicKey.text);
     const terms = { parties: nodes, identities, lost: undefined, expires: timeFromNow(60_000) };
-    const wish = say("alice", { ...bodyOf("redeal-proposed"), ...terms, proposal });
+    const request = say("alice", { ...bodyOf("redeal-proposed"), ...terms, proposal });
     const seen = nodes.map((node) =>
-      say(node, { ...bodyOf("redeal-seen"), node, proposal: wish.hash, time: timeFromNow(0) }),
+      say(node, { ...bodyOf("redeal-seen"), node, proposal: request.hash, time: timeFromNow(0) }),
     );
     expect(whyNotRefreshable(recordAfter())).to.equal(undefined);
-    expect(whyNotRefreshable(recordAfter(wish, ...seen.slice(0, 1)))).to.equal(undefined);
-    expect(whyNotRefreshable(recordAfter(wish, ...seen.slice(0, 2)))).to.equal(
+    expect(whyNotRefreshable(recordAfter(request, ...seen.slice(0, 1)))).to.equal(undefined);
+    expect(whyNotRefreshable(recordAfter(request, ...seen.slice(0, 2)))).to.equal(
       "a redeal of the key is in progress",
     );
   });
@@ -86,28 +86,28 @@ describe("a plan to refresh a key", () => {
 describe("quarrels over pieces", () => {
   const base = recordAfter().dealing;
   const heard = (
-    quarrels: Complaints,
+    tracker: Complaints,
     party: number,
     { missing = [], wrong = [] }: Partial<Complaint>,
-  ): void => quarrels.hear({ ...base, complaints: new Map([[party, { missing, wrong }]]) });
+  ): void => tracker.hear({ ...base, complaints: new Map([[party, { missing, wrong }]]) });
 
   it("keep both sides from dealing as far as there are others, and first of all who dealt", () => {
-    const quarrels = new Complaints();
-    expect(quarrels.dealersOf(base)).to.deep.equal([1, 2]);
-    heard(quarrels, 3, { wrong: [1] });
-    expect(quarrels.dealersOf(base)).to.deep.equal([2, 3]);
-    heard(quarrels, 1, { missing: [3] });
-    heard(quarrels, 2, { missing: [3] });
-    expect(quarrels.dealersOf(base)).to.deep.equal([1, 2]);
+    const tracker = new Complaints();
+    expect(tracker.dealersOf(base)).to.deep.equal([1, 2]);
+    heard(tracker, 3, { wrong: [1] });
+    expect(tracker.dealersOf(base)).to.deep.equal([2, 3]);
+    heard(tracker, 1, { missing: [3] });
+    heard(tracker, 2, { missing: [3] });
+    expect(tracker.dealersOf(base)).to.deep.equal([1, 2]);
   });
 
   it("name a node only when it disagrees with k others, and never for what did not come", () => {
-    const quarrels = new Complaints();
-    heard(quarrels, 3, { wrong: [1] });
-    heard(quarrels, 3, { wrong: [1] });
-    heard(quarrels, 1, { missing: [2] });
-    expect(quarrels.misbehavingAmong(base)).to.deep.equal([]);
-    heard(quarrels, 3, { wrong: [2] });
-    expect(quarrels.misbehavingAmong(base)).to.deep.equal(["n3"]);
+    const tracker = new Complaints();
+    heard(tracker, 3, { wrong: [1] });
+    heard(tracker, 3, { wrong: [1] });
+    heard(tracker, 1, { missing: [2] });
+    expect(tracker.misbehavingAmong(base)).to.deep.equal([]);
+    heard(tracker, 3, { wrong: [2] });
+    expect(tracker.misbehavingAmong(base)).to.deep.equal(["n3"]);
   });
 });

@@ -62,15 +62,19 @@ describe("the custodians of a key", () => {
     const terms = { parties, identities, threshold: 2, lost: undefined, expires };
     return byClient("redeal-wished", base, { ...terms, ...none, restores: undefined, ...more });
   };
-  const dealtFor = (wish: StoredMessage, epoch = 1): StoredMessage => {
+  const dealtFor = (redealRequest: StoredMessage, epoch = 1): StoredMessage => {
     const parties = ["n1", "n3", "n4"];
     const record = { epoch, parties, minimum: 3, verificationKeys: parties.map(() => "AQAB") };
-    return say("alice", bodyOf("redealt", { ...record, redeal: wish.hash }));
+    return say("alice", bodyOf("redealt", { ...record, redeal: redealRequest.hash }));
   };
-  const vouched = (wish: StoredMessage, who = 0, more: object = {}): StoredMessage => {
+  const vouched = (redealRequest: StoredMessage, who = 0, more: object = {}): StoredMessage => {
     const one = people[who];
-    const said = { custodian: one?.key, signature: one?.signApproval(wish.hash), ...more };
-    return byClient("redeal-vouched", wish.hash, said);
+    const approval = {
+      custodian: one?.key,
+      signature: one?.signApproval(redealRequest.hash),
+      ...more,
+    };
+    return byClient("redeal-vouched", redealRequest.hash, approval);
   };
 
   it("are on record before the key signs, or never, by who deals it", async () => {
@@ -107,14 +111,18 @@ describe("the custodians of a key", () => {
 
   it("get a key that there is when all of its holders approve them, and no others", async () => {
     const made = [first, ...accepted, activated];
-    const wish = wishFor(first.hash, guard);
-    const approvals = ["n1", "n2", "n3"].map((node) => byNode("redeal-approved", node, wish.hash));
-    const releases = ["n1", "n2"].map((node) => byNode("redeal-released", node, wish.hash));
+    const redealRequest = wishFor(first.hash, guard);
+    const approvals = ["n1", "n2", "n3"].map((node) =>
+      byNode("redeal-approved", node, redealRequest.hash),
+    );
+    const releases = ["n1", "n2"].map((node) =>
+      byNode("redeal-released", node, redealRequest.hash),
+    );
     const [r1 = first] = releases;
     // k of them would do for other nodes.
-    await refused("ERR_CONFLICT", [...made, wish, ...approvals.slice(0, 2)], r1);
-    const dealt = dealtFor(wish);
-    const before = [...made, wish, ...approvals, ...releases, dealt];
+    await refused("ERR_CONFLICT", [...made, redealRequest, ...approvals.slice(0, 2)], r1);
+    const dealt = dealtFor(redealRequest);
+    const before = [...made, redealRequest, ...approvals, ...releases, dealt];
     const [anna = "", ...rest] = people.map(({ key }) => key);
     const others = { custodianKeys: [...rest, anna] };
     await refused("ERR_CONFLICT", before, backedUp(others, dealt.hash));
@@ -130,16 +138,20 @@ describe("the custodians of a key", () => {
 
   it("are nobody's own: what no holder has approved opens nothing, and takes no share from anybody", async () => {
     const made = [first, ...accepted, activated];
-    const wish = wishFor(first.hash, guard);
-    const ended = byClient("redeal-ended", wish.hash);
-    const dealt = dealtFor(wish);
-    await refused("ERR_UNKNOWN_KEY", [...made, wish, ended, dealt], backedUp({}, dealt.hash));
+    const redealRequest = wishFor(first.hash, guard);
+    const ended = byClient("redeal-ended", redealRequest.hash);
+    const dealt = dealtFor(redealRequest);
+    await refused(
+      "ERR_UNKNOWN_KEY",
+      [...made, redealRequest, ended, dealt],
+      backedUp({}, dealt.hash),
+    );
 
     // Approved, and given up before it signed: then the key has no such backup.
-    const said = ["approved", "released"].flatMap((step) =>
-      ["n1", "n2", "n3"].map((node) => byNode(`redeal-${step}`, node, wish.hash)),
+    const approval = ["approved", "released"].flatMap((step) =>
+      ["n1", "n2", "n3"].map((node) => byNode(`redeal-${step}`, node, redealRequest.hash)),
     );
-    const givenUp = [...made, wish, ...said, dealt, backedUp({}, dealt.hash), ended];
+    const givenUp = [...made, redealRequest, ...approval, dealt, backedUp({}, dealt.hash), ended];
     expect(after(...givenUp).backups).to.have.length(1);
     await refused("ERR_CONFLICT", givenUp, wishFor(first.hash, { restores: backup }));
 
@@ -163,22 +175,33 @@ describe("the custodians of a key", () => {
 
   it("bring it back in the holders' place, m of them, each with their own signature", async () => {
     const made = [first, backedUp(), ...accepted, activated];
-    const wish = wishFor(first.hash, { restores: backup, lost: ["n2"] });
-    const dealt = dealtFor(wish);
-    await refused("ERR_CONFLICT", [...made, wish, vouched(wish)], dealt);
-    await refused("ERR_CONFLICT", [...made, wish, vouched(wish), vouched(wish)], dealt);
-    const both = [...made, wish, vouched(wish, 0), vouched(wish, 2)];
+    const redealRequest = wishFor(first.hash, { restores: backup, lost: ["n2"] });
+    const dealt = dealtFor(redealRequest);
+    await refused("ERR_CONFLICT", [...made, redealRequest, vouched(redealRequest)], dealt);
+    await refused(
+      "ERR_CONFLICT",
+      [...made, redealRequest, vouched(redealRequest), vouched(redealRequest)],
+      dealt,
+    );
+    const both = [...made, redealRequest, vouched(redealRequest, 0), vouched(redealRequest, 2)];
     expect(after(...both, dealt).others).to.have.length(1);
 
     const other = wishFor(first.hash, { restores: backup, reason: "another" });
     const signature = people[0]?.signApproval(other.hash);
-    await refused("ERR_CONFLICT", [...made, wish], vouched(wish, 0, { signature }));
+    await refused(
+      "ERR_CONFLICT",
+      [...made, redealRequest],
+      vouched(redealRequest, 0, { signature }),
+    );
     const stranger = await custodianOf("anna", Buffer.alloc(32, 9));
-    const said = { custodian: stranger.key, signature: stranger.signApproval(wish.hash) };
-    await refused("ERR_CONFLICT", [...made, wish], vouched(wish, 0, said));
+    const approval = {
+      custodian: stranger.key,
+      signature: stranger.signApproval(redealRequest.hash),
+    };
+    await refused("ERR_CONFLICT", [...made, redealRequest], vouched(redealRequest, 0, approval));
     // No holder is asked, and none can refuse: a thief would.
     for (const type of ["redeal-approved", "redeal-released", "redeal-vetoed"]) {
-      await refused("ERR_CONFLICT", both, byNode(type, "n1", wish.hash));
+      await refused("ERR_CONFLICT", both, byNode(type, "n1", redealRequest.hash));
     }
   });
 
