@@ -167,6 +167,17 @@ export class HistoryBuilder {
     this.#proposal = this.clientKeyEvent("proposed", { ...this.#record(), ...overrides }).hash;
   }
 
+  /** Publishes and activates a dealing that claims the next epoch for other nodes, without any request. */
+  claimNextEpoch(parties: readonly string[]): void {
+    const claim = { ...this.#record(), epoch: this.#epoch + 1, parties };
+    const { hash } = this.clientKeyEvent("redealt", { ...claim, redeal: this.digest("none") });
+    this.clientKeyEvent("redealt-activated", {
+      proposal: hash,
+      session: this.id(),
+      rid: this.id(),
+    });
+  }
+
   /** The public record of the key's newest dealing. */
   #record(): object {
     return {
@@ -537,6 +548,23 @@ export function honestHistory(options: HistoryOptions = {}): HistoryBuilder {
     const proofs = history.proofs(party, explain.body);
     history.answer(party, explain, { kind: "explanation", proofs });
   }
+  history.closeSession(session);
+  return history;
+}
+
+/** Refused dealings claim the epochs of a redeal and of a refresh, and one more. ada and bob sign in both epochs. */
+export function historyWithClaimedEpochs(): HistoryBuilder {
+  const history = new HistoryBuilder();
+  const reversed = history.nodes.toReversed();
+  const session = history.openSession();
+  history.makeKey(session);
+  history.claimNextEpoch(reversed);
+  history.redeal(session, 2);
+  history.signed(session);
+  history.claimNextEpoch(reversed);
+  history.refresh(session);
+  history.signed(session);
+  history.claimNextEpoch(reversed);
   history.closeSession(session);
   return history;
 }

@@ -7,6 +7,7 @@ import { connect, type NatsConnection } from "nats";
 import { writeHistory } from "../../src/audit/history/export.js";
 import { exportedHistory } from "../../src/audit/history/ndjson.js";
 import { liveHistory } from "../../src/audit/history/sources.js";
+import { tailHistory } from "../../src/audit/questions/tail.js";
 import { HsmError } from "../../src/errors.js";
 import { assembleMessage } from "../../src/streams/envelope.js";
 import { provision } from "../../src/streams/provision.js";
@@ -15,7 +16,7 @@ import { StreamReader } from "../../src/streams/read.js";
 import { startNatsServer, type NatsServer } from "../support/nats-server.js";
 import { NatsProxy, type Packet } from "../support/proxy.js";
 import { auditedSource, type Audited } from "./audited.js";
-import { honestHistory, type Streams } from "./history.js";
+import { historyWithClaimedEpochs, honestHistory, type Streams } from "./history.js";
 import { keptStreams } from "../../src/streams/subjects.js";
 
 const mebibyte = 1 << 20;
@@ -57,6 +58,20 @@ describe("an audit of a nats-server", () => {
     publisher.close();
     return connection;
   }
+
+  it("follows the nodes of the accepted dealing, although a refused one claimed its epoch", async () => {
+    const { streams, cluster } = historyWithClaimedEpochs();
+    const options = { last: 1000, signal: new AbortController().signal };
+    const quorums: unknown[] = [];
+    for await (const line of tailHistory(await publish(streams), cluster, options)) {
+      if (line.type === "result") quorums.push(line.nodes);
+      if (line.type === "session-closed") break;
+    }
+    expect(quorums).to.deep.equal([
+      ["ada", "bob"],
+      ["ada", "bob"],
+    ]);
+  });
 
   it("finds nothing in an honest history, live and exported alike", async () => {
     const source = liveHistory(await publish(history.streams));

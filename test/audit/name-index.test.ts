@@ -1,6 +1,13 @@
 import { expect } from "chai";
-import type { AuditedEvent } from "../../src/audit/index.js";
+import {
+  listSignings,
+  replayHistory,
+  Statistics,
+  type AuditedEvent,
+} from "../../src/audit/index.js";
 import { NameIndex } from "../../src/audit/questions/name-index.js";
+import { memoryHistory } from "./audited.js";
+import { historyWithClaimedEpochs } from "./history.js";
 
 describe("the names of a request's parties", () => {
   it("come from the dealing that it names, although another one claimed the epoch first", () => {
@@ -13,5 +20,27 @@ describe("the names of a request's parties", () => {
       names.see({ body, message: { hash } } as unknown as AuditedEvent);
     }
     expect(names.parties({ key: "k", epoch: 1, dealing: "active" }, [1])).to.deep.equal(["n1"]);
+  });
+
+  it("come from the accepted dealing in a list, if the request names only the epoch", async () => {
+    const { streams, cluster } = historyWithClaimedEpochs();
+    const quorums: string[] = [];
+    for await (const item of listSignings(memoryHistory(streams), cluster)) {
+      if (item.type === "signing" && item.line.kind === "sign")
+        quorums.push(item.line.quorum.join());
+    }
+    expect(quorums).to.deep.equal(["ada,bob", "ada,bob"]);
+  });
+
+  it("come from the accepted dealing in the statistics, as do the key's nodes", async () => {
+    const { streams, cluster, nodes, key } = historyWithClaimedEpochs();
+    const statistics = new Statistics(nodes);
+    const options = { events: true, signings: true };
+    for await (const item of replayHistory(memoryHistory(streams), cluster, options))
+      statistics.add(item);
+    expect({
+      combined: statistics.nodes.values().map(({ node, combined }) => `${node} ${combined}`),
+      parties: statistics.keys.get(key)?.parties,
+    }).to.deep.equal({ combined: ["ada 2", "bob 2", "cyd 0"], parties: nodes });
   });
 });

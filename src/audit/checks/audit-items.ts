@@ -17,6 +17,11 @@ export interface AuditedEvent {
   readonly message: StoredMessage;
   /** Undefined for an event type of a later version. */
   readonly body: SignRequest | ShareMessage | KeyEvent | TokenObjectEvent | AuditEvent | undefined;
+  /**
+   * Set for a dealing or a later dealing's activation that the life-cycle rules refused or ignored.
+   * @internal
+   */
+  hadNoEffect?: true;
 }
 
 /** A message, a signing with its verdict, or a finding. */

@@ -6,12 +6,19 @@ import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { Blames } from "./blames.js";
 import type { AuditOptions } from "./audit-options.js";
-import type { AuditItem, AuditSummary, ChainHead, VerifyProgress } from "./audit-items.js";
+import type {
+  AuditedEvent,
+  AuditItem,
+  AuditSummary,
+  ChainHead,
+  VerifyProgress,
+} from "./audit-items.js";
 import { TokenObjects } from "../../streams/token-objects.js";
 import { admit, type Admitted, type Opened } from "./admit.js";
 import { Chains } from "./chains.js";
 import { CheckpointCheck } from "../checkpoints/checkpoints.js";
 import type { Reporter } from "./findings.js";
+import { hadNoEffect } from "./key-effect.js";
 import { KeyHistory } from "./key-history.js";
 import { Positions, type Mark } from "../history/positions.js";
 import type { Verdict } from "../../evidence/recombine.js";
@@ -138,10 +145,17 @@ export class Audit {
       this.#repeats++;
       return;
     }
-    if (this.#options.events === true) {
-      this.#output.add({ type: "event", event: { stream, message, body: admitted.body } });
+    if (this.#options.events !== true) {
+      this.#apply(admitted);
+      return;
     }
+    // An event is queued before its findings, and so before its effect is known.
+    const event: AuditedEvent = { stream, message, body: admitted.body };
+    this.#output.add({ type: "event", event });
     this.#apply(admitted);
+    if (admitted.kind !== "key") return;
+    const after = this.#keys.record(admitted.body.key);
+    if (hadNoEffect(admitted.body, message.hash, after)) event.hadNoEffect = true;
   }
 
   /** The job that verifies a signing. Undefined if it is out of scope, already verified, or has no usable key. */

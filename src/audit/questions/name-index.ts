@@ -4,41 +4,29 @@ import { dnskeyNameOf } from "../../keys/group-key.js";
 import type { SessionOpened } from "../../streams/audit-events.js";
 import type { Proposal } from "../../streams/key-event.js";
 import type { AuditedEvent } from "../checks/audit-items.js";
-
-/** Which dealing of a key a request is for. */
-interface DealingId {
-  readonly key: string;
-  readonly epoch: number;
-  /** The dealing's hash. It takes precedence, because a refused dealing may have claimed the epoch. */
-  readonly dealing?: string | undefined;
-}
+import { DealingIndex, type DealingId, type DealingSummary } from "./dealing-index.js";
 
 /** Takes the events of a replay in order. A session costs a few hundred bytes. */
 export class NameIndex {
   readonly #keys = new Map<string, Proposal>();
-  /** By key and epoch, and by key and hash. */
-  readonly #dealings = new Map<string, Proposal>();
+  readonly #dealings = new DealingIndex();
   readonly #publicKeys = new Map<Proposal, string | undefined>();
   readonly #sessions = new Map<string, SessionOpened>();
 
-  see({ body, message }: AuditedEvent): void {
+  see({ body, message, hadNoEffect }: AuditedEvent): void {
     if (body === undefined || !("type" in body)) return;
     if (body.type === "session-opened") this.#sessions.set(sessionName(body), body);
     // The first proposal of an id is the one that counts.
     if (body.type === "proposed" && !this.#keys.has(body.key)) this.#keys.set(body.key, body);
-    if (isDealing(body)) {
-      const name = dealingName(body);
-      if (!this.#dealings.has(name)) this.#dealings.set(name, body);
-      this.#dealings.set(`${body.key} ${message.hash}`, body);
-    }
+    if (isDealing(body)) this.#dealings.add(body, message.hash, hadNoEffect !== true);
   }
 
   key(id: string): Proposal | undefined {
     return this.#keys.get(id);
   }
 
-  dealing(of: DealingId): Proposal | undefined {
-    return this.#dealings.get(`${of.key} ${of.dealing}`) ?? this.#dealings.get(dealingName(of));
+  dealing(of: DealingId): DealingSummary | undefined {
+    return this.#dealings.find(of);
   }
 
   /** Finds a key by its public key in the format of `dnskeyNameOf`. */
@@ -60,10 +48,6 @@ export class NameIndex {
     const names = this.dealing(of)?.parties;
     return parties.map((party) => names?.[party - 1] ?? `party ${party}`);
   }
-}
-
-function dealingName({ key, epoch }: Pick<DealingId, "key" | "epoch">): string {
-  return `${key} ${epoch}`;
 }
 
 /** Session ids are unique only per client. */

@@ -18,6 +18,7 @@ import type { Verdict } from "../../evidence/recombine.js";
 import { isInScope, type AuditScope } from "../checks/scope.js";
 import type { Signing } from "../checks/signing-record.js";
 import { byStream } from "../history/sources.js";
+import { DealingIndex } from "./dealing-index.js";
 import type {
   ApplicationStatistics,
   BlameStatistics,
@@ -35,7 +36,6 @@ export const hourMs = 3_600_000;
 const maxHours = 100_000;
 const maxSessions = 100_000;
 const maxClearings = 1000;
-const maxDealings = 20_000;
 
 export class Statistics {
   readonly #scope: AuditScope;
@@ -50,10 +50,7 @@ export class Statistics {
   readonly clearings: Clearing[] = [];
   /** Number of attempts → how many requests needed that many. */
   readonly attempts: Map<number, number> = new Map();
-  /** Key and epoch → its nodes, by party. */
-  readonly #parties = new Tally<readonly string[]>(maxDealings);
-  /** Later dealings, by the hashes of their messages. */
-  readonly #redealt = new Tally<Proposal>(maxDealings);
+  readonly #dealings = new DealingIndex();
   /** Session → its application. */
   readonly #sessions = new Tally<ApplicationStatistics | undefined>(maxSessions);
   requests = 0;
@@ -113,16 +110,17 @@ export class Statistics {
     };
   }
 
-  #event({ stream, message, body }: AuditedEvent): void {
+  #event(event: AuditedEvent): void {
+    const { stream, message, body } = event;
     const { seq, payload, time } = message;
     const hour = this.#hour(Date.parse(time));
     if (hour !== undefined) hour.bytes[stream] += payload.length;
     if (body === undefined || "inputs" in body || "object" in body) return;
     // Sessions and keys ignore the scope, because earlier ones may sign within it.
     if ("type" in body && body.type === "session-opened") this.#opened(body);
-    else if ("proposal" in body) this.#keyEvent(body, message);
+    else if ("proposal" in body) this.#keyEvent(body, event);
     else if ("type" in body && isDealing(body)) {
-      this.#keyEvent(body, message);
+      this.#keyEvent(body, event);
     } else if (isInScope(this.#scope, body)) this.#countEvent(body, seq);
   }
 
@@ -133,15 +131,14 @@ export class Statistics {
     else if (body.type === "node-cleared") this.#cleared(body, seq);
   }
 
-  #keyEvent(body: KeyEvent, { seq, hash }: AuditedEvent["message"]): void {
+  #keyEvent(body: KeyEvent, { message: { seq, hash }, hadNoEffect }: AuditedEvent): void {
     if (body.type === "proposed") this.keys.of(body.key, () => newKey(body));
-    if (isDealing(body)) {
-      if (body.type !== "proposed") this.#redealt.of(hash, () => body);
-      this.#parties.of(`${body.key} ${body.epoch}`, () => body.parties);
-    }
-    if (body.type === "redealt-activated" || body.type === "refreshed-activated") {
-      const { threshold, parties } = this.#redealt.get(body.proposal) ?? {};
-      Object.assign(this.keys.get(body.key) ?? {}, { threshold, parties });
+    if (isDealing(body)) this.#dealings.add(body, hash, hadNoEffect !== true);
+    const isActivation = body.type === "redealt-activated" || body.type === "refreshed-activated";
+    if (isActivation && hadNoEffect !== true) {
+      const { threshold, parties } = this.#dealings.byHash(body.key, body.proposal) ?? {};
+      if (parties !== undefined)
+        Object.assign(this.keys.get(body.key) ?? {}, { threshold, parties });
     }
     const life = this.keys.get(body.key)?.life;
     const by = "node" in body ? body.node : body.client;
@@ -214,8 +211,8 @@ export class Statistics {
       this.#node(this.#partiesOf(request)[party - 1] ?? "").combined += made;
   }
 
-  #partiesOf({ key, epoch }: SignRequest): readonly string[] {
-    return this.#parties.get(`${key} ${epoch}`) ?? [];
+  #partiesOf(request: SignRequest): readonly string[] {
+    return this.#dealings.find(request)?.parties ?? [];
   }
 
   #answers(request: SignRequest, answered: ReadonlyMap<string, number>): void {

@@ -6,12 +6,15 @@ import type { NatsConnection } from "nats";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { isDealing } from "../../keys/dealing.js";
+import { KeyTracker } from "../../keys/key-lives.js";
 import { StreamReader, type Entry } from "../../streams/read.js";
 import { allShares, formatSubject, type KeptStream } from "../../streams/subjects.js";
 import { admit, open, type Admitted } from "../checks/admit.js";
 import type { FindingFacts } from "../checks/findings.js";
+import { hadNoEffect } from "../checks/key-effect.js";
 import { merge, type StreamEntry } from "../history/merge.js";
 import { byStream, filters } from "../history/sources.js";
+import { DealingIndex, type DealingId, type DealingSummary } from "./dealing-index.js";
 import {
   junkLine,
   tailLine,
@@ -84,11 +87,18 @@ export async function* tailHistory(
   }
 }
 
+/** The events of one key that have been read so far. */
+interface KeyReading {
+  readonly tracker: KeyTracker;
+  readonly dealings: DealingIndex;
+  nextSeq: number;
+}
+
 class Tail {
   readonly #reader: StreamReader;
   readonly #cluster: Cluster;
   readonly #yieldedUpTo = byStream(() => 0);
-  readonly #keys = new Map<string, Pick<TailContext, "label" | "parties">>();
+  readonly #keys = new Map<string, KeyReading>();
   readonly #applications = new Map<string, string>();
 
   constructor(connection: NatsConnection, cluster: Cluster) {
@@ -153,7 +163,7 @@ class Tail {
     const admitted = this.#verified(stream, entry, (facts) => (junk = facts));
     if (admitted !== undefined) {
       const topic = topicOf(admitted);
-      return tailLine(stream, admitted, topic, await this.#names(topic, epochIn(admitted)));
+      return tailLine(stream, admitted, topic, await this.#names(topic, dealingIn(admitted)));
     }
     const time = "message" in entry ? entry.message.time : new Date().toISOString();
     const facts = junk ?? { code: "AUDIT_BAD_MESSAGE", seq: [entry.seq], text: "unreadable" };
@@ -171,8 +181,11 @@ class Tail {
     return admit(opened, isSigned, report);
   }
 
-  async #names({ client, session, key }: MessageTopic, epoch: number): Promise<TailContext> {
-    const named = key === undefined ? undefined : await this.#key(key, epoch);
+  async #names(
+    { client, session, key }: MessageTopic,
+    dealing: Omit<DealingId, "key">,
+  ): Promise<TailContext> {
+    const named = key === undefined ? undefined : await this.#dealing({ key, ...dealing });
     const application =
       client === undefined || session === undefined
         ? undefined
@@ -180,49 +193,46 @@ class Tail {
     return { label: named?.label, parties: named?.parties ?? [], application };
   }
 
-  /** The key's label, and its parties in an epoch. */
-  async #key(
-    key: string,
-    epoch: number,
-  ): Promise<Pick<TailContext, "label" | "parties"> | undefined> {
-    const name = `${key} ${epoch}`;
-    const known = this.#keys.get(name);
-    if (known !== undefined) return known;
-    const subject = formatSubject({ kind: "key", key });
-    const pick = ({ kind, body }: Admitted): Pick<TailContext, "label" | "parties"> | undefined => {
-      const isRecord = kind === "key" && isDealing(body);
-      return isRecord && body.epoch === epoch ? body : undefined;
-    };
-    const limit = epoch === 0 ? maxJunk : maxEvents;
-    const found = await this.#first("THSM_KEY", subject, pick, limit);
-    return found && remember(this.#keys, name, found);
+  /** Continues to read the key's events until the life-cycle rules have accepted the dealing. */
+  async #dealing(id: DealingId): Promise<DealingSummary | undefined> {
+    const reading =
+      this.#keys.get(id.key) ??
+      remember(this.#keys, id.key, {
+        tracker: new KeyTracker(this.#cluster),
+        dealings: new DealingIndex(),
+        nextSeq: 1,
+      });
+    const { tracker, dealings } = reading;
+    const subject = formatSubject({ kind: "key", key: id.key });
+    let left = id.epoch === 0 ? maxJunk : maxEvents;
+    while (dealings.find(id)?.isAccepted !== true && left-- > 0) {
+      const entry = await this.#reader.nextEntry("THSM_KEY", subject, reading.nextSeq);
+      if (entry === undefined) break;
+      reading.nextSeq = entry.seq + 1;
+      const admitted = this.#verified("THSM_KEY", entry);
+      if (admitted?.kind !== "key") continue;
+      const { body, message } = admitted;
+      tracker.judge(body, message.hash);
+      if (!isDealing(body)) continue;
+      dealings.add(body, message.hash, !hadNoEffect(body, message.hash, tracker.get(id.key)));
+    }
+    return dealings.find(id);
   }
 
+  /** The application in the session's first event. */
   async #application(client: string, session: string): Promise<string | undefined> {
     const id = `${client}.${session}`;
     const known = this.#applications.get(id);
     if (known !== undefined) return known;
     const subject = formatSubject({ kind: "client-audit", client, session });
-    const found = await this.#first("THSM_AUDIT", subject, ({ kind, body }) =>
-      kind === "audit" && body.type === "session-opened" ? body : undefined,
-    );
-    return found && remember(this.#applications, id, found.application);
-  }
-
-  /** The first result of `pick` among the verified messages on a subject. */
-  async #first<T>(
-    stream: KeptStream,
-    subject: string,
-    pick: (admitted: Admitted) => T | undefined,
-    limit = maxJunk,
-  ): Promise<T | undefined> {
     let from = 1;
-    for (let tries = 0; tries < limit; tries++) {
-      const entry = await this.#reader.nextEntry(stream, subject, from);
-      if (entry === undefined) return undefined;
-      const admitted = this.#verified(stream, entry);
-      const found = admitted && pick(admitted);
-      if (found !== undefined) return found;
+    for (let tries = 0; tries < maxJunk; tries++) {
+      const entry = await this.#reader.nextEntry("THSM_AUDIT", subject, from);
+      if (entry === undefined) break;
+      const admitted = this.#verified("THSM_AUDIT", entry);
+      if (admitted?.kind === "audit" && admitted.body.type === "session-opened") {
+        return remember(this.#applications, id, admitted.body.application);
+      }
       from = entry.seq + 1;
     }
     return undefined;
@@ -269,9 +279,10 @@ function remember<T>(names: Map<string, T>, id: string, name: T): T {
   return name;
 }
 
-/** 0 for a message that names no epoch. */
-function epochIn({ body }: Admitted): number {
-  return body !== undefined && "epoch" in body ? body.epoch : 0;
+/** Epoch 0 for a message that names none. */
+function dealingIn({ body }: Admitted): Omit<DealingId, "key"> {
+  if (body === undefined || !("epoch" in body)) return { epoch: 0 };
+  return { epoch: body.epoch, dealing: "inputs" in body ? body.dealing : undefined };
 }
 
 function topicOf({ body }: Admitted): MessageTopic {

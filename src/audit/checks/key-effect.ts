@@ -1,0 +1,14 @@
+/** @module Whether the life-cycle rules accepted a dealing or its activation. */
+import { isDealing } from "../../keys/dealing.js";
+import { dealingsOf } from "../../keys/key-life.js";
+import type { KeyRecord } from "../../keys/key-record.js";
+import type { KeyEvent } from "../../streams/keys.js";
+
+/** `after` is the key's record once the event has been judged. False for all other events. */
+export function hadNoEffect(event: KeyEvent, hash: string, after: KeyRecord | undefined): boolean {
+  if (isDealing(event)) {
+    return after === undefined || !dealingsOf(after).some((dealing) => dealing.hash === hash);
+  }
+  const isActivation = event.type === "redealt-activated" || event.type === "refreshed-activated";
+  return isActivation && after?.dealing.hash !== event.proposal;
+}
