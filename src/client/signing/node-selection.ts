@@ -13,13 +13,13 @@ export interface Choice {
   /** How many shares are missing for a quorum. */
   readonly missing: number;
   /** How many of the nodes already asked may still send a share. */
-  readonly hopeful: number;
+  readonly pending: number;
   readonly isCulprit: (node: string) => boolean;
 }
 
-export function selectNodes({ open, wanted, missing, hopeful, isCulprit }: Choice): string[] {
+export function selectNodes({ open, wanted, missing, pending, isCulprit }: Choice): string[] {
   const trusted = open.filter((node) => !isCulprit(node)).slice(0, wanted);
-  const short = Math.min(wanted, missing - hopeful) - trusted.length;
+  const short = Math.min(wanted, missing - pending) - trusted.length;
   return [...trusted, ...open.filter(isCulprit).slice(0, Math.max(0, short))];
 }
 

@@ -1,8 +1,8 @@
 /**
  * @module Obtains the signatures for one batch. It asks the k parties that should be fastest, and asks others
- * if one is late, refuses or sends an invalid share. A node that may still answer is not asked again, because
- * its durable consumer keeps the request. A node's unproven accusation becomes a dispute, which counts equally
- * against both sides.
+ * if one is late, refuses or sends an invalid share (`attempt-strategies.ts`). A node that may still answer is not
+ * asked again, because its durable consumer keeps the request. A node's unproven accusation becomes a dispute,
+ * which counts equally against both sides.
  */
 import { randomBytes } from "node:crypto";
 import { HsmError } from "../../errors.js";
@@ -10,7 +10,7 @@ import { fromBase64url, toBase64url, toHex } from "../../util/encoding.js";
 import { requestedDealing } from "../../keys/dealing.js";
 import { mayBeStolen } from "../../keys/group-key.js";
 import type { KeyRecord } from "../../keys/key-record.js";
-import { maxAdaptiveTimeoutMs, waitLimitMs } from "../../util/adaptive-timeout.js";
+import { maxAdaptiveTimeoutMs } from "../../util/adaptive-timeout.js";
 import {
   QuorumTracker,
   type Accusation,
@@ -23,33 +23,21 @@ import type { Incident } from "../blame/inquiry.js";
 import { compareClocks } from "../clocks.js";
 import { needOf, unmetNeed, type Need } from "../capabilities.js";
 import type { Answer } from "./collector.js";
-import { disputeCharge, disputesOfRefusal, disputesOfShares } from "./attempt-disputes.js";
+import { disputeCharge, disputesOfRefusal } from "./attempt-disputes.js";
 import type { Dispute } from "./disputes.js";
 import { quorumError, shortfallError, type Refusal, type Shortfall } from "./shortfall.js";
-import { anotherQuorum, selectNodes } from "./node-selection.js";
+import {
+  refusalMs,
+  strategyFor,
+  type AttemptStrategy,
+  type SentAttempt,
+} from "./attempt-strategies.js";
 import type { Outcome, RunContext, Work } from "./work.js";
-
-interface SentAttempt {
-  readonly rid: string;
-  readonly message: SignedMessage;
-  readonly parties: readonly number[];
-  /** The parties that have not answered yet. */
-  readonly silent: Set<number>;
-  readonly atMs: number;
-  /** When the request was stored, or sent if that is not known yet. Response times are measured from here. */
-  heardMs: number;
-  /** Shared by all attempts if their answers can be combined. */
-  readonly tracker: QuorumTracker;
-  /** When the request must be replaced, if it expires before the run's deadline. */
-  readonly renewAtMs: number;
-}
 
 const tickMs = 50;
 /** How often the stream is searched for answers that the subscription may have missed. */
 const searchMs = 1000;
 const roundFailed = "ERR_ROUND_FAILED";
-/** Time for a node to store and send its refusal after it has stopped waiting for a peer. */
-const refusalMs = 1000;
 /** A request that is sent less than this before the deadline may stay unacknowledged although NATS works. */
 const acknowledgementMs = 1000;
 /** How far the clocks of client and nodes may differ. */
@@ -60,6 +48,7 @@ const lifetimeMs = 120_000 - clocksMs;
 export class SigningRun {
   readonly #work: Work;
   readonly #context: RunContext;
+  readonly #strategy: AttemptStrategy;
   readonly #need: Need | undefined;
   readonly #attempts: SentAttempt[] = [];
   readonly #refusals = new Map<number, Refusal>();
@@ -91,6 +80,18 @@ export class SigningRun {
   constructor(work: Work, context: RunContext) {
     this.#work = work;
     this.#context = context;
+    this.#strategy = strategyFor({
+      work,
+      context,
+      startedMs: this.#startedMs,
+      attempts: this.#attempts,
+      answers: this.#answers,
+      waitingFor: this.#waitingFor,
+      disputes: this.#disputes,
+      nodeOf: (party) => this.#nodeOf(party),
+      isCulprit: (node) => this.#isCulprit(node),
+      isLate: (party, now) => this.#isLate(party, now),
+    });
     [this.#need] = work.inputs.flatMap((data, index) => needOf(data, work.salts?.[index]) ?? []);
     this.#endsMs = performance.now() + work.deadlineMs - Date.now();
     this.#done = new Promise((resolve, reject) => {
@@ -143,13 +144,12 @@ export class SigningRun {
 
   /** The answers from which the signatures were combined, each with its request. */
   contributions(quorum: readonly number[]): [Answer, SignedMessage][] {
-    return quorum.flatMap((party) => {
-      const answer = this.#answers.find(
-        ({ body }) => body.party === party && this.#countsFor(body.request, this.#won),
-      );
-      const attempt = this.#attempts.find(({ message }) => message.hash === answer?.body.request);
-      return answer === undefined || attempt === undefined ? [] : [[answer, attempt.message]];
+    const combined = this.#attempts.filter(({ tracker }) => tracker === this.#won?.tracker);
+    const all = this.#answers.flatMap((answer): [Answer, SignedMessage][] => {
+      const attempt = combined.find(({ message }) => message.hash === answer.body.request);
+      return attempt === undefined ? [] : [[answer, attempt.message]];
     });
+    return quorum.flatMap((party) => all.filter(([{ body }]) => body.party === party));
   }
 
   /**
@@ -186,35 +186,13 @@ export class SigningRun {
     const open = this.#open();
     if (count === 0 || open.length === 0) return;
     const ranked = health.rank(open.map((party) => this.#nodeOf(party)));
-    const isCulprit = (node: string): boolean => this.#isCulprit(node);
-    const chosen = this.#work.key.mixesAttempts
-      ? selectNodes({
-          open: ranked,
-          wanted: count,
-          missing: this.#missing([]),
-          hopeful: this.#hopeful(),
-          isCulprit,
-        })
-      : anotherQuorum({
-          open: ranked,
-          busy: this.#busy(),
-          threshold: this.#work.key.threshold,
-          tried: this.#attempts
-            .filter(({ renewAtMs }) => Date.now() < renewAtMs)
-            .map((one) => one.parties.map((party) => this.#nodeOf(party))),
-          disputes: [...this.#disputes.keys()],
-          recent: health.disputes.recent,
-          isCulprit,
-          isAlive: (node) => health.isAlive(node),
-          isReady: (node) => health.isReady(node),
-          anyQuorum: this.#work.key.anyQuorum,
-        });
+    const chosen = this.#strategy.choose(ranked, count);
     if (chosen.length === 0) return;
     const parties = chosen
       .map((node) => record.dealing.parties.indexOf(node) + 1)
       .toSorted((a, b) => a - b);
     const rid = toBase64url(randomBytes(16));
-    for (const node of chosen.filter(isCulprit)) {
+    for (const node of chosen.filter((one) => this.#isCulprit(one))) {
       log.warn(
         { event: "a-culprit-is-asked", node, rid },
         "sending a request to a culprit, because there is no quorum without it",
@@ -242,10 +220,10 @@ export class SigningRun {
     collector.expect(message, rid, this.#take);
     this.#unstored.push(stored);
     const atMs = Date.now();
-    const tracker = this.#trackerOfNext();
+    const tracker = this.#strategy.keptShares ?? this.#newTracker();
     const silent = new Set(parties);
     const renewAtMs = expiresMs < deadlineMs ? expiresMs - clocksMs : Infinity;
-    const attempt = { rid, message, parties, silent, atMs, heardMs: atMs, tracker, renewAtMs };
+    const attempt = { rid, message, parties, silent, atMs, storedMs: atMs, tracker, renewAtMs };
     this.#attempts.push(attempt);
     void this.#awaitRecord(stored, attempt);
     for (const party of parties) {
@@ -260,7 +238,7 @@ export class SigningRun {
     try {
       await stored;
       this.#unacknowledged.delete(attempt);
-      attempt.heardMs = Date.now();
+      attempt.storedMs = Date.now();
       this.#isRecorded = true;
     } catch (error) {
       this.#failBy(this.#wasSentTooLate(error) ? quorumError(this.#shortfall) : error);
@@ -323,7 +301,7 @@ export class SigningRun {
     const owed = this.#waitingFor.get(body.party);
     if (owed?.tracker === attempt.tracker) {
       this.#waitingFor.delete(body.party);
-      this.#context.health.answered(body.node, this.#work.inputs.length, now - attempt.heardMs);
+      this.#context.health.answered(body.node, this.#work.inputs.length, now - attempt.storedMs);
     }
     if (isRefusal) this.#refused(body, attempt);
     if (this.#isDone) {
@@ -332,7 +310,7 @@ export class SigningRun {
     }
     if (!isRefusal && !attempt.tracker.hasAnswered(body.party)) {
       this.#answers.push(answer);
-      this.#tookMs.set(answer, now - attempt.heardMs);
+      this.#tookMs.set(answer, now - attempt.storedMs);
       const { request } = body;
       attempt.tracker.add(body.party, sharesIn(answer), { request, parties: attempt.parties });
     }
@@ -361,8 +339,7 @@ export class SigningRun {
   #addDisputes(disputes: readonly Dispute[], attempt: SentAttempt): void {
     for (const nodes of disputes) {
       this.#disputes.set(nodes, attempt);
-      // If attempts can be combined, a refusal wastes no work, so other runs need not avoid the node.
-      if (!this.#work.key.mixesAttempts) this.#context.health.disputes.add(nodes);
+      this.#strategy.onDispute(nodes);
     }
   }
 
@@ -381,9 +358,10 @@ export class SigningRun {
       this.#finish(combined);
       return;
     }
-    this.#learnFrom(attempt);
+    this.#addDisputes(this.#strategy.disputesOf(attempt), attempt);
     const possible = this.#open().length + this.#waitingFor.size;
-    if (this.#contributors + possible < this.#work.key.threshold) {
+    const kept = this.#strategy.keptShares?.contributors ?? 0;
+    if (kept + possible < this.#work.key.threshold) {
       this.#fail(shortfallError(this.#shortfall));
       return;
     }
@@ -391,19 +369,8 @@ export class SigningRun {
       this.#failUncombined();
       return;
     }
-    this.#ask(this.#missing([...this.#waitingFor.keys()]));
+    this.#ask(this.#strategy.missing([...this.#waitingFor.keys()]));
     if (this.#waitingFor.size === 0) this.#failUncombined();
-  }
-
-  /**
-   * If an attempt's shares do not combine, records a dispute, so that its parties are not asked together again.
-   */
-  #learnFrom(attempt: SentAttempt): void {
-    const { tracker, parties, message } = attempt;
-    if (this.#work.key.mixesAttempts || tracker.suspects.length < parties.length) return;
-    const answers = this.#answers.filter(({ body }) => body.request === message.hash);
-    const disputes = disputesOfShares(this.#context.cluster, this.#work, parties, answers);
-    this.#addDisputes(disputes, attempt);
   }
 
   #failUncombined(): void {
@@ -415,26 +382,11 @@ export class SigningRun {
     this.#fail(new HsmError("ERR_COMBINE_FAILED", text));
   }
 
-  get #newest(): SentAttempt | undefined {
-    return this.#attempts.at(-1);
-  }
-
-  #trackerOfNext(): QuorumTracker {
+  #newTracker(): QuorumTracker {
     const { key, encoded, record } = this.#work;
-    if (key.mixesAttempts && this.#newest !== undefined) return this.#newest.tracker;
     const { keyId, proposal, dealing } = record;
     const proof = proposal.proofs === "always" ? { keyId, epoch: dealing.epoch } : undefined;
     return new QuorumTracker(key, encoded, proof);
-  }
-
-  /** Whether an answer to the request with this hash counts for the attempt. */
-  #countsFor(request: string, attempt: SentAttempt | undefined): boolean {
-    return this.#work.key.mixesAttempts || attempt?.message.hash === request;
-  }
-
-  /** Parties that need not be asked again. */
-  get #contributors(): number {
-    return this.#work.key.mixesAttempts ? (this.#newest?.tracker.contributors ?? 0) : 0;
   }
 
   #accusations(): Accusation[] {
@@ -450,14 +402,14 @@ export class SigningRun {
    */
   #open(): number[] {
     const wrong = this.#accusations().map(({ party }) => party);
-    const { mixesAttempts } = this.#work.key;
+    const { keptShares } = this.#strategy;
     return holdersOf(this.#work.record).filter(
       (party) =>
         !this.#waitingFor.has(party) &&
         !this.#hasRefused(party) &&
         !wrong.includes(party) &&
         !this.#wouldIgnore(party) &&
-        !(mixesAttempts && this.#newest?.tracker.hasAnswered(party) === true),
+        keptShares?.hasAnswered(party) !== true,
     );
   }
 
@@ -467,37 +419,8 @@ export class SigningRun {
     return need !== undefined && this.#context.health.lacks(this.#nodeOf(party), need.skill);
   }
 
-  /** Live nodes that owe an answer, and may still be waiting for a peer. */
-  #busy(): string[] {
-    const now = Date.now();
-    return [...this.#waitingFor].flatMap(([party, { atMs }]) => {
-      const node = this.#nodeOf(party);
-      const isInTime = now - atMs < waitLimitMs(this.#work.deadlineMs - atMs) + refusalMs;
-      return isInTime && this.#context.health.isAlive(node) ? [node] : [];
-    });
-  }
-
   #isCulprit(node: string): boolean {
     return this.#context.book.isCulprit(node, mayBeStolen(this.#work.key));
-  }
-
-  /** How many more parties to ask, given that the parties in `coming` are expected to answer. */
-  #missing(coming: readonly number[]): number {
-    const { mixesAttempts, threshold } = this.#work.key;
-    if (!mixesAttempts) {
-      const { parties = [], tracker } = this.#newest ?? {};
-      const silent = parties.filter(
-        (party) => tracker?.hasAnswered(party) !== true && coming.includes(party),
-      );
-      // An attempt has failed if too few valid answers are still possible, or if all have arrived and do not
-      // combine.
-      const possible = (tracker?.contributors ?? 0) + silent.length;
-      return silent.length > 0 && possible >= threshold ? 0 : threshold;
-    }
-    const short = threshold - this.#contributors;
-    if (short > 0) return Math.max(0, short - coming.length);
-    // k answers do not combine, so one more is needed to identify the invalid share.
-    return coming.length === 0 ? 1 : 0;
   }
 
   #tick(): void {
@@ -512,7 +435,7 @@ export class SigningRun {
     const owing = this.#waitingFor.size;
     this.#stopWaiting((_, { renewAtMs }) => now >= renewAtMs);
     const coming = [...this.#waitingFor.keys()].filter((party) => !this.#isLate(party, now));
-    if (coming.length < owing) this.#ask(this.#missing(coming));
+    if (coming.length < owing) this.#ask(this.#strategy.missing(coming));
     if (now >= this.#nextSearchMs) this.#search(now);
   }
 
@@ -522,21 +445,6 @@ export class SigningRun {
     const waitedMs = now - atMs;
     const isDead = waitedMs > tickMs && !health.isAlive(this.#nodeOf(party));
     return isDead || waitedMs > health.patienceWithin(this.#work.deadlineMs - atMs);
-  }
-
-  /**
-   * How many pending parties are worth waiting for before a culprit is asked. That wait ends at half the
-   * timeout.
-   */
-  #hopeful(): number {
-    const { health } = this.#context;
-    const now = Date.now();
-    const isEarly = now - this.#startedMs < this.#work.deadlineMs - now;
-    return [...this.#waitingFor.keys()].filter((party) => {
-      const node = this.#nodeOf(party);
-      if (this.#isCulprit(node)) return !this.#isLate(party, now);
-      return isEarly && health.isAlive(node);
-    }).length;
   }
 
   #search(now: number): void {
@@ -682,7 +590,7 @@ export class SigningRun {
       threshold,
       parties,
       holders: holdersOf(record).length,
-      contributors: this.#newest?.tracker.contributors ?? 0,
+      contributors: this.#attempts.at(-1)?.tracker.contributors ?? 0,
       refusals: new Map([...this.#refusals].map(([party, one]) => [this.#nodeOf(party), one])),
       wrong: nodes(this.#accusations().map(({ party }) => party)),
       silent: nodes(this.#waitingFor.keys()),
@@ -693,8 +601,8 @@ export class SigningRun {
 }
 
 /** By then an honest node has answered, even if it waited for a peer in vain. */
-function dueMs({ heardMs }: SentAttempt): number {
-  return heardMs + maxAdaptiveTimeoutMs + refusalMs;
+function dueMs({ storedMs }: SentAttempt): number {
+  return storedMs + maxAdaptiveTimeoutMs + refusalMs;
 }
 
 function holdersOf({ state, dealing }: KeyRecord): readonly number[] {
