@@ -1,0 +1,19 @@
+import { expect } from "chai";
+import { isRefusal } from "../../src/keys/key-life.js";
+import { KeyTracker } from "../../src/keys/key-lives.js";
+import { summaryOf } from "./key-summary.js";
+import { recordedStreams } from "./recorded-streams.js";
+
+describe("recorded streams of key events", () => {
+  for (const { name, cluster, key, final, entries } of recordedStreams) {
+    it(`give the recorded verdicts and final state: ${name}`, () => {
+      const tracker = new KeyTracker(cluster);
+      for (const { event, hash, refused } of entries) {
+        const outcome = tracker.judge(event, hash);
+        const code = outcome !== undefined && isRefusal(outcome) ? outcome.code : undefined;
+        expect(code, `${event.type} ${hash}`).to.equal(refused);
+      }
+      expect(summaryOf(tracker.get(key)!)).to.deep.equal(final);
+    });
+  }
+});
