@@ -9,7 +9,7 @@ import { toBase64url } from "../util/encoding.js";
 import { blind, hashLengths, rsaKeyOf, type ThresholdKey } from "../scheme/index.js";
 import type { KeyRecord } from "../keys/key-record.js";
 import { testOf, zoneFault } from "../keys/policy.js";
-import { holderNames } from "../keys/redeal-life.js";
+import { holderNames } from "../keys/dealing.js";
 import { connectedForMs, isConnected } from "../streams/connection.js";
 import { maxInputBytes, maxSaltBytes } from "../streams/fields.js";
 import type { CallOptions, DecryptInput, SignInput, SigningSession } from "./api.js";

@@ -7,11 +7,11 @@ import type { Cluster } from "../identity/cluster.js";
 import { isDealing, requestedDealing } from "../keys/dealing.js";
 import { thresholdKeyOf } from "../keys/group-key.js";
 import type { KeyRecord } from "../keys/key-record.js";
-import { KeyTracker } from "../keys/key-lives.js";
+import { KeyTracker } from "../keys/key-tracker.js";
 import type { ThresholdKey } from "../scheme/index.js";
 import type { AuditEvent } from "../streams/audit-events.js";
 import type { SignedMessage } from "../streams/envelope.js";
-import type { KeyEvent } from "../streams/keys.js";
+import { isStep, type KeyEvent } from "../streams/keys.js";
 import {
   readAuditEvent,
   readKeyEvent,
@@ -81,7 +81,7 @@ export class Exhibits {
     if (event !== undefined && event.type !== "proposed" && isDealing(event)) {
       const { ...record } = event;
       this.#lives.take({ ...record, type: "proposed" }, message.hash);
-    } else if (event?.type === "redealt-accepted" || event?.type === "refreshed-accepted") {
+    } else if (event !== undefined && isStep(event, "accept")) {
       const { ...acceptance } = event;
       this.#lives.take({ ...acceptance, type: "accepted" }, message.hash);
     } else {

@@ -2,9 +2,17 @@
 import { keysOf } from "../identity/custodian.js";
 import type { KeyBackedUp } from "../streams/backups.js";
 import type { RedealWished } from "../streams/redeals.js";
-import { wasActivated, type DealingRecord } from "./dealing.js";
-import type { BackupRecord, CustodianSet, KeyRecord, RedealRecord } from "./key-record.js";
-import { unknownProposal, conflict, unauthorised, type KeyRefusal } from "./refusal.js";
+import { wasActivated } from "./dealing.js";
+import {
+  dealingWith,
+  redealsOf,
+  type BackupRecord,
+  type CustodianSet,
+  type KeyRecord,
+  type Outcome,
+  type RedealRecord,
+} from "./key-record.js";
+import { unknownProposal, conflict, unauthorised } from "./refusal.js";
 
 /** The custodian set of a redeal request or a backup event. Undefined for a request without custodians. */
 export function namedCustodianSet(
@@ -48,17 +56,17 @@ export function custodianSetFault({ custodians, opening }: CustodianSet): string
 }
 
 /** @see advanceKey */
-export function recordBackup(before: KeyRecord, event: KeyBackedUp): KeyRecord | KeyRefusal {
-  const { backups, redeals } = before;
+export function recordBackup(before: KeyRecord, event: KeyBackedUp): Outcome {
+  const { backups } = before;
   const dealing = dealingWith(before, event.proposal);
-  const guard = namedCustodianSet(event);
-  if (dealing === undefined || guard === undefined) return unknownProposal();
+  const custodianSet = namedCustodianSet(event);
+  if (dealing === undefined || custodianSet === undefined) return unknownProposal();
   if (event.client !== dealing.proposal.client) {
     return unauthorised(
       `only ${dealing.proposal.client}, which dealt the key, may record its backup`,
     );
   }
-  const fault = custodianSetFault(guard);
+  const fault = custodianSetFault(custodianSet);
   if (fault !== undefined) return conflict(fault);
   const known = backups.find((one) => one.dealing === dealing.hash);
   if (known !== undefined) {
@@ -68,12 +76,15 @@ export function recordBackup(before: KeyRecord, event: KeyBackedUp): KeyRecord |
   if (wasActivated(dealing.state)) {
     return conflict("a backup must be recorded before its dealing is activated");
   }
-  const redeal = redeals.find((one) => one.dealing === dealing.hash);
-  if (dealing.epoch > 0 && textOf(approvedCustodians(redeal)) !== textOf(guard)) {
+  const redeal = redealsOf(before).find((one) => one.dealing === dealing.hash);
+  if (dealing.epoch > 0 && textOf(approvedCustodians(redeal)) !== textOf(custodianSet)) {
     return conflict("the key's holders approved other custodians, or none");
   }
   const { backup: hash, time } = event;
-  return { ...before, backups: [...backups, { ...guard, hash, dealing: dealing.hash, time }] };
+  return {
+    ...before,
+    backups: [...backups, { ...custodianSet, hash, dealing: dealing.hash, time }],
+  };
 }
 
 /** The custodian set that the holders approved and released their shares for. A request alone is not enough. */
@@ -118,10 +129,9 @@ export function isFinished(record: KeyRecord, { dealing }: BackupRecord): boolea
   return wasActivated(dealingWith(record, dealing)?.state);
 }
 
-function dealingWith({ dealing, others }: KeyRecord, hash: string): DealingRecord | undefined {
-  return [dealing, ...others].find((one) => one.hash === hash);
-}
-
-function textOf(guard: CustodianSet | undefined): string {
-  return JSON.stringify([guard?.opening, guard?.custodians.map(({ name, key }) => [name, key])]);
+function textOf(custodianSet: CustodianSet | undefined): string {
+  return JSON.stringify([
+    custodianSet?.opening,
+    custodianSet?.custodians.map(({ name, key }) => [name, key]),
+  ]);
 }

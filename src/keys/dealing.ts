@@ -1,11 +1,13 @@
-/**
- * @module One sharing of a key among its parties, and the rules for the parties' events on it. The first
- * dealing and later ones follow the same rules, with different event names.
- */
+/** @module One sharing of a key among its parties, and the rules for the parties' events on it. */
 import type { Proposal, ReadyEvent } from "../streams/key-event.js";
-import type { KeyEvent, KeyProposed } from "../streams/keys.js";
-import type { KeyRedealt } from "../streams/redeals.js";
-import type { KeyRefreshed, RefreshedRejected } from "../streams/refreshes.js";
+import {
+  isKeyEventType,
+  kindOf,
+  stepOf,
+  type ChangeKind,
+  type KeyEvent,
+  type StepEvent,
+} from "../streams/keys.js";
 import { conflict, unauthorised, type KeyRefusal } from "./refusal.js";
 
 /** `retired`: a later dealing has replaced it, and its holders erase their shares. */
@@ -23,17 +25,18 @@ export function wasActivated(state: DealingState | undefined): boolean {
 export interface DealingRecord {
   /** Hash of the proposal message. It identifies the dealing in later events and in storage. */
   readonly hash: string;
-  /** The origin: key generation, a redeal from k shares, or a refresh by the holders. */
-  readonly kind: Dealing["type"];
+  readonly kind: ChangeKind;
   /** 0, 1, 2 …; unique among a key's dealings, including abandoned ones. */
   readonly epoch: number;
-  /** Hash of the dealing that this one derives from. Undefined for a key's first dealing. */
+  /** How many refreshed dealings the key has had up to this epoch, including abandoned ones. */
+  readonly refreshes: number;
+  /** Hash of the nearest recorded dealing that this one derives from. Undefined for a key's first dealing. */
   readonly base: string | undefined;
   /** It was restored from a backup, without the approval of the holders of `base`. */
   readonly isRestored: boolean;
   readonly state: DealingState;
   /** The kind of dealing that replaced it, once it is retired. */
-  readonly retiredBy?: DealingRecord["kind"];
+  readonly retiredBy?: ChangeKind;
   readonly proposal: Proposal;
   readonly threshold: number;
   /** Node names; party i is the i-th. */
@@ -62,12 +65,10 @@ export interface Complaint {
   readonly wrong: readonly number[];
 }
 
-function complaintOf({ missing = [], wrong = [] }: RefreshedRejected): Complaint {
-  return { missing, wrong };
-}
-
 /** The event that starts a dealing and carries its public record. */
-export type Dealing = KeyProposed | KeyRedealt | KeyRefreshed;
+export type Dealing = StepEvent<"deal">;
+export type PartyKeyEvent = Extract<KeyEvent, { party: number }>;
+export type PartyStep = ReturnType<typeof stepOf<PartyKeyEvent["type"]>>;
 
 /**
  * The dealing hash that a request must name beside the epoch; only refreshed dealings need one. A client other
@@ -82,54 +83,18 @@ export function requestedDealing({
 }
 
 export function isDealing(event: { readonly type: string }): event is Dealing {
-  return event.type === "proposed" || event.type === "redealt" || event.type === "refreshed";
+  return isKeyEventType(event.type) && stepOf({ type: event.type }) === "deal";
 }
 
-export type PartyKeyEvent = Extract<KeyEvent, { party: number }>;
-
-/** The type of a party's event, independent of the kind of dealing. */
-export type PartyEventType =
-  | "ready"
-  | "accepted"
-  | "rejected"
-  | "zone-known"
-  | "confirmed"
-  | "erased";
-
-const partyEventTypes = {
-  ready: "ready",
-  accepted: "accepted",
-  rejected: "rejected",
-  "zone-known": "zone-known",
-  erased: "erased",
-  "redealt-ready": "ready",
-  "redealt-accepted": "accepted",
-  "redealt-rejected": "rejected",
-  "redealt-confirmed": "confirmed",
-  "redealt-erased": "erased",
-  "refreshed-accepted": "accepted",
-  "refreshed-rejected": "rejected",
-  "refreshed-confirmed": "confirmed",
-  "refreshed-erased": "erased",
-} as const satisfies Record<PartyKeyEvent["type"], PartyEventType>;
-
-export function partyEventTypeOf({ type }: Pick<PartyKeyEvent, "type">): PartyEventType {
-  return partyEventTypes[type];
-}
-
-export function newDealing(
-  proposal: Dealing,
-  hash: string,
-  base?: string,
-  isRestored: boolean = false,
-): DealingRecord {
-  const { type, epoch, threshold, parties } = proposal;
+export function newDealing(proposal: Dealing, hash: string): DealingRecord {
+  const { epoch, threshold, parties } = proposal;
   return {
     hash,
-    kind: type,
+    kind: kindOf(proposal),
     epoch,
-    base,
-    isRestored,
+    refreshes: 0,
+    base: undefined,
+    isRestored: false,
     state: "proposed",
     proposal,
     threshold,
@@ -154,70 +119,56 @@ export function afterParty(
 ): DealingRecord | KeyRefusal {
   const { party, node } = event;
   const { state, epoch, parties, accepted, rejected, ready, holders, confirmed, erased } = dealing;
-  const hasEnded = state === "abandoned" || state === "retired";
+  const [kind, step] = [kindOf(event), stepOf(event)];
+  // A receipt has the wire name of the later dealing that replaced the share.
+  if (kind !== dealing.kind && kind !== "key" && (step !== "erase" || kind === "generation")) {
+    return conflict(`${event.type} does not apply to epoch ${epoch}`);
+  }
   if (parties[party - 1] !== node) return unauthorised(`${node} is not party ${party} of this key`);
-  const eventType = partyEventTypeOf(event);
-  if (eventType === "erased") {
-    // The node saw the dealing fail, whatever the log says now, so no activation may count on it.
-    const hasGivenUp = epoch > 0 && !confirmed.has(party);
+  const adding = (set: "knowZone" | "confirmed" | "erased" | "accepted"): DealingRecord =>
+    dealing[set].has(party) ? dealing : { ...dealing, [set]: new Set(dealing[set]).add(party) };
+  const withdrawal = (reason: string): Partial<DealingRecord> => ({
+    accepted: new Set([...accepted].filter((one) => one !== party)),
+    holders: holders.filter((one) => one !== party),
+    rejected: new Map(rejected).set(party, reason),
+  });
+  const hasEnded = state === "abandoned" || state === "retired";
+  if (step === "erase") {
+    if (hasEnded || key.isDestroyed || erased.has(party)) return adding("erased");
+    // An unconfirmed party saw the dealing fail, whatever the log says now, so no activation may count on it.
     // A receipt may also arrive after the key was revived.
-    const isLive = !hasEnded && !key.isDestroyed;
-    if (isLive && (hasGivenUp || key.wasDestroyed) && !erased.has(party)) {
-      return {
-        ...dealing,
-        accepted: without(accepted, party),
-        holders: holders.filter((one) => one !== party),
-        rejected: new Map([...rejected, [party, "it has erased its share"]]),
-        erased: new Set([...erased, party]),
-      };
+    if ((epoch > 0 && !confirmed.has(party)) || key.wasDestroyed) {
+      return { ...adding("erased"), ...withdrawal("it has erased its share") };
     }
-    // A party that has withdrawn in time may erase its share in any state of the key.
-    if (erased.has(party)) return dealing;
-    if (isLive && !rejected.has(party)) return conflict(`the key is ${state}`);
-    return { ...dealing, erased: new Set([...erased, party]) };
+    return rejected.has(party) ? adding("erased") : conflict(`the key is ${state}`);
   }
-  // A late event on a dealing that is over changes nothing, and is not misbehaviour: it was
-  // in flight when the decision was stored. Events on a destroyed key count, because it may be revived.
+  // A late event was in flight, and is not misbehaviour. Events on a destroyed key count, because it may be revived.
   if (hasEnded) return dealing;
-  if (eventType === "zone-known") {
-    return dealing.knowZone.has(party)
-      ? dealing
-      : { ...dealing, knowZone: new Set([...dealing.knowZone, party]) };
-  }
-  if (eventType === "confirmed") {
+  if (step === "enforce-zone") return adding("knowZone");
+  if (step === "confirm") {
     if (!holders.includes(party)) return conflict(`party ${party} holds no active share`);
-    return confirmed.has(party)
-      ? dealing
-      : { ...dealing, confirmed: new Set([...confirmed, party]) };
+    return adding("confirmed");
   }
   // A holder's withdrawal after the activation is also just a late event.
   if (holders.includes(party)) return dealing;
   if ("sealingKey" in event) {
-    return state === "active"
-      ? dealing
-      : { ...dealing, ready: new Map([...ready, [party, event]]) };
+    return state === "active" ? dealing : { ...dealing, ready: new Map(ready).set(party, event) };
   }
-  if ("reason" in event) {
-    const reasons = new Map([...rejected, [party, event.reason] as const]);
-    const complaints =
-      event.type === "refreshed-rejected"
-        ? new Map([...dealing.complaints, [party, complaintOf(event)] as const])
-        : dealing.complaints;
-    return { ...dealing, accepted: without(accepted, party), rejected: reasons, complaints };
+  if (event.type === "refreshed-rejected") {
+    const { missing = [], wrong = [], reason } = event;
+    const complaints = new Map(dealing.complaints).set(party, { missing, wrong });
+    return { ...dealing, ...withdrawal(reason), complaints };
   }
+  if ("reason" in event) return { ...dealing, ...withdrawal(event.reason) };
   if (rejected.has(party)) return conflict(`party ${party} has rejected its share before`);
   if (erased.has(party)) return dealing;
-  return {
-    ...dealing,
-    accepted: new Set([...accepted, party]),
-    // If the minimum is below the number of parties, a party may accept late. It then holds a share and may
-    // sign.
-    holders: state === "active" ? ascending([...holders, party]) : holders,
-  };
+  // If the minimum is below the number of parties, a party may accept after the activation, and then sign.
+  if (state !== "active") return adding("accepted");
+  return { ...adding("accepted"), holders: ascending([...holders, party]) };
 }
 
-function without(parties: ReadonlySet<number>, party: number): Set<number> {
-  return new Set([...parties].filter((one) => one !== party));
+export function holderNames({ parties, holders }: DealingRecord): string[] {
+  return holders.flatMap((party) => parties[party - 1] ?? []);
 }
 
 /** The nodes that may still store a share of this dealing, whether it is active or not. */

@@ -1,22 +1,13 @@
 /** @module The rules for destroying a key, for the time in which its nodes keep their shares, and for reviving it. */
-import {
-  decisionBefore,
-  type ErasureClosed,
-  type ErasureScheduled,
-  type KeyRevived,
-} from "../streams/erasures.js";
-import type { KeyDestroyed } from "../streams/keys.js";
+import { decisionBefore } from "../streams/erasures.js";
+import type { KeyEvent, StepEvent } from "../streams/keys.js";
 import type { DealingRecord } from "./dealing.js";
-import type { KeyRecord, Retention } from "./key-record.js";
-import { fallBack } from "./redeal-life.js";
-import { unknownProposal, conflict, unauthorised, type KeyRefusal } from "./refusal.js";
+import { endChanges, fallBack, mapDealings } from "./epochs.js";
+import { dealingsOf, type KeyRecord, type Outcome, type Retention } from "./key-record.js";
+import { unknownProposal, conflict, unauthorised } from "./refusal.js";
 
-export function destroy(
-  before: KeyRecord,
-  event: KeyDestroyed,
-  hash: string,
-): KeyRecord | KeyRefusal {
-  const { state, others, redeals, refreshes, lastDecision } = before;
+export function destroy(before: KeyRecord, event: KeyEvent<"destroyed">, hash: string): Outcome {
+  const { state, lastDecision } = before;
   if (state === "destroyed") return before;
   if (state !== "active") return conflict(`the key is ${state}`);
   // The sender had not seen a later decision, such as `kept`. That is a race, not misbehaviour.
@@ -24,14 +15,11 @@ export function destroy(
   if (isStale || mistakesForSessionKey(before, event))
     return { ...before, destroyer: event.client };
   return {
-    ...before,
+    ...endChanges(before, () => "the key was destroyed"),
     state: "destroyed",
     lastDecision: hash,
     destroyer: event.client,
     destructions: [...before.destructions, hash],
-    others: others.map((one) => (one.state === "proposed" ? { ...one, state: "abandoned" } : one)),
-    redeals: redeals.map(ended),
-    refreshes: refreshes.map(ended),
   };
 }
 
@@ -41,13 +29,13 @@ export function destroy(
  */
 export function mistakesForSessionKey(
   { state, wasBound, owner }: KeyRecord,
-  event: KeyDestroyed,
+  event: KeyEvent<"destroyed">,
 ): boolean {
   const isPermanent = state === "active" && wasBound && owner === undefined;
   return isPermanent && decisionBefore(event) === undefined;
 }
 
-export function revive(before: KeyRecord, event: KeyRevived, hash: string): KeyRecord | KeyRefusal {
+export function revive(before: KeyRecord, event: KeyEvent<"revived">, hash: string): Outcome {
   if (!before.destructions.includes(event.after)) return unknownProposal();
   // Two clients may revive a key at once.
   if (before.state !== "destroyed" || event.after !== before.lastDecision) return before;
@@ -60,15 +48,13 @@ export function revive(before: KeyRecord, event: KeyRevived, hash: string): KeyR
 /** The destroyed key as it would be after its revival. Undefined if too few shares are left. */
 export function revived(before: KeyRecord): KeyRecord | undefined {
   const active: KeyRecord = {
-    ...before,
+    ...mapDealings(before, withoutErased),
     state: "active",
     isPublicRemoved: false,
     // With these, clients would destroy it again within seconds.
     owner: undefined,
     letGo: new Set(),
     ends: undefined,
-    dealing: withoutErased(before.dealing),
-    others: before.others.map(withoutErased),
   };
   const after = hasQuorum(active.dealing) ? active : fallBack(active);
   return hasQuorum(after.dealing) ? after : undefined;
@@ -79,12 +65,9 @@ export function cancelledDestructions({ state, destructions }: KeyRecord): reado
   return state === "destroyed" ? destructions.slice(0, -1) : destructions;
 }
 
-export function retain(
-  before: KeyRecord,
-  event: ErasureScheduled | ErasureClosed,
-): KeyRecord | KeyRefusal {
+export function retain(before: KeyRecord, event: StepEvent<"retain">): Outcome {
   const { node, id, time } = event;
-  const dealings = [before.dealing, ...before.others];
+  const dealings = dealingsOf(before);
   const isKnown = before.destructions.includes(id) || dealings.some(({ hash }) => hash === id);
   if (event.proposal !== before.hash || !isKnown) return unknownProposal();
   if (!dealings.some(({ parties }) => parties.includes(node))) {
@@ -105,10 +88,6 @@ export function retentionOf(record: KeyRecord, node: string, id: string): Retent
 /** The later of two RFC 3339 times. */
 export function later(one: string | undefined, other: string): string {
   return one !== undefined && Date.parse(one) > Date.parse(other) ? one : other;
-}
-
-function ended<T extends { readonly end: string | undefined }>(one: T): T {
-  return one.end === undefined ? { ...one, end: "the key was destroyed" } : one;
 }
 
 function withoutErased(dealing: DealingRecord): DealingRecord {

@@ -8,9 +8,8 @@ import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { claimedSender, type StoredMessage } from "../streams/envelope.js";
 import { parseSubject } from "../streams/subjects.js";
-import { dealingsOf } from "./key-life.js";
-import type { KeyRecord } from "./key-record.js";
-import { KeyTracker } from "./key-lives.js";
+import { dealingsOf, redealsOf, type KeyRecord } from "./key-record.js";
+import { KeyTracker } from "./key-tracker.js";
 
 /** Bounds the work for a forged log. */
 const maxHistories = 32;
@@ -21,6 +20,8 @@ interface Version {
   readonly messages: readonly StoredMessage[];
   /** Hashes of the clients' events. */
   readonly decisions: ReadonlySet<string>;
+  /** Hashes of the dealings that have signed, and that the records of this history have forgotten. */
+  readonly pruned: ReadonlySet<string>;
 }
 
 /** For each key, keeps the events of one history. It verifies no signature: `planRecovery` does. */
@@ -69,7 +70,11 @@ function historiesIn(log: readonly StoredMessage[]): StoredMessage[][] {
 
 /** By the key's subject. */
 function versionsIn(cluster: Cluster, history: readonly StoredMessage[]): Map<string, Version> {
-  const lives = new KeyTracker(cluster, { verify: claimedSender });
+  const pruned = new Set<string>();
+  const lives = new KeyTracker(cluster, {
+    verify: claimedSender,
+    onPruned: ({ hash, state }) => void (wasActivated(state) && pruned.add(hash)),
+  });
   const found = new Map<
     string,
     { key: string; messages: StoredMessage[]; decisions: Set<string> }
@@ -96,7 +101,7 @@ function versionsIn(cluster: Cluster, history: readonly StoredMessage[]): Map<st
   const versions = new Map<string, Version>();
   for (const [subject, { key, messages, decisions }] of found) {
     const record = lives.get(key);
-    if (record !== undefined) versions.set(subject, { record, messages, decisions });
+    if (record !== undefined) versions.set(subject, { record, messages, decisions, pruned });
   }
   return versions;
 }
@@ -110,7 +115,7 @@ function isBetter(earlier: Version, later: Version): boolean {
   // The nodes hold the shares of the dealing that they activated last.
   if (old.dealing.hash !== next.dealing.hash) {
     return [next.dealing.hash, ...basesOfStagedRestores(next, old)].some((one) =>
-      hasReplaced(old, one),
+      hasReplaced(earlier, one),
     );
   }
   if ([...earlier.decisions].every((hash) => later.decisions.has(hash))) return false;
@@ -127,9 +132,9 @@ function isInUse({ state, ends }: KeyRecord): boolean {
   return state === "active" && ends === undefined;
 }
 
-function hasReplaced(record: KeyRecord, dealing: string): boolean {
+function hasReplaced({ record, pruned }: Version, dealing: string): boolean {
   const same = record.others.find(({ hash }) => hash === dealing);
-  return wasActivated(same?.state);
+  return wasActivated(same?.state) || pruned.has(dealing);
 }
 
 /**
@@ -142,7 +147,7 @@ function basesOfStagedRestores(record: KeyRecord, earlier: KeyRecord): string[] 
   for (const { hash, base } of dealingsOf(record).toReversed()) {
     if (hash !== ancestor || base === undefined) continue;
     ancestor = base;
-    const { backup } = record.redeals.find(({ dealing }) => dealing === hash) ?? {};
+    const { backup } = redealsOf(record).find(({ dealing }) => dealing === hash) ?? {};
     if (backup !== undefined && !earlier.backups.some((one) => isDeepStrictEqual(one, backup))) {
       bases.push(base);
     }

@@ -1,10 +1,10 @@
-/** @module The state of a key, shared by the modules that implement its life-cycle rules. */
+/** @module The state of a key, and queries on it. `key-life.ts` has the rules that change it. */
 import type { Cluster } from "../identity/cluster.js";
 import type { Custodian } from "../identity/custodian.js";
 import type { Proposal } from "../streams/key-event.js";
-import type { RedealProposed, RedealWished } from "../streams/redeals.js";
-import type { RefreshProposed } from "../streams/refreshes.js";
+import type { ChangeKind, StepEvent } from "../streams/keys.js";
 import type { DealingRecord } from "./dealing.js";
+import type { KeyRefusal } from "./refusal.js";
 
 export const keyStates = ["proposed", "active", "abandoned", "destroyed"] as const;
 
@@ -53,29 +53,46 @@ export interface KeyRecord {
   readonly retentions: readonly Retention[];
   /** The dealing that signs: the newest one that was activated. */
   readonly dealing: DealingRecord;
-  /** The other dealings by epoch: earlier ones, abandoned ones, and any in progress. */
+  /** The other dealings by epoch: earlier ones, abandoned ones, and any in progress. See `pruned`. */
   readonly others: readonly DealingRecord[];
   /** The highest epoch that a client has claimed for a dealing without having the key. */
   readonly claimedEpoch: number;
-  /** Redeal requests, including ended ones. Of those that nobody approved, only each client's newest remain. */
-  readonly redeals: readonly RedealRecord[];
-  /** Refresh attempts, including ended ones. */
-  readonly refreshes: readonly RefreshRecord[];
+  /** The generation, and the later changes in order of request, including ended ones. See `pruned`. */
+  readonly changes: readonly Change[];
   /** Clients that have announced that they support refreshes of this key. */
   readonly followers: ReadonlySet<string>;
   /** The backups, newest last. Each opens the key, regardless of the state of its dealing. */
   readonly backups: readonly BackupRecord[];
 }
 
+/** What an event leads to. An event that is legal but changes nothing gives the same record. */
+export type Outcome = KeyRecord | KeyRefusal;
+
+/** The events with which members take part in a requested change. */
+export type Support = StepEvent<"acknowledge" | "authorise" | "veto">;
+
 export type Members = Pick<Cluster, "find" | "mayUse">;
 
-export type RedealRequest = RedealProposed | RedealWished;
+export type RedealRequest = StepEvent<"request", "redeal">;
 
-/** A redeal request and its progress. */
-export interface RedealRecord {
-  /** Hash of the request. It identifies the redeal and the terms that were approved. */
+/** An operation that gives a key new shares. `change.ts` has its state machine. */
+export type Change = Generation | RedealRecord | RefreshRecord;
+
+interface ChangeOf<Kind extends ChangeKind, Request> {
+  readonly kind: Kind;
+  /** Hash of the request. It identifies the change, and the terms that were approved. */
   readonly hash: string;
-  readonly request: RedealRequest;
+  readonly request: Request;
+  /** Hash of the resulting dealing. */
+  readonly dealing: string | undefined;
+  /** Why it ended. Undefined while it is open. */
+  readonly end: string | undefined;
+}
+
+/** A key's first proposal is both the request and the dealing. */
+export type Generation = ChangeOf<"generation", Proposal>;
+
+export interface RedealRecord extends ChangeOf<"redeal", RedealRequest> {
   /** The backup to restore from. Undefined if the holders release their shares. */
   readonly backup: BackupRecord | undefined;
   /**
@@ -90,27 +107,15 @@ export interface RedealRecord {
   readonly released: ReadonlySet<string>;
   /** The keys of the custodians who have released their parts of the backup. */
   readonly custodianApprovals: ReadonlySet<string>;
-  /** Hash of the resulting dealing. */
-  readonly dealing: string | undefined;
-  /** Why it ended. Undefined while it is open. */
-  readonly end: string | undefined;
 }
 
-/** A refresh attempt and its progress. */
-export interface RefreshRecord {
-  /** Hash of the `refresh-proposed` message, which identifies the attempt. */
-  readonly hash: string;
-  readonly request: RefreshProposed;
+export interface RefreshRecord extends ChangeOf<"refresh", StepEvent<"request", "refresh">> {
   /** Party → its one-time key. This map and `dealt` are cleared when the attempt ends. */
   readonly ready: ReadonlyMap<number, string>;
   /** Dealer → its commitments. */
   readonly dealt: ReadonlyMap<number, readonly string[]>;
   /** All dealers have published their commitments, so the new dealing may follow. */
   readonly isDealt: boolean;
-  /** Hash of the resulting dealing. */
-  readonly dealing: string | undefined;
-  /** Why it ended. Undefined while it is open. */
-  readonly end: string | undefined;
 }
 
 /** A custodian set: any `opening` of these custodians can open the backup together. */
@@ -138,4 +143,51 @@ export interface Retention {
   readonly seconds: number | undefined;
   /** The node's disk records that this cause never erases a share. */
   readonly isClosed: boolean;
+}
+
+export function isDead({ state }: Pick<KeyRecord, "state">): boolean {
+  return state === "abandoned" || state === "destroyed";
+}
+
+/** All dealings of the key, by epoch. */
+export function dealingsOf({ dealing, others }: KeyRecord): DealingRecord[] {
+  return [dealing, ...others].toSorted((one, other) => one.epoch - other.epoch);
+}
+
+export function dealingWith(
+  record: KeyRecord,
+  hash: string | undefined,
+): DealingRecord | undefined {
+  return [record.dealing, ...record.others].find((one) => one.hash === hash);
+}
+
+export function redealsOf({ changes }: KeyRecord): RedealRecord[] {
+  return changes.filter((one) => one.kind === "redeal");
+}
+
+export function refreshesOf({ changes }: KeyRecord): RefreshRecord[] {
+  return changes.filter((one) => one.kind === "refresh");
+}
+
+/** The key as the parties of one of its dealings see it: with that dealing's state and public record. */
+export function recordIn(record: KeyRecord, dealing: DealingRecord): KeyRecord {
+  if (dealing === record.dealing) return record;
+  const { proposal, epoch } = dealing;
+  // A node that still has a replaced share answers requests for it.
+  const state = dealing.state === "retired" ? "active" : dealing.state;
+  // A later dealing needed the holders' approval, so its dealer's token rights do not matter.
+  const isAuthorised = record.isAuthorised || epoch > 0;
+  return {
+    ...record,
+    dealing,
+    proposal,
+    isAuthorised,
+    state: isDead(record) ? record.state : state,
+  };
+}
+
+/** Like `recordIn`, for the dealing with this proposal hash. */
+export function recordInDealing(record: KeyRecord, hash: string): KeyRecord | undefined {
+  const dealing = dealingWith(record, hash);
+  return dealing && recordIn(record, dealing);
 }

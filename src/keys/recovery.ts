@@ -7,12 +7,11 @@ import { isDeepStrictEqual } from "node:util";
 import { HsmError, unlessRefused } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { verifyMessage, type StoredMessage } from "../streams/envelope.js";
-import { maxKeyPayloadBytes, type KeyEvent } from "../streams/keys.js";
+import { isStep, maxKeyPayloadBytes, type KeyEvent } from "../streams/keys.js";
 import { parseSubject, streamNames } from "../streams/subjects.js";
-import { wasActivated, partyEventTypeOf } from "./dealing.js";
-import { dealingsOf } from "./key-life.js";
-import type { KeyRecord } from "./key-record.js";
-import { KeyTracker } from "./key-lives.js";
+import { wasActivated } from "./dealing.js";
+import { dealingWith, type KeyRecord } from "./key-record.js";
+import { KeyTracker, type KeyTrackerOptions } from "./key-tracker.js";
 
 /** A node's key log, or THSM_KEY of an export. It is not trusted. */
 export interface KeySource {
@@ -62,8 +61,8 @@ export function planRecovery(
   stored: readonly StoredMessage[],
 ): RecoveryPlan {
   const read = itemReader(cluster);
-  const keysAfter = (items: Iterable<Item>): Keys => {
-    const lives = new KeyTracker(cluster);
+  const keysAfter = (items: Iterable<Item>, onPruned?: KeyTrackerOptions["onPruned"]): Keys => {
+    const lives = new KeyTracker(cluster, { onPruned });
     for (const { event, message } of items)
       if (event !== undefined) lives.judge(event, message.hash);
     return new Map([...lives.all()].map((record) => [record.keyId, record]));
@@ -92,7 +91,8 @@ export function planRecovery(
   const append = missingFrom(store, merged).filter(
     ({ object }) => !isComplete || object !== undefined,
   );
-  const keys = keysAfter([...store, ...append]);
+  const erased = new Set<string>();
+  const keys = keysAfter([...store, ...append], ({ hash }) => erased.add(hash));
   const mismatched = firstDifference(wanted, keys);
   if (mismatched !== undefined) {
     throw new HsmError(
@@ -101,7 +101,7 @@ export function planRecovery(
         "Nothing was published. Stop all nodes and clients, move the store of every NATS server aside, run thsm provision, and repeat this command",
     );
   }
-  warnings.push(...endingsInStore(keys, logged), ...lostDealings(keys, merged));
+  warnings.push(...endingsInStore(keys, logged), ...lostDealings(keys, erased, merged));
   return { append: append.map(({ message }) => message), keys: [...keys.values()], warnings };
 }
 
@@ -255,18 +255,16 @@ function endingsInStore(keys: Keys, logged: Keys): string[] {
 }
 
 /** Nodes erase their earlier shares after they have confirmed a dealing, so a result without it cannot sign. */
-function lostDealings(keys: Keys, items: readonly Item[]): string[] {
+function lostDealings(keys: Keys, erased: ReadonlySet<string>, items: readonly Item[]): string[] {
   const confirmers = new Map<string, Set<string>>();
   const warnings = new Set<string>();
   for (const { event } of items) {
-    if (event === undefined || !("party" in event) || partyEventTypeOf(event) !== "confirmed")
-      continue;
+    if (event === undefined || !isStep(event, "confirm") || erased.has(event.proposal)) continue;
     const record = keys.get(event.key);
     const nodes = (confirmers.get(event.proposal) ?? new Set()).add(event.node);
     confirmers.set(event.proposal, nodes);
     if (record?.state !== "active" || nodes.size !== record.dealing.threshold) continue;
-    const { state } = dealingsOf(record).find(({ hash }) => hash === event.proposal) ?? {};
-    if (wasActivated(state)) continue;
+    if (wasActivated(dealingWith(record, event.proposal)?.state)) continue;
     warnings.add(
       `key ${nameOf(record)} is ${describeState(record)}, but its nodes have confirmed shares that this history lacks: erase nothing, and try their other key logs`,
     );

@@ -5,7 +5,7 @@ import { HsmError, reasonOf } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { isMissing } from "../identity/secret-file.js";
 import type { KeyRecord } from "../keys/key-record.js";
-import { KeyTracker } from "../keys/key-lives.js";
+import { KeyTracker } from "../keys/key-tracker.js";
 import { silentLogger } from "../log.js";
 import { claimedSender, type StoredMessage } from "../streams/envelope.js";
 import { keyLogName, readKeyLog } from "../streams/key-log.js";

@@ -16,11 +16,6 @@ export class NodeSettings extends NodeEvent {
   @IsInt() @Min(0) @Max(longestDelaySeconds) readonly destroyDelaySeconds!: number;
 }
 
-/** The proposer asks, before activation, that only their administrators may erase the nodes' shares. */
-export class KeyUndestroyable extends ClientEvent {
-  @Equals("undestroyable") readonly type = "undestroyable";
-}
-
 /** A client cancels a destruction while the nodes still hold their shares. */
 export class KeyRevived extends ClientEvent {
   @Equals("revived") readonly type = "revived";

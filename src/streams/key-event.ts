@@ -1,4 +1,4 @@
-/** @module Base classes of the THSM_KEY events, including the public record of a dealing. */
+/** @module The formats that several THSM_KEY events share, including the public record of a dealing. */
 import {
   Equals,
   IsIn,
@@ -23,6 +23,7 @@ import {
   IsNumber,
   IsNumberList,
   IsParty,
+  IsRandomId,
   IsText,
   IsTime,
   IsVersion,
@@ -131,4 +132,16 @@ export class ClientEvent {
    */
   @IsMessageHash() readonly proposal!: string;
   @IsTime() readonly time!: string;
+}
+
+/** A client has seen enough parties accept their shares, and a test signature verify. */
+export class Activation extends ClientEvent {
+  /** Session and request of the test signature. */
+  @IsRandomId() readonly session!: string;
+  @IsRandomId() readonly rid!: string;
+}
+
+/** A client ends a change before its activation. */
+export class Cancellation extends ClientEvent {
+  @IsText(400) readonly reason!: string;
 }

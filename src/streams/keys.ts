@@ -1,172 +1,150 @@
 /**
- * @module The events of a key's life cycle on THSM_KEY (`thsm.v1.key.<keyid>`): proposed → ready → (sealed
- * shares on THSM_DEAL) → accepted → activated or abandoned; destroyed → erased. See also `redeals.ts` and
- * `refreshes.ts`.
+ * @module The event types of THSM_KEY (`thsm.v1.key.<keyid>`). One step has a different wire name for each kind of
+ * change, so that releases which do not know the kind skip its events. docs/formats.md describes each type.
  */
-import { Equals, Matches } from "../validation/validators.js";
-import { IsPartyList, IsRandomId, IsText, IsTime, MayBeAbsent } from "./fields.js";
-import { ClientEvent, PartyEvent, Proposal, ReadyEvent, RejectedEvent } from "./key-event.js";
-import { KeyBackedUp } from "./backups.js";
-import {
-  ErasureClosed,
-  ErasureScheduled,
-  KeyRevived,
-  KeyUndestroyable,
-  NodeSettings,
-} from "./erasures.js";
-import { redealEvents, type RedealEvent } from "./redeals.js";
-import { refreshEvents, type RefreshEvent } from "./refreshes.js";
+import { Equals } from "../validation/validators.js";
+import * as backups from "./backups.js";
+import * as erasures from "./erasures.js";
+import * as attributes from "./key-attributes.js";
+import * as common from "./key-event.js";
+import * as redeals from "./redeals.js";
+import * as refreshes from "./refreshes.js";
 
 /** THSM_KEY's message size limit, including headers. */
 export const maxKeyMessageBytes: number = 64 * 1024;
 /** The shortest header block that carries a signature has 126 bytes, so no longer payload can be stored again. */
 export const maxKeyPayloadBytes: number = maxKeyMessageBytes - 126;
 
-/** A new key. */
-export class KeyProposed extends Proposal {
-  @Equals("proposed") readonly type = "proposed";
+/** Wire name → kind, step and format. The kind is `key` for an event that belongs to no particular kind of change. */
+export const keyEventTypes = {
+  proposed: ["generation", "deal", "KeyProposed"],
+  ready: ["generation", "ready", "ReadyEvent"],
+  accepted: ["generation", "accept", "PartyEvent"],
+  rejected: ["generation", "reject", "RejectedEvent"],
+  activated: ["generation", "activate", "KeyActivated"],
+  abandoned: ["generation", "cancel", "Cancellation"],
+  erased: ["generation", "erase", "PartyEvent"],
+
+  "redeal-proposed": ["redeal", "request", "RedealProposed"],
+  "redeal-wished": ["redeal", "request", "RedealWished"],
+  "redeal-known": ["redeal", "acknowledge", "ClientEvent"],
+  "redeal-seen": ["redeal", "acknowledge", "NodeEvent"],
+  "redeal-approved": ["redeal", "authorise", "NodeEvent"],
+  "redeal-released": ["redeal", "authorise", "NodeEvent"],
+  "redeal-vouched": ["redeal", "authorise", "RedealVouched"],
+  "redeal-vetoed": ["redeal", "veto", "NodeEvent"],
+  "redeal-ended": ["redeal", "cancel", "Cancellation"],
+  redealt: ["redeal", "deal", "KeyRedealt"],
+  "redealt-ready": ["redeal", "ready", "ReadyEvent"],
+  "redealt-accepted": ["redeal", "accept", "PartyEvent"],
+  "redealt-rejected": ["redeal", "reject", "RejectedEvent"],
+  "redealt-activated": ["redeal", "activate", "Activation"],
+  "redealt-confirmed": ["redeal", "confirm", "PartyEvent"],
+  "redealt-erased": ["redeal", "erase", "PartyEvent"],
+
+  "refresh-proposed": ["refresh", "request", "RefreshProposed"],
+  "refresh-known": ["refresh", "acknowledge", "ClientEvent"],
+  "refresh-ready": ["refresh", "authorise", "RefreshReady"],
+  "refresh-dealt": ["refresh", "authorise", "RefreshDealt"],
+  "refresh-refused": ["refresh", "veto", "RefreshRefused"],
+  "refresh-ended": ["refresh", "cancel", "Cancellation"],
+  refreshed: ["refresh", "deal", "KeyRefreshed"],
+  "refreshed-accepted": ["refresh", "accept", "PartyEvent"],
+  "refreshed-rejected": ["refresh", "reject", "RefreshedRejected"],
+  "refreshed-activated": ["refresh", "activate", "Activation"],
+  "refreshed-confirmed": ["refresh", "confirm", "PartyEvent"],
+  "refreshed-erased": ["refresh", "erase", "PartyEvent"],
+
+  "zone-known": ["key", "enforce-zone", "PartyEvent"],
+  "backed-up": ["key", "back-up", "KeyBackedUp"],
+  relabelled: ["key", "set-attribute", "Relabelling"],
+  "public-relabelled": ["key", "set-attribute", "Relabelling"],
+  "public-removed": ["key", "set-attribute", "ClientEvent"],
+  undestroyable: ["key", "set-attribute", "ClientEvent"],
+  bound: ["key", "set-attribute", "Lease"],
+  "let-go": ["key", "set-attribute", "ScheduledDeletion"],
+  kept: ["key", "set-attribute", "ClientEvent"],
+  destroyed: ["key", "destroy", "Destruction"],
+  revived: ["key", "revive", "KeyRevived"],
+  "erasure-scheduled": ["key", "retain", "ErasureScheduled"],
+  closed: ["key", "retain", "ErasureClosed"],
+  "node-settings": ["key", "announce", "NodeSettings"],
+} as const;
+
+type Table = typeof keyEventTypes;
+type Formats = typeof common &
+  typeof attributes &
+  typeof redeals &
+  typeof refreshes &
+  typeof backups &
+  typeof erasures;
+
+export type KeyEventType = keyof Table;
+export type KeyStep = Table[KeyEventType][1];
+/** The ways in which a key gets new shares. A restore is a redeal from a backup. */
+export type ChangeKind = Exclude<Table[KeyEventType][0], "key">;
+
+/** The events with these wire names. */
+export type KeyEvent<T extends KeyEventType = KeyEventType> = {
+  [Type in T]: InstanceType<Formats[Table[Type][2]]> & { readonly type: Type };
+}[T];
+
+type TypesOf<Step extends KeyStep, Kind extends string = string> = {
+  [T in KeyEventType]: Table[T] extends readonly [Kind, Step, string] ? T : never;
+}[KeyEventType];
+
+/** The events of these steps and kinds. */
+export type StepEvent<Step extends KeyStep, Kind extends string = string> = KeyEvent<
+  TypesOf<Step, Kind>
+>;
+
+export function kindOf<T extends KeyEventType>({ type }: { readonly type: T }): Table[T][0] {
+  return keyEventTypes[type][0];
 }
 
-export class KeyReady extends ReadyEvent {
-  @Equals("ready") readonly type = "ready";
+export function stepOf<T extends KeyEventType>({ type }: { readonly type: T }): Table[T][1] {
+  return keyEventTypes[type][1];
 }
 
-/** A node has checked its share against the record and stored it durably. */
-export class KeyAccepted extends PartyEvent {
-  @Equals("accepted") readonly type = "accepted";
+export function isStep<Event extends Pick<KeyEvent, "type">, Step extends KeyStep>(
+  event: Event,
+  ...steps: Step[]
+): event is Extract<Event, { type: TypesOf<Step> }> {
+  return steps.some((step) => step === keyEventTypes[event.type][1]);
 }
 
-/** A node cannot accept its share: the dealing is invalid, or the node has reached its capacity. */
-export class KeyRejected extends RejectedEvent {
-  @Equals("rejected") readonly type = "rejected";
+export function isKeyEventType(type: string): type is KeyEventType {
+  return Object.hasOwn(keyEventTypes, type);
 }
 
-/** A node confirms that it enforces the key's zone. Earlier releases sign any input. */
-export class ZoneKnown extends PartyEvent {
-  @Equals("zone-known") readonly type = "zone-known";
+/** The wire name of a step that has only one for this kind. */
+export function wireName(kind: ChangeKind, step: KeyStep): KeyEventType {
+  const name = Object.keys(keyEventTypes)
+    .filter(isKeyEventType)
+    .find((type) => stepOf({ type }) === step && [kind, "key"].includes(kindOf({ type })));
+  if (name === undefined) throw new TypeError(`a ${kind} has no step ${step}`);
+  return name;
 }
 
-/** The dealer has seen a test signature verify: the key signs from now on. */
-export class KeyActivated extends ClientEvent {
-  @Equals("activated") readonly type = "activated";
-  @IsPartyList() readonly accepted!: number[];
-  /** Session and request of the test signature. */
-  @IsRandomId() readonly session!: string;
-  @IsRandomId() readonly rid!: string;
-}
-
-/** The key will never be active, and nodes erase their shares of it. */
-export class KeyAbandoned extends ClientEvent {
-  @Equals("abandoned") readonly type = "abandoned";
-  @IsText(400) readonly reason!: string;
-}
-
-/** Changes an active key's label or id. Absent fields are unchanged. */
-export class KeyRelabelled extends ClientEvent {
-  @Equals("relabelled") readonly type = "relabelled";
-  @MayBeAbsent() @IsText(255) readonly label?: string;
-  @MayBeAbsent() @Matches(/^([0-9a-f]{2}){1,255}$/) readonly id?: string;
-}
-
-/** Changes the label or id of the public key only. Until they are set, it uses those of the private key. */
-export class PublicRelabelled extends ClientEvent {
-  @Equals("public-relabelled") readonly type = "public-relabelled";
-  @MayBeAbsent() @IsText(255) readonly label?: string;
-  @MayBeAbsent() @Matches(/^([0-9a-f]{2}){1,255}$/) readonly id?: string;
-}
-
-/** An application has destroyed the public key object. The private key still signs. */
-export class PublicRemoved extends ClientEvent {
-  @Equals("public-removed") readonly type = "public-removed";
-}
-
-/**
- * The `ends` of a `bound` event that turns a session key into a token key. Earlier releases would skip a new event type,
- * and destroy the key when its lease expires.
- */
-export const neverEnds = "9999-12-31T23:59:59.999Z";
-
-/**
- * Leases a session key. Its client destroys it with the session, and any client of the token does so at `ends`.
- */
-export class KeyBound extends ClientEvent {
-  @Equals("bound") readonly type = "bound";
-  /** The application and its session, as the daemon identifies them. */
-  @Matches(/^[0-9a-f]{32}\.\d{1,20}$/) readonly owner!: string;
-  @IsTime() readonly ends!: string;
-}
-
-/** Schedules deletion. This client drops the key now. The others keep it until `ends`, when one destroys it. */
-export class KeyLetGo extends ClientEvent {
-  @Equals("let-go") readonly type = "let-go";
-  @IsTime() readonly ends!: string;
-}
-
-/** Cancels a scheduled deletion. */
-export class KeyKept extends ClientEvent {
-  @Equals("kept") readonly type = "kept";
-}
-
-/** The key stops signing at once. Each node erases its share after its deletion delay. See `reasonAfter`. */
-export class KeyDestroyed extends ClientEvent {
-  @Equals("destroyed") readonly type = "destroyed";
-  @MayBeAbsent() @IsText(400) readonly reason?: string;
-}
-
-/** A node's receipt: its share of an abandoned or destroyed key is overwritten and gone. */
-export class KeyErased extends PartyEvent {
-  @Equals("erased") readonly type = "erased";
-}
-
-export type KeyEvent =
-  | KeyProposed
-  | KeyReady
-  | KeyAccepted
-  | KeyRejected
-  | ZoneKnown
-  | KeyActivated
-  | KeyAbandoned
-  | KeyRelabelled
-  | PublicRelabelled
-  | PublicRemoved
-  | KeyBound
-  | KeyLetGo
-  | KeyKept
-  | KeyDestroyed
-  | KeyErased
-  | KeyUndestroyable
-  | KeyRevived
-  | ErasureScheduled
-  | ErasureClosed
-  | NodeSettings
-  | KeyBackedUp
-  | RedealEvent
-  | RefreshEvent;
-
-export const keyEvents: {
-  readonly [T in KeyEvent["type"]]: new () => Extract<KeyEvent, { type: T }>;
-} = {
-  proposed: KeyProposed,
-  ready: KeyReady,
-  accepted: KeyAccepted,
-  rejected: KeyRejected,
-  "zone-known": ZoneKnown,
-  activated: KeyActivated,
-  abandoned: KeyAbandoned,
-  relabelled: KeyRelabelled,
-  "public-relabelled": PublicRelabelled,
-  "public-removed": PublicRemoved,
-  bound: KeyBound,
-  "let-go": KeyLetGo,
-  kept: KeyKept,
-  destroyed: KeyDestroyed,
-  erased: KeyErased,
-  undestroyable: KeyUndestroyable,
-  revived: KeyRevived,
-  "erasure-scheduled": ErasureScheduled,
-  closed: ErasureClosed,
-  "node-settings": NodeSettings,
-  "backed-up": KeyBackedUp,
-  ...redealEvents,
-  ...refreshEvents,
+const formats: Formats = {
+  ...common,
+  ...attributes,
+  ...redeals,
+  ...refreshes,
+  ...backups,
+  ...erasures,
 };
+const classes = new Map<KeyEventType, new () => object>();
+
+/** The class that validates events of this type: its format, with the field `type`. */
+export function keyEventClass(type: KeyEventType): new () => KeyEvent {
+  if (!classes.has(type)) {
+    const Format: new () => object = formats[keyEventTypes[type][2]];
+    class Typed extends Format {
+      @Equals(type) readonly type = type;
+    }
+    classes.set(type, Object.defineProperty(Typed, "name", { value: `${type} event` }));
+  }
+  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- `KeyEvent` is derived from the same table
+  return classes.get(type) as new () => KeyEvent;
+}

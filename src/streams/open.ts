@@ -9,7 +9,13 @@ import { Heartbeat, NodeReport, NodeSkills } from "./beats.js";
 import { SealedShare } from "./deals.js";
 import { verifyMessage, type SignedMessage } from "./envelope.js";
 import { maxInputBytes } from "./fields.js";
-import { keyEvents, maxKeyPayloadBytes, type KeyEvent } from "./keys.js";
+import {
+  isKeyEventType,
+  keyEventClass,
+  maxKeyPayloadBytes,
+  stepOf,
+  type KeyEvent,
+} from "./keys.js";
 import { objectEvents, type TokenObjectEvent } from "./objects.js";
 import { SignRequest } from "./requests.js";
 import { ShareMessage } from "./shares.js";
@@ -72,12 +78,12 @@ export function readKeyEvent(
   const type = typeOf(plain);
   const { key } = subjectOf(message, "key");
   requireRecoverable(message);
-  if (!isKnown(keyEvents, type)) return undefined;
-  const isRecord = type === "proposed" || type === "redealt" || type === "refreshed";
+  if (!isKeyEventType(type)) return undefined;
+  const isRecord = stepOf({ type }) === "deal";
   // Nodes of every release skip a record that has a `node` field, so all other members must reject it too.
   const mayHaveMore = isRecord && !Object.hasOwn(Object(plain), "node");
-  const known = mayHaveMore ? knownFieldsOf(keyEvents[type], plain) : plain;
-  const body = validated<KeyEvent>(keyEvents[type], known, code);
+  const known = mayHaveMore ? knownFieldsOf(keyEventClass(type), plain) : plain;
+  const body = validated<KeyEvent>(keyEventClass(type), known, code);
   requireAgreement(message, { key }, body);
   return body;
 }

@@ -9,7 +9,7 @@ import { restoreKeys } from "../../src/client/redeal/restore.js";
 import { sealBackup } from "../../src/custodians/backup.js";
 import { custodianOf } from "../../src/custodians/custodian-key.js";
 import { HsmError } from "../../src/errors.js";
-import { KeyTracker } from "../../src/keys/key-lives.js";
+import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { cluster, say } from "../keys/members.js";
 import { examples } from "../streams/examples.js";
 import { failure } from "../support/errors.js";

@@ -18,7 +18,7 @@ import { dealAndActivate, type KeygenContext } from "../../src/client/keygen/key
 import { Session } from "../../src/client/session.js";
 import { custodianOf } from "../../src/custodians/custodian-key.js";
 import { HsmError } from "../../src/errors.js";
-import type { DealingRecord } from "../../src/keys/key-life.js";
+import type { DealingRecord } from "../../src/keys/dealing.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { silentLogger } from "../../src/log.js";
 import {
@@ -27,8 +27,8 @@ import {
   shoupIntegers,
   ShoupKey,
 } from "../../src/scheme/index.js";
-import { KeyReady } from "../../src/streams/keys.js";
 import { sealShare } from "../../src/streams/sealing.js";
+import { ReadyEvent } from "../../src/streams/key-event.js";
 import { retire, startCluster, type TestCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
 import { dealersOf } from "../support/dealing-processes.js";
@@ -258,7 +258,7 @@ describe("generating and destroying a key", () => {
     const made = await run();
     const [one, other] = [made.dealing.ready.get(1), made.dealing.ready.get(2)];
     if (one === undefined || other === undefined) throw new Error("who accepted was ready");
-    const copy = Object.assign(new KeyReady(), one, { sealingKey: other.sealingKey });
+    const copy = Object.assign(new ReadyEvent(), one, { sealingKey: other.sealingKey });
     const ready = new Map([copy, other].map((event) => [event.party, event]));
     const dealing = { ...made.dealing, accepted: new Set<number>(), ready };
     const record = { ...made, state: "proposed", dealing } as const;

@@ -3,7 +3,7 @@ import { expect } from "chai";
 import { planOf } from "../../src/client/redeal/plan.js";
 import { proposedNumbers } from "../../src/keys/group-key.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { KeyTracker } from "../../src/keys/key-lives.js";
+import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { dealOverIntegers } from "../../src/scheme/index.js";
 import { ShoupKey } from "../../src/scheme/rsa/shoup.js";
 import { cluster, say } from "../keys/members.js";

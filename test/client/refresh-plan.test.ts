@@ -6,7 +6,7 @@ import { toBase64url } from "../../src/util/encoding.js";
 import type { Complaint } from "../../src/keys/dealing.js";
 import { thresholdKeyOf } from "../../src/keys/group-key.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { KeyTracker } from "../../src/keys/key-lives.js";
+import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { bytesToNumber, numberToBytes } from "../../src/scheme/math/bytes.js";
 import { schemeOf } from "../../src/scheme/index.js";
 import { inverse } from "../../src/scheme/math/inverse.js";

@@ -19,7 +19,7 @@ import { messageHeaders, signMessage, type SignedMessage } from "../../src/strea
 import { StreamFollower } from "../../src/streams/follow.js";
 import { thresholdKeyOf } from "../../src/keys/group-key.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { KeyTracker } from "../../src/keys/key-lives.js";
+import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { readRequest, readSealedShare } from "../../src/streams/open.js";
 import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader } from "../../src/streams/read.js";

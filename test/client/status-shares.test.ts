@@ -7,7 +7,7 @@ import { sharesOf, unfinishedWork } from "../../src/client/status/shares.js";
 import { clusterFaultsOf } from "../../src/client/status/streams.js";
 import { findingsOf } from "../../src/client/status/warnings.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { KeyTracker } from "../../src/keys/key-lives.js";
+import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { maxListedKeys, type NodeHealthReport, type ShareGaps } from "../../src/streams/beats.js";
 import { clusterDigest, grantOf } from "../../src/streams/cluster-digest.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";

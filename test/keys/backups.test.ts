@@ -4,7 +4,7 @@ import { custodianOf, type CustodianKey } from "../../src/custodians/custodian-k
 import { presentBackup, recordOfBackup } from "../../src/keys/backups.js";
 import { oneHistory } from "../../src/keys/histories.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { KeyTracker } from "../../src/keys/key-lives.js";
+import { KeyTracker } from "../../src/keys/key-tracker.js";
 import type { HsmErrorCode } from "../../src/errors.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import { examples } from "../streams/examples.js";

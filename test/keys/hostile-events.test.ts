@@ -7,13 +7,13 @@ import { KeyHistory } from "../../src/audit/checks/key-history.js";
 import { HsmError } from "../../src/errors.js";
 import { oneHistory } from "../../src/keys/histories.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { KeyTracker } from "../../src/keys/key-lives.js";
+import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { planRecovery } from "../../src/keys/recovery.js";
 import { silentLogger } from "../../src/log.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import { KeyDirectory } from "../../src/node/keys/key-directory.js";
 import { assembleMessage, type StoredMessage } from "../../src/streams/envelope.js";
-import { keyEvents } from "../../src/streams/keys.js";
+import { keyEventTypes } from "../../src/streams/keys.js";
 import { readKeyEvent } from "../../src/streams/open.js";
 import { examples } from "../streams/examples.js";
 import { cluster, keyOf, say } from "./members.js";
@@ -64,11 +64,11 @@ const redealt = {
 /** What the rules read. Nodes skip the other events of their peers. */
 function essence(record: KeyRecord | undefined): unknown {
   if (record === undefined) return undefined;
-  const { dealing, others, redeals, retentions: _, ...rest } = record;
+  const { dealing, others, changes, retentions: _, ...rest } = record;
   return {
     ...rest,
     dealings: [dealing, ...others].map((one) => ({ ...one, ready: 0, knowZone: 0 })),
-    redeals: redeals.map((one) => ({ ...one, seen: 0 })),
+    changes: changes.map((one) => ({ ...one, seen: 0 })),
   };
 }
 
@@ -128,7 +128,7 @@ describe("hostile events of THSM_KEY", () => {
   });
 
   it("reads any signed JSON alike in nodes, clients, the audit and the recovery", () => {
-    const bodies: Body[] = Object.keys(keyEvents).map((type) =>
+    const bodies: Body[] = Object.keys(keyEventTypes).map((type) =>
       "proposal" in example(type)
         ? { ...example(type), proposal }
         : { ...example(type), ...elliptic },

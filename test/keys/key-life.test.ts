@@ -4,7 +4,7 @@ import { HsmError, type HsmErrorCode } from "../../src/errors.js";
 import { SealedShare } from "../../src/streams/deals.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { KeyTracker } from "../../src/keys/key-lives.js";
+import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { createSealingKey, sealShare } from "../../src/streams/sealing.js";
 import { failure } from "../support/errors.js";
 import { examples } from "../streams/examples.js";

@@ -9,7 +9,7 @@ import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import { KeyDirectory } from "../../src/node/keys/key-directory.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { KeyTracker } from "../../src/keys/key-lives.js";
+import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { readKeyEvent, verifySender } from "../../src/streams/open.js";
 import { memoryCluster, storedMessage, type MemberName } from "../node/memory-cluster.js";
 import { examples } from "../streams/examples.js";

@@ -1,6 +1,5 @@
 /** @module The facts of a key record that decide who signs and what may be erased, as plain JSON. */
-import { dealingsOf } from "../../src/keys/key-life.js";
-import type { KeyRecord } from "../../src/keys/key-record.js";
+import { dealingsOf, type KeyRecord } from "../../src/keys/key-record.js";
 
 export function summaryOf(record: KeyRecord): unknown {
   const { state, label, ends, owner, isUndestroyable, lastDecision, claimedEpoch } = record;
@@ -20,7 +19,8 @@ export function summaryOf(record: KeyRecord): unknown {
         `${one.epoch} ${one.state}, ${one.threshold} of ${one.parties.join(" ")}, holders [${one.holders.join()}], ` +
         `confirmed [${[...one.confirmed].join()}], erased [${[...one.erased].join()}], lost [${one.lost.join()}]`,
     ),
-    changes: [...record.redeals, ...record.refreshes]
+    changes: record.changes
+      .filter(({ kind }) => kind !== "generation")
       .map(({ hash, end }) => `${hash.slice(0, 8)} ${end ?? "open"}`)
       .toSorted(),
   };

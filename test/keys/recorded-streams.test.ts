@@ -1,6 +1,6 @@
 import { expect } from "chai";
-import { isRefusal } from "../../src/keys/key-life.js";
-import { KeyTracker } from "../../src/keys/key-lives.js";
+import { isRefusal } from "../../src/keys/refusal.js";
+import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { summaryOf } from "./key-summary.js";
 import { recordedStreams } from "./recorded-streams.js";
 

@@ -6,10 +6,9 @@ import { readKeyEvent } from "../../src/streams/open.js";
 import type { HsmErrorCode } from "../../src/errors.js";
 import { HsmError } from "../../src/errors.js";
 import { nodesWithShare } from "../../src/keys/dealing.js";
-import { dealingsOf } from "../../src/keys/key-life.js";
-import type { KeyRecord } from "../../src/keys/key-record.js";
-import { KeyTracker } from "../../src/keys/key-lives.js";
-import { canReplace } from "../../src/keys/redeal-life.js";
+import { dealingsOf, redealsOf, type KeyRecord } from "../../src/keys/key-record.js";
+import { KeyTracker } from "../../src/keys/key-tracker.js";
+import { canReplace } from "../../src/keys/redeal.js";
 import { erasureOf } from "../../src/node/keys/erasure-rule.js";
 import { KeyEntry } from "../../src/node/keys/key-directory.js";
 import { requireAllowed } from "../../src/node/signing/policy.js";
@@ -136,7 +135,7 @@ describe("a flood of redeal requests", () => {
 
   it("leaves only the client's 16 newest in the key's record", () => {
     const flood = requests("eve", 40);
-    const { redeals } = recordAfter(...made, ...flood, ...flood);
+    const redeals = redealsOf(recordAfter(...made, ...flood, ...flood));
     expect(redeals.map(({ hash }) => hash)).to.deep.equal(flood.slice(-16).map(({ hash }) => hash));
   });
 
@@ -237,7 +236,7 @@ describe("a key that is dealt anew", () => {
     const [, b3 = first] = other.approvals;
     await refused("ERR_CONFLICT", [wish, other.wish, a1, b3], r1);
     await refused("ERR_UNKNOWN_KEY", [wish, a1], b3);
-    expect(recordAfter(...made, wish, a1, a3, r1, r3).redeals[0]?.released.size).to.equal(2);
+    expect(redealsOf(recordAfter(...made, wish, a1, a3, r1, r3))[0]?.released.size).to.equal(2);
   });
 
   it("takes all holders' approvals when fewer nodes shall sign than now", async () => {
@@ -266,7 +265,7 @@ describe("a key that is dealt anew", () => {
         ...all.slice(come, end),
       );
       expect(record.dealing.epoch, `after ${come} steps`).to.equal(0);
-      expect(record.redeals[0]?.end).to.match(/administrator of n3/);
+      expect(redealsOf(record)[0]?.end).to.match(/administrator of n3/);
       for (const one of record.others) expect(one.state).to.equal("abandoned");
     }
     const end = (client: string, time: string): StoredMessage =>
@@ -277,10 +276,10 @@ describe("a key that is dealt anew", () => {
       [end("alice", at(1)), "Ctrl-C"],
       [end("bob", at(60_000)), "client bob: Ctrl-C"],
     ] as const) {
-      expect(recordAfter(...made, wish, one).redeals[0]?.end).to.equal(reason);
+      expect(redealsOf(recordAfter(...made, wish, one))[0]?.end).to.equal(reason);
     }
     const late = byNode("redeal-approved", "n1", wish.hash, { time: at(60_000) });
-    expect(recordAfter(...made, wish, late).redeals[0]?.approved.size).to.equal(0);
+    expect(redealsOf(recordAfter(...made, wish, late))[0]?.approved.size).to.equal(0);
     const tooLate = byNode("redeal-vetoed", "n3", wish.hash);
     expect(recordAfter(...made, ...next.whole, tooLate).dealing.epoch).to.equal(1);
   });
@@ -451,7 +450,7 @@ describe("a key that is dealt anew", () => {
     expect(record.others.map(({ state }) => state)).to.deep.equal(["active", "abandoned"]);
     const late = course(first.hash, 3, ["n1", "n2"], ["n1", "n2", "n3"]);
     const after2 = recordAfter(...made, ...both, other.activated, late.wish);
-    expect(after2.redeals.at(-1)?.end).to.match(/changed the key.s shares first/);
+    expect(redealsOf(after2).at(-1)?.end).to.match(/changed the key.s shares first/);
   });
 
   it("is destroyed with all its shares, and names it by its first proposal", () => {

@@ -3,9 +3,9 @@ import { expect } from "chai";
 import * as fc from "fast-check";
 import { HsmError, type HsmErrorCode } from "../../src/errors.js";
 import { nodesWithShare } from "../../src/keys/dealing.js";
-import type { KeyRecord } from "../../src/keys/key-record.js";
-import { KeyTracker } from "../../src/keys/key-lives.js";
-import { refreshCount } from "../../src/keys/refresh-life.js";
+import { refreshesOf, type KeyRecord } from "../../src/keys/key-record.js";
+import { KeyTracker } from "../../src/keys/key-tracker.js";
+import { refreshCount } from "../../src/keys/refresh.js";
 import { silentLogger } from "../../src/log.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import { KeyDirectory } from "../../src/node/keys/key-directory.js";
@@ -100,12 +100,12 @@ describe("a key whose shares are refreshed", () => {
       state: "active",
     });
     const active = recordAfter(...next.whole);
-    expect(active.dealing).to.deep.include({ epoch: 1, kind: "refreshed", holders: [1, 2, 3] });
+    expect(active.dealing).to.deep.include({ epoch: 1, kind: "refresh", holders: [1, 2, 3] });
     expect(active.others.map(({ state }) => state)).to.deep.equal(["active"]);
     const almost = [...next.whole, ...next.confirmed.slice(1)];
     expect(recordAfter(...almost).others[0]?.state).to.equal("active");
     const [old] = recordAfter(...almost, ...next.confirmed.slice(0, 1)).others;
-    expect(old).to.include({ state: "retired", retiredBy: "refreshed" });
+    expect(old).to.include({ state: "retired", retiredBy: "refresh" });
     const [gone] = recordAfter(...next.whole, ...next.confirmed, ...erased).others;
     expect(gone === undefined ? ["?"] : nodesWithShare(gone)).to.deep.equal([]);
   });
@@ -127,7 +127,8 @@ describe("a key whose shares are refreshed", () => {
     expect(directory.find(keyId)?.record.dealing.epoch).to.equal(50);
     expect(all.at(-1)).to.equal(all[1]);
     directory.apply(byClient("destroyed", first.hash));
-    expect(directory.find(keyId, 1)?.state).to.equal("destroyed");
+    expect(directory.find(keyId, 49)?.state).to.equal("destroyed");
+    expect(directory.find(keyId, 1)).to.equal(undefined);
   });
 
   it("takes each step when those before it are on record, by who may take it", async () => {
@@ -189,7 +190,7 @@ describe("a key whose shares are refreshed", () => {
         const messages = [...next.whole.slice(0, come), end, ...late];
         const record = recordAfter(...messages);
         expect(record.dealing.epoch, `${i} after ${come}`).to.equal(0);
-        expect(record.refreshes[0]?.end).to.not.equal(undefined);
+        expect(refreshesOf(record)[0]?.end).to.not.equal(undefined);
         for (const one of record.others) expect(one.state).to.equal("abandoned");
       }
       expect(recordAfter(...next.whole, end).dealing.epoch).to.equal(1);
@@ -210,7 +211,7 @@ describe("a key whose shares are refreshed", () => {
     const both = course(first.hash, 2, "bob");
     const record = recordAfter(...next.whole.slice(0, -1), ...both.whole, next.activated);
     expect(record.dealing.epoch).to.equal(2);
-    expect(record.refreshes.map(({ end }) => end)).to.deep.equal([
+    expect(refreshesOf(record).map(({ end }) => end)).to.deep.equal([
       "another operation changed the key's shares first",
       "it is done",
     ]);
@@ -229,7 +230,7 @@ describe("a key whose shares are refreshed", () => {
     expect(both.dealing).to.deep.include({ epoch: 0, state: "active", holders: [1, 2, 3] });
     expect(both.proposal).to.deep.equal(recordAfter().proposal);
     expect(both.others.map(({ state }) => state)).to.deep.equal(["retired"]);
-    expect(both.refreshes.at(-1)?.end).to.match(/changed the key.s shares first/);
+    expect(refreshesOf(both).at(-1)?.end).to.match(/changed the key.s shares first/);
     const again = course(first.hash, 2, "alice", { expires: at(70_000) });
     expect(recordAfter(...next.whole, gone3, gone2, ...again.whole).dealing.epoch).to.equal(2);
     // Who has confirmed made others erase theirs: it has a share, whatever it says.
@@ -256,8 +257,8 @@ describe("a key whose shares are refreshed", () => {
       byClient("refresh-proposed", first.hash, "eve", { expires: at(60_000 + i) }),
     );
     const record = recordAfter(...asked);
-    expect(record.refreshes).to.have.length(17);
-    expect(record.refreshes.at(-1)?.end).to.equal(undefined);
+    expect(refreshesOf(record)).to.have.length(17);
+    expect(refreshesOf(record).at(-1)?.end).to.equal(undefined);
     const given = say("eve", bodyOf("refreshed", { client: "eve", refresh: asked[38]?.hash }));
     await refused("ERR_CONFLICT", asked, given);
     expect(recordAfter(...asked, ...next.whole).dealing.epoch).to.equal(1);
@@ -280,7 +281,7 @@ describe("a key whose shares are refreshed", () => {
     );
     const redeal = [wish, ...asked, dealt, ...accepted, byClient("redealt-activated", dealt.hash)];
     const inOrder = recordAfter(...next.whole, ...redeal);
-    expect(inOrder.dealing).to.include({ epoch: 2, kind: "redealt" });
+    expect(inOrder.dealing).to.include({ epoch: 2, kind: "redeal" });
     expect(refreshCount(inOrder)).to.equal(0);
     const stale = course(next.record.hash, 3);
     const beaten = recordAfter(
@@ -291,7 +292,7 @@ describe("a key whose shares are refreshed", () => {
     );
     expect(beaten.dealing.epoch).to.equal(2);
     const again = recordAfter(...next.whole, ...redeal, ...course(dealt.hash, 3).whole);
-    expect(again.dealing).to.include({ epoch: 3, kind: "refreshed" });
+    expect(again.dealing).to.include({ epoch: 3, kind: "refresh" });
     expect(refreshCount(again)).to.equal(1);
   });
 

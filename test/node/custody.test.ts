@@ -3,7 +3,8 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { toBase64url } from "../../src/util/encoding.js";
 import { groupKeyBytes } from "../../src/scheme/index.js";
-import type { KeyProposed, KeyRejected } from "../../src/streams/keys.js";
+import type { KeyEvent } from "../../src/streams/keys.js";
+import type { KeyProposed } from "../../src/streams/key-attributes.js";
 import { keyLogName } from "../../src/streams/key-log.js";
 import { eventually } from "../support/eventually.js";
 import { testKey } from "../support/keys.js";
@@ -73,7 +74,7 @@ describe("enrolment", function () {
     for (const [what, code, changes] of records) {
       it(what, async () => {
         const { id } = await alice.propose(dealt, changes());
-        const event: KeyRejected = await alice.event(id, "n1", "rejected");
+        const event: KeyEvent<"rejected"> = await alice.event(id, "n1", "rejected");
         expect(event.code).to.equal(code);
         expect(await filesOf(id)).to.deep.equal([]);
       });

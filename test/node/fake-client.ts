@@ -8,7 +8,8 @@ import { toHex } from "../../src/util/encoding.js";
 import type { IdentityKey } from "../../src/identity/identity-key.js";
 import { serializeKeyShare } from "../../src/scheme/index.js";
 import { signMessage, type SignedMessage, type StoredMessage } from "../../src/streams/envelope.js";
-import type { KeyEvent, KeyProposed, KeyReady } from "../../src/streams/keys.js";
+import type { KeyEvent } from "../../src/streams/keys.js";
+import type { KeyProposed } from "../../src/streams/key-attributes.js";
 import { readKeyEvent, readShare, verifySender } from "../../src/streams/open.js";
 import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader, type Entry } from "../../src/streams/read.js";
@@ -108,7 +109,7 @@ export class FakeClient {
   /** Seals party's share to its node's one-time key; `changes` make the dealing wrong. */
   async deal(
     { id, proposal, key }: ProposedKey,
-    ready: KeyReady,
+    ready: KeyEvent<"ready">,
     changes: { party?: number; plain?: Uint8Array; client?: string; proposal?: string } = {},
   ): Promise<void> {
     const sealed = await sealShare(

@@ -3,7 +3,7 @@ import { silentLogger } from "../../src/log.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import { KeyDirectory, type KeyEntry } from "../../src/node/keys/key-directory.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
-import { neverEnds } from "../../src/streams/keys.js";
+import { neverEnds } from "../../src/streams/key-attributes.js";
 import { streamNames } from "../../src/streams/subjects.js";
 import { numbersOf, testKey } from "../support/keys.js";
 import { randomId, timeFromNow } from "../support/ids.js";
@@ -160,9 +160,9 @@ describe("the key directory", () => {
     own("accepted", hash, "n2", 2);
     own("accepted", hash, "alice", 2);
     own("accepted", hash, "n1", 1);
-    expect(directory.find(key)?.published.has("accepted")).to.equal(false);
+    expect(directory.find(key)?.published.has("accept")).to.equal(false);
     own("accepted", hash, "n1", 2);
-    expect(directory.find(key)?.published.has("accepted")).to.equal(true);
+    expect(directory.find(key)?.published.has("accept")).to.equal(true);
   });
 
   it("keeps a key whose proposer has left the token, if this node had accepted it", () => {

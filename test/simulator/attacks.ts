@@ -1,8 +1,7 @@
 /** @module What the attacker does with the clients and nodes that it owns. It reads THSM_KEY through an honest client's records. */
 import { custodianSetFields } from "../../src/keys/backups.js";
-import { dealingsOf } from "../../src/keys/key-life.js";
-import type { KeyRecord } from "../../src/keys/key-record.js";
-import { nextEpoch } from "../../src/keys/redeal-life.js";
+import { dealingsOf, redealsOf, refreshesOf, type KeyRecord } from "../../src/keys/key-record.js";
+import { nextEpoch } from "../../src/keys/epochs.js";
 import { chainStart, type SignedMessage } from "../../src/streams/envelope.js";
 import { reasonAfter, settingsKey } from "../../src/streams/erasures.js";
 import { pickKey, type Actions } from "./action.js";
@@ -20,7 +19,8 @@ export const attacks: Actions = {
     run(world, dice) {
       const { record, name } = pickKey(world, dice, "proposed", "active", "destroyed") ?? {};
       if (record === undefined) return undefined;
-      const { hash, lastDecision, redeals, refreshes } = record;
+      const { hash, lastDecision } = record;
+      const [redeals, refreshes] = [redealsOf(record), refreshesOf(record)];
       const reason = "hostile";
       const event = dice.pick<{ type: string; [field: string]: unknown }>([
         // Releases up to 0.2.0 name no earlier decision.
@@ -57,7 +57,7 @@ export const attacks: Actions = {
       const { record, name } = pickKey(world, dice, "active") ?? {};
       if (record === undefined) return undefined;
       const client = pickIdentity(world, dice);
-      const twin = record.redeals.findLast(({ end }) => end === undefined)?.request;
+      const twin = redealsOf(record).findLast(({ end }) => end === undefined)?.request;
       const request = wishFor(world, dice, record.dealing.hash, twin ?? record.dealing);
       const proposal = requestRedeal(world, client, record.keyId, request);
       if (world.setup.isBobStolen) copyNextRequest(world, dice);
@@ -85,7 +85,8 @@ export const attacks: Actions = {
       for (const { name: node } of world.hostile) {
         const about = { proposal: dealing.hash, party: dealing.parties.indexOf(node) + 1 };
         for (const word of about.party === 0 ? [] : words) {
-          const type = dealing.kind === "proposed" ? word : `${dealing.kind}-${word}`;
+          const type =
+            { generation: "", redeal: "redealt-", refresh: "refreshed-" }[dealing.kind] + word;
           const why = word === "rejected" ? { code: "ERR_CONFLICT", reason: "hostile" } : {};
           asNode(world, node, record.keyId, { type, ...about, ...why });
         }

@@ -2,10 +2,16 @@
 import { randomBytes } from "node:crypto";
 import { HsmError } from "../../src/errors.js";
 import { custodianSetFields, presentBackup } from "../../src/keys/backups.js";
-import type { CustodianSet, KeyRecord } from "../../src/keys/key-record.js";
+import {
+  dealingsOf,
+  redealsOf,
+  refreshesOf,
+  type CustodianSet,
+  type KeyRecord,
+} from "../../src/keys/key-record.js";
 import { proposedNumbers } from "../../src/keys/group-key.js";
-import { dealingsOf, type DealingRecord } from "../../src/keys/key-life.js";
-import { nextEpoch } from "../../src/keys/redeal-life.js";
+import type { DealingRecord } from "../../src/keys/dealing.js";
+import { nextEpoch } from "../../src/keys/epochs.js";
 import { signMessage } from "../../src/streams/envelope.js";
 import { createSealingKey, sealShare } from "../../src/streams/sealing.js";
 import { formatSubject, streamNames } from "../../src/streams/subjects.js";
@@ -76,7 +82,7 @@ export class Dealer {
     const attempt = await this.#say(wish);
     await this.#orEnd("refresh-ended", attempt, async () => {
       const [record, dealt] = await this.#until((now) => {
-        const own = now.refreshes.find(({ hash }) => hash === attempt);
+        const own = refreshesOf(now).find(({ hash }) => hash === attempt);
         if (own?.end !== undefined) throw new HsmError("ERR_CONFLICT", own.end);
         return own?.isDealt === true && ([now, own.dealt] as const);
       });
@@ -114,7 +120,7 @@ export class Dealer {
         for (const one of custodians.custodians) await this.#say(vouching(wish, one));
       } else await this.#gather(wish, sealingKey, base, approvers);
       const now = await this.#until((one) => {
-        const own = one.redeals.find(({ hash }) => hash === wish);
+        const own = redealsOf(one).find(({ hash }) => hash === wish);
         if (own?.end !== undefined) throw new HsmError("ERR_CONFLICT", own.end);
         return (
           (own?.custodianApprovals.size === 2 || (own?.released.size ?? 0) >= base.threshold) && one
@@ -150,8 +156,8 @@ export class Dealer {
       });
     });
     for (const node of approvers) {
-      const isShown = ({ redeals }: KeyRecord): boolean =>
-        redeals.some(({ hash, seen }) => hash === wish && seen.has(node));
+      const isShown = (record: KeyRecord): boolean =>
+        redealsOf(record).some(({ hash, seen }) => hash === wish && seen.has(node));
       this.#until(isShown).then(
         () => approve(this.#world, node, wish),
         () => undefined,

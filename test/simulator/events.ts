@@ -2,7 +2,7 @@
 import { hash as digestOf } from "node:crypto";
 import type { Custodian } from "../../src/identity/custodian.js";
 import type { CustodianSet, KeyRecord } from "../../src/keys/key-record.js";
-import type { DealingRecord } from "../../src/keys/key-life.js";
+import type { DealingRecord } from "../../src/keys/dealing.js";
 import { token } from "./members.js";
 import { dealNumbers, schemeName } from "./scheme.js";
 import { dealLifetimeMs } from "./surroundings.js";

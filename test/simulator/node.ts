@@ -7,7 +7,7 @@ import { describeError, HsmError } from "../../src/errors.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import type { KeptShare } from "../../src/identity/erasure-console.js";
 import { eraseDrafts } from "../../src/identity/secret-file.js";
-import { holderNames } from "../../src/keys/redeal-life.js";
+import { holderNames } from "../../src/keys/dealing.js";
 import { ActiveDealings } from "../../src/node/keys/active-dealings.js";
 import { Custody } from "../../src/node/keys/custody.js";
 import { ErasureState } from "../../src/node/keys/erasure-state.js";

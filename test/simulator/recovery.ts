@@ -6,7 +6,8 @@
  * were never activated are gone, because each of them weakens a later refresh.
  */
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { canReplace, holderNames } from "../../src/keys/redeal-life.js";
+import { canReplace } from "../../src/keys/redeal.js";
+import { holderNames } from "../../src/keys/dealing.js";
 import type { SimulatedClient } from "./client.js";
 import { Dealer } from "./dealer.js";
 import { repair } from "./faults.js";

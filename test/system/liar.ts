@@ -31,7 +31,7 @@ import {
   type SignedMessage,
   type StoredMessage,
 } from "../../src/streams/envelope.js";
-import type { KeyProposed } from "../../src/streams/keys.js";
+import type { KeyProposed } from "../../src/streams/key-attributes.js";
 import { readRequest } from "../../src/streams/open.js";
 import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader } from "../../src/streams/read.js";

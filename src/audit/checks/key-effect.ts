@@ -1,7 +1,6 @@
 /** @module Whether the life-cycle rules accepted a dealing or its activation. */
 import { isDealing } from "../../keys/dealing.js";
-import { dealingsOf } from "../../keys/key-life.js";
-import type { KeyRecord } from "../../keys/key-record.js";
+import { dealingsOf, type KeyRecord } from "../../keys/key-record.js";
 import type { KeyEvent } from "../../streams/keys.js";
 
 /** `after` is the key's record once the event has been judged. False for all other events. */

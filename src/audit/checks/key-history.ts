@@ -6,27 +6,26 @@ import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { fromBase64url } from "../../util/encoding.js";
 import { followsFrom, isKnownScheme, thresholdKeyOf } from "../../keys/group-key.js";
+import { isDealing, type Dealing, type DealingRecord, type PartyStep } from "../../keys/dealing.js";
+import { isRefusal } from "../../keys/refusal.js";
 import {
-  isDealing,
-  partyEventTypeOf,
-  type Dealing,
-  type DealingRecord,
-  type PartyEventType,
-} from "../../keys/dealing.js";
-import { dealingsOf, isRefusal, recordIn } from "../../keys/key-life.js";
-import type { KeyRecord } from "../../keys/key-record.js";
-import { KeyTracker } from "../../keys/key-lives.js";
-import { baseOf } from "../../keys/redeal-life.js";
+  dealingsOf,
+  dealingWith,
+  recordIn,
+  redealsOf,
+  refreshesOf,
+  type KeyRecord,
+} from "../../keys/key-record.js";
+import { KeyTracker } from "../../keys/key-tracker.js";
+import { baseOf } from "../../keys/redeal.js";
 import type { Proposal } from "../../streams/key-event.js";
-import type { KeyActivated, KeyEvent } from "../../streams/keys.js";
-import type { RedealtActivated } from "../../streams/redeals.js";
-import type { RefreshedActivated } from "../../streams/refreshes.js";
+import { isStep, stepOf, type KeyEvent, type StepEvent } from "../../streams/keys.js";
 import type { ShareMessage } from "../../streams/shares.js";
 import { schemeOf, type ThresholdKey } from "../../scheme/index.js";
 import type { Read } from "./admit.js";
 import type { FindingCode, Reporter } from "./findings.js";
 
-type Activation = Read<KeyActivated | RedealtActivated | RefreshedActivated>;
+type Activation = Read<StepEvent<"activate">>;
 
 /** One dealing of a key, with the extra state that an audit needs. */
 export interface AuditedKey {
@@ -49,12 +48,17 @@ export class KeyHistory {
   readonly #lives: KeyTracker;
   /** The dealings with valid public values, by proposal hash. */
   readonly #dealings = new Map<string, AuditedKey>();
+  /** The hashes of the dealings that the records have forgotten, by `key epoch`. */
+  readonly #pruned = new Map<string, string>();
   readonly #seen = new Set<string>();
 
   constructor(cluster: Cluster, report: Reporter) {
     this.#cluster = cluster;
     this.#report = report;
-    this.#lives = new KeyTracker(cluster, { onRejudged: (record) => this.#updateDealings(record) });
+    this.#lives = new KeyTracker(cluster, {
+      onRejudged: (record) => this.#updateDealings(record),
+      onPruned: ({ proposal, epoch, hash }) => this.#pruned.set(`${proposal.key} ${epoch}`, hash),
+    });
   }
 
   get size(): number {
@@ -73,8 +77,9 @@ export class KeyHistory {
     }
     if (record === undefined) return undefined;
     const { dealing, others } = record;
-    const wanted = others.find((one) => one.epoch === epoch) ?? dealing;
-    return this.#dealings.get(wanted.hash);
+    if (epoch === dealing.epoch) return this.#dealings.get(dealing.hash);
+    const wanted = others.find((one) => one.epoch === epoch)?.hash;
+    return this.#dealings.get(wanted ?? this.#pruned.get(`${key} ${epoch}`) ?? dealing.hash);
   }
 
   /** The record as nodes and clients see it. */
@@ -123,7 +128,8 @@ export class KeyHistory {
       const { algorithm, scheme } = body;
       const what = `with algorithm ${algorithm} and scheme ${scheme}, which this version does not support: the key's signatures are not verified`;
       this.#reportFinding("AUDIT_UNKNOWN_EVENT", event, what);
-    } else if (before === after && mayRepeat.has(body.type)) {
+    } else if (before === after && isStep(body, "cancel", "destroy", "erase")) {
+      // Two members may publish these concurrently, and one may repeat them.
       this.#reportFinding("AUDIT_KEY_EVENT_REPEATED", event, "which had already been recorded");
     }
     return "new";
@@ -150,11 +156,13 @@ export class KeyHistory {
 
   /** A requester who obtains the shares and never deals may have wanted only the key. */
   #reportUnusedShares(event: Read<KeyEvent>, before: KeyRecord, after: KeyRecord): void {
-    if (before.redeals === after.redeals) return;
+    if (before.changes === after.changes) return;
     const open = new Set(
-      before.redeals.filter(({ end }) => end === undefined).map(({ hash }) => hash),
+      redealsOf(before)
+        .filter(({ end }) => end === undefined)
+        .map(({ hash }) => hash),
     );
-    for (const { hash, end, released, dealing, request } of after.redeals) {
+    for (const { hash, end, released, dealing, request } of redealsOf(after)) {
       const hasEnded = end !== undefined && open.has(hash);
       if (!hasEnded || dealing === after.dealing.hash) continue;
       if (released.size < baseOf(after, request).threshold) continue;
@@ -198,7 +206,7 @@ export class KeyHistory {
 
   /** Recomputes the public record of a refresh from the commitments, and reports a mismatch. */
   #refreshFault(before: KeyRecord, body: Dealing): string | undefined {
-    const refresh = before.refreshes.find(
+    const refresh = refreshesOf(before).find(
       ({ hash }) => body.type === "refreshed" && hash === body.refresh,
     );
     const base = this.#dealings.get(before.dealing.hash)?.key;
@@ -217,10 +225,10 @@ export class KeyHistory {
     if (!("proposal" in body)) return;
     const key = this.#dealings.get(body.proposal);
     if (key === undefined) return;
-    if (isActivation(body)) {
+    if (isStep(body, "activate")) {
       key.activation ??= { message, body };
     } else if ("party" in body) {
-      const numbers = numbersOf(key, partyEventTypeOf(body));
+      const numbers = numbersOf(key, stepOf(body));
       if (numbers?.has(body.party) === false) numbers.set(body.party, body.n);
     }
   }
@@ -241,26 +249,11 @@ export class KeyHistory {
 /** The map that stores the chain numbers of this kind of event. */
 function numbersOf(
   { acceptedAt, erasedAt, zoneKnownAt }: AuditedKey,
-  eventType: PartyEventType,
+  step: PartyStep,
 ): Map<number, number> | undefined {
-  if (eventType === "accepted") return acceptedAt;
-  if (eventType === "erased") return erasedAt;
-  return eventType === "zone-known" ? zoneKnownAt : undefined;
-}
-
-/** Decisions and receipts that two members may publish concurrently, or one may repeat. */
-const mayRepeat: ReadonlySet<KeyEvent["type"]> = new Set<KeyEvent["type"]>([
-  "abandoned",
-  "destroyed",
-  "erased",
-  "redeal-ended",
-  "redealt-erased",
-  "refresh-ended",
-  "refreshed-erased",
-]);
-
-function isActivation(body: KeyEvent): body is Activation["body"] {
-  return ["activated", "redealt-activated", "refreshed-activated"].includes(body.type);
+  if (step === "accept") return acceptedAt;
+  if (step === "erase") return erasedAt;
+  return step === "enforce-zone" ? zoneKnownAt : undefined;
 }
 
 function bytesOf(commitments: readonly string[] = []): Uint8Array[] {
@@ -276,18 +269,16 @@ function recordInNewDealing(record: KeyRecord, hash: string): KeyRecord {
 /** Detects events that have no effect, but that no honest node publishes. */
 function dishonestEventFault(before: KeyRecord, body: KeyEvent): string | undefined {
   if (!("party" in body)) return undefined;
-  const dealing: DealingRecord | undefined = dealingsOf(before).find(
-    ({ hash }) => hash === body.proposal,
-  );
+  const dealing = dealingWith(before, body.proposal);
   if (dealing === undefined) return undefined;
-  const eventType = partyEventTypeOf(body);
-  if (eventType === "accepted") {
+  const step = stepOf(body);
+  if (step === "accept") {
     if (dealing.accepted.has(body.party)) return "the node had already answered this dealing";
     const wasReady =
-      dealing.kind === "refreshed" || dealing.ready.has(body.party) || dealing.state !== "proposed";
+      dealing.kind === "refresh" || dealing.ready.has(body.party) || dealing.state !== "proposed";
     return wasReady ? undefined : "the node had not announced that it was ready for a share";
   }
-  if (eventType === "rejected" && dealing.rejected.has(body.party)) {
+  if (step === "reject" && dealing.rejected.has(body.party)) {
     return "the node had already answered this dealing";
   }
   return undefined;

@@ -5,9 +5,9 @@
 import type { Cluster } from "../../identity/cluster.js";
 import { wasActivated } from "../../keys/dealing.js";
 import { dnskeyNameOf, isImportedProposal } from "../../keys/group-key.js";
-import { dealingsOf, isRefusal } from "../../keys/key-life.js";
-import type { KeyRecord, RedealRecord } from "../../keys/key-record.js";
-import { KeyTracker } from "../../keys/key-lives.js";
+import { isRefusal } from "../../keys/refusal.js";
+import { dealingsOf, redealsOf, type KeyRecord, type RedealRecord } from "../../keys/key-record.js";
+import { KeyTracker } from "../../keys/key-tracker.js";
 import type { KeyEvent } from "../../streams/keys.js";
 import type { AuditedEvent } from "../checks/audit-items.js";
 
@@ -114,7 +114,7 @@ function describeLife(record: KeyRecord): Entry[] {
   const destroyed = record.owner === undefined ? "The key" : "The session key";
   return [
     // Any client can publish requests without end, so one that nobody approved is not listed.
-    ...record.redeals
+    ...redealsOf(record)
       .filter(({ approved, custodianApprovals }) => approved.size + custodianApprovals.size > 0)
       .map((redeal) => [redeal.hash, describeRedeal(record, redeal)] as const),
     ...record.destructions.map(

@@ -6,7 +6,7 @@ import type { NatsConnection } from "nats";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { isDealing } from "../../keys/dealing.js";
-import { KeyTracker } from "../../keys/key-lives.js";
+import { KeyTracker } from "../../keys/key-tracker.js";
 import { StreamReader, type Entry } from "../../streams/read.js";
 import { allShares, formatSubject, type KeptStream } from "../../streams/subjects.js";
 import { admit, open, type Admitted } from "../checks/admit.js";

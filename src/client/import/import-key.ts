@@ -8,7 +8,7 @@ import { rsaHashes } from "../../dns/dnskey.js";
 import { algorithmName } from "../../dns/names.js";
 import { HsmError } from "../../errors.js";
 import { dnskeyNameOf } from "../../keys/group-key.js";
-import { expiryOf } from "../../keys/key-life.js";
+import { expiryOf } from "../../keys/change.js";
 import { minModulusBits, type KeyAlgorithm } from "../../scheme/index.js";
 import type { DnskeyInfo, ImportedKey, ImportKeyOptions, KeyInfo } from "../api.js";
 import type { Bus } from "../bus.js";

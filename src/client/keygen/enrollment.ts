@@ -3,15 +3,15 @@
  * enough nodes have accepted.
  */
 import { HsmError } from "../../errors.js";
-import { recordInDealing, type DealingRecord } from "../../keys/key-life.js";
-import type { KeyRecord } from "../../keys/key-record.js";
+import type { DealingRecord } from "../../keys/dealing.js";
+import { recordInDealing, type KeyRecord } from "../../keys/key-record.js";
 import { oneLine } from "../../util/one-line.js";
 import { clusterDigest } from "../../streams/cluster-digest.js";
 import { parseFault } from "../../streams/faults.js";
 import { reportsOf } from "../../streams/heartbeats.js";
-import type { KeyReady } from "../../streams/keys.js";
 import { isFirstScheme } from "../../streams/open.js";
 import { formatSubject, streamNames } from "../../streams/subjects.js";
+import type { ReadyEvent } from "../../streams/key-event.js";
 import type { KeygenProgress } from "../api.js";
 import type { Bus } from "../bus.js";
 import type { Dealer } from "./dealer.js";
@@ -128,7 +128,7 @@ function needsAction(
 }
 
 /** Includes the party, so that a node that copies another's one-time key cannot suppress that node's share. */
-function nameOf({ party, sealingKey }: Pick<KeyReady, "party" | "sealingKey">): string {
+function nameOf({ party, sealingKey }: Pick<ReadyEvent, "party" | "sealingKey">): string {
   return `${party} ${sealingKey}`;
 }
 
@@ -193,7 +193,7 @@ function timeoutError(
     causes.length === 0 ? "start them" : `${causes.join(". ")}. Repair or start those nodes`;
   // A redeal needs all of its nodes, so minimumAccepted does not apply.
   const alternative =
-    kind === "proposed" ? `, or set minimumAccepted in client.toml below ${minimum}` : "";
+    kind === "generation" ? `, or set minimumAccepted in client.toml below ${minimum}` : "";
   return new HsmError(
     "ERR_KEY_ABANDONED",
     `${missing.join(", ")} did not accept a share within ${enrollmentMs / 1000} s; ${remedy}${alternative}`,

@@ -5,9 +5,7 @@ import { reasonAfter } from "../../streams/erasures.js";
 import { formatVersion } from "../../streams/fields.js";
 import { later } from "../../keys/destruction.js";
 import type { KeyRecord } from "../../keys/key-record.js";
-import type { KeyEvent, KeyProposed } from "../../streams/keys.js";
-import type { KeyRedealt, RedealProposed } from "../../streams/redeals.js";
-import type { KeyRefreshed, RefreshProposed } from "../../streams/refreshes.js";
+import type { KeyEvent, StepEvent } from "../../streams/keys.js";
 import type { PublishLimits } from "../../streams/publish.js";
 import { keySubject, streamNames, type StreamName } from "../../streams/subjects.js";
 import type { Bus } from "../bus.js";
@@ -22,7 +20,7 @@ type Decided<T> = T extends unknown
 export type Decision = Decided<
   Exclude<
     KeyEvent,
-    KeyProposed | RedealProposed | KeyRedealt | RefreshProposed | KeyRefreshed | { node: string }
+    StepEvent<"deal"> | KeyEvent<"redeal-proposed" | "refresh-proposed"> | { node: string }
   >
 >;
 

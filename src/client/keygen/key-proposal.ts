@@ -16,7 +16,7 @@ import {
   type Scheme,
 } from "../../scheme/index.js";
 import { formatVersion, maxInputs } from "../../streams/fields.js";
-import { KeyProposed } from "../../streams/keys.js";
+import { KeyProposed } from "../../streams/key-attributes.js";
 import { validated } from "../../validation/validate.js";
 import { initialDecisions, requireShape } from "../keys/key-updates.js";
 import { hashes, type GenerateKeyOptions, type KeyAlgorithm, type KeyPolicy } from "../api.js";

@@ -3,7 +3,7 @@
  * that no key stays proposed indefinitely.
  */
 import type { KeyRecord } from "../../keys/key-record.js";
-import { expiryOf } from "../../keys/key-life.js";
+import { expiryOf } from "../../keys/change.js";
 import type { Bus } from "../bus.js";
 import { abandon } from "./key-decisions.js";
 

@@ -5,9 +5,8 @@
 import { describeError, HsmError } from "../../errors.js";
 import { retentionOf, revived } from "../../keys/destruction.js";
 import { mayBeStolen } from "../../keys/group-key.js";
-import { dealingsOf, type DealingRecord } from "../../keys/key-life.js";
-import type { KeyRecord } from "../../keys/key-record.js";
-import { holderNames } from "../../keys/redeal-life.js";
+import { holderNames, type DealingRecord } from "../../keys/dealing.js";
+import { dealingsOf, type KeyRecord } from "../../keys/key-record.js";
 import type { DestroyOptions, DestroyResult } from "../api.js";
 import type { Bus } from "../bus.js";
 import { decideDestruction } from "../keygen/key-decisions.js";

@@ -2,9 +2,9 @@
  * @module Acknowledges other clients' redeals and refreshes of this client's keys, and cancels expired redeals.
  */
 import { describeError } from "../../errors.js";
-import type { KeyRecord, RedealRecord } from "../../keys/key-record.js";
-import { isOverdue } from "../../keys/redeal-life.js";
-import { openRefreshes } from "../../keys/refresh-life.js";
+import { redealsOf, type KeyRecord, type RedealRecord } from "../../keys/key-record.js";
+import { isOverdue } from "../../keys/change.js";
+import { openRefreshes } from "../../keys/refresh.js";
 import type { Bus } from "../bus.js";
 import { decide, type Decision } from "../keygen/key-decisions.js";
 
@@ -34,7 +34,7 @@ export class Following {
     if (!this.#bus.identity.isOpen) return;
     for (const record of this.#bus.keys.all()) {
       if (!this.#tokens.includes(record.proposal.token)) continue;
-      for (const redeal of record.redeals) {
+      for (const redeal of redealsOf(record)) {
         const decision = this.#answerTo(record, redeal);
         if (decision !== undefined) await this.#publish(record, redeal.hash, decision);
       }

@@ -14,11 +14,10 @@ import {
   publicNumbersOf,
 } from "../../keys/group-key.js";
 import { publicKeyDer } from "../../keys/public-key.js";
-import { isDealing, nodesWithShare, partyEventTypeOf } from "../../keys/dealing.js";
+import { isDealing, nodesWithShare, type DealingRecord } from "../../keys/dealing.js";
 import { isFinished, presentBackup } from "../../keys/backups.js";
-import { recordInDealing, type DealingRecord } from "../../keys/key-life.js";
-import type { KeyRecord } from "../../keys/key-record.js";
-import { KeyTracker } from "../../keys/key-lives.js";
+import { recordInDealing, type KeyRecord } from "../../keys/key-record.js";
+import { KeyTracker } from "../../keys/key-tracker.js";
 import type { Logger } from "../../log.js";
 import { keyAlgorithms, type ThresholdKey } from "../../scheme/index.js";
 import type { SignedMessage, StoredMessage } from "../../streams/envelope.js";
@@ -28,6 +27,7 @@ import { readObjectEvent, verifySender } from "../../streams/open.js";
 import type { StreamReader } from "../../streams/read.js";
 import { allKeys, parseSubject, streamNames } from "../../streams/subjects.js";
 import { TokenObjects } from "../../streams/token-objects.js";
+import { isStep } from "../../streams/keys.js";
 import { encodings, hashes, type KeyInfo, type RateLimit, type RecordedBackup } from "../api.js";
 
 export class KeyRecords {
@@ -46,7 +46,7 @@ export class KeyRecords {
 
   constructor(cluster: Cluster, connection: NatsConnection, reader: StreamReader, log: Logger) {
     this.#cluster = cluster;
-    this.#lives = new KeyTracker(cluster);
+    this.#lives = new KeyTracker(cluster, { onPruned: (dealing) => this.#forget(dealing) });
     this.#reader = reader;
     this.#log = log;
     this.objects = new TokenObjects(this.#lives);
@@ -95,10 +95,16 @@ export class KeyRecords {
           "a key uses a signature scheme that this version does not support",
         );
     }
-    if (event !== undefined && "party" in event && partyEventTypeOf(event) === "accepted") {
+    if (event !== undefined && isStep(event, "accept")) {
       this.#sequences.set(`${event.proposal} ${event.party}`, message.seq);
     }
     return event !== undefined;
+  }
+
+  #forget({ hash, parties }: DealingRecord): void {
+    this.#keys.delete(hash);
+    this.#sequences.delete(hash);
+    for (const index of parties.keys()) this.#sequences.delete(`${hash} ${index + 1}`);
   }
 
   /** Increases with every event. */

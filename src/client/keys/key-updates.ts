@@ -5,7 +5,7 @@
 import { toHex } from "../../util/encoding.js";
 import { formatVersion } from "../../streams/fields.js";
 import type { KeyRecord } from "../../keys/key-record.js";
-import { keyEvents } from "../../streams/keys.js";
+import { keyEventClass } from "../../streams/keys.js";
 import { validated } from "../../validation/validate.js";
 import type { CallOptions, KeyBond, KeyHalf, Names } from "../api.js";
 import type { Bus } from "../bus.js";
@@ -49,7 +49,7 @@ export function requireShape(
 ): void {
   const head = { version: formatVersion, key, client, proposal, time: new Date().toISOString() };
   for (const one of decisions) {
-    validated<object>(keyEvents[one.type], { ...head, ...one }, "ERR_INVALID_ARGUMENT");
+    validated<object>(keyEventClass(one.type), { ...head, ...one }, "ERR_INVALID_ARGUMENT");
   }
 }
 

@@ -2,7 +2,7 @@
 import { HsmError } from "../../errors.js";
 import { retentionOf, revived } from "../../keys/destruction.js";
 import type { KeyRecord } from "../../keys/key-record.js";
-import { holderNames } from "../../keys/redeal-life.js";
+import { holderNames } from "../../keys/dealing.js";
 import type { CallOptions } from "../api.js";
 import type { Bus } from "../bus.js";
 import { decide } from "../keygen/key-decisions.js";

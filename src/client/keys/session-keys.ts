@@ -1,8 +1,8 @@
 /** @module The two ways in which a key stops being a session key. If they race, the order of THSM_KEY decides. */
 import { HsmError } from "../../errors.js";
 import type { KeyRecord } from "../../keys/key-record.js";
-import { holderNames } from "../../keys/redeal-life.js";
-import { neverEnds } from "../../streams/keys.js";
+import { holderNames } from "../../keys/dealing.js";
+import { neverEnds } from "../../streams/key-attributes.js";
 import type { CallOptions, Names } from "../api.js";
 import type { Bus } from "../bus.js";
 import { recordDestruction } from "./destroy.js";

@@ -3,10 +3,16 @@ import { backupHash, type Backup } from "../../custodians/backup.js";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { custodianSetFields } from "../../keys/backups.js";
-import type { CustodianSet, KeyRecord, RedealRequest } from "../../keys/key-record.js";
+import {
+  recordIn,
+  type CustodianSet,
+  type KeyRecord,
+  type RedealRequest,
+} from "../../keys/key-record.js";
 import { proposedNumbers, thresholdKeyOf } from "../../keys/group-key.js";
-import { recordIn } from "../../keys/key-life.js";
-import { approvalsFor, canReplace, holderNames, nextEpoch } from "../../keys/redeal-life.js";
+import { approvalsFor, canReplace } from "../../keys/redeal.js";
+import { holderNames } from "../../keys/dealing.js";
+import { nextEpoch } from "../../keys/epochs.js";
 import { isValidThreshold, schemeOf, type PublicRecord } from "../../scheme/index.js";
 import { formatVersion } from "../../streams/fields.js";
 import { RedealProposed, RedealWished } from "../../streams/redeals.js";

@@ -6,8 +6,8 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { describeError, HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import type { RedealRecord } from "../../keys/key-record.js";
-import { maxRedealLifetimeMs } from "../../keys/redeal-life.js";
+import { redealsOf, type RedealRecord } from "../../keys/key-record.js";
+import { maxRedealLifetimeMs } from "../../keys/redeal.js";
 import type { SealedShare } from "../../streams/deals.js";
 import { signMessage, type SignedMessage } from "../../streams/envelope.js";
 import { listenForShares } from "../../streams/heartbeats.js";
@@ -166,8 +166,8 @@ class RedealRun {
 
   async #propose(plan: Plan, timeoutMs: number): Promise<void> {
     const { bus, cluster, client } = this.#context;
-    const { keyId, redeals } = plan.record;
-    for (const { hash, request, end } of redeals) {
+    const { keyId } = plan.record;
+    for (const { hash, request, end } of redealsOf(plan.record)) {
       // Cancel this client's earlier request, whose process has presumably died.
       if (end !== undefined || request.client !== client) continue;
       await this.#end({ record: plan.record, hash }, "a newer request replaced it");
@@ -276,7 +276,7 @@ class RedealRun {
   async #requireNoImpostor(): Promise<void> {
     const { bus, client } = this.#context;
     for (const { record, hash } of this.#open.values()) {
-      const open = (bus.keys.record(record.keyId)?.redeals ?? []).filter(
+      const open = redealsOf(bus.keys.record(record.keyId) ?? record).filter(
         ({ request, end }) => request.client === client && end === undefined,
       );
       const other = open.find((one) => one.hash !== hash);
@@ -438,7 +438,8 @@ class RedealRun {
   }
 
   #redealOf(keyId: string, hash: string): RedealRecord | undefined {
-    return this.#context.bus.keys.record(keyId)?.redeals.find((one) => one.hash === hash);
+    const record = this.#context.bus.keys.record(keyId);
+    return record && redealsOf(record).find((one) => one.hash === hash);
   }
 
   #report(

@@ -5,21 +5,22 @@
 import { HsmError, reasonOf } from "../../errors.js";
 import { fromBase64url } from "../../util/encoding.js";
 import { proposedNumbers } from "../../keys/group-key.js";
-import type { DealingRecord } from "../../keys/key-life.js";
-import type { KeyRecord, RefreshRecord } from "../../keys/key-record.js";
-import { isExpired, nextEpoch } from "../../keys/redeal-life.js";
-import { refreshCount } from "../../keys/refresh-life.js";
+import type { DealingRecord } from "../../keys/dealing.js";
+import { redealsOf, type KeyRecord, type RefreshRecord } from "../../keys/key-record.js";
+import { isExpired } from "../../keys/redeal.js";
+import { nextEpoch } from "../../keys/epochs.js";
+import { refreshCount } from "../../keys/refresh.js";
 import { schemeOf, type Refresh, type ThresholdKey } from "../../scheme/index.js";
 
 /** Why the key cannot be refreshed now, even with retries. Undefined if it can. */
 export function whyNotRefreshable(record: KeyRecord): string | undefined {
-  const { proposal, dealing, redeals } = record;
+  const { proposal, dealing } = record;
   const refresh = schemeOf(proposal)?.refresh;
   const { parties, holders, threshold } = dealing;
   const isPossible = refresh !== undefined && threshold > 1 && refreshCount(record) < refresh.most;
   if (!isPossible) return "its shares cannot be refreshed: use thsm key redeal to replace them";
   // A pending redeal needs the current shares. A request that fewer than k nodes have seen does not count.
-  const isRedealPending = redeals.some(
+  const isRedealPending = redealsOf(record).some(
     (one) =>
       one.end === undefined &&
       !isExpired(one, Date.now()) &&

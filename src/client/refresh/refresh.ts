@@ -6,7 +6,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { describeError, HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { DealingRecord } from "../../keys/dealing.js";
-import type { KeyRecord, RefreshRecord } from "../../keys/key-record.js";
+import { refreshesOf, type KeyRecord, type RefreshRecord } from "../../keys/key-record.js";
 import { formatVersion } from "../../streams/fields.js";
 import { keySubject, streamNames } from "../../streams/subjects.js";
 import type { RefreshOptions, RefreshProgress, RefreshResult } from "../api.js";
@@ -316,7 +316,8 @@ class RefreshRun {
   }
 
   #refreshes(): readonly RefreshRecord[] {
-    return this.#context.bus.keys.record(this.#keyId)?.refreshes ?? [];
+    const record = this.#context.bus.keys.record(this.#keyId);
+    return record === undefined ? [] : refreshesOf(record);
   }
 
   #refreshOf(hash: string): RefreshRecord | undefined {

@@ -1,8 +1,8 @@
 /** @module What `thsm status` reports on backups: the custodians of each key, and restores in progress. */
 import { custodianText } from "../../identity/custodian.js";
 import { presentBackup } from "../../keys/backups.js";
-import type { KeyRecord } from "../../keys/key-record.js";
-import { isExpired } from "../../keys/redeal-life.js";
+import { redealsOf, type KeyRecord } from "../../keys/key-record.js";
+import { isExpired } from "../../keys/redeal.js";
 
 /** A set of custodians, `opening` of whom can restore keys without the nodes. */
 export interface KeyGuard {
@@ -25,7 +25,7 @@ export function custodyOf(records: Iterable<KeyRecord>, now: number): KeyCustody
   const warnings: string[] = [];
   const without: string[] = [];
   for (const record of records) {
-    const { state, label, keyId, redeals } = record;
+    const { state, label, keyId } = record;
     if (state !== "active") continue;
     const backup = presentBackup(record);
     if (backup === undefined) {
@@ -36,7 +36,7 @@ export function custodyOf(records: Iterable<KeyRecord>, now: number): KeyCustody
       const keys = [...(guards.get(name)?.keys ?? []), label];
       guards.set(name, { opening, custodians: custodians.map(custodianText), keys });
     }
-    for (const redeal of redeals) {
+    for (const redeal of redealsOf(record)) {
       const { backup: source, request, end, custodianApprovals } = redeal;
       if (source === undefined || end !== undefined || isExpired(redeal, now)) continue;
       warnings.push(

@@ -3,7 +3,7 @@
  * tolerates. Pure.
  */
 import { addressOf, type Greeting } from "../../streams/greetings.js";
-import type { DealingRecord } from "../../keys/key-life.js";
+import type { DealingRecord } from "../../keys/dealing.js";
 import { streamNames } from "../../streams/subjects.js";
 import { majorityOf } from "../../util/threshold.js";
 

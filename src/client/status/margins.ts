@@ -6,7 +6,7 @@ import type { Cluster } from "../../identity/cluster.js";
 import { presentBackup } from "../../keys/backups.js";
 import { hasNewSize } from "../../keys/group-key.js";
 import type { KeyRecord } from "../../keys/key-record.js";
-import { holderNames } from "../../keys/redeal-life.js";
+import { holderNames } from "../../keys/dealing.js";
 import { maxListedKeys, shareCauses, type NodeHealthReport } from "../../streams/beats.js";
 import { clusterDigest, grantOf } from "../../streams/cluster-digest.js";
 import { isClusterFault, parseFault, type Fault } from "../../streams/faults.js";

@@ -1,9 +1,9 @@
 /** @module What `thsm status` reports on keys and shares: lost quorums, unusable shares and unfinished work. Pure. */
 import type { Cluster } from "../../identity/cluster.js";
 import { keysText, type NamedKey } from "../../util/key-groups.js";
-import type { KeyRecord } from "../../keys/key-record.js";
-import { isExpired } from "../../keys/redeal-life.js";
-import { openRefreshes } from "../../keys/refresh-life.js";
+import { redealsOf, type KeyRecord } from "../../keys/key-record.js";
+import { isExpired } from "../../keys/redeal.js";
+import { openRefreshes } from "../../keys/refresh.js";
 import { majorityOf } from "../../util/threshold.js";
 import {
   isLoss,
@@ -180,9 +180,9 @@ function unrecordedKeys(
 /** Only work on a key's current shares counts: a later redeal or refresh settles what was left open before it. */
 export function unfinishedWork(records: readonly KeyRecord[], now: number): StatusFinding[] {
   const active = records.filter(({ state }) => state === "active");
-  const redealText = ({ redeals, dealing }: KeyRecord): string | undefined => {
-    const open = redeals.filter(
-      (one) => one.end === undefined && one.request.proposal === dealing.hash,
+  const redealText = (record: KeyRecord): string | undefined => {
+    const open = redealsOf(record).filter(
+      (one) => one.end === undefined && one.request.proposal === record.dealing.hash,
     );
     const waiting = open.find((one) => one.backup === undefined && !isExpired(one, now));
     if (waiting !== undefined) {

@@ -10,7 +10,7 @@ import { greetings, type Greeting } from "../../streams/greetings.js";
 import { nodesWithShare, unconfirmedNodes } from "../../keys/dealing.js";
 import { retentionOf } from "../../keys/destruction.js";
 import type { KeyRecord, KeyState } from "../../keys/key-record.js";
-import { KeyTracker } from "../../keys/key-lives.js";
+import { KeyTracker } from "../../keys/key-tracker.js";
 import { StreamReader } from "../../streams/read.js";
 import { clusterDigest } from "../../streams/cluster-digest.js";
 import { reportsOf } from "../../streams/heartbeats.js";

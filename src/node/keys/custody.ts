@@ -158,28 +158,28 @@ export class Custody {
     const { store, active } = this.#options;
     const { published, binding } = entry;
     if (!store.has(binding)) {
-      if (entry.state !== "proposed" || published.has("rejected")) return false;
-      if (published.has("accepted")) {
+      if (entry.state !== "proposed" || published.has("reject")) return false;
+      if (published.has("accept")) {
         const text = "another process accepted a share with this node's identity";
         await this.#events.reject(entry, new HsmError("ERR_CONFLICT", text));
       } else if (this.#intake.isOver(entry)) this.#intake.forget(entry);
-      else if (entry.dealing.kind === "refreshed") return await this.#renew(entry);
+      else if (entry.dealing.kind === "refresh") return await this.#renew(entry);
       else if (!this.#intake.isPrepared(entry)) await this.#prepare(entry);
       return false;
     }
     if (!active.has(binding.proposal) && !(await store.holds(binding))) {
-      if (entry.state === "proposed" && entry.isAuthorised && !published.has("rejected")) {
+      if (entry.state === "proposed" && entry.isAuthorised && !published.has("reject")) {
         await this.#events.reject(entry, takenKeyId);
       }
       return false;
     }
     // Published before the key can sign, or after an upgrade.
-    if (entry.record.proposal.zone !== undefined && !published.has("zone-known")) {
-      await this.#events.publish(entry, { type: "zone-known" });
+    if (entry.record.proposal.zone !== undefined && !published.has("enforce-zone")) {
+      await this.#events.publish(entry, "enforce-zone");
       return true;
     }
-    if (!published.has("accepted")) {
-      await this.#events.publish(entry, { type: "accepted" });
+    if (!published.has("accept")) {
+      await this.#events.publish(entry, "accept");
       return true;
     }
     if (entry.state === "proposed") await this.#withdrawIfOver(entry);
@@ -192,7 +192,7 @@ export class Custody {
    * A confirmation lets the other nodes erase their earlier shares, so the share is first read back from disk.
    */
   async #confirm(entry: KeyEntry): Promise<void> {
-    if (entry.published.has("confirmed")) return;
+    if (entry.published.has("confirm")) return;
     const share = await this.#options.store.load(entry.binding);
     try {
       if (!(await entry.key().isShareOf(entry.party, share))) {
@@ -204,7 +204,7 @@ export class Custody {
     } finally {
       share.fill(0);
     }
-    await this.#events.publish(entry, { type: "confirmed" });
+    await this.#events.publish(entry, "confirm");
   }
 
   /**
@@ -213,7 +213,7 @@ export class Custody {
    * earlier one prevails.
    */
   async #withdrawIfOver(entry: KeyEntry): Promise<void> {
-    if (!this.#intake.isOver(entry) || entry.published.has("rejected")) return;
+    if (!this.#intake.isOver(entry) || entry.published.has("reject")) return;
     await this.#options.catchUp();
     if (entry.state !== "proposed") return;
     await this.#events.reject(
@@ -231,7 +231,7 @@ export class Custody {
       return;
     }
     const sealingKey = await this.#intake.prepare(entry);
-    await this.#events.publish(entry, { type: "ready", sealingKey });
+    await this.#events.publish(entry, "ready", { sealingKey });
   }
 
   /** Does nothing while sub-shares are missing. It is called again when they arrive. */
@@ -286,7 +286,7 @@ export class Custody {
       throw new HsmError("ERR_UNKNOWN_KEY", "received a share of an unknown key");
     this.#intake.requireFor(entry, sealed);
     const isOver = entry.state !== "proposed" || this.#intake.isOver(entry);
-    if (isOver || entry.published.has("rejected") || store.has(entry.binding)) {
+    if (isOver || entry.published.has("reject") || store.has(entry.binding)) {
       // A redelivery after a crash, or an obsolete share. Publish any event that is still due.
       await this.#step(entry);
       return;

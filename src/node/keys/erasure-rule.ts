@@ -1,8 +1,7 @@
 /** @module The one function that decides whether and when a node erases a share. It is pure; `erasures.ts` acts on it. */
 import type { ErasureCause } from "../../identity/erasure-console.js";
 import { wasActivated, type DealingRecord } from "../../keys/dealing.js";
-import { dealingsOf } from "../../keys/key-life.js";
-import type { KeyRecord } from "../../keys/key-record.js";
+import { dealingsOf, type KeyRecord } from "../../keys/key-record.js";
 
 export interface ShareFacts {
   /** Hash of the share's dealing. Undefined for a first dealing that is not on record: its file has no hash. */

@@ -171,8 +171,7 @@ export class Erasures {
    */
   #hasGivenUp({ binding, dealing, published }: KeyEntry): boolean {
     const { store, active } = this.#options;
-    const isAwaited =
-      dealing.state === "active" && dealing.epoch > 0 && !published.has("confirmed");
+    const isAwaited = dealing.state === "active" && dealing.epoch > 0 && !published.has("confirm");
     return isAwaited && !store.has(binding) && !active.has(dealing.hash);
   }
 
@@ -275,14 +274,14 @@ export class Erasures {
     const { key } = entry.binding;
     this.#setPending(entry, undefined);
     if (!store.has(entry.binding)) {
-      if (entry.published.has("erased")) return;
+      if (entry.published.has("erase")) return;
       await onDead(entry);
     } else {
       if (!this.#unrecorded.some((one) => one.key === key && one.proposal === undefined)) {
         this.#setUnrecorded([...this.#unrecorded, { key, proposal: undefined }]);
       }
       // A damaged file may still reveal most of the share.
-      if (entry.published.has("accepted")) return;
+      if (entry.published.has("accept")) return;
     }
     await this.#reportErased(entry);
   }
@@ -290,9 +289,8 @@ export class Erasures {
   async #reportErased(entry: KeyEntry, hasJustErased = false): Promise<void> {
     // A node that rejected the dealing before it held a share owes no receipt.
     const isGone = entry.isWithdrawn || hasJustErased || this.#hasGivenUp(entry);
-    const isOwed = entry.isDead || (entry.published.has("accepted") && isGone);
-    if (isOwed && !entry.published.has("erased"))
-      await this.#events.publish(entry, { type: "erased" });
+    const isOwed = entry.isDead || (entry.published.has("accept") && isGone);
+    if (isOwed && !entry.published.has("erase")) await this.#events.publish(entry, "erase");
   }
 
   /** Whether requests that were in flight when a later dealing took over may still need this share. */

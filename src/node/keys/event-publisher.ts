@@ -2,13 +2,13 @@
 import { describeError, HsmError, PieceError } from "../../errors.js";
 import type { Logger } from "../../log.js";
 import { formatVersion } from "../../streams/fields.js";
-import type { PartyEventType } from "../../keys/dealing.js";
-import type { ErasureClosed, ErasureScheduled, NodeSettings } from "../../streams/erasures.js";
-import type { RedealEvent } from "../../streams/redeals.js";
-import type { RefreshedRejected, RefreshEvent } from "../../streams/refreshes.js";
+import type { ErasureClosed, ErasureScheduled } from "../../streams/erasures.js";
+import type { RefreshedRejected } from "../../streams/refreshes.js";
 import { formatSubject, streamNames } from "../../streams/subjects.js";
+import { wireName, type KeyEvent } from "../../streams/keys.js";
 import type { KeyDirectory, KeyEntry } from "./key-directory.js";
 import type { NodeOutbox } from "../storage/outbox.js";
+import type { PartyStep } from "../../keys/dealing.js";
 
 const longestReason = 400;
 
@@ -20,22 +20,8 @@ export interface KeyEventPublisherOptions {
   readonly now: () => number;
 }
 
-/** A party's event about a dealing. */
-type PartyEventBody =
-  | { readonly type: Exclude<PartyEventType, "ready" | "rejected"> }
-  | { readonly type: "ready"; readonly sealingKey: string }
-  | ({ readonly type: "rejected" } & Pick<
-      RefreshedRejected,
-      "code" | "reason" | "missing" | "wrong"
-    >);
-/**
- * The types of the events that a node publishes without a party index: redeal and refresh steps, and its
- * settings.
- */
-type NodeStep = Exclude<
-  Extract<RedealEvent | RefreshEvent | NodeSettings, { node: string }>,
-  { party: number }
->["type"];
+/** The events that a node publishes without a party index. */
+type NodeStep = Exclude<Extract<KeyEvent, { node: string }>, { party: number }>["type"];
 
 export class KeyEventPublisher {
   readonly #options: KeyEventPublisherOptions;
@@ -45,16 +31,15 @@ export class KeyEventPublisher {
   }
 
   /** Resolves when the event is in the journal, which ensures its publication even after a crash. */
-  async publish(entry: KeyEntry, event: PartyEventBody): Promise<void> {
+  async publish(entry: KeyEntry, step: PartyStep, fields: object = {}): Promise<void> {
     const { keyId, dealing } = entry.record;
-    // Redeals and refreshes have their own type names, so that earlier releases skip their events.
+    // A release that skips the later kind of change must also skip the receipt for the share that it replaced.
     const kinds = [dealing.kind, dealing.retiredBy];
-    const kind = (["refreshed", "redealt"] as const).find((one) => kinds.includes(one));
-    const isUnprefixed = kind === undefined || event.type === "zone-known";
-    const type = isUnprefixed ? event.type : (`${kind}-${event.type}` as const);
-    await this.#append(keyId, dealing.hash, { ...event, type }, entry.party);
+    const kind = (["refresh", "redeal"] as const).find((one) => kinds.includes(one));
+    const type = wireName(kind ?? "generation", step);
+    await this.#append(keyId, dealing.hash, { type, ...fields }, entry.party);
     // A journaled event counts as published, although it is read back from the stream only later.
-    entry.published.add(event.type);
+    entry.published.add(step);
   }
 
   /** As `publish`, for a step of the redeal or refresh request with this hash. */
@@ -101,12 +86,7 @@ export class KeyEventPublisher {
       "key rejected",
     );
     const reason = error.message.slice(0, longestReason);
-    await this.publish(entry, {
-      type: "rejected",
-      code: error.code,
-      reason,
-      ...complaintIn(error),
-    });
+    await this.publish(entry, "reject", { code: error.code, reason, ...complaintIn(error) });
   }
 }
 

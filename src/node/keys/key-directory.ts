@@ -4,18 +4,21 @@
  */
 import { HsmError, type HsmErrorCode } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { partyEventTypeOf, type DealingRecord, type PartyEventType } from "../../keys/dealing.js";
+import type { DealingRecord, PartyStep } from "../../keys/dealing.js";
 import { thresholdKeyOf } from "../../keys/group-key.js";
 import { mistakesForSessionKey } from "../../keys/destruction.js";
-import { dealingsOf, isDead, recordIn } from "../../keys/key-life.js";
-import type { KeyRecord, KeyState } from "../../keys/key-record.js";
-import { KeyTracker } from "../../keys/key-lives.js";
-import { isRedealStep } from "../../keys/redeal-life.js";
-import { isRefreshStep } from "../../keys/refresh-life.js";
+import {
+  dealingsOf,
+  isDead,
+  recordIn,
+  type KeyRecord,
+  type KeyState,
+} from "../../keys/key-record.js";
+import { KeyTracker } from "../../keys/key-tracker.js";
 import type { ThresholdKey } from "../../scheme/index.js";
 import type { SignedMessage, StoredMessage, verifyMessage } from "../../streams/envelope.js";
 import type { NodeSettings } from "../../streams/erasures.js";
-import type { KeyEvent } from "../../streams/keys.js";
+import { isKeyEventType, isStep, kindOf, stepOf, type KeyEvent } from "../../streams/keys.js";
 import { readKeyEvent } from "../../streams/open.js";
 import { parseSubject, streamNames } from "../../streams/subjects.js";
 import type { IgnoredMessages } from "../monitoring/ignored.js";
@@ -38,7 +41,7 @@ export class KeyEntry {
   /**
    * The events that this node has published for the dealing, including those that are only journaled so far.
    */
-  readonly published: Set<PartyEventType> = new Set<PartyEventType>();
+  readonly published: Set<PartyStep> = new Set<PartyStep>();
   /** When a client last requested a signature with this dealing, by the monotonic clock. */
   lastRequestMs: number = -Infinity;
   #key: ThresholdKey | undefined;
@@ -63,7 +66,7 @@ export class KeyEntry {
    * acceptance shows that it was authorised at the time.
    */
   get isAuthorised(): boolean {
-    return this.record.isAuthorised || this.published.has("accepted");
+    return this.record.isAuthorised || this.published.has("accept");
   }
 
   /**
@@ -143,8 +146,8 @@ export class KeyDirectory {
     this.#options = options;
     this.#lives = new KeyTracker(options.cluster, {
       verify: options.verify,
-      needs: (type, node) =>
-        neededFromAll.has(type) || (neededFromSelf.has(type) && node === options.node),
+      needs: (type, node) => isNeeded(type, node === options.node),
+      onPruned: ({ hash }) => this.#entries.delete(hash),
       onRejudged: (record) => {
         this.#update(record);
         for (const entry of this.#entriesOf(record)) options.onChange(entry);
@@ -233,10 +236,10 @@ export class KeyDirectory {
   }
 
   #remember(event: KeyEvent): void {
-    if ("party" in event) this.#entries.get(event.proposal)?.published.add(partyEventTypeOf(event));
-    else if (isRedealStep(event) && "node" in event) {
+    if ("party" in event) this.#entries.get(event.proposal)?.published.add(stepOf(event));
+    else if (kindOf(event) === "redeal" && "node" in event) {
       this.#steps.add(`${event.proposal} ${event.type}`);
-    } else if (event.type === "erasure-scheduled" || event.type === "closed") {
+    } else if (isStep(event, "retain")) {
       this.#steps.add(`${event.id} ${event.type}`);
     } else if (event.type === "node-settings" && event.n > (this.#ownSettings?.n ?? -1)) {
       this.#ownSettings = event;
@@ -269,11 +272,11 @@ export class KeyDirectory {
       this.#ignore("ERR_UNKNOWN_SENDER", `${event.client} has no token ${event.token}`);
     }
     // Another party's event requires no action, unless it is a confirmation, which may settle a dealing.
-    const isSettling = "party" in event && partyEventTypeOf(event) === "confirmed";
-    const isForAll = isOwn || isSettling || !("node" in event);
+    const isForAll = isOwn || isStep(event, "confirm") || !("node" in event);
     for (const entry of isForAll ? this.#entriesOf(record) : changed) onChange(entry);
-    if (isRedealStep(event)) onRedeal?.(record);
-    if (isRefreshStep(event)) onRefresh?.(record);
+    if ("party" in event) return;
+    if (kindOf(event) === "redeal") onRedeal?.(record);
+    if (kindOf(event) === "refresh") onRefresh?.(record);
   }
 
   /** Returns the entries that are new or whose state has changed. */
@@ -297,7 +300,7 @@ export class KeyDirectory {
     return dealingsOf(record)
       .map(({ hash }) => this.#entries.get(hash))
       .filter((entry) => entry !== undefined)
-      .filter((entry) => isDead(record) || !entry.isRetired || !entry.published.has("erased"));
+      .filter((entry) => isDead(record) || !entry.isRetired || !entry.published.has("erase"));
   }
 
   #ignore(code: HsmErrorCode, why: string): void {
@@ -320,33 +323,9 @@ export class KeyDirectory {
   }
 }
 
-/**
- * The node events that the key rules depend on. `neededFromSelf` adds those that this node must remember having
- * published. All others matter only to the dealer.
- */
-const neededFromAll: ReadonlySet<string> = new Set<KeyEvent["type"]>([
-  "accepted",
-  "rejected",
-  "erased",
-  "erasure-scheduled",
-  "closed",
-  "node-settings",
-  "redeal-approved",
-  "redeal-vetoed",
-  "redeal-released",
-  "redealt-accepted",
-  "redealt-rejected",
-  "redealt-confirmed",
-  "redealt-erased",
-  "refresh-ready",
-  "refresh-refused",
-  "refresh-dealt",
-  "refreshed-accepted",
-  "refreshed-rejected",
-  "refreshed-confirmed",
-  "refreshed-erased",
-]);
-const neededFromSelf: ReadonlySet<string> = new Set<KeyEvent["type"]>([
-  "zone-known",
-  "redeal-seen",
-]);
+/** Skips the nodes' events that no rule depends on, except those that this node must remember having published. */
+function isNeeded(type: string, isOwn: boolean): boolean {
+  if (!isKeyEventType(type)) return false;
+  const step = stepOf({ type });
+  return step === "acknowledge" || step === "enforce-zone" ? isOwn : step !== "ready";
+}

@@ -9,17 +9,15 @@ import type { Cluster } from "../../identity/cluster.js";
 import { custodianFingerprint } from "../../identity/custodian.js";
 import { identityFingerprint, NodeConsole, type ShownRedeal } from "../../identity/console.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
-import type { DealingRecord } from "../../keys/dealing.js";
-import type { KeyRecord, RedealRecord } from "../../keys/key-record.js";
+import { holderNames, type DealingRecord } from "../../keys/dealing.js";
+import { redealsOf, type KeyRecord, type RedealRecord } from "../../keys/key-record.js";
 import {
   askedHolders,
   baseOf,
-  clientsIn,
-  custodyIn,
-  holderNames,
   isExpired,
   maxRedealLifetimeMs,
-} from "../../keys/redeal-life.js";
+  optionsOf,
+} from "../../keys/redeal.js";
 import type { Logger } from "../../log.js";
 import { messageHeaders, signMessage, type SignedMessage } from "../../streams/envelope.js";
 import { sealShare } from "../../streams/sealing.js";
@@ -74,9 +72,9 @@ export class Redeals {
   }
 
   /** Call this after each redeal event. */
-  consider({ keyId, redeals }: KeyRecord): void {
-    if (redeals.length === 0) return;
-    this.#keys.add(keyId);
+  consider(record: KeyRecord): void {
+    if (redealsOf(record).length === 0) return;
+    this.#keys.add(record.keyId);
     this.#isShown = false;
   }
 
@@ -108,7 +106,7 @@ export class Redeals {
     const shown: ShownRedeal[] = [];
     for (const keyId of this.#keys) {
       const record = directory.find(keyId)?.record;
-      const open = record?.redeals.filter((redeal) => !this.#isOver(record, redeal)) ?? [];
+      const open = record ? redealsOf(record).filter((one) => !this.#isOver(record, one)) : [];
       if (record === undefined || open.length === 0) this.#keys.delete(keyId);
       else for (const redeal of open) shown.push(...(await this.#step(record, redeal, verdicts)));
     }
@@ -219,8 +217,8 @@ export class Redeals {
     { hash, request, backup, needed, approved }: RedealRecord,
     base: DealingRecord,
   ): ShownRedeal {
-    const clients = clientsIn(request);
-    const guard = backup ?? custodyIn(request).guard;
+    const { clients, custodians } = optionsOf(request);
+    const guard = backup ?? custodians;
     const { key, client, reason, expires, threshold, parties, identities, lost = [] } = request;
     return {
       hash,

@@ -10,10 +10,15 @@ import type { Cluster } from "../../identity/cluster.js";
 import { fromBase64url, toBase64url } from "../../util/encoding.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import { followsFrom } from "../../keys/group-key.js";
-import { expiryOf } from "../../keys/key-life.js";
-import type { KeyRecord, RefreshRecord } from "../../keys/key-record.js";
-import { isExpired } from "../../keys/redeal-life.js";
-import { openRefreshes, refreshCount } from "../../keys/refresh-life.js";
+import { expiryOf } from "../../keys/change.js";
+import {
+  redealsOf,
+  refreshesOf,
+  type KeyRecord,
+  type RefreshRecord,
+} from "../../keys/key-record.js";
+import { isExpired } from "../../keys/redeal.js";
+import { openRefreshes, refreshCount } from "../../keys/refresh.js";
 import type { Logger } from "../../log.js";
 import { schemeOf, type Refresh } from "../../scheme/index.js";
 import type { SealedShare } from "../../streams/deals.js";
@@ -100,8 +105,9 @@ export class Refreshes {
   }
 
   /** Call this after each refresh event. */
-  consider({ keyId, refreshes }: Pick<KeyRecord, "keyId" | "refreshes">): void {
-    if (openRefreshes({ refreshes }).length === 0 && this.#attempts.size === 0) return;
+  consider(record: KeyRecord): void {
+    const { keyId } = record;
+    if (openRefreshes(record).length === 0 && this.#attempts.size === 0) return;
     this.#last = this.#last
       .then(() => this.#advance(keyId))
       .catch((error: unknown) => {
@@ -118,7 +124,7 @@ export class Refreshes {
     const { directory, onProgress } = this.#options;
     for (const [hash, attempt] of this.#attempts) {
       const record = directory.find(attempt.keyId)?.record;
-      const refresh = record?.refreshes.find((one) => one.hash === hash);
+      const refresh = record && refreshesOf(record).find((one) => one.hash === hash);
       if (record?.state !== "active" || refresh?.end !== undefined || refresh === undefined) {
         this.#attempts.delete(hash);
         continue;
@@ -140,8 +146,8 @@ export class Refreshes {
    */
   async renew(entry: KeyEntry): Promise<Uint8Array | undefined> {
     const { store, guard } = this.#options;
-    const { keyId, dealing, refreshes, proposal } = entry.record;
-    const refresh = refreshes.find((one) => one.dealing === dealing.hash);
+    const { keyId, dealing, proposal } = entry.record;
+    const refresh = refreshesOf(entry.record).find((one) => one.dealing === dealing.hash);
     const attempt = this.#attempts.get(refresh?.hash ?? "");
     const sealingKey = attempt?.sealingKey;
     if (refresh === undefined || attempt === undefined || sealingKey === undefined)
@@ -202,7 +208,7 @@ export class Refreshes {
 
   /** Discards the one-time key and the received sub-shares, once the new share is computed. */
   forget({ record }: KeyEntry): void {
-    const refresh = record.refreshes.find((one) => one.dealing === record.dealing.hash);
+    const refresh = refreshesOf(record).find((one) => one.dealing === record.dealing.hash);
     const attempt = this.#attempts.get(refresh?.hash ?? "");
     // Keep the sub-shares for other nodes, which only they can open.
     if (attempt !== undefined) forget(attempt, attempt.sealed);
@@ -313,7 +319,7 @@ export class Refreshes {
     if (most === undefined) return `shares of ${proposal.algorithm} keys cannot be refreshed`;
     if (refreshCount(record) >= most)
       return "the key has reached its maximum number of refreshes: run thsm key redeal";
-    const isApproved = record.redeals.some(
+    const isApproved = redealsOf(record).some(
       (one) => one.end === undefined && !isExpired(one, now()) && one.approved.has(node),
     );
     if (isApproved) return "this node's administrator has approved a redeal of the key";
@@ -380,7 +386,7 @@ export class Refreshes {
       // Skip a sub-share that is no longer needed, or whose attempt is not known yet. Its dealer resends it.
       if (attempt?.sealingKey?.publicKey !== subShare.sealingKey) return;
       const record = directory.find(attempt.keyId)?.record;
-      const refresh = record?.refreshes.find(({ hash }) => hash === subShare.proposal);
+      const refresh = record && refreshesOf(record).find(({ hash }) => hash === subShare.proposal);
       const base = refresh && this.#baseOf(attempt.keyId, refresh);
       const dealer = (base?.record.dealing.parties.indexOf(subShare.node) ?? -1) + 1;
       const isExpected =

@@ -5,7 +5,7 @@
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { SealedShare } from "../../streams/deals.js";
-import { expiryOf } from "../../keys/key-life.js";
+import { expiryOf } from "../../keys/change.js";
 import { createSealingKey, type SealingKey } from "../../streams/sealing.js";
 import type { KeyDirectory, KeyEntry } from "./key-directory.js";
 import type { KeyStore } from "./key-store.js";

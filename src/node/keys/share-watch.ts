@@ -3,7 +3,7 @@
  * It only reads and reports: no finding changes what the node signs or erases.
  */
 import { describeError } from "../../errors.js";
-import { holderNames } from "../../keys/redeal-life.js";
+import { holderNames } from "../../keys/dealing.js";
 import type { Logger } from "../../log.js";
 import type { KeyDirectory, KeyEntry } from "./key-directory.js";
 import type { KeyStore } from "./key-store.js";

@@ -13,7 +13,7 @@ import { readCluster, type Cluster } from "../../../src/identity/cluster.js";
 import { silentLogger } from "../../../src/log.js";
 import { connectNats } from "../../../src/streams/connection.js";
 import type { KeyRecord } from "../../../src/keys/key-record.js";
-import { KeyTracker } from "../../../src/keys/key-lives.js";
+import { KeyTracker } from "../../../src/keys/key-tracker.js";
 import { StreamReader } from "../../../src/streams/read.js";
 import { allKeys, streamNames } from "../../../src/streams/subjects.js";
 import { TestCluster, type ClusterOptions } from "../../e2e/cluster.js";

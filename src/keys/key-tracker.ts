@@ -7,9 +7,11 @@ import type { KeyEvent } from "../streams/keys.js";
 import { readKeyEvent, verifySender } from "../streams/open.js";
 import { majorityOf } from "../util/threshold.js";
 import { parseJson } from "../validation/validate.js";
-import { advanceKey, isRefusal, type DealingRecord, type KeyRefusal } from "./key-life.js";
-import type { KeyRecord } from "./key-record.js";
-import { isUsable } from "./redeal-life.js";
+import { advanceKey } from "./key-life.js";
+import { isRefusal, type KeyRefusal } from "./refusal.js";
+import type { DealingRecord } from "./dealing.js";
+import { dealingWith, type KeyRecord } from "./key-record.js";
+import { isUsable } from "./redeal.js";
 import { TokenMembers } from "./token-members.js";
 
 /** A legal event, and the key's record after it. */
@@ -41,6 +43,8 @@ export interface KeyTrackerOptions {
   readonly needs?: (type: string, node: unknown) => boolean;
   /** Called when a node's first announcement has changed how a key's earlier events are judged. */
   readonly onRejudged?: (record: KeyRecord) => void;
+  /** Called for a dealing that all its parties have erased, when the key's record forgets it. */
+  readonly onPruned?: ((dealing: DealingRecord) => void) | undefined;
 }
 
 export class KeyTracker {
@@ -172,7 +176,12 @@ export class KeyTracker {
       event,
       hash,
     );
-    if (!isRefusal(after)) this.#records.set(event.key, after);
+    if (isRefusal(after)) return after;
+    this.#records.set(event.key, after);
+    if (before?.changes !== after.changes) {
+      const gone = before?.others.filter((one) => dealingWith(after, one.hash) === undefined);
+      for (const dealing of gone ?? []) this.#options.onPruned?.(dealing);
+    }
     return after;
   }
 

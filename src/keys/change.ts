@@ -1,0 +1,152 @@
+/**
+ * @module The one state machine for generation, redeal, restore and refresh. docs/architecture.md has its diagram. A kind
+ * of change decides only who authorises it. A dealing stays valid after its client has left the token.
+ */
+import { isStep, kindOf, type KeyEvent, type StepEvent } from "../streams/keys.js";
+import { newDealing, type Dealing, type DealingState } from "./dealing.js";
+import {
+  differenceOf,
+  newestDealing,
+  nextEpoch,
+  supersededReason,
+  takeOver,
+  withChange,
+} from "./epochs.js";
+import {
+  dealingWith,
+  type Change,
+  type KeyRecord,
+  type Members,
+  type Outcome,
+  type Support,
+} from "./key-record.js";
+import { baseOf, openRedeal, supportRedeal } from "./redeal.js";
+import { openRefresh, supportRefresh } from "./refresh.js";
+import { conflict, unauthorised, unknownProposal } from "./refusal.js";
+
+type OpenState = "requested" | "authorised" | "dealt" | "accepted";
+export type ChangeState = OpenState | Exclude<DealingState, "proposed">;
+
+export function stateOf(record: KeyRecord, change: Change): ChangeState {
+  const dealing = dealingWith(record, change.dealing);
+  if (dealing === undefined && change.end !== undefined) return "abandoned";
+  if (dealing === undefined) return isAuthorised(record, change) ? "authorised" : "requested";
+  if (dealing.state !== "proposed") return dealing.state;
+  return dealing.accepted.size < dealing.proposal.minimum ? "dealt" : "accepted";
+}
+
+function isAuthorised(record: KeyRecord, change: Change): boolean {
+  if (change.kind !== "redeal") return change.kind === "generation" || change.isDealt;
+  const { backup, released, custodianApprovals, request } = change;
+  return backup === undefined
+    ? released.size >= baseOf(record, request).threshold
+    : custodianApprovals.size >= backup.opening;
+}
+
+/** When a request or a dealing expires. Proposals of release 0.1.0 may have no `expires` field. */
+export function expiryOf({ expires, time }: Pick<Change["request"], "expires" | "time">): number {
+  return expires === undefined ? Date.parse(time) + 120_000 : Date.parse(expires);
+}
+
+/** Whether the request or its dealing has expired, so that the change cannot finish. */
+export function isOverdue(record: KeyRecord, change: Change, now: number): boolean {
+  const { expires } = dealingWith(record, change.dealing)?.proposal ?? {};
+  return now >= expiryOf(change.request) || (expires !== undefined && now >= Date.parse(expires));
+}
+
+export function requestChange(
+  members: Members,
+  before: KeyRecord,
+  request: StepEvent<"request">,
+  hash: string,
+): Outcome {
+  if (before.changes.some((one) => one.hash === hash)) return before;
+  if (before.state !== "active") return conflict(`the key is ${before.state}`);
+  const base = dealingWith(before, request.proposal);
+  if (base === undefined) return unknownProposal();
+  // With two concurrent requests, the second may name a dealing that the first has replaced.
+  const end = base === before.dealing ? undefined : supersededReason;
+  const start = { hash, dealing: undefined, end };
+  return request.type === "refresh-proposed"
+    ? openRefresh(before, base, { ...start, request })
+    : openRedeal(members, before, base, { ...start, request });
+}
+
+type ChangeEvent = Support | StepEvent<"activate" | "cancel"> | KeyEvent<"redealt" | "refreshed">;
+
+export function advanceChange(
+  members: Members,
+  before: KeyRecord,
+  event: ChangeEvent,
+  hash: string,
+): Outcome {
+  const change = before.changes.find((one) => one.kind === kindOf(event) && isNamed(one, event));
+  if (change === undefined) return unknownProposal();
+  const { kind, request, end } = change;
+  if (isStep(event, "acknowledge", "authorise", "veto")) {
+    if (kind === "redeal") return supportRedeal(before, change, event);
+    return kind === "refresh" ? supportRefresh(before, change, event) : unknownProposal();
+  }
+  // Several clients may cancel an expired redeal at once.
+  if (event.type === "redeal-ended" && end !== undefined) return before;
+  // If the requester is gone, another client may clean up. The holders of an expired refresh veto it themselves.
+  const mayCleanUp = (): boolean =>
+    kind !== "refresh" &&
+    isOverdue(before, change, Date.parse(event.time)) &&
+    members.mayUse(event.client, before.proposal.token);
+  if (event.client !== request.client && !(isStep(event, "cancel") && mayCleanUp())) {
+    return unauthorised(`only ${request.client}, which requested the ${kind}, may publish this`);
+  }
+  if (isStep(event, "deal")) return deal(before, change, event, hash);
+  if (end !== undefined) {
+    // A late event on a later change was in flight, and is not misbehaviour.
+    const isRepeat = isStep(event, "cancel") && before.state === "abandoned";
+    return kind !== "generation" || isRepeat ? before : conflict(`the key is ${before.state}`);
+  }
+  if (isStep(event, "activate")) {
+    const next = dealingWith(before, change.dealing);
+    // A new key's activation lists the parties that its dealer counted on.
+    const listed = event.type === "activated" ? event.accepted : [...(next?.accepted ?? [])];
+    const counted = listed.filter((party) => next?.accepted.has(party)).length;
+    if (next === undefined || counted < Math.max(listed.length, next.proposal.minimum)) {
+      return conflict("fewer parties accepted than the dealing requires");
+    }
+    return takeOver(before, next, kind === "redeal" ? request.lost : []);
+  }
+  const by = event.client === request.client ? "" : `client ${event.client}: `;
+  return withChange(before, { ...change, end: `${by}${event.reason}` });
+}
+
+function isNamed({ hash, dealing }: Change, event: ChangeEvent): boolean {
+  if (event.type === "redealt") return event.redeal === hash;
+  if (event.type === "refreshed") return event.refresh === hash;
+  return event.proposal === (isStep(event, "activate") ? dealing : hash);
+}
+
+function deal(before: KeyRecord, change: Change, event: Dealing, hash: string): Outcome {
+  const [state, isBacked] = [stateOf(before, change), isAuthorised(before, change)];
+  if (state === "requested" || (!isBacked && change.kind !== "redeal")) {
+    return conflict(`the stream does not show that the ${change.kind} is authorised`);
+  }
+  const newest = newestDealing(before);
+  // With two concurrent dealers, the second has not seen the first one's epoch.
+  if (change.dealing === hash || event.epoch <= newest.epoch) return before;
+  const fault = differenceOf(before, change, event);
+  if (fault !== undefined) return conflict(fault);
+  if (state === "dealt" || state === "accepted") return conflict("the request has a dealing");
+  if (change.dealing !== undefined) return before;
+  const dealt = { ...change, dealing: hash };
+  if (!isBacked) {
+    // Any client can publish this without an approval, so it must not take the epoch of an approved dealing.
+    if (event.epoch !== nextEpoch(before)) return before;
+    return withChange({ ...before, claimedEpoch: event.epoch }, dealt);
+  }
+  const next = {
+    ...newDealing(event, hash),
+    refreshes: newest.refreshes + (change.kind === "refresh" ? 1 : 0),
+    base: change.kind === "generation" ? undefined : change.request.proposal,
+    isRestored: change.kind === "redeal" && change.backup !== undefined,
+  };
+  // A dealing that was in flight when its change ended is recorded as abandoned, so that its parties' events are legal.
+  return withChange({ ...before, others: [...before.others, next] }, dealt);
+}

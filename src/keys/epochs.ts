@@ -1,0 +1,137 @@
+/** @module The succession of a key's dealings: which may follow, which one signs, and what ends the others. */
+import { ascending, wasActivated, type Dealing, type DealingRecord } from "./dealing.js";
+import { dealingsOf, type Change, type KeyRecord } from "./key-record.js";
+
+export const supersededReason = "another operation changed the key's shares first";
+
+export function newestDealing(record: KeyRecord): DealingRecord {
+  return dealingsOf(record).at(-1) ?? record.dealing;
+}
+
+/** The epoch that a client gives the key's next dealing. Releases up to 0.2.0 accept no other. */
+export function nextEpoch(record: KeyRecord): number {
+  return Math.max(newestDealing(record).epoch, record.claimedEpoch) + 1;
+}
+
+/**
+ * Under 0.2.0, any client could use up an epoch, in more ways than `claimedEpoch` follows, and the next real dealing took the
+ * epoch after it. So an authorised dealing may skip epochs. The limit keeps epochs within 32 bits.
+ */
+const highestSkippedEpoch = 1_000_000;
+
+/** The fields that may differ between dealings. All others belong to the key and must not change. */
+const ownFields: ReadonlySet<string> = new Set(
+  [
+    ["type", "redeal", "refresh", "epoch", "client", "time", "expires"],
+    ["threshold", "parties", "minimum"],
+    ["verificationBase", "verificationKeys", "verificationRoot", "public"],
+  ].flat(),
+);
+
+/** Why the event is not the dealing that the change requested, or undefined if it is. */
+export function differenceOf(
+  before: KeyRecord,
+  { request }: Change,
+  event: Dealing,
+): string | undefined {
+  const { epoch, threshold, parties, minimum, verificationKeys = parties } = event;
+  const terms = "parties" in request ? request : before.dealing;
+  const clients = ("clients" in request ? request.clients : undefined) ?? before.proposal.clients;
+  const proposal = Object.assign({}, before.proposal, { clients });
+  const next = nextEpoch(before);
+  if (epoch > Math.max(next, highestSkippedEpoch)) return `its epoch is ${epoch}, and not ${next}`;
+  if (threshold !== terms.threshold || parties.join() !== terms.parties.join()) {
+    return "its holders approved other parties, or another threshold";
+  }
+  if (minimum !== parties.length) return "it does not require all parties to accept";
+  if (verificationKeys.length !== parties.length)
+    return "it does not have one verification key per party";
+  const changed = Object.keys(event).find(
+    (name) => !ownFields.has(name) && fieldText(event, name) !== fieldText(proposal, name),
+  );
+  return changed === undefined ? undefined : `it changes the key's ${changed}`;
+}
+
+function fieldText(of: object, name: string): string {
+  return JSON.stringify([Reflect.get(of, name)]);
+}
+
+/** Replaces every dealing of the key, including the one that signs, with its image under `map`. */
+export function mapDealings(
+  record: KeyRecord,
+  map: (one: DealingRecord) => DealingRecord,
+): KeyRecord {
+  return { ...record, dealing: map(record.dealing), others: record.others.map(map) };
+}
+
+/** Replaces the change that has this one's hash. If it has ended before its activation, its dealing is abandoned. */
+export function withChange(before: KeyRecord, change: Change): KeyRecord {
+  const changes = before.changes.map((one) => (one.hash === change.hash ? change : one));
+  if (change.end === undefined) return { ...before, changes };
+  const after = mapDealings({ ...before, changes }, (one) =>
+    one.hash === change.dealing && one.state === "proposed" ? { ...one, state: "abandoned" } : one,
+  );
+  return after.dealing.state === "abandoned" ? { ...after, state: "abandoned" } : after;
+}
+
+/** Ends the open changes for which `reasonFor` gives a reason. */
+export function endChanges(
+  record: KeyRecord,
+  reasonFor: (change: Change) => string | undefined,
+): KeyRecord {
+  return record.changes
+    .filter(({ end }) => end === undefined)
+    .reduce((after, change) => withChange(after, { ...change, end: reasonFor(change) }), record);
+}
+
+/** Activates `next`. Every party that has accepted is a holder, even if the dealer had not seen its acceptance. */
+export function takeOver(
+  before: KeyRecord,
+  next: DealingRecord,
+  lost: readonly string[] = [],
+): KeyRecord {
+  const mark = (one: DealingRecord) => ({ ...one, lost: [...new Set([...one.lost, ...lost])] });
+  const active: DealingRecord = { ...next, state: "active", holders: ascending(next.accepted) };
+  const isAuthorised = before.isAuthorised || next.kind !== "generation";
+  return signingWith({ ...mapDealings(before, mark), state: "active", isAuthorised }, active);
+}
+
+/**
+ * Reactivates the previous dealing when too few holders of the present one have their shares. That happens if
+ * NATS hides an activation until nodes abandon the dealing. The previous shares still exist, because they are
+ * erased only after all new ones are confirmed. A dealing retired by a restore also qualifies while k nodes
+ * keep its shares, because the restore may be forged.
+ */
+export function fallBack(before: KeyRecord): KeyRecord {
+  const last = before.others
+    .map((one) => (one.state === "retired" ? reinstated(before, one) : one))
+    .findLast(({ state, holders, threshold }) => state === "active" && holders.length >= threshold);
+  if (last === undefined) return before;
+  const { dealing } = before;
+  const retired: DealingRecord = { ...dealing, state: "retired", retiredBy: dealing.kind };
+  return signingWith({ ...before, dealing: retired }, last);
+}
+
+/** The retired dealing as it would sign again. It stays retired unless k of its holders have reported that they keep their shares. */
+function reinstated(record: KeyRecord, dealing: DealingRecord): DealingRecord {
+  const { retiredBy: _retiredBy, ...rest } = dealing;
+  const { hash, parties, threshold, erased } = dealing;
+  const causes = new Set([hash, record.destructions.at(-1)]);
+  const holders = dealing.holders.filter((party) => !erased.has(party));
+  const keeping = holders.filter((party) =>
+    record.retentions.some(({ node, id }) => node === parties[party - 1] && causes.has(id)),
+  );
+  const isBeforeRestore = dealingsOf(record).some(
+    ({ base, isRestored, state }) => base === hash && isRestored && wasActivated(state),
+  );
+  const isKept = isBeforeRestore && keeping.length >= threshold;
+  return isKept ? { ...rest, state: "active", holders, lost: [] } : dealing;
+}
+
+/** Makes `next` the signing dealing, and ends all open changes. */
+function signingWith(before: KeyRecord, next: DealingRecord): KeyRecord {
+  const others = dealingsOf(before).filter(({ hash }) => hash !== next.hash);
+  return endChanges({ ...before, proposal: next.proposal, dealing: next, others }, ({ dealing }) =>
+    dealing === next.hash ? "it is done" : supersededReason,
+  );
+}

@@ -1,0 +1,53 @@
+/**
+ * @module Bounds a key's record over years of refreshes, and under a flood of requests. Every reader must prune alike,
+ * because an event that names something forgotten is refused.
+ */
+import type { DealingRecord } from "./dealing.js";
+import { mapDealings, newestDealing } from "./epochs.js";
+import type { Change, KeyRecord } from "./key-record.js";
+
+/** How many changes of each group are kept, so that their late events are still recognised. */
+const remembered = 16;
+
+export function pruned(record: KeyRecord): KeyRecord {
+  const counts = new Map<string, number>();
+  const changes = record.changes.toReversed().filter((change) => {
+    const group = groupOf(change);
+    if (group !== undefined) counts.set(group, (counts.get(group) ?? 0) + 1);
+    return group === undefined || (counts.get(group) ?? 0) <= remembered;
+  });
+  const after = { ...record, changes: changes.toReversed().map(withoutRoundData) };
+  return after.others.filter((one) => isObsolete(after, one)).reduce(withoutDealing, after);
+}
+
+/** A client displaces only its own redeal requests, and never one that a holder or a custodian has approved. */
+function groupOf(change: Change): string | undefined {
+  if (change.kind === "refresh") return change.end === undefined ? undefined : "ended refreshes";
+  if (change.kind === "generation") return undefined;
+  return change.approved.size + change.custodianApprovals.size > 0
+    ? undefined
+    : change.request.client;
+}
+
+function withoutRoundData(change: Change): Change {
+  const isSpent = change.kind === "refresh" && change.end !== undefined && change.ready.size > 0;
+  return isSpent ? { ...change, ready: new Map(), dealt: new Map() } : change;
+}
+
+/** Whether all parties have erased a refreshed dealing, and no remembered request names it. */
+function isObsolete(record: KeyRecord, dealing: DealingRecord): boolean {
+  const { hash, kind, state, erased, parties } = dealing;
+  const isOver = state === "retired" || state === "abandoned";
+  if (kind !== "refresh" || !isOver || erased.size < parties.length) return false;
+  const isNamed = record.changes.some(
+    (one) => one.dealing === hash || (one.kind !== "generation" && one.request.proposal === hash),
+  );
+  return !isNamed && dealing !== newestDealing(record);
+}
+
+/** Its successors inherit its base, because a node erases a share only for a dealing that descends from it. */
+function withoutDealing(record: KeyRecord, { hash }: DealingRecord): KeyRecord {
+  const { base } = record.others.find((one) => one.hash === hash) ?? {};
+  const others = record.others.filter((one) => one.hash !== hash);
+  return mapDealings({ ...record, others }, (one) => (one.base === hash ? { ...one, base } : one));
+}
