@@ -15,7 +15,7 @@ const files = {
   "thsm-pkcs11d": "dist/src/pkcs11-bridge/main.js",
   "signing-worker": "dist/src/node/signing/signing-worker.js",
   "arithmetic-worker": "dist/src/audit/checks/arithmetic-worker.js",
-  "dealer-child": "dist/src/client/keygen/dealer-child.js",
+  "dealer-child": "dist/src/client/dealer/dealer-child.js",
   // piscina's thread entry point, which loads our workers. piscina requires this name.
   worker: "node_modules/piscina/dist/worker.js",
 };

@@ -16,7 +16,7 @@ import type {
 } from "./api.js";
 import type { Bus } from "./bus.js";
 import { textsOf } from "./keys/key-updates.js";
-import { publishSigned } from "./keygen/key-decisions.js";
+import { publishSigned } from "./keys/decisions.js";
 
 const fields = ["subject", "issuer", "serialNumber", "application", "objectId"] as const;
 const code = "ERR_INVALID_ARGUMENT";

@@ -5,7 +5,7 @@ import { rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { importKey } from "../../src/client/import/import-key.js";
-import { restoreKeys } from "../../src/client/redeal/restore.js";
+import { restoreKeys } from "../../src/client/restore/restore.js";
 import { sealBackup } from "../../src/custodians/backup.js";
 import { custodianOf } from "../../src/custodians/custodian-key.js";
 import { HsmError } from "../../src/errors.js";

@@ -1,7 +1,7 @@
 /** @module Which process ever has a key that is dealt anew: one that has no other key, and ends with it. */
 import { expect } from "chai";
 import { ReleasedShares } from "../../src/client/redeal/released-shares.js";
-import { Redealer } from "../../src/client/redeal/redealer.js";
+import { Redealer } from "../../src/client/dealer/redealer.js";
 import { silentLogger } from "../../src/log.js";
 import { serializeKeyShare } from "../../src/scheme/index.js";
 import { ShoupKey } from "../../src/scheme/rsa/shoup.js";

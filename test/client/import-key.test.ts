@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import type { Bus } from "../../src/client/bus.js";
 import { importKey } from "../../src/client/import/import-key.js";
-import { KeyMaker, type MakerContext } from "../../src/client/keygen/find-or-make.js";
+import { KeyMaker, type MakerContext } from "../../src/client/keygen/key-maker.js";
 import { failure } from "../support/errors.js";
 import { isSlow } from "../support/slow.js";
 import { fiveNodes } from "./simulated-nodes.js";

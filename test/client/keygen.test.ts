@@ -9,9 +9,9 @@ import { expect } from "chai";
 import type { BackupWish, GenerateKeyOptions, KeygenProgress } from "../../src/client/api.js";
 import { openBus, type Bus } from "../../src/client/bus.js";
 import { connect, readClientConfig, type HsmClient } from "../../src/client/index.js";
-import { Dealer } from "../../src/client/keygen/dealer.js";
+import { Dealer } from "../../src/client/dealer/dealer.js";
 import { destroyKey } from "../../src/client/keys/destroy.js";
-import { sealAndAwait } from "../../src/client/keygen/enrollment.js";
+import { sealAndAwait } from "../../src/client/changes/enrollment.js";
 import { IdentityLock } from "../../src/client/identity-lock.js";
 import { defaultMinimum } from "../../src/client/keygen/key-proposal.js";
 import { dealAndActivate, type KeygenContext } from "../../src/client/keygen/keygen.js";
@@ -402,7 +402,7 @@ describe("generating and destroying a key", () => {
   });
 
   it("ends the dealing process when its parent is killed", async () => {
-    const dealer = fileURLToPath(new URL("../../src/client/keygen/dealer.js", import.meta.url));
+    const dealer = fileURLToPath(new URL("../../src/client/dealer/dealer.js", import.meta.url));
     // The child handles messages in order: it searches by the time that it refuses to seal.
     const program = `import { Dealer } from ${JSON.stringify(dealer)};
       await new Dealer(4096).seal({}, new AbortController().signal).catch(() => console.log("searching"));`;

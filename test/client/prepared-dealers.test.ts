@@ -1,8 +1,8 @@
 import { readFileSync } from "node:fs";
 import { getPriority } from "node:os";
 import { expect } from "chai";
-import type { Dealer } from "../../src/client/keygen/dealer.js";
-import { PreparedDealers } from "../../src/client/keygen/prepared-dealers.js";
+import type { Dealer } from "../../src/client/dealer/dealer.js";
+import { PreparedDealers } from "../../src/client/dealer/prepared-dealers.js";
 import { dealersOf } from "../support/dealing-processes.js";
 import { replacements } from "../support/replace.js";
 import { VirtualClock } from "../support/virtual-clock.js";

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import type { Bus } from "../../src/client/bus.js";
-import { awaitReceipts } from "../../src/client/keys/receipts.js";
+import { awaitReceipts } from "../../src/client/changes/receipts.js";
 import { HsmError } from "../../src/errors.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { cluster, say } from "../keys/members.js";

@@ -2,7 +2,7 @@
 import type { Bus } from "../../src/client/bus.js";
 import { ExpiringKeys } from "../../src/client/keys/expiring-keys.js";
 import { KeyRecords } from "../../src/client/keys/key-records.js";
-import { OverdueKeys } from "../../src/client/keygen/overdue-keys.js";
+import { OverdueKeys } from "../../src/client/changes/overdue-keys.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import type { SignedMessage } from "../../src/streams/envelope.js";

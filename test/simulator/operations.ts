@@ -1,6 +1,6 @@
 /** @module What honest users and administrators do. */
 import { destroyKey } from "../../src/client/keys/destroy.js";
-import { decide } from "../../src/client/keygen/key-decisions.js";
+import { decide } from "../../src/client/keys/decisions.js";
 import { awaitRevival, reviveKey } from "../../src/client/keys/revive.js";
 import { presentBackup } from "../../src/keys/backups.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";

@@ -1,5 +1,5 @@
 /** @module What daemons do with session keys. */
-import { decide } from "../../src/client/keygen/key-decisions.js";
+import { decide } from "../../src/client/keys/decisions.js";
 import { endSessionKey, makePermanent } from "../../src/client/keys/session-keys.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { pickKey, type Actions } from "./action.js";

@@ -1,7 +1,7 @@
 /** @module The tests' fixed primes reach dealers, and the real search still works without them. */
 import { readFileSync } from "node:fs";
 import { expect } from "chai";
-import { Dealer } from "../../src/client/keygen/dealer.js";
+import { Dealer } from "../../src/client/dealer/dealer.js";
 import { openKey, rsaKeyOf } from "../../src/scheme/index.js";
 import { replacements } from "./replace.js";
 

@@ -7,7 +7,7 @@ import { expect } from "chai";
 import { liveHistory } from "../../src/audit/history/sources.js";
 import type { DestroyResult } from "../../src/client/api.js";
 import { destroyKey } from "../../src/client/keys/destroy.js";
-import { Dealer } from "../../src/client/keygen/dealer.js";
+import { Dealer } from "../../src/client/dealer/dealer.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { prss } from "../../src/scheme/p256/prss.js";
 import { auditedSource } from "../audit/audited.js";

@@ -1,6 +1,6 @@
 /** @module Controls the dealer process of an import. Only that process parses the key file and deals the key. */
 import type { PublicRecord } from "../../scheme/index.js";
-import { DealingProcess } from "../keygen/dealing-process.js";
+import { DealingProcess } from "../dealer/dealing-process.js";
 import type { ForeignKey, KeyFileOptions } from "./read-key.js";
 
 export class ImportDealer extends DealingProcess {

@@ -10,11 +10,11 @@ import { testDigest } from "../../keys/policy.js";
 import { keySubject, streamNames } from "../../streams/subjects.js";
 import type { KeygenProgress } from "../api.js";
 import type { Bus } from "../bus.js";
-import type { Dealer } from "./dealer.js";
-import { requireProposed, sealAndAwait } from "./enrollment.js";
+import type { Dealer } from "../dealer/dealer.js";
+import { requireProposed, sealAndAwait } from "../changes/enrollment.js";
 import { decideAll, initialDecisions } from "../keys/key-updates.js";
-import { backUp, removeBackup } from "./key-backup.js";
-import { abandon, decide, publishSigned, type DecidedKey } from "./key-decisions.js";
+import { backUp, removeBackup } from "../changes/backup.js";
+import { abandon, decide, publishSigned, type DecidedKey } from "../keys/decisions.js";
 import { proposalOf, type NewKeyOptions, type ProposalTerms } from "./key-proposal.js";
 import type { Session } from "../session.js";
 

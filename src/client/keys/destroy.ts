@@ -9,7 +9,7 @@ import { holderNames, type DealingRecord } from "../../keys/dealing.js";
 import { dealingsOf, type KeyRecord } from "../../keys/key-record.js";
 import type { DestroyOptions, DestroyResult } from "../api.js";
 import type { Bus } from "../bus.js";
-import { decideDestruction } from "../keygen/key-decisions.js";
+import { decideDestruction } from "./decisions.js";
 import { within } from "../deadline.js";
 
 const receiptsMs = 5000;

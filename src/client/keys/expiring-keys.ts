@@ -5,7 +5,7 @@
 import { describeError } from "../../errors.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { Bus } from "../bus.js";
-import { decideDestruction } from "../keygen/key-decisions.js";
+import { decideDestruction } from "./decisions.js";
 
 const sweepMs = 1000;
 /** The delay before a failed publication is retried. */

@@ -9,7 +9,7 @@ import { keyEventClass } from "../../streams/keys.js";
 import { validated } from "../../validation/validate.js";
 import type { CallOptions, KeyBond, KeyHalf, Names } from "../api.js";
 import type { Bus } from "../bus.js";
-import { decide, type DecidedKey, type Decision } from "../keygen/key-decisions.js";
+import { decide, type DecidedKey, type Decision } from "./decisions.js";
 
 /** The decisions to publish before a key is activated, so that no application sees the key without them. */
 export function initialDecisions(names: Names | undefined, bond: KeyBond | undefined): Decision[] {

@@ -5,7 +5,7 @@ import type { KeyRecord } from "../../keys/key-record.js";
 import { holderNames } from "../../keys/dealing.js";
 import type { CallOptions } from "../api.js";
 import type { Bus } from "../bus.js";
-import { decide } from "../keygen/key-decisions.js";
+import { decide } from "./decisions.js";
 
 const answersMs = 15_000;
 

@@ -20,17 +20,17 @@ import type {
   RestoreOptions,
 } from "../api.js";
 import type { Bus } from "../bus.js";
-import { sealAndAwait } from "../keygen/enrollment.js";
-import { backUp, custodianSetOf, removeBackup, requireBackup } from "../keygen/key-backup.js";
-import { decide, publishSigned } from "../keygen/key-decisions.js";
+import { sealAndAwait } from "../changes/enrollment.js";
+import { backUp, custodianSetOf, removeBackup, requireBackup } from "../changes/backup.js";
+import { decide, publishSigned } from "../keys/decisions.js";
 import { testKey } from "../keygen/keygen.js";
-import { awaitReceipts, openReceipts } from "../keys/receipts.js";
+import { awaitReceipts, openReceipts } from "../changes/receipts.js";
 import type { Session } from "../session.js";
-import { absenceOf, Exchange, type TakenPart } from "./exchange.js";
+import { absenceOf, Exchange, type TakenPart } from "../restore/exchange.js";
 import { fingerprintsOf } from "./fingerprints.js";
 import { ReleasedShares } from "./released-shares.js";
 import { planOf, redealtBody, requestBody, type OpenedBackup, type Plan } from "./plan.js";
-import { Redealer } from "./redealer.js";
+import { Redealer } from "../dealer/redealer.js";
 
 export interface RedealContext {
   readonly bus: Bus;

@@ -12,8 +12,8 @@ import { publicKeyDer } from "../../keys/public-key.js";
 import { openKey, schemeOf, type Dealt } from "../../scheme/index.js";
 import { sealShare } from "../../streams/sealing.js";
 import { readAll, readKey, type ForeignKey, type KeyFileOptions } from "../import/read-key.js";
-import { GatheredKey } from "../redeal/gathered-key.js";
-import { keyFileDescriptor, type FromDealer, type ToDealer } from "./dealer-protocol.js";
+import { GatheredKey } from "./gathered-key.js";
+import { keyFileDescriptor, type FromDealer, type ToDealer } from "./protocol.js";
 
 /** Deals the key that has been loaded, or that is being generated. */
 let prepared: Promise<(parties: number, threshold: number) => Dealt | Promise<Dealt>> | undefined;

@@ -6,7 +6,7 @@ import { redealsOf, type KeyRecord, type RedealRecord } from "../../keys/key-rec
 import { isOverdue } from "../../keys/change.js";
 import { openRefreshes } from "../../keys/refresh.js";
 import type { Bus } from "../bus.js";
-import { decide, type Decision } from "../keygen/key-decisions.js";
+import { decide, type Decision } from "../keys/decisions.js";
 
 const pollMs = 1000;
 

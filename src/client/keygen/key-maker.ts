@@ -12,8 +12,8 @@ import type { Bus } from "../bus.js";
 import type { ClientConfig } from "../config.js";
 import type { Session } from "../session.js";
 import { requireCapability } from "../capabilities.js";
-import { Dealer } from "./dealer.js";
-import { decide } from "./key-decisions.js";
+import { Dealer } from "../dealer/dealer.js";
+import { decide } from "../keys/decisions.js";
 import {
   defaultMinimum,
   keyIdOf,
@@ -22,7 +22,7 @@ import {
   type ProposalTerms,
 } from "./key-proposal.js";
 import { dealAndActivate, type KeygenContext } from "./keygen.js";
-import type { PreparedDealers } from "./prepared-dealers.js";
+import type { PreparedDealers } from "../dealer/prepared-dealers.js";
 
 /** What making keys needs of its client. */
 export interface MakerContext {

@@ -16,12 +16,12 @@ import { validated } from "../../validation/validate.js";
 import { encodings, hashes, type KeyInfo, type RedealResult, type RestoreOptions } from "../api.js";
 import type { Bus } from "../bus.js";
 import type { NewKeyOptions, ProposalTerms } from "../keygen/key-proposal.js";
-import { requireBackup } from "../keygen/key-backup.js";
+import { requireBackup } from "../changes/backup.js";
 import type { KeygenContext } from "../keygen/keygen.js";
 import { absenceOf, Exchange, type CustodianRequest } from "./exchange.js";
-import type { OpenedBackup } from "./plan.js";
-import type { RedealContext } from "./redeal.js";
-import { Redealer } from "./redealer.js";
+import type { OpenedBackup } from "../redeal/plan.js";
+import type { RedealContext } from "../redeal/redeal.js";
+import { Redealer } from "../dealer/redealer.js";
 
 export interface RestoreContext extends RedealContext {
   /**

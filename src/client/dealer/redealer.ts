@@ -6,8 +6,8 @@ import { HsmError } from "../../errors.js";
 import type { PublicRecord } from "../../scheme/index.js";
 import type { SealedShare } from "../../streams/deals.js";
 import type { ReleasedPart } from "../../custodians/restore-request.js";
-import type { ToDealer } from "../keygen/dealer-protocol.js";
-import { DealingProcess } from "../keygen/dealing-process.js";
+import type { ToDealer } from "./protocol.js";
+import { DealingProcess } from "./dealing-process.js";
 
 export class Redealer extends DealingProcess {
   /**

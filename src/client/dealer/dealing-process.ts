@@ -8,7 +8,7 @@ import type { CustodianSet } from "../../keys/key-record.js";
 import { packageFolder } from "../../package.js";
 import type { SealedShare } from "../../streams/deals.js";
 import type { Addressee } from "../../streams/sealing.js";
-import type { FromDealer, ToDealer } from "./dealer-protocol.js";
+import type { FromDealer, ToDealer } from "./protocol.js";
 
 /** The library also uses the bundled program, which starts ten times as fast as the separate modules. */
 const childFile = join(packageFolder, "dist/programs/dealer-child.js");

@@ -13,8 +13,8 @@ import { majorityOf } from "../../util/threshold.js";
 import type { BackupWish } from "../api.js";
 import type { Bus } from "../bus.js";
 import { requireShape } from "../keys/key-updates.js";
-import type { DealingProcess } from "./dealing-process.js";
-import { decide, type Decision } from "./key-decisions.js";
+import type { DealingProcess } from "../dealer/dealing-process.js";
+import { decide, type Decision } from "../keys/decisions.js";
 
 export interface BackupContext {
   readonly bus: Bus;

@@ -16,8 +16,8 @@ import { writeFileDurably } from "../../identity/secret-file.js";
 import type { SignedMessage } from "../../streams/envelope.js";
 import type { RestoreOptions } from "../api.js";
 import type { Bus } from "../bus.js";
-import type { OpenedBackup } from "./plan.js";
-import type { Redealer } from "./redealer.js";
+import type { OpenedBackup } from "../redeal/plan.js";
+import type { Redealer } from "../dealer/redealer.js";
 
 /** The request to restore one key. */
 export interface CustodianRequest {

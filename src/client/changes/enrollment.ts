@@ -14,8 +14,8 @@ import { formatSubject, streamNames } from "../../streams/subjects.js";
 import type { ReadyEvent } from "../../streams/key-event.js";
 import type { KeygenProgress } from "../api.js";
 import type { Bus } from "../bus.js";
-import type { Dealer } from "./dealer.js";
-import { publishSigned } from "./key-decisions.js";
+import type { Dealer } from "../dealer/dealer.js";
+import { publishSigned } from "../keys/decisions.js";
 
 export interface EnrollmentContext {
   readonly bus: Bus;

@@ -10,8 +10,8 @@ import { namedCustodianSet, isFinished, recordOfBackup } from "../../keys/backup
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { RedealResult, RestoreOptions } from "../api.js";
 import { restoreAsNew, type RestoreContext } from "./restore-as-new.js";
-import type { OpenedBackup } from "./plan.js";
-import { redealKeys } from "./redeal.js";
+import type { OpenedBackup } from "../redeal/plan.js";
+import { redealKeys } from "../redeal/redeal.js";
 
 /** @throws HsmError as `HsmClient.restoreKeys` */
 export async function restoreKeys(

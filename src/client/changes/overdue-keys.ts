@@ -5,7 +5,7 @@
 import type { KeyRecord } from "../../keys/key-record.js";
 import { expiryOf } from "../../keys/change.js";
 import type { Bus } from "../bus.js";
-import { abandon } from "./key-decisions.js";
+import { abandon } from "../keys/decisions.js";
 
 const sweepMs = 1000;
 /** The delay before a failed publication is retried. */
