@@ -131,6 +131,11 @@ export function reasonOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
+/** The code of a system error, such as `ENOENT`, or of any other error. Empty if there is none. */
+export function codeOf(error: unknown): string {
+  return error instanceof Error && "code" in error ? String(error.code) : "";
+}
+
 /** The action's result, or undefined if it throws an `HsmError`. */
 export function unlessRefused<T>(action: () => T): T | undefined {
   try {

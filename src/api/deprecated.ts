@@ -1,6 +1,7 @@
 /** @module Internal helpers that earlier releases exported by accident. They stay for the programs that use them. */
 import * as audit from "../audit/index.js";
 import * as client from "../client/index.js";
+import * as durations from "../util/durations.js";
 
 /** @deprecated This is an internal helper. */
 export const oneLine: typeof client.oneLine = client.oneLine;
@@ -13,7 +14,7 @@ export const requireSafeDirectory: typeof client.requireSafeDirectory = client.r
 /** @deprecated This is an internal helper. */
 export const parseDigestInfo: typeof client.parseDigestInfo = client.parseDigestInfo;
 /** @deprecated This is an internal helper. */
-export const hourMs: typeof audit.hourMs = audit.hourMs;
+export const hourMs: typeof durations.hourMs = durations.hourMs;
 /** @deprecated This is an internal helper. */
 export const isForeign: typeof audit.isForeign = audit.isForeign;
 /** @deprecated This is an internal helper. */

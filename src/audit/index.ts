@@ -57,7 +57,7 @@ export {
 export { keptStreams } from "../streams/subjects.js";
 export { liveHistory, type HistorySource } from "./history/sources.js";
 export { KeyOperations, type KeyOperation } from "./questions/key-operations.js";
-export { hourMs, Statistics } from "./questions/statistics.js";
+export { Statistics } from "./questions/statistics.js";
 export type { KeyStatistics, NodeStatistics } from "./questions/statistics-records.js";
 export type {
   AuditedEvent,

@@ -7,7 +7,6 @@ import { resolve } from "node:path";
 import type { Command } from "commander";
 import { HsmError } from "../errors.js";
 import { sizeFlags } from "../streams/settings.js";
-import { parseBytes } from "./bytes.js";
 import { addChangeCommands } from "./cluster-change.js";
 import { addRecoverCommand } from "./cluster-recover.js";
 import { caFolder } from "../deployment/cluster-certificates.js";
@@ -16,17 +15,16 @@ import { fillDirectory } from "../deployment/new-directory.js";
 import type { TokenPlan } from "../deployment/cluster-plan.js";
 import { print, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
-import {
-  destroyDelayOption,
-  productionDelayDays,
-  parseListen,
-  parseMetrics,
-  parseName,
-  parsePort,
-  parseToken,
-} from "./parse.js";
+import { destroyDelayOption, productionDelayDays, parseName, parseToken } from "./parse.js";
 import { chooseThreshold } from "./parties.js";
 import { fingerprintOf, readPart } from "../deployment/public-part.js";
+import {
+  listenOption,
+  metricsOption,
+  portOption,
+  storageOption,
+  syncAlwaysOption,
+} from "./cluster-flags.js";
 
 export interface ClusterFlags {
   readonly out: string;
@@ -69,32 +67,17 @@ export function addClusterCommands(program: Command): void {
       "--server <urls...>",
       "NATS URLs for the members (default: tls:// with each server's first host)",
     )
-    .option("--port <port>", "the port on which NATS listens", parsePort, 4222)
-    .option(
-      "--listen <address>",
-      'address on which NATS listens, or "host" for each server\'s own address (default: all addresses)',
-      parseListen,
-    )
+    .addOption(portOption())
+    .addOption(listenOption())
     .option(
       "--threshold <k>",
       "number of nodes needed to sign with new keys (default: a majority)",
       Number,
     )
     .addOption(destroyDelayOption(productionDelayDays))
-    .option(
-      "--storage <size>",
-      "disk space for the streams on each NATS server (default: 2GiB)",
-      parseBytes,
-    )
-    .option(
-      "--no-sync-always",
-      "let NATS acknowledge messages before fsync (required for nats-server older than 2.10)",
-    )
-    .option(
-      "--metrics <address>",
-      "port or address:port on which nodes and daemons serve Prometheus metrics, such as 9748 (default: disabled)",
-      parseMetrics,
-    )
+    .addOption(storageOption())
+    .addOption(syncAlwaysOption())
+    .addOption(metricsOption())
     .addHelpText(
       "after",
       `

@@ -11,7 +11,6 @@ import { HsmError } from "../errors.js";
 import { isLoopback } from "../identity/names.js";
 import { writeSecretFile } from "../identity/secret-file.js";
 import { sizeFlags } from "../streams/settings.js";
-import { parseBytes } from "./bytes.js";
 import { caFolder } from "../deployment/cluster-certificates.js";
 import { moduleConfig } from "../deployment/cluster-files.js";
 import { fillDirectory } from "../deployment/new-directory.js";
@@ -20,15 +19,15 @@ import type { FolderOf } from "../deployment/cluster-plan.js";
 import { print, warnOfUnusedFlag, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { exampleZone, knotConfig } from "../deployment/knot-files.js";
-import {
-  destroyDelayOption,
-  productionDelayDays,
-  parseListen,
-  parseMetrics,
-  parseName,
-  parsePort,
-} from "./parse.js";
+import { destroyDelayOption, productionDelayDays, parseName } from "./parse.js";
 import { chooseThreshold, withParties, type PartiesFlags } from "./parties.js";
+import {
+  listenOption,
+  metricsOption,
+  portOption,
+  storageOption,
+  syncAlwaysOption,
+} from "./cluster-flags.js";
 
 interface Owner {
   readonly uid: number;
@@ -86,28 +85,13 @@ export function addInitCommand(program: Command): void {
       "host names of the NATS servers: one, or at least three for a NATS cluster",
       ["nats"],
     )
-    .option("--port <port>", "the port on which NATS listens", parsePort, 4222)
-    .option(
-      "--listen <address>",
-      'address on which NATS listens, or "host" for each server\'s own address (default: all addresses)',
-      parseListen,
-    )
+    .addOption(portOption())
+    .addOption(listenOption())
     .option("--no-tls", "disable TLS; allowed only if NATS listens on a loopback address")
     .addOption(destroyDelayOption(productionDelayDays))
-    .option(
-      "--storage <size>",
-      "disk space for the streams on each NATS server (default: 2GiB)",
-      parseBytes,
-    )
-    .option(
-      "--no-sync-always",
-      "let NATS acknowledge messages before fsync (required for nats-server older than 2.10)",
-    )
-    .option(
-      "--metrics <address>",
-      "port or address:port on which nodes and daemons serve Prometheus metrics, such as 9748 (default: disabled)",
-      parseMetrics,
-    )
+    .addOption(storageOption())
+    .addOption(syncAlwaysOption())
+    .addOption(metricsOption())
     .option("--compose", "write the files for the containers in compose/, including Knot DNS")
     .option("--zone <zone>", "with --compose: the zone that Knot signs", "threshold.example")
     .option(

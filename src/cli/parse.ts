@@ -25,6 +25,15 @@ export function parseZone(text: string): string {
   throw new InvalidArgumentError("expected a zone name, such as example.com");
 }
 
+/** Returns a parser for a decimal number in a range. */
+export function integerBetween(least: number, most: number): (text: string) => number {
+  return (text) => {
+    const number = /^\d+$/.test(text) ? Number(text) : Number.NaN;
+    if (number >= least && number <= most) return number;
+    throw new InvalidArgumentError(`expected a number from ${least} to ${most}`);
+  };
+}
+
 export function parsePort(text: string): number {
   const port = Number(text);
   if (/^\d{1,5}$/.test(text) && port > 0 && port < 65536) return port;

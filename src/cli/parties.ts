@@ -3,9 +3,10 @@
  *
  * @module
  */
-import { InvalidArgumentError, type Command } from "commander";
+import { type Command } from "commander";
 import { HsmError } from "../errors.js";
 import { isValidThreshold, majorityOf, maxParties } from "../util/threshold.js";
+import { integerBetween } from "./parse.js";
 
 export interface PartiesFlags {
   readonly parties: number;
@@ -14,8 +15,12 @@ export interface PartiesFlags {
 
 export function withParties(command: Command): Command {
   return command
-    .option("--parties <n>", "number of nodes", parseCount, 5)
-    .option("--threshold <k>", "number of nodes needed to sign (default: a majority)", parseCount);
+    .option("--parties <n>", "number of nodes", integerBetween(2, maxParties), 5)
+    .option(
+      "--threshold <k>",
+      "number of nodes needed to sign (default: a majority)",
+      integerBetween(2, maxParties),
+    );
 }
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` unless the threshold is a majority of the parties, and at most all */
@@ -26,12 +31,4 @@ export function chooseThreshold({ parties, threshold }: PartiesFlags): number {
     "ERR_INVALID_ARGUMENT",
     `threshold ${chosen} of ${parties} is invalid: it must be more than half of the nodes, and at most all of them`,
   );
-}
-
-function parseCount(text: string): number {
-  const count = Number(text);
-  if (!Number.isInteger(count) || count < 2 || count > maxParties) {
-    throw new InvalidArgumentError(`expected a number from 2 to ${maxParties}`);
-  }
-  return count;
 }

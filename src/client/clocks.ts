@@ -17,3 +17,6 @@ export function commonOffsetMs(
     offsets.length > 1 && Math.max(...offsets) - Math.min(...offsets) <= clockAlarmMs;
   return areAgreed && offsets.every((ms) => Math.abs(ms) > clockAlarmMs) ? offsets[0] : undefined;
 }
+
+/** How far the clocks of client and nodes may differ. A node that is behind answers for this long after a deadline. */
+export const maxClockOffsetMs = 10_000;

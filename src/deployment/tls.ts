@@ -16,6 +16,7 @@ import {
 import { isIP } from "node:net";
 import forge from "node-forge";
 import { HsmError, reasonOf } from "../errors.js";
+import { dayMs } from "../util/durations.js";
 
 /** PEM. The key is secret: PKCS#8, not encrypted. */
 export interface Certificate {
@@ -160,7 +161,7 @@ function certify({ name, validDays, extensions, owner, issuer }: CertificateFiel
   layout.serialNumber = `4${randomBytes(16).toString("hex").slice(1)}`;
   // Clocks of other machines may be behind.
   layout.validity.notBefore = new Date(now - 3_600_000);
-  layout.validity.notAfter = new Date(now + validDays * 86_400_000);
+  layout.validity.notAfter = new Date(now + validDays * dayMs);
   layout.setSubject([{ name: "commonName", value: name }]);
   layout.setIssuer([{ name: "commonName", value: issuer.name }]);
   layout.setExtensions([

@@ -1,5 +1,5 @@
 /** @module The input for verifying one signing: the request's terms, the shares and the recorded result. */
-import { HsmError } from "../errors.js";
+import { unlessRefused } from "../errors.js";
 import { fromBase64url } from "../util/encoding.js";
 import type { Terms } from "../keys/inputs.js";
 import type { Attempt, ThresholdKey } from "../scheme/index.js";
@@ -65,10 +65,5 @@ export function setsOf({ key, answers }: SigningJob): (readonly PartyShares[])[]
 
 /** Undefined for text that is not canonical base64url. Empty text gives zero bytes. */
 export function bytesOf(text: string): Uint8Array | undefined {
-  try {
-    return fromBase64url(text, "number");
-  } catch (error) {
-    if (error instanceof HsmError) return undefined;
-    throw error;
-  }
+  return unlessRefused(() => fromBase64url(text, "number"));
 }

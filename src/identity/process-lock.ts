@@ -21,7 +21,7 @@ import {
   type FileHandle,
 } from "node:fs/promises";
 import { join } from "node:path";
-import { HsmError, reasonOf } from "../errors.js";
+import { codeOf, HsmError, reasonOf } from "../errors.js";
 import { tryLock } from "../native/kernel.js";
 import { isMissing } from "./secret-file.js";
 
@@ -179,7 +179,7 @@ async function describeProcess(pid: number): Promise<string> {
     process.kill(pid, 0);
   } catch (error) {
     // EPERM means that the process exists and belongs to another user.
-    if (!hasCode(error, "EPERM")) return "";
+    if (codeOf(error) !== "EPERM") return "";
   }
   try {
     const stat = await readFile(`/proc/${pid}/stat`, "utf8");
@@ -201,11 +201,7 @@ async function linkNew(draft: string, path: string): Promise<boolean> {
     await link(draft, path);
     return true;
   } catch (error) {
-    if (hasCode(error, "EEXIST")) return false;
+    if (codeOf(error) === "EEXIST") return false;
     throw error;
   }
-}
-
-function hasCode(error: unknown, code: string): boolean {
-  return error instanceof Error && "code" in error && error.code === code;
 }

@@ -6,7 +6,7 @@ import { randomBytes } from "node:crypto";
 import { constants, type Stats } from "node:fs";
 import { open, readdir, readFile, realpath, rename, stat, unlink } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { HsmError, reasonOf } from "../errors.js";
+import { codeOf, HsmError, reasonOf } from "../errors.js";
 import { readOpenFile } from "../util/small-file.js";
 
 /** Far above the largest secret, which is a key share. */
@@ -215,5 +215,5 @@ export async function syncDirectory(path: string): Promise<void> {
 }
 
 export function isMissing(error: unknown): boolean {
-  return error instanceof Error && "code" in error && error.code === "ENOENT";
+  return codeOf(error) === "ENOENT";
 }

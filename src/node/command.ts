@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { describeError, HsmError, reasonOf } from "../errors.js";
+import { codeOf, describeError, HsmError, reasonOf } from "../errors.js";
 import { collectSooner, limitHeapGrowth } from "../process/heap.js";
 import { readCluster, type Cluster } from "../identity/cluster.js";
 import { readIdentityFile } from "../identity/identity-file.js";
@@ -213,7 +213,7 @@ async function lockDataDir(dataDir: string): Promise<void> {
     await mkdir(dataDir, { recursive: true, mode: 0o700 });
     await lockDirectory(dataDir);
   } catch (cause) {
-    const code = cause instanceof Error && "code" in cause ? cause.code : undefined;
+    const code = codeOf(cause);
     if (code !== "EROFS" && code !== "EACCES" && code !== "EPERM") throw cause;
     throw new HsmError(
       "ERR_INVALID_CONFIG",

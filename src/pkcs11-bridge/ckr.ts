@@ -3,7 +3,6 @@
 /** Return values. */
 export const ckr = {
   OK: 0x00,
-  HOST_MEMORY: 0x02,
   GENERAL_ERROR: 0x05,
   FUNCTION_FAILED: 0x06,
   ARGUMENTS_BAD: 0x07,

@@ -1,6 +1,6 @@
 /** @module The daemon's configuration file. */
 import { readConfig } from "../client/index.js";
-import { HsmError } from "../errors.js";
+import { codeOf, HsmError } from "../errors.js";
 import { logLevels, type LogLevel } from "../log.js";
 import { MetricsAddress } from "../metrics/endpoint.js";
 import { Setting } from "../validation/setting.js";
@@ -129,7 +129,7 @@ export async function readDaemonConfig(path: string): Promise<DaemonConfig> {
   } catch (error) {
     if (!(error instanceof HsmError) || !(error.cause instanceof Error)) throw error;
     const { code, cause } = error;
-    const isMissing = "code" in cause && cause.code === "ENOENT";
+    const isMissing = codeOf(cause) === "ENOENT";
     throw new HsmError(code, `${path}: ${isMissing ? missing : cause.message}`, { cause });
   }
 }

@@ -5,9 +5,9 @@
 import type { HsmClient, KeyInfo } from "../client/index.js";
 import { describeError } from "../errors.js";
 import type { Logger } from "../log.js";
+import { dayMs } from "../util/durations.js";
 
 const intervalMs = 60_000;
-const dayMs = 86_400_000;
 /** The first retry delay after a failed refresh. It doubles with each failure, up to a day. */
 const firstRetryMs = 3_600_000;
 

@@ -4,7 +4,7 @@
  * message.
  */
 import type { Msg } from "nats";
-import { isFound } from "./replies.js";
+import { isFound, tooManyRequests } from "./replies.js";
 
 export type Ack = StoredAck | RefusedAck;
 
@@ -35,7 +35,6 @@ const noSpaceCodes: ReadonlySet<number> = new Set([10023, 10028, 10047]);
 const storeFailed = 10077;
 const duplicateInProcess = 10158;
 // HTTP status codes.
-const tooManyRequests = 429;
 const unavailable = 503;
 
 /** Returns undefined if the reply is not an acknowledgement. */

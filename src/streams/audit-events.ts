@@ -16,6 +16,7 @@ import {
   IsParty,
   IsPartyList,
   IsRandomId,
+  IsReason,
   IsText,
   IsTime,
   IsVersion,
@@ -91,7 +92,7 @@ export class SigningFailure extends SessionEvent {
   @IsRandomId() readonly rid!: string;
   @IsKeyId() readonly key!: string;
   @Matches(/^ERR_[A-Z_]{1,60}$/) readonly code!: string;
-  @IsText(400) readonly reason!: string;
+  @IsReason() readonly reason!: string;
 }
 
 /** A node has started. `boot` is a nonce that identifies this run of the process. */
@@ -124,7 +125,7 @@ export class Misbehaviour {
   /** The kind of misbehaviour, such as "wrong-share" or "not-stored". See docs/formats.md. */
   @Matches(/^[a-z-]{1,40}$/) readonly code!: string;
   /** A human-readable sentence. */
-  @IsText(400) readonly text!: string;
+  @IsReason() readonly text!: string;
   @MayBeAbsent() @IsParty() readonly party?: number;
   @MayBeAbsent() @IsKeyId() readonly key?: string;
   /** The request concerned, if any. */
@@ -142,7 +143,7 @@ export class NodeCleared {
   @Equals("node-cleared") readonly type = "node-cleared";
   @IsName() readonly operator!: string;
   @IsName() readonly node!: string;
-  @MayBeAbsent() @IsText(400) readonly reason?: string;
+  @MayBeAbsent() @IsReason() readonly reason?: string;
   @IsTime() readonly time!: string;
 }
 
@@ -178,7 +179,7 @@ export class NodeInconsistent extends NodeEvent {
   @Equals("inconsistent") readonly type = "inconsistent";
   /** The entry that changed. */
   @IsCount() readonly seq!: number;
-  @IsText(400) readonly reason!: string;
+  @IsReason() readonly reason!: string;
 }
 
 export type AuditEvent =

@@ -4,6 +4,7 @@
  */
 import { HsmError } from "../errors.js";
 import { ArrayMaxSize, ArrayMinSize, IsArray, ValidateBy } from "../validation/validators.js";
+import { strictUtf8 } from "../util/encoding.js";
 import { assembleMessage, type SignedMessage } from "./envelope.js";
 import { parseSubject, streamNames, type StreamName } from "./subjects.js";
 
@@ -17,12 +18,11 @@ export interface CarriedMessage {
 
 const fields = ["stream", "subject", "payload", "signature"];
 const maxMessages = 200;
-const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /** @throws HsmError `ERR_INVALID_MESSAGE` if the payload is not UTF-8, which no valid message's is */
 export function carry({ stream, subject, payload, signature }: SignedMessage): CarriedMessage {
   try {
-    return { stream, subject, payload: utf8.decode(payload), signature };
+    return { stream, subject, payload: strictUtf8.decode(payload), signature };
   } catch (cause) {
     throw new HsmError("ERR_INVALID_MESSAGE", "payload is not UTF-8", { cause });
   }

@@ -9,6 +9,7 @@ import { connect as connectSocket } from "node:net";
 import { connect as connectTls, type TLSSocket } from "node:tls";
 import { HsmError } from "../errors.js";
 import { readSmallFile } from "../util/small-file.js";
+import { dayMs } from "../util/durations.js";
 import { endpointOf } from "./greetings.js";
 
 /** A member's TLS files, which nats.js reads for each connection. */
@@ -18,7 +19,6 @@ export interface TlsFiles {
   readonly keyFile: string;
 }
 
-const dayMs = 86_400_000;
 const warnMs = 30 * dayMs;
 const maxPemBytes = 4 << 20;
 

@@ -1,5 +1,5 @@
 /** @module Why a connection to NATS failed, and what to do about it, from the errors of Node.js, OpenSSL and nats.js. */
-import { reasonOf } from "../errors.js";
+import { codeOf, reasonOf } from "../errors.js";
 
 export type FailureKind =
   | "lookup"
@@ -124,8 +124,4 @@ export function describeFailure(servers: readonly string[], error: unknown): str
   const isUnanswered = kind === "refused" || kind === "silent";
   const what = isUnanswered ? "NATS does not answer" : "cannot connect to NATS";
   return `${what} at ${servers.join(", ")}: ${cause}; ${advice}`;
-}
-
-function codeOf(error: unknown): string {
-  return error instanceof Error && "code" in error ? String(error.code) : "";
 }

@@ -14,6 +14,7 @@ import {
 import { describeError, HsmError } from "../errors.js";
 import { readSecretFile } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
+import { dayMs } from "../util/durations.js";
 import { expiringFiles, rejectionOf, type TlsFiles } from "./certificates.js";
 import { describeFailure, explainFailure } from "./connect-failure.js";
 import { limitErrorOf } from "./greetings.js";
@@ -41,7 +42,6 @@ export interface NatsOptions {
 const firstTryMs = 5000;
 const retryMs = 250;
 const rejectionMs = 1000;
-const dayMs = 86_400_000;
 
 // The library does not expose a connection's inbox prefix.
 const inboxPrefixes = new WeakMap<NatsConnection, string>();

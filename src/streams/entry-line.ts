@@ -1,6 +1,6 @@
 /** @module One entry of a stream as a line of JSON. Exports and the nodes' key logs share this format. */
 import { HsmError, type HsmErrorCode } from "../errors.js";
-import { fromBase64url, toBase64url } from "../util/encoding.js";
+import { fromBase64url, strictUtf8, toBase64url } from "../util/encoding.js";
 import { validated } from "../validation/validate.js";
 import { IsIn, IsInt, IsOptional, IsString, Min } from "../validation/validators.js";
 import { assembleMessage } from "./envelope.js";
@@ -23,7 +23,6 @@ class Line {
 }
 
 const plainJunk = "ERR_INVALID_MESSAGE";
-const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /** One line of an export, with its line feed. */
 export function formatEntry(entry: Entry): string {
@@ -59,7 +58,7 @@ export function parseEntry(stream: KeptStream, line: string, name = "the line"):
 
 function payloadFields(payload: Uint8Array): { payload: string } | { payloadBase64url: string } {
   try {
-    return { payload: utf8.decode(payload) };
+    return { payload: strictUtf8.decode(payload) };
   } catch {
     return { payloadBase64url: toBase64url(payload) };
   }

@@ -27,6 +27,8 @@ export const maxInputs = 64;
 export const maxInputBytes: number = 64 * 1024;
 /** The longest PSS salt, reached with a 4096-bit key and SHA-1. */
 export const maxSaltBytes = 490;
+/** The longest reason or other free text in an event. */
+const maxReasonLength = 400;
 /** 4096 bits in base64url. */
 const maxNumberLength = 683;
 
@@ -72,6 +74,9 @@ export const IsAbsentUnless = (other: string): Decorator =>
   ValidateIf((body: object, value) => (value ?? Reflect.get(body, other)) !== undefined);
 export const IsParty = (): Decorator => all(IsInt(), Min(1), Max(maxParties));
 export const IsCount = (): Decorator => all(IsInt(), Min(0), Max(Number.MAX_SAFE_INTEGER));
+/** At most so many bytes, base64url. */
+export const IsBytes = (most: number): Decorator =>
+  all(Matches(canonical), MaxLength(Math.ceil((4 * most) / 3)));
 /** A big-endian number of at most 4096 bits, base64url. */
 export const IsNumber = (): Decorator => all(Matches(canonical), MaxLength(maxNumberLength));
 /** An X25519 public key: 32 bytes, base64url. */
@@ -89,6 +94,12 @@ export const IsSealingKey = (): Decorator =>
     }),
   );
 export const IsText = (longest: number): Decorator => all(IsString(), MaxLength(longest));
+export const IsReason = (): Decorator => IsText(maxReasonLength);
+
+/** Cuts a text to the length that `IsReason` accepts. */
+export function cutReason(text: string): string {
+  return text.slice(0, maxReasonLength);
+}
 
 /** class-validator's own ArrayUnique takes quadratic time, and runs even if the array is already too long. */
 export const IsUnique = (): Decorator =>

@@ -4,8 +4,8 @@
  */
 import { Equals, IsIn, IsInt, Matches, Max, MaxLength, Min } from "../validation/validators.js";
 import {
-  canonical,
   formatVersion,
+  IsBytes,
   IsCount,
   IsKeyId,
   IsName,
@@ -16,8 +16,10 @@ import {
 } from "./fields.js";
 
 /** Size limits of an object's value, and of each of its other fields. */
-export const maxObjectBytes: number = 16 * 1024;
-export const maxFieldBytes = 2048;
+const maxObjectBytes = 16 * 1024;
+const maxFieldBytes = 2048;
+/** SHA-512. */
+const maxHashBytes = 64;
 
 class ObjectEvent {
   @IsVersion() readonly version: number = formatVersion;
@@ -35,12 +37,12 @@ export class ObjectStored extends ObjectEvent {
   @IsText(255) readonly label!: string;
   /** CKA_ID, lower-case hex. */
   @Matches(/^([0-9a-f]{2}){0,255}$/) readonly id!: string;
-  @Matches(canonical) @MaxLength(21846) readonly value!: string;
-  @MayBeAbsent() @Matches(canonical) @MaxLength(2731) readonly subject?: string;
-  @MayBeAbsent() @Matches(canonical) @MaxLength(2731) readonly issuer?: string;
-  @MayBeAbsent() @Matches(canonical) @MaxLength(2731) readonly serialNumber?: string;
-  @MayBeAbsent() @Matches(canonical) @MaxLength(2731) readonly application?: string;
-  @MayBeAbsent() @Matches(canonical) @MaxLength(2731) readonly objectId?: string;
+  @IsBytes(maxObjectBytes) readonly value!: string;
+  @MayBeAbsent() @IsBytes(maxFieldBytes) readonly subject?: string;
+  @MayBeAbsent() @IsBytes(maxFieldBytes) readonly issuer?: string;
+  @MayBeAbsent() @IsBytes(maxFieldBytes) readonly serialNumber?: string;
+  @MayBeAbsent() @IsBytes(maxFieldBytes) readonly application?: string;
+  @MayBeAbsent() @IsBytes(maxFieldBytes) readonly objectId?: string;
 }
 
 /**
@@ -49,13 +51,13 @@ export class ObjectStored extends ObjectEvent {
  */
 export class ObjectDescribed extends ObjectEvent {
   @Equals("object-described") readonly type = "object-described";
-  @MayBeAbsent() @Matches(canonical) @MaxLength(2731) readonly url?: string;
-  @MayBeAbsent() @Matches(canonical) @MaxLength(86) readonly subjectKeyHash?: string;
-  @MayBeAbsent() @Matches(canonical) @MaxLength(86) readonly issuerKeyHash?: string;
+  @MayBeAbsent() @IsBytes(maxFieldBytes) readonly url?: string;
+  @MayBeAbsent() @IsBytes(maxHashBytes) readonly subjectKeyHash?: string;
+  @MayBeAbsent() @IsBytes(maxHashBytes) readonly issuerKeyHash?: string;
   /** The CKM value of the mechanism for both hashes. */
   @MayBeAbsent() @IsCount() readonly keyHashMechanism?: number;
   /** DER of the SubjectPublicKeyInfo. */
-  @MayBeAbsent() @Matches(canonical) @MaxLength(2731) readonly publicKeyInfo?: string;
+  @MayBeAbsent() @IsBytes(maxFieldBytes) readonly publicKeyInfo?: string;
   /** 1: token user, 2: authority, 3: other entity. */
   @MayBeAbsent() @IsInt() @Min(0) @Max(3) readonly category?: number;
   /** Java MIDP: 1 the manufacturer, 2 the operator, 3 a third party. */

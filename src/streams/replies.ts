@@ -26,7 +26,7 @@ export interface StreamState {
 
 /** JetStream API error code. */
 const streamNotFound = 10059;
-const tooManyRequests = 429;
+export const tooManyRequests = 429;
 
 /** The server adds a sequence number to every stored message that it returns, and to no other reply. */
 export function isFound(reply: Msg): boolean {

@@ -1,4 +1,5 @@
 /** @module A stream's usage and the estimated time until it is full, for `thsm status` and the metrics. */
+import { dayMs } from "../util/durations.js";
 
 export interface Room {
   readonly bytes: number;
@@ -7,8 +8,6 @@ export interface Room {
   /** Time of the oldest message, RFC 3339. */
   readonly since: string;
 }
-
-const dayMs = 86_400_000;
 
 /**
  * Time until the stream is full, at its average growth rate since its oldest message. Undefined if it has no

@@ -10,7 +10,7 @@ const fixed: readonly (readonly [major: number, minor: number, patch: number])[]
 ];
 
 /** For use in messages. */
-export const recommendedServer = "2.15.3 or later (2.14.10 or later in the 2.14 series)";
+const recommendedServer = "2.15.3 or later (2.14.10 or later in the 2.14 series)";
 
 /**
  * A warning if this release has known vulnerabilities. Undefined if it has none, or the version cannot be

@@ -10,7 +10,7 @@ import {
   IsParty,
   IsPartyList,
   IsRandomId,
-  IsText,
+  IsReason,
   IsTime,
   IsVersion,
   maxInputs,
@@ -46,7 +46,7 @@ export class ShareMessage {
   @MayBeAbsent() @IsList(canonical, 1, maxInputs, 4096) readonly proofs?: string[];
   /** A refusal's stable error code and its message. */
   @MayBeAbsent() @Matches(/^ERR_[A-Z_]{1,60}$/) readonly code?: string;
-  @MayBeAbsent() @IsText(400) readonly reason?: string;
+  @MayBeAbsent() @IsReason() readonly reason?: string;
   /** In a refusal caused by other nodes: the parties that sent no usable round message. */
   @MayBeAbsent() @IsPartyList() readonly missing?: number[];
   /** Hash and sequence number of the request message. */

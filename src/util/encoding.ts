@@ -1,4 +1,5 @@
-/** @module base64url and hex, strict: one text per byte string, so that texts can be compared. */
+/** @module base64url, hex and UTF-8, strict: one text per byte string, so that texts can be compared. */
+import { TextDecoder } from "node:util";
 import { HsmError } from "../errors.js";
 
 export function toBase64url(bytes: Uint8Array): string {
@@ -26,3 +27,6 @@ export function fromHex(text: string, title: string): Uint8Array {
   }
   return bytes;
 }
+
+/** Throws for invalid UTF-8, and keeps a byte order mark. */
+export const strictUtf8: TextDecoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });

@@ -19,3 +19,8 @@ export function isValidThreshold(threshold: number, parties: number): boolean {
 export function majorityOf(parties: number): number {
   return Math.floor(parties / 2) + 1;
 }
+
+/** Party numbers in the order in which messages list them. */
+export function ascending(parties: Iterable<number>): number[] {
+  return [...parties].toSorted((a, b) => a - b);
+}

@@ -3,10 +3,9 @@
  * message or configuration class, or an `HsmError` is thrown.
  */
 import { HsmError, type HsmErrorCode } from "../errors.js";
+import { strictUtf8 } from "../util/encoding.js";
 import { isCertainlyValid } from "./validate-fast.js";
 import { Validator, type ValidationError } from "./validators.js";
-
-const strictUtf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /**
  * A `type` filled from `plain` and checked against its class-validator decorators.

@@ -12,12 +12,11 @@ import { handlesOf } from "../../src/pkcs11-bridge/objects.js";
 import { Writer } from "../../src/pkcs11-bridge/rpc/codec.js";
 import { frame } from "../../src/pkcs11-bridge/rpc/framing.js";
 import { encodeWelcome } from "../../src/pkcs11-bridge/rpc/messages.js";
-import { opNumber } from "../../src/pkcs11-bridge/rpc/ops.js";
 import { Pkcs11Server } from "../../src/pkcs11-bridge/server.js";
 import { eventually } from "../support/eventually.js";
 import { FakeClient } from "./fake-client.js";
 import { Bench, buildModule, finished, pin } from "./harness.js";
-import { helloPayload, RawModule, type RawReply } from "./raw-module.js";
+import { helloPayload, opNumber, RawModule, type RawReply } from "./raw-module.js";
 
 const maxConnections = 16;
 const maxConnectionsPerUser = 12;

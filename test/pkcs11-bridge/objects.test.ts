@@ -8,12 +8,12 @@ import { silentLogger } from "../../src/log.js";
 import { cka, ckm, cko, ckr } from "../../src/pkcs11-bridge/ckr.js";
 import { handlesOf, privateObject, storedObject } from "../../src/pkcs11-bridge/objects.js";
 import { Reader, Writer } from "../../src/pkcs11-bridge/rpc/codec.js";
-import { opNumber, type OpName } from "../../src/pkcs11-bridge/rpc/ops.js";
+import type { OpName } from "../../src/pkcs11-bridge/rpc/ops.js";
 import { Pkcs11Server } from "../../src/pkcs11-bridge/server.js";
 import { publicKeyMarker } from "../../src/pkcs11-bridge/stored-public-key.js";
 import { eventually } from "../support/eventually.js";
 import { FakeClient } from "./fake-client.js";
-import { RawModule } from "./raw-module.js";
+import { opNumber, RawModule } from "./raw-module.js";
 
 const pin = "1234";
 

@@ -5,7 +5,7 @@ import { connect, type Socket } from "node:net";
 import { Reader, Writer } from "../../src/pkcs11-bridge/rpc/codec.js";
 import { frame } from "../../src/pkcs11-bridge/rpc/framing.js";
 import { protocolVersion } from "../../src/pkcs11-bridge/rpc/messages.js";
-import { opNumber, type OpName } from "../../src/pkcs11-bridge/rpc/ops.js";
+import { opNames, type OpName } from "../../src/pkcs11-bridge/rpc/ops.js";
 
 export interface RawReply {
   readonly kind: number;
@@ -109,4 +109,8 @@ export class RawModule {
   close(): void {
     this.socket.destroy();
   }
+}
+
+export function opNumber(name: OpName): number {
+  return opNames.indexOf(name) + 1;
 }

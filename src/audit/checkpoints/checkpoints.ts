@@ -14,6 +14,7 @@ import { rsaPublicKeyOf } from "../../keys/group-key.js";
 import type { NodeCheckpoint } from "../../streams/audit-events.js";
 import { publicKeyDer } from "../../keys/public-key.js";
 import type { Read } from "../checks/admit.js";
+import { toHex } from "../../util/encoding.js";
 import { checkpointIn, signedBy } from "./checkpoint-note.js";
 import type { FindingCode, Reporter } from "../checks/findings.js";
 import type { KeyHistory } from "../checks/key-history.js";
@@ -86,7 +87,7 @@ export class CheckpointCheck {
         );
       }
       this.#unrecorded.delete(`${node} ${read.text}`);
-      const claim = { ...where, size, root: hexOf(checkpoint.root) };
+      const claim = { ...where, size, root: toHex(checkpoint.root) };
       const root = this.#rootOf(size);
       if (root === undefined) this.#claims.push(claim);
       else this.#compare(claim, root);
@@ -112,7 +113,7 @@ export class CheckpointCheck {
         continue;
       }
       this.#leaves.grow(tree, claim.size);
-      this.#compare(claim, hexOf(tree.root()));
+      this.#compare(claim, toHex(tree.root()));
     }
   }
 
@@ -121,7 +122,7 @@ export class CheckpointCheck {
     const known = this.#roots.get(size);
     if (known !== undefined || size < this.#tree.size || size > this.#leaves.size) return known;
     this.#leaves.grow(this.#tree, size);
-    const root = hexOf(this.#tree.root());
+    const root = toHex(this.#tree.root());
     this.#roots.set(size, root);
     const [oldest = size] = this.#roots.keys();
     if (this.#roots.size > rememberedRoots) this.#roots.delete(oldest);
@@ -163,7 +164,7 @@ export class CheckpointCheck {
         const what = `of ${size} requests is signed by node ${node}, but THSM_AUDIT has no such checkpoint from that node`;
         this.#reportFinding("AUDIT_CHECKPOINT_NOT_RECORDED", { ...claim, node }, what);
       }
-      return { ...claim, size, root: hexOf(root) };
+      return { ...claim, size, root: toHex(root) };
     } catch (error) {
       this.#reportFinding("AUDIT_CHECKPOINT_BAD", claim, `is invalid: ${reasonOf(error)}`);
       return undefined;
@@ -202,8 +203,4 @@ export class CheckpointCheck {
       text: `${seq.length > 0 ? `the checkpoint of ${who}` : who} ${what}`,
     });
   }
-}
-
-function hexOf(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString("hex");
 }

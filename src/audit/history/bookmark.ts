@@ -4,7 +4,7 @@
  * skip anything.
  */
 import { rename, unlink, writeFile } from "node:fs/promises";
-import { HsmError } from "../../errors.js";
+import { codeOf, HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { fromBase64url, toBase64url } from "../../util/encoding.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
@@ -75,7 +75,7 @@ export async function readBookmark(
   try {
     text = (await readSmallFile(path)).toString("utf8");
   } catch (cause) {
-    if (cause instanceof Error && "code" in cause && cause.code === "ENOENT") return undefined;
+    if (codeOf(cause) === "ENOENT") return undefined;
     throw new HsmError("ERR_INVALID_ARGUMENT", `cannot read the bookmark ${path}`, { cause });
   }
   const [line = "", signature = ""] = text.split("\n");

@@ -18,6 +18,7 @@ import type { Verdict } from "../../evidence/recombine.js";
 import { isInScope, type AuditScope } from "../checks/scope.js";
 import type { Signing } from "../checks/signing-record.js";
 import { byStream } from "../history/sources.js";
+import { hourMs } from "../../util/durations.js";
 import { DealingIndex } from "./dealing-index.js";
 import type {
   ApplicationStatistics,
@@ -31,7 +32,6 @@ import type {
 } from "./statistics-records.js";
 import { Durations, Tally } from "../checks/tallies.js";
 
-export const hourMs = 3_600_000;
 /** Eleven years. Members choose the timestamps, and false ones must not fill memory. */
 const maxHours = 100_000;
 const maxSessions = 100_000;

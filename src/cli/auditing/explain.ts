@@ -15,6 +15,7 @@ import {
   type Question,
 } from "../../audit/index.js";
 import { HsmError } from "../../errors.js";
+import { findingsExitCode } from "../exit-codes.js";
 import {
   jobsOf,
   showVerifyProgress,
@@ -30,9 +31,6 @@ import { showProgress } from "../progress.js";
 interface ExplainFlags extends SourceFlags, ArithmeticFlags {
   readonly zone?: string;
 }
-
-/** No client of the cluster requested the signature, or there are findings. */
-const findingsExitCode = 3;
 
 export function addExplainCommand(program: Command, audit: Command): void {
   withArithmetic(withSource(audit.command("explain")))

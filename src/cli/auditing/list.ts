@@ -5,6 +5,7 @@
  */
 import type { Command } from "commander";
 import { formatFinding, formatSigningLine, listSignings } from "../../audit/index.js";
+import { findingsExitCode } from "../exit-codes.js";
 import {
   jobsOf,
   scopeOf,
@@ -25,11 +26,8 @@ export interface FilterFlags extends ScopeFlags {
   readonly failures?: boolean;
 }
 
-/** The listed part of the audit log has findings. */
-const findingsExitCode = 3;
-
 /** Adds the flags that filter signing requests. */
-export function withFilter(command: Command): Command {
+function withFilter(command: Command): Command {
   return withScope(command)
     .option("--client <name>", "show only requests from this client")
     .option("--node <name>", "show only requests that were sent to this node")

@@ -21,6 +21,8 @@ import {
   type RotationStep,
 } from "../../audit/index.js";
 import { withOperator } from "../../client/index.js";
+import { hourMs } from "../../util/durations.js";
+import { integerBetween } from "../parse.js";
 import {
   jobsOf,
   showVerifyProgress,
@@ -46,8 +48,6 @@ interface RotateFlags extends SourceFlags, ArithmeticFlags {
   readonly acceptFindings?: boolean;
 }
 
-const hourMs = 3_600_000;
-
 export function addRotateCommand(program: Command, audit: Command): void {
   withArithmetic(withSource(audit.command("rotate"), { liveOnly: true }))
     .description(
@@ -71,7 +71,7 @@ export function addRotateCommand(program: Command, audit: Command): void {
     .option(
       "--keep-messages <n>",
       "keep at least this many entries in each stream, regardless of age",
-      parseCount,
+      integerBetween(0, 999_999_999_999),
       1000,
     )
     .option(
@@ -215,9 +215,4 @@ function parseHours(text: string): number {
   const hours = Number(text);
   if (/^\d{1,6}(?:\.\d{1,4})?$/.test(text)) return hours;
   throw new InvalidArgumentError("expected a number of hours, such as 24 or 0.5");
-}
-
-function parseCount(text: string): number {
-  if (/^\d{1,12}$/.test(text)) return Number(text);
-  throw new InvalidArgumentError("expected a number");
 }

@@ -5,6 +5,7 @@
  */
 import type { Command } from "commander";
 import { auditZone, formatZoneReport } from "../../audit/index.js";
+import { findingsExitCode } from "../exit-codes.js";
 import {
   jobsOf,
   showVerifyProgress,
@@ -21,9 +22,6 @@ import { showProgress } from "../progress.js";
 interface ZoneFlags extends SourceFlags, ArithmeticFlags {
   readonly foreignKeys?: readonly string[];
 }
-
-/** The zone or the audit log has findings. */
-const findingsExitCode = 3;
 
 export function addZoneCommand(program: Command, audit: Command): void {
   withArithmetic(withSource(audit.command("zone")))

@@ -9,7 +9,7 @@ import { closeSync, openSync } from "node:fs";
 import { mkdir, readFile, readdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { ErrorWithLog, HsmError, type HsmErrorCode } from "../../errors.js";
+import { codeOf, ErrorWithLog, HsmError, type HsmErrorCode } from "../../errors.js";
 
 const stopMs = 8000;
 
@@ -149,7 +149,7 @@ function signal(pid: number, name: NodeJS.Signals): void {
   try {
     process.kill(pid, name);
   } catch (error) {
-    if (!(error instanceof Error && "code" in error && error.code === "ESRCH")) throw error;
+    if (codeOf(error) !== "ESRCH") throw error;
   }
 }
 

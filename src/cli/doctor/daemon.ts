@@ -1,13 +1,13 @@
 /** @module The PKCS#11 daemon: its configuration, whether it answers on its socket, and why it does not. */
 import { lstat } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
-import { reasonOf } from "../../errors.js";
+import { codeOf, reasonOf } from "../../errors.js";
 import { readConfig } from "../../identity/settings-file.js";
 import { IsBoolean, IsString } from "../../validation/validators.js";
 import { readerFor } from "./authors.js";
 import { asFileOwner, edit, shellQuote } from "./cures.js";
 import { ckr, DaemonProbe } from "./daemon-probe.js";
-import { canRead, codeOf, findClosedDirectory, checkSettings } from "./files.js";
+import { canRead, findClosedDirectory, checkSettings } from "./files.js";
 import type { Member } from "./member.js";
 import { asOwner, packagedUser, type Owner } from "./owner.js";
 import { runDaemonCheck } from "./programs.js";

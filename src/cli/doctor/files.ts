@@ -2,7 +2,7 @@
 import { constants } from "node:fs";
 import { lstat, open, readlink, stat } from "node:fs/promises";
 import { dirname } from "node:path";
-import { reasonOf } from "../../errors.js";
+import { codeOf, reasonOf } from "../../errors.js";
 import { requireSecretFiles } from "../../identity/secret-file.js";
 import { readSettings } from "../../identity/settings-file.js";
 import { findForeignLink } from "./authors.js";
@@ -12,10 +12,6 @@ import type { DoctorRun } from "./doctor-run.js";
 
 /** A `secret` belongs to its program's user. A `shared` secret, such as a PIN file, may be read through its group. */
 type FileKind = "secret" | "shared" | "public";
-
-export function codeOf(error: unknown): string {
-  return error instanceof Error && "code" in error ? String(error.code) : "";
-}
 
 /**
  * Tests access by opening the file, because access(2) checks the real user, root. Reports a failure and returns

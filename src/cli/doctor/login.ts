@@ -2,10 +2,11 @@
 import { existsSync } from "node:fs";
 import { stat } from "node:fs/promises";
 import { dirname } from "node:path";
+import { codeOf } from "../../errors.js";
 import type { Application } from "./applications.js";
 import { asFileOwner, chain, edit, shellQuote } from "./cures.js";
 import { ckr, DaemonProbe } from "./daemon-probe.js";
-import { canRead, codeOf, findClosedDirectory } from "./files.js";
+import { canRead, findClosedDirectory } from "./files.js";
 import type { Member } from "./member.js";
 import { moduleConfigPath, readModuleConfig } from "./module-config.js";
 import { asOwner, canBecome, groupName, userNamed, userWith, type Owner } from "./owner.js";

@@ -6,10 +6,9 @@
 import { existsSync } from "node:fs";
 import { readdir, stat } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
-import { HsmError, reasonOf } from "../../errors.js";
+import { codeOf, HsmError, reasonOf } from "../../errors.js";
 import { parseToml, readText } from "../../identity/settings-file.js";
 import { copy } from "./cures.js";
-import { codeOf } from "./files.js";
 import { asOwner, currentUser } from "./owner.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { anybody, asAuthor, authorsOf } from "./trust.js";

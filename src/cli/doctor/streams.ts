@@ -16,18 +16,18 @@ import { streamFaultsOf } from "../../streams/faults.js";
 import { lastsMs } from "../../streams/room.js";
 import { nodeConsumers, sizedStreams, sizeFlagsLike } from "../../streams/settings.js";
 import { keptStreams, streamNames } from "../../streams/subjects.js";
+import { dayMs } from "../../util/durations.js";
 import { roughly } from "./directories.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { editAndRestart, responseTimeoutMs, type Login } from "./servers.js";
 
 export const maxClockSkewMs = 1000;
 export const provision = "thsm provision --dir ./cluster";
-export const permitChanges = "after docs/storage.md, “Allow stream changes temporarily”";
+const permitChanges = "after docs/storage.md, “Allow stream changes temporarily”";
 const putBack =
   "mount or put back the original store on the NATS servers, and restart them. Do not create the streams again, which makes matters worse. Only if the store is lost, follow docs/recovery.md";
 const findStore =
   "thsm doctor    # on each NATS server, to find the store that must be mounted or put back";
-const dayMs = 86_400_000;
 const soonMs = 14 * dayMs;
 const alarmFraction = 0.8;
 

@@ -69,7 +69,7 @@ export async function backupFiles(paths: readonly string[]): Promise<string[]> {
   return found.flat().toSorted();
 }
 
-export function parseCustodianThreshold(text: string): number {
+function parseCustodianThreshold(text: string): number {
   if (/^\d{1,2}$/.test(text) && Number(text) >= 2) return Number(text);
   throw new InvalidArgumentError(
     "expected 2 or more: a single custodian must not be able to restore a key",

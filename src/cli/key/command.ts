@@ -33,7 +33,7 @@ import { backupIn, withBackupFlags, type BackupFlags } from "./backup-flags.js";
 import { addKeyBackup } from "./backup.js";
 import { addKeyRestore } from "./restore.js";
 import { addKeyShow, plain } from "./show.js";
-import { collect, parseZone } from "../parse.js";
+import { collect, integerBetween, parseZone } from "../parse.js";
 import { addKeyRedeal } from "./redeal.js";
 
 interface GenerateFlags extends NewKeyFlags, BackupFlags {
@@ -288,10 +288,7 @@ function all(names: readonly string[]): string {
   return names.join(", ");
 }
 
-function parseCount(text: string): number {
-  if (!/^[1-9]\d{0,8}$/.test(text)) throw new InvalidArgumentError("expected a positive number");
-  return Number(text);
-}
+const parseCount = integerBetween(1, 999_999_999);
 
 function parseRate(text: string): RateLimit {
   const [signatures, perSeconds, more] = text.split("/");

@@ -96,7 +96,7 @@ export function remarksOn({ dnskeys, copies }: Pick<ImportedKey, "dnskeys" | "co
     `the DNSKEY is unchanged: ${dnskeys.map(dnskeyText).join(", or ")}`,
     "Warning: anyone who has a copy of the private key can sign without the nodes.",
     "Once the zone is signed through the token, destroy all copies:",
-    ...copies.map((copy) => `  shred -u ${quoted(copy)}`),
+    ...copies.map((copy) => `  shred -u ${shellWord(copy)}`),
     "Remember backups, snapshots, the old signer's disk, and the token that the key was exported from.",
   ];
 }
@@ -107,7 +107,7 @@ function dnskeyText({ zone, flags, algorithm, keyTag }: DnskeyInfo): string {
   return `tag ${keyTag} as a ${role}${of} (${algorithmName(algorithm)})`;
 }
 
-function quoted(path: string): string {
+function shellWord(path: string): string {
   return /^[\w./+:@%~-]+$/.test(path) ? path : `'${path.replaceAll("'", String.raw`'\''`)}'`;
 }
 

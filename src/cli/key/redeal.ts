@@ -28,7 +28,7 @@ import {
   withClient,
   type GlobalOptions,
 } from "../context.js";
-import { collect } from "../parse.js";
+import { collect, integerBetween } from "../parse.js";
 
 export interface RedealFlags {
   readonly token?: string;
@@ -175,11 +175,11 @@ export function withRedealFlags(command: Command, wait: number): Command {
     .option(
       "--threshold <k>",
       "number of nodes needed to sign afterwards (default: unchanged if that is valid for the new nodes, otherwise a majority)",
-      parseCount,
+      integerBetween(1, 99_999),
     )
     .option("--reason <text>", "the reason, which is shown to those who approve")
     .option("--without <client>", "do not wait for this client (repeatable)", collect, [])
-    .option("--wait <minutes>", "how long to wait for approvals", parseCount, wait);
+    .option("--wait <minutes>", "how long to wait for approvals", integerBetween(1, 99_999), wait);
 }
 
 async function redeal(
@@ -333,9 +333,4 @@ export function parseNames(text: string): string[] {
   const names = text.split(",");
   if (names.every((name) => memberName.test(name))) return names;
   throw new InvalidArgumentError("expected node names, such as n1,n2,n3");
-}
-
-export function parseCount(text: string): number {
-  if (!/^[1-9]\d{0,4}$/.test(text)) throw new InvalidArgumentError("expected a positive number");
-  return Number(text);
 }

@@ -16,8 +16,9 @@ import {
   withClient,
   type GlobalOptions,
 } from "../context.js";
-import { collect } from "../parse.js";
-import { describeReceipts, keysOf, labelsOf, parseCount } from "./redeal.js";
+import { collect, integerBetween } from "../parse.js";
+import { dayMs } from "../../util/durations.js";
+import { describeReceipts, keysOf, labelsOf } from "./redeal.js";
 
 interface RefreshFlags {
   readonly all?: boolean;
@@ -25,8 +26,6 @@ interface RefreshFlags {
   readonly token?: string;
   readonly without: readonly string[];
 }
-
-const dayMs = 86_400_000;
 
 export function addKeyRefresh(key: Command, program: Command): void {
   key
@@ -36,7 +35,11 @@ export function addKeyRefresh(key: Command, program: Command): void {
     )
     .argument("[keys...]", "the keys' labels, ids or id prefixes")
     .option("--all", "select all keys of this client's tokens; --token narrows this")
-    .option("--older-than <days>", "select only keys whose shares are older than this", parseCount)
+    .option(
+      "--older-than <days>",
+      "select only keys whose shares are older than this",
+      integerBetween(1, 99_999),
+    )
     .option("--token <name>", "select only keys of this token")
     .option("--without <client>", "do not wait for this client (repeatable)", collect, [])
     .addHelpText(

@@ -113,7 +113,7 @@ export function dsRecord(key: KeyInfo, zone: string, algorithm?: number): string
   throw new HsmError("ERR_INVALID_ARGUMENT", `${problem}: specify ${choices.join(" or ")}`);
 }
 
-export function attributeLines(key: KeyInfo): string[] {
+function attributeLines(key: KeyInfo): string[] {
   return Object.entries(plain(key)).map(([name, value]) =>
     oneLine(`${name.padEnd(15)} ${Array.isArray(value) ? value.join(" ") : String(value)}`),
   );

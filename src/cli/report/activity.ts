@@ -3,7 +3,8 @@
  *
  * @module
  */
-import { hourMs, type KeyStatistics, type NodeStatistics } from "../../audit/index.js";
+import { type KeyStatistics, type NodeStatistics } from "../../audit/index.js";
+import { hourMs } from "../../util/durations.js";
 import { bar, columnChart, type Column } from "./charts.js";
 import { count, counted, day, duration, minute, percent } from "./format.js";
 import { untrusted, markup, type Content, type Html } from "./markup.js";

@@ -5,8 +5,8 @@
  * @module
  */
 import { createHash } from "node:crypto";
-import { hourMs } from "../../audit/index.js";
 import { softwareVersion } from "../../package.js";
+import { hourMs } from "../../util/durations.js";
 import { counted, minute } from "./format.js";
 import { untrusted, Html, markup } from "./markup.js";
 import { findingsSection, verdict } from "./findings.js";

@@ -4,7 +4,7 @@ import type { StatusFinding } from "../../client/index.js";
 import { isOurModule, knotOf } from "../doctor/applications.js";
 import { DoctorRun, type DoctorFinding } from "../doctor/doctor-run.js";
 import { examineKnot } from "../doctor/examine.js";
-import { codeOf } from "../doctor/files.js";
+import { codeOf } from "../../errors.js";
 
 /** `tokens`: those that the module offers. Root checks the login and the zones too, with the client in `clientFile`. */
 export async function knotFindings(

@@ -16,13 +16,12 @@ import {
   type Standing,
   type StatusFinding,
 } from "../../client/index.js";
-import { reasonOf } from "../../errors.js";
+import { codeOf, reasonOf } from "../../errors.js";
 import { readCluster } from "../../identity/cluster.js";
 import { loadAddon } from "../../native/kernel.js";
 import { IsOptional, IsString } from "../../validation/validators.js";
 import { knotConfig } from "../doctor/applications.js";
 import { DaemonProbe } from "../doctor/daemon-probe.js";
-import { codeOf } from "../doctor/files.js";
 import {
   asOwner,
   currentUser,

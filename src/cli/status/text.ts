@@ -8,6 +8,7 @@ import {
 } from "../../client/index.js";
 import { groupKeys, keysText } from "../../util/key-groups.js";
 import { alignColumns } from "../columns.js";
+import { dayMs } from "../../util/durations.js";
 
 export function formatStatus(status: ClusterStatus, isTerminal: boolean): string {
   const { standing, nodes, blames, keys, backups, server, seenBy, role, time } = status;
@@ -131,6 +132,6 @@ function percentUsed({ bytes, maxBytes }: StreamStatus): string {
 
 /** Undefined if there is no estimate, or if it is more than ten years. */
 function daysLeft({ lastsMs = Infinity }: StreamStatus): number | undefined {
-  const days = Math.floor(lastsMs / 86_400_000);
+  const days = Math.floor(lastsMs / dayMs);
   return days > 3650 ? undefined : days;
 }

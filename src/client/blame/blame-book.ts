@@ -10,7 +10,7 @@ import type { Logger } from "../../log.js";
 import { maxEvidence, type BlameVerdict, type Misbehaviour } from "../../streams/audit-events.js";
 import { carry } from "../../streams/carried.js";
 import { signMessage, type SignedMessage } from "../../streams/envelope.js";
-import { formatVersion } from "../../streams/fields.js";
+import { cutReason, formatVersion } from "../../streams/fields.js";
 import type { Publisher } from "../../streams/publish.js";
 import type { StreamReader } from "../../streams/read.js";
 import {
@@ -343,7 +343,7 @@ function bodyOf(client: string, charge: Charge): object {
     node,
     verdict,
     code,
-    text: text.slice(0, 400),
+    text: cutReason(text),
     party,
     key,
     rid,

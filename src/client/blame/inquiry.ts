@@ -15,6 +15,7 @@ import { weigh } from "../../evidence/evidence.js";
 import { judge } from "../../evidence/recombine.js";
 import { judgeRoundMessages } from "../../evidence/round-messages.js";
 import { readRequest } from "../../streams/open.js";
+import { ascending } from "../../util/threshold.js";
 import type { BlameBook } from "./blame-book.js";
 
 /** A signing run in which at least one share was invalid. */
@@ -206,7 +207,7 @@ class Inquiry {
     const { terms, rid: of, answers } = this.#incident;
     const { collector, publish, signal } = this.#context;
     const rid = toBase64url(randomBytes(16));
-    const parties = answers.map(({ body }) => body.party).toSorted((a, b) => a - b);
+    const parties = ascending(answers.map(({ body }) => body.party));
     const untilMs = Date.now() + proofTimeoutMs;
     const expires = new Date(untilMs).toISOString();
     const take = (answer: Answer): void => this.#take(answer, parties);

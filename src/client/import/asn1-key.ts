@@ -6,7 +6,7 @@ import {
   type KeyObject,
   type PrivateKeyInput,
 } from "node:crypto";
-import { HsmError } from "../../errors.js";
+import { codeOf, HsmError } from "../../errors.js";
 import { childAt, hexOf, parseElement, tags, type Element } from "./der.js";
 import { damaged, legacyCipher, onlyPublic, unsupported, wrongPassphrase } from "./key-refusals.js";
 import { isPkcs12, pkcs8In } from "./pkcs12.js";
@@ -41,7 +41,7 @@ export function decryptedKey(
     key = createPrivateKey({ ...input, passphrase: secret });
   } catch (error) {
     // A wrong passphrase sometimes gives valid padding, and then ERR_OSSL_UNSUPPORTED from the decoder.
-    const code = error instanceof Error && "code" in error ? error.code : undefined;
+    const code = codeOf(error);
     throw code === "ERR_OSSL_EVP_UNSUPPORTED" ? legacyCipher(container) : wrongPassphrase();
   } finally {
     secret.fill(0);

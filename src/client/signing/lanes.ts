@@ -12,6 +12,8 @@ import { inquire, type Incident } from "../blame/inquiry.js";
 import type { Bus } from "../bus.js";
 import { needOf, type Need } from "../capabilities.js";
 import { atMost } from "../deadline.js";
+import { maxClockOffsetMs } from "../clocks.js";
+import { cutReason } from "../../streams/fields.js";
 import { Backlog } from "./backlog.js";
 import { Batcher, type Item } from "./batcher.js";
 import { track, type PublishedRequest, type SessionRecord } from "./session-record.js";
@@ -28,9 +30,6 @@ const roundFactor = 2;
 const fewestOfRound = 32;
 /** Long enough for threads that were answered together to call again, and short compared with a signature. */
 const maxGatherMs = 10;
-
-/** How far a node's clock may be behind. Such a node still answers for this long after the deadline. */
-const clocksMs = 10_000;
 
 export type LaneInput = Pick<SigningInput, "encoding" | "hash" | "data">;
 
@@ -210,7 +209,7 @@ export class Lanes {
       return outcome;
     } catch (error) {
       const code = error instanceof HsmError ? error.code : "ERR_INTERNAL";
-      const reason = reasonOf(error).slice(0, 400);
+      const reason = cutReason(reasonOf(error));
       const failed = { type: "failure", rid: run.rid, key: record.keyId, code, reason };
       // Record the failure only if the request is, or may be, on its stream.
       const recorded = asked[0]?.isTaken.then(
@@ -229,7 +228,7 @@ export class Lanes {
   #releaseSlots(run: SigningRun, asked: readonly PublishedRequest[], deadlineMs: number): void {
     const { collector } = this.#context.bus;
     for (const { message, leave } of asked) {
-      leave(() => collector.silence(message, run.owing(message), deadlineMs + clocksMs));
+      leave(() => collector.silence(message, run.owing(message), deadlineMs + maxClockOffsetMs));
     }
   }
 

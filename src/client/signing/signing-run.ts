@@ -20,8 +20,9 @@ import {
 import type { SignedMessage } from "../../streams/envelope.js";
 import type { ShareMessage } from "../../streams/shares.js";
 import type { Incident } from "../blame/inquiry.js";
-import { compareClocks } from "../clocks.js";
+import { compareClocks, maxClockOffsetMs } from "../clocks.js";
 import { needOf, unmetNeed, type Need } from "../capabilities.js";
+import { ascending } from "../../util/threshold.js";
 import type { Answer } from "./collector.js";
 import { disputeCharge, disputesOfRefusal } from "./attempt-disputes.js";
 import type { Dispute } from "./disputes.js";
@@ -40,10 +41,8 @@ const searchMs = 1000;
 const roundFailed = "ERR_ROUND_FAILED";
 /** A request that is sent less than this before the deadline may stay unacknowledged although NATS works. */
 const acknowledgementMs = 1000;
-/** How far the clocks of client and nodes may differ. */
-const clocksMs = 10_000;
 /** By default, nodes refuse a request that expires more than 120 s ahead. */
-const lifetimeMs = 120_000 - clocksMs;
+const lifetimeMs = 120_000 - maxClockOffsetMs;
 
 export class SigningRun {
   readonly #work: Work;
@@ -188,9 +187,7 @@ export class SigningRun {
     const ranked = health.rank(open.map((party) => this.#nodeOf(party)));
     const chosen = this.#strategy.choose(ranked, count);
     if (chosen.length === 0) return;
-    const parties = chosen
-      .map((node) => record.dealing.parties.indexOf(node) + 1)
-      .toSorted((a, b) => a - b);
+    const parties = ascending(chosen.map((node) => record.dealing.parties.indexOf(node) + 1));
     const rid = toBase64url(randomBytes(16));
     for (const node of chosen.filter((one) => this.#isCulprit(one))) {
       log.warn(
@@ -222,7 +219,7 @@ export class SigningRun {
     const atMs = Date.now();
     const tracker = this.#strategy.keptShares ?? this.#newTracker();
     const silent = new Set(parties);
-    const renewAtMs = expiresMs < deadlineMs ? expiresMs - clocksMs : Infinity;
+    const renewAtMs = expiresMs < deadlineMs ? expiresMs - maxClockOffsetMs : Infinity;
     const attempt = { rid, message, parties, silent, atMs, storedMs: atMs, tracker, renewAtMs };
     this.#attempts.push(attempt);
     void this.#awaitRecord(stored, attempt);

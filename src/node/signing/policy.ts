@@ -70,7 +70,7 @@ export function requireAllowed(request: SignRequest, key: KeyEntry, cluster: Clu
 }
 
 /** @throws HsmError `ERR_KEY_NOT_ACTIVE` */
-export function requireState(key: KeyEntry, states: readonly string[]): void {
+function requireState(key: KeyEntry, states: readonly string[]): void {
   if (!states.includes(key.state)) {
     throw new HsmError("ERR_KEY_NOT_ACTIVE", `key ${key.record.keyId} is ${key.state}`);
   }

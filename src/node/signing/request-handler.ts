@@ -10,7 +10,7 @@ import type { Logger } from "../../log.js";
 import { Counts } from "../../metrics/measures.js";
 import type { Delivery } from "../../streams/consume.js";
 import type { StoredMessage } from "../../streams/envelope.js";
-import { formatVersion } from "../../streams/fields.js";
+import { cutReason, formatVersion } from "../../streams/fields.js";
 import { readRequest, verifySender } from "../../streams/open.js";
 import type { SignRequest } from "../../streams/requests.js";
 import type { ShareMessage } from "../../streams/shares.js";
@@ -33,7 +33,6 @@ import type { SigningKeys } from "./signing-keys.js";
 import type { PoolKey, ShareJob, SigningPool } from "./signing-pool.js";
 
 const retryMs = 1000;
-const longestReason = 400;
 /**
  * Limits the requests that are unacknowledged until answered. It is below `max_ack_pending`, at which the
  * server stops delivering, so that other tokens' requests still arrive.
@@ -330,7 +329,7 @@ export class RequestHandler {
         return {
           kind: "refusal",
           code,
-          reason: text.slice(0, longestReason),
+          reason: cutReason(text),
           ...(missing.length === 0 ? {} : { missing: [...missing] }),
         };
       }

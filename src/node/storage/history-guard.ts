@@ -7,7 +7,7 @@
 import { readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { describeError, HsmError } from "../../errors.js";
+import { codeOf, describeError, HsmError } from "../../errors.js";
 import { forgetCheckpoints } from "./checkpoint-state.js";
 import type { Logger } from "../../log.js";
 import type { StoredMessage } from "../../streams/envelope.js";
@@ -104,7 +104,7 @@ export class HistoryGuard {
     try {
       text = await readFile(path, "utf8");
     } catch (error) {
-      const isAbsent = error instanceof Error && "code" in error && error.code === "ENOENT";
+      const isAbsent = codeOf(error) === "ENOENT";
       if (!isAbsent) throw new HsmError("ERR_JOURNAL", `cannot read ${path}`, { cause: error });
       return new HistoryGuard(options, new Map());
     }

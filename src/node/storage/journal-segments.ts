@@ -4,7 +4,7 @@
  */
 import { open, readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { HsmError } from "../../errors.js";
+import { codeOf, HsmError } from "../../errors.js";
 import { assembleMessage, chainStart, type SignedMessage } from "../../streams/envelope.js";
 import { streamNames, type StreamName } from "../../streams/subjects.js";
 
@@ -52,7 +52,7 @@ async function namesIn(directory: string): Promise<string[]> {
   try {
     return await readdir(directory);
   } catch (error) {
-    if (error instanceof Error && "code" in error && error.code === "ENOENT") return [];
+    if (codeOf(error) === "ENOENT") return [];
     throw error;
   }
 }

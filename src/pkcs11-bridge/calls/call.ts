@@ -6,6 +6,7 @@ import { ckr } from "../ckr.js";
 import { CkrError } from "../ckr-error.js";
 import { Reader } from "../rpc/codec.js";
 import type { OpName } from "../rpc/ops.js";
+import { strictUtf8 } from "../../util/encoding.js";
 
 /** The caller, and the resources available to its call. */
 export interface CallContext {
@@ -60,8 +61,6 @@ export function assertLoggedIn({ application, client }: CallContext, token: stri
   }
 }
 
-const strictUtf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-
 /** Undefined for invalid UTF-8. */
 export function utf8(bytes: Uint8Array): string | undefined {
   try {
@@ -69,4 +68,11 @@ export function utf8(bytes: Uint8Array): string | undefined {
   } catch {
     return undefined;
   }
+}
+
+/** @throws CkrError ATTRIBUTE_VALUE_INVALID */
+export function labelText(label: Uint8Array): string {
+  const text = utf8(label);
+  if (text === undefined) throw new CkrError(ckr.ATTRIBUTE_VALUE_INVALID, "CKA_LABEL is not UTF-8");
+  return text;
 }

@@ -10,12 +10,13 @@ import { importRefusal, keyFileOf } from "../private-key.js";
 import { Writer } from "../rpc/codec.js";
 import { parsers, type OpName, type Requests } from "../rpc/ops.js";
 import { leaseOf, endSessionKeys } from "../session-keys.js";
+import { toHex } from "../../util/encoding.js";
 import {
   assertLoggedIn,
   assertToken,
+  labelText,
   noBody,
   prepared,
-  utf8,
   type CallContext,
   type Calls,
 } from "./call.js";
@@ -59,13 +60,13 @@ export function keyCalls(
       throw new CkrError(ckr.ATTRIBUTE_VALUE_INVALID, "CKA_ID must be 1 to 255 bytes");
     }
     const publicNames = {
-      ...(publicLabel.length === 0 ? {} : { label: labelText(publicLabel, publicId) }),
+      ...(publicLabel.length === 0 ? {} : { label: labelOrId(publicLabel, publicId) }),
       ...(publicId.length === 0 ? {} : { id: publicId }),
     };
     const size = algorithm === "rsa" && !("components" in request) ? { modulusBits } : {};
     const keyOptions = {
       token,
-      label: labelText(request.label, id),
+      label: labelOrId(request.label, id),
       id,
       algorithm,
       ...size,
@@ -92,7 +93,7 @@ export function keyCalls(
     const { token, operationId, session } = request;
     const { application, client } = context;
     assertLoggedIn(context, token);
-    const operation = `${token}/${Buffer.from(operationId).toString("hex")}`;
+    const operation = `${token}/${toHex(operationId)}`;
     let generation = generations.get(operation);
     if (generation === undefined) {
       generation = start(request, context, createKey).finally(() => generations.delete(operation));
@@ -177,9 +178,6 @@ async function report(
 }
 
 /** Keys need a readable label. Knot sets none, so the default is the id in hex, as in OpenDNSSEC. */
-function labelText(label: Uint8Array, id: Uint8Array): string {
-  if (label.length === 0) return Buffer.from(id).toString("hex").slice(0, maxLabelCharacters);
-  const text = utf8(label);
-  if (text === undefined) throw new CkrError(ckr.ATTRIBUTE_VALUE_INVALID, "CKA_LABEL is not UTF-8");
-  return text;
+function labelOrId(label: Uint8Array, id: Uint8Array): string {
+  return label.length === 0 ? toHex(id).slice(0, maxLabelCharacters) : labelText(label);
 }

@@ -21,12 +21,13 @@ import {
   publicKeyMarker,
   storedPublicKey,
 } from "../stored-public-key.js";
+import { dayMs } from "../../util/durations.js";
 import {
   assertLoggedIn,
   assertToken,
+  labelText,
   noBody,
   prepared,
-  utf8,
   type CallContext,
   type Calls,
 } from "./call.js";
@@ -167,7 +168,7 @@ export function objectCalls(
       }
       const days = keepDaysOf(client, key, keepDays);
       if (days > 0) {
-        const ends = new Date(Date.now() + days * 86_400_000);
+        const ends = new Date(Date.now() + days * dayMs);
         await client.letKeyGo(keyId, ends, options);
         application.log.info(
           { event: "key-let-go", token, key: keyId, ends },
@@ -284,10 +285,4 @@ function namesOf(found: ListedObject): Required<Names> {
 /** Whether the object already has these names, so that no change needs publishing. */
 function hasNames(now: Required<Names>, { label = now.label, id = now.id }: Names): boolean {
   return label === now.label && Buffer.compare(id, now.id) === 0;
-}
-
-function labelText(label: Uint8Array): string {
-  const text = utf8(label);
-  if (text === undefined) throw new CkrError(ckr.ATTRIBUTE_VALUE_INVALID, "CKA_LABEL is not UTF-8");
-  return text;
 }

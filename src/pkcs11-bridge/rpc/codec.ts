@@ -1,7 +1,6 @@
 /** @module The protocol's primitive values: big-endian numbers, and strings with two bytes of length. */
 import { HsmError } from "../../errors.js";
-
-const strictUtf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+import { strictUtf8 } from "../../util/encoding.js";
 
 /** Reads values from a payload. Reading past the end throws `ERR_INVALID_MESSAGE`. */
 export class Reader {

@@ -45,10 +45,6 @@ export function opName(op: number): OpName | undefined {
   return opNames[op - 1];
 }
 
-export function opNumber(name: OpName): number {
-  return opNames.indexOf(name) + 1;
-}
-
 /** The parsed request bodies. */
 export interface Requests {
   readonly login: { readonly token: string; readonly pin: Uint8Array };

@@ -2,7 +2,7 @@
  * @module Variable-time Ed25519 (RFC 8032) arithmetic on public values, for the rare checks that must run
  * synchronously. Secrets go through libsodium, which is constant-time (`sodium.ts`).
  */
-import { bytesToNumber, numberToBytes } from "../math/bytes.js";
+import { bytesToNumber, modulo, numberToBytes } from "../math/bytes.js";
 import { inverse } from "../math/inverse.js";
 
 /** The field's prime. */
@@ -143,9 +143,4 @@ function power(base: bigint, exponent: bigint): bigint {
     if (digit === "1") result = (result * (base % p)) % p;
   }
   return result;
-}
-
-function modulo(value: bigint, modulus: bigint): bigint {
-  const rest = value % modulus;
-  return rest < 0n ? rest + modulus : rest;
 }

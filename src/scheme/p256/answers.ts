@@ -11,6 +11,7 @@
  */
 import { InvalidSignatureShareError } from "../../errors.js";
 import { bytesToNumber, concatBytes, modulo, numberToBytes } from "../math/bytes.js";
+import { ascending } from "../../util/threshold.js";
 import { numberOfMessage, verifyNumbers } from "./ecdsa.js";
 import { inverses } from "../math/inverse.js";
 import type { P256Group } from "./group.js";
@@ -161,8 +162,4 @@ function isOnPolynomials(quorum: readonly P256Answer[], answer: P256Answer): boo
 
 function partiesOf(answers: readonly P256Answer[]): number[] {
   return ascending(answers.map(({ index }) => index));
-}
-
-function ascending(parties: readonly number[]): number[] {
-  return parties.toSorted((one, other) => one - other);
 }

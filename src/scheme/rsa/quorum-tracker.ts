@@ -3,6 +3,7 @@
  * that fails.
  */
 import { describeError, HsmError } from "../../errors.js";
+import { ascending } from "../../util/threshold.js";
 import { maxQuorumsTried, subsets } from "./quorum.js";
 import type { Attempt, Judgement, PartyShare, ThresholdKey } from "../scheme.js";
 import type { ProofContext } from "../types.js";
@@ -134,7 +135,7 @@ export class QuorumTracker {
     const failedInput = results.indexOf(undefined);
     if (failedInput >= 0) return { failedInput };
     const signatures = results.filter((signature) => signature !== undefined);
-    return { signatures, quorum: quorum.toSorted((a, b) => a - b) };
+    return { signatures, quorum: ascending(quorum) };
   }
 
   #judge(input: number): Judgement | undefined {

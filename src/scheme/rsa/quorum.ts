@@ -13,6 +13,7 @@
  * suspects and a share proof decides. That is always so for imported keys, whose primes may be known.
  */
 import { createHash } from "node:crypto";
+import { ascending } from "../../util/threshold.js";
 import { tryCombine } from "./combine.js";
 import { productOfPowers } from "../math/modexp.js";
 import { interpolation } from "../math/polynomial.js";
@@ -74,11 +75,11 @@ function judge(
   quorum: readonly SignatureShare[],
 ): Omit<QuorumResult, "signature"> {
   const others = shares.filter((share) => !quorum.includes(share));
-  const wrong = ascending(others.filter((share) => !liesOnPolynomial(group, quorum, share)));
+  const wrong = partiesOf(others.filter((share) => !liesOnPolynomial(group, quorum, share)));
   const isMany = shares.length - wrong.length >= 2 * group.threshold - 2;
   const certain = isMany && provesByOthers(group);
   return {
-    quorum: ascending(quorum),
+    quorum: partiesOf(quorum),
     culprits: certain ? wrong : [],
     suspects: certain ? [] : wrong,
   };
@@ -152,6 +153,6 @@ function countSubsets(items: number, size: number): number {
   return count;
 }
 
-function ascending(shares: readonly SignatureShare[]): number[] {
-  return shares.map(({ index }) => index).toSorted((one, other) => one - other);
+function partiesOf(shares: readonly SignatureShare[]): number[] {
+  return ascending(shares.map(({ index }) => index));
 }

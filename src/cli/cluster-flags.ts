@@ -1,0 +1,31 @@
+/** @module The flags that `thsm init` and `thsm cluster create` share. */
+import { Option } from "commander";
+import { parseBytes } from "./bytes.js";
+import { parseListen, parseMetrics, parsePort } from "./parse.js";
+
+export const portOption = (): Option =>
+  new Option("--port <port>", "the port on which NATS listens").argParser(parsePort).default(4222);
+
+export const listenOption = (): Option =>
+  new Option(
+    "--listen <address>",
+    'address on which NATS listens, or "host" for each server\'s own address (default: all addresses)',
+  ).argParser(parseListen);
+
+export const storageOption = (): Option =>
+  new Option(
+    "--storage <size>",
+    "disk space for the streams on each NATS server (default: 2GiB)",
+  ).argParser(parseBytes);
+
+export const syncAlwaysOption = (): Option =>
+  new Option(
+    "--no-sync-always",
+    "let NATS acknowledge messages before fsync (required for nats-server older than 2.10)",
+  );
+
+export const metricsOption = (): Option =>
+  new Option(
+    "--metrics <address>",
+    "port or address:port on which nodes and daemons serve Prometheus metrics, such as 9748 (default: disabled)",
+  ).argParser(parseMetrics);
