@@ -280,7 +280,7 @@ async function decide(
     const text = `nothing was approved: two of these requests are for key ${twice}, and each would obtain it. Ask the requester which one is theirs`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
-  for (const hash of hashes) await console.say(hash, verdict);
+  for (const hash of hashes) await console.submit(hash, verdict);
   const isTaken = async (): Promise<boolean> => {
     const now = (await console.state()).redeals.filter(({ hash }) => hashes.includes(hash));
     return now.every(({ approved }) => verdict === "approve" && approved.includes(node));

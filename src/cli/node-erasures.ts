@@ -2,7 +2,7 @@
 import type { Command } from "commander";
 import { oneLine, quoted, readConfig } from "../client/index.js";
 import { HsmError } from "../errors.js";
-import { NodePlace } from "../identity/console.js";
+import { NodeDataConfig } from "../identity/console.js";
 import {
   ErasureConsole,
   type ErasureCause,
@@ -29,7 +29,7 @@ export function addErasureCommands(node: Command, program: Command): void {
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }
     const options = program.opts<GlobalOptions>();
-    const { dataDir } = await readConfig(NodePlace, options.config ?? defaultNodeConfig, true);
+    const { dataDir } = await readConfig(NodeDataConfig, options.config ?? defaultNodeConfig, true);
     const console = new ErasureConsole(dataDir);
     const all = await console.shares();
     if (key === undefined) {

@@ -27,7 +27,7 @@ export interface Bus {
   readonly publisher: Publisher;
   /** For messages that must reach their stream despite outages and crashes. */
   readonly outbox: ClientOutbox;
-  readonly leftBehind: OrphanedFiles;
+  readonly orphanedFiles: OrphanedFiles;
   readonly reader: StreamReader;
   readonly keys: KeyRecords;
   readonly collector: Collector;
@@ -67,7 +67,7 @@ export async function openBus(
   const { outboxDirectory: directory, name: client } = config;
   const name = `outbox.${client}.${await machineTag()}`;
   const outbox = new ClientOutbox({ publisher, directory, name, log });
-  const leftBehind = new OrphanedFiles({
+  const orphanedFiles = new OrphanedFiles({
     directory,
     name,
     client,
@@ -102,7 +102,7 @@ export async function openBus(
     connection,
     publisher,
     outbox,
-    leftBehind,
+    orphanedFiles,
     reader,
     keys,
     collector,
@@ -115,9 +115,9 @@ export async function openBus(
     log,
     async close() {
       await storedCheck.settle(isConnected(connection) ? settleMs : 0);
-      const publications = Promise.all([book.idle(), leftBehind.idle()]);
+      const publications = Promise.all([book.idle(), orphanedFiles.idle()]);
       await Promise.race([publications, delay(settleMs, undefined, { ref: false })]);
-      leftBehind.stop();
+      orphanedFiles.stop();
       await outbox.drain(isConnected(connection) ? settleMs : 0);
       await outbox.close();
       storedCheck.close();

@@ -139,13 +139,13 @@ export class Client implements HsmClient {
       typeof pin === "string" ? withoutLineBreak(pin) : bytesWithoutLineBreak(pin),
       signal,
     );
-    this.#bus?.leftBehind.closeSessions();
+    this.#bus?.orphanedFiles.closeSessions();
     return ticket;
   }
 
   async unlockWithTicket(ticket: Uint8Array): Promise<void> {
     await this.#identity.openWithTicket(ticket);
-    this.#bus?.leftBehind.closeSessions();
+    this.#bus?.orphanedFiles.closeSessions();
   }
 
   pinState(): Promise<PinState> {
@@ -528,7 +528,7 @@ export class Client implements HsmClient {
     this.#expiring = new ExpiringKeys(bus, this.name, this.tokens);
     this.#following = new Following(bus, this.name, this.tokens);
     this.#bus = bus;
-    bus.leftBehind.takeOver();
+    bus.orphanedFiles.takeOver();
     return bus;
   }
 

@@ -37,7 +37,7 @@ export function signingMetrics(bus: Bus): SigningFigures {
   const spare = margins.map((one) => one.spare);
   const digest = clusterDigest(cluster);
   return {
-    underWay: calls.underWay,
+    underWay: calls.inFlight,
     calls: calls.whole,
     failures: calls.failures.all,
     stages: { nodes: calls.nodes, record: calls.record },

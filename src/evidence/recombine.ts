@@ -28,7 +28,7 @@ export interface Verdict {
   /** Inputs with at least k compatible shares, of which no k combine. Another attempt may have signed them. */
   readonly inconsistent: readonly number[];
   /** Request hashes of the attempts with such shares, for keys whose attempts do not mix. */
-  readonly spoiled: readonly string[];
+  readonly failedAttempts: readonly string[];
   readonly culprits: readonly number[];
   readonly suspects: readonly number[];
   readonly wrongProofs: readonly number[];
@@ -80,7 +80,7 @@ class VerdictBuilder {
   recombined = 0;
   readonly unrecorded: string[] = [];
   readonly surplus: string[] = [];
-  readonly spoiled = new Set<string>();
+  readonly failedAttempts = new Set<string>();
   readonly wrongSignatures = new Set<number>();
   readonly otherQuorum = new Set<number>();
   readonly inconsistent = new Set<number>();
@@ -102,7 +102,7 @@ class VerdictBuilder {
       wrongSignatures: [...this.wrongSignatures],
       otherQuorum: [...this.otherQuorum],
       inconsistent: [...this.inconsistent],
-      spoiled: [...this.spoiled],
+      failedAttempts: [...this.failedAttempts],
       culprits: [...this.culprits],
       suspects: [...this.suspects],
       wrongProofs: [...this.wrongProofs],
@@ -136,7 +136,7 @@ function judgeInput(
     if (judgement === undefined && shares.length >= key.threshold) {
       isUndecided = true;
       tally.inconsistent.add(index + 1);
-      if (!key.mixesAttempts) tally.spoiled.add(answers[0]?.attempt.request ?? "");
+      if (!key.mixesAttempts) tally.failedAttempts.add(answers[0]?.attempt.request ?? "");
     }
     return judgement ?? [];
   });

@@ -62,7 +62,7 @@ export class ShownRedeal {
   @IsOptional() @IsBoolean() readonly isRestore?: boolean;
 }
 
-class ShownState {
+class ConsoleStateFile {
   @Equals(1) readonly version: number = 1;
   @IsString() readonly node!: string;
   /** Fingerprint of the node's own identity, to be compared on other consoles. */
@@ -140,7 +140,7 @@ export class NodeConsole {
 }
 
 /** The part of node.toml that the administrator's commands need. */
-export class NodePlace {
+export class NodeDataConfig {
   @IsPath() readonly dataDir!: string;
 }
 
@@ -154,7 +154,7 @@ export class AdminConsole {
 
   /** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` */
   static async open(configFile: string): Promise<AdminConsole> {
-    const { dataDir } = await readConfig(NodePlace, configFile, true);
+    const { dataDir } = await readConfig(NodeDataConfig, configFile, true);
     return new AdminConsole(join(dataDir, "console"));
   }
 
@@ -172,7 +172,11 @@ export class AdminConsole {
       const text = `${path} is missing: start the node once with this release`;
       throw new HsmError("ERR_INVALID_CONFIG", text);
     }
-    const { redeals, ...state } = validated(ShownState, parseJson(bytes), "ERR_INVALID_CONFIG");
+    const { redeals, ...state } = validated(
+      ConsoleStateFile,
+      parseJson(bytes),
+      "ERR_INVALID_CONFIG",
+    );
     return {
       ...state,
       redeals: redeals.map((one) => validated(ShownRedeal, one, "ERR_INVALID_CONFIG")),
@@ -180,7 +184,7 @@ export class AdminConsole {
   }
 
   /** @throws HsmError `ERR_UNTRUSTED_FILE` if other users could also write a verdict */
-  async say(hash: string, verdict: ConsoleVerdict): Promise<void> {
+  async submit(hash: string, verdict: ConsoleVerdict): Promise<void> {
     await requireSafeDirectory(this.#directory);
     // If root writes the verdict, the node's user must still be able to read it.
     const like = join(this.#directory, stateFile);

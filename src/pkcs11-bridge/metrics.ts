@@ -5,7 +5,7 @@ import { labelled, type Metric } from "../metrics/open-metrics.js";
 import { ckr } from "./ckr.js";
 import type { OpName } from "./rpc/ops.js";
 
-export interface DaemonFigures {
+export interface DaemonCounters {
   readonly connections: number;
   /** Connected applications. */
   readonly programs: number;
@@ -20,7 +20,7 @@ export type CallOutcome = `${OpName} ${number}`;
 const ckrNames = new Map(Object.entries(ckr).map(([name, code]) => [String(code), `CKR_${name}`]));
 
 /** `client` is undefined until the daemon has created its client. */
-export function daemonMetrics(daemon: DaemonFigures, client: ClientFigures | undefined): Metric[] {
+export function daemonMetrics(daemon: DaemonCounters, client: ClientFigures | undefined): Metric[] {
   return [
     ...metricsOfDaemon(daemon),
     ...(client === undefined ? [] : metricsOfClient(client)),
@@ -28,7 +28,7 @@ export function daemonMetrics(daemon: DaemonFigures, client: ClientFigures | und
   ];
 }
 
-function metricsOfDaemon({ connections, programs, calls, malformed }: DaemonFigures): Metric[] {
+function metricsOfDaemon({ connections, programs, calls, malformed }: DaemonCounters): Metric[] {
   return [
     {
       name: "thsm_daemon_connections",

@@ -18,7 +18,7 @@ import { Applications, type ApplicationLimits } from "./application.js";
 import { Connection } from "./connection.js";
 import { allCalls } from "./calls/all.js";
 import { ObjectDirectory } from "./object-directory.js";
-import type { CallOutcome, DaemonFigures } from "./metrics.js";
+import type { CallOutcome, DaemonCounters } from "./metrics.js";
 import { peerCheck, requirePeers, type PeerCheck } from "./peers.js";
 
 /** How often the daemon checks whether the leases of session keys need renewal. */
@@ -115,7 +115,7 @@ export class Pkcs11Server {
     log.info({ event: "listening", socket: socketPath }, "listening");
   }
 
-  figures(): DaemonFigures {
+  figures(): DaemonCounters {
     return {
       connections: this.#connections.size,
       programs: this.#applications.connected,

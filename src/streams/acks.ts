@@ -16,11 +16,11 @@ export interface StoredAck {
 export interface RefusedAck {
   readonly refusal:
     /** The stream may accept the message on a retry. */
-    | "passing"
+    | "transient"
     /** An earlier attempt with the same message is still being stored, or was lost. */
     | "in process"
     /** The server is out of space. A new stream leader may have enough. */
-    | "no room"
+    | "no space"
     /** The stream has reached its configured limit. */
     | "full"
     /** The stream is write-once, and the subject already has a message. */
@@ -44,7 +44,8 @@ export function readAck(reply: Msg): Ack | undefined {
   if (isFound(reply)) return undefined;
   const status = reply.headers?.code ?? 0;
   // No responders: the stream is being created, or is electing a leader.
-  if (status === unavailable) return { refusal: "passing", reason: "no leader, or no such stream" };
+  if (status === unavailable)
+    return { refusal: "transient", reason: "no leader, or no such stream" };
   let body;
   try {
     body = reply.json<{
@@ -69,9 +70,9 @@ export function readAck(reply: Msg): Ack | undefined {
 function refusalOf(number: number, status: number, reason: string): RefusedAck["refusal"] {
   if (number === duplicateInProcess) return "in process";
   if (number === accountFull) return "full";
-  if (noSpaceCodes.has(number)) return "no room";
+  if (noSpaceCodes.has(number)) return "no space";
   if (number === storeFailed) return storeRefusal(reason);
-  return status >= 400 && status < 500 && status !== tooManyRequests ? "final" : "passing";
+  return status >= 400 && status < 500 && status !== tooManyRequests ? "final" : "transient";
 }
 
 /** All storage errors share one code, so only the text distinguishes them. */
@@ -79,5 +80,5 @@ function storeRefusal(reason: string): RefusedAck["refusal"] {
   if (reason.includes("per subject")) return "occupied";
   if (reason.includes("maximum")) return "full";
   if (/message too? large/.test(reason)) return "final";
-  return reason.includes("space left") ? "no room" : "passing";
+  return reason.includes("space left") ? "no space" : "transient";
 }

@@ -13,7 +13,7 @@ import { greetings } from "./greetings.js";
 const tickMs = 500;
 /** Silence tolerated with and without another server to switch to. A busy server is better than none. */
 const silentTicks = 5;
-const silentTicksAlone = 20;
+const singleServerSilentTicks = 20;
 /**
  * How long the streams may fail to respond. The limit doubles after each switch that does not help. A switch
  * requires another server that greets, because this one may lack a leader only because all others are down.
@@ -192,7 +192,7 @@ export class Link {
     if (this.ageMs > stableMs) this.#silenceFactor = 1;
     const isAlone = this.#connection.protocol.servers.length() < 2;
     this.#checkLiveness();
-    if (this.#silence > (isAlone ? silentTicksAlone : silentTicks * this.#silenceFactor)) {
+    if (this.#silence > (isAlone ? singleServerSilentTicks : silentTicks * this.#silenceFactor)) {
       this.#silenceFactor = this.ageMs < stableMs ? 2 : 1;
       this.#log.warn(
         { event: "nats-server-is-silent", server: this.#server },

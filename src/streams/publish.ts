@@ -189,7 +189,7 @@ export class Publisher {
     const { stream } = waiting.message;
     const ack = readAck(reply);
     if (ack === undefined) return;
-    const isOfLeader = !("refusal" in ack && /^(passing|in process)$/.test(ack.refusal));
+    const isOfLeader = !("refusal" in ack && /^(transient|in process)$/.test(ack.refusal));
     if (isOfLeader) this.#leaderRequests?.answered();
     if ("refusal" in ack) {
       this.#refused(id, waiting, ack);
@@ -235,9 +235,9 @@ export class Publisher {
     waiting.refusals += 1;
     // Another server may have stored what this one has no space for, and "in process" refers to our own
     // attempt.
-    if (refusal !== "no room" && refusal !== "in process") waiting.open -= 1;
+    if (refusal !== "no space" && refusal !== "in process") waiting.open -= 1;
     if (refusal === "in process") waiting.renewAt ??= now + lostMs * 2 ** waiting.renewals;
-    if (refusal === "no room") waiting.noSpaceSince ??= now;
+    if (refusal === "no space") waiting.noSpaceSince ??= now;
     if (refusal === "occupied" || refusal === "full") void this.#checkStored(id, waiting, refusal);
     if (refusal === "final") this.#giveUp(id, waiting);
   }

@@ -2,7 +2,7 @@
 import type { Msg } from "nats";
 import { HsmError } from "../errors.js";
 import { assembleMessage, signatureOf, type StoredMessage } from "./envelope.js";
-import type { Room } from "./room.js";
+import type { StreamUsage } from "./stream-usage.js";
 import { parseSubject, type StreamName } from "./subjects.js";
 
 /**
@@ -21,7 +21,7 @@ export interface StreamState {
   readonly last: number;
   /** Each subject can only ever hold one message. */
   readonly isWriteOnce?: boolean;
-  readonly room?: Room;
+  readonly usage?: StreamUsage;
 }
 
 /** JetStream API error code. */
@@ -61,11 +61,11 @@ export function parseState(reply: Msg): StreamState | "none" | undefined {
     const { max_bytes: maxBytes } = config ?? {};
     const isMeasured =
       typeof bytes === "number" && typeof maxBytes === "number" && typeof since === "string";
-    const room = isMeasured ? { room: { bytes, maxBytes, since } } : {};
+    const usage = isMeasured ? { usage: { bytes, maxBytes, since } } : {};
     const isComplete =
       typeof created === "string" && typeof first === "number" && typeof last === "number";
     const isWriteOnce = config?.max_msgs_per_subject === 1;
-    return isComplete ? { created, first, last, isWriteOnce, ...room } : undefined;
+    return isComplete ? { created, first, last, isWriteOnce, ...usage } : undefined;
   } catch {
     return undefined;
   }

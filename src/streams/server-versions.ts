@@ -27,6 +27,6 @@ export function knownVulnerabilities(version: string): string | undefined {
   if (isLater || (first !== undefined && patch >= first[2])) return undefined;
   // The NATS project's upgrade notes for 2.15 ask to come from 2.14.7 or later.
   const isFarBehind = major === 2 && (minor < 14 || (minor === 14 && patch < 7));
-  const way = isFarBehind ? "; upgrade all servers to 2.14.10 before any goes to 2.15" : "";
-  return `nats-server ${version} has known vulnerabilities: upgrade to ${recommendedServer}${way}`;
+  const upgradePath = isFarBehind ? "; upgrade all servers to 2.14.10 before any goes to 2.15" : "";
+  return `nats-server ${version} has known vulnerabilities: upgrade to ${recommendedServer}${upgradePath}`;
 }

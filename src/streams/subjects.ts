@@ -185,10 +185,10 @@ export function storedSubject(subject: string): string {
 }
 
 /** A request id is longer, so the two cannot be confused. */
-const seatForm = /^(?:0|[1-9]\d{0,5})$/;
+const slotForm = /^(?:0|[1-9]\d{0,5})$/;
 
 function parseAddress(text: string): RequestAddress {
-  return seatForm.test(text) ? { seat: Number(text) } : { rid: text };
+  return slotForm.test(text) ? { seat: Number(text) } : { rid: text };
 }
 
 function addressText(address: RequestAddress): string {

@@ -28,10 +28,10 @@ describe("the table of settled requests", () => {
           expect(settled.has(one)).to.equal(true);
           expect(settled.isOf(one, hashOf(one.rid))).to.equal(true);
           expect(settled.isOf(one, hashOf(one.client))).to.equal(false);
-          expect(settled.takeOwed(one, 2)).to.equal(false);
+          expect(settled.takePending(one, 2)).to.equal(false);
           for (const party of [32, 1]) {
-            expect(settled.takeOwed(one, party)).to.equal(index % 3 === 0);
-            expect(settled.takeOwed(one, party)).to.equal(false);
+            expect(settled.takePending(one, party)).to.equal(index % 3 === 0);
+            expect(settled.takePending(one, party)).to.equal(false);
           }
           expect(settled.close(one)).to.equal(index % 2 === 0);
           expect(settled.close(one)).to.equal(true);

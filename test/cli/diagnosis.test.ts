@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { renewCertificates, changeCluster } from "../../src/cli/cluster-change.js";
 import { createCluster, stepsAfterCreation } from "../../src/cli/cluster.js";
-import { shellQuote } from "../../src/cli/doctor/cures.js";
+import { shellQuote } from "../../src/cli/doctor/fix-commands.js";
 import { examine } from "../../src/cli/doctor/examine.js";
 import { DoctorRun } from "../../src/cli/doctor/doctor-run.js";
 import { eventsOf, fatalLineOf, noteProblems } from "../../src/cli/doctor/service-log.js";

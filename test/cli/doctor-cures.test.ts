@@ -1,10 +1,10 @@
 /** @module The doctor's checks of server.conf and of the link to NATS, and whether its commands are complete. */
 import { createUser } from "@nats-io/nkeys";
 import { expect } from "chai";
-import { chain, copy, edit, shellQuote } from "../../src/cli/doctor/cures.js";
+import { chain, copy, edit, shellQuote } from "../../src/cli/doctor/fix-commands.js";
 import { DoctorRun } from "../../src/cli/doctor/doctor-run.js";
 import { linkFault } from "../../src/cli/doctor/link.js";
-import { socketCure } from "../../src/cli/doctor/login.js";
+import { socketFix } from "../../src/cli/doctor/login.js";
 import { ServerConfig, settingFaults } from "../../src/cli/doctor/nats-settings.js";
 import { currentUser } from "../../src/cli/doctor/owner.js";
 import { editAndRestart } from "../../src/cli/doctor/servers.js";
@@ -121,7 +121,7 @@ describe("the doctor's commands", () => {
   it("correct the socket's mode where it is configured", () => {
     const [configFile, unit] = ["/absent/pkcs11d.toml", "thsm-pkcs11d"];
     const cure = (socketMode: string, isActivated: boolean): string =>
-      socketCure(
+      socketFix(
         {
           service: { program: "thsm-pkcs11d", configFile, unit, running: [] },
           reader: currentUser(),

@@ -6,8 +6,8 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect } from "chai";
-import { cures } from "../../src/cli/doctor/cluster-view.js";
-import { edit } from "../../src/cli/doctor/cures.js";
+import { fixes } from "../../src/cli/doctor/cluster-view.js";
+import { edit } from "../../src/cli/doctor/fix-commands.js";
 import { examine, type DoctorOptions } from "../../src/cli/doctor/examine.js";
 import { MemberFile } from "../../src/cli/doctor/member.js";
 import { asOwner, userWith } from "../../src/cli/doctor/owner.js";
@@ -21,7 +21,7 @@ const [nobody, other] = [65_534, 54_321];
 
 describe("the doctor's suggestions", () => {
   it("does not suggest approving a redeal that nobody may have ordered", () => {
-    const [, command] = cures["redeal-unfinished"] ?? [];
+    const [, command] = fixes["redeal-unfinished"] ?? [];
     expect(command).to.include("thsm node reject").and.not.include("approve");
   });
 

@@ -6,7 +6,7 @@ import { expect } from "chai";
 import { stepsAfterRecovery } from "../../src/cli/cluster-recover.js";
 import { stepsAfterCreation } from "../../src/cli/cluster.js";
 import { warningsAfterDestruction } from "../../src/cli/key/destroy.js";
-import { remarksOn } from "../../src/cli/key/import.js";
+import { notesOn } from "../../src/cli/key/import.js";
 import { p256Warnings } from "../../src/cli/key/kinds.js";
 
 describe("the warnings of thsm", () => {
@@ -28,7 +28,7 @@ describe("the warnings of thsm", () => {
 
   it("are about the key's copies after an import, and not about old releases", () => {
     const dnskeys = [{ flags: 257, algorithm: 8, keyTag: 12_345 }];
-    const text = remarksOn({ dnskeys, copies: ["my key.pem"] }).join("\n");
+    const text = notesOn({ dnskeys, copies: ["my key.pem"] }).join("\n");
     expect(text).to.include("tag 12345 as a KSK").and.include("shred -u 'my key.pem'");
     expect(text).not.to.include("0.1.0");
   });

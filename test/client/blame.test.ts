@@ -27,7 +27,7 @@ describe("a lying node among five", function () {
   this.timeout(60_000);
   const replace = replacements();
   /** A client replaces a late node after this time. Unless a test shortens it, a slow machine makes no node late. */
-  let patienceMs: number;
+  let responseTimeoutMs: number;
   let cluster: TestCluster;
   let nodes: ScriptedNode[];
   let keyId: string;
@@ -60,9 +60,9 @@ describe("a lying node among five", function () {
     await cluster.stop();
   });
   beforeEach(async () => {
-    patienceMs = hourMs;
-    replace.getter(NodeHealth.prototype, "patienceMs", () => patienceMs);
-    replace.value(NodeHealth.prototype, "patienceWithin", () => patienceMs);
+    responseTimeoutMs = hourMs;
+    replace.getter(NodeHealth.prototype, "responseTimeoutMs", () => responseTimeoutMs);
+    replace.value(NodeHealth.prototype, "responseTimeoutWithin", () => responseTimeoutMs);
     for (const node of nodes) node.reset();
     said.length = 0;
     await clear();
@@ -217,14 +217,14 @@ describe("a lying node among five", function () {
   });
 
   it("is a suspect when its answers belong to something else, and when they are not stored", async () => {
-    patienceMs = 250;
+    responseTimeoutMs = 250;
     const other = await charged({ forge: (body) => ({ ...body, request: "0".repeat(64) }) });
     expect(other).to.include({ verdict: "suspect" });
     expect(other.body.code).to.equal("wrong-answer");
     await clear();
     // One that is stored behind it shows that the node's link is not to blame.
     nodeOf(3).isPastStream = "alternately";
-    patienceMs = hourMs;
+    responseTimeoutMs = hourMs;
     // It turns out when the result is on record.
     const missing = await charged("sign", keyId, false);
     expect(missing.verdict).to.equal("suspect");
@@ -233,7 +233,7 @@ describe("a lying node among five", function () {
   });
 
   it("is a suspect when it lives and does not answer, by the request that it left", async () => {
-    patienceMs = 250;
+    responseTimeoutMs = 250;
     const stoppedWaiting = Reflect.get(NodeHealth.prototype, "stoppedWaiting");
     // Told at the first time, and not at the third in a row, between which it rests for seconds.
     replace.value(
@@ -299,7 +299,7 @@ describe("a lying node among five", function () {
       await sign(late, 12);
       expect(nodeOf(3).asked, said.join("\n")).to.deep.equal([]);
       // Late is not dead, as long as they are heard.
-      patienceMs = 100;
+      responseTimeoutMs = 100;
       nodeOf(1).behaviour = { delayMs: 300 };
       nodeOf(2).behaviour = { delayMs: 300 };
       await sign(late, 2);

@@ -27,7 +27,7 @@ describe("a call", () => {
     ended.succeed(signature);
     ended.fail(new Error("again"));
     abort.abort();
-    expect(measures.underWay).to.equal(0);
+    expect(measures.inFlight).to.equal(0);
     expect(measures.whole.count).to.equal(results);
     expect(Object.fromEntries(measures.failures.all)).to.deep.equal(failures);
   }
@@ -35,7 +35,7 @@ describe("a call", () => {
   it("ends by its result, and keeps no process alive", async () => {
     const before = timers();
     const one = call(Infinity);
-    expect([one.isOver, measures.underWay, timers()]).to.deep.equal([false, 1, before + 1]);
+    expect([one.isOver, measures.inFlight, timers()]).to.deep.equal([false, 1, before + 1]);
     one.succeed(signature);
     expect(timers()).to.equal(before);
     expect(await one.result).to.equal(signature);

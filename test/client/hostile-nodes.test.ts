@@ -189,7 +189,7 @@ describe("hostile nodes among five", function () {
           for (const node of nodeNames) nodes.hostile.set(node, () => plan);
           for (let i = 0; i < 8; i++) await sign();
         }
-        expect(nodes.health.patienceMs).to.equal(5000);
+        expect(nodes.health.responseTimeoutMs).to.equal(5000);
         nodes.hostile.clear();
         // Each accuses one peer, which reveals least, and keeps that peer waiting.
         const stall: Hostility = (node, { parties, expires }) => {
@@ -241,7 +241,7 @@ describe("hostile nodes among five", function () {
       prefer(["n1"]);
       expect(await sign()).to.equal(2);
     }
-    expect(nodes.health.patienceMs).to.equal(250);
+    expect(nodes.health.responseTimeoutMs).to.equal(250);
   });
 
   it("pay for an accusation as much as the accused, and cannot accuse a node that was not asked", async () => {

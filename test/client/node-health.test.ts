@@ -143,7 +143,7 @@ describe("a client's view of its nodes", () => {
       health.contributed(20);
     }
     expect(health.rank(["n2", "n3"])).to.deep.equal(["n3", "n2"]);
-    expect(health.patienceMs).to.equal(250);
+    expect(health.responseTimeoutMs).to.equal(250);
     expect(health.rank(["unknown", "n3"])[0]).to.equal("n3");
   });
 

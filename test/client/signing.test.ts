@@ -24,7 +24,7 @@ const hourMs = 3_600_000;
 describe("signing through five nodes, three of which are enough", () => {
   const replace = replacements();
   /** A client replaces a late node after this time. Unless a test shortens it, a slow machine makes no node late. */
-  let patienceMs: number;
+  let responseTimeoutMs: number;
   let cluster: TestCluster;
   let nodes: ScriptedNode[];
   let client: HsmClient;
@@ -42,9 +42,9 @@ describe("signing through five nodes, three of which are enough", () => {
     await cluster.stop();
   });
   beforeEach(async () => {
-    patienceMs = hourMs;
-    replace.getter(NodeHealth.prototype, "patienceMs", () => patienceMs);
-    replace.value(NodeHealth.prototype, "patienceWithin", () => patienceMs);
+    responseTimeoutMs = hourMs;
+    replace.getter(NodeHealth.prototype, "responseTimeoutMs", () => responseTimeoutMs);
+    replace.value(NodeHealth.prototype, "responseTimeoutWithin", () => responseTimeoutMs);
     for (const node of nodes) node.reset();
     await clearNodes(cluster);
     client = await connect({ configFile: await cluster.clientConfig("alice") });
@@ -148,7 +148,7 @@ describe("signing through five nodes, three of which are enough", () => {
   });
 
   it("asks somebody else when a node is silent, and the silent one last from then on", async () => {
-    patienceMs = 500;
+    responseTimeoutMs = 500;
     nodeOf("n1").behaviour = "silent";
     nodeOf("n2").behaviour = "silent";
     for (let i = 0; i < 4; i++) await expectSigned(20_000);
@@ -158,7 +158,7 @@ describe("signing through five nodes, three of which are enough", () => {
   }).timeout(120_000);
 
   it("ends at its deadline also when the clock is set back, and makes room for others", async () => {
-    patienceMs = 50;
+    responseTimeoutMs = 50;
     for (const node of nodes.slice(1)) node.behaviour = "silent";
     const heard = watchAnswers();
     const signature = session.sign(input(), { timeoutMs: 100_000 });
@@ -251,7 +251,7 @@ describe("signing through five nodes, three of which are enough", () => {
 
   it("names the silent when fewer than three answer", async () => {
     for (const name of ["n1", "n2", "n3"]) nodeOf(name).behaviour = "silent";
-    patienceMs = 50;
+    responseTimeoutMs = 50;
     const heard = watchAnswers();
     const signature = session.sign(input(), { timeoutMs: 100_000 });
     const areAllAsked = (): boolean => nodes.every(({ asked }) => asked.length > 0);
@@ -265,7 +265,7 @@ describe("signing through five nodes, three of which are enough", () => {
   });
 
   it("does not take answers to another request, of another key, or of a party not asked", async () => {
-    patienceMs = 250;
+    responseTimeoutMs = 250;
     const forgeries = [
       { request: "0".repeat(64) },
       { key: "f".repeat(32) },
@@ -317,7 +317,7 @@ describe("signing through five nodes, three of which are enough", () => {
     const firstTries = (): Set<string> =>
       new Set(requests().flatMap(({ attempt, rid }) => (attempt === 1 ? [rid] : [])));
     await eventually("the first requests", () => firstTries().size >= 4);
-    patienceMs = 50;
+    responseTimeoutMs = 50;
     await eventually("other nodes are asked", () => requests().some(({ attempt }) => attempt > 1));
     expect(firstTries().size).to.equal(4);
     await client.close();

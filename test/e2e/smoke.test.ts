@@ -48,7 +48,7 @@ describe("a cluster behind Knot", function () {
         const shown = (await console.state()).redeals.filter((one) => one.reason === reason);
         return shown.length === keys.length ? shown : undefined;
       });
-      for (const { hash } of requests) await console.say(hash, "approve");
+      for (const { hash } of requests) await console.submit(hash, "approve");
     };
     const wishes = keys.map(({ keyId }) => ({ keyId, nodes }));
     const [results] = await Promise.all([

@@ -7,7 +7,7 @@ const fault = (promised: Promised): Fault => ({
   name: "some",
   what: "something",
   promised,
-  hit: () => Promise.reject(new Error("never")),
+  inject: () => Promise.reject(new Error("never")),
 });
 
 /** A fault that lasts so many seconds, from 0 on. */

@@ -46,7 +46,7 @@ export const programs: Readonly<Record<string, readonly Metric[]>> = {
       unpublished: 0,
       stages: { sign: histogram, journal: histogram, publish: histogram },
       streams: new Map([["THSM_REQ", room]]),
-      health: { unusableShares: new Map(), faults: [], serversAway: 0 },
+      health: { unusableShares: new Map(), faults: [], serversDown: 0 },
     },
     ends,
   ),

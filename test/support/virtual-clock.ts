@@ -11,7 +11,7 @@ import { replacements } from "./replace.js";
 const { setTimeout: realSleep, setImmediate: turn } = timers;
 const realNow = Date.now;
 const realClear = clearTimeout;
-const patienceMs = 30_000;
+const responseTimeoutMs = 30_000;
 
 interface Timer {
   dueMs: number;
@@ -91,7 +91,7 @@ export class VirtualClock {
 
   /** Waits in real time, while this clock stands still. */
   async until(what: string, condition: () => boolean): Promise<void> {
-    for (const deadline = realNow() + patienceMs; !condition(); await realSleep(5)) {
+    for (const deadline = realNow() + responseTimeoutMs; !condition(); await realSleep(5)) {
       if (realNow() > deadline) throw new Error(`waited in vain for ${what}`);
     }
   }

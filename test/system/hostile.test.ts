@@ -41,7 +41,7 @@ import { signRequest } from "../support/requests.js";
 const nodes = ["n1", "n2", "n3", "n4", "n5"];
 /** Not n2, which other tests replace. */
 const asked = ["n1", "n3", "n4"];
-const patienceMs = 60_000;
+const responseTimeoutMs = 60_000;
 const digest = (text: string): Buffer => createHash("sha256").update(text).digest();
 
 describe("bad members", function () {
@@ -79,7 +79,7 @@ describe("bad members", function () {
         name: "c2",
         loginFile,
         log,
-        timeoutMs: patienceMs,
+        timeoutMs: responseTimeoutMs,
       });
       reader = new StreamReader(connection);
       publisher = new Publisher(connection, reader, "c2");
@@ -151,7 +151,7 @@ describe("bad members", function () {
       const subject = formatSubject({ kind: "request", client: "c1", session, rid: body.rid });
       const message = signMessage(identity, streamNames.requests, subject, body);
       const refused = await rejection(
-        publisher.publish(message, { timeoutMs: patienceMs }),
+        publisher.publish(message, { timeoutMs: responseTimeoutMs }),
         HsmError,
       );
       expect(refused.code).to.equal("ERR_BROKER");
@@ -164,7 +164,7 @@ describe("bad members", function () {
       headers.set("Nats-Expected-Last-Sequence", "4000000000");
       const reply = await connection.request(message.subject, message.payload, {
         headers,
-        timeout: patienceMs,
+        timeout: responseTimeoutMs,
       });
       expect(reply.json()).to.have.nested.property("error.err_code", 10071);
       requests--;
@@ -182,7 +182,7 @@ describe("bad members", function () {
       ): Promise<Record<string, unknown>> => {
         const headers = newHeaders();
         if (signature !== "") headers.set("Thsm-Sig", signature);
-        const options = { headers, timeout: patienceMs };
+        const options = { headers, timeout: responseTimeoutMs };
         return (await connection.request(subjectOf(body), payload, options)).json();
       };
       const pids = await pidsNow();

@@ -90,7 +90,7 @@ export async function sayAt(
   verdict: ConsoleVerdict = "approve",
 ): Promise<void> {
   const { hash } = await shownAt(config, reason);
-  await (await AdminConsole.open(config)).say(hash, verdict);
+  await (await AdminConsole.open(config)).submit(hash, verdict);
 }
 
 /** Operators who approve whatever they are shown, until the signal. */
@@ -109,7 +109,7 @@ export async function approveAll(
       for (const { hash } of redeals) {
         if (said.has(`${node} ${hash}`)) continue;
         said.add(`${node} ${hash}`);
-        await console.say(hash, "approve");
+        await console.submit(hash, "approve");
       }
     }
     await sleep(100);

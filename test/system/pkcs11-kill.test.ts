@@ -17,7 +17,7 @@ import { smallZone } from "./small-zone.js";
 import { proxyDaemon, startKnot } from "./watched-module.js";
 
 /** For a daemon that a busy machine starts. */
-const patienceMs = 120_000;
+const responseTimeoutMs = 120_000;
 
 const needsNodes = new Set(["C_Sign", "C_SignFinal", "C_Decrypt", "C_GenerateKeyPair"]);
 
@@ -133,7 +133,7 @@ describe("programs above the PKCS#11 module", function () {
       keepBusy(async () => {
         await knot.beginSigning();
         // It makes a few signatures in each daemon's life.
-        await knot.finishSigning(kills * patienceMs);
+        await knot.finishSigning(kills * responseTimeoutMs);
       }),
     ]);
     expect(killed).to.equal(kills);

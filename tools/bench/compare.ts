@@ -9,7 +9,7 @@ import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { packageFolder } from "../../src/package.js";
-import type { Shown, Start, Turn } from "./contestant.js";
+import type { TurnResult, Start, Turn } from "./build-process.js";
 
 export interface Comparison {
   readonly quorum: string;
@@ -20,7 +20,7 @@ export interface Comparison {
   readonly note: (text: string) => void;
 }
 
-type Answer = { readonly shown: Shown } | { readonly error: string };
+type Answer = { readonly result: TurnResult } | { readonly error: string };
 
 /** Each has two turns, in the order ABBA: what grows steadily meanwhile cancels out. */
 const rounds = 3;
@@ -31,8 +31,8 @@ export async function compareWith(
   { quorum, kinds, seconds, inFlight, note }: Comparison,
 ): Promise<void> {
   const [threshold = 0, parties = 0] = quorum.split("-of-").map(Number);
-  const before = new Contestant(await buildOf(other, note));
-  const now = new Contestant(packageFolder);
+  const before = new BuildProcess(await buildOf(other, note));
+  const now = new BuildProcess(packageFolder);
   try {
     note("starting two clusters");
     const start = { parties, threshold, kinds };
@@ -44,7 +44,7 @@ export async function compareWith(
     );
     for (const kind of kinds) {
       for (const count of inFlight) {
-        const pairs: [Shown, Shown][] = [];
+        const pairs: [TurnResult, TurnResult][] = [];
         for (let round = 0; round < rounds; round++) {
           note(`${kind}, ${count} in flight, round ${round + 1} of ${rounds}`);
           const turn = { kind, inFlight: count, seconds };
@@ -61,10 +61,14 @@ export async function compareWith(
   }
 }
 
-function rowOf(kind: string, count: number, pairs: readonly (readonly [Shown, Shown])[]): string {
-  const mean = (of: (pair: readonly [Shown, Shown]) => number): string =>
+function rowOf(
+  kind: string,
+  count: number,
+  pairs: readonly (readonly [TurnResult, TurnResult])[],
+): string {
+  const mean = (of: (pair: readonly [TurnResult, TurnResult]) => number): string =>
     (pairs.reduce((sum, pair) => sum + of(pair), 0) / pairs.length).toFixed(0);
-  const ratio = (name: keyof Shown): string => {
+  const ratio = (name: keyof TurnResult): string => {
     const logs = pairs.map(([before, now]) => Math.log(now[name] / before[name]));
     const middle = logs.reduce((sum, one) => sum + one, 0) / logs.length;
     const spread = logs.reduce((sum, one) => sum + (one - middle) ** 2, 0) / (logs.length - 1);
@@ -109,23 +113,23 @@ async function buildOf(other: string, note: (text: string) => void): Promise<str
   return built;
 }
 
-class Contestant {
+class BuildProcess {
   readonly #process: ChildProcess;
   readonly #ended: Promise<Answer>;
 
   constructor(build: string) {
-    this.#process = fork(fileURLToPath(new URL("contestant.js", import.meta.url)), [build]);
+    this.#process = fork(fileURLToPath(new URL("build-process.js", import.meta.url)), [build]);
     this.#ended = new Promise((settle) => {
       this.#process.once("exit", () => settle({ error: "it has ended" }));
     });
   }
 
-  async ask(task: { start: Start } | { turn: Turn } | { end: true }): Promise<Shown> {
+  async ask(task: { start: Start } | { turn: Turn } | { end: true }): Promise<TurnResult> {
     const answer = new Promise<Answer>((settle) => this.#process.once("message", settle));
     this.#process.send(task);
-    const said = await Promise.race([answer, this.#ended]);
-    if ("error" in said) throw new Error(`one of the builds: ${said.error}`);
-    return said.shown;
+    const reply = await Promise.race([answer, this.#ended]);
+    if ("error" in reply) throw new Error(`one of the builds: ${reply.error}`);
+    return reply.result;
   }
 
   async end(): Promise<void> {

@@ -48,11 +48,11 @@ export async function signBeside(
   };
 }
 
-/** `tell` hears from time to time how many there are. */
+/** `onProgress` hears from time to time how many there are. */
 export async function makeKeys(
   client: HsmClient,
   count: number,
-  tell: (done: number) => void,
+  onProgress: (done: number) => void,
 ): Promise<KeyInfo[]> {
   const keys: KeyInfo[] = [];
   let begun = 0;
@@ -60,7 +60,7 @@ export async function makeKeys(
     while (begun < count) {
       const label = `zone${++begun}`;
       keys.push(await client.generateKey({ token: "dns", label, modulusBits: 1024 }));
-      if (keys.length % 50 === 0) tell(keys.length);
+      if (keys.length % 50 === 0) onProgress(keys.length);
     }
   };
   await Promise.all(Array.from({ length: atOnce }, work));

@@ -13,7 +13,7 @@ import { connectNats } from "../../src/streams/connection.js";
 import { formatSubject, type Subject } from "../../src/streams/subjects.js";
 
 const perAcknowledgement = 200;
-const signaturesPerTelling = 20_000;
+const signaturesPerReport = 20_000;
 /** Of a session that signs for hours; and the seats that it uses, which are taken in turns. */
 const signaturesPerSession = 20_000;
 const seats = 25;
@@ -21,12 +21,12 @@ const size = 128;
 const shares = 2;
 const perSignature = 2 + shares;
 
-/** `tell` hears from time to time how many there are. */
+/** `onProgress` hears from time to time how many there are. */
 export async function fill(
   dir: string,
   { keyId: key }: KeyInfo,
   count: number,
-  tell: (done: number) => void,
+  onProgress: (done: number) => void,
 ): Promise<void> {
   const { servers } = await readCluster(join(dir, "client", "cluster.toml"));
   const login = (name: string, folder: string): Promise<NatsConnection> =>
@@ -85,7 +85,7 @@ export async function fill(
           acknowledged(one, { kind: "share", node: `n${index + 1}`, ...spot }),
         ),
       ]);
-      if (i % signaturesPerTelling === 0) tell(perSignature * i);
+      if (i % signaturesPerReport === 0) onProgress(perSignature * i);
     }
   } finally {
     await Promise.all([client, ...nodes].map((one) => one.close()));

@@ -92,8 +92,8 @@ async function measureCluster(quorum: string): Promise<Row[]> {
       for (const kind of kinds) {
         note(`making a key (${kind}), ${quorum}`);
         const algorithm = keyAlgorithms.find((one) => one === kind);
-        const wish = algorithm === undefined ? { modulusBits: Number(kind) } : { algorithm };
-        const key = await client.generateKey({ token: "dns", label: "bench", ...wish });
+        const keyOptions = algorithm === undefined ? { modulusBits: Number(kind) } : { algorithm };
+        const key = await client.generateKey({ token: "dns", label: "bench", ...keyOptions });
         const session = await client.openSession("dns", "bench");
         note(
           `signing for ${seconds} s with ${inFlight} in flight, then with ${fewInFlight}, then one by one`,

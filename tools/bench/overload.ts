@@ -51,13 +51,13 @@ async function measure({ seconds, times, sessions, bits }: Options): Promise<voi
     ]);
     note("warming up");
     await warmUp(first);
-    const calm = await other.openSession("other", "calm");
+    const otherSession = await other.openSession("other", "calm");
     const session = await first.openSession("dns", "busy");
     note("measuring what the nodes can do, and one call alone");
     const usualMs = quantile((await load(session, mine, 1, measuredSeconds)).latencies, 0.5);
     const beside = await both(
       () => load(session, mine, inFlight, measuredSeconds),
-      () => load(calm, theirs, inFlight, measuredSeconds),
+      () => load(otherSession, theirs, inFlight, measuredSeconds),
     );
     const best = await load(session, mine, inFlight, bestSeconds);
     const rate = times * best.rate;
@@ -66,7 +66,7 @@ async function measure({ seconds, times, sessions, bits }: Options): Promise<voi
     const order = { key: mine, rate, seconds: seconds + warmUpSeconds, sessions };
     const during = await both(
       () => flood(cluster, order),
-      () => load(calm, theirs, inFlight, seconds),
+      () => load(otherSession, theirs, inFlight, seconds),
     );
     const recoveredS = await recovery(session, mine, usualMs);
     // A machine's speed changes within a minute.

@@ -108,12 +108,12 @@ async function measure(
     };
     const before = await look();
     const ended = new AbortController();
-    const told = tellProgress(expected, before, look, ended.signal);
+    const reporting = reportProgress(expected, before, look, ended.signal);
     try {
       await knot.waitFor(/DNSSEC, successfully signed/, longestMs);
     } finally {
       ended.abort();
-      await told;
+      await reporting;
     }
     const after = await look();
     note("validating");
@@ -171,7 +171,7 @@ async function lookAt(
 }
 
 /** Every ten seconds, until the signal fires. */
-async function tellProgress(
+async function reportProgress(
   expected: number,
   begin: Look,
   look: () => Promise<Look>,

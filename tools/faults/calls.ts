@@ -32,12 +32,12 @@ export class CallLog {
     if (file === undefined) return this.#calls;
     try {
       const { size } = await file.stat();
-      const news = Buffer.alloc(Math.max(0, size - this.#read));
-      await file.read(news, 0, news.length, this.#read);
+      const appended = Buffer.alloc(Math.max(0, size - this.#read));
+      await file.read(appended, 0, appended.length, this.#read);
       // A line that is only half there yet does not count.
-      const end = news.lastIndexOf("\n") + 1;
+      const end = appended.lastIndexOf("\n") + 1;
       this.#read += end;
-      const lines = news.toString("utf8", 0, end).split("\n").slice(0, -1);
+      const lines = appended.toString("utf8", 0, end).split("\n").slice(0, -1);
       for (const line of lines) this.#calls.push(parseCall(line, this.#program));
     } finally {
       await file.close();

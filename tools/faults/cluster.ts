@@ -257,8 +257,8 @@ export class FaultCluster {
     const found = new Map<string, string>();
     const servers = serverNames.filter((server) => this.service(server).isUp);
     const question = "jsz?acc=THSM&streams=1&consumers=1";
-    for (const said of await Promise.all(servers.map((name) => this.#monitor(name, question)))) {
-      const answer = said as
+    for (const output of await Promise.all(servers.map((name) => this.#monitor(name, question)))) {
+      const answer = output as
         | { account_details?: { stream_detail?: readonly StreamDetail[] }[] }
         | undefined;
       for (const stream of answer?.account_details?.[0]?.stream_detail ?? []) {
@@ -273,8 +273,8 @@ export class FaultCluster {
 
   /** The server that a member is connected to, as its log tells. */
   async serverOf(member: string): Promise<string> {
-    const said = (await this.service(member).log()).matchAll(/"server":"(?:\w+:\/\/)?([\d.]+):/g);
-    const address = [...said].at(-1)?.[1];
+    const output = (await this.service(member).log()).matchAll(/"server":"(?:\w+:\/\/)?([\d.]+):/g);
+    const address = [...output].at(-1)?.[1];
     const server = serverNames.find((name) => this.network.address(name) === address);
     if (server === undefined) throw new Error(`${member} names no server in its log`);
     return server;

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Outcome } from "../../test/support/run.js";
 import { pkcs11Module, type FaultCluster } from "./cluster.js";
-import { over, type Hit, type World } from "./hits.js";
+import { over, type Injection, type World } from "./injections.js";
 
 export type MakeKey = (cluster: FaultCluster, label: string) => Promise<Outcome>;
 
@@ -20,9 +20,9 @@ export async function killWhileMakingKeys(
   world: World,
   victims: readonly string[],
   make: MakeKey,
-): Promise<Hit> {
+): Promise<Injection> {
   const { cluster } = world;
-  const said: string[] = [];
+  const notes: string[] = [];
   for (const [index, victim] of victims.entries()) {
     const service = cluster.service(victim);
     const making = make(cluster, `made-while-${victim}-dies-${index}`);
@@ -30,10 +30,10 @@ export async function killWhileMakingKeys(
     await sleep(after);
     await service.crash();
     const { code } = await making;
-    said.push(`${victim} after ${after} ms: exit ${code}`);
+    notes.push(`${victim} after ${after} ms: exit ${code}`);
     // It is up again before the next one.
     while (!service.isUp) await sleep(100);
     await cluster.signsAgain(Date.now());
   }
-  return over(said.join("; "));
+  return over(notes.join("; "));
 }

@@ -12,7 +12,7 @@ import { Command } from "commander";
 import { findNatsServer } from "../../src/cli/programs.js";
 import { start, whyNotIsolated } from "./isolation.js";
 import type { RunPlan, RunResult } from "./run.js";
-import { schedule, smallSchedule, tell, type Fault } from "./schedule.js";
+import { schedule, smallSchedule, describeFault, type Fault } from "./schedule.js";
 import { writeTable } from "./table.js";
 
 interface Flags {
@@ -38,7 +38,7 @@ const command = new Command("npm run faults --")
   .option("--write", "update the failover times in docs/performance.md")
   .addHelpText(
     "after",
-    `\nFaults:\n${schedule.map((one) => `  ${one.name.padEnd(30)}${tell(one)}`).join("\n")}`,
+    `\nFaults:\n${schedule.map((one) => `  ${one.name.padEnd(30)}${describeFault(one)}`).join("\n")}`,
   )
   .parse();
 const flags = command.opts<Flags>();

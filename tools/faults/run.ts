@@ -5,12 +5,12 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { compile } from "../../test/support/compile.js";
 import { Chance } from "../../test/support/random.js";
 import { FaultCluster } from "./cluster.js";
-import { World } from "./hits.js";
+import { World } from "./injections.js";
 import { nodeNames, serverNames } from "./hosts.js";
 import { loopback, ownNetwork } from "./network.js";
 import { describe, judgeAll, type Course, type Outcome } from "./outcome.js";
 import { examine, type Findings } from "./record.js";
-import { schedule, smallSchedule, tell, type Fault } from "./schedule.js";
+import { schedule, smallSchedule, describeFault, type Fault } from "./schedule.js";
 
 export interface RunPlan {
   /** An empty directory. */
@@ -40,7 +40,7 @@ process.on("SIGINT", () => undefined);
 const isKept = await run();
 process.exit(isKept ? 0 : 3);
 
-function say(text: string): void {
+function print(text: string): void {
   const seconds = ((Date.now() - begun) / 1000).toFixed(0).padStart(4);
   process.stdout.write(`${seconds} s  ${text}\n`);
 }
@@ -50,7 +50,7 @@ async function run(): Promise<boolean> {
   const delayProgram = join(dir, "delay");
   if (isIsolated) await compile("tools/faults/delay.c", delayProgram);
   const network = isIsolated ? await ownNetwork(delayProgram) : loopback();
-  say("starting three servers, five nodes, the PKCS#11 daemon, and two programs that sign");
+  print("starting three servers, five nodes, the PKCS#11 daemon, and two programs that sign");
   const cluster = await FaultCluster.start({ dir, network, natsServer, modulusBits });
   const world = new World(cluster, new Chance("faults"));
   await mkdir(join(dir, "status"));
@@ -59,9 +59,9 @@ async function run(): Promise<boolean> {
   for (const fault of all.filter(({ name }) => plan.faults.includes(name))) {
     courses.push(await suffer(world, fault));
     const outcome = judgeAll(courses, await cluster.calls()).at(-1);
-    if (outcome !== undefined) say(describe(outcome));
+    if (outcome !== undefined) print(describe(outcome));
   }
-  say("ending the programs, verifying the history");
+  print("ending the programs, verifying the history");
   await cluster.endLoads();
   const calls = await cluster.calls();
   const outcomes = judgeAll(courses, calls);
@@ -81,11 +81,11 @@ async function suffer(world: World, fault: Fault): Promise<Course> {
   const { cluster } = world;
   const exits = cluster.exits;
   const { seconds = 0 } = fault;
-  say(`${fault.name}: ${tell(fault)}`);
+  print(`${fault.name}: ${describeFault(fault)}`);
   const begin = Date.now();
-  const { away, note = "", heal, outages } = await fault.hit(world);
+  const { unreachable, note = "", heal, outages } = await fault.inject(world);
   const isToAsk = seconds >= 2 * (askMs / 1000);
-  const asked = isToAsk ? askStatus(cluster, fault, away) : Promise.resolve([]);
+  const asked = isToAsk ? askStatus(cluster, fault, unreachable) : Promise.resolve([]);
   await sleep(begin + seconds * 1000 - Date.now());
   if (fault.lastsUntilSigning === true && !(await cluster.signsAgain(Date.now()))) {
     throw new Error(`${fault.name}: not every caller signs while the fault lasts`);
@@ -96,8 +96,8 @@ async function suffer(world: World, fault: Fault): Promise<Course> {
   const isSigning = await cluster.signsAgain(Date.now());
   await sleep(restMs);
   const unnamed = await asked;
-  const hit = [away.join(" "), note, isSigning ? "" : "NOT EVERYBODY SIGNS again"];
-  const said = hit.filter((one) => one !== "").join("; ");
+  const parts = [unreachable.join(" "), note, isSigning ? "" : "NOT EVERYBODY SIGNS again"];
+  const summary = parts.filter((one) => one !== "").join("; ");
   const whole = fault.promised.isOutage === true ? [{ from: begin, to: healed }] : [];
   return {
     fault,
@@ -106,7 +106,7 @@ async function suffer(world: World, fault: Fault): Promise<Course> {
     outages: outages ?? whole,
     exits: cluster.exits - exits,
     unnamed,
-    note: said,
+    note: summary,
   };
 }
 
@@ -117,7 +117,7 @@ async function suffer(world: World, fault: Fault): Promise<Course> {
 async function askStatus(
   cluster: FaultCluster,
   { name, promised }: Fault,
-  away: readonly string[],
+  unreachable: readonly string[],
 ): Promise<string[]> {
   await sleep(askMs);
   const begin = Date.now();
@@ -126,7 +126,7 @@ async function askStatus(
   await appendFile(join(plan.dir, "status", name), `exit ${code} after ${took} s\n${text}`);
   const [first = ""] = text.split("\n");
   const names = promised.isOutage === true ? serverNames : [...serverNames, ...nodeNames];
-  return away
+  return unreachable
     .filter((host) => names.includes(host))
     .filter((host) => !first.includes(host) && !first.includes(cluster.network.address(host)));
 }
@@ -142,12 +142,12 @@ function report(outcomes: readonly Outcome[], findings: Findings, signatures: nu
     [withoutShares, "signatures without stored shares"],
     [withoutResult, "signatures without a result on record"],
   ];
-  say(
+  print(
     `${signatures} signatures; ${outcomes.length - broken.length} of ${outcomes.length} promises kept`,
   );
   for (const [found, what] of wrongs) {
     if (found.length === 0) continue;
-    say(`${found.length} ${what}:`);
+    print(`${found.length} ${what}:`);
     for (const one of found.slice(0, 12)) process.stdout.write(`        ${one.slice(0, 200)}\n`);
   }
   return broken.length === 0 && wrongs.every(([found]) => found.length === 0);

@@ -1,7 +1,7 @@
 /** @module The schedule: every fault, what it does, and what whoever signs may notice of it. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { daemonName } from "./cluster.js";
-import { over, type Hit, type World } from "./hits.js";
+import { over, type Injection, type World } from "./injections.js";
 import { clientHost, nodeNames, serverNames, sites } from "./hosts.js";
 import type { Span } from "./outcome.js";
 import { killWhileMakingKeys, viaLibrary, viaModule } from "./keys.js";
@@ -13,7 +13,7 @@ import { killWhileMakingKeys, viaLibrary, viaModule } from "./keys.js";
 export interface Promised {
   /** So long may a call take, in seconds, beside the time of an outage. */
   readonly waitS: number;
-  /** The client reaches no quorum of servers, or nothing at all, from begin to end or as `hit` tells. */
+  /** The client reaches no quorum of servers, or nothing at all, from begin to end or as `inject` tells. */
   readonly isOutage?: true;
 }
 
@@ -27,7 +27,7 @@ export interface Fault {
   /** What happens. */
   readonly what: string;
   readonly promised: Promised;
-  /** How long it lasts, in seconds. Absent where `hit` returns when all is over. */
+  /** How long it lasts, in seconds. Absent where `inject` returns when all is over. */
   readonly seconds?: number;
   /** Part of the small schedule of `npm run test:system`. */
   readonly isInSmall?: true;
@@ -35,7 +35,7 @@ export interface Fault {
   readonly lastsUntilSigning?: true;
   /** Not to be had on a loopback. */
   readonly needsNetwork?: true;
-  hit(world: World): Promise<Hit>;
+  inject(world: World): Promise<Injection>;
 }
 
 const killServer = (name: string): Fault => ({
@@ -43,7 +43,7 @@ const killServer = (name: string): Fault => ({
   what: `${name} killed`,
   seconds: 10,
   promised: election,
-  hit: (world) => world.kill(name),
+  inject: (world) => world.kill(name),
 });
 
 export const schedule: readonly Fault[] = [
@@ -52,7 +52,7 @@ export const schedule: readonly Fault[] = [
     what: "nothing",
     seconds: 10,
     promised: unfelt,
-    hit: () => Promise.resolve(over("")),
+    inject: () => Promise.resolve(over("")),
   },
   {
     name: "kill-leader",
@@ -60,14 +60,14 @@ export const schedule: readonly Fault[] = [
     seconds: 12,
     isInSmall: true,
     promised: election,
-    hit: async (world) => world.kill(await world.leader()),
+    inject: async (world) => world.kill(await world.leader()),
   },
   {
     name: "kill-follower",
     what: "another server killed",
     seconds: 10,
     promised: unfelt,
-    hit: async (world) => world.kill(await world.follower()),
+    inject: async (world) => world.kill(await world.follower()),
   },
   ...serverNames.map(killServer),
   {
@@ -75,42 +75,42 @@ export const schedule: readonly Fault[] = [
     what: "two servers killed",
     seconds: 12,
     promised: outage,
-    hit: async (world) => world.kill(await world.leader(), await world.follower()),
+    inject: async (world) => world.kill(await world.leader(), await world.follower()),
   },
   {
     name: "two-servers-down-long",
     what: "two servers killed",
     seconds: 30,
     promised: outage,
-    hit: async (world) => world.kill(await world.leader(), await world.follower()),
+    inject: async (world) => world.kill(await world.leader(), await world.follower()),
   },
   {
     name: "kill-site",
     what: "a site without power: a server and two nodes killed",
     seconds: 20,
     promised: election,
-    hit: (world) => world.kill(...(sites["b"] ?? [])),
+    inject: (world) => world.kill(...(sites["b"] ?? [])),
   },
   {
     name: "all-servers-killed",
     what: "all servers killed",
     seconds: 10,
     promised: outage,
-    hit: (world) => world.kill(...serverNames),
+    inject: (world) => world.kill(...serverNames),
   },
   {
     name: "freeze-leader",
     what: "the server that leads the requests frozen",
     seconds: 12,
     promised: election,
-    hit: async (world) => world.freeze(await world.leader()),
+    inject: async (world) => world.freeze(await world.leader()),
   },
   {
     name: "freeze-follower",
     what: "another server frozen",
     seconds: 12,
     promised: election,
-    hit: async (world) => world.freeze(await world.follower()),
+    inject: async (world) => world.freeze(await world.follower()),
   },
   {
     name: "freeze-clients-server",
@@ -118,21 +118,21 @@ export const schedule: readonly Fault[] = [
     seconds: 60,
     isInSmall: true,
     promised: election,
-    hit: async (world) => world.freeze(await world.cluster.serverOf(daemonName)),
+    inject: async (world) => world.freeze(await world.cluster.serverOf(daemonName)),
   },
   {
     name: "freeze-node",
     what: "a node frozen",
     seconds: 10,
     promised: unfelt,
-    hit: (world) => world.freeze(world.anyNode()),
+    inject: (world) => world.freeze(world.anyNode()),
   },
   {
     name: "freeze-daemon",
     what: "the PKCS#11 daemon frozen",
     seconds: 10,
     promised: { waitS: 5, isOutage: true },
-    hit: (world) => world.freeze(daemonName),
+    inject: (world) => world.freeze(daemonName),
   },
   {
     name: "client-in-minority",
@@ -140,7 +140,7 @@ export const schedule: readonly Fault[] = [
     seconds: 12,
     needsNetwork: true,
     promised: outage,
-    hit: (world) => world.cutOff(clientHost, "nats-1"),
+    inject: (world) => world.cutOff(clientHost, "nats-1"),
   },
   {
     name: "client-and-nodes-in-minority",
@@ -148,7 +148,7 @@ export const schedule: readonly Fault[] = [
     seconds: 25,
     needsNetwork: true,
     promised: outage,
-    hit: (world) => world.cutOff(clientHost, "nats-1", "n1", "n2", "n3"),
+    inject: (world) => world.cutOff(clientHost, "nats-1", "n1", "n2", "n3"),
   },
   {
     name: "client-in-majority",
@@ -156,7 +156,7 @@ export const schedule: readonly Fault[] = [
     seconds: 15,
     needsNetwork: true,
     promised: election,
-    hit: (world) => world.cutOff("nats-3", "n4", "n5"),
+    inject: (world) => world.cutOff("nats-3", "n4", "n5"),
   },
   {
     name: "cut-leader",
@@ -165,7 +165,7 @@ export const schedule: readonly Fault[] = [
     isInSmall: true,
     needsNetwork: true,
     promised: election,
-    hit: async (world) => world.cutOff(await world.leader()),
+    inject: async (world) => world.cutOff(await world.leader()),
   },
   {
     name: "cut-server-link",
@@ -173,7 +173,7 @@ export const schedule: readonly Fault[] = [
     seconds: 15,
     needsNetwork: true,
     promised: election,
-    hit: (world) => world.cutBetween("nats-1", "nats-2"),
+    inject: (world) => world.cutBetween("nats-1", "nats-2"),
   },
   {
     name: "cut-node",
@@ -181,7 +181,7 @@ export const schedule: readonly Fault[] = [
     seconds: 10,
     needsNetwork: true,
     promised: unfelt,
-    hit: (world) => world.cutOff(world.anyNode()),
+    inject: (world) => world.cutOff(world.anyNode()),
   },
   {
     name: "cut-client",
@@ -189,15 +189,15 @@ export const schedule: readonly Fault[] = [
     seconds: 12,
     needsNetwork: true,
     promised: { waitS: 5, isOutage: true },
-    hit: (world) => world.cutOff(clientHost),
+    inject: (world) => world.cutOff(clientHost),
   },
   {
     name: "cut-client-with-server",
     what: "three times: the client with its server and the nodes there cut off, 9 s",
     needsNetwork: true,
     promised: outage,
-    hit: async (world) => {
-      const said: string[] = [];
+    inject: async (world) => {
+      const notes: string[] = [];
       const outages: Span[] = [];
       for (let times = 0; times < 3; times++) {
         const hosts = await world.aroundTheClient();
@@ -205,12 +205,12 @@ export const schedule: readonly Fault[] = [
         const { heal } = await world.cutOff(...hosts);
         await sleep(9000);
         await heal();
-        said.push(hosts.join(" "));
+        notes.push(hosts.join(" "));
         outages.push({ from, to: Date.now() });
         await world.cluster.healthy();
         await world.cluster.signsAgain(Date.now());
       }
-      return over(said.join("; "), outages);
+      return over(notes.join("; "), outages);
     },
   },
   {
@@ -218,14 +218,14 @@ export const schedule: readonly Fault[] = [
     what: "the client's link comes and goes, 20 s",
     needsNetwork: true,
     promised: { waitS: 5, isOutage: true },
-    hit: (world) => flap(world, clientHost),
+    inject: (world) => flap(world, clientHost),
   },
   {
     name: "flap-server",
     what: "a server's link comes and goes, 20 s",
     needsNetwork: true,
     promised: election,
-    hit: (world) => flap(world, "nats-2"),
+    inject: (world) => flap(world, "nats-2"),
   },
   {
     name: "delay-10",
@@ -233,7 +233,7 @@ export const schedule: readonly Fault[] = [
     seconds: 12,
     needsNetwork: true,
     promised: unfelt,
-    hit: (world) => world.delay(10),
+    inject: (world) => world.delay(10),
   },
   {
     name: "delay-50",
@@ -241,7 +241,7 @@ export const schedule: readonly Fault[] = [
     seconds: 12,
     needsNetwork: true,
     promised: unfelt,
-    hit: (world) => world.delay(50),
+    inject: (world) => world.delay(50),
   },
   {
     name: "delay-150",
@@ -249,7 +249,7 @@ export const schedule: readonly Fault[] = [
     seconds: 12,
     needsNetwork: true,
     promised: unfelt,
-    hit: (world) => world.delay(150),
+    inject: (world) => world.delay(150),
   },
   {
     name: "fill-servers-disk",
@@ -257,15 +257,15 @@ export const schedule: readonly Fault[] = [
     seconds: 20,
     needsNetwork: true,
     promised: election,
-    hit: async (world) => {
-      const { heal, ...hit } = await world.fillDisk("nats-3");
+    inject: async (world) => {
+      const { heal, ...injection } = await world.fillDisk("nats-3");
       const byHand = async (): Promise<void> => {
         await heal();
         await sleep(3000);
         await world.cluster.service("nats-3").stop();
         world.cluster.service("nats-3").start();
       };
-      return { ...hit, heal: byHand };
+      return { ...injection, heal: byHand };
     },
   },
   {
@@ -274,39 +274,39 @@ export const schedule: readonly Fault[] = [
     seconds: 15,
     needsNetwork: true,
     promised: unfelt,
-    hit: (world) => world.fillDisk("n5"),
+    inject: (world) => world.fillDisk("n5"),
   },
   {
     name: "clock-ahead",
     what: "a node's clock 5 minutes ahead",
     seconds: 10,
     promised: unfelt,
-    hit: (world) => world.moveClock("n2", 300),
+    inject: (world) => world.moveClock("n2", 300),
   },
   {
     name: "clock-behind",
     what: "a node's clock 5 minutes behind",
     seconds: 10,
     promised: unfelt,
-    hit: (world) => world.moveClock("n2", -300),
+    inject: (world) => world.moveClock("n2", -300),
   },
   {
     name: "rolling-restart",
     what: "every node, the daemon and every server stopped and started, one after the other",
     promised: unfelt,
-    hit: rollingRestart,
+    inject: rollingRestart,
   },
   {
     name: "kill-daemon-making-keys",
     what: "the daemon killed five times while it makes a key",
     promised: unfelt,
-    hit: (world) => killWhileMakingKeys(world, Array(5).fill(daemonName), viaModule),
+    inject: (world) => killWhileMakingKeys(world, Array(5).fill(daemonName), viaModule),
   },
   {
     name: "kill-node-making-keys",
     what: "a node killed three times while a key is made",
     promised: unfelt,
-    hit: (world) =>
+    inject: (world) =>
       killWhileMakingKeys(world, [world.anyNode(), world.anyNode(), world.anyNode()], viaLibrary),
   },
   {
@@ -315,12 +315,12 @@ export const schedule: readonly Fault[] = [
     needsNetwork: true,
     // Their pauses add up.
     promised: { waitS: 25 },
-    hit: storm,
+    inject: storm,
   },
 ];
 
 /** For people. */
-export function tell({ what, seconds, lastsUntilSigning }: Fault): string {
+export function describeFault({ what, seconds, lastsUntilSigning }: Fault): string {
   if (lastsUntilSigning === true) return `${what}, until every caller has signed again`;
   return seconds === undefined ? what : `${what}, ${seconds} s`;
 }
@@ -337,7 +337,7 @@ export const smallSchedule: readonly Fault[] = schedule
     lastsUntilSigning: true,
   }));
 
-async function flap(world: World, host: string): Promise<Hit> {
+async function flap(world: World, host: string): Promise<Injection> {
   const gone: Span[] = [];
   for (const end = Date.now() + 20_000; Date.now() < end;) {
     const from = Date.now();
@@ -350,7 +350,7 @@ async function flap(world: World, host: string): Promise<Hit> {
   return over(`${gone.length} times`, host === clientHost ? gone : []);
 }
 
-async function rollingRestart({ cluster }: World): Promise<Hit> {
+async function rollingRestart({ cluster }: World): Promise<Injection> {
   const took: string[] = [];
   const restart = async (name: string): Promise<void> => {
     const seconds = await cluster.service(name).stop();
@@ -370,9 +370,9 @@ async function rollingRestart({ cluster }: World): Promise<Hit> {
   return over(`seconds to end: ${took.join(", ")}`);
 }
 
-async function storm(world: World): Promise<Hit> {
+async function storm(world: World): Promise<Injection> {
   const { chance } = world;
-  const kinds: readonly (() => Promise<Hit>)[] = [
+  const kinds: readonly (() => Promise<Injection>)[] = [
     () => world.kill(chance.pick(serverNames)),
     () => world.kill(world.anyNode()),
     () => world.kill(...chance.shuffled(nodeNames).slice(0, 2)),

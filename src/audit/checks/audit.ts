@@ -182,8 +182,8 @@ export class Audit {
     // Always verify tests, because activations depend on them, and open requests, whose outcome only shares
     // show.
     if (closing === undefined || attempts[0]?.body.kind === "test") return false;
-    const isAtSeat = attempts.some(({ seat, body }) => seat !== body.rid);
-    if (isAtSeat && this.#positions?.knowsSeats !== true) return false;
+    const usesSlot = attempts.some(({ seat, body }) => seat !== body.rid);
+    if (usesSlot && this.#positions?.knowsSeats !== true) return false;
     const entries = {
       THSM_REQ: attempts.map(({ seq }) => seq),
       THSM_SHARE: answers.map(({ seq }) => seq),

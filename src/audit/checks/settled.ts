@@ -10,7 +10,7 @@ import { markOf } from "./marks.js";
 /** Layout: hash of client and request id 8 ‖ parties that have not answered 4 ‖ closed flag 1 ‖ message tag 4 */
 const recordLength = 17;
 const idLength = 8;
-const owedAt = 8;
+const pendingOffset = 8;
 const closedAt = 12;
 const markAt = 13;
 const recordsPerChunk = 2048;
@@ -28,8 +28,8 @@ export class Settled {
   #slots = new Uint32Array(1024);
   #count = 0;
 
-  /** `message` is the request's hash. `owed` lists the parties that were asked and have not answered. */
-  add(name: Name, message: string, isClosed: boolean, owed: readonly number[]): void {
+  /** `message` is the request's hash. `pending` lists the parties that were asked and have not answered. */
+  add(name: Name, message: string, isClosed: boolean, pending: readonly number[]): void {
     if (3 * (this.#count + 1) > 2 * this.#slots.length) this.#grow();
     if (this.#count % recordsPerChunk === 0) {
       this.#chunks.push(Buffer.alloc(recordsPerChunk * recordLength));
@@ -37,7 +37,7 @@ export class Settled {
     const id = this.#idOf(name);
     const record = this.#record(this.#count);
     id.copy(record);
-    record.writeUInt32LE(maskOf(owed), owedAt);
+    record.writeUInt32LE(maskOf(pending), pendingOffset);
     record.writeUInt8(Number(isClosed), closedAt);
     record.writeUInt32LE(markOf(message), markAt);
     this.#slots[this.#slotOf(id)] = ++this.#count;
@@ -61,12 +61,12 @@ export class Settled {
   }
 
   /** Marks the party as having answered, and returns whether its answer was outstanding. */
-  takeOwed(name: Name, party: number): boolean {
+  takePending(name: Name, party: number): boolean {
     const record = this.#find(name);
-    const owed = record?.readUInt32LE(owedAt) ?? 0;
+    const pending = record?.readUInt32LE(pendingOffset) ?? 0;
     const bit = maskOf([party]);
-    if ((owed & bit) === 0) return false;
-    record?.writeUInt32LE((owed ^ bit) >>> 0, owedAt);
+    if ((pending & bit) === 0) return false;
+    record?.writeUInt32LE((pending ^ bit) >>> 0, pendingOffset);
     return true;
   }
 

@@ -87,7 +87,7 @@ export function reportSigning(
     const text = `${subject} was answered with shares although its input cannot be signed: ${verdict.unencodable}`;
     report({ ...atRequest, code: "AUDIT_SHARE_AGAINST_POLICY", text });
   }
-  for (const hash of verdict.spoiled) {
+  for (const hash of verdict.failedAttempts) {
     const together = signing.answers.filter(({ attempt }) => attempt.request === hash);
     // A culprit found in another attempt explains this one too.
     if (together.some(({ party }) => verdict.culprits.includes(party))) continue;
@@ -96,7 +96,11 @@ export function reportSigning(
     const seq = together.map((one) => one.seq);
     report({ ...about, code: "AUDIT_SUSPECT_SHARE", stream: "THSM_SHARE", seq, text });
   }
-  if (result === undefined && verdict.inconsistent.length > 0 && verdict.spoiled.length === 0) {
+  if (
+    result === undefined &&
+    verdict.inconsistent.length > 0 &&
+    verdict.failedAttempts.length === 0
+  ) {
     const nodes = signing.answers.map(({ node }) => node).join(", ");
     const text = `${subject} has shares from ${nodes}, but no quorum of them combines to a signature of input ${verdict.inconsistent.join(", ")}`;
     report({ ...atRequest, code: "AUDIT_SUSPECT_SHARE", text });

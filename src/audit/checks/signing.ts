@@ -37,7 +37,7 @@ export function checkAnswer(
     );
     return false;
   }
-  if (seatOf(message) !== attempt.seat) {
+  if (slotOf(message) !== attempt.seat) {
     reportFinding(
       "AUDIT_SHARE_WRONG_TERMS",
       "on a subject that the client does not read answers from",
@@ -123,7 +123,7 @@ export function answerFacts(
   };
 }
 
-export function seatOf({ subject }: StoredMessage): string {
+export function slotOf({ subject }: StoredMessage): string {
   return subject.slice(subject.lastIndexOf(".") + 1);
 }
 

@@ -18,9 +18,9 @@ import type { AuditedKey, KeyHistory } from "./key-history.js";
 import { markOf } from "./marks.js";
 import { Settled } from "./settled.js";
 import { closingFacts, requestFacts, shareFacts } from "./signing-facts.js";
-import { answerFacts, checkAnswer, isComplete, seatOf } from "./signing.js";
+import { answerFacts, checkAnswer, isComplete, slotOf } from "./signing.js";
 import type { AuditedAttempt, Signing } from "./signing-record.js";
-import { WaitingRoom, type Waiting } from "./waiting.js";
+import { DeferredMessages, type Waiting } from "./waiting.js";
 
 type RequestName = Pick<SignRequest, "client" | "rid">;
 
@@ -50,7 +50,7 @@ export class Signings {
   #readTo = 0;
   /** Answers that refer to entries which have not been read yet. */
   readonly #unplaced: { readonly body: ShareMessage; readonly reportMismatch: () => void }[] = [];
-  readonly #waiting: WaitingRoom;
+  readonly #waiting: DeferredMessages;
   /** Complete signings, oldest first. */
   readonly #completeQueue: Signing[] = [];
   #queuedInputs = 0;
@@ -59,7 +59,7 @@ export class Signings {
 
   constructor(options: SigningsOptions) {
     this.#options = options;
-    this.#waiting = new WaitingRoom(options.openInputs);
+    this.#waiting = new DeferredMessages(options.openInputs);
   }
 
   /**
@@ -76,7 +76,8 @@ export class Signings {
         : known.hash === hash;
     this.#readTo = Math.max(seq, this.#readTo);
     if (isCopy) this.#copies.set(seq, markOf(hash));
-    for (const one of this.#waiting.take(placeName(seq))) if (one.kind === "share") this.share(one);
+    for (const one of this.#waiting.take(positionName(seq)))
+      if (one.kind === "share") this.share(one);
     return isCopy;
   }
 
@@ -115,20 +116,20 @@ export class Signings {
     const isKnown = attempt !== undefined || this.#settled.has(body);
     const isOther = attempt !== undefined && attempt.hash !== body.request;
     if (isOther && body.reqSeq > this.#readTo) {
-      this.#wait(placeName(body.reqSeq), { kind: "share", ...read });
+      this.#wait(positionName(body.reqSeq), { kind: "share", ...read });
       return;
     }
     if (isExpired && isKnown && attempt?.seq !== body.reqSeq) {
       // A node that has forgotten its answer to the first copy refuses a later copy as expired.
       if (this.#isCopy(body)) return;
       if (body.reqSeq > this.#readTo) {
-        this.#wait(placeName(body.reqSeq), { kind: "share", ...read });
+        this.#wait(positionName(body.reqSeq), { kind: "share", ...read });
         return;
       }
     }
     if (attempt === undefined) {
       if (!this.#settled.has(body)) this.#wait(name, { kind: "share", ...read });
-      else if (this.#settled.takeOwed(body, body.party)) {
+      else if (this.#settled.takePending(body, body.party)) {
         const what = "too late for this audit to verify the shares";
         report(shareFacts("AUDIT_SHARE_NOT_JUDGED", read, what));
       } else
@@ -149,7 +150,7 @@ export class Signings {
       );
     }
     const isUsable = checkAnswer(attempt, keys, read, report);
-    if (body.request === attempt.hash) this.#checkPlace(attempt, read);
+    if (body.request === attempt.hash) this.#checkRequestPosition(attempt, read);
     answered.set(body.node, isExpired ? body.reqSeq : 0);
     if (isUsable && body.shares !== undefined) {
       const { party, node, shares, heard, proofs } = body;
@@ -180,7 +181,7 @@ export class Signings {
   }
 
   /** Checks that the entry which the answer refers to is the request or a copy of it. */
-  #checkPlace(attempt: AuditedAttempt, read: Read<ShareMessage>): void {
+  #checkRequestPosition(attempt: AuditedAttempt, read: Read<ShareMessage>): void {
     const { body } = read;
     const { reqSeq } = body;
     if (reqSeq === attempt.seq || this.#isCopy(body)) return;
@@ -305,7 +306,7 @@ export class Signings {
 
   #join({ message, body }: Read<SignRequest>, signing: Signing, name = nameOf(body)): void {
     const { seq, hash } = message;
-    const seat = seatOf(message);
+    const seat = slotOf(message);
     const attempt = { name, seq, hash, body, seat, signing, answered: new Map<string, number>() };
     signing.attempts.push(attempt);
     this.#attempts.set(name, attempt);
@@ -376,15 +377,15 @@ export class Signings {
     for (const { name, body, hash, answered } of signing.attempts) {
       this.#attempts.delete(name);
       if (name !== nameOf(body)) continue;
-      const owed = body.parties.filter((party) => !answered.has(parties?.[party - 1] ?? ""));
-      this.#settled.add(body, hash, signing.closing !== undefined, owed);
+      const pending = body.parties.filter((party) => !answered.has(parties?.[party - 1] ?? ""));
+      this.#settled.add(body, hash, signing.closing !== undefined, pending);
     }
     this.#options.onSettled(signing);
   }
 }
 
 /** The key under which messages wait for a specific entry of THSM_REQ. */
-function placeName(seq: number): string {
+function positionName(seq: number): string {
   return `entry ${seq}`;
 }
 

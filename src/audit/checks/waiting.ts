@@ -12,7 +12,7 @@ export type Waiting =
   | ({ readonly kind: "share" } & Read<ShareMessage>)
   | ({ readonly kind: "closing" } & Read<SigningResult | SigningFailure>);
 
-export class WaitingRoom {
+export class DeferredMessages {
   /** By the name of the awaited request, oldest first. */
   readonly #waiting = new Map<string, Waiting[]>();
   readonly #limit: number;

@@ -28,7 +28,7 @@ import {
 const domain = "thsm/v1 bookmark\0";
 const maxAgain = 100_000;
 /** These fields are stored inside `streams`, where earlier versions ignore unknown names. */
-const seatsField = "seats";
+const slotsField = "seats";
 const firstsField = "firsts";
 
 class BookmarkFile {
@@ -96,7 +96,7 @@ export async function readBookmark(
     validated(PositionFields, file.streams[stream], "ERR_INVALID_ARGUMENT");
   const again = (stream: KeptStream): number[] =>
     validated(AgainFields, { seqs: file.again[stream] }, "ERR_INVALID_ARGUMENT").seqs;
-  const knowsSeats = seatsField in file.streams;
+  const knowsSeats = slotsField in file.streams;
   const mark = {
     time,
     recombined,
@@ -119,7 +119,7 @@ export async function writeBookmark(
   const { time, recombined, again } = mark;
   const streams = {
     ...mark.streams,
-    ...(mark.knowsSeats ? { [seatsField]: {} } : {}),
+    ...(mark.knowsSeats ? { [slotsField]: {} } : {}),
     [firstsField]: mark.firsts,
   };
   if (Object.values(again).some((seqs) => seqs.length > maxAgain)) {

@@ -5,7 +5,7 @@ import { basename, resolve } from "node:path";
 import { unescape } from "node:querystring";
 import { readText } from "../../identity/settings-file.js";
 import { readerFor } from "./authors.js";
-import { edit, runAs, shellQuote } from "./cures.js";
+import { edit, runAs, shellQuote } from "./fix-commands.js";
 import { asOwner, currentUser, packagedUser, userNamed, userOfGroup, type Owner } from "./owner.js";
 import type { Pin } from "./pin.js";
 import { ownProcesses, processesOf, type Running } from "./processes.js";

@@ -1,6 +1,6 @@
 /** @module The user as whom a configuration is read and checked. */
 import { dirname } from "node:path";
-import { chmod, inspect, shellQuote } from "./cures.js";
+import { chmod, inspect, shellQuote } from "./fix-commands.js";
 import { currentUser, type Owner } from "./owner.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { anybody, asAuthor, authorsOf, namesOf, resolvePath, statOf } from "./trust.js";

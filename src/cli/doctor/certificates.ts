@@ -3,7 +3,7 @@ import { createPrivateKey, type KeyObject } from "node:crypto";
 import { basename, dirname } from "node:path";
 import { readSmallFile } from "../../util/small-file.js";
 import { expiringFiles, readCertificates, type TlsFiles } from "../../streams/certificates.js";
-import { chmod, copy, edit, onWorkstation, restore, shellQuote } from "./cures.js";
+import { chmod, copy, edit, onWorkstation, restore, shellQuote } from "./fix-commands.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { resolvePath, statOf } from "./trust.js";
 

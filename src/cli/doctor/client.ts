@@ -6,7 +6,7 @@ import { readBackup } from "../../custodians/backup.js";
 import { readCustodian } from "../../custodians/key-file.js";
 import { readSavedFile } from "../../custodians/saved-file.js";
 import { HsmError } from "../../errors.js";
-import { chain, copy, edit, onWorkstation, restore, runAs, shellQuote } from "./cures.js";
+import { chain, copy, edit, onWorkstation, restore, runAs, shellQuote } from "./fix-commands.js";
 import { checkDirectory } from "./directories.js";
 import { checkSecret, checkSettings } from "./files.js";
 import type { Member } from "./member.js";

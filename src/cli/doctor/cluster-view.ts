@@ -13,7 +13,7 @@ import {
 import { streamNames } from "../../streams/subjects.js";
 import { reportExpiries } from "./certificates.js";
 import type { DoctorCode } from "./codes.js";
-import { editor, onWorkstation, shellQuote } from "./cures.js";
+import { editor, onWorkstation, shellQuote } from "./fix-commands.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { restart } from "./servers.js";
 import {
@@ -35,7 +35,7 @@ const asClient = (command: string): string =>
   `runuser -u thsm -- thsm key ${command}    # on a name server`;
 
 /** NODE and KEY in a command stand for the warning's node and its first key. */
-export const cures: Partial<Record<WarningCode, readonly [DoctorCode, command: string]>> = {
+export const fixes: Partial<Record<WarningCode, readonly [DoctorCode, command: string]>> = {
   "server-away": ["SERVER_AWAY", onServers],
   "server-stopped": [
     "JETSTREAM_OFF",
@@ -126,11 +126,11 @@ function relay(run: DoctorRun, finding: StatusFinding, status: ClusterStatus): v
   else if (code === "consumer-missing") reportNoConsumer(run, node ?? text, text);
   else if (code === "certificate-ends") reportExpiries(run, [text]);
   else {
-    const [found, command] = cures[code] ?? ["STATUS", node ? onItsHost : "thsm status"];
+    const [found, command] = fixes[code] ?? ["STATUS", node ? onItsHost : "thsm status"];
     const isOurFileOld = status.findings.some(
       (one) => one.code === "cluster-file-differs" && !one.node,
     );
-    const doubt =
+    const caveat =
       code === "node-away" && isOurFileOld
         ? "; it may have been retired, if this host's cluster.toml is outdated"
         : "";
@@ -140,7 +140,7 @@ function relay(run: DoctorRun, finding: StatusFinding, status: ClusterStatus): v
     );
     run.report(
       found,
-      text + doubt + (code === "node-halted" ? storeHint(text) : ""),
+      text + caveat + (code === "node-halted" ? storeHint(text) : ""),
       filled,
       subject,
     );

@@ -5,7 +5,7 @@ import { codeOf, reasonOf } from "../../errors.js";
 import { readConfig } from "../../identity/settings-file.js";
 import { IsBoolean, IsString } from "../../validation/validators.js";
 import { readerFor } from "./authors.js";
-import { asFileOwner, edit, shellQuote } from "./cures.js";
+import { asFileOwner, edit, shellQuote } from "./fix-commands.js";
 import { ckr, DaemonProbe } from "./daemon-probe.js";
 import { canRead, findClosedDirectory, checkSettings } from "./files.js";
 import type { Member } from "./member.js";

@@ -6,7 +6,7 @@ import { dirname, join } from "node:path";
 import { formatBytes } from "../../util/byte-sizes.js";
 import { codeOf, reasonOf } from "../../errors.js";
 import { findForeignLink } from "./authors.js";
-import { chmod, chown, makeDirectory, runAs, unlessUntrusted, shellQuote } from "./cures.js";
+import { chmod, chown, makeDirectory, runAs, unlessUntrusted, shellQuote } from "./fix-commands.js";
 import { findClosedDirectory } from "./files.js";
 import { asOwner, canBecome, type Owner } from "./owner.js";
 import { readProc } from "./processes.js";

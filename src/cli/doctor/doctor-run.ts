@@ -1,7 +1,7 @@
 /** @module One run of `thsm doctor`: the checks that ran, the findings, and notes on what was seen or skipped. */
 import { reasonOf } from "../../errors.js";
 import type { DoctorCode } from "./codes.js";
-import { chain, chmod, chown } from "./cures.js";
+import { chain, chmod, chown } from "./fix-commands.js";
 import { currentUser, type Owner } from "./owner.js";
 
 export interface DoctorFinding {

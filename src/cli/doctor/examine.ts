@@ -17,7 +17,7 @@ import {
 import { readerFor } from "./authors.js";
 import { checkClient } from "./client.js";
 import { checkCluster } from "./cluster-view.js";
-import { edit } from "./cures.js";
+import { edit } from "./fix-commands.js";
 import { checkDaemon, readDaemon, type Daemon } from "./daemon.js";
 import { checkZones } from "./knot-zones.js";
 import { checkApplication, type LocalComponents } from "./login.js";
@@ -27,7 +27,7 @@ import { checkNatsServer } from "./nats-server.js";
 import { checkNode } from "./node.js";
 import { asOwner, canBecome, currentUser, userNamed } from "./owner.js";
 import { isRightPin, readPin } from "./pin.js";
-import { findPlaces, type Place } from "./places.js";
+import { findConfigFiles, type ConfigFile } from "./config-files.js";
 import { loadModule, checkP11Kit, trySigning } from "./programs.js";
 import { DoctorRun, hardeningCodes } from "./doctor-run.js";
 import { applyCommand, findService } from "./service.js";
@@ -64,10 +64,10 @@ export async function examine(
   options: DoctorOptions,
 ): Promise<DoctorRun> {
   const run = new DoctorRun();
-  const places = await findPlaces(run, named);
-  const pathsOf = (kind: Place["kind"]): string[] =>
-    places.flatMap((place) => (place.kind === kind ? [place.path] : []));
-  const hasOurs = places.some(({ kind }) => kind !== "knot" || named.length > 0);
+  const configFiles = await findConfigFiles(run, named);
+  const pathsOf = (kind: ConfigFile["kind"]): string[] =>
+    configFiles.flatMap((configFile) => (configFile.kind === kind ? [configFile.path] : []));
+  const hasOurs = configFiles.some(({ kind }) => kind !== "knot" || named.length > 0);
   if (!hasOurs && run.findings.length === 0) {
     const text =
       "found no readable Threshold HSM configuration in /etc/thsm and /etc/nats: run this command as root, specify a file, or see docs/install.md";

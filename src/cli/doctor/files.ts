@@ -6,7 +6,7 @@ import { codeOf, reasonOf } from "../../errors.js";
 import { requireSecretFiles } from "../../identity/secret-file.js";
 import { readSettings } from "../../identity/settings-file.js";
 import { findForeignLink } from "./authors.js";
-import { chmod, chown, edit, restore, share, shellQuote } from "./cures.js";
+import { chmod, chown, edit, restore, share, shellQuote } from "./fix-commands.js";
 import { asOwner, canBecome, type Owner } from "./owner.js";
 import type { DoctorRun } from "./doctor-run.js";
 

@@ -1,7 +1,7 @@
 /** @module The rules of this machine's firewall that may block a TCP connection. Only root can list them. */
 import { BlockList, isIP } from "node:net";
 import { findProgram } from "../programs.js";
-import { shellQuote } from "./cures.js";
+import { shellQuote } from "./fix-commands.js";
 import { runProgram } from "./programs.js";
 
 export interface Flow {

@@ -10,7 +10,7 @@ import { silentLogger } from "../../log.js";
 import { findProgram } from "../programs.js";
 import { codeOf } from "../../errors.js";
 import { knotRestart, type Application } from "./applications.js";
-import { chain, chown, edit, runAs, shellQuote } from "./cures.js";
+import { chain, chown, edit, runAs, shellQuote } from "./fix-commands.js";
 import type { Member } from "./member.js";
 import { asOwner, type Owner } from "./owner.js";
 import { runProgram, type ProgramResult } from "./programs.js";

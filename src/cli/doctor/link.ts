@@ -1,7 +1,7 @@
 /** @module Packet loss and delay between this machine and a NATS server. */
 import { addressOf, endpointOf } from "../../streams/greetings.js";
 import { isLoopback } from "../../identity/names.js";
-import { shellQuote } from "./cures.js";
+import { shellQuote } from "./fix-commands.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { blockingRules } from "./firewall.js";
 import { addressesOf, connectTimeMs, routeOf } from "./network.js";

@@ -4,7 +4,7 @@ import { stat } from "node:fs/promises";
 import { dirname } from "node:path";
 import { codeOf } from "../../errors.js";
 import type { Application } from "./applications.js";
-import { asFileOwner, chain, edit, shellQuote } from "./cures.js";
+import { asFileOwner, chain, edit, shellQuote } from "./fix-commands.js";
 import { ckr, DaemonProbe } from "./daemon-probe.js";
 import { canRead, findClosedDirectory } from "./files.js";
 import type { Member } from "./member.js";
@@ -201,7 +201,7 @@ async function connectAs(
       `namei -l ${shellQuote(socket)}`,
     );
   } else if ((mode & 0o060) !== 0o060 || gid === 0 || listed.groups.includes(gid)) {
-    const [cause, command] = socketCure(daemon, listener);
+    const [cause, command] = socketFix(daemon, listener);
     const join = listed.groups.includes(gid)
       ? ""
       : `; ${user.name} must also be in the socket's group`;
@@ -219,7 +219,7 @@ async function connectAs(
 }
 
 /** The daemon decides at its start whom it admits, so a chmod of the socket is never enough. */
-export function socketCure(
+export function socketFix(
   daemon: Daemon | undefined,
   listener: Owner,
 ): [cause: string, command: string] {

@@ -14,7 +14,7 @@ import { IsPath, readConfig, readText } from "../../identity/settings-file.js";
 import { readLogin } from "../../streams/login.js";
 import { IsInt, IsOptional, IsString } from "../../validation/validators.js";
 import { checkCertificates } from "./certificates.js";
-import { copy, edit, folderOf, restore, substitute, shellQuote } from "./cures.js";
+import { copy, edit, folderOf, restore, substitute, shellQuote } from "./fix-commands.js";
 import { canRead, checkSecret, checkSettings } from "./files.js";
 import { checkLink } from "./link.js";
 import { checkPath } from "./network.js";

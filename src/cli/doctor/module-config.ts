@@ -1,7 +1,7 @@
 /** @module pkcs11.conf, read by the module's own code, and compared with the daemon's socket and the client's tokens. */
 import { loadAddon } from "../../native/kernel.js";
 import { readerFor } from "./authors.js";
-import { copy, edit, folderOf, substitute } from "./cures.js";
+import { copy, edit, folderOf, substitute } from "./fix-commands.js";
 import { canRead } from "./files.js";
 import type { Member } from "./member.js";
 import { asOwner, type Owner } from "./owner.js";

@@ -13,7 +13,7 @@ import { greetings } from "../../streams/greetings.js";
 import { codeOf } from "../../errors.js";
 import { readerFor } from "./authors.js";
 import { checkCertificates } from "./certificates.js";
-import { chain, copy, edit, runAs, shellQuote } from "./cures.js";
+import { chain, copy, edit, runAs, shellQuote } from "./fix-commands.js";
 import { checkDirectory, checkContents, roughly } from "./directories.js";
 import { canRead, checkSharedSecret } from "./files.js";
 import { blockingRules } from "./firewall.js";

@@ -2,7 +2,7 @@
 import { dirname, resolve } from "node:path";
 import { maxPayload } from "../../deployment/nats-config.js";
 import { isLoopback } from "../../identity/names.js";
-import { folderOf } from "./cures.js";
+import { folderOf } from "./fix-commands.js";
 import { permissionsByRole } from "./permissions.js";
 
 /** The settings of a server.conf that `thsm` generated, with or without later edits. */

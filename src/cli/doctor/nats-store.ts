@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { keptStreams, streamNames } from "../../streams/subjects.js";
 import { readSmallFile } from "../../util/small-file.js";
 import { codeOf } from "../../errors.js";
-import { shellQuote } from "./cures.js";
+import { shellQuote } from "./fix-commands.js";
 import { asOwner, type Owner } from "./owner.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { statOf } from "./trust.js";

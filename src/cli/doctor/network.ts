@@ -5,7 +5,7 @@ import { readFile } from "node:fs/promises";
 import { connect, isIP } from "node:net";
 import { addressOf, endpointOf } from "../../streams/greetings.js";
 import { findProgram } from "../programs.js";
-import { editor, shellQuote } from "./cures.js";
+import { editor, shellQuote } from "./fix-commands.js";
 import { blockingRules, type Rule } from "./firewall.js";
 import { asOwner, type Owner } from "./owner.js";
 import { runProgram } from "./programs.js";

@@ -7,7 +7,7 @@ import { verifyMessage } from "../../streams/envelope.js";
 import { StreamReader } from "../../streams/read.js";
 import { streamNames } from "../../streams/subjects.js";
 import { parseJson } from "../../validation/validate.js";
-import { edit, shellQuote } from "./cures.js";
+import { edit, shellQuote } from "./fix-commands.js";
 import { checkDirectory, checkContents } from "./directories.js";
 import { checkLogin, type Member } from "./member.js";
 import { asOwner } from "./owner.js";

@@ -12,7 +12,7 @@ import { addressOf } from "../../streams/greetings.js";
 import { probeHeaders } from "../../streams/probe.js";
 import { keptStreams } from "../../streams/subjects.js";
 import type { Cluster, Role } from "../../identity/cluster.js";
-import { editor, onWorkstation, shellQuote } from "./cures.js";
+import { editor, onWorkstation, shellQuote } from "./fix-commands.js";
 import type { DoctorRun } from "./doctor-run.js";
 
 interface ProbedMember {

@@ -9,7 +9,7 @@ import { HsmError } from "../../errors.js";
 import { readIdentityFile } from "../../identity/identity-file.js";
 import { parseSecret } from "../../identity/secret-text.js";
 import { readSmallFile } from "../../util/small-file.js";
-import { asFileOwner, unlessUntrusted, shellQuote } from "./cures.js";
+import { asFileOwner, unlessUntrusted, shellQuote } from "./fix-commands.js";
 import { checkSharedSecret } from "./files.js";
 import type { Member } from "./member.js";
 import { asOwner, groupName, userWith, type Owner } from "./owner.js";
@@ -32,13 +32,14 @@ const maxPinFileBytes = 4096;
 function rewrite(file: string, user: Owner): string {
   const { found } = resolvePath(file);
   const { uid, gid, mode } = found ?? { ...user, mode: 0o600 };
-  const isMine = uid === process.geteuid?.() && (mode & 0o070) === 0;
-  const owners = isMine
+  const isPrivateToCaller = uid === process.geteuid?.() && (mode & 0o070) === 0;
+  const owners = isPrivateToCaller
     ? ""
     : ` -o ${shellQuote(userWith(uid, gid).name)} -g ${shellQuote(groupName(gid))}`;
   const how = "    # type the PIN, Enter, Ctrl-D";
   const install = `install -m ${(mode & 0o777).toString(8)}${owners} /dev/stdin ${shellQuote(resolve(file))}${how}`;
-  if (uid === 0 || found === undefined || isMine) return unlessUntrusted(user, file, install);
+  if (uid === 0 || found === undefined || isPrivateToCaller)
+    return unlessUntrusted(user, file, install);
   return asFileOwner(user, file, (path) => `tee ${path} >/dev/null${how}`, install);
 }
 

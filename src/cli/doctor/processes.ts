@@ -2,7 +2,7 @@
 import type { Stats } from "node:fs";
 import { readdir, readFile, realpath, readlink, stat as statFile } from "node:fs/promises";
 import { basename, join, resolve } from "node:path";
-import { lasting } from "./cures.js";
+import { lasting } from "./fix-commands.js";
 import { asOwner, userWith, type Owner } from "./owner.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { statOf } from "./trust.js";

@@ -14,7 +14,7 @@ import { packageFolder } from "../../package.js";
 import { validated } from "../../validation/validate.js";
 import { findProgram } from "../programs.js";
 import { IsBoolean, IsString } from "../../validation/validators.js";
-import { edit, shellQuote } from "./cures.js";
+import { edit, shellQuote } from "./fix-commands.js";
 import type { DoctorRun } from "./doctor-run.js";
 
 const childMs = 30_000;

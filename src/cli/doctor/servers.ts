@@ -15,7 +15,7 @@ import { connectNats } from "../../streams/connection.js";
 import { addressOf, greetings, type Greeting } from "../../streams/greetings.js";
 import { knownVulnerabilities } from "../../streams/server-versions.js";
 import { renewal, reportExpiries } from "./certificates.js";
-import { edit, editor, shellQuote } from "./cures.js";
+import { edit, editor, shellQuote } from "./fix-commands.js";
 import { checkPermissions } from "./permissions.js";
 import type { DoctorRun } from "./doctor-run.js";
 

@@ -7,7 +7,7 @@ import { failureFileOf, recoveredMs } from "../../process/last-failure.js";
 import { readSmallFile } from "../../util/small-file.js";
 import { findProgram } from "../programs.js";
 import type { DoctorCode } from "./codes.js";
-import { chain, lasting, runAs, shellQuote } from "./cures.js";
+import { chain, lasting, runAs, shellQuote } from "./fix-commands.js";
 import { asOwner, type Owner } from "./owner.js";
 import { runProgram } from "./programs.js";
 import { checkMemory, ownProcesses, processesOf, readProc, type Running } from "./processes.js";

@@ -13,7 +13,7 @@ import {
 import type { NatsConnection } from "nats";
 import { reasonOf } from "../../errors.js";
 import { streamFaultsOf } from "../../streams/faults.js";
-import { lastsMs } from "../../streams/room.js";
+import { lastsMs } from "../../streams/stream-usage.js";
 import { nodeConsumers, sizedStreams, sizeFlagsLike } from "../../streams/settings.js";
 import { keptStreams, streamNames } from "../../streams/subjects.js";
 import { dayMs } from "../../util/durations.js";
@@ -28,7 +28,7 @@ const putBack =
   "mount or put back the original store on the NATS servers, and restart them. Do not create the streams again, which makes matters worse. Only if the store is lost, follow docs/recovery.md";
 const findStore =
   "thsm doctor    # on each NATS server, to find the store that must be mounted or put back";
-const soonMs = 14 * dayMs;
+const fullWarningMs = 14 * dayMs;
 const alarmFraction = 0.8;
 
 export async function checkStreams(
@@ -170,7 +170,7 @@ function checkStream(run: DoctorRun, info: StreamInfo, servers: number): void {
   }
   const left = lastsMs({ bytes, maxBytes, since }, Date.now()) ?? Infinity;
   if (maxBytes <= 0 || name === streamNames.deals) return;
-  if (bytes < alarmFraction * maxBytes && left > soonMs) return;
+  if (bytes < alarmFraction * maxBytes && left > fullWarningMs) return;
   const days = left === Infinity ? "" : ` and will be full in ${Math.floor(left / dayMs)} days`;
   reportFull(run, name, `${name} is ${Math.floor((100 * bytes) / maxBytes)} % full${days}`);
 }

@@ -9,7 +9,7 @@ import { caFolder } from "../../deployment/cluster-certificates.js";
 import { ofRole, readPlan } from "../../deployment/cluster-plan.js";
 import { readerFor } from "./authors.js";
 import { checkCertificates } from "./certificates.js";
-import { restore } from "./cures.js";
+import { restore } from "./fix-commands.js";
 import { checkSecret } from "./files.js";
 import { asOwner } from "./owner.js";
 import type { DoctorRun } from "./doctor-run.js";

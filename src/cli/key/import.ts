@@ -82,7 +82,7 @@ ${exitCodes}`,
       if (passphraseSource !== undefined && !isEncrypted) {
         printMessage("note: the key file has no passphrase, so --passphrase-source was not used");
       }
-      for (const line of remarksOn(result)) printMessage(oneLine(line));
+      for (const line of notesOn(result)) printMessage(oneLine(line));
     });
 }
 
@@ -91,7 +91,7 @@ function readPassphrase(source: string | undefined): Promise<string[]> {
   return readPassphrases(source, "passphrase for the key", otherwise);
 }
 
-export function remarksOn({ dnskeys, copies }: Pick<ImportedKey, "dnskeys" | "copies">): string[] {
+export function notesOn({ dnskeys, copies }: Pick<ImportedKey, "dnskeys" | "copies">): string[] {
   return [
     `the DNSKEY is unchanged: ${dnskeys.map(dnskeyText).join(", or ")}`,
     "Warning: anyone who has a copy of the private key can sign without the nodes.",

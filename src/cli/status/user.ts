@@ -2,7 +2,7 @@
 import { resolve } from "node:path";
 import { readConfig } from "../../client/index.js";
 import { HsmError, reasonOf } from "../../errors.js";
-import { shellQuote } from "../doctor/cures.js";
+import { shellQuote } from "../doctor/fix-commands.js";
 import { MemberFile } from "../doctor/member.js";
 import { asOwner, currentUser, type Owner } from "../doctor/owner.js";
 import { anybody, asAuthor, authorsOf, namesOf, ownerOf } from "../doctor/trust.js";

@@ -57,7 +57,7 @@ export function hexOf(element: Element | undefined, tag: number): string | undef
 
 /** A copy of an OCTET STRING's bytes, which BER may split into pieces. The caller erases it. */
 export function octetsOf(element: Element | undefined): Buffer {
-  const piecesOf = ({ children, content }: Element): Buffer[] =>
-    children.length === 0 ? [content] : children.flatMap(piecesOf);
-  return Buffer.concat(element === undefined ? [] : piecesOf(element));
+  const segmentsOf = ({ children, content }: Element): Buffer[] =>
+    children.length === 0 ? [content] : children.flatMap(segmentsOf);
+  return Buffer.concat(element === undefined ? [] : segmentsOf(element));
 }

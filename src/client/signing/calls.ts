@@ -12,7 +12,7 @@ export class CallMeasures {
   readonly failures: Counts<HsmErrorCode> = new Counts();
   #inFlight = 0;
 
-  get underWay(): number {
+  get inFlight(): number {
     return this.#inFlight;
   }
 

@@ -33,7 +33,10 @@ export class Collector {
    */
   readonly #expected = new Map<string, Map<Waiter, string>>();
   /** Request subject → the nodes that may still send a late answer, and the callback for when all have. */
-  readonly #owing = new Map<string, { readonly nodes: Set<string>; readonly end: () => void }>();
+  readonly #awaitedNodes = new Map<
+    string,
+    { readonly nodes: Set<string>; readonly end: () => void }
+  >();
   /** The number of rejected messages, by error code. */
   readonly refused: Map<string, number> = new Map<string, number>();
 
@@ -92,27 +95,27 @@ export class Collector {
     nodes: Iterable<string>,
     untilMs: number,
   ): Promise<void> {
-    const owing = new Set(nodes);
-    if (owing.size === 0) return;
+    const awaitedNodes = new Set(nodes);
+    if (awaitedNodes.size === 0) return;
     await new Promise<void>((resolve) => {
       const timer = setTimeout(resolve, untilMs - Date.now()).unref();
       const end = (): void => {
         clearTimeout(timer);
         resolve();
       };
-      this.#owing.set(subject, { nodes: owing, end });
+      this.#awaitedNodes.set(subject, { nodes: awaitedNodes, end });
     });
-    this.#owing.delete(subject);
+    this.#awaitedNodes.delete(subject);
   }
 
   close(): void {
     this.#expected.clear();
-    for (const { end } of this.#owing.values()) end();
+    for (const { end } of this.#awaitedNodes.values()) end();
   }
 
   #receive(received: Msg): void {
     const asked = answeredSubject(received.subject);
-    this.#hearLate(asked, received.subject);
+    this.#takeLateAnswer(asked, received.subject);
     // Skip the verification of a late answer, which is no longer needed.
     if (!this.#expected.has(asked)) return;
     try {
@@ -128,12 +131,12 @@ export class Collector {
     }
   }
 
-  #hearLate(asked: string, subject: string): void {
-    const owing = this.#owing.get(asked);
-    if (owing === undefined) return;
+  #takeLateAnswer(asked: string, subject: string): void {
+    const awaitedNodes = this.#awaitedNodes.get(asked);
+    if (awaitedNodes === undefined) return;
     const [, , , node = ""] = subject.split(".");
-    owing.nodes.delete(node);
-    if (owing.nodes.size === 0) owing.end();
+    awaitedNodes.nodes.delete(node);
+    if (awaitedNodes.nodes.size === 0) awaitedNodes.end();
   }
 
   #accept(message: SignedMessage, asked: string): void {

@@ -120,13 +120,13 @@ export class Disputes {
  */
 export function findCover(disputes: readonly Dispute[], most: number): string[] | undefined {
   let steps = maxSearchSteps;
-  const search = (left: readonly Dispute[], room: number): string[] | undefined => {
+  const search = (left: readonly Dispute[], budget: number): string[] | undefined => {
     const [first] = left;
     if (first === undefined) return [];
-    if (room <= 0 || steps-- <= 0) return undefined;
+    if (budget <= 0 || steps-- <= 0) return undefined;
     for (const node of first) {
       const uncovered = left.filter((one) => !one.includes(node));
-      const rest = search(uncovered, room - 1);
+      const rest = search(uncovered, budget - 1);
       if (rest !== undefined) return [node, ...rest];
     }
     return undefined;

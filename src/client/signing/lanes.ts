@@ -121,8 +121,8 @@ export class Lanes {
       const isRefused = error instanceof HsmError && error.code === "ERR_KEY_NOT_ACTIVE";
       if (isRefused) await keys.catchUp().catch(() => undefined);
       const now = keys.record(record.keyId);
-      const isDealtAnew = now?.state === "active" && now.dealing.hash !== record.dealing.hash;
-      if (!isDealtAnew || this.#ending.signal.aborted || Date.now() >= deadlineMs) throw error;
+      const hasNewDealing = now?.state === "active" && now.dealing.hash !== record.dealing.hash;
+      if (!hasNewDealing || this.#ending.signal.aborted || Date.now() >= deadlineMs) throw error;
       return await this.#sign(now, keys.key(now), input, items, deadlineMs);
     }
   }
@@ -228,7 +228,9 @@ export class Lanes {
   #releaseSlots(run: SigningRun, asked: readonly PublishedRequest[], deadlineMs: number): void {
     const { collector } = this.#context.bus;
     for (const { message, leave } of asked) {
-      leave(() => collector.silence(message, run.owing(message), deadlineMs + maxClockOffsetMs));
+      leave(() =>
+        collector.silence(message, run.awaitedNodes(message), deadlineMs + maxClockOffsetMs),
+      );
     }
   }
 

@@ -20,7 +20,7 @@ const firstBeats = 3;
  * Nodes announce their capabilities every five seconds, so all are known this many ticks after the first
  * heartbeat.
  */
-const skillsKnownAfter = 12;
+const capabilitiesKnownAfter = 12;
 /** After ten more seconds of silence, a node counts as down, and operations stop waiting for it. */
 const goneAfter = silentAfter + 20;
 /**
@@ -85,12 +85,12 @@ export interface NodeSeen {
 export class NodeHealth {
   readonly disputes: Disputes;
   readonly #states = new Map<string, NodeState>();
-  readonly #patience = new AdaptiveTimeout();
+  readonly #responseTimeout = new AdaptiveTimeout();
   readonly #avoided = new Set<string>();
   readonly #subscription: Subscription;
   readonly #timer: NodeJS.Timeout;
   readonly #now: () => number;
-  #heardAny = false;
+  #hasAnyHeartbeat = false;
   /** Ticks since the first heartbeat. */
   #listened = 0;
 
@@ -123,7 +123,7 @@ export class NodeHealth {
     // If this process was suspended or busy, only one tick passes, however long that took.
     this.#timer = setInterval(() => {
       for (const state of this.#states.values()) state.silence += 1;
-      if (this.#heardAny) this.#listened += 1;
+      if (this.#hasAnyHeartbeat) this.#listened += 1;
     }, tickMs);
     this.#timer.unref();
     this.#subscription = listenForHeartbeats(
@@ -144,7 +144,7 @@ export class NodeHealth {
   isAlive(node: string): boolean {
     const { silence = silentAfter } = this.#states.get(node) ?? {};
     // Before the first heartbeat of any node, silence means nothing.
-    return !this.#heardAny || silence < silentAfter;
+    return !this.#hasAnyHeartbeat || silence < silentAfter;
   }
 
   /** Whether the node is alive, not avoided, and not in backoff. */
@@ -158,9 +158,9 @@ export class NodeHealth {
   }
 
   /** Whether all live nodes have announced the capability. Nodes of earlier releases announce none. */
-  haveAll(skill: NodeCapability): boolean {
-    const alive = [...this.#states.values()].filter(isHeard);
-    return alive.length > 0 && alive.every((state) => hasCapability(state, skill));
+  haveAll(capability: NodeCapability): boolean {
+    const alive = [...this.#states.values()].filter(hasRecentHeartbeat);
+    return alive.length > 0 && alive.every((state) => hasCapability(state, capability));
   }
 
   /**
@@ -168,17 +168,19 @@ export class NodeHealth {
    * first condition counts only after all nodes have had time to announce, so that a hostile node cannot make
    * itself indispensable by announcing first.
    */
-  haveEnough(skill: NodeCapability, nodes: readonly string[], count: number): boolean {
-    if (this.haveAll(skill)) return true;
+  haveEnough(capability: NodeCapability, nodes: readonly string[], count: number): boolean {
+    if (this.haveAll(capability)) return true;
     const states = nodes.flatMap((node) => this.#states.get(node) ?? []);
-    const capable = states.filter((state) => isHeard(state) && hasCapability(state, skill));
-    return this.#listened >= skillsKnownAfter && capable.length >= count;
+    const capable = states.filter(
+      (state) => hasRecentHeartbeat(state) && hasCapability(state, capability),
+    );
+    return this.#listened >= capabilitiesKnownAfter && capable.length >= count;
   }
 
   /** Whether the node sends heartbeats, but has not announced the capability. */
-  lacks(node: string, skill: NodeCapability): boolean {
+  lacks(node: string, capability: NodeCapability): boolean {
     const state = this.#states.get(node);
-    return state !== undefined && isHeard(state) && !hasCapability(state, skill);
+    return state !== undefined && hasRecentHeartbeat(state) && !hasCapability(state, capability);
   }
 
   seen(): NodeSeen[] {
@@ -242,7 +244,7 @@ export class NodeHealth {
    * timeout.
    */
   contributed(elapsedMs: number): void {
-    this.#patience.learn(elapsedMs);
+    this.#responseTimeout.learn(elapsedMs);
   }
 
   /** Records how long publishing a request took. An outage restarts each node's silence timer, because nodes must find their consumers again. */
@@ -273,7 +275,7 @@ export class NodeHealth {
     const now = this.#now();
     this.overdue(node, waitedMs);
     // After a general stall, the answers arrive in quick succession, and the last is not at fault.
-    if (waitedMs < this.patienceMs || othersMs < this.patienceMs / 2) return false;
+    if (waitedMs < this.responseTimeoutMs || othersMs < this.responseTimeoutMs / 2) return false;
     if (state.misses === 0) state.silentSinceMs = Math.max(state.silentSinceMs, now - waitedMs);
     state.misses += 1;
     state.answers.add("silence");
@@ -285,13 +287,13 @@ export class NodeHealth {
   }
 
   /** The adaptive timeout: how long to wait for an answer before other nodes are asked. */
-  get patienceMs(): number {
-    return this.#patience.ms;
+  get responseTimeoutMs(): number {
+    return this.#responseTimeout.ms;
   }
 
   /** The adaptive timeout for a request that was sent `leftMs` before its run's deadline. */
-  patienceWithin(leftMs: number): number {
-    return Math.min(this.patienceMs, waitLimitMs(leftMs));
+  responseTimeoutWithin(leftMs: number): number {
+    return Math.min(this.responseTimeoutMs, waitLimitMs(leftMs));
   }
 
   close(): void {
@@ -333,8 +335,8 @@ export class NodeHealth {
     if (state === undefined || lacks !== undefined) return;
     // A replayed heartbeat, of this boot or an earlier one, must not make a dead node look alive.
     if (state.boot === boot ? beat <= state.beat : time <= state.time) return;
-    if (!this.#heardAny) {
-      this.#heardAny = true;
+    if (!this.#hasAnyHeartbeat) {
+      this.#hasAnyHeartbeat = true;
       for (const other of this.#states.values()) other.silence = silentAfter - firstBeats;
     }
     // Requests that the node missed while it was down or restarting do not count as silence.
@@ -344,12 +346,12 @@ export class NodeHealth {
   }
 }
 
-function isHeard({ silence }: NodeState): boolean {
+function hasRecentHeartbeat({ silence }: NodeState): boolean {
   return silence < silentAfter;
 }
 
-function hasCapability({ boot, skills }: NodeState, skill: NodeCapability): boolean {
-  return skills?.boot === boot && skills.skills.includes(skill);
+function hasCapability({ boot, skills }: NodeState, capability: NodeCapability): boolean {
+  return skills?.boot === boot && skills.skills.includes(capability);
 }
 
 /** Adds a response time to the mean. The older the previous ones are, the more weight it gets. */

@@ -69,7 +69,7 @@ export function anotherQuorum(start: QuorumChoice): readonly string[] {
   if (isEscalation && triesOf(trusted) < maxTries) return trusted;
 
   const needsCulprits = trusted.length + busy.filter(isTrusted).length < threshold;
-  const [now, soon] = needsCulprits ? [open, busy] : [trusted, busy.filter(isTrusted)];
+  const [now, awaited] = needsCulprits ? [open, busy] : [trusted, busy.filter(isTrusted)];
   const alive = now.filter(isAlive);
   const undisputed =
     undisputedQuorum(alive.filter(isReady), threshold, [...disputes, ...recent]) ??
@@ -77,7 +77,8 @@ export function anotherQuorum(start: QuorumChoice): readonly string[] {
   if (undisputed !== undefined && triesOf(undisputed) < maxTries) return undisputed;
   // Otherwise hostile nodes could keep some honest node busy at all times.
   const isWorthWaiting =
-    soon.length > 0 && undisputedQuorum([...alive, ...soon], threshold, disputes) !== undefined;
+    awaited.length > 0 &&
+    undisputedQuorum([...alive, ...awaited], threshold, disputes) !== undefined;
   if (isWorthWaiting) return [];
   // A culprit may be an honest node that a dishonest dealer has framed, and the only way around a node that spoils every round.
   const next = leastTried(now, threshold, triesOf);

@@ -186,7 +186,7 @@ export class SessionRecord {
 
   /** Publishes the session's last event. Resolves when it is stored, or after the timeout. */
   async close(timeoutMs: number): Promise<void> {
-    const { identity, leftBehind, outbox, log } = this.#bus;
+    const { identity, orphanedFiles, outbox, log } = this.#bus;
     await atMost(timeoutMs, this.#undecided);
     this.#ending.abort();
     await atMost(decideMs, this.#undecided);
@@ -201,7 +201,7 @@ export class SessionRecord {
         { event: "not-closed-until-the-next-login", session, error: describeError(error) },
         "cannot record the end of a session until the next login",
       );
-      leftBehind.add(session, this.#head);
+      orphanedFiles.add(session, this.#head);
       return;
     }
     const stored = outbox.publish(end);

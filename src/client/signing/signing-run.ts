@@ -155,7 +155,7 @@ export class SigningRun {
    * The nodes that may still answer this request. For a request that this run did not send, all of the key's
    * nodes.
    */
-  owing(request: SignedMessage): string[] {
+  awaitedNodes(request: SignedMessage): string[] {
     const asked = this.#attempts.find(({ message }) => message === request);
     if (asked === undefined) return [...this.#work.record.dealing.parties];
     return [...asked.silent].map((party) => this.#nodeOf(party));
@@ -295,8 +295,8 @@ export class SigningRun {
     // The party is asked again, because this request has expired or is about to.
     if (isRefusal && now >= attempt.renewAtMs) return;
     if (!this.#servedMs.has(body.rid)) this.#servedMs.set(body.rid, now);
-    const owed = this.#waitingFor.get(body.party);
-    if (owed?.tracker === attempt.tracker) {
+    const awaited = this.#waitingFor.get(body.party);
+    if (awaited?.tracker === attempt.tracker) {
       this.#waitingFor.delete(body.party);
       this.#context.health.answered(body.node, this.#work.inputs.length, now - attempt.storedMs);
     }
@@ -429,10 +429,10 @@ export class SigningRun {
       if (this.#isRecorded) this.#fail(quorumError(this.#shortfall));
       return;
     }
-    const owing = this.#waitingFor.size;
+    const awaited = this.#waitingFor.size;
     this.#stopWaiting((_, { renewAtMs }) => now >= renewAtMs);
     const coming = [...this.#waitingFor.keys()].filter((party) => !this.#isLate(party, now));
-    if (coming.length < owing) this.#ask(this.#strategy.missing(coming));
+    if (coming.length < awaited) this.#ask(this.#strategy.missing(coming));
     if (now >= this.#nextSearchMs) this.#search(now);
   }
 
@@ -441,7 +441,7 @@ export class SigningRun {
     const { atMs = now } = this.#waitingFor.get(party) ?? {};
     const waitedMs = now - atMs;
     const isDead = waitedMs > tickMs && !health.isAlive(this.#nodeOf(party));
-    return isDead || waitedMs > health.patienceWithin(this.#work.deadlineMs - atMs);
+    return isDead || waitedMs > health.responseTimeoutWithin(this.#work.deadlineMs - atMs);
   }
 
   #search(now: number): void {

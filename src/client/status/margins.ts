@@ -97,7 +97,9 @@ export function marginsOf(records: Iterable<KeyRecord>, view: MarginView): KeyMa
     const { threshold } = dealing;
     const left = holders.length - lacking.filter(({ cause }) => isLoss(cause)).length;
     // A list that is cut short makes a node count as lacking every share, which is no proof of a loss.
-    const unsure = lacking.filter(({ node }) => nodes.get(node)?.isUnsure(keyId) === true).length;
+    const uncertain = lacking.filter(
+      ({ node }) => nodes.get(node)?.mayBeUnlisted(keyId) === true,
+    ).length;
     return {
       keyId,
       label,
@@ -106,7 +108,7 @@ export function marginsOf(records: Iterable<KeyRecord>, view: MarginView): KeyMa
       usable,
       lacking,
       spare: usable.length - threshold,
-      needsRestore: left + unsure < threshold,
+      needsRestore: left + uncertain < threshold,
       hasBackup: presentBackup(record) !== undefined,
     };
   });
@@ -148,7 +150,7 @@ function usersOf({ proposal }: KeyRecord, { cluster, client }: MarginView): read
 
 interface ReportIndex {
   readonly shareCause: (keyId: string) => LackCause | undefined;
-  readonly isUnsure: (keyId: string) => boolean;
+  readonly mayBeUnlisted: (keyId: string) => boolean;
   readonly grantsAny: (token: string, clients: readonly string[]) => boolean;
   readonly lacksRounds: boolean;
 }
@@ -165,7 +167,7 @@ function indexOf(report: NodeHealthReport, cluster: Cluster): ReportIndex {
     shareCause: (keyId) =>
       causes.get(keyId) ??
       (unrecorded.has(keyId) ? "cluster-file" : isCutShort ? "missing" : undefined),
-    isUnsure: (keyId) => isCutShort && !causes.has(keyId),
+    mayBeUnlisted: (keyId) => isCutShort && !causes.has(keyId),
     grantsAny: (token, clients) =>
       clients.some((client) => grants?.has(grantOf(cluster, token, client)) !== false),
     lacksRounds: ownFaults(report).some(({ stops }) => stops === "rounds"),

@@ -35,11 +35,11 @@ function differingFiles({ cluster, reports }: View): StatusFinding[] {
   const others = [...reports]
     .filter(([, report]) => report.cluster !== ours)
     .toSorted(([one], [other]) => one.localeCompare(other));
-  const isOursAlone =
+  const differsOnlyHere =
     others.length > 1 &&
     others.length === reports.size &&
     new Set(others.map(([, report]) => report.cluster)).size === 1;
-  if (isOursAlone) {
+  if (differsOnlyHere) {
     const text =
       "this host's cluster.toml differs from the one that all nodes use: if it is outdated, replace it and restart the daemon; if it is newer, copy it to the nodes and restart them one at a time";
     return [{ code, text }];

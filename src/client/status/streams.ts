@@ -14,7 +14,7 @@ import type { OpenMember } from "../../members/member.js";
 import type { NodeHealthReport } from "../../streams/beats.js";
 import { isClusterFault, parseFault, streamFaultsOf, type Fault } from "../../streams/faults.js";
 import { probeHeaders } from "../../streams/probe.js";
-import { lastsMs } from "../../streams/room.js";
+import { lastsMs } from "../../streams/stream-usage.js";
 import { nodeConsumer } from "../../streams/settings.js";
 import { keptStreams, sharesTo, streamNames, type KeptStream } from "../../streams/subjects.js";
 import type { StreamCopies } from "./health.js";
@@ -98,9 +98,9 @@ async function tryStreams(member: OpenMember, isEveryServerUp: boolean): Promise
     }),
   );
   if (!answers.isClosed()) answers.unsubscribe();
-  const canTell = isEveryServerUp && tried.some(({ read }) => read === "answered");
+  const isConclusive = isEveryServerUp && tried.some(({ read }) => read === "answered");
   const views = tried.map(({ stream, read, isLed }): StreamView => {
-    return { stream, isLed, isMissing: canTell && !isLed && read === "unanswered" };
+    return { stream, isLed, isMissing: isConclusive && !isLed && read === "unanswered" };
   });
   return { views, denied };
 }

@@ -60,8 +60,8 @@ export class Health {
     return unusableShares(this.#parts);
   }
 
-  get serversAway(): number | undefined {
-    return this.#parts.path.serversAway;
+  get serversDown(): number | undefined {
+    return this.#parts.path.serversDown;
   }
 
   get faults(): Fault[] {

@@ -2,7 +2,7 @@
 import { labelled, type Metric } from "../../metrics/open-metrics.js";
 import { shareCauses } from "../../streams/beats.js";
 import { faultCodes } from "../../streams/faults.js";
-import { lastsMs } from "../../streams/room.js";
+import { lastsMs } from "../../streams/stream-usage.js";
 import type { NodeSnapshot } from "./snapshot.js";
 
 /**
@@ -106,7 +106,7 @@ function metricsOf(snapshot: NodeSnapshot): Metric[] {
       name: "thsm_node_nats_servers_away",
       type: "gauge",
       help: "NATS servers that should replicate THSM_REQ but do not, according to its leader.",
-      samples: health.serversAway,
+      samples: health.serversDown,
     },
     {
       name: "thsm_node_kept_shares",
@@ -132,8 +132,8 @@ function metricsOf(snapshot: NodeSnapshot): Metric[] {
       name: "thsm_stream_room_seconds",
       type: "gauge",
       help: "Estimated time until the stream is full, at its average growth rate since its oldest message.",
-      samples: [...streams].map(([stream, room]) => {
-        const ms = lastsMs(room, Date.now());
+      samples: [...streams].map(([stream, usage]) => {
+        const ms = lastsMs(usage, Date.now());
         return { labels: { stream }, value: ms === undefined ? undefined : ms / 1000 };
       }),
     },

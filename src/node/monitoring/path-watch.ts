@@ -48,7 +48,7 @@ export class PathWatch {
   /** Requests that the consumer has not delivered, or that the node has not acknowledged. */
   lag: number | undefined;
   /** How many NATS servers do not replicate THSM_REQ. Undefined while the stream's leader does not answer. */
-  serversAway: number | undefined;
+  serversDown: number | undefined;
   readonly #options: PathWatchOptions;
   readonly #waiting = new Map<string, { readonly done: number; readonly sinceMs: number }>();
   /** Until when the node does not ask about a stream. An older server.conf permits only THSM_REQ and THSM_KEY. */
@@ -98,7 +98,7 @@ export class PathWatch {
   judge(answers: PathAnswers): void {
     const { requests, keys, shares, audit, reader } = answers;
     const away = typeof requests === "object" ? silentReplicas(requests) : undefined;
-    this.serversAway = away?.length;
+    this.serversDown = away?.length;
     this.lag = typeof reader === "object" ? reader.num_pending + reader.num_ack_pending : undefined;
     this.faults = [
       ...faultsOfStream(streamNames.requests, requests),

@@ -8,7 +8,7 @@ import { softwareVersion } from "../../package.js";
 import { isConnected } from "../../streams/connection.js";
 import type { ShareCause, NodeCapability } from "../../streams/beats.js";
 import type { Fault } from "../../streams/faults.js";
-import type { Room } from "../../streams/room.js";
+import type { StreamUsage } from "../../streams/stream-usage.js";
 import type { Custody } from "../keys/custody.js";
 import type { Health } from "./health.js";
 import type { HistoryGuard } from "../storage/history-guard.js";
@@ -45,7 +45,7 @@ export interface NodeSnapshot {
   /** Latency of each stage of an answer, in stage order. */
   readonly stages: Readonly<Record<NodeStage, Histogram>>;
   /** Usage of THSM_REQ and THSM_KEY. */
-  readonly streams: ReadonlyMap<string, Room>;
+  readonly streams: ReadonlyMap<string, StreamUsage>;
   readonly health: HealthSnapshot;
 }
 
@@ -54,7 +54,7 @@ export interface HealthSnapshot {
   /** By key id. */
   readonly unusableShares: ReadonlyMap<string, ShareCause>;
   readonly faults: readonly Fault[];
-  readonly serversAway: number | undefined;
+  readonly serversDown: number | undefined;
 }
 
 /** Signing (including the wait for a thread), writing the journal, and publishing to the stream. */
@@ -64,7 +64,7 @@ export interface NodeParts {
   readonly node: string;
   readonly connection: NatsConnection;
   readonly directory: Pick<KeyDirectory, "active">;
-  readonly guard: Pick<HistoryGuard, "breach" | "rooms" | "isWriteOnce">;
+  readonly guard: Pick<HistoryGuard, "breach" | "usage" | "isWriteOnce">;
   readonly custody: Pick<Custody, "keptCounts">;
   readonly pool: Pick<SigningPool, "waiting" | "signed" | "signing">;
   readonly journal: Pick<Journal, "last">;
@@ -93,7 +93,7 @@ export function snapshotOf(parts: NodeParts): NodeSnapshot {
     unpublished: (journal.last?.n ?? 0) - outbox.published,
     cannotPublish: outbox.isStuck,
     stages: { sign: pool.signing, journal: outbox.writing, publish: outbox.publishing },
-    streams: guard.rooms,
+    streams: guard.usage,
     health: parts.health,
   };
 }

@@ -35,7 +35,7 @@ const portionPrice = 8;
  * A share up to this price blocks the main thread for milliseconds at most, and a handover would add much to
  * that.
  */
-const alonePrice = 1;
+const maxInlinePrice = 1;
 
 /** A key that the pool can sign with. */
 export interface PoolKey {
@@ -185,7 +185,7 @@ export class SigningPool {
     const price = job.proof === undefined ? share : proven;
     const portion = Math.max(1, Math.floor(portionPrice / price));
     return new Promise((resolve, reject) => {
-      const isCheap = count === 1 && price <= alonePrice;
+      const isCheap = count === 1 && price <= maxInlinePrice;
       this.#enqueue({
         ...job,
         type,
@@ -240,7 +240,7 @@ export class SigningPool {
       job.inFlight++;
       this.#waiting.give(job.owner, job.next - from);
       if (job.next < job.encodedMessages.length) this.#enqueue(job);
-      if (job.isCheap && this.#isAtRest) void this.#workAlone(job);
+      if (job.isCheap && this.#isAtRest) void this.#runInline(job);
       else void this.#work(thread, job, from, job.next);
     }
   }
@@ -252,7 +252,7 @@ export class SigningPool {
     );
   }
 
-  async #workAlone(job: QueuedJob): Promise<void> {
+  async #runInline(job: QueuedJob): Promise<void> {
     const beganMs = performance.now();
     this.#restsUntilMs = Infinity;
     await this.#work(this.#main, job, 0, 1);

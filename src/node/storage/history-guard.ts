@@ -14,7 +14,7 @@ import type { StoredMessage } from "../../streams/envelope.js";
 import { IsCount, IsText } from "../../streams/fields.js";
 import { ReadDenied } from "../../streams/questions.js";
 import type { StreamReader, StreamState } from "../../streams/read.js";
-import type { Room } from "../../streams/room.js";
+import type { StreamUsage } from "../../streams/stream-usage.js";
 import { streamNames, type StreamName } from "../../streams/subjects.js";
 import { validated } from "../../validation/validate.js";
 import { Matches } from "../../validation/validators.js";
@@ -60,7 +60,7 @@ export async function acceptHistory(dataDir: string): Promise<void> {
 
 export class HistoryGuard {
   /** The usage of each stream at the last comparison. */
-  readonly rooms: Map<string, Room> = new Map<string, Room>();
+  readonly usage: Map<string, StreamUsage> = new Map<string, StreamUsage>();
   /** Whether THSM_REQ allows only one message per subject. */
   isWriteOnce: boolean = true;
   readonly #options: HistoryGuardOptions;
@@ -267,7 +267,7 @@ export class HistoryGuard {
   ): Promise<HsmError | undefined> {
     for (const stream of guarded) {
       const state = await reader.state(stream);
-      if (state?.room !== undefined) this.rooms.set(stream, state.room);
+      if (state?.usage !== undefined) this.usage.set(stream, state.usage);
       if (stream === streamNames.requests) this.isWriteOnce = state?.isWriteOnce !== false;
       const mark = this.#marks.get(stream);
       if (state === undefined) {

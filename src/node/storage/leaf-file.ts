@@ -71,7 +71,7 @@ export class LeafFile {
       Buffer.alloc(recordLength),
       0,
       recordLength,
-      placeOf(seq),
+      offsetOf(seq),
     );
     return bytesRead === recordLength ? leafOf(seq, buffer) : undefined;
   }
@@ -90,7 +90,7 @@ export class LeafFile {
         Buffer.alloc(length),
         0,
         length,
-        placeOf(seq),
+        offsetOf(seq),
       );
       for (let at = 0; at + recordLength <= bytesRead; at += recordLength) {
         const leaf = leafOf(seq + at / recordLength, buffer.subarray(at, at + recordLength));
@@ -107,14 +107,14 @@ export class LeafFile {
 
   async #write(leaves: readonly Leaf[]): Promise<void[]> {
     for (const run of runsOf(leaves)) {
-      await writeAll(this.#file, Buffer.concat(run.map(recordOf)), placeOf(run[0]?.seq ?? 1));
+      await writeAll(this.#file, Buffer.concat(run.map(recordOf)), offsetOf(run[0]?.seq ?? 1));
     }
     await this.#file.datasync();
     return leaves.map(() => undefined);
   }
 }
 
-function placeOf(seq: number): number {
+function offsetOf(seq: number): number {
   return (seq - 1) * recordLength;
 }
 

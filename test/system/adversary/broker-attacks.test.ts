@@ -30,7 +30,7 @@ import { until } from "../../support/until.js";
 import { randomId } from "../../support/ids.js";
 
 const nodes = ["n1", "n2", "n3"];
-const patienceMs = 60_000;
+const responseTimeoutMs = 60_000;
 const newer = process.env["THSM_TEST_NATS_SERVER"];
 
 for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]) {
@@ -70,7 +70,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
     async function login(folder: string, name: string): Promise<NatsConnection> {
       const { servers } = await readCluster(join(cluster.dir, "provisioner/cluster.toml"));
       const loginFile = join(cluster.dir, folder, "login.nk");
-      const options = { servers, name, loginFile, log: silentLogger, timeoutMs: patienceMs };
+      const options = { servers, name, loginFile, log: silentLogger, timeoutMs: responseTimeoutMs };
       const connection = await connectNats(options);
       open.push(connection);
       return connection;
@@ -82,7 +82,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
       const data = createHash("sha256").update(text).digest();
       const session = await client.openSession("dns", "attacked");
       const input = { keyId: key.keyId, encoding: "pkcs1v15", hash: "sha256", data } as const;
-      const signature = await session.sign(input, { timeoutMs: patienceMs });
+      const signature = await session.sign(input, { timeoutMs: responseTimeoutMs });
       expect(verify("sha256", text, publicKeyOf(key), signature)).to.equal(true);
       await session.close();
       return data.toString("hex");
@@ -92,7 +92,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
     async function lateAnswers(): Promise<void> {
       const manager = await jetstreamManager(await login("auditor", "auditor"), {
         checkAPI: false,
-        timeout: patienceMs,
+        timeout: responseTimeoutMs,
       });
       for (const node of nodes) {
         await until(`no request waits for ${node}`, async () => {
@@ -135,7 +135,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
           session: randomId(),
           rid: randomId(),
         });
-        await connection.request(subject, "junk", { headers, timeout: patienceMs });
+        await connection.request(subject, "junk", { headers, timeout: responseTimeoutMs });
       }
       await expectSigning();
       const after = (await readHistory(cluster)).filter(({ stream }) => stream === "THSM_REQ");
@@ -161,7 +161,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
         headers.set(header, value);
         const answer = await connection.request(real.subject, real.payload, {
           headers,
-          timeout: patienceMs,
+          timeout: responseTimeoutMs,
         });
         expect(/error|duplicate/.test(answer.string()), `${header}: ${answer.string()}`).to.equal(
           true,
@@ -211,7 +211,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
         const connection = await login(folder, name);
         for (const [subject, body] of attempts) {
           const outcome = await connection
-            .request(`$JS.API.${subject}`, JSON.stringify(body), { timeout: patienceMs })
+            .request(`$JS.API.${subject}`, JSON.stringify(body), { timeout: responseTimeoutMs })
             .then((answer) => answer.string(), String);
           expect(outcome, `${name}: ${subject}`).to.match(/permissions violation/i);
         }
@@ -292,7 +292,13 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
         });
       });
       const servers = [`nats://127.0.0.1:${port}`];
-      const options = { servers, name: "c1", loginFile, log: silentLogger, timeoutMs: patienceMs };
+      const options = {
+        servers,
+        name: "c1",
+        loginFile,
+        log: silentLogger,
+        timeoutMs: responseTimeoutMs,
+      };
       const [sig] = await Promise.all([
         signature,
         failure(connectNats(options), "ERR_BROKER_UNREACHABLE"),

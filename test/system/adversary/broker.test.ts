@@ -31,7 +31,7 @@ const quickly = new Set(["comes in another order", "is dropped", "comes with ano
 const timeoutMs = isSlow ? 1200 : 700;
 /** Longer than a call's own grace period, and shorter than any other timeout that it might wait for. */
 const graceMs = 500;
-const patienceMs = 60_000;
+const responseTimeoutMs = 60_000;
 
 describe("a lying broker", function () {
   this.timeout(180_000);
@@ -121,7 +121,7 @@ describe("a lying broker", function () {
       (await attempt(key, `after: ${title}`, 5000)) === undefined;
     await Promise.all(
       keys.map((key) =>
-        until(`signing with ${key.algorithm} works again`, () => isSigned(key), patienceMs),
+        until(`signing with ${key.algorithm} works again`, () => isSigned(key), responseTimeoutMs),
       ),
     );
     expect(await pidsNow()).to.deep.equal(pids);
@@ -145,7 +145,7 @@ describe("a lying broker", function () {
     for (const [what, make] of Object.entries(harmless)) {
       if (!isTried(what)) continue;
       scenario(`${name}: each ${what}, and signing goes on`, async () => {
-        const outcomes = await tell(`${name} ${what}`, aim, make(), patienceMs);
+        const outcomes = await tell(`${name} ${what}`, aim, make(), responseTimeoutMs);
         const codes = outcomes.map((error) => error?.message);
         expect(codes.filter((code) => code !== undefined)).to.deep.equal([]);
       });

@@ -21,7 +21,7 @@ const parties = 3;
 const threshold = 2;
 const nodes = ["n1", "n2", "n3"];
 /** Below `max_age` of THSM_DEAL, so that a share that merely expires does not count as removed. */
-const patienceMs = 100_000;
+const responseTimeoutMs = 100_000;
 const auditEvery = 20;
 /** `max_age` of THSM_DEAL, and the time that a server takes over it. */
 const forgottenMs = 130_000;
@@ -146,12 +146,12 @@ describe(`a key's life, with a death at ${isSlow ? "each" : `some`} of its steps
       let wrong: string | undefined;
       const isSettled = async (): Promise<boolean> =>
         (wrong = await disorder(key, crash)) === undefined;
-      await until("a consistent state", isSettled, patienceMs).catch((cause: unknown) => {
+      await until("a consistent state", isSettled, responseTimeoutMs).catch((cause: unknown) => {
         throw new Error(wrong, { cause });
       });
       if (!wasServerKilled) {
         const why = "the sealed shares may have expired instead of being deleted";
-        expect(Date.now() - beganMs, why).to.be.at.most(patienceMs);
+        expect(Date.now() - beganMs, why).to.be.at.most(responseTimeoutMs);
       }
       const record = await stage.recordOf(key);
       if (record?.state === "active") await expectSigns(record);

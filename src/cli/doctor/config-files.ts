@@ -8,7 +8,7 @@ import { readdir, stat } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
 import { codeOf, HsmError, reasonOf } from "../../errors.js";
 import { parseToml, readText } from "../../identity/settings-file.js";
-import { copy } from "./cures.js";
+import { copy } from "./fix-commands.js";
 import { asOwner, currentUser } from "./owner.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { anybody, asAuthor, authorsOf } from "./trust.js";
@@ -17,7 +17,7 @@ import { anybody, asAuthor, authorsOf } from "./trust.js";
  * "member": a configuration with a NATS login; "daemon": pkcs11d.toml; "server": nats-server's configuration;
  * "module": pkcs11.conf.
  */
-export interface Place {
+export interface ConfigFile {
   readonly kind: "member" | "daemon" | "server" | "module" | "plan" | "knot" | "opendnssec";
   readonly path: string;
 }
@@ -25,7 +25,7 @@ export interface Place {
 const applications = ["/etc/knot/knot.conf", "/etc/opendnssec/conf.xml"];
 const variables = ["THSM_CONFIG", "THSM_OPERATOR_CONFIG", "THSM_AUDITOR_CONFIG"];
 /** A file with one of these names is checked even if it is empty, damaged or unreadable. */
-const usualNames: Readonly<Record<string, Place["kind"]>> = {
+const usualNames: Readonly<Record<string, ConfigFile["kind"]>> = {
   "node.toml": "member",
   "client.toml": "member",
   "operator.toml": "member",
@@ -41,26 +41,29 @@ const usualNames: Readonly<Record<string, Place["kind"]>> = {
  * Searches the named files and folders, or the standard locations if none are named.
  * @throws HsmError `ERR_INVALID_ARGUMENT` for a named path without any configuration
  */
-export async function findPlaces(run: DoctorRun, named: readonly string[]): Promise<Place[]> {
+export async function findConfigFiles(
+  run: DoctorRun,
+  named: readonly string[],
+): Promise<ConfigFile[]> {
   const roots = named.length > 0 ? named : await standardRoots();
-  const places = new Map<string, Place>();
+  const configFiles = new Map<string, ConfigFile>();
   for (const root of roots) {
     const before = run.findings.length;
     const files = await filesIn(run, resolve(root), 2);
-    const found = (await placesOf(run, files)).filter((one) =>
+    const found = (await classifyFiles(run, files)).filter((one) =>
       isExpected(one, resolve(root), named.length > 0),
     );
-    for (const place of found) places.set(place.path, place);
+    for (const configFile of found) configFiles.set(configFile.path, configFile);
     if (named.length > 0 && found.length === 0 && run.findings.length === before) {
       const text = `found no readable Threshold HSM configuration in ${root}: specify a configuration file, or its directory`;
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }
   }
-  return [...places.values()];
+  return [...configFiles.values()];
 }
 
 /** A service's user must not be able to add another program's configuration to its own directory. */
-function isExpected({ kind, path }: Place, root: string, isNamed: boolean): boolean {
+function isExpected({ kind, path }: ConfigFile, root: string, isNamed: boolean): boolean {
   if (kind === "knot" || kind === "opendnssec")
     return path === root || (isNamed && basename(path) === "knot.conf");
   return isNamed || root !== "/etc/nats" || kind === "server";
@@ -102,7 +105,7 @@ async function filesIn(run: DoctorRun, path: string, depth: number): Promise<str
     else if (/\.(toml|conf)$/.test(entry.name) && file !== plan) files.push(file);
   }
   const hasKeys = entries.some(({ name }) => name === "login.nk");
-  if (hasKeys && !(await placesOf(run, files)).some((one) => one.kind === "member")) {
+  if (hasKeys && !(await classifyFiles(run, files)).some((one) => one.kind === "member")) {
     const text = `${path} has a member's keys, but not its node.toml, client.toml, operator.toml or auditor.toml: copy the member's directory from the admin workstation`;
     run.report("FILE_MISSING", text, copy(currentUser(), "cluster/NAME/.", path));
   }
@@ -110,22 +113,22 @@ async function filesIn(run: DoctorRun, path: string, depth: number): Promise<str
 }
 
 /** Classifies files by content, because a node's file may have any name. Falls back to the file name. */
-async function placesOf(run: DoctorRun, paths: readonly string[]): Promise<Place[]> {
-  const places: Place[] = [];
+async function classifyFiles(run: DoctorRun, paths: readonly string[]): Promise<ConfigFile[]> {
+  const configFiles: ConfigFile[] = [];
   for (const path of paths) {
     const isFile = (await stat(path).catch(() => undefined))?.isFile() === true;
     const author = authorsOf(path).findLast((uid) => uid !== anybody);
     const reader = author === undefined ? currentUser() : asAuthor(author);
     const text = isFile ? await asOwner(reader, () => readText(path)).catch(() => undefined) : "";
     const kind = kindOf(path, text ?? "") ?? usualNames[basename(path)];
-    if (kind !== undefined) places.push({ kind, path });
+    if (kind !== undefined) configFiles.push({ kind, path });
     else if (text === undefined && author !== undefined)
       run.note(`did not check ${path}, which ${reader.name} cannot read`);
   }
-  return places;
+  return configFiles;
 }
 
-function kindOf(path: string, text: string): Place["kind"] | undefined {
+function kindOf(path: string, text: string): ConfigFile["kind"] | undefined {
   if (path.endsWith(".xml")) return text.includes("libthsm-pkcs11") ? "opendnssec" : undefined;
   if (path.endsWith(".conf")) {
     if (/^jetstream \{/m.test(text)) return "server";

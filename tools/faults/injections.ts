@@ -8,9 +8,9 @@ import type { Span } from "./outcome.js";
 import { allHosts, clientHost, nodeNames, serverNames } from "./hosts.js";
 
 /** Something that went wrong. */
-export interface Hit {
+export interface Injection {
   /** The machines that the client cannot reach. */
-  readonly away: readonly string[];
+  readonly unreachable: readonly string[];
   /** More for the log of the run. */
   readonly note?: string;
   /** When the client was cut off, where that is over already. */
@@ -51,11 +51,11 @@ export class World {
   }
 
   /** A crash, without anybody who starts it again. */
-  async kill(...names: string[]): Promise<Hit> {
+  async kill(...names: string[]): Promise<Injection> {
     const services = names.map((name) => this.cluster.service(name));
     await Promise.all(services.map((one) => one.kill()));
     return {
-      away: names,
+      unreachable: names,
       heal: async () => {
         for (const one of services) one.start();
         await Promise.resolve();
@@ -64,45 +64,45 @@ export class World {
   }
 
   /** The process stays, and so do its connections, and nothing answers. */
-  async freeze(name: string): Promise<Hit> {
+  async freeze(name: string): Promise<Injection> {
     const service = this.cluster.service(name);
     service.freeze();
     return await Promise.resolve({
-      away: [name],
+      unreachable: [name],
       heal: () => Promise.resolve(service.thaw()),
     });
   }
 
   /** The hosts reach only each other. */
-  async cutOff(...hosts: string[]): Promise<Hit> {
+  async cutOff(...hosts: string[]): Promise<Injection> {
     const { network } = this.cluster;
     await network.cutOff(hosts);
     const others = allHosts.filter((host) => !hosts.includes(host));
-    return { away: hosts.includes(clientHost) ? others : hosts, heal: () => network.heal() };
+    return { unreachable: hosts.includes(clientHost) ? others : hosts, heal: () => network.heal() };
   }
 
-  async cutBetween(one: string, other: string): Promise<Hit> {
+  async cutBetween(one: string, other: string): Promise<Injection> {
     const { network } = this.cluster;
     await network.cutBetween(one, other);
-    return { away: [], note: `${one} and ${other}`, heal: () => network.heal() };
+    return { unreachable: [], note: `${one} and ${other}`, heal: () => network.heal() };
   }
 
-  async delay(milliseconds: number): Promise<Hit> {
+  async delay(milliseconds: number): Promise<Injection> {
     const { network } = this.cluster;
     await network.delay(milliseconds);
-    return { away: [], heal: () => network.delay(0) };
+    return { unreachable: [], heal: () => network.delay(0) };
   }
 
   /** Not a byte more fits on its disk. */
-  async fillDisk(host: string): Promise<Hit> {
+  async fillDisk(host: string): Promise<Injection> {
     const file = join(this.cluster.dataOf(host), "ballast");
     await fill(file);
     const { size } = await stat(file);
-    return { away: [host], note: `${size} bytes of ballast`, heal: () => rm(file) };
+    return { unreachable: [host], note: `${size} bytes of ballast`, heal: () => rm(file) };
   }
 
   /** The node is started again with another time. */
-  async moveClock(name: string, seconds: number): Promise<Hit> {
+  async moveClock(name: string, seconds: number): Promise<Injection> {
     const offset = `${seconds > 0 ? "+" : ""}${seconds}s`;
     const shown = await succeed("faketime", ["-m", "-f", offset, "printenv", "LD_PRELOAD"]);
     const restart = async (env: NodeJS.ProcessEnv): Promise<void> => {
@@ -118,7 +118,7 @@ export class World {
       FAKETIME_DONT_FAKE_MONOTONIC: "1",
       DONT_FAKE_MONOTONIC: "1",
     });
-    return { away: [], note: `${name} ${offset}`, heal: () => restart({}) };
+    return { unreachable: [], note: `${name} ${offset}`, heal: () => restart({}) };
   }
 
   /** What the client is connected to, with the nodes that are connected there. */
@@ -130,8 +130,8 @@ export class World {
 }
 
 /** For a fault that is over when it returns. */
-export function over(note: string, outages: readonly Span[] = []): Hit {
-  return { away: [], heal: nothing, note, outages };
+export function over(note: string, outages: readonly Span[] = []): Injection {
+  return { unreachable: [], heal: nothing, note, outages };
 }
 
 async function fill(file: string): Promise<void> {

@@ -24,7 +24,7 @@ export interface Turn {
 }
 
 /** What a turn showed: more is better of the rate, less of the others. */
-export interface Shown {
+export interface TurnResult {
   readonly rate: number;
   readonly p50Ms: number;
   /** Of a signature, by all processes. */
@@ -52,13 +52,16 @@ async function start({ parties, threshold, kinds }: Start): Promise<void> {
   await client.unlock(environment["THSM_PIN"] ?? "");
   for (const kind of kinds) {
     const bits = Number(kind);
-    const wish = bits > 0 ? { modulusBits: bits } : { algorithm: kind as "ed25519" | "p256" };
-    keys.set(kind, await client.generateKey({ token: "dns", label: `bench ${kind}`, ...wish }));
+    const keyOptions = bits > 0 ? { modulusBits: bits } : { algorithm: kind as "ed25519" | "p256" };
+    keys.set(
+      kind,
+      await client.generateKey({ token: "dns", label: `bench ${kind}`, ...keyOptions }),
+    );
   }
   await warmUp(client);
 }
 
-async function sign({ kind, inFlight, seconds }: Turn): Promise<Shown> {
+async function sign({ kind, inFlight, seconds }: Turn): Promise<TurnResult> {
   const key = keys.get(kind);
   if (client === undefined || key === undefined) throw new Error(`no key ${kind}`);
   const session = await client.openSession("dns", "bench");
@@ -85,7 +88,7 @@ async function end(): Promise<void> {
 process.on("message", (task: { start?: Start; turn?: Turn }) => {
   const work = task.start === undefined ? task.turn && sign(task.turn) : start(task.start);
   Promise.resolve(work ?? end()).then(
-    (shown) => process.send?.({ shown: shown ?? null }),
+    (result) => process.send?.({ result: result ?? null }),
     (error: unknown) => process.send?.({ error: String(error) }),
   );
 });
