@@ -6,7 +6,6 @@ import {
   type Padding,
   type SignInput,
 } from "../client/index.js";
-import { maxSaltBytes } from "../streams/fields.js";
 import { ckm, ckr } from "./ckr.js";
 import { CkrError } from "./ckr-error.js";
 import type { Reader } from "./rpc/codec.js";
@@ -42,6 +41,8 @@ const ecdsa: ReadonlySet<number> = new Set([ckm.ECDSA_SHA256, ckm.ECDSA_SHA384, 
 const wireAlgorithms: readonly KeyAlgorithm[] = ["rsa", "p256", "ed25519"];
 /** In place of a salt length: the length follows in two bytes. */
 const longSalt = 255;
+/** The longest PSS salt, with a 4096-bit key and SHA-1. */
+const maxSaltBytes = 490;
 
 /** @throws CkrError CURVE_NOT_SUPPORTED; HsmError `ERR_INVALID_MESSAGE` */
 export function readAlgorithm(reader: Reader): KeyAlgorithm {
