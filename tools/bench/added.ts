@@ -1,6 +1,6 @@
 /**
- * @module What module and daemon add to a signature, without the cluster: ods-hsmspeed with the real daemon, whose client signs by
- * itself, in turns with that client alone.
+ * @module Measures the latency that the module and the daemon add to a signature. ods-hsmspeed signs through a
+ * daemon whose client needs no cluster, alternating with that client alone.
  */
 import { randomBytes } from "node:crypto";
 import { FakeClient } from "../../test/pkcs11-bridge/fake-client.js";

@@ -1,7 +1,6 @@
 /**
- * @module The arithmetic that no audit can do without: one Ed25519 verification a message, and for each signature
- * one combination, which ends with one check against the public key. Measured on messages and shares of the
- * history itself, and scaled to all of them.
+ * @module Measures the arithmetic that every audit needs: one Ed25519 verification per message, and one combination
+ * and verification per signature. It samples the log's own messages and shares, and extrapolates.
  */
 import { exportedHistory } from "../../src/audit/history/ndjson.js";
 import { combine, parseSignatureShare } from "../../src/scheme/index.js";

@@ -1,6 +1,6 @@
 /**
- * @module How the memory of an audit grows with the history: looked at as it goes, with a line through the later
- * points, and what that line comes to at a million signatures.
+ * @module Samples an audit's memory as it runs, fits a line through the later samples, and extrapolates to a
+ * million signatures.
  */
 import type { AuditRun, Sample } from "./audit-run.js";
 

@@ -1,6 +1,6 @@
 /**
- * @module One audit in a process of its own, so that its memory and processor time are its own too. Prints an
- * `AuditRun`. Sampling memory needs --expose-gc: what an audit keeps shows after a collection.
+ * @module Runs one audit in its own process, to isolate its memory and CPU time, and prints an `AuditRun`. Sampling
+ * memory needs --expose-gc, because only retained memory counts.
  */
 import type { AuditSummary } from "../../src/audit/checks/audit-items.js";
 import { exportedHistory } from "../../src/audit/history/ndjson.js";

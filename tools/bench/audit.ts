@@ -1,9 +1,9 @@
 /**
- * @module `npm run bench:audit`: what an audit costs beside the arithmetic that it cannot do without. Makes
- * histories of requests with 1 and with 16 inputs, 2048 bits, 3 of 5, and audits each in processes of its own.
- * Writes bench/results-audit.json. `BENCH_SIGNATURES=20000` says how long the histories are. `SLOW=1` then shows how
- * memory grows over histories of 200,000 (`BENCH_MEMORY_SIGNATURES`), whose signatures are not made again;
- * with `BENCH_SIGNATURES=0` that alone. `BENCH_INPUTS=16` leaves out the requests with 1 input.
+ * @module `npm run bench:audit` compares the cost of an audit with that of its arithmetic, and writes
+ * bench/results-audit.json. It creates logs of RSA-2048 requests to a 3-of-5 cluster, with 1 and with 16 inputs.
+ * `BENCH_SIGNATURES=20000` sets their length, and `BENCH_INPUTS=16` selects one request size. `SLOW=1` also
+ * measures memory over 200,000 signatures (`BENCH_MEMORY_SIGNATURES`), without recombining them. With
+ * `BENCH_SIGNATURES=0`, it measures only memory.
  */
 import { execFile } from "node:child_process";
 import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";

@@ -1,2 +1,2 @@
-/** @module The key of the histories that `bench:audit` makes, and of the cluster that they are from. */
+/** @module The key and cluster size of the logs that `bench:audit` creates. */
 export const auditedKey = { modulusBits: 2048, parties: 5, threshold: 3 } as const;

@@ -1,6 +1,6 @@
 /**
- * @module One of two builds that are compared: a cluster of its own, and its own client library in this process. Signs
- * when it is told to, and says what that took. Started by `compare.ts` with the build's folder.
+ * @module Runs one of the two compared builds, with its own cluster and client library. `compare.ts` starts it with
+ * the build's directory, and requests each turn of signing.
  */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -23,7 +23,7 @@ export interface Turn {
   readonly seconds: number;
 }
 
-/** What a turn showed: more is better of the rate, less of the others. */
+/** The measurements of one turn. A higher rate is better, and lower is better for the others. */
 export interface TurnResult {
   readonly rate: number;
   readonly p50Ms: number;
@@ -92,7 +92,7 @@ process.on("message", (task: { start?: Start; turn?: Turn }) => {
     (error: unknown) => process.send?.({ error: String(error) }),
   );
 });
-// Ctrl-C ends who compares, and so this process, after its cluster.
+// Ctrl-C ends the parent, and this process then stops its cluster.
 process.on("SIGINT", () => undefined);
-// Whoever compares is gone.
+// The parent has exited.
 process.on("disconnect", () => void end().finally(() => process.exit()));

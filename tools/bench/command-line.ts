@@ -1,4 +1,4 @@
-/** @module What a bench is told, and what it tells: flags, progress, a table. */
+/** @module The flags, progress messages and tables of the benchmarks. */
 import { parseArgs } from "node:util";
 
 /** What was typed behind the flags; each throws a RangeError that says what it expected. */

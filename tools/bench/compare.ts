@@ -1,6 +1,6 @@
 /**
- * @module Did a change make it faster? Two builds sign in turns, each on a cluster of its own: what neighbours do to this
- * machine they do to both. Only ratios of turns that follow each other are looked at.
+ * @module Compares the speed of two builds. They sign in turns, each on its own cluster, so that other load on the
+ * machine affects both. Only the ratios of consecutive turns count.
  */
 import { execFile, fork, type ChildProcess } from "node:child_process";
 import { existsSync } from "node:fs";

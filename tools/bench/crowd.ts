@@ -1,4 +1,4 @@
-/** @module Many clients of a token, let into a cluster that runs the way that docs/members.md tells it; and many keys. */
+/** @module Adds many clients to a running cluster, as docs/members.md describes, and generates many keys. */
 import { fork } from "node:child_process";
 import { once } from "node:events";
 import { writeFile } from "node:fs/promises";

@@ -1,6 +1,6 @@
 /**
- * @module Fills the streams of a cluster with what signatures one at a time leave: a request, two answers, a result. Nothing of it is
- * signed, which only an audit would see, and no node is asked for anything.
+ * @module Fills the streams with the messages of unbatched signatures: a request, two answers and a result each.
+ * The messages are unsigned, which only an audit would notice, and they address no node.
  */
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";

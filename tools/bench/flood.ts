@@ -1,4 +1,7 @@
-/** @module A process that calls for signatures at a rate, whether others have ended or not. Its parent says how, and hears what came of it. */
+/**
+ * @module A process that requests signatures at a fixed rate, without waiting for earlier calls. It reports the
+ * outcome to its parent.
+ */
 import { once } from "node:events";
 import { connect, type KeyInfo, type SigningSession } from "../../src/client/index.js";
 import { silentLogger } from "../../src/log.js";

@@ -1,7 +1,6 @@
 /**
- * @module A long genuine history, written to a directory as an export: every message signed, every chain
- * and signature right. The digests repeat after a while, so that their shares need not be computed again;
- * no audit can gain by that.
+ * @module Writes a long, valid audit log as an export. The digests repeat, so that their shares are computed only
+ * once. An audit gains nothing from that.
  */
 import { closeSync, mkdirSync, openSync, writeFileSync, writeSync } from "node:fs";
 import { join } from "node:path";

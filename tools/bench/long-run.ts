@@ -1,4 +1,4 @@
-/** @module For a bench in which another program signs for long: room in the streams, and how far it has got. */
+/** @module Stream capacity and progress for benchmarks in which another program signs for a long time. */
 import type { openLive } from "../../src/audit/index.js";
 import { listenForHeartbeats } from "../../src/streams/heartbeats.js";
 import { developmentLimits, type StreamLimits } from "../../src/streams/settings.js";

@@ -1,8 +1,8 @@
 /**
- * @module `npm run bench`: one table of what the whole way costs, with every process on this
- * machine, against the limit that the machine's own arithmetic sets. Writes bench/results.json.
- * `BENCH_KEYS=1024,2048,ed25519 BENCH_QUORUMS=2-of-3,3-of-5 BENCH_SECONDS=10` choose what is measured;
- * SLOW=1 measures everything. `--compare COMMIT` (or a built checkout) has that state and this one sign in turns.
+ * @module `npm run bench` measures signing end to end, with all processes on this machine, and compares it with the
+ * limit that exponentiation sets. It writes bench/results.json. `BENCH_KEYS=1024,2048,ed25519
+ * BENCH_QUORUMS=2-of-3,3-of-5 BENCH_SECONDS=10` select the measurements, and SLOW=1 selects all. `--compare` takes
+ * a commit or a built checkout, and alternates between it and this checkout.
  */
 import { mkdir, writeFile } from "node:fs/promises";
 import { availableParallelism, cpus } from "node:os";

@@ -39,7 +39,7 @@ export async function exponentiationOf({ modulus }: KeyInfo): Promise<Exponentia
   }
 }
 
-/** What a name server has signed with such a key: a digest, or with Ed25519 a whole record set. */
+/** A name server's input for such a key: a digest, or with Ed25519 a whole RRset. */
 export function inputFor({ algorithm }: KeyInfo): Omit<SignInput, "keyId"> {
   if (algorithm === "ed25519") return { encoding: "eddsa", data: someBytes(200) };
   const data = someBytes(32);
@@ -72,7 +72,7 @@ export interface Load {
 export const warmUpSeconds = 5;
 
 /**
- * Keeps `inFlight` signatures under way for `seconds`, after a warm-up. One at the edge counts by the part of its time that
+ * Keeps `inFlight` calls open for `seconds`, after a warm-up. One at the edge counts by the part of its time that
  * lies within: left out, `inFlight` of them would be missing, which is half of all with 4096 bits.
  */
 export async function load(

@@ -1,6 +1,6 @@
 /**
- * @module `npm run bench:memory`: ods-hsmspeed signs through the module in one run. Says how much memory each process of the
- * cluster has on the way: its mean in each tenth of the run, for a single look shows where its collector happens to be.
+ * @module `npm run bench:memory` reports each process's memory while ods-hsmspeed signs through the module. It
+ * gives the mean of each tenth of the run, because a single sample depends on the garbage collector.
  */
 import { appendFile } from "node:fs/promises";
 import { join } from "node:path";

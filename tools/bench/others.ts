@@ -1,6 +1,7 @@
 /**
- * @module Many clients in a process beside the one that measures: on its thread their heartbeats and their garbage would be
- * its latency. Started by `crowd.ts` with their files. They sign in turns, each with a key of its own, until it is gone.
+ * @module Runs many clients in a separate process, so that their heartbeats and garbage do not add to the measured
+ * latency. `crowd.ts` starts it with their configuration files. They sign in turns, each with its own key, until
+ * the parent exits.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type KeyInfo, type SigningSession } from "../../src/client/index.js";

@@ -1,6 +1,6 @@
 /**
- * @module `npm run bench:overload`: programs ask for ten times as many signatures as the nodes can make, for a minute. Says how many come
- * in time, beside the most that ever do, what another token's programs have of it, and how soon all is as before.
+ * @module `npm run bench:overload` requests ten times as many signatures as the nodes can make, for a minute. It
+ * reports the throughput, the effect on another token, and the time to recover.
  */
 import { fork } from "node:child_process";
 import { once } from "node:events";
@@ -115,7 +115,7 @@ async function both<A, B>(one: () => Promise<A>, other: () => Promise<B>): Promi
   return await Promise.all([one(), other()]);
 }
 
-/** In a process of its own, which ends with its last second: whoever waits then waits no more. */
+/** Runs in its own process, which abandons the open calls when the time is over. */
 async function flood(cluster: TestCluster, order: FloodOrder): Promise<Flood> {
   const child = cluster.adopt(
     fork(fileURLToPath(new URL("flood.js", import.meta.url)), [], { env: cluster.env }),

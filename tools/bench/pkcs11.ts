@@ -1,7 +1,7 @@
 /**
- * @module `npm run bench:pkcs11`: what module and daemon add to a signature, and what ods-hsmspeed reaches of the library. They sign
- * in turns, with keys of the same size on the same cluster, so that a machine's moods fall on both.
- * `BENCH_BITS=1024,2048 BENCH_SECONDS=10 BENCH_ROUNDS=3` choose what is measured.
+ * @module `npm run bench:pkcs11` measures the latency that the module and the daemon add, and compares the
+ * throughput of ods-hsmspeed with the library's. They sign in turns on one cluster, so that other load affects
+ * both. `BENCH_BITS=1024,2048 BENCH_SECONDS=10 BENCH_ROUNDS=3` select the measurements.
  */
 import { appendFile, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

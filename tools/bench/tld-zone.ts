@@ -1,6 +1,6 @@
 /**
- * @module A zone as a registry's is: delegations, with two or three name servers, a few below themselves with addresses, some with
- * DS. The same for the same number of them.
+ * @module Generates a registry's zone deterministically: delegations with two or three name servers, a few with
+ * glue, and some with a DS record.
  */
 import { createHash } from "node:crypto";
 import { createWriteStream } from "node:fs";

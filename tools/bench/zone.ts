@@ -1,6 +1,6 @@
 /**
- * @module `npm run bench:zone -- --delegations 1000`: Knot signs a registry's zone through the module, with all processes on this
- * machine. Says what it took of time, of processors, of memory and of the streams. The signed zone is validated.
+ * @module `npm run bench:zone -- --delegations 1000` makes Knot sign a registry's zone through the module, with all
+ * processes on this machine. It reports the time, CPU time, memory and stream usage, and validates the signed zone.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { jetstreamManager, type JetStreamManager } from "@nats-io/jetstream";

@@ -1,4 +1,4 @@
-/** @module What whoever signed wrote down: every call with begin, end and result. */
+/** @module Reads the applications' logs of calls, with the start, end and result of each. */
 import { publicDecrypt, type KeyObject } from "node:crypto";
 import { open } from "node:fs/promises";
 

@@ -1,6 +1,6 @@
 /**
- * @module The cluster of the schedule: what `thsm init` writes for three servers and five nodes, each on a host of its own,
- * and two programs that sign all the time.
+ * @module The cluster under test, from `thsm init`: three NATS servers and five nodes, each on its own host, and
+ * two applications that sign continuously.
  */
 import { createPublicKey, type KeyObject } from "node:crypto";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
@@ -22,7 +22,7 @@ const thsmProgram = join(built, "programs/thsm.js");
 export const pkcs11Module: string = join(built, "module/libthsm-pkcs11.so");
 export const daemonName = "daemon";
 const label = "load";
-/** Of each caller between two calls: there is always one under way soon, and the machine has rest enough to be quick. */
+/** Each caller's pause between calls: short enough to catch every fault, and long enough not to load the machine. */
 const pauseMs = 400;
 /** Small disks, that can be filled. */
 const diskSizes: Readonly<Record<string, string>> = { "nats-3": "700m", n5: "96m" };

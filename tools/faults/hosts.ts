@@ -2,7 +2,7 @@
 
 export const serverNames: readonly string[] = ["nats-1", "nats-2", "nats-3"];
 export const nodeNames: readonly string[] = ["n1", "n2", "n3", "n4", "n5"];
-/** Where the PKCS#11 daemon and whoever signs run. */
+/** The host of the PKCS#11 daemon and the applications. */
 export const clientHost = "client";
 export const allHosts: readonly string[] = [...serverNames, ...nodeNames, clientHost];
 

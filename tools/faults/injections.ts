@@ -1,4 +1,4 @@
-/** @module What can happen to a machine, and how it ends. */
+/** @module Injects faults into hosts and processes, and repairs them. */
 import { open, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { Chance } from "../../test/support/random.js";

@@ -1,7 +1,6 @@
 /**
- * @module A program with network, mounts and process ids of its own: all that it makes of them, and every process that it
- * starts, is gone when it ends, however that happens. Users other than root get this where the kernel lets them be root
- * in a user namespace.
+ * @module Runs a program in its own network, mount and PID namespaces, so that nothing remains after it exits or is
+ * killed. Users other than root need user namespaces.
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { run } from "../../test/support/run.js";

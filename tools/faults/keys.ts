@@ -1,4 +1,4 @@
-/** @module Keys that are made while somebody dies. */
+/** @module Kills a process during key generation. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Outcome } from "../../test/support/run.js";
 import { pkcs11Module, type FaultCluster } from "./cluster.js";

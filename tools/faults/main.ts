@@ -1,7 +1,7 @@
 /**
- * @module `npm run faults`: three NATS servers, five nodes and the PKCS#11 daemon, each host in a network of its own, with two
- * programs that sign all the time. One thing after the other goes wrong, and whoever signs must not notice more than
- * schedule.ts allows. Ends with 0 when everything was kept, with 3 when not.
+ * @module `npm run faults` injects one fault after another into three NATS servers, five nodes and the PKCS#11
+ * daemon, while two applications sign. It exits with 0 if every call stays within the limits in schedule.ts, and
+ * otherwise with 3.
  */
 import { mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
 import { once } from "node:events";
@@ -27,7 +27,7 @@ interface Flags {
 }
 
 const command = new Command("npm run faults --")
-  .description("what whoever signs notices of servers, nodes and links in trouble")
+  .description("measure how faults of servers, nodes and links affect signing")
   .option("--seed <number>", "chooses who is hit, and when", "1")
   .option("--only <names>", "of these faults, with commas")
   .option("--small", "few faults, and short ones: what npm run test:system does")
@@ -54,7 +54,7 @@ function chosen(): Fault[] {
 }
 
 async function main(): Promise<number> {
-  const missing = flags.loopback ? "as you say" : await whyNotIsolated();
+  const missing = flags.loopback ? "--loopback was given" : await whyNotIsolated();
   const wanted = chosen();
   const faults = wanted.filter(({ needsNetwork }) => missing === undefined || !needsNetwork);
   if (missing !== undefined) {

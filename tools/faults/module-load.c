@@ -1,7 +1,7 @@
 /*
  * Signs through the PKCS#11 module from several threads, and writes down every call.
  * usage: module-load MODULE PINFILE LABEL THREADS PAUSE_MS OUT; environment: THSM_PKCS11_CONF
- * Ends on SIGTERM, after the calls that are under way. Each call is a line of OUT, as calls.ts reads it:
+ * Ends on SIGTERM, after the calls that are in flight. Each call is a line of OUT, as calls.ts reads it:
  * thread, begin and end in ms, return value, digest, signature or "-".
  */
 #include <dlfcn.h>

@@ -1,6 +1,6 @@
 /**
- * @module How the machines reach each other. In an isolated process each has a network namespace, at one of three sites
- * with a switch each, and can be cut off. Elsewhere they are addresses of the loopback interface, which never fails.
+ * @module The network between the hosts. In an isolated run, each host has a network namespace at one of three
+ * sites, and can be cut off. Otherwise the hosts are loopback addresses, and links never fail.
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";

@@ -1,4 +1,4 @@
-/** @module What became of a fault: whoever signed noticed no more than was promised, or did. */
+/** @module Judges whether the calls during a fault stayed within its limits. */
 import type { Call } from "./calls.js";
 import type { Fault } from "./schedule.js";
 

@@ -1,4 +1,7 @@
-/** @module What the streams tell after a run: whether they are clean, whom they blame, and whether they hold every signature. */
+/**
+ * @module Audits the streams after a run: their findings, the blamed nodes, and whether every signature is
+ * recorded.
+ */
 import type { KeyObject } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-/** @module The run itself, in a process that `main.ts` made for it: fault after fault, then a look at the history. */
+/** @module Injects the faults in order, and then audits the log. `main.ts` starts it in its own process. */
 import { appendFile, mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -34,7 +34,7 @@ const askMs = 4000;
 const begun = Date.now();
 
 const plan = JSON.parse(process.argv[2] ?? "") as RunPlan;
-// Whoever started this run is gone: so is everything that it started.
+// The parent has exited, so stop all processes of this run.
 process.stdin.on("end", () => process.exit(1)).resume();
 process.on("SIGINT", () => undefined);
 const isKept = await run();

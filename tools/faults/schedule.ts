@@ -1,4 +1,4 @@
-/** @module The schedule: every fault, what it does, and what whoever signs may notice of it. */
+/** @module The list of faults, each with its limits for signing calls. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { daemonName } from "./cluster.js";
 import { over, type Injection, type World } from "./injections.js";

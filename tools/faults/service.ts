@@ -1,4 +1,4 @@
-/** @module A process that is kept running, as systemd keeps ours: one that ends by itself is started again. */
+/** @module Supervises a process as systemd does: it is restarted if it exits. */
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { closeSync, fstatSync, openSync } from "node:fs";
