@@ -8,6 +8,7 @@ import type { ThresholdKey } from "../scheme/index.js";
 import { connectNats, isConnected } from "../streams/connection.js";
 import { Publisher } from "../streams/publish.js";
 import { StreamReader } from "../streams/read.js";
+import { snapshotPath } from "../streams/snapshot-file.js";
 import { BlameBook } from "./blame/blame-book.js";
 import { ChainWatch } from "./blame/chain-watch.js";
 import { StoredCheck } from "./blame/stored-check.js";
@@ -53,6 +54,7 @@ export async function openBus(
   signal: AbortSignal,
   onFailure?: (reason: string) => void,
 ): Promise<Bus> {
+  const snapshot = await snapshotPath(`keys.${config.name}`, cluster, config.outboxDirectory);
   const connection = await connectNats({
     servers: cluster.servers,
     name: config.name,
@@ -77,7 +79,7 @@ export async function openBus(
     identity,
     log,
   });
-  const keys = new KeyRecords(cluster, connection, reader, log);
+  const keys = new KeyRecords(cluster, connection, reader, log, snapshot);
   const collector = new Collector(cluster, config.name, connection, reader, log);
   const health = new NodeHealth(cluster, connection);
   const book = new BlameBook({
@@ -122,7 +124,7 @@ export async function openBus(
       await outbox.close();
       storedCheck.close();
       book.close();
-      keys.close();
+      await Promise.race([keys.close(), delay(settleMs, undefined, { ref: false })]);
       collector.close();
       health.close();
       publisher.close();

@@ -14,11 +14,14 @@ const maxSecretBytes = 1 << 20;
 
 /**
  * The bytes of a file that only its owner may read.
- * @throws HsmError `ERR_INVALID_CONFIG` when it cannot be read, exceeds 1 MiB or is no regular file, `ERR_UNTRUSTED_FILE` when its group
+ * @throws HsmError `ERR_INVALID_CONFIG` when it cannot be read, exceeds `maxBytes` or is no regular file, `ERR_UNTRUSTED_FILE` when its group
  * or others can read it, when it belongs to somebody other than this process or root, or when everybody
  * may write its directory.
  */
-export async function readSecretFile(path: string): Promise<Buffer> {
+export async function readSecretFile(
+  path: string,
+  maxBytes: number = maxSecretBytes,
+): Promise<Buffer> {
   let file;
   try {
     // Non-blocking, so that opening a named pipe does not hang.
@@ -30,7 +33,7 @@ export async function readSecretFile(path: string): Promise<Buffer> {
     // Check the open file, so that it cannot be swapped between check and use.
     requireOwnersOnly(path, await file.stat());
     await requireSafeDirectory(dirname(path));
-    return await readOpenFile(file, path, maxSecretBytes).catch((cause: unknown) => {
+    return await readOpenFile(file, path, maxBytes).catch((cause: unknown) => {
       const text =
         cause instanceof HsmError ? cause.message : `cannot read ${path}: ${reasonOf(cause)}`;
       throw new HsmError("ERR_INVALID_CONFIG", text, { cause });

@@ -12,7 +12,7 @@ import { isRefusal, type KeyRefusal } from "./refusal.js";
 import type { DealingRecord } from "./dealing.js";
 import { dealingWith, type KeyRecord } from "./key-record.js";
 import { isUsable } from "./redeal.js";
-import { TokenMembers } from "./token-members.js";
+import { TokenMembers, type AnnouncementsState } from "./token-members.js";
 
 /** A legal event, and the key's record after it. */
 export interface KeyChange {
@@ -47,13 +47,21 @@ export interface KeyTrackerOptions {
   readonly onPruned?: ((dealing: DealingRecord) => void) | undefined;
 }
 
+/** Everything that later events depend on, as plain data. */
+export interface TrackerState {
+  readonly records: Map<string, KeyRecord>;
+  readonly judged: Set<string>;
+  readonly announcements: AnnouncementsState;
+  readonly position: number;
+}
+
 export class KeyTracker {
   readonly #cluster: Cluster;
   readonly #options: KeyTrackerOptions;
-  readonly #records = new Map<string, KeyRecord>();
+  #records = new Map<string, KeyRecord>();
   readonly #members: TokenMembers;
   /** Hashes of the clients' events. Anyone can store one again, so each is judged only where it first appears. */
-  readonly #judged = new Set<string>();
+  #judged = new Set<string>();
   readonly #provisional = new Map<string, Provisional>();
   #position = 0;
 
@@ -61,6 +69,24 @@ export class KeyTracker {
     this.#options = options;
     this.#cluster = cluster;
     this.#members = new TokenMembers(cluster);
+  }
+
+  /** Undefined while a node's first announcement may still change how earlier events are judged. */
+  snapshot(): TrackerState | undefined {
+    if (this.#provisional.size > 0) return undefined;
+    const announcements = this.#members.snapshot();
+    return {
+      records: this.#records,
+      judged: this.#judged,
+      announcements,
+      position: this.#position,
+    };
+  }
+
+  /** Takes over a snapshot that was made with the same cluster.toml. Call it before the first event. */
+  restore({ records, judged, announcements, position }: TrackerState): void {
+    [this.#records, this.#judged, this.#position] = [records, judged, position];
+    this.#members.restore(announcements);
   }
 
   get(keyId: string): KeyRecord | undefined {

@@ -22,14 +22,14 @@ const maxAnnouncements = 2000;
 /** Counts each client that joins or leaves a token. */
 const maxChanges = 50_000;
 
-/** All announcements of one node, stored as differences. */
+/** All announcements of one node, stored as differences. The fields are public, so that a snapshot includes them. */
 class NodeAnnouncements {
   /** The oldest first. */
   readonly all: Announcement[] = [];
   newest: NodeSettings | undefined;
   /** `token/client` → the indices of the announcements that add and remove it, in turn. */
-  readonly #changes = new Map<string, number[]>();
-  #changeCount = 0;
+  readonly changes: Map<string, number[]> = new Map<string, number[]>();
+  changeCount = 0;
 
   /** Returns false if the announcement exceeds a limit. */
   add(settings: NodeSettings, storedAt: number): boolean {
@@ -38,10 +38,10 @@ class NodeAnnouncements {
     const changed = new Set(this.newest?.members);
     for (const member of new Set(settings.members))
       if (!changed.delete(member)) changed.add(member);
-    if (this.#changeCount + changed.size > maxChanges) return false;
+    if (this.changeCount + changed.size > maxChanges) return false;
     for (const member of changed)
-      this.#changes.set(member, [...(this.#changes.get(member) ?? []), index]);
-    this.#changeCount += changed.size;
+      this.changes.set(member, [...(this.changes.get(member) ?? []), index]);
+    this.changeCount += changed.size;
     // A node's first announcement also covers the history from before its upgrade.
     this.all.push({ storedAt, position: index === 0 ? 0 : storedAt, n: settings.n });
     this.newest = settings;
@@ -49,7 +49,7 @@ class NodeAnnouncements {
   }
 
   lists(member: string, index: number): boolean {
-    return (this.#changes.get(member)?.findLastIndex((one) => one <= index) ?? -1) % 2 === 0;
+    return (this.changes.get(member)?.findLastIndex((one) => one <= index) ?? -1) % 2 === 0;
   }
 }
 
@@ -62,12 +62,24 @@ export function membersOf({ tokens }: Pick<Cluster, "tokens">): string[] {
   return [...new Set(all)].toSorted();
 }
 
+export type AnnouncementsState = ReadonlyMap<string, object>;
+
 export class TokenMembers {
   readonly #cluster: Cluster;
   readonly #announcements = new Map<string, NodeAnnouncements>();
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
+  }
+
+  snapshot(): AnnouncementsState {
+    return this.#announcements;
+  }
+
+  restore(state: AnnouncementsState): void {
+    for (const [node, fields] of state) {
+      this.#announcements.set(node, Object.assign(new NodeAnnouncements(), fields));
+    }
   }
 
   /** A node's newest settings. Undefined for a node of a release up to 0.2.0. */

@@ -12,11 +12,10 @@ import type { IdentityKey } from "../identity/identity-key.js";
 import { eraseDrafts } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
 import { consume, type Junk } from "../streams/consume.js";
-import { StreamFollower } from "../streams/follow.js";
 import { Publisher } from "../streams/publish.js";
 import { StreamReader } from "../streams/read.js";
 import { nodeConsumer } from "../streams/settings.js";
-import { allKeys, formatSubject, streamNames } from "../streams/subjects.js";
+import { formatSubject, streamNames } from "../streams/subjects.js";
 import { ActiveDealings } from "./keys/active-dealings.js";
 import { Announcements } from "./monitoring/announcements.js";
 import { Answers } from "./signing/answers.js";
@@ -49,6 +48,7 @@ import { RequestHandler } from "./signing/request-handler.js";
 import { Rounds } from "./signing/rounds.js";
 import { announceSettings } from "./keys/settings-announcement.js";
 import { ShareWatch } from "./keys/share-watch.js";
+import { followKeys } from "./keys/key-follower.js";
 import { SigningKeys } from "./signing/signing-keys.js";
 import { SigningPool } from "./signing/signing-pool.js";
 import { reconcile } from "./storage/reconcile.js";
@@ -131,7 +131,7 @@ async function openFiles(options: NodeOptions, undo: Undo): Promise<Files> {
   const answerLifetimeMs = config.maxRequestLifetimeMs + config.clockToleranceMs;
   const store = await KeyStore.open(dataDir);
   await eraseDrafts(dataDir);
-  const keyLog = await KeyLog.open(dataDir, log);
+  const keyLog = new KeyLog(dataDir, log);
   keyLog.isHistoryIntact = () => false;
   undo.push(() => keyLog.close());
   const rates = await RateLimits.open(dataDir, now);
@@ -246,22 +246,23 @@ async function readHistory(
         "another process is using this node's identity: check whether the node's files were copied",
       ),
   });
-  const follower = new StreamFollower({
+  const { name: node, dataDir } = config;
+  const end = (): Promise<number> => endOfKeys(reader);
+  const follower = followKeys({
     connection,
     reader,
-    stream: streamNames.keys,
-    filter: allKeys,
+    end,
+    cluster,
+    node,
+    dataDir,
+    keyLog,
+    directory,
     log,
-    end: () => endOfKeys(reader),
-    apply: (message) => {
-      keyLog.add(cluster, message);
-      directory.apply(message);
-    },
   });
   undo.push(() => follower.close());
   const catchUp = (): Promise<void> => follower.catchUp();
   await retryWhileUnreachable(options, catchUp);
-  const guard = await HistoryGuard.open({ dataDir: config.dataDir, log });
+  const guard = await HistoryGuard.open({ dataDir, log });
   undo.push(() => guard.save());
   const requireHistory = (): Promise<void> => guard.compare(reader, directory.last);
   await retryWhileUnreachable(options, requireHistory);

@@ -1,5 +1,5 @@
 /**
- * @module Follows a stream from its beginning, in order and without gaps. The server's `stored` subject
+ * @module Follows a stream from its beginning or from a snapshot, in order and without gaps. The server's `stored` subject
  * announces new messages. Those missed during a reconnect or by a slow reader are found by sequence number.
  */
 import type { NatsConnection, Subscription } from "nats";
@@ -9,6 +9,7 @@ import type { StoredMessage } from "./envelope.js";
 import { linkOf } from "./link.js";
 import type { StreamReader } from "./read.js";
 import { storedSubject, type StreamName } from "./subjects.js";
+import type { Snapshots } from "./snapshots.js";
 
 const pollMs = 5000;
 /** A replica may receive a message slightly later than the server that announced it. */
@@ -25,6 +26,8 @@ export interface FollowOptions {
    * Returns the stream's authoritative last sequence number. By default any server is asked, and it may lag.
    */
   readonly end?: () => Promise<number>;
+  /** Restores the state before the first message is applied, and saves it from time to time. */
+  readonly snapshots?: Pick<Snapshots, "resume" | "note" | "saveIfDue" | "close"> | undefined;
   /** Called in stream order, one at a time. A rejection is logged and skipped, never fatal. */
   readonly apply: (message: StoredMessage) => Promise<void> | void;
 }
@@ -36,6 +39,7 @@ export class StreamFollower {
   #recheck: NodeJS.Timeout | undefined;
   #applied = 0;
   #running: Promise<void> | undefined;
+  #hasResumed = false;
   #closed = false;
   #isNotified = false;
 
@@ -71,11 +75,13 @@ export class StreamFollower {
     await this.#run();
   }
 
-  close(): void {
+  /** Stops at once. Resolves when a snapshot that is being written is on disk. */
+  async close(): Promise<void> {
     this.#closed = true;
     clearInterval(this.#timer);
     clearTimeout(this.#recheck);
     this.#subscription.unsubscribe();
+    await this.#options.snapshots?.close();
   }
 
   #notify(): void {
@@ -99,8 +105,10 @@ export class StreamFollower {
   }
 
   async #advance(): Promise<void> {
-    const { reader, stream, filter, apply, log } = this.#options;
+    const { reader, stream, filter, apply, log, snapshots } = this.#options;
     const fromAnyReplica = (): Promise<number> => reader.lastSeq(stream, filter, this.#applied);
+    if (snapshots !== undefined && !this.#hasResumed) this.#applied = await snapshots.resume();
+    this.#hasResumed = true;
     for (;;) {
       this.#isNotified = false;
       const end = await (this.#options.end ?? fromAnyReplica)();
@@ -114,12 +122,14 @@ export class StreamFollower {
       if (last === this.#applied) {
         // A notification during the read may announce a message after the end that was just fetched.
         if (this.#isNotified) continue;
+        snapshots?.saveIfDue();
         return;
       }
       for await (const entry of reader.replay(stream, this.#applied + 1, last)) {
         if (this.#closed) throw new HsmError("ERR_ABORTED", `no longer following ${stream}`);
         try {
           if ("junk" in entry) throw entry.junk;
+          snapshots?.note(entry.message);
           await apply(entry.message);
         } catch (error) {
           log.warn(

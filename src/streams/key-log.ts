@@ -11,14 +11,17 @@ import { streamNames } from "./subjects.js";
 export const keyLogName: string = `${streamNames.keys}.ndjson`;
 
 /**
- * The messages of a key log in order, not verified. Yields undefined for a torn or damaged line.
+ * The messages of a key log in order from byte `start` on, not verified. Yields undefined for a torn or damaged line.
  * @throws HsmError `ERR_INVALID_ARGUMENT`, and what `node:fs` throws
  */
-export async function* readKeyLog(path: string): AsyncGenerator<StoredMessage | undefined> {
+export async function* readKeyLog(
+  path: string,
+  start: number = 0,
+): AsyncGenerator<StoredMessage | undefined> {
   if (!(await stat(path)).isFile()) {
     throw new HsmError("ERR_INVALID_ARGUMENT", `${path} is not a regular file`);
   }
-  for await (const line of linesOf(createReadStream(path))) {
+  for await (const line of linesOf(createReadStream(path, { start }))) {
     if (line !== "") yield messageIn(line);
   }
 }

@@ -11,14 +11,24 @@ export interface KeptObject extends ObjectStored {
 /** Maximum number of objects per token. */
 export const maxObjects = 1000;
 
+export type ObjectsState = readonly [objects: Map<string, KeptObject>, gone: Set<string>];
+
 export class TokenObjects {
   readonly #cluster: Pick<Cluster, "mayUse">;
-  readonly #objects = new Map<string, KeptObject>();
+  #objects = new Map<string, KeptObject>();
   /** Ids of removed objects, which cannot be reused. */
-  readonly #gone = new Set<string>();
+  #gone = new Set<string>();
 
   constructor(cluster: Pick<Cluster, "mayUse">) {
     this.#cluster = cluster;
+  }
+
+  snapshot(): ObjectsState {
+    return [this.#objects, this.#gone];
+  }
+
+  restore(state: ObjectsState): void {
+    [this.#objects, this.#gone] = state;
   }
 
   get(object: string): KeptObject | undefined {

@@ -34,7 +34,7 @@ describe("a node's key log", () => {
 
   /** One process reads these messages from the stream. Returns the sender of each, or its error. */
   async function run(...messages: StoredMessage[]): Promise<string[]> {
-    const log = await KeyLog.open(dir, silentLogger);
+    const log = await new KeyLog(dir, silentLogger).load();
     const senders = messages.map((message, index) => {
       log.add(cluster, { ...message, seq: index + 1 });
       try {
@@ -79,7 +79,7 @@ describe("a node's key log", () => {
 
   it("takes nothing from a history that is in doubt", async () => {
     await run(a);
-    const log = await KeyLog.open(dir, silentLogger);
+    const log = await new KeyLog(dir, silentLogger).load();
     log.isHistoryIntact = () => false;
     log.add(cluster, b);
     expect(await log.sync().catch(codeOf)).to.equal("ERR_JOURNAL");
@@ -116,7 +116,7 @@ describe("a node's key log", () => {
   });
 
   it("holds back a confirmation, and nothing else, until a failed write is repeated", async () => {
-    const log = await KeyLog.open(dir, silentLogger);
+    const log = await new KeyLog(dir, silentLogger).load();
     const journal = await Journal.open({
       directory: join(dir, "journal"),
       key: keys.n1,

@@ -51,7 +51,7 @@ describe("the check of a node's share files", () => {
     await store.save(binding, new Uint8Array(100));
     const ignored = new IgnoredMessages(silentLogger);
     const directory = new KeyDirectory({ cluster, node: "n1", ignored, onChange: () => {} });
-    const keyLog = await KeyLog.open(dataDir, silentLogger);
+    const keyLog = await new KeyLog(dataDir, silentLogger).load();
     for (const message of history) {
       keyLog.add(cluster, message);
       directory.apply(message);

@@ -25,7 +25,11 @@ export function fileSystem(diskOf: (machine: string) => Disk): Record<string, un
     // Directories always exist.
     mkdir: () => Promise.resolve(),
     realpath: (full: string) => Promise.resolve(full),
-    stat: () => Promise.resolve(statsOf(empty)),
+    stat(full: string) {
+      // Only the size of a key log matters.
+      const at = full.endsWith(".ndjson") ? locate(full) : undefined;
+      return Promise.resolve(statsOf(at?.disk.files.get(at.path)?.bytes ?? empty));
+    },
     open: (full: string, flags: string | number) => open(locate(full), flags),
     readdir(full: string, { withFileTypes = false } = {}) {
       const at = locate(full);

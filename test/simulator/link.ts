@@ -20,6 +20,7 @@ export class Link implements Listener {
   readonly reader: StreamReader;
   /** Sees each core message that this process sends. */
   onSend: (subject: string, payload: Uint8Array) => void = () => undefined;
+  onRead: (message: StoredMessage) => void = () => undefined;
   readonly #broker: Broker;
   readonly #subscriptions = new Map<Callback, string>();
   #rungAt = 0;
@@ -90,7 +91,11 @@ export class Link implements Listener {
   *#replay(first: number, last: number): Generator<{ seq: number; message: StoredMessage }> {
     for (const message of this.#broker.storeOf(this.member).messages.slice(first - 1, last)) {
       if (!this.isOpen) return;
-      this.read.push(message);
+      // The comparison of a snapshot with the stream reads earlier events again.
+      if (first > 1 || this.read.length < message.seq) {
+        this.read.push(message);
+        this.onRead(message);
+      }
       yield { seq: message.seq, message };
     }
   }

@@ -22,6 +22,7 @@ import { Refreshes } from "../../src/node/keys/refreshes.js";
 import { announceSettings } from "../../src/node/keys/settings-announcement.js";
 import { shareGapsOf } from "../../src/node/keys/share-gaps.js";
 import { ShareWatch } from "../../src/node/keys/share-watch.js";
+import { followKeys } from "../../src/node/keys/key-follower.js";
 import {
   chainStart,
   claimedSender,
@@ -29,9 +30,9 @@ import {
   type SignedMessage,
   type StoredMessage,
 } from "../../src/streams/envelope.js";
-import { StreamFollower } from "../../src/streams/follow.js";
-import { allKeys, formatSubject, streamNames } from "../../src/streams/subjects.js";
-import { administrator, Disk, type Interruption } from "./disk.js";
+import { formatSubject, streamNames } from "../../src/streams/subjects.js";
+import type { StreamFollower } from "../../src/streams/follow.js";
+import { administrator, Disk, type Inode, type Interruption } from "./disk.js";
 import { dataDirOf } from "./file-system.js";
 import { Link } from "./link.js";
 import { bodyOf, identityOf } from "./members.js";
@@ -64,6 +65,8 @@ export class SimulatedNode {
   readonly #journal: SignedMessage[] = [];
   /** How many entries of the journal the broker has acknowledged. */
   #published = 0;
+  /** A snapshot's file → the events that the process which wrote it has read. */
+  readonly #readBy = new Map<Inode | undefined, readonly StoredMessage[]>();
   #serving: Serving | undefined;
   #follower: StreamFollower | undefined;
 
@@ -120,6 +123,7 @@ export class SimulatedNode {
     this.stop();
     const link = new Link(this.#world.broker, this.name);
     link.onSend = (subject, payload) => this.#world.onSent(this.name, subject, payload);
+    link.onRead = (message) => this.#world.onRead(this.name, message);
     this.link = link;
     this.#boot(link).catch((error: unknown) => {
       this.#world.violate("recovery", `${this.name} cannot start: ${describeError(error)}`);
@@ -127,9 +131,13 @@ export class SimulatedNode {
   }
 
   stop(): void {
+    for (const [path, inode] of this.disk.files) {
+      const isNew = path.startsWith("/keys.snapshot") && !this.#readBy.has(inode);
+      if (isNew) this.#readBy.set(inode, this.link?.read ?? []);
+    }
     this.disk.endProcess();
     this.link?.close();
-    this.#follower?.close();
+    void this.#follower?.close();
     this.link = this.#serving = this.#follower = undefined;
   }
 
@@ -160,7 +168,7 @@ export class SimulatedNode {
     const dataDir = dataDirOf(node, processNumber);
     const store = await KeyStore.open(dataDir);
     await eraseDrafts(dataDir);
-    const keyLog = await KeyLog.open(dataDir, log);
+    const keyLog = new KeyLog(dataDir, log);
     keyLog.isHistoryIntact = () => false;
 
     const told: { custody?: Custody; redeals?: Redeals; refreshes?: Refreshes } = {};
@@ -174,20 +182,15 @@ export class SimulatedNode {
       onRedeal: (record) => told.redeals?.consider(record),
       onRefresh: (record) => told.refreshes?.consider(record),
     });
-    const apply = (message: StoredMessage): void => {
-      this.#world.onRead(node, message);
-      keyLog.add(cluster, message);
-      directory.apply(message);
+    const restore = directory.restore.bind(directory);
+    directory.restore = (state) => {
+      this.#world.reach("started from a snapshot");
+      const earlier = this.#readBy.get(this.disk.files.get("/keys.snapshot")) ?? [];
+      link.read.push(...earlier.slice(0, state.last?.seq));
+      restore(state);
     };
-    const stream = streamNames.keys;
-    const follower = new StreamFollower({
-      connection,
-      reader,
-      stream,
-      filter: allKeys,
-      log,
-      apply,
-    });
+    const files = { dataDir, keyLog, snapshotInterval: this.#world.snapshotInterval };
+    const follower = followKeys({ ...files, connection, reader, cluster, node, directory, log });
     this.#follower = follower;
     const catchUp = (): Promise<void> => follower.catchUp();
     await persist(catchUp);

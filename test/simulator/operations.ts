@@ -17,6 +17,26 @@ const letGoMs = 40_000;
 /** Each jump is shorter than the longest gap that counts towards a deletion delay. */
 const jumpMs = 30_000;
 
+/** Too slow for most runs. */
+export const longActions: Actions = {
+  "refresh until old dealings are forgotten": {
+    weight: 0,
+    async run(world, dice) {
+      const { client, record, name } = pickKey(world, dice, "active") ?? {};
+      if (client === undefined || record === undefined) return undefined;
+      for (let count = 0; count < 19 && world.violation === undefined; count++) {
+        const now = client.keys.record(record.keyId) ?? record;
+        const dealers = dice.some(now.dealing.holders, now.dealing.threshold);
+        world.command(client, () => new Dealer(world, client, now.keyId).refresh(now, dealers));
+        await world.run();
+      }
+      const { dealing, others } = client.keys.record(record.keyId) ?? record;
+      if (others.length < dealing.refreshes) world.reach("dealings forgotten");
+      return `${client.name} refreshes ${name} 19 times`;
+    },
+  },
+};
+
 export const operations: Actions = {
   generate: {
     weight: 1,

@@ -3,12 +3,12 @@ import type { Actions } from "./action.js";
 import { attacks } from "./attacks.js";
 import { Dice } from "./dice.js";
 import { brokerFaults, machineFaults } from "./faults.js";
-import { operations } from "./operations.js";
+import { longActions, operations } from "./operations.js";
 import { sessionActions } from "./sessions.js";
 import type { Setup } from "./world.js";
 
 const general: Actions = { ...operations, ...machineFaults, ...brokerFaults, ...attacks };
-export const actions: Actions = { ...general, ...sessionActions };
+export const actions: Actions = { ...general, ...sessionActions, ...longActions };
 
 /** Actions that bear on each other, each list in its natural order. */
 const topics: readonly (readonly string[])[] = [
@@ -91,5 +91,11 @@ export function planOf(seed: number): Plan {
       steps.splice(at + 2 + dice.below(steps.length - at), 0, stepOf(action, dice.oneIn(3)));
     }
   }
-  return { setup, steps };
+  // Snapshots add writes, which shift the crashes. So they, too, leave out the seeds that have found defects.
+  const hasSnapshots = seed % 10 === 0 || (seed % 10 === 2 && seed !== 77_082);
+  if (seed % 50 === 2) {
+    const at = 1 + dice.below(steps.length);
+    steps.splice(at, 0, stepOf("refresh until old dealings are forgotten", false));
+  }
+  return { setup: hasSnapshots ? { ...setup, snapshotInterval: 4 } : setup, steps };
 }

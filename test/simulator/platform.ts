@@ -43,8 +43,8 @@ export function installPlatform(): void {
   );
   Object.assign(crypto, { randomBytes: (length: number) => current.entropy.bytes(length) });
   Object.assign(syncFiles, {
-    async *createReadStream(path: string) {
-      yield await files.readFile(path);
+    async *createReadStream(path: string, { start = 0 } = {}) {
+      yield (await files.readFile(path)).subarray(start);
     },
   });
   replaceTime();

@@ -38,6 +38,8 @@ const states = [
   "erased after the deletion delay",
   "hostile holders replaced",
   "signs after the faults",
+  "started from a snapshot",
+  "dealings forgotten",
 ];
 
 /** Defect → the seeds that found it. */

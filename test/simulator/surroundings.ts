@@ -14,6 +14,8 @@ export interface Surroundings {
   readonly broker: Broker;
   readonly clock: Clock;
   readonly destroyDelaySeconds: number;
+  /** The fewest events between two snapshots of a node. */
+  readonly snapshotInterval: number | undefined;
   logOf(member: string): Logger;
   /** A member has signed an event of THSM_KEY. */
   onSigned(message: SignedMessage): void;

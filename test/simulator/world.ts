@@ -21,6 +21,7 @@ export interface Setup {
   /** The attacker has a copy of bob's identity. */
   readonly isBobStolen: boolean;
   readonly destroyDelaySeconds: number;
+  readonly snapshotInterval?: number;
 }
 
 export interface Violation {
@@ -67,6 +68,10 @@ export class World implements Surroundings {
 
   get destroyDelaySeconds(): number {
     return this.setup.destroyDelaySeconds;
+  }
+
+  get snapshotInterval(): number | undefined {
+    return this.setup.snapshotInterval;
   }
 
   get nodeNames(): string[] {

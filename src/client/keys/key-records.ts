@@ -17,7 +17,7 @@ import { publicKeyDer } from "../../keys/public-key.js";
 import { isDealing, nodesWithShare, type DealingRecord } from "../../keys/dealing.js";
 import { isFinished, presentBackup } from "../../keys/backups.js";
 import { recordInDealing, type KeyRecord } from "../../keys/key-record.js";
-import { KeyTracker } from "../../keys/key-tracker.js";
+import { KeyTracker, type TrackerState } from "../../keys/key-tracker.js";
 import type { Logger } from "../../log.js";
 import { keyAlgorithms, type ThresholdKey } from "../../scheme/index.js";
 import type { SignedMessage, StoredMessage } from "../../streams/envelope.js";
@@ -26,9 +26,17 @@ import type { Proposal } from "../../streams/key-event.js";
 import { readObjectEvent, verifySender } from "../../streams/open.js";
 import type { StreamReader } from "../../streams/read.js";
 import { allKeys, parseSubject, streamNames } from "../../streams/subjects.js";
-import { TokenObjects } from "../../streams/token-objects.js";
+import { TokenObjects, type ObjectsState } from "../../streams/token-objects.js";
 import { isStep } from "../../streams/keys.js";
+import { SnapshotFile } from "../../streams/snapshot-file.js";
+import { Snapshots } from "../../streams/snapshots.js";
 import { encodings, hashes, type KeyInfo, type RateLimit, type RecordedBackup } from "../api.js";
+
+interface ClientKeyState {
+  readonly keys: TrackerState;
+  readonly objects: ObjectsState;
+  readonly sequences: Map<string, number>;
+}
 
 export class KeyRecords {
   readonly #cluster: Cluster;
@@ -39,12 +47,18 @@ export class KeyRecords {
   readonly #infos = new WeakMap<KeyRecord, KeyInfo>();
   readonly #changes = new EventEmitter();
   /** The sequence numbers of proposals (`dealing`) and acceptances (`dealing party`), for use as evidence. */
-  readonly #sequences = new Map<string, number>();
+  #sequences = new Map<string, number>();
   readonly #reader: StreamReader;
   readonly #log: Logger;
   #revision = 0;
 
-  constructor(cluster: Cluster, connection: NatsConnection, reader: StreamReader, log: Logger) {
+  constructor(
+    cluster: Cluster,
+    connection: NatsConnection,
+    reader: StreamReader,
+    log: Logger,
+    snapshotPath?: string,
+  ) {
     this.#cluster = cluster;
     this.#lives = new KeyTracker(cluster, { onPruned: (dealing) => this.#forget(dealing) });
     this.#reader = reader;
@@ -57,6 +71,7 @@ export class KeyRecords {
       stream: streamNames.keys,
       filter: allKeys,
       log,
+      snapshots: snapshotPath === undefined ? undefined : this.#snapshotsAt(snapshotPath),
       apply: (message) => {
         if (!this.#take(message)) {
           log.warn(
@@ -73,6 +88,27 @@ export class KeyRecords {
 
   /** Certificates and data. */
   readonly objects: TokenObjects;
+
+  #snapshotsAt(path: string): Snapshots<ClientKeyState> {
+    return new Snapshots<ClientKeyState>({
+      file: new SnapshotFile(path, this.#cluster, "client"),
+      reader: this.#reader,
+      log: this.#log,
+      projection: {
+        snapshot: () => {
+          const keys = this.#lives.snapshot();
+          return keys && { keys, objects: this.objects.snapshot(), sequences: this.#sequences };
+        },
+        restore: ({ keys, objects, sequences }) => {
+          this.#lives.restore(keys);
+          this.objects.restore(objects);
+          this.#sequences = sequences;
+          this.#revision += 1;
+          return true;
+        },
+      },
+    });
+  }
 
   /** False for an event of a type that this version does not know. */
   #take(message: StoredMessage): boolean {
@@ -328,8 +364,9 @@ export class KeyRecords {
     }
   }
 
-  close(): void {
-    this.#follower.close();
+  /** @see StreamFollower.close */
+  close(): Promise<void> {
+    return this.#follower.close();
   }
 }
 

@@ -3,20 +3,19 @@
  * verdict even if everything is down.
  */
 import { HsmError } from "../../errors.js";
-import type { Role } from "../../identity/cluster.js";
 import { expiringFiles, expiringServers } from "../../streams/certificates.js";
 import { explainFailure } from "../../streams/connect-failure.js";
 import { greetings, type Greeting } from "../../streams/greetings.js";
 import { nodesWithShare, unconfirmedNodes } from "../../keys/dealing.js";
 import { retentionOf } from "../../keys/destruction.js";
 import type { KeyRecord, KeyState } from "../../keys/key-record.js";
-import { KeyTracker } from "../../keys/key-tracker.js";
+import type { KeyTracker } from "../../keys/key-tracker.js";
 import { StreamReader } from "../../streams/read.js";
 import { clusterDigest } from "../../streams/cluster-digest.js";
 import { reportsOf } from "../../streams/heartbeats.js";
 import type { NodeReport } from "../../streams/beats.js";
 import { readShare } from "../../streams/open.js";
-import { allKeys, answeredSubject, streamNames } from "../../streams/subjects.js";
+import { answeredSubject, streamNames } from "../../streams/subjects.js";
 import { Ledger, ledgerSubjects, readLedger } from "../../evidence/ledger.js";
 import { openMember, readMember, type OpenMember } from "../../members/member.js";
 import { commonOffsetMs } from "../clocks.js";
@@ -42,6 +41,7 @@ import {
 } from "./streams.js";
 import type { BlameStatus, ClusterStatus, NodeStatus, OlderShares } from "./types.js";
 import { findingsOf, notesOf } from "./warnings.js";
+import { readKeys } from "./key-state.js";
 
 export interface StatusOptions {
   /**
@@ -69,7 +69,10 @@ export async function clusterStatus(
   { isQuick = false }: StatusOptions = {},
 ): Promise<ClusterStatus> {
   const { cluster, role } = await readMember(configFile);
-  const requestMs = await requestMsOf(configFile, role);
+  // The doctor, not the status, reports an invalid client.toml.
+  const own =
+    role === "client" ? await readClientConfig(configFile).catch(() => undefined) : undefined;
+  const requestMs = (own ?? new ClientConfig()).timeoutMs;
   const greeted = await greetings(cluster.servers, greetMs);
   const servers = greeted.flatMap(({ server, absence }) => (absence === undefined ? [server] : []));
   const unseen = (cause: HsmError): UnseenStatusError => {
@@ -92,17 +95,14 @@ export async function clusterStatus(
     throw unseen(error);
   }
   try {
-    return await collectStatus(member, greeted, { isQuick, requestMs });
+    return await collectStatus(member, greeted, {
+      isQuick,
+      requestMs,
+      stateDirectory: own?.outboxDirectory,
+    });
   } finally {
     await member.connection.close();
   }
-}
-
-/** How far ahead a signing request expires. The doctor, not the status, reports an invalid client.toml. */
-async function requestMsOf(configFile: string, role: Role): Promise<number> {
-  const own =
-    role === "client" ? await readClientConfig(configFile).catch(() => undefined) : undefined;
-  return (own ?? new ClientConfig()).timeoutMs;
 }
 
 function unreachableError(greeted: readonly Greeting[]): HsmError {
@@ -111,6 +111,14 @@ function unreachableError(greeted: readonly Greeting[]): HsmError {
     "ERR_BROKER_UNREACHABLE",
     `cannot connect to NATS at ${reasons.join(", ")}; is nats-server running?`,
   );
+}
+
+interface Viewpoint {
+  readonly isQuick: boolean;
+  /** How far ahead a signing request expires. */
+  readonly requestMs: number;
+  /** Where a client keeps its snapshots. */
+  readonly stateDirectory: string | undefined;
 }
 
 /** What the asking member could find out. */
@@ -131,7 +139,7 @@ interface Observed {
 async function observe(
   member: OpenMember,
   greeted: readonly Greeting[],
-  isQuick: boolean,
+  { isQuick, stateDirectory }: Viewpoint,
 ): Promise<Observed> {
   const { connection, role } = member;
   const reader = new StreamReader(connection);
@@ -139,7 +147,7 @@ async function observe(
   const { heard, settled } = listen(member, isQuick && role !== "auditor");
   const [blames = [], lives, streams, endings, retiredConsumers] = await Promise.all([
     unlessUnreachable(blamesOf(member, reader)),
-    unlessUnreachable(keysOf(member, reader)),
+    unlessUnreachable(readKeys(member, reader, stateDirectory).then(summaryOf)),
     lookAtStreams(member, isEveryServerUp),
     certificateWarnings(member),
     notesOnRetiredConsumers(member),
@@ -250,12 +258,12 @@ function ownClockFinding(offsetMs: number): StatusFinding {
 async function collectStatus(
   member: OpenMember,
   greeted: readonly Greeting[],
-  { isQuick, requestMs }: { readonly isQuick: boolean; readonly requestMs: number },
+  viewpoint: Viewpoint,
 ): Promise<ClusterStatus> {
   const { connection, cluster, name, role } = member;
-  const observed = await observe(member, greeted, isQuick);
+  const observed = await observe(member, greeted, viewpoint);
   const { nodes, blames, lives } = observed;
-  const { standing, margins, findings: judged } = judge(member, observed, requestMs);
+  const { standing, margins, findings: judged } = judge(member, observed, viewpoint.requestMs);
   const streams = observed.streams.views.flatMap(({ info }) => (info ? [statusOf(info)] : []));
   const server = connection.info?.version ?? "unknown";
   const found = { nodes, blames, server, ...(role === "client" ? {} : { streams }) };
@@ -370,18 +378,7 @@ interface KeySummary {
   readonly custody: KeyCustody;
 }
 
-async function keysOf({ cluster }: OpenMember, reader: StreamReader): Promise<KeySummary> {
-  // Skip `ready` events. They matter only to the dealer, and make up two in five of a key's events.
-  const lives = new KeyTracker(cluster, { needs: (type) => type !== "ready" });
-  const last = await reader.lastSeq(streamNames.keys, allKeys);
-  for await (const entry of reader.replay(streamNames.keys, 1, last)) {
-    try {
-      if ("message" in entry) lives.apply(entry.message);
-    } catch (error) {
-      // An invalid event changes no key. The audit reports it.
-      if (!(error instanceof HsmError)) throw error;
-    }
-  }
+function summaryOf(lives: KeyTracker): KeySummary {
   const counts = { ...noKeys };
   const records = [...lives.all()];
   const older: OlderShares[] = [];

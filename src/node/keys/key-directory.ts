@@ -14,7 +14,7 @@ import {
   type KeyRecord,
   type KeyState,
 } from "../../keys/key-record.js";
-import { KeyTracker } from "../../keys/key-tracker.js";
+import { KeyTracker, type TrackerState } from "../../keys/key-tracker.js";
 import type { ThresholdKey } from "../../scheme/index.js";
 import type { SignedMessage, StoredMessage, verifyMessage } from "../../streams/envelope.js";
 import type { NodeSettings } from "../../streams/erasures.js";
@@ -124,6 +124,16 @@ export interface KeyDirectoryOptions {
   readonly onSpared?: (key: string, client: string) => void;
 }
 
+type NodeKeyEvent = Extract<KeyEvent, { node: string }>;
+
+/** What the directory knows from THSM_KEY alone, as plain data. */
+export interface DirectoryState {
+  readonly keys: TrackerState;
+  readonly ownEvents: Map<string, NodeKeyEvent[]>;
+  readonly lastOwn: StoredMessage | undefined;
+  readonly last: StoredMessage | undefined;
+}
+
 const reportEveryMs = 60_000;
 
 export class KeyDirectory {
@@ -133,6 +143,11 @@ export class KeyDirectory {
   readonly #entries = new Map<string, KeyEntry>();
   /** The redeal and erasure steps that this node has published, as `hash type`. */
   readonly #steps = new Set<string>();
+  /**
+   * The stored events behind `#steps` and `KeyEntry.published`, by the hash that they name. A snapshot must not hold
+   * the events that are only journaled: if the broker loses one, the next start has to publish it again.
+   */
+  #ownEvents = new Map<string, NodeKeyEvent[]>();
   /** Hashes of the messages that this process has journaled, or found unpublished at its start. */
   readonly #journaled = new Set<string>();
   #isCaughtUp = false;
@@ -147,12 +162,30 @@ export class KeyDirectory {
     this.#lives = new KeyTracker(options.cluster, {
       verify: options.verify,
       needs: (type, node) => isNeeded(type, node === options.node),
-      onPruned: ({ hash }) => this.#entries.delete(hash),
+      onPruned: ({ hash }) => {
+        this.#entries.delete(hash);
+        this.#ownEvents.delete(hash);
+      },
       onRejudged: (record) => {
         this.#update(record);
         for (const entry of this.#entriesOf(record)) options.onChange(entry);
       },
     });
+  }
+
+  /** @see KeyTracker.snapshot */
+  snapshot(): DirectoryState | undefined {
+    const keys = this.#lives.snapshot();
+    return keys && { keys, ownEvents: this.#ownEvents, lastOwn: this.#lastOwn, last: this.#last };
+  }
+
+  /** Call this before the first event. It calls no listener. */
+  restore({ keys, ownEvents, lastOwn, last }: DirectoryState): void {
+    this.#lives.restore(keys);
+    [this.#ownEvents, this.#lastOwn, this.#last] = [ownEvents, lastOwn, last];
+    this.#ownSettings = this.#lives.settingsOf(this.#options.node);
+    for (const record of this.#lives.all()) this.#update(record);
+    for (const event of [...ownEvents.values()].flat()) this.#remember(event);
   }
 
   /** The entry for the key's current dealing, or for the dealing of `epoch`. */
@@ -246,6 +279,15 @@ export class KeyDirectory {
     }
   }
 
+  #noteStored(event: NodeKeyEvent): void {
+    // A restart ends a refresh attempt, so its steps need not be remembered.
+    if (kindOf(event) === "refresh" && !("party" in event)) return;
+    // Anyone can store an event again.
+    const { proposal, type, n } = event;
+    const others = this.#ownEvents.get(proposal)?.filter((one) => one.n !== n || one.type !== type);
+    this.#ownEvents.set(proposal, [...(others ?? []), event]);
+  }
+
   #apply(message: StoredMessage): void {
     const { node, onChange, onRedeal, onRefresh, onCopy } = this.#options;
     // Nodes do not need the applications' certificates and data objects.
@@ -266,6 +308,7 @@ export class KeyDirectory {
     const { record } = this.#lives.take(event, message.hash);
     if (isOwn) this.#remember(event);
     if (record === undefined) return;
+    if (isOwn) this.#noteStored(event);
     const changed = this.#update(record);
     if (event.type === "destroyed" && mistakesForSessionKey(record, event)) this.#spare(event);
     if (event.type === "proposed" && !record.isAuthorised) {

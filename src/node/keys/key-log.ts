@@ -4,7 +4,7 @@
  * from the file, it is logged again from that point: see `keys/histories.ts`. The file holds only verified
  * messages, so a start need not verify them again.
  */
-import { open } from "node:fs/promises";
+import { open, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { describeError, HsmError, reasonOf } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
@@ -42,26 +42,63 @@ export class KeyLog {
   #writing: Promise<void> | undefined;
   #failure: HsmError | undefined;
 
-  private constructor(path: string, log: Logger) {
-    this.#path = path;
+  /** Call `load` or `loadAfter` before the first `add`. */
+  constructor(dataDir: string, log: Logger) {
+    this.#path = join(dataDir, keyLogName);
     this.#log = log;
   }
 
   /** Never rejects: the node signs without its log. */
-  static async open(dataDir: string, log: Logger): Promise<KeyLog> {
-    const keyLog = new KeyLog(join(dataDir, keyLogName), log);
+  async load(): Promise<this> {
     try {
-      for await (const message of readKeyLog(keyLog.#path)) {
-        if (message !== undefined) keyLog.#remember(message);
+      for await (const message of readKeyLog(this.#path)) {
+        if (message !== undefined) this.#remember(message);
       }
     } catch (error) {
       if (!isMissing(error))
-        log.error(
+        this.#log.error(
           { event: "cannot-read-the-key-log", error: describeError(error) },
           "cannot read the key log",
         );
     }
-    return keyLog;
+    return this;
+  }
+
+  /** Loads only what follows a snapshot. Returns false, and loads nothing, unless the file continues that history. */
+  async loadAfter(bytes: number, seq: number): Promise<boolean> {
+    const later: StoredMessage[] = [];
+    try {
+      if ((await stat(this.#path)).size < bytes) return false;
+      for await (const message of readKeyLog(this.#path, bytes)) {
+        if (message === undefined) continue;
+        if (message.seq <= seq) return false;
+        later.push(message);
+      }
+    } catch {
+      // `load` reports the failure.
+      return false;
+    }
+    for (const message of later) this.#remember(message);
+    return true;
+  }
+
+  /** The file's length if every added message is on disk. Otherwise it starts the write, and returns undefined. */
+  durableBytes(): number | undefined {
+    if (!this.isHistoryIntact()) return undefined;
+    if (this.#synced === this.#added && this.#failure === undefined) return this.#size;
+    this.sync().catch(() => undefined);
+    return undefined;
+  }
+
+  /**
+   * Reads the whole file again. The result tells whether it holds a message that was added before, if it should.
+   * @throws HsmError `ERR_JOURNAL`
+   */
+  async checker(cluster: Cluster): Promise<(message: StoredMessage) => boolean> {
+    await this.sync();
+    const onDisk = await new KeyLog(dirname(this.#path), this.#log).load();
+    return (message) =>
+      onDisk.#history[message.seq] === nameOf(message) || !isSignedJson(cluster, message);
   }
 
   /** Why the file cannot be written. Undefined while it can, and while writing only waits for an intact history. */

@@ -1,0 +1,72 @@
+/** @module Feeds THSM_KEY to the node's key log and key directory, starting from the node's snapshot if it can. */
+import { join } from "node:path";
+import type { Cluster } from "../../identity/cluster.js";
+import { StreamFollower, type FollowOptions } from "../../streams/follow.js";
+import { SnapshotFile } from "../../streams/snapshot-file.js";
+import { Snapshots, type Projection } from "../../streams/snapshots.js";
+import { allKeys, streamNames } from "../../streams/subjects.js";
+import type { DirectoryState, KeyDirectory } from "./key-directory.js";
+import type { KeyLog } from "./key-log.js";
+
+export interface KeyFollowerOptions extends Pick<
+  FollowOptions,
+  "connection" | "reader" | "log" | "end"
+> {
+  readonly cluster: Cluster;
+  readonly node: string;
+  readonly dataDir: string;
+  /** Not loaded yet. */
+  readonly keyLog: KeyLog;
+  readonly directory: KeyDirectory;
+  readonly snapshotInterval?: number | undefined;
+}
+
+export interface NodeKeyState {
+  readonly directory: DirectoryState;
+  /** The key log's length, up to which it holds the snapshot's events. */
+  readonly logBytes: number;
+}
+
+export function followKeys(options: KeyFollowerOptions): StreamFollower {
+  const { cluster, node, dataDir, keyLog, directory, reader, log } = options;
+  const snapshots = new Snapshots<NodeKeyState>({
+    file: new SnapshotFile(join(dataDir, "keys.snapshot"), cluster, `node ${node}`),
+    projection: nodeProjection(options),
+    interval: options.snapshotInterval,
+    reader,
+    log,
+  });
+  return new StreamFollower({
+    ...options,
+    stream: streamNames.keys,
+    filter: allKeys,
+    snapshots,
+    apply: (message) => {
+      keyLog.add(cluster, message);
+      directory.apply(message);
+    },
+  });
+}
+
+/** Only a full replay repairs the key log, so a snapshot is valid only as long as the log holds all its events. */
+export function nodeProjection({
+  cluster,
+  keyLog,
+  directory,
+}: Pick<KeyFollowerOptions, "cluster" | "keyLog" | "directory">): Projection<NodeKeyState> {
+  return {
+    snapshot() {
+      const logBytes = keyLog.durableBytes();
+      if (logBytes === undefined) return undefined;
+      const state = directory.snapshot();
+      return state && { directory: state, logBytes };
+    },
+    async restore(state, seq) {
+      if (!(await keyLog.loadAfter(state.logBytes, seq))) return false;
+      directory.restore(state.directory);
+      return true;
+    },
+    startOver: () => keyLog.load(),
+    checker: () => keyLog.checker(cluster),
+  };
+}
