@@ -1,3 +1,4 @@
+import { deserialize, serialize } from "node:v8";
 import { expect } from "chai";
 import { isRefusal } from "../../src/keys/refusal.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
@@ -14,6 +15,22 @@ describe("recorded streams of key events", () => {
         expect(code, `${event.type} ${hash}`).to.equal(refused);
       }
       expect(summaryOf(tracker.get(key)!)).to.deep.equal(final);
+    });
+
+    it(`give the same state if the reader restarts from a snapshot after each event: ${name}`, () => {
+      const full = new KeyTracker(cluster);
+      let restarted = new KeyTracker(cluster);
+      for (const { event, hash } of [...entries, ...entries]) {
+        for (const tracker of [full, restarted]) tracker.judge(event, hash);
+        const state = restarted.snapshot();
+        if (state === undefined) continue;
+        restarted = new KeyTracker(cluster);
+        restarted.restore(deserialize(serialize(state)));
+      }
+      expect(full.snapshot()).to.not.equal(undefined);
+      expect(restarted.snapshot()?.records).to.deep.equal(
+        structuredClone(full.snapshot()?.records),
+      );
     });
   }
 });

@@ -1,0 +1,55 @@
+import { expect } from "chai";
+import { oneHistory } from "../../src/keys/histories.js";
+import { dealingsOf, type KeyRecord } from "../../src/keys/key-record.js";
+import { KeyTracker } from "../../src/keys/key-tracker.js";
+import { planRecovery } from "../../src/keys/recovery.js";
+import { refreshCount } from "../../src/keys/refresh.js";
+import { erasureOf } from "../../src/node/keys/erasure-rule.js";
+import { claimedSender, type StoredMessage } from "../../src/streams/envelope.js";
+import { cluster } from "./members.js";
+import { keyId, refreshedKey } from "./refreshed-key.js";
+
+function recordAfter(messages: readonly StoredMessage[]): KeyRecord {
+  const tracker = new KeyTracker(cluster, { verify: claimedSender });
+  for (const message of messages) tracker.apply(message);
+  return tracker.get(keyId)!;
+}
+
+describe("a key after many refreshes", () => {
+  let messages: StoredMessage[];
+  before(() => void (messages = refreshedKey(25, 2)));
+
+  it("remembers its first dealing, the recent ones, and any that a node has not erased", () => {
+    const record = recordAfter(messages);
+    const recent = Array.from({ length: 17 }, (_, i) => 9 + i);
+    expect(dealingsOf(record).map(({ epoch }) => epoch)).to.deep.equal([0, 2, ...recent]);
+    expect(refreshCount(record)).to.equal(25);
+  });
+
+  it("lets a node erase an old share, although the dealings after it are forgotten", () => {
+    const record = recordAfter(messages);
+    const dealing = record.others[1]!;
+    const erasure = erasureOf({
+      hash: dealing.hash,
+      shown: { record, dealing, party: 3 },
+      wasActive: true,
+      isUndestroyable: false,
+      isClient: () => true,
+      isClosed: () => false,
+      lacksShareOf: ({ hash }) => hash !== record.dealing.hash,
+    });
+    expect(erasure).to.deep.equal({ when: "now" });
+  });
+
+  it("is not recovered from a later copy of the store that ends at a forgotten dealing", () => {
+    const restoredStore = refreshedKey(4, 2);
+    const chosen = oneHistory(cluster, [...messages, ...restoredStore]);
+    expect(recordAfter(chosen).dealing.epoch).to.equal(25);
+  });
+
+  it("is recovered without a warning about its forgotten dealings", () => {
+    const { keys, warnings } = planRecovery(cluster, [{ name: "n1", messages }], []);
+    expect(keys[0]?.dealing.epoch).to.equal(25);
+    expect(warnings).to.deep.equal([]);
+  });
+});

@@ -1,0 +1,166 @@
+import { chmod, mkdtemp, readFile, rm, stat, truncate, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import type { Cluster } from "../../src/identity/cluster.js";
+import { silentLogger } from "../../src/log.js";
+import { KeyDirectory } from "../../src/node/keys/key-directory.js";
+import { nodeProjection, type NodeKeyState } from "../../src/node/keys/key-follower.js";
+import { KeyLog } from "../../src/node/keys/key-log.js";
+import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
+import type { StoredMessage } from "../../src/streams/envelope.js";
+import { keyLogName } from "../../src/streams/key-log.js";
+import type { StreamReader } from "../../src/streams/read.js";
+import { SnapshotFile } from "../../src/streams/snapshot-file.js";
+import { Snapshots } from "../../src/streams/snapshots.js";
+import { cluster, clusterWith } from "../keys/members.js";
+import { keyId, refreshedKey } from "../keys/refreshed-key.js";
+
+describe("a node's snapshot of THSM_KEY", () => {
+  let messages: StoredMessage[];
+  let dir: string;
+  const snapshotFile = (): string => join(dir, "keys.snapshot");
+  const realNow = Date.now;
+  before(() => void (messages = refreshedKey(3)));
+  beforeEach(async () => (dir = await mkdtemp(join(tmpdir(), "thsm-snapshot-"))));
+  afterEach(async () => {
+    Date.now = realNow;
+    await rm(dir, { recursive: true });
+  });
+
+  function afterDays(days: number): void {
+    Date.now = () => realNow() + days * 86_400_000;
+  }
+
+  /** One run of node n1 on this stream. `beforeStop` may change the stream. */
+  async function run(
+    stream: StoredMessage[],
+    members: Cluster = cluster,
+    beforeStop?: (snapshots: Snapshots<NodeKeyState>, directory: KeyDirectory) => Promise<unknown>,
+  ) {
+    const errors: unknown[] = [];
+    const log = { ...silentLogger, error: ({ event }: { event?: unknown }) => errors.push(event) };
+    const reader = {
+      lastSeq: () => Promise.resolve(stream.length),
+      at: (_: string, seq: number) => Promise.resolve({ seq, message: stream[seq - 1] }),
+      replay: (_: string, from: number, to: number) =>
+        stream.slice(from - 1, to).map((message) => ({ seq: message.seq, message })),
+    } as unknown as StreamReader;
+    const keyLog = new KeyLog(dir, log);
+    const ignored = new IgnoredMessages(log);
+    const directory = new KeyDirectory({ cluster: members, node: "n1", ignored, onChange() {} });
+    const snapshots = new Snapshots<NodeKeyState>({
+      file: new SnapshotFile(snapshotFile(), members, "node n1"),
+      projection: nodeProjection({ cluster: members, keyLog, directory }),
+      interval: 1,
+      reader,
+      log,
+    });
+    const resumedAt = await snapshots.resume();
+    for (const message of stream.slice(resumedAt)) {
+      snapshots.note(message);
+      keyLog.add(members, message);
+      directory.apply(message);
+    }
+    await keyLog.sync();
+    await beforeStop?.(snapshots, directory);
+    snapshots.saveIfDue();
+    await snapshots.close();
+    const entries = [...directory.entries].map(({ dealing, published }) => [
+      dealing.hash,
+      published,
+    ]);
+    const { ownSettings } = directory;
+    const state = structuredClone([directory.snapshot()?.keys, entries, ownSettings]);
+    const ends = [directory.last?.hash, directory.lastOwn?.hash];
+    return { resumedAt, errors, directory, state: [state, ends] };
+  }
+
+  it("gives the state and the key log of a full replay, wherever it was taken", async () => {
+    const full = await run(messages);
+    const logged = await readFile(join(dir, keyLogName), "utf8");
+    await Promise.all([keyLogName, "keys.snapshot"].map((name) => rm(join(dir, name))));
+    for (let end = 5, previous = 0; end < messages.length; previous = end, end += 3) {
+      expect((await run(messages.slice(0, end))).resumedAt).to.equal(previous);
+    }
+    expect((await run(messages)).state).to.deep.equal(full.state);
+    expect(await readFile(join(dir, keyLogName), "utf8")).to.equal(logged);
+  });
+
+  it("does not hold an event that was journaled but never stored", async () => {
+    const [stored, receipt] = [messages.slice(0, -3), messages.at(-3)!];
+    await run(stored, cluster, async (_, directory) => directory.noteJournaled(receipt));
+    const { resumedAt, directory } = await run(stored);
+    expect(resumedAt).to.equal(stored.length);
+    expect(directory.find(keyId, 2)?.published.has("erase")).to.equal(false);
+  });
+
+  const reasons: Record<string, () => unknown> = {
+    "it is damaged": async () => {
+      const bytes = await readFile(snapshotFile());
+      await writeFile(
+        snapshotFile(),
+        bytes.toString("latin1").replace("active", "activf"),
+        "latin1",
+      );
+    },
+    "it is truncated": () => truncate(snapshotFile(), 10),
+    "other users can write it": () => chmod(snapshotFile(), 0o666),
+    "the key log is gone": () => rm(join(dir, keyLogName)),
+    "the key log is truncated": () => truncate(join(dir, keyLogName), 1000),
+    "nobody has checked it for a week": () => afterDays(7.1),
+    "the clock was set back": () => afterDays(-1),
+  };
+  for (const [reason, prepare] of Object.entries(reasons)) {
+    it(`is not used if ${reason}`, async () => {
+      const { state } = await run(messages);
+      await prepare();
+      expect(await run(messages)).to.deep.include({ resumedAt: 0, state });
+    });
+  }
+
+  it("is not used after a change of cluster.toml", async () => {
+    await run(messages);
+    expect((await run(messages, clusterWith(["n4"]))).resumedAt).to.equal(0);
+  });
+
+  it("is not used on a store that was rolled back, or rebuilt with the same events", async () => {
+    await run(messages);
+    expect((await run(messages.slice(0, -1))).resumedAt).to.equal(0);
+    const rebuilt = messages.map((one) => ({ ...one, time: "2027-01-01T00:00:00.000Z" }));
+    expect((await run(rebuilt)).resumedAt).to.equal(0);
+  });
+
+  it("stays in use for as long as it is compared with the stream", async () => {
+    await run(messages);
+    afterDays(6);
+    const { errors } = await run(messages, cluster, (snapshots) => snapshots.check());
+    afterDays(12);
+    expect(await run(messages)).to.deep.include({ resumedAt: messages.length, errors });
+    expect(errors).to.deep.equal([]);
+  });
+
+  it("is discarded when the comparison finds an event that a server had replaced", async () => {
+    const activation = messages.findLastIndex(({ payload }) =>
+      String(payload).includes("activated"),
+    );
+    const altered = messages.with(activation, { ...messages[0]!, seq: activation + 1 });
+    await run(altered);
+    const misled = await run(messages, cluster, (snapshots) => snapshots.check());
+    expect(misled.directory.find(keyId)?.dealing.epoch).to.equal(2);
+    expect(misled.errors).to.deep.equal(["snapshot-differs-from-stream"]);
+    expect((await run(messages)).directory.find(keyId)?.dealing.epoch).to.equal(3);
+  });
+
+  it("is discarded when the comparison finds the key log damaged, so that the next start repairs it", async () => {
+    await run(messages);
+    const path = join(dir, keyLogName);
+    const { size } = await stat(path);
+    await writeFile(path, (await readFile(path, "utf8")).replace("refresh-ready", "refresh-reddy"));
+    const { errors } = await run(messages, cluster, (snapshots) => snapshots.check());
+    expect(errors).to.deep.equal(["snapshot-differs-from-stream"]);
+    await run(messages);
+    expect((await stat(path)).size).to.be.above(size);
+    expect((await run(messages, cluster, (one) => one.check())).errors).to.deep.equal([]);
+  });
+});
