@@ -15,8 +15,7 @@ import { consume, type Junk } from "../streams/consume.js";
 import { Publisher } from "../streams/publish.js";
 import { StreamReader } from "../streams/read.js";
 import { nodeConsumer } from "../streams/settings.js";
-import { formatSubject, streamNames } from "../streams/subjects.js";
-import { ActiveDealings } from "./keys/active-dealings.js";
+import { streamNames } from "../streams/subjects.js";
 import { Announcements } from "./monitoring/announcements.js";
 import { Answers } from "./signing/answers.js";
 import {
@@ -28,7 +27,6 @@ import {
 import { Checkpoints } from "./storage/checkpoints.js";
 import { Custody } from "./keys/custody.js";
 import { Denials } from "./monitoring/denials.js";
-import { ErasureState } from "./keys/erasure-state.js";
 import { snapshotOf, type NodeSnapshot } from "./monitoring/snapshot.js";
 import { checkMs, Health } from "./monitoring/health.js";
 import { HistoryGuard, rememberedRequests } from "./storage/history-guard.js";
@@ -42,11 +40,8 @@ import { NodeOutbox, readMarker } from "./storage/outbox.js";
 import { PathWatch } from "./monitoring/path-watch.js";
 import { beatMs } from "./monitoring/heartbeats.js";
 import { RateLimits } from "./signing/rate-limits.js";
-import { Redeals } from "./keys/redeals.js";
-import { Refreshes } from "./keys/refreshes.js";
 import { RequestHandler } from "./signing/request-handler.js";
 import { Rounds } from "./signing/rounds.js";
-import { announceSettings } from "./keys/settings-announcement.js";
 import { ShareWatch } from "./keys/share-watch.js";
 import { followKeys } from "./keys/key-follower.js";
 import { SigningKeys } from "./signing/signing-keys.js";
@@ -56,7 +51,6 @@ import { UndeliveredRequests } from "./signing/undelivered.js";
 
 const ignoredMs = 60_000;
 const forgetMs = 5000;
-const saveMs = 5000;
 const drainMs = 5000;
 const compareMs = 5000;
 
@@ -103,11 +97,9 @@ async function start(options: NodeOptions, undo: Undo): Promise<RunningNode> {
   return await serve(options, { ...files, ...nats, ...history, ...signer, compare }, undo);
 }
 
-/** The receivers of key events. Each is set once it has been created. */
+/** The receiver of key events. It is set once it can handle them. */
 interface KeyEventListeners {
   custody?: Custody;
-  redeals?: Redeals;
-  refreshes?: Refreshes;
 }
 
 interface Files {
@@ -228,8 +220,6 @@ async function readHistory(
     node: config.name,
     ignored,
     onChange: (entry) => listeners.custody?.consider(entry),
-    onRedeal: (record) => listeners.redeals?.consider(record),
-    onRefresh: (record) => listeners.refreshes?.consider(record),
     onUnknownMember: (reason) =>
       log.warn(
         { event: "key-event-of-unknown-member", reason },
@@ -314,11 +304,7 @@ interface Signer {
   readonly pool: SigningPool;
   readonly keys: SigningKeys;
   readonly custody: Custody;
-  readonly redeals: Redeals;
-  readonly refreshes: Refreshes;
   readonly handler: RequestHandler;
-  /** Announces the node's settings, once, when the history is intact. */
-  readonly announce: () => Promise<void>;
 }
 
 /** Creates the parts that store, redeal and refresh shares, and sign with them. */
@@ -338,44 +324,26 @@ async function makeSigner(
   const { directory, ignored } = history;
   const rounds = new Rounds({ node, boot, key, cluster, connection, ignored });
   const shared = { ...history, node, cluster, store, outbox, log, now, clockToleranceMs };
-  const destroyDelaySeconds = Math.ceil(config.destroyDelayDays * 86_400);
-  let announcing: Promise<void> | undefined;
-  const announce = async (): Promise<void> => {
-    if (!history.guard.isIntact) return;
-    await (announcing ??= announceSettings({ ...shared, destroyDelaySeconds }));
-  };
-  await announce();
-  const refreshes = new Refreshes({
-    ...shared,
-    key,
-    connection,
-    onProgress: (entry) => listeners.custody?.consider(entry),
-  });
-  listeners.refreshes = refreshes;
-  const custody = new Custody({
-    ...shared,
-    refreshes,
-    dataDir,
-    destroyDelaySeconds,
-    active: await ActiveDealings.open(dataDir),
-    state: await ErasureState.open(dataDir),
-    dealLifetimeMs: maxRequestLifetimeMs,
-    dealt: (dealt) =>
-      reader.last(streamNames.deals, formatSubject({ kind: "deal", node, key: dealt })),
-    onSuspended: (entry) => keys.unload(entry),
-    onDead: async (dead) => {
-      // The events that justify an erasure must outlive the NATS store.
-      await keyLog.sync();
-      await keys.erase(dead);
-      const { keyId } = dead.record;
-      // The key may still sign with the shares of another dealing.
-      if (directory.find(keyId)?.isDead !== false) await rates.forget(keyId);
+  const custody = await Custody.start(
+    {
+      ...shared,
+      key,
+      connection,
+      keyLog,
+      dataDir,
+      destroyDelaySeconds: Math.ceil(config.destroyDelayDays * 86_400),
+      dealLifetimeMs: maxRequestLifetimeMs,
+      dealt: (subject) => reader.last(streamNames.deals, subject),
+      onSuspended: (entry) => keys.unload(entry),
+      onDead: async (dead) => {
+        await keys.erase(dead);
+        const { keyId } = dead.record;
+        // The key may still sign with the shares of another dealing.
+        if (directory.find(keyId)?.isDead !== false) await rates.forget(keyId);
+      },
     },
-  });
-  listeners.custody = custody;
-  await custody.start();
-  const redeals = await Redeals.open({ ...shared, key, connection, dataDir });
-  listeners.redeals = redeals;
+    listeners,
+  );
   const handler = new RequestHandler({
     ...shared,
     keys,
@@ -387,7 +355,7 @@ async function makeSigner(
     requestsBefore,
     maxRequestLifetimeMs,
   });
-  return { boot, pool, keys, rounds, custody, redeals, refreshes, handler, announce };
+  return { boot, pool, keys, rounds, custody, handler };
 }
 
 interface Parts extends Files, NatsParts, History, Signer {
@@ -398,7 +366,7 @@ interface Parts extends Files, NatsParts, History, Signer {
 async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<RunningNode> {
   const { config, key, log, onFailure, now = Date.now } = options;
   const { connection, outbox, answers, checkpoints, custody, handler, ignored, directory } = parts;
-  const { boot, rounds, redeals, refreshes } = parts;
+  const { boot, rounds } = parts;
   const { name: node } = config;
   const stopping = new AbortController();
   const undelivered = new UndeliveredRequests({
@@ -421,11 +389,6 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
     health,
     now,
   });
-  const resumeKeyLog = async (): Promise<void> => {
-    if (!(await parts.keyLog.resume())) return;
-    // Confirmations and erasures have waited for it.
-    for (const entry of directory.entries) custody.consider(entry);
-  };
   await announcements.publishStarted();
   const logFailure = (error: unknown): void => {
     log.error(
@@ -436,12 +399,7 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
   const timers = [
     setInterval(() => announcements.beat(), beatMs),
     setInterval(() => void health.check(), checkMs),
-    setInterval(() => void custody.pollForShares(), beatMs),
     setInterval(() => void custody.tick(), beatMs),
-    setInterval(() => void parts.announce().catch(logFailure), beatMs),
-    setInterval(() => void resumeKeyLog(), saveMs),
-    setInterval(() => void redeals.tick(), beatMs),
-    setInterval(() => refreshes.tick(), beatMs),
     setInterval(() => checkpoints.tick(), beatMs),
     setInterval(() => void announcements.publishIgnored().catch(logFailure), ignoredMs),
     setInterval(() => {

@@ -1,13 +1,9 @@
-/**
- * @module Listens for the nodes' unstored messages: heartbeats, capabilities, reports, and shares released for
- * a redeal.
- */
+/** @module Listens for the nodes' status messages: heartbeats, capabilities and reports. */
 import type { NatsConnection, Subscription } from "nats";
 import type { Cluster } from "../identity/cluster.js";
 import { Heartbeat, NodeSkills, type NodeReport } from "./beats.js";
-import type { SealedShare } from "./deals.js";
-import { assembleMessage, signatureOf, type SignedMessage } from "./envelope.js";
-import { readHeartbeat, readReleasedShare, verifySender } from "./open.js";
+import { assembleMessage, signatureOf } from "./envelope.js";
+import { readHeartbeat, verifySender } from "./open.js";
 import { allBeats } from "./subjects.js";
 
 type Listener = Pick<NatsConnection, "subscribe">;
@@ -45,37 +41,17 @@ export function listenForHeartbeats(
   onMessage: (beat: Heartbeat) => void,
   onCapabilities?: (skills: NodeSkills) => void,
 ): Subscription {
-  return listen(cluster, connection, readHeartbeat, (body) => {
-    if (body instanceof Heartbeat) onMessage(body);
-    else if (body instanceof NodeSkills) onCapabilities?.(body);
-    else remember(connection, body);
-  });
-}
-
-/** As `listenForHeartbeats`, for the shares that holders release to the dealer of a redeal. */
-export function listenForShares(
-  cluster: Cluster,
-  connection: Pick<NatsConnection, "subscribe">,
-  onMessage: (share: SealedShare) => void,
-): Subscription {
-  return listen(cluster, connection, readReleasedShare, onMessage);
-}
-
-function listen<T extends { readonly node: string }>(
-  cluster: Cluster,
-  connection: Pick<NatsConnection, "subscribe">,
-  read: (message: SignedMessage) => T,
-  onMessage: (body: T) => void,
-): Subscription {
   return connection.subscribe(allBeats, {
     callback: (error, received) => {
       if (error !== null) return;
       try {
         const signature = signatureOf(received.headers);
         const message = assembleMessage("", received.subject, received.data, signature);
-        const body = read(message);
+        const body = readHeartbeat(message);
         verifySender(cluster, message, body, "node");
-        onMessage(body);
+        if (body instanceof Heartbeat) onMessage(body);
+        else if (body instanceof NodeSkills) onCapabilities?.(body);
+        else remember(connection, body);
       } catch {
         // Skips forged and malformed messages, and those of another kind on the same subject.
       }

@@ -6,7 +6,6 @@ import type { Cluster, Member, Role } from "../identity/cluster.js";
 import { parseJson, validated } from "../validation/validate.js";
 import { auditEvents, type AuditEvent } from "./audit-events.js";
 import { Heartbeat, NodeReport, NodeSkills } from "./beats.js";
-import { SealedShare } from "./deals.js";
 import { verifyMessage, type SignedMessage } from "./envelope.js";
 import { maxInputBytes } from "./fields.js";
 import {
@@ -127,33 +126,6 @@ export function readAuditEvent(message: SignedMessage): AuditEvent | undefined {
 }
 
 /** @see readRequest */
-export function readSealedShare(message: SignedMessage): SealedShare {
-  const body = validated(SealedShare, parseJson(message.payload), code);
-  const { node, key } = subjectOf(message, "deal");
-  requireAgreement(message, { node, key }, body);
-  return body;
-}
-
-/**
- * @see readRequest. A share that its holder releases to the dealer of a redeal. It must not be stored, so it
- * uses the heartbeat subject, which no stream captures and every client can receive.
- */
-export function readReleasedShare(message: SignedMessage): SealedShare {
-  const body = validated(SealedShare, parseJson(message.payload), code);
-  const { node } = subjectOf(message, "beat");
-  requireAgreement(message, { node }, body);
-  return body;
-}
-
-/** @see readRequest. A sub-share from a dealer in a refresh. No stream stores it. */
-export function readSubShare(message: SignedMessage): SealedShare {
-  const body = validated(SealedShare, parseJson(message.payload), code);
-  const { node } = subjectOf(message, "piece");
-  requireAgreement(message, { node }, body);
-  return body;
-}
-
-/** @see readRequest */
 export function readHeartbeat(message: SignedMessage): Heartbeat | NodeSkills | NodeReport {
   const plain = parseJson(message.payload);
   const has = (field: string): boolean => Object.hasOwn(Object(plain), field);
@@ -185,7 +157,7 @@ export function verifySender(
   return sender;
 }
 
-function subjectOf<K extends ReturnType<typeof parseSubject>["kind"]>(
+export function subjectOf<K extends ReturnType<typeof parseSubject>["kind"]>(
   message: SignedMessage,
   kind: K,
 ): Extract<ReturnType<typeof parseSubject>, { kind: K }> {
@@ -215,7 +187,7 @@ function isKind<S extends { kind: string }, K extends string>(
   return subject.kind === kind;
 }
 
-function requireAgreement(
+export function requireAgreement(
   message: SignedMessage,
   routing: Readonly<Record<string, string>>,
   body: object,

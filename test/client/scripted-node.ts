@@ -20,7 +20,8 @@ import { StreamFollower } from "../../src/streams/follow.js";
 import { thresholdKeyOf } from "../../src/keys/group-key.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
-import { readRequest, readSealedShare } from "../../src/streams/open.js";
+import { readRequest } from "../../src/streams/open.js";
+import { readSealedShare } from "../../src/streams/share-channel.js";
 import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader } from "../../src/streams/read.js";
 import type { SignRequest } from "../../src/streams/requests.js";
@@ -121,7 +122,7 @@ export class ScriptedNode {
       ignore: (_, junk) => junk.ack(),
       handle: ({ message, ack }) => {
         ack();
-        void this.#open(readSealedShare(message));
+        void this.#open(readSealedShare("dealt", message));
       },
     });
     this.#follower = new StreamFollower({

@@ -1,10 +1,9 @@
 /** @module The real custody code of node n1 on a real directory, with a stream and a monotonic clock that the test controls. */
 import { join } from "node:path";
+import type { NatsConnection } from "nats";
 import { HsmError } from "../../src/errors.js";
 import { silentLogger } from "../../src/log.js";
-import { ActiveDealings } from "../../src/node/keys/active-dealings.js";
 import { Custody } from "../../src/node/keys/custody.js";
-import { ErasureState } from "../../src/node/keys/erasure-state.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import { KeyDirectory } from "../../src/node/keys/key-directory.js";
 import { KeyStore } from "../../src/node/keys/key-store.js";
@@ -46,12 +45,12 @@ export async function startCustody(
 ): Promise<CustodyRig> {
   const log = silentLogger;
   const ignored = new IgnoredMessages(log);
-  const started: Custody[] = [];
+  const listeners: { custody?: Custody } = {};
   const directory = new KeyDirectory({
     cluster,
     node: "n1",
     ignored,
-    onChange: (entry) => started[0]?.consider(entry),
+    onChange: (entry) => listeners.custody?.consider(entry),
   });
   for (const message of messages) directory.apply(message);
   const published: Record<string, unknown>[] = [];
@@ -60,6 +59,7 @@ export async function startCustody(
   const say = (stream: StreamName, subject: string, body: Record<string, unknown>): object => {
     const place = { n: chain++, prev: "0".repeat(64) };
     const message = storedMessage(keys.n1, stream, subject, { ...body, ...place });
+    if (body["type"] === "node-settings") return Promise.resolve({ entry: { message } });
     published.push(body);
     onPublish(body["type"], (one) => directory.apply(one));
     directory.apply(message);
@@ -67,36 +67,47 @@ export async function startCustody(
   };
   let monotonicMs = 0;
   const store = await KeyStore.open(dataDir);
-  const custody = new Custody({
-    node: "n1",
-    cluster,
-    directory,
-    store,
-    dataDir,
-    active: await ActiveDealings.open(dataDir),
-    state: await ErasureState.open(dataDir),
-    outbox: { append: say } as unknown as NodeOutbox,
-    ignored,
-    log,
-    destroyDelaySeconds,
-    clockToleranceMs: 0,
-    dealLifetimeMs: 120_000,
-    catchUp: () => {
-      if (!link.isConnected) return Promise.reject(new HsmError("ERR_BROKER_UNREACHABLE", "down"));
-      for (const message of unread.splice(0)) directory.apply(message);
-      return Promise.resolve();
+  const custody = await Custody.start(
+    {
+      node: "n1",
+      cluster,
+      directory,
+      store,
+      dataDir,
+      keyLog: { sync: () => Promise.resolve(), resume: () => Promise.resolve(false) },
+      outbox: { append: say } as unknown as NodeOutbox,
+      ignored,
+      log,
+      destroyDelaySeconds,
+      clockToleranceMs: 0,
+      dealLifetimeMs: 120_000,
+      catchUp: () => {
+        if (!link.isConnected)
+          return Promise.reject(new HsmError("ERR_BROKER_UNREACHABLE", "down"));
+        for (const message of unread.splice(0)) directory.apply(message);
+        return Promise.resolve();
+      },
+      requireHistory: () => Promise.resolve(),
+      dealt: () => Promise.resolve(undefined),
+      guard: {
+        get isIntact() {
+          return link.isIntact;
+        },
+        breach: undefined,
+        require: () => undefined,
+      },
+      key: keys.n1,
+      connection: {
+        publish: () => undefined,
+        subscribe: () => undefined,
+      } as unknown as NatsConnection,
+      onSuspended: () => Promise.resolve(),
+      onDead: () => Promise.resolve(duringErasure && directory.apply(duringErasure)),
+      now: () => Date.now() + laterMs,
+      monotonic: () => monotonicMs,
     },
-    requireHistory: () => Promise.resolve(),
-    dealt: () => Promise.resolve(undefined),
-    guard: link,
-    refreshes: { renew: () => Promise.resolve(undefined), forget: () => undefined },
-    onSuspended: () => Promise.resolve(),
-    onDead: () => Promise.resolve(duringErasure && directory.apply(duringErasure)),
-    now: () => Date.now() + laterMs,
-    monotonic: () => monotonicMs,
-  });
-  started.push(custody);
-  await custody.start();
+    listeners,
+  );
   await custody.idle();
   return {
     custody,

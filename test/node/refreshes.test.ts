@@ -11,13 +11,11 @@ import { proposedNumbers, thresholdKeyOf } from "../../src/keys/group-key.js";
 import { silentLogger } from "../../src/log.js";
 import { ActiveDealings } from "../../src/node/keys/active-dealings.js";
 import { Custody } from "../../src/node/keys/custody.js";
-import { ErasureState } from "../../src/node/keys/erasure-state.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import { Journal } from "../../src/node/storage/journal.js";
 import { KeyDirectory } from "../../src/node/keys/key-directory.js";
 import { KeyStore } from "../../src/node/keys/key-store.js";
 import { NodeOutbox } from "../../src/node/storage/outbox.js";
-import { Refreshes } from "../../src/node/keys/refreshes.js";
 import { schemeOf, serializeKeyShare, type Contribution } from "../../src/scheme/index.js";
 import { messageHeaders, signMessage, type StoredMessage } from "../../src/streams/envelope.js";
 import { createSealingKey, sealShare } from "../../src/streams/sealing.js";
@@ -78,13 +76,12 @@ interface NodeOptions {
 async function startNode(dataDir: string, options: NodeOptions = {}): Promise<Node> {
   const log = silentLogger;
   const ignored = new IgnoredMessages(log);
-  const told: { custody?: Custody; refreshes?: Refreshes } = {};
+  const told: { custody?: Custody } = {};
   const directory = new KeyDirectory({
     cluster,
     node: "n1",
     ignored,
     onChange: (entry) => told.custody?.consider(entry),
-    onRefresh: (record) => told.refreshes?.consider(record),
   });
   for (const message of made) directory.apply(message);
   const own = { directory: join(dataDir, "journal"), key: keys.n1, cluster, log };
@@ -94,7 +91,8 @@ async function startNode(dataDir: string, options: NodeOptions = {}): Promise<No
     journal,
     publisher: {
       publish(message) {
-        said.push(JSON.parse(Buffer.from(message.payload).toString()) as Said);
+        const body = JSON.parse(Buffer.from(message.payload).toString()) as Said;
+        if (body["type"] !== "node-settings") said.push(body);
         directory.apply({ ...message, seq: 1, time: timeFromNow() });
         return Promise.resolve({ seq: 1 });
       },
@@ -115,37 +113,30 @@ async function startNode(dataDir: string, options: NodeOptions = {}): Promise<No
   } as unknown as NatsConnection;
   const { breach } = options;
   const guard = {
-    settled: () => Promise.resolve(),
     require: () => undefined,
     breach,
     isIntact: breach === undefined,
   };
   const disk = { store, outbox, guard };
   const shared = { node: "n1", cluster, directory, ...disk, ignored, log, now: Date.now };
-  const refreshes = new Refreshes({
-    ...shared,
-    key: keys.n1,
-    connection,
-    onProgress: (entry) => told.custody?.consider(entry),
-  });
-  told.refreshes = refreshes;
-  const custody = new Custody({
-    ...shared,
-    active: await ActiveDealings.open(dataDir),
-    clockToleranceMs: 0,
-    dealLifetimeMs: 120_000,
-    catchUp: () => Promise.resolve(),
-    dealt: () => Promise.resolve(undefined),
-    refreshes,
-    dataDir,
-    state: await ErasureState.open(dataDir),
-    destroyDelaySeconds: 0,
-    requireHistory: () => Promise.resolve(),
-    onSuspended: () => Promise.resolve(),
-    onDead: () => Promise.resolve(),
-  });
-  told.custody = custody;
-  await custody.start();
+  const custody = await Custody.start(
+    {
+      ...shared,
+      clockToleranceMs: 0,
+      dealLifetimeMs: 120_000,
+      catchUp: () => Promise.resolve(),
+      dealt: () => Promise.resolve(undefined),
+      key: keys.n1,
+      connection,
+      dataDir,
+      keyLog: { sync: () => Promise.resolve(), resume: () => Promise.resolve(false) },
+      destroyDelaySeconds: 0,
+      requireHistory: () => Promise.resolve(),
+      onSuspended: () => Promise.resolve(),
+      onDead: () => Promise.resolve(),
+    },
+    told,
+  );
   return {
     said,
     hear: (...messages) => messages.forEach((message) => directory.apply(message)),

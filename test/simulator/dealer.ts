@@ -12,9 +12,8 @@ import {
 import { proposedNumbers } from "../../src/keys/group-key.js";
 import type { DealingRecord } from "../../src/keys/dealing.js";
 import { nextEpoch } from "../../src/keys/epochs.js";
-import { signMessage } from "../../src/streams/envelope.js";
-import { createSealingKey, sealShare } from "../../src/streams/sealing.js";
-import { formatSubject, streamNames } from "../../src/streams/subjects.js";
+import { createSealingKey } from "../../src/streams/sealing.js";
+import { shareMessage } from "../../src/streams/share-channel.js";
 import { approve } from "./administrator.js";
 import type { SimulatedClient } from "./client.js";
 import { custodiansOf, firstProposal, nextProposal, testSignature, vouching } from "./events.js";
@@ -183,9 +182,8 @@ export class Dealer {
         served.add(sealingKey);
         const [key, client] = [this.#key, this.#client.name];
         const to = { key, epoch: dealing.epoch, client, node, party, proposal, sealingKey };
-        const sealed = await sealShare(to, shareOf(dealing.proposal.public ?? "", party));
-        const subject = formatSubject({ kind: "deal", node, key });
-        const message = signMessage(identityOf(client), streamNames.deals, subject, sealed);
+        const share = shareOf(dealing.proposal.public ?? "", party);
+        const message = await shareMessage("dealt", identityOf(client), to, share);
         const { broker } = this.#world;
         const stored = await this.#client.link.ask(() => broker.deal(message));
         broker.send(() => this.#world.node(node).take(stored));

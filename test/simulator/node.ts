@@ -1,5 +1,5 @@
 /**
- * @module A node's machine. Its process is the product's custody code, put together as `src/node/service.ts` does it.
+ * @module A node's machine. Its process is the product's custody code, which assembles itself in `Custody.start`.
  * Only the journal and the outbox are simulated, and nothing is signed.
  */
 import { setTimeout as delay } from "node:timers/promises";
@@ -8,18 +8,13 @@ import type { Cluster } from "../../src/identity/cluster.js";
 import type { KeptShare } from "../../src/identity/erasure-console.js";
 import { eraseDrafts } from "../../src/identity/secret-file.js";
 import { holderNames } from "../../src/keys/dealing.js";
-import { ActiveDealings } from "../../src/node/keys/active-dealings.js";
 import { Custody } from "../../src/node/keys/custody.js";
-import { ErasureState } from "../../src/node/keys/erasure-state.js";
 import { HistoryGuard } from "../../src/node/storage/history-guard.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import { KeyDirectory } from "../../src/node/keys/key-directory.js";
 import { KeyLog } from "../../src/node/keys/key-log.js";
 import { KeyStore } from "../../src/node/keys/key-store.js";
 import type { NodeOutbox } from "../../src/node/storage/outbox.js";
-import { Redeals } from "../../src/node/keys/redeals.js";
-import { Refreshes } from "../../src/node/keys/refreshes.js";
-import { announceSettings } from "../../src/node/keys/settings-announcement.js";
 import { shareGapsOf } from "../../src/node/keys/share-gaps.js";
 import { ShareWatch } from "../../src/node/keys/share-watch.js";
 import { followKeys } from "../../src/node/keys/key-follower.js";
@@ -30,7 +25,7 @@ import {
   type SignedMessage,
   type StoredMessage,
 } from "../../src/streams/envelope.js";
-import { formatSubject, streamNames } from "../../src/streams/subjects.js";
+import { streamNames } from "../../src/streams/subjects.js";
 import type { StreamFollower } from "../../src/streams/follow.js";
 import { administrator, Disk, type Inode, type Interruption } from "./disk.js";
 import { dataDirOf } from "./file-system.js";
@@ -171,7 +166,7 @@ export class SimulatedNode {
     const keyLog = new KeyLog(dataDir, log);
     keyLog.isHistoryIntact = () => false;
 
-    const told: { custody?: Custody; redeals?: Redeals; refreshes?: Refreshes } = {};
+    const told: { custody?: Custody } = {};
     const ignored = new IgnoredMessages(log);
     const directory = new KeyDirectory({
       verify: claimedSender,
@@ -179,8 +174,6 @@ export class SimulatedNode {
       node,
       ignored,
       onChange: (entry) => told.custody?.consider(entry),
-      onRedeal: (record) => told.redeals?.consider(record),
-      onRefresh: (record) => told.refreshes?.consider(record),
     });
     const restore = directory.restore.bind(directory);
     directory.restore = (state) => {
@@ -210,7 +203,7 @@ export class SimulatedNode {
       if (body.type.endsWith("-confirmed")) await keyLog.sync();
       return await this.#say(processNumber, subject, body);
     };
-    const shared = {
+    const options = {
       node,
       key: identityOf(node),
       cluster,
@@ -227,47 +220,21 @@ export class SimulatedNode {
       now: Date.now,
       clockToleranceMs,
       destroyDelaySeconds,
-    };
-    let announcing: Promise<void> | undefined;
-    const announce = async (): Promise<void> => {
-      if (guard.isIntact) await (announcing ??= announceSettings(shared));
-    };
-    await announce();
-    const refreshes = new Refreshes({
-      ...shared,
-      onProgress: (entry) => told.custody?.consider(entry),
-    });
-    told.refreshes = refreshes;
-    const custody = new Custody({
-      ...shared,
-      refreshes,
-      active: await ActiveDealings.open(dataDir),
-      state: await ErasureState.open(dataDir),
+      keyLog,
       dealLifetimeMs,
-      dealt: (key) => link.ask(() => broker.deals.get(formatSubject({ kind: "deal", node, key }))),
+      dealt: (subject: string) => link.ask(() => broker.deals.get(subject)),
       onSuspended: () => Promise.resolve(),
-      onDead: () => keyLog.sync(),
-    });
-    told.custody = custody;
-    await custody.start();
-    const redeals = await Redeals.open(shared);
-    told.redeals = redeals;
+      onDead: () => Promise.resolve(),
+    };
+    const custody = await Custody.start(options, told);
     const shares = new ShareWatch({ node, directory, store, isLoaded: () => false, log });
     await shares.check();
     if (!link.isOpen) return;
 
-    const resumeKeyLog = async (): Promise<void> => {
-      if (await keyLog.resume()) for (const entry of directory.entries) custody.consider(entry);
-    };
     const tick = (): void => {
       this.#publish();
       requireHistory().catch(ignoreOutage);
-      void custody.pollForShares();
       void custody.tick();
-      void announce();
-      void resumeKeyLog();
-      void redeals.tick();
-      refreshes.tick();
     };
     const afterReconnect = async (): Promise<void> => {
       await requireHistory();

@@ -19,12 +19,11 @@ import {
   readHeartbeat,
   readKeyEvent,
   readObjectEvent,
-  readSubShare,
   readRequest,
-  readSealedShare,
   readShare,
   verifySender,
 } from "../../src/streams/open.js";
+import { readSealedShare } from "../../src/streams/share-channel.js";
 import { readRoundMessage } from "../../src/streams/rounds.js";
 import {
   answeredSubject,
@@ -52,9 +51,9 @@ function read(message: SignedMessage): unknown {
     case "object":
       return readObjectEvent(message);
     case "deal":
-      return readSealedShare(message);
+      return readSealedShare("dealt", message);
     case "piece":
-      return readSubShare(message);
+      return readSealedShare("sub-share", message);
     case "beat":
       return readHeartbeat(message);
     case "client-audit":

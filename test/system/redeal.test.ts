@@ -6,7 +6,7 @@ import { openLive, tailHistory } from "../../src/audit/index.js";
 import { auditorConfigOf } from "../../src/cli/dev/cluster.js";
 import type { HsmClient, KeyInfo, RedealResult, RedealWish } from "../../src/client/index.js";
 import { toHex } from "../../src/util/encoding.js";
-import { listenForShares } from "../../src/streams/heartbeats.js";
+import { listenForShares } from "../../src/streams/share-channel.js";
 import { readCluster } from "../../src/identity/cluster.js";
 import { readIdentityFile } from "../../src/identity/identity-file.js";
 import { connectNats } from "../../src/streams/connection.js";
@@ -181,7 +181,10 @@ describe("a key that outlives its nodes", function () {
         timeoutMs: 60_000,
       });
       const given: string[] = [];
-      listenForShares(members, connection, ({ node }) => given.push(node));
+      listenForShares(
+        { route: "released" },
+        { cluster: members, connection, onShare: ({ node }) => given.push(node) },
+      );
       const nodes = ["n8", "n6", "n3"];
       const wishes = [{ keyId: key.keyId, nodes, threshold: 3 }];
       try {

@@ -10,7 +10,8 @@ import { clusterDigest } from "../../streams/cluster-digest.js";
 import { parseFault } from "../../streams/faults.js";
 import { reportsOf } from "../../streams/heartbeats.js";
 import { isFirstScheme } from "../../streams/open.js";
-import { formatSubject, streamNames } from "../../streams/subjects.js";
+import { shareSubject } from "../../streams/share-channel.js";
+import { streamNames } from "../../streams/subjects.js";
 import type { ReadyEvent } from "../../streams/key-event.js";
 import type { KeygenProgress } from "../api.js";
 import type { Bus } from "../bus.js";
@@ -108,8 +109,7 @@ async function seal(
     );
     return;
   }
-  const subject = formatSubject({ kind: "deal", node, key: keyId });
-  await publishSigned(bus, streamNames.deals, subject, sealed);
+  await publishSigned(bus, streamNames.deals, shareSubject("dealt", sealed), sealed);
 }
 
 /** @throws HsmError `ERR_KEY_ABANDONED` when too many parties declined */

@@ -10,7 +10,7 @@ import { redealsOf, type RedealRecord } from "../../keys/key-record.js";
 import { maxRedealLifetimeMs } from "../../keys/redeal.js";
 import type { SealedShare } from "../../streams/deals.js";
 import { signMessage, type SignedMessage } from "../../streams/envelope.js";
-import { listenForShares } from "../../streams/heartbeats.js";
+import { listenForShares } from "../../streams/share-channel.js";
 import { keySubject, streamNames } from "../../streams/subjects.js";
 import type {
   RedealOptions,
@@ -119,7 +119,10 @@ class RedealRun {
     this.#options = options;
     this.#signal = signal;
     const { cluster, bus } = context;
-    this.#listening = listenForShares(cluster, bus.connection, (share) => this.#take(share));
+    this.#listening = listenForShares(
+      { route: "released" },
+      { cluster, connection: bus.connection, onShare: (share) => this.#take(share) },
+    );
     const { exchange } = options;
     this.#exchange =
       exchange === undefined ? undefined : new Exchange({ ...options, exchange }, this.#redealer);

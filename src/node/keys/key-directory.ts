@@ -108,12 +108,8 @@ export interface KeyDirectoryOptions {
   readonly node: string;
   readonly ignored: IgnoredMessages;
   readonly verify?: typeof verifyMessage;
-  /** Called after each event that changed an entry, in stream order. */
+  /** Called after each event that changed an entry, or a request to replace its shares, in stream order. */
   readonly onChange: (entry: KeyEntry) => void;
-  /** Called after each redeal event. */
-  readonly onRedeal?: (record: KeyRecord) => void;
-  /** Called after each refresh event. */
-  readonly onRefresh?: (record: KeyRecord) => void;
   /**
    * Called for an event in this node's name that it did not publish, which means that its identity was copied.
    */
@@ -289,7 +285,7 @@ export class KeyDirectory {
   }
 
   #apply(message: StoredMessage): void {
-    const { node, onChange, onRedeal, onRefresh, onCopy } = this.#options;
+    const { node, onChange, onCopy } = this.#options;
     // Nodes do not need the applications' certificates and data objects.
     if (parseSubject(message.subject).kind === "object") return;
     const event = this.#lives.open(message);
@@ -314,12 +310,9 @@ export class KeyDirectory {
     if (event.type === "proposed" && !record.isAuthorised) {
       this.#ignore("ERR_UNKNOWN_SENDER", `${event.client} has no token ${event.token}`);
     }
-    // Another party's event requires no action, unless it is a confirmation, which may settle a dealing.
-    const isForAll = isOwn || isStep(event, "confirm") || !("node" in event);
+    // Another party's event requires no action, unless it may settle a dealing, or decide a request.
+    const isForAll = isOwn || isStep(event, "confirm", "authorise", "veto") || !("node" in event);
     for (const entry of isForAll ? this.#entriesOf(record) : changed) onChange(entry);
-    if ("party" in event) return;
-    if (kindOf(event) === "redeal") onRedeal?.(record);
-    if (kindOf(event) === "refresh") onRefresh?.(record);
   }
 
   /** Returns the entries that are new or whose state has changed. */

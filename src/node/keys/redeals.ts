@@ -7,7 +7,12 @@ import type { NatsConnection } from "nats";
 import { describeError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { custodianFingerprint } from "../../identity/custodian.js";
-import { identityFingerprint, NodeConsole, type ShownRedeal } from "../../identity/console.js";
+import {
+  identityFingerprint,
+  NodeConsole,
+  type ConsoleVerdict,
+  type ShownRedeal,
+} from "../../identity/console.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import { holderNames, type DealingRecord } from "../../keys/dealing.js";
 import { redealsOf, type KeyRecord, type RedealRecord } from "../../keys/key-record.js";
@@ -19,9 +24,8 @@ import {
   optionsOf,
 } from "../../keys/redeal.js";
 import type { Logger } from "../../log.js";
-import { messageHeaders, signMessage, type SignedMessage } from "../../streams/envelope.js";
-import { sealShare } from "../../streams/sealing.js";
-import { formatSubject } from "../../streams/subjects.js";
+import type { SignedMessage } from "../../streams/envelope.js";
+import { sendShare, shareMessage } from "../../streams/share-channel.js";
 import type { HistoryGuard } from "../storage/history-guard.js";
 import type { KeyDirectory } from "./key-directory.js";
 import type { KeyStore } from "./key-store.js";
@@ -36,7 +40,7 @@ export interface RedealsOptions {
   readonly directory: KeyDirectory;
   readonly store: KeyStore;
   readonly outbox: NodeOutbox;
-  readonly guard: Pick<HistoryGuard, "settled" | "require">;
+  readonly guard: Pick<HistoryGuard, "isIntact" | "require">;
   readonly dataDir: string;
   readonly log: Logger;
   readonly now: () => number;
@@ -48,16 +52,17 @@ export class Redeals {
   readonly #options: RedealsOptions;
   readonly #console: NodeConsole;
   readonly #events: KeyEventPublisher;
-  /** Keys that had an open request at the last check, or have received one since. */
-  readonly #keys = new Set<string>();
+  /** The requests that the console shows, by hash, each with the administrator's verdict if there is one. */
+  #shown = new Map<string, ConsoleVerdict | undefined>();
   /** Steps that are journaled, but perhaps not yet on the stream: `hash step`. */
   readonly #published = new Set<string>();
   /** This node's sealed share by request hash. It is resent until the new dealing is recorded. */
   readonly #sealed = new Map<string, SignedMessage>();
-  #isBusy = false;
-  /** Whether the console is up to date. */
-  #isShown = false;
-  #lastError = "";
+  #isUpdating = false;
+  /** The console shows no request, and holds no verdict. */
+  #isConsoleEmpty = false;
+  /** By key, or "" for the console. A failure that lasts is logged once. */
+  readonly #lastErrors = new Map<string, string>();
 
   private constructor(options: RedealsOptions, console: NodeConsole) {
     this.#options = options;
@@ -66,76 +71,84 @@ export class Redeals {
   }
 
   static async open(options: RedealsOptions): Promise<Redeals> {
-    const redeals = new Redeals(options, await NodeConsole.open(options.dataDir));
-    for (const record of options.directory.records) redeals.consider(record);
-    return redeals;
+    return new Redeals(options, await NodeConsole.open(options.dataDir));
   }
 
-  /** Call this after each redeal event. */
-  consider(record: KeyRecord): void {
-    if (redealsOf(record).length === 0) return;
-    this.#keys.add(record.keyId);
-    this.#isShown = false;
+  /** The key's requests that can still succeed. */
+  openOf(record: KeyRecord): RedealRecord[] {
+    if (record.state !== "active") return [];
+    const now = this.#options.now();
+    return redealsOf(record).filter((one) => one.end === undefined && !isExpired(one, now));
   }
 
-  /** Call this every second. It never rejects. */
-  async tick(): Promise<void> {
-    if (this.#isBusy) return;
-    this.#isBusy = true;
+  /**
+   * Reads the verdicts, and shows the open requests of these keys. All keys share the console, so this runs in no
+   * key's queue. It never rejects.
+   */
+  async updateConsole(records: () => readonly KeyRecord[]): Promise<void> {
+    // Verdicts that match no request stay on the console until the next request arrives.
+    if (this.#isUpdating || (this.#isConsoleEmpty && this.#offered(records()).length === 0)) return;
+    const { node, key } = this.#options;
+    this.#isUpdating = true;
+    this.#isConsoleEmpty = false;
+    const isDone = await this.#attempt("", async () => {
+      const verdicts = await this.#console.verdicts();
+      const redeals = this.#offered(records());
+      const shown = new Map(redeals.map(({ hash }) => [hash, verdicts.get(hash)]));
+      for (const hash of verdicts.keys()) if (!shown.has(hash)) await this.#console.forget(hash);
+      for (const hash of this.#sealed.keys()) if (!shown.has(hash)) this.#sealed.delete(hash);
+      const fingerprint = identityFingerprint(key.publicKey.text);
+      await this.#console.show({ node, fingerprint, redeals });
+      this.#shown = shown;
+      this.#isConsoleEmpty = shown.size === 0;
+    });
+    // The administrator may have changed a verdict that cannot be read now.
+    if (!isDone) this.#shown = new Map();
+    this.#isUpdating = false;
+  }
+
+  /** Takes the next step of each open request, within the key's queue. It never rejects. */
+  async advance(keyId: string, resends: boolean): Promise<void> {
+    const record = this.#options.directory.find(keyId)?.record;
+    if (record === undefined) return;
+    await this.#attempt(keyId, async () => {
+      for (const redeal of this.openOf(record)) await this.#step(record, redeal, resends);
+    });
+  }
+
+  /** Returns whether the work succeeded. */
+  async #attempt(subject: string, work: () => Promise<void>): Promise<boolean> {
     try {
-      await this.#processRequests();
-      this.#lastError = "";
+      await work();
+      this.#lastErrors.delete(subject);
+      return true;
     } catch (error) {
       const text = describeError(error);
-      if (text !== this.#lastError)
+      if (text !== this.#lastErrors.get(subject))
         this.#options.log.error(
           { event: "cannot-deal-anew-now", error: text },
           "cannot process redeal requests; retrying",
         );
-      this.#lastError = text;
-    } finally {
-      this.#isBusy = false;
+      this.#lastErrors.set(subject, text);
+      return false;
     }
   }
 
-  async #processRequests(): Promise<void> {
-    const { node, key, directory } = this.#options;
-    // Decisions that match no request stay on the console until the next request arrives.
-    if (this.#keys.size === 0 && this.#isShown) return;
-    const verdicts = await this.#console.verdicts();
-    const shown: ShownRedeal[] = [];
-    for (const keyId of this.#keys) {
-      const record = directory.find(keyId)?.record;
-      const open = record ? redealsOf(record).filter((one) => !this.#isOver(record, one)) : [];
-      if (record === undefined || open.length === 0) this.#keys.delete(keyId);
-      else for (const redeal of open) shown.push(...(await this.#step(record, redeal, verdicts)));
-    }
-    const hashes = new Set(shown.map(({ hash }) => hash));
-    for (const hash of verdicts.keys()) if (!hashes.has(hash)) await this.#console.forget(hash);
-    for (const hash of this.#sealed.keys()) if (!hashes.has(hash)) this.#sealed.delete(hash);
-    const fingerprint = identityFingerprint(key.publicKey.text);
-    await this.#console.show({ node, fingerprint, redeals: shown });
-    this.#isShown = true;
+  /** What the administrator should see, which is nothing unless this node is a holder. */
+  #offered(records: readonly KeyRecord[]): ShownRedeal[] {
+    return records.flatMap((record) =>
+      this.openOf(record)
+        .filter(({ request }) => askedHolders(record, request).includes(this.#options.node))
+        .filter((redeal) => this.#refusalReason(record, redeal) === undefined)
+        .map((redeal) => this.#shownOf(record, redeal, baseOf(record, redeal.request))),
+    );
   }
 
-  #isOver({ state }: KeyRecord, redeal: RedealRecord): boolean {
-    return redeal.end !== undefined || state !== "active" || isExpired(redeal, this.#options.now());
-  }
-
-  /**
-   * Takes the next step. Returns what the administrator should see, which is nothing unless this node is a
-   * holder.
-   */
-  async #step(
-    record: KeyRecord,
-    redeal: RedealRecord,
-    verdicts: ReadonlyMap<string, string>,
-  ): Promise<ShownRedeal[]> {
+  async #step(record: KeyRecord, redeal: RedealRecord, resends: boolean): Promise<void> {
     const { node, log } = this.#options;
     const { hash, request, backup, approved, released, needed, dealing } = redeal;
-    const base = baseOf(record, request);
     const isHolder = askedHolders(record, request).includes(node);
-    if (!isHolder && !request.parties.includes(node)) return [];
+    if (!isHolder && !request.parties.includes(node)) return;
     const reason = this.#refusalReason(record, redeal);
     if (reason !== undefined) {
       if (!this.#published.has(`${hash} obstacle`))
@@ -144,22 +157,23 @@ export class Redeals {
           "redeal request refused",
         );
       this.#published.add(`${hash} obstacle`);
-      return [];
+      return;
     }
+    // The requester calls the administrator once a holder has acknowledged the request.
+    if (isHolder && !this.#shown.has(hash)) return;
     await this.#publishOnce("redeal-seen", request.key, hash);
-    if (!isHolder) return [];
     // A restore is approved by the custodians, not by the holders.
-    if (backup !== undefined) return [this.#shownOf(record, redeal, base)];
-    const verdict = verdicts.get(hash);
+    if (!isHolder || backup !== undefined) return;
+    const verdict = this.#shown.get(hash);
     if (verdict === "reject") await this.#publishOnce("redeal-vetoed", request.key, hash);
-    if (verdict === "approve") {
-      await this.#publishOnce("redeal-approved", request.key, hash);
-      // Count only the approvals on THSM_KEY, which all other members see too.
-      const isApproved = approved.has(node) && approved.size >= needed;
-      if (isApproved) await this.#publishOnce("redeal-released", request.key, hash);
-      if (released.has(node) && dealing === undefined) await this.#send(base, redeal);
+    if (verdict !== "approve") return;
+    await this.#publishOnce("redeal-approved", request.key, hash);
+    // Count only the approvals on THSM_KEY, which all other members see too.
+    const isApproved = approved.has(node) && approved.size >= needed;
+    if (isApproved) await this.#publishOnce("redeal-released", request.key, hash);
+    if (released.has(node) && dealing === undefined && (resends || !this.#sealed.has(hash))) {
+      await this.#send(baseOf(record, request), redeal);
     }
-    return [this.#shownOf(record, redeal, base)];
   }
 
   /** Why this node refuses the request, if it does. Identities are checked against its own cluster.toml. */
@@ -189,11 +203,12 @@ export class Redeals {
 
   async #send(base: DealingRecord, redeal: RedealRecord): Promise<void> {
     const { connection, guard } = this.#options;
-    await guard.settled();
     guard.require();
+    // The next tick tries again. Waiting for the guard would block the key's queue.
+    if (!guard.isIntact) return;
     const message = this.#sealed.get(redeal.hash) ?? (await this.#seal(base, redeal));
     this.#sealed.set(redeal.hash, message);
-    connection.publish(message.subject, message.payload, { headers: messageHeaders(message) });
+    sendShare(connection, message);
   }
 
   async #seal({ epoch }: DealingRecord, { hash, request }: RedealRecord): Promise<SignedMessage> {
@@ -205,8 +220,7 @@ export class Redeals {
     const to = { key: request.key, epoch, client, node, party, proposal: hash, sealingKey };
     const share = await store.load(entry.binding);
     try {
-      const sealed = await sealShare(to, share);
-      return signMessage(key, "", formatSubject({ kind: "beat", node }), sealed);
+      return await shareMessage("released", key, to, share);
     } finally {
       share.fill(0);
     }

@@ -1,0 +1,178 @@
+/**
+ * @module A share's life cycle on this node: ready → decrypted, checked and stored → accepted → erased. Each
+ * step compares the disk with THSM_KEY and does what is missing, so it can be interrupted and resumed at any
+ * point. Call the methods only within the key's queue.
+ */
+import { HsmError } from "../../errors.js";
+import type { SealedShare } from "../../streams/deals.js";
+import type { StoredMessage } from "../../streams/envelope.js";
+import { verifyShareSender } from "../../streams/share-channel.js";
+import type { Erasures, ErasuresOptions } from "./erasures.js";
+import { KeyEventPublisher } from "./event-publisher.js";
+import type { KeyEntry } from "./key-directory.js";
+import type { Refreshes } from "./refreshes.js";
+import { openShare, takenKeyId, type ShareIntake } from "./share-intake.js";
+
+export interface DealingsOptions extends ErasuresOptions {
+  readonly intake: ShareIntake;
+  readonly erasures: Pick<Erasures, "handle">;
+  /** Computes this node's new share in a refresh. */
+  readonly refreshes: Pick<Refreshes, "renew" | "forget">;
+}
+
+export class Dealings {
+  readonly #options: DealingsOptions;
+  readonly #intake: ShareIntake;
+  readonly #events: KeyEventPublisher;
+
+  constructor(options: DealingsOptions) {
+    this.#options = options;
+    this.#intake = options.intake;
+    this.#events = new KeyEventPublisher(options);
+  }
+
+  /** Does what is due. The record may change during any await, so it is evaluated again after each action. */
+  async advance(entry: KeyEntry): Promise<void> {
+    do {
+      const isOver = await this.#options.erasures.handle(entry);
+      if (isOver || entry.isDead || entry.isWithdrawn) {
+        // The change that ended the dealing has queued another step.
+        this.#intake.forget(entry);
+        return;
+      }
+    } while (await this.#act(entry));
+  }
+
+  /** Takes one action for a dealing that is open or in use. Returns whether another may follow. */
+  async #act(entry: KeyEntry): Promise<boolean> {
+    const { store, active } = this.#options;
+    const { published, binding } = entry;
+    if (!store.has(binding)) {
+      if (entry.state !== "proposed" || published.has("reject")) return false;
+      if (published.has("accept")) {
+        const text = "another process accepted a share with this node's identity";
+        await this.#events.reject(entry, new HsmError("ERR_CONFLICT", text));
+      } else if (this.#intake.isOver(entry)) this.#intake.forget(entry);
+      else if (entry.dealing.kind === "refresh") return await this.#renew(entry);
+      else if (!this.#intake.isPrepared(entry)) await this.#prepare(entry);
+      return false;
+    }
+    if (!active.has(binding.proposal) && !(await store.holds(binding))) {
+      if (entry.state === "proposed" && entry.isAuthorised && !published.has("reject")) {
+        await this.#events.reject(entry, takenKeyId);
+      }
+      return false;
+    }
+    // Published before the key can sign, or after an upgrade.
+    if (entry.record.proposal.zone !== undefined && !published.has("enforce-zone")) {
+      await this.#events.publish(entry, "enforce-zone");
+      return true;
+    }
+    if (!published.has("accept")) {
+      await this.#events.publish(entry, "accept");
+      return true;
+    }
+    if (entry.state === "proposed") await this.#withdrawIfOver(entry);
+    // `Erasures` has recorded on disk that the dealing is active, or does so in the step that the activation queued.
+    else if (binding.epoch > 0 && active.has(binding.proposal)) await this.#confirm(entry);
+    return false;
+  }
+
+  /**
+   * A confirmation lets the other nodes erase their earlier shares, so the share is first read back from disk.
+   */
+  async #confirm(entry: KeyEntry): Promise<void> {
+    if (entry.published.has("confirm")) return;
+    const share = await this.#options.store.load(entry.binding);
+    try {
+      if (!(await entry.key().isShareOf(entry.party, share))) {
+        throw new HsmError(
+          "ERR_INVALID_KEY_SHARE",
+          "the share on disk does not match this node's verification key",
+        );
+      }
+    } finally {
+      share.fill(0);
+    }
+    await this.#events.publish(entry, "confirm");
+  }
+
+  /**
+   * Withdraws from an expired dealing, whose dealer may never return. The share is erased only if the
+   * withdrawal is recorded while the key is still proposed: a later activation cannot count this party, and an
+   * earlier one prevails.
+   */
+  async #withdrawIfOver(entry: KeyEntry): Promise<void> {
+    if (!this.#intake.isOver(entry) || entry.published.has("reject")) return;
+    await this.#options.catchUp();
+    if (entry.state !== "proposed") return;
+    await this.#events.reject(
+      entry,
+      new HsmError("ERR_EXPIRED", "the key was not activated before its proposal expired"),
+    );
+  }
+
+  async #prepare(entry: KeyEntry): Promise<void> {
+    if (!entry.isAuthorised) return;
+    try {
+      this.#intake.requireAcceptable(entry);
+    } catch (error) {
+      await this.#events.reject(entry, error);
+      return;
+    }
+    const sealingKey = await this.#intake.prepare(entry);
+    await this.#events.publish(entry, "ready", { sealingKey });
+  }
+
+  /** Does nothing while sub-shares are missing. It is called again when they arrive. */
+  async #renew(entry: KeyEntry): Promise<boolean> {
+    const { refreshes, store } = this.#options;
+    let share: Uint8Array | undefined;
+    try {
+      share = await refreshes.renew(entry);
+      if (share === undefined) return false;
+      this.#intake.requireAcceptable(entry);
+      await store.save(entry.binding, share);
+    } catch (error) {
+      await this.#events.reject(entry, error);
+      return false;
+    } finally {
+      share?.fill(0);
+      // A leftover sub-share could be combined with the new share to reveal the old one.
+      if (share !== undefined) refreshes.forget(entry);
+    }
+    return true;
+  }
+
+  /** Stores a share from THSM_DEAL. */
+  async receive(message: StoredMessage, sealed: SealedShare): Promise<void> {
+    const { cluster, directory, catchUp, store } = this.#options;
+    verifyShareSender("dealt", cluster, message, sealed);
+    if (directory.find(sealed.key, sealed.epoch) === undefined) await catchUp();
+    const entry = directory.find(sealed.key, sealed.epoch) ?? directory.find(sealed.key);
+    if (entry === undefined)
+      throw new HsmError("ERR_UNKNOWN_KEY", "received a share of an unknown key");
+    this.#intake.requireFor(entry, sealed);
+    const isOver = entry.state !== "proposed" || this.#intake.isOver(entry);
+    if (isOver || entry.published.has("reject") || store.has(entry.binding)) {
+      // A redelivery after a crash, or an obsolete share. Publish any event that is still due.
+      await this.advance(entry);
+      return;
+    }
+    const oneTime = this.#intake.takeSealingKey(sealed);
+    let plain: Uint8Array;
+    try {
+      plain = await openShare(entry, oneTime, sealed);
+    } catch (error) {
+      await this.#events.reject(entry, error);
+      return;
+    }
+    try {
+      await store.save(entry.binding, plain);
+    } finally {
+      plain.fill(0);
+    }
+    // This also erases the share if the key was abandoned or destroyed meanwhile.
+    await this.advance(entry);
+  }
+}

@@ -1,0 +1,114 @@
+/**
+ * @module The one channel on which members send each other sealed shares. Its three routes differ only in the subject
+ * and the sender's role. A route without a stream may lose messages, so its senders repeat them.
+ */
+import type { NatsConnection, Subscription } from "nats";
+import type { Cluster } from "../identity/cluster.js";
+import type { IdentityKey } from "../identity/identity-key.js";
+import { parseJson, validated } from "../validation/validate.js";
+import { SealedShare } from "./deals.js";
+import {
+  assembleMessage,
+  messageHeaders,
+  signatureOf,
+  signMessage,
+  type SignedMessage,
+} from "./envelope.js";
+import { requireAgreement, subjectOf, verifySender } from "./open.js";
+import { sealShare, type Addressee } from "./sealing.js";
+import { allBeats, formatSubject, streamNames, subSharesTo } from "./subjects.js";
+
+export type ShareRoute = "dealt" | "released" | "sub-share";
+
+/** `repeated` lists the fields that the subject and the payload both have. */
+const routes = {
+  /** From a dealer to a party. */
+  dealt: { stream: streamNames.deals, kind: "deal", repeated: ["node", "key"], sender: "client" },
+  /** From a holder to the dealer of a redeal. No stream captures the heartbeat subject, and every client receives it. */
+  released: { stream: "", kind: "beat", repeated: ["node"], sender: "node" },
+  /** From a dealer to another holder in a refresh. */
+  "sub-share": { stream: "", kind: "piece", repeated: ["node"], sender: "node" },
+} as const;
+
+/** `to` is the receiving node, which only a sub-share does not name itself. */
+export function shareSubject(
+  route: ShareRoute,
+  { node, key }: Pick<SealedShare, "node" | "key">,
+  to: string = node,
+): string {
+  return formatSubject({ kind: routes[route].kind, node, key, to });
+}
+
+/** Seals and signs a share. `share` is secret; the caller erases it. */
+export async function shareMessage(
+  route: ShareRoute,
+  sender: IdentityKey,
+  { to, ...addressee }: Addressee & { readonly to?: string },
+  share: Uint8Array,
+): Promise<SignedMessage> {
+  const sealed = await sealShare(addressee, share);
+  return signMessage(sender, routes[route].stream, shareSubject(route, sealed, to), sealed);
+}
+
+/** Sends a message of a route that has no stream. */
+export function sendShare(
+  connection: Pick<NatsConnection, "publish">,
+  message: SignedMessage,
+): void {
+  connection.publish(message.subject, message.payload, { headers: messageHeaders(message) });
+}
+
+/**
+ * Checks the format and the subject. The caller must then call `verifyShareSender`.
+ * @throws HsmError `ERR_INVALID_MESSAGE`
+ */
+export function readSealedShare(route: ShareRoute, message: SignedMessage): SealedShare {
+  const { kind, repeated } = routes[route];
+  const body = validated(SealedShare, parseJson(message.payload), "ERR_INVALID_MESSAGE");
+  const subject = subjectOf(message, kind);
+  const routing = repeated.map((field) => [field, Reflect.get(subject, field)]);
+  requireAgreement(message, Object.fromEntries(routing), body);
+  return body;
+}
+
+/** @throws HsmError `ERR_INVALID_SIGNATURE`, `ERR_UNKNOWN_SENDER` */
+export function verifyShareSender(
+  route: ShareRoute,
+  cluster: Cluster,
+  message: SignedMessage,
+  share: SealedShare,
+): void {
+  verifySender(cluster, message, share, routes[route].sender);
+}
+
+export interface ShareListener {
+  readonly cluster: Cluster;
+  readonly connection: Pick<NatsConnection, "subscribe">;
+  /** Skips a share before its signature is checked. */
+  readonly isWanted?: (share: SealedShare) => boolean;
+  readonly onShare: (share: SealedShare) => void;
+  /** Called for a forged or malformed message, and for a message of another kind on the same subject. */
+  readonly onInvalid?: (error: unknown) => void;
+}
+
+/** Passes on each authentic share of a route that has no stream. The caller unsubscribes. */
+export function listenForShares(
+  address: { readonly route: "released" } | { readonly route: "sub-share"; readonly to: string },
+  { cluster, connection, isWanted, onShare, onInvalid }: ShareListener,
+): Subscription {
+  return connection.subscribe("to" in address ? subSharesTo(address.to) : allBeats, {
+    callback: (failure, received) => {
+      if (failure !== null) return;
+      try {
+        const signature = signatureOf(received.headers);
+        const message = assembleMessage("", received.subject, received.data, signature);
+        const share = readSealedShare(address.route, message);
+        if (isWanted?.(share) === false) return;
+        verifyShareSender(address.route, cluster, message, share);
+        onShare(share);
+      } catch (error) {
+        onInvalid?.(error);
+      }
+    },
+  });
+}
