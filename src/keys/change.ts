@@ -62,7 +62,10 @@ export function requestChange(
 ): Outcome {
   if (before.changes.some((one) => one.hash === hash)) return before;
   if (before.state !== "active") return conflict(`the key is ${before.state}`);
-  const base = dealingWith(before, request.proposal);
+  // A request for a forgotten dealing fails, but must have the same side effects as for readers that remember it.
+  const gone = members.forgotten?.(request.proposal);
+  const standIn = gone && { ...before.dealing, ...gone, state: "abandoned" as const };
+  const base = dealingWith(before, request.proposal) ?? standIn;
   if (base === undefined) return unknownProposal();
   // With two concurrent requests, the second may name a dealing that the first has replaced.
   const end = base === before.dealing ? undefined : supersededReason;

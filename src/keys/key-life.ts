@@ -34,7 +34,7 @@ export function advanceKey(
     const after = isStep(event, "request")
       ? requestChange(members, before, event, hash)
       : advanceChange(members, before, event, hash);
-    return isRefusal(after) || after === before ? after : pruned(after);
+    return isRefusal(after) ? after : pruned(before, after, event);
   }
   const { token } = before.proposal;
   if (event.proposal !== before.hash) return unknownProposal();

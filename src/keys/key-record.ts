@@ -71,7 +71,13 @@ export type Outcome = KeyRecord | KeyRefusal;
 /** The events with which members take part in a requested change. */
 export type Support = StepEvent<"acknowledge" | "authorise" | "veto">;
 
-export type Members = Pick<Cluster, "find" | "mayUse">;
+export type Sharing = Pick<DealingRecord, "parties" | "threshold">;
+
+/** What the rules need to know besides the key's record. */
+export interface Members extends Pick<Cluster, "find" | "mayUse"> {
+  /** A dealing of this key that `pruned` has removed from its record. */
+  readonly forgotten?: (hash: string) => Sharing | undefined;
+}
 
 export type RedealRequest = StepEvent<"request", "redeal">;
 

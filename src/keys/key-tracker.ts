@@ -1,4 +1,5 @@
 /** @module Verifies the messages of THSM_KEY and applies them to all keys, by the rules of `key-life.ts`. */
+import { isDeepStrictEqual } from "node:util";
 import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import type { StoredMessage, verifyMessage } from "../streams/envelope.js";
@@ -10,7 +11,7 @@ import { parseJson } from "../validation/validate.js";
 import { advanceKey } from "./key-life.js";
 import { isRefusal, type KeyRefusal } from "./refusal.js";
 import type { DealingRecord } from "./dealing.js";
-import { dealingWith, type KeyRecord } from "./key-record.js";
+import { dealingWith, type KeyRecord, type Sharing } from "./key-record.js";
 import { isUsable } from "./redeal.js";
 import { TokenMembers, type AnnouncementsState } from "./token-members.js";
 
@@ -51,6 +52,7 @@ export interface KeyTrackerOptions {
 export interface TrackerState {
   readonly records: Map<string, KeyRecord>;
   readonly judged: Set<string>;
+  readonly forgotten: Map<string, Map<string, Sharing>>;
   readonly announcements: AnnouncementsState;
   readonly position: number;
 }
@@ -62,6 +64,9 @@ export class KeyTracker {
   readonly #members: TokenMembers;
   /** Hashes of the clients' events. Anyone can store one again, so each is judged only where it first appears. */
   #judged = new Set<string>();
+  /** The pruned dealings, by key id and hash. */
+  #forgotten = new Map<string, Map<string, Sharing>>();
+  #lastForgotten: Sharing | undefined;
   readonly #provisional = new Map<string, Provisional>();
   #position = 0;
 
@@ -78,14 +83,16 @@ export class KeyTracker {
     return {
       records: this.#records,
       judged: this.#judged,
+      forgotten: this.#forgotten,
       announcements,
       position: this.#position,
     };
   }
 
   /** Takes over a snapshot that was made with the same cluster.toml. Call it before the first event. */
-  restore({ records, judged, announcements, position }: TrackerState): void {
+  restore({ records, judged, forgotten, announcements, position }: TrackerState): void {
     [this.#records, this.#judged, this.#position] = [records, judged, position];
+    this.#forgotten = forgotten;
     this.#members.restore(announcements);
   }
 
@@ -196,8 +203,9 @@ export class KeyTracker {
       this.#provisional.get(event.key)?.checks.push(() => check() === result);
       return result;
     };
+    const forgotten = (dealing: string) => this.#forgotten.get(event.key)?.get(dealing);
     const after = advanceKey(
-      { find: (...who) => cluster.find(...who), mayUse },
+      { find: (...who) => cluster.find(...who), mayUse, forgotten },
       before,
       event,
       hash,
@@ -206,9 +214,19 @@ export class KeyTracker {
     this.#records.set(event.key, after);
     if (before?.changes !== after.changes) {
       const gone = before?.others.filter((one) => dealingWith(after, one.hash) === undefined);
-      for (const dealing of gone ?? []) this.#options.onPruned?.(dealing);
+      for (const dealing of gone ?? []) this.#forget(event.key, dealing);
     }
     return after;
+  }
+
+  #forget(key: string, dealing: DealingRecord): void {
+    const { hash, parties, threshold } = dealing;
+    // Successive dealings share one object, which a snapshot stores only once.
+    const isSame = isDeepStrictEqual(this.#lastForgotten, { parties, threshold });
+    const sharing = (isSame ? this.#lastForgotten : undefined) ?? { parties, threshold };
+    this.#lastForgotten = sharing;
+    this.#forgotten.set(key, (this.#forgotten.get(key) ?? new Map()).set(hash, sharing));
+    this.#options.onPruned?.(dealing);
   }
 
   #counts(
@@ -236,9 +254,10 @@ export class KeyTracker {
 
   /** History from before the nodes' upgrade is judged by their first announcements, which come after it. */
   #judgeAgain(): void {
-    for (const history of this.#provisional.values()) {
+    for (const [key, history] of this.#provisional) {
       if (history.checks.every((holds) => holds())) continue;
       history.checks = [];
+      this.#forgotten.delete(key);
       let record: KeyRecord | undefined;
       for (const applied of history.events) {
         const after = this.#advance(record, applied);

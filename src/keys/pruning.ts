@@ -1,18 +1,23 @@
-/**
- * @module Bounds a key's record over years of refreshes, and under a flood of requests. Every reader must prune alike,
- * because an event that names something forgotten is refused.
- */
+/** @module Bounds a key's record over years of refreshes, and under a flood of requests. */
 import type { DealingRecord } from "./dealing.js";
 import { mapDealings, newestDealing } from "./epochs.js";
 import type { Change, KeyRecord } from "./key-record.js";
+import { isStep, kindOf, type KeyEvent } from "../streams/keys.js";
 
 /** How many changes of each group are kept, so that their late events are still recognised. */
 const remembered = 16;
 
-export function pruned(record: KeyRecord): KeyRecord {
+/**
+ * Prunes only after an event that requests or ends a change, and only changes of that kind. No reader skips such an
+ * event, and release 0.2.0 forgets its refreshes at the same points.
+ */
+export function pruned(before: KeyRecord, record: KeyRecord, event: KeyEvent): KeyRecord {
+  const open = ({ changes }: KeyRecord) => changes.filter(({ end }) => end === undefined).length;
+  if (record === before || (!isStep(event, "request") && open(record) === open(before)))
+    return record;
   const counts = new Map<string, number>();
   const changes = record.changes.toReversed().filter((change) => {
-    const group = groupOf(change);
+    const group = change.kind === kindOf(event) ? groupOf(change) : undefined;
     if (group !== undefined) counts.set(group, (counts.get(group) ?? 0) + 1);
     return group === undefined || (counts.get(group) ?? 0) <= remembered;
   });

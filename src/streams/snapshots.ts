@@ -4,7 +4,7 @@
  * dishonest server once hid, and must be compared with the whole stream from time to time.
  */
 import { hash } from "node:crypto";
-import { describeError } from "../errors.js";
+import { describeError, HsmError } from "../errors.js";
 import type { Logger } from "../log.js";
 import type { StoredMessage } from "./envelope.js";
 import type { StreamReader } from "./read.js";
@@ -125,8 +125,10 @@ export class Snapshots<State = unknown> {
     if (this.#saved.seq === 0) return;
     const isValid = await projection.checker?.();
     let found = "";
-    const end = await reader.lastSeq(streamNames.keys, allKeys, seq);
-    for await (const entry of reader.replay(streamNames.keys, 1, Math.min(seq, end))) {
+    if ((await reader.lastSeq(streamNames.keys, allKeys, seq)) < seq) {
+      throw new HsmError("ERR_BROKER_UNREACHABLE", "the NATS server that answered is behind");
+    }
+    for await (const entry of reader.replay(streamNames.keys, 1, seq)) {
       if (this.#isStopped) return;
       if ("message" in entry && isValid?.(entry.message) !== false) {
         found = chained(found, entry.message);
@@ -138,7 +140,7 @@ export class Snapshots<State = unknown> {
     }
     log.error(
       { event: "snapshot-differs-from-stream", path: file.path },
-      "THSM_KEY differs from what this process read earlier, or the node's key log is damaged: run thsm status, then restart this process",
+      "THSM_KEY differs from what this process read earlier, or the node's key log is damaged: run thsm audit verify, then restart this process",
     );
     await this.close();
     await file.remove();

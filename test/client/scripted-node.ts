@@ -172,7 +172,7 @@ export class ScriptedNode {
   stop(): void {
     clearInterval(this.#timer);
     this.#stop.abort();
-    this.#follower.close();
+    void this.#follower.close();
     this.publisher.close();
   }
 

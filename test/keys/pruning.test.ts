@@ -1,13 +1,13 @@
 import { expect } from "chai";
 import { oneHistory } from "../../src/keys/histories.js";
-import { dealingsOf, type KeyRecord } from "../../src/keys/key-record.js";
+import { dealingsOf, refreshesOf, type KeyRecord } from "../../src/keys/key-record.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { planRecovery } from "../../src/keys/recovery.js";
 import { refreshCount } from "../../src/keys/refresh.js";
 import { erasureOf } from "../../src/node/keys/erasure-rule.js";
 import { claimedSender, type StoredMessage } from "../../src/streams/envelope.js";
 import { cluster } from "./members.js";
-import { keyId, refreshedKey } from "./refreshed-key.js";
+import { event, keyId, refreshedKey } from "./refreshed-key.js";
 
 function recordAfter(messages: readonly StoredMessage[]): KeyRecord {
   const tracker = new KeyTracker(cluster, { verify: claimedSender });
@@ -39,6 +39,33 @@ describe("a key after many refreshes", () => {
       lacksShareOf: ({ hash }) => hash !== record.dealing.hash,
     });
     expect(erasure).to.deep.equal({ when: "now" });
+  });
+
+  it("judges a request for a forgotten dealing as readers do that remember it", () => {
+    const [forgotten, present] = [1, 25].map(
+      (epoch) => recordAfter(refreshedKey(epoch, 2)).dealing.hash,
+    );
+    const requests = [present, forgotten].map((proposal) =>
+      event("alice", "refresh-proposed", { proposal }),
+    );
+    const attempts = refreshesOf(recordAfter([...messages, ...requests])).slice(-2);
+    expect(attempts.map(({ end }) => end)).to.deep.equal([
+      "the same client requested another refresh",
+      "another operation changed the key's shares first",
+    ]);
+  });
+
+  it("is not pruned by an event that nodes skip", () => {
+    const record = recordAfter(messages);
+    const terms = { proposal: record.dealing.hash, expires: "2099-01-01T00:00:00.000Z" };
+    const request = event("alice", "redeal-proposed", terms);
+    const receipt = event("n3", "refreshed-erased", { proposal: record.others[1]?.hash, party: 3 });
+    const seen = event("n3", "redeal-seen", { proposal: request.hash });
+    const [node, client] = [[], [seen]].map((more) =>
+      recordAfter([...messages, request, receipt, ...more]),
+    );
+    expect(client?.changes).to.not.deep.equal(node?.changes);
+    expect(client?.others).to.deep.equal(node?.others);
   });
 
   it("is not recovered from a later copy of the store that ends at a forgotten dealing", () => {

@@ -7,7 +7,7 @@ export const keyId: string = String(examples["proposed"]?.body["key"]);
 const nodes = ["n1", "n2", "n3"];
 const expires = new Date(Date.parse(String(examples["proposed"]?.body["time"])) + 60_000);
 
-function event(who: string, type: string, fields: object): StoredMessage {
+export function event(who: string, type: string, fields: object): StoredMessage {
   const sender = who.startsWith("n") ? { node: who } : { client: who };
   return say(who, { ...examples[type]?.body, ...sender, ...fields });
 }

@@ -15,6 +15,7 @@ import { SnapshotFile } from "../../src/streams/snapshot-file.js";
 import { Snapshots } from "../../src/streams/snapshots.js";
 import { cluster, clusterWith } from "../keys/members.js";
 import { keyId, refreshedKey } from "../keys/refreshed-key.js";
+import { failure } from "../support/errors.js";
 
 describe("a node's snapshot of THSM_KEY", () => {
   let messages: StoredMessage[];
@@ -138,6 +139,16 @@ describe("a node's snapshot of THSM_KEY", () => {
     afterDays(12);
     expect(await run(messages)).to.deep.include({ resumedAt: messages.length, errors });
     expect(errors).to.deep.equal([]);
+  });
+
+  it("is compared again later if the answering server lags", async () => {
+    await run(messages);
+    const stream = [...messages];
+    const { errors } = await run(stream, cluster, async (snapshots) => {
+      stream.pop();
+      await failure(() => snapshots.check(), "ERR_BROKER_UNREACHABLE");
+    });
+    expect(await run(messages)).to.deep.include({ resumedAt: messages.length, errors });
   });
 
   it("is discarded when the comparison finds an event that a server had replaced", async () => {
