@@ -16,6 +16,7 @@ import { defaultNodeConfig, waitForNode } from "./node-console.js";
 const causes: Readonly<Record<ErasureCause, string>> = {
   destroyed: "the key was destroyed",
   restored: "the key was restored from a backup",
+  unsupported: "the key requires a later release, whose rules may forbid the erasure",
   superseded: "the key now signs with shares that were not derived from this one",
   contradicted:
     "this share has been used, but THSM_KEY says that it was never active: run thsm cluster recover first",

@@ -1,7 +1,7 @@
 /** @module Holds back messages that nodes of earlier releases would reject as malformed. */
 import { setTimeout as delay } from "node:timers/promises";
 import { HsmError } from "../errors.js";
-import type { NodeCapability } from "../streams/beats.js";
+import type { NodeCapability } from "../streams/capabilities.js";
 import type { NodeHealth } from "./signing/node-health.js";
 
 /** Nodes announce their capabilities every five seconds. */
@@ -11,17 +11,17 @@ const pollMs = 100;
 const longestShortSalt = 64;
 
 export interface Need {
-  readonly skill: NodeCapability;
+  readonly capability: NodeCapability;
   /** The subject of the error message. */
   readonly what: string;
 }
 
 /** What the nodes need in order to sign this input. Undefined if every release can. */
 export function needOf(data: Uint8Array, salt: Uint8Array | undefined): Need | undefined {
-  const skill = "any-length";
-  if (data.length === 0) return { skill, what: "signing the empty message" };
+  const capability = "any-length";
+  if (data.length === 0) return { capability, what: "signing the empty message" };
   if (salt === undefined || salt.length <= longestShortSalt) return undefined;
-  return { skill, what: `a PSS salt of more than ${longestShortSalt} bytes` };
+  return { capability, what: `a PSS salt of more than ${longestShortSalt} bytes` };
 }
 
 /**
@@ -37,7 +37,7 @@ export async function requireCapability(
 ): Promise<void> {
   // Ends before the caller's deadline, whose error would hide this cause.
   const untilMs = Math.min(Date.now() + longestWaitMs, deadlineMs - 2 * pollMs);
-  while (!health.haveEnough(need.skill, nodes, count)) {
+  while (!health.haveEnough(need.capability, nodes, count)) {
     if (signal?.aborted === true) throw new HsmError("ERR_ABORTED", "the call was cancelled");
     if (Date.now() >= untilMs) throw unmetNeed(need, count);
     await delay(pollMs);

@@ -14,7 +14,14 @@ import {
   writeSecretFile,
 } from "./secret-file.js";
 
-const causes = ["destroyed", "restored", "superseded", "contradicted", "unrecorded"] as const;
+const causes = [
+  "destroyed",
+  "restored",
+  "superseded",
+  "contradicted",
+  "unrecorded",
+  "unsupported",
+] as const;
 export type ErasureCause = (typeof causes)[number];
 
 export class KeptShare {

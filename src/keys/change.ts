@@ -144,10 +144,10 @@ function deal(before: KeyRecord, change: Change, event: Dealing, hash: string): 
     if (event.epoch !== nextEpoch(before)) return before;
     return withChange({ ...before, claimedEpoch: event.epoch }, dealt);
   }
+  const base = "proposal" in change.request ? change.request.proposal : undefined;
   const next = {
-    ...newDealing(event, hash),
+    ...newDealing(event, hash, dealingWith(before, base)),
     refreshes: newest.refreshes + (change.kind === "refresh" ? 1 : 0),
-    base: change.kind === "generation" ? undefined : change.request.proposal,
     isRestored: change.kind === "redeal" && change.backup !== undefined,
   };
   // A dealing that was in flight when its change ended is recorded as abandoned, so that its parties' events are legal.

@@ -1,5 +1,5 @@
 /** @module One sharing of a key among its parties, and the rules for the parties' events on it. */
-import type { Proposal, ReadyEvent } from "../streams/key-event.js";
+import { unknownField, type Proposal, type ReadyEvent } from "../streams/key-event.js";
 import {
   isKeyEventType,
   kindOf,
@@ -38,6 +38,8 @@ export interface DealingRecord {
   /** The kind of dealing that replaced it, once it is retired. */
   readonly retiredBy?: ChangeKind;
   readonly proposal: Proposal;
+  /** The capabilities that a holder needs. An unknown field of this record or of its base counts as one. */
+  readonly requires: readonly string[];
   readonly threshold: number;
   /** Node names; party i is the i-th. */
   readonly parties: readonly string[];
@@ -86,17 +88,20 @@ export function isDealing(event: { readonly type: string }): event is Dealing {
   return isKeyEventType(event.type) && stepOf({ type: event.type }) === "deal";
 }
 
-export function newDealing(proposal: Dealing, hash: string): DealingRecord {
-  const { epoch, threshold, parties } = proposal;
+export function newDealing(proposal: Dealing, hash: string, base?: DealingRecord): DealingRecord {
+  const { epoch, threshold, parties, requires = [] } = proposal;
+  const field: string | undefined = Reflect.get(proposal, unknownField);
+  const own = field === undefined ? requires : [...requires, `field ${field}`];
   return {
     hash,
     kind: kindOf(proposal),
     epoch,
     refreshes: 0,
-    base: undefined,
+    base: base?.hash,
     isRestored: false,
     state: "proposed",
     proposal,
+    requires: [...new Set([...(base?.requires ?? []), ...own])],
     threshold,
     parties,
     ready: new Map(),

@@ -42,17 +42,10 @@ export class Heartbeat {
 }
 
 /**
- * "seats": the node reads requests on reusable subject slots, and THSM_REQ allows several messages per subject.
- * "any-modulus-size": it accepts an RSA modulus of any size from 1024 to 4096 bits. "any-length": it accepts an
- * empty Ed25519 message, and PSS salts of more than 64 bytes.
- */
-export type NodeCapability = "seats" | "any-modulus-size" | "any-length";
-
-/**
  * The capabilities of this run of a node. They have a separate message because earlier releases reject a
  * heartbeat with unknown fields.
  */
-export class NodeSkills {
+export class CapabilityAnnouncement {
   @IsVersion() readonly version: number = formatVersion;
   @IsName() readonly node!: string;
   @IsRandomId() readonly boot!: string;
@@ -72,6 +65,7 @@ export const mostGrants = 1024;
  * - `in-memory`: as `damaged`, but the node signs with a copy in memory until it stops.
  * - `stopped`: a signing thread has found a fault in the share.
  * - `inactive`: by the node's own cluster.toml, the key was never activated.
+ * - `unsupported`: the dealing requires a feature that the node's release lacks.
  * - `rate-limited`: the key has reached its rate limit.
  * - `rate-file`: the node cannot read or write the file that counts the key's signatures.
  */
@@ -82,6 +76,7 @@ export const shareCauses = [
   "in-memory",
   "stopped",
   "inactive",
+  "unsupported",
   "rate-limited",
   "rate-file",
 ] as const;

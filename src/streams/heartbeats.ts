@@ -1,7 +1,7 @@
 /** @module Listens for the nodes' status messages: heartbeats, capabilities and reports. */
 import type { NatsConnection, Subscription } from "nats";
 import type { Cluster } from "../identity/cluster.js";
-import { Heartbeat, NodeSkills, type NodeReport } from "./beats.js";
+import { Heartbeat, CapabilityAnnouncement, type NodeReport } from "./beats.js";
 import { assembleMessage, signatureOf } from "./envelope.js";
 import { readHeartbeat, verifySender } from "./open.js";
 import { allBeats } from "./subjects.js";
@@ -39,7 +39,7 @@ export function listenForHeartbeats(
   cluster: Cluster,
   connection: Pick<NatsConnection, "subscribe">,
   onMessage: (beat: Heartbeat) => void,
-  onCapabilities?: (skills: NodeSkills) => void,
+  onCapabilities?: (skills: CapabilityAnnouncement) => void,
 ): Subscription {
   return connection.subscribe(allBeats, {
     callback: (error, received) => {
@@ -50,7 +50,7 @@ export function listenForHeartbeats(
         const body = readHeartbeat(message);
         verifySender(cluster, message, body, "node");
         if (body instanceof Heartbeat) onMessage(body);
-        else if (body instanceof NodeSkills) onCapabilities?.(body);
+        else if (body instanceof CapabilityAnnouncement) onCapabilities?.(body);
         else remember(connection, body);
       } catch {
         // Skips forged and malformed messages, and those of another kind on the same subject.

@@ -32,6 +32,10 @@ import {
   MayBeAbsent,
 } from "./fields.js";
 
+export const requiringVersion = 2;
+/** Under this key, a parsed record names the first field that this release does not know. It is never serialised. */
+export const unknownField: unique symbol = Symbol("unknown field");
+
 /** A number that is required for scheme "shoup", and optional for other schemes. */
 const IsShoupNumber = (isValid: PropertyDecorator): PropertyDecorator => {
   const isRequired = ValidateIf(
@@ -47,7 +51,12 @@ const IsShoupNumber = (isValid: PropertyDecorator): PropertyDecorator => {
  * these fields, so that a member can follow a key's life cycle without knowing its scheme.
  */
 export class Proposal {
-  @IsVersion() readonly version: number = formatVersion;
+  /** 2 if and only if the record has `requires`. Releases up to 0.2.0 would ignore that field, but refuse this version. */
+  @IsIn([formatVersion, requiringVersion]) readonly version: number = formatVersion;
+  /** Capabilities without which a node must not take, use or erase a share. */
+  @ValidateIf(({ version }: Proposal) => version === requiringVersion)
+  @IsList(/^[a-z-]{1,40}$/, 1, 64, 40)
+  readonly requires?: string[];
   @IsKeyId() readonly key!: string;
   @IsCount() readonly epoch!: number;
   @IsName() readonly client!: string;

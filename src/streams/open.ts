@@ -5,7 +5,7 @@ import { HsmError } from "../errors.js";
 import type { Cluster, Member, Role } from "../identity/cluster.js";
 import { parseJson, validated } from "../validation/validate.js";
 import { auditEvents, type AuditEvent } from "./audit-events.js";
-import { Heartbeat, NodeReport, NodeSkills } from "./beats.js";
+import { Heartbeat, NodeReport, CapabilityAnnouncement } from "./beats.js";
 import { verifyMessage, type SignedMessage } from "./envelope.js";
 import { maxInputBytes } from "./fields.js";
 import {
@@ -19,6 +19,7 @@ import { objectEvents, type TokenObjectEvent } from "./objects.js";
 import { SignRequest } from "./requests.js";
 import { ShareMessage } from "./shares.js";
 import { parseSubject, type RequestAddress } from "./subjects.js";
+import { requiringVersion, unknownField } from "./key-event.js";
 
 const code = "ERR_INVALID_MESSAGE";
 /** Input limit of the original RSA scheme, which signs nothing longer than a modulus. */
@@ -78,13 +79,31 @@ export function readKeyEvent(
   const { key } = subjectOf(message, "key");
   requireRecoverable(message);
   if (!isKeyEventType(type)) return undefined;
-  const isRecord = stepOf({ type }) === "deal";
   // Nodes of every release skip a record that has a `node` field, so all other members must reject it too.
-  const mayHaveMore = isRecord && !Object.hasOwn(Object(plain), "node");
-  const known = mayHaveMore ? knownFieldsOf(keyEventClass(type), plain) : plain;
-  const body = validated<KeyEvent>(keyEventClass(type), known, code);
+  const isRecord = stepOf({ type }) === "deal" && !Object.hasOwn(Object(plain), "node");
+  const format = keyEventClass(type);
+  const body = isRecord ? readRecord(format, Object(plain)) : validated(format, plain, code);
   requireAgreement(message, { key }, body);
   return body;
+}
+
+/**
+ * Releases up to 0.2.0 refuse an unknown field of an RSA record, and drop that of any other. All members must reach the
+ * same verdict, so the field is dropped here too. But it may restrict the key, so the result names it.
+ */
+function readRecord(format: new () => KeyEvent, plain: Record<string, unknown>): KeyEvent {
+  const isRequiring = plain["version"] === requiringVersion;
+  const empty = new format();
+  const isField = (name: string): boolean =>
+    Object.hasOwn(empty, name) && (isRequiring || name !== "requires");
+  const unknown = Object.keys(plain).find((name) => !isField(name));
+  if (unknown === undefined) return validated(format, plain, code);
+  const name = unknown.slice(0, 40).replaceAll(/\W/g, "_");
+  if (!isRequiring && isFirstScheme(plain)) {
+    throw new HsmError(code, `${format.name}: unknown property "${name}"`);
+  }
+  const known = Object.fromEntries(Object.entries(plain).filter(([one]) => isField(one)));
+  return Object.assign(validated(format, known, code), { [unknownField]: name });
 }
 
 /** @see readKeyEvent */
@@ -126,11 +145,13 @@ export function readAuditEvent(message: SignedMessage): AuditEvent | undefined {
 }
 
 /** @see readRequest */
-export function readHeartbeat(message: SignedMessage): Heartbeat | NodeSkills | NodeReport {
+export function readHeartbeat(
+  message: SignedMessage,
+): Heartbeat | CapabilityAnnouncement | NodeReport {
   const plain = parseJson(message.payload);
   const has = (field: string): boolean => Object.hasOwn(Object(plain), field);
-  const type = has("skills") ? NodeSkills : has("missing") ? NodeReport : Heartbeat;
-  const body = validated<Heartbeat | NodeSkills | NodeReport>(type, plain, code);
+  const type = has("skills") ? CapabilityAnnouncement : has("missing") ? NodeReport : Heartbeat;
+  const body = validated<Heartbeat | CapabilityAnnouncement | NodeReport>(type, plain, code);
   const { node } = subjectOf(message, "beat");
   requireAgreement(message, { node }, body);
   return body;
@@ -200,7 +221,7 @@ export function requireAgreement(
 }
 
 /**
- * Drops the fields that this release does not know, because later schemes may add some. Messages of the
+ * Drops the fields that this release does not know, because later schemes may add some. Requests of the
  * original RSA scheme are left as they are, so that an unknown field fails validation.
  */
 function knownFieldsOf(type: new () => object, plain: unknown): unknown {

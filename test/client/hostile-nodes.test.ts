@@ -124,7 +124,7 @@ describe("hostile nodes among five", function () {
     }
   }
 
-  it("stop no empty message by omitting a skill, and are neither asked nor blamed", async () => {
+  it("stop no empty message by omitting a capability, and are neither asked nor blamed", async () => {
     await start("Ed25519");
     const lacking = ["n1", "n2"];
     replace.value(nodes.health, "lacks", (node: string) => lacking.includes(node));

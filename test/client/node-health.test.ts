@@ -183,7 +183,7 @@ describe("a client's view of its nodes", () => {
     expect(health.haveAll("seats"), "another life, of an earlier version").to.equal(false);
   });
 
-  it("needs a skill of only so many nodes, once all have had time to announce it", async () => {
+  it("needs a capability of only so many nodes, once all have had time to announce it", async () => {
     const names = ["n1", "n2", "n3"] as const;
     const say = (what: "beat" | "skills", node: MemberName, more: object): void => {
       const { subject: on = "", body: usual } = examples[what] ?? {};

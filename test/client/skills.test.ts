@@ -3,10 +3,10 @@ import { requireCapability } from "../../src/client/capabilities.js";
 import { HsmError } from "../../src/errors.js";
 
 describe("a request that earlier releases would take for malformed", () => {
-  const need = { skill: "any-length", what: "this" } as const;
+  const need = { capability: "any-length", what: "this" } as const;
   const quorum = { nodes: ["n1", "n2", "n3"], count: 2 };
 
-  it("waits until every running node has announced the skill", async () => {
+  it("waits until every running node has announced the capability", async () => {
     let asked = 0;
     await requireCapability({ haveEnough: () => ++asked > 1 }, need, quorum, {});
     expect(asked).to.equal(2);

@@ -23,8 +23,13 @@ function settingsOf(node: string): StoredMessage {
 }
 
 /** Numbered from 1. n3 never reports the erasure of its share of the epoch `unerased`. */
-export function refreshedKey(times: number, unerased?: number): StoredMessage[] {
-  const first = event("alice", "proposed", {});
+export function refreshedKey(
+  times: number,
+  unerased?: number,
+  fields: object = {},
+  laterFields: object = {},
+): StoredMessage[] {
+  const first = event("alice", "proposed", fields);
   const messages = [
     ...[...nodes, "n4"].map(settingsOf),
     first,
@@ -34,7 +39,7 @@ export function refreshedKey(times: number, unerased?: number): StoredMessage[] 
   for (let epoch = 1, base = first.hash; epoch <= times; epoch++) {
     const request = event("alice", "refresh-proposed", { proposal: base, expires });
     const proposal = request.hash;
-    const dealing = event("alice", "refreshed", { epoch, refresh: proposal });
+    const dealing = event("alice", "refreshed", { ...laterFields, epoch, refresh: proposal });
     messages.push(
       request,
       ...nodes.map((node) => event(node, "refresh-ready", { proposal })),

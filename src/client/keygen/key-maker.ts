@@ -146,7 +146,10 @@ export class KeyMaker {
    * @throws HsmError what `requireCapability` throws
    */
   async requireSize(bus: Bus, modulusBits: number, signal: AbortSignal): Promise<void> {
-    const need = { skill: "any-modulus-size", what: `a modulus of ${modulusBits} bits` } as const;
+    const need = {
+      capability: "any-modulus-size",
+      what: `a modulus of ${modulusBits} bits`,
+    } as const;
     const nodes = this.#context.cluster.parties.map(({ name }) => name);
     const count = this.terms({ algorithm: "rsa" }).minimum;
     await requireCapability(bus.health, need, { nodes, count }, { signal });

@@ -78,7 +78,7 @@ export class Lanes {
     need: Need | undefined,
   ): Batcher {
     // An input that only some nodes can sign must not restrict the choice of nodes for other inputs.
-    const lane = `${record.dealing.hash} ${input.encoding} ${input.hash ?? ""} ${need?.skill ?? ""}`;
+    const lane = `${record.dealing.hash} ${input.encoding} ${input.hash ?? ""} ${need?.capability ?? ""}`;
     const known = this.#batchers.get(lane);
     if (known !== undefined) return known;
     // Drop idle lanes, because keys come and go. A lane is recreated on demand.

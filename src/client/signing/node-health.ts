@@ -5,10 +5,11 @@
 import type { NatsConnection, Subscription } from "nats";
 import type { Cluster } from "../../identity/cluster.js";
 import { Counts } from "../../metrics/measures.js";
-import type { Heartbeat, NodeSkills, NodeCapability } from "../../streams/beats.js";
+import type { Heartbeat, CapabilityAnnouncement } from "../../streams/beats.js";
 import { AdaptiveTimeout, waitLimitMs } from "../../util/adaptive-timeout.js";
 import { listenForHeartbeats } from "../../streams/heartbeats.js";
 import type { AnswerKind } from "../../streams/shares.js";
+import type { NodeCapability } from "../../streams/capabilities.js";
 import { Disputes, type Dispute } from "./disputes.js";
 
 /** Nodes send a heartbeat every second. Silence is counted in ticks during which this process was running. */
@@ -66,7 +67,7 @@ interface NodeState {
   clockMs: number | undefined;
   isHalted: boolean;
   /** Its last announcement of capabilities. */
-  skills: NodeSkills | undefined;
+  skills: CapabilityAnnouncement | undefined;
   readonly answers: Counts<AnswerKind | "silence">;
 }
 
@@ -325,7 +326,7 @@ export class NodeHealth {
     return state;
   }
 
-  #learn(skills: NodeSkills): void {
+  #learn(skills: CapabilityAnnouncement): void {
     const state = this.#states.get(skills.node);
     if (state !== undefined && skills.time > (state.skills?.time ?? "")) state.skills = skills;
   }

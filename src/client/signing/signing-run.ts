@@ -413,7 +413,7 @@ export class SigningRun {
   /** An earlier release takes the request for malformed. Its node would be blamed for the silence if it were asked. */
   #wouldIgnore(party: number): boolean {
     const need = this.#need;
-    return need !== undefined && this.#context.health.lacks(this.#nodeOf(party), need.skill);
+    return need !== undefined && this.#context.health.lacks(this.#nodeOf(party), need.capability);
   }
 
   #isCulprit(node: string): boolean {

@@ -131,6 +131,8 @@ const shareTexts: Partial<Record<LackCause, (keys: string) => string>> = {
   "cluster-file": (keys) =>
     `does not regard ${keys} as active: give it the current cluster.toml and restart it, or ${recover} if the NATS store was rolled back`,
   "rate-limited": (keys) => `refuses ${keys} for now, because the rate limit is reached`,
+  unsupported: (keys) =>
+    `runs a release that lacks a feature required by ${keys}. Upgrade the node`,
   "rate-file": (keys) =>
     `refuses ${keys}, because it cannot read or write the rate limit's file in the directory rates of its dataDir`,
 };

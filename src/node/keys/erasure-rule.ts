@@ -2,6 +2,7 @@
 import type { ErasureCause } from "../../identity/erasure-console.js";
 import { wasActivated, type DealingRecord } from "../../keys/dealing.js";
 import { dealingsOf, type KeyRecord } from "../../keys/key-record.js";
+import { unmetRequirement } from "../../streams/capabilities.js";
 
 export interface ShareFacts {
   /** Hash of the share's dealing. Undefined for a first dealing that is not on record: its file has no hash. */
@@ -33,6 +34,18 @@ export interface PendingErasure {
 export type Erasure = { readonly when: "never" } | { readonly when: "now" } | PendingErasure;
 
 export function erasureOf(facts: ShareFacts): Erasure {
+  const erasure = erasureByKnownRules(facts);
+  const { requires = [], hash = "" } = facts.shown?.dealing ?? {};
+  if (erasure.when === "never" || unmetRequirement(requires) === undefined) return erasure;
+  // The unknown feature may forbid this erasure.
+  return {
+    when: "by-administrator",
+    cause: "unsupported",
+    id: "id" in erasure ? erasure.id : hash,
+  };
+}
+
+function erasureByKnownRules(facts: ShareFacts): Erasure {
   const { hash, shown, wasActive, isUndestroyable, isClosed, isClient } = facts;
   if (shown === undefined) {
     // Together with a later share of this node, a share that never signed would reveal an earlier one.

@@ -21,6 +21,7 @@ import type { NodeSettings } from "../../streams/erasures.js";
 import { isKeyEventType, isStep, kindOf, stepOf, type KeyEvent } from "../../streams/keys.js";
 import { readKeyEvent } from "../../streams/open.js";
 import { parseSubject, streamNames } from "../../streams/subjects.js";
+import { unmetRequirement } from "../../streams/capabilities.js";
 import type { IgnoredMessages } from "../monitoring/ignored.js";
 import type { ShareBinding } from "./key-store.js";
 
@@ -84,6 +85,11 @@ export class KeyEntry {
   /** THSM_KEY records this node's rejection, so no activation can rely on its share. */
   get isWithdrawn(): boolean {
     return this.dealing.rejected.has(this.party);
+  }
+
+  /** Why this node must not take, use or erase a share of this dealing. Undefined if it may. */
+  get unsupported(): string | undefined {
+    return unmetRequirement(this.dealing.requires);
   }
 
   /** What this node's share is bound to, at rest and in transit. */

@@ -26,6 +26,7 @@ import {
 import type { Logger } from "../../log.js";
 import type { SignedMessage } from "../../streams/envelope.js";
 import { sendShare, shareMessage } from "../../streams/share-channel.js";
+import { unmetRequirement } from "../../streams/capabilities.js";
 import type { HistoryGuard } from "../storage/history-guard.js";
 import type { KeyDirectory } from "./key-directory.js";
 import type { KeyStore } from "./key-store.js";
@@ -177,7 +178,10 @@ export class Redeals {
   }
 
   /** Why this node refuses the request, if it does. Identities are checked against its own cluster.toml. */
-  #refusalReason({ proposal }: KeyRecord, { request }: RedealRecord): string | undefined {
+  #refusalReason(record: KeyRecord, { request }: RedealRecord): string | undefined {
+    const { proposal } = record;
+    const unsupported = unmetRequirement(baseOf(record, request).requires);
+    if (unsupported !== undefined) return unsupported;
     const { cluster, now } = this.#options;
     if (!cluster.mayUse(request.client, proposal.token)) {
       return `client ${request.client} may not use token ${proposal.token}`;

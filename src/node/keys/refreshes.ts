@@ -269,6 +269,7 @@ export class Refreshes {
     if (!cluster.mayUse(request.client, proposal.token)) {
       return `client ${request.client} may not use token ${proposal.token}`;
     }
+    if (base.unsupported !== undefined) return base.unsupported;
     if (Date.parse(request.expires) > now() + longestMs)
       return `the refresh expires too far in the future (${request.expires})`;
     const most = refreshOf(base)?.most;

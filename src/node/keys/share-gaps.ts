@@ -26,6 +26,7 @@ export function unusableShares(parts: ShareGapParts): Map<string, ShareCause> {
   const causeOf = (entry: KeyEntry): ShareCause | undefined => {
     const { binding } = entry;
     if (!store.has(binding) || (binding.epoch === 0 && foreign.has(binding.key))) return "missing";
+    if (entry.unsupported !== undefined) return "unsupported";
     if (keys.isStopped(entry)) return "stopped";
     if (shares.isDamaged(entry)) return keys.isLoaded(entry) ? "in-memory" : "damaged";
     return rates.refusalCause(binding.key);

@@ -67,6 +67,8 @@ export class ShareIntake {
   requireAcceptable(entry: KeyEntry): void {
     const { now, clockToleranceMs, dealLifetimeMs } = this.#options;
     const { proposal, dealing } = entry.record;
+    if (entry.unsupported !== undefined)
+      throw new HsmError("ERR_UNSUPPORTED_MECHANISM", entry.unsupported);
     const ahead = Math.max(Date.parse(proposal.time), expiryOf(proposal) - dealLifetimeMs) - now();
     if (ahead > clockToleranceMs) {
       throw new HsmError(

@@ -6,13 +6,13 @@ import type { IdentityKey } from "../../identity/identity-key.js";
 import type {
   Heartbeat,
   NodeReport,
-  NodeSkills,
+  CapabilityAnnouncement,
   NodeHealthReport,
-  NodeCapability,
 } from "../../streams/beats.js";
 import { messageHeaders, signMessage, type SignedMessage } from "../../streams/envelope.js";
 import { formatVersion } from "../../streams/fields.js";
 import { formatSubject } from "../../streams/subjects.js";
+import type { NodeCapability } from "../../streams/capabilities.js";
 
 export const beatMs = 1000;
 
@@ -63,7 +63,7 @@ export class HeartbeatSender {
     return { version: formatVersion, node, boot, time: new Date(now()).toISOString() };
   }
 
-  #signAndSend(body: Heartbeat | NodeSkills | NodeReport): SignedMessage {
+  #signAndSend(body: Heartbeat | CapabilityAnnouncement | NodeReport): SignedMessage {
     const { node, key } = this.#options;
     const message = signMessage(key, "", formatSubject({ kind: "beat", node }), body);
     this.send(message);

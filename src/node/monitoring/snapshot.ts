@@ -6,9 +6,10 @@ import type { HsmErrorCode } from "../../errors.js";
 import type { Histogram } from "../../metrics/measures.js";
 import { softwareVersion } from "../../package.js";
 import { isConnected } from "../../streams/connection.js";
-import type { ShareCause, NodeCapability } from "../../streams/beats.js";
+import type { ShareCause } from "../../streams/beats.js";
 import type { Fault } from "../../streams/faults.js";
 import type { StreamUsage } from "../../streams/stream-usage.js";
+import { capabilities, type NodeCapability } from "../../streams/capabilities.js";
 import type { Custody } from "../keys/custody.js";
 import type { Health } from "./health.js";
 import type { HistoryGuard } from "../storage/history-guard.js";
@@ -80,7 +81,7 @@ export function snapshotOf(parts: NodeParts): NodeSnapshot {
   return {
     node,
     software: softwareVersion,
-    skills: [...(guard.isWriteOnce ? [] : (["seats"] as const)), "any-modulus-size", "any-length"],
+    skills: capabilities.filter((one) => one !== "seats" || !guard.isWriteOnce),
     isConnected: isConnected(connection),
     halted: guard.breach?.message,
     queued: pool.waiting,

@@ -46,7 +46,7 @@ function guessClockFault(leftWhenStored: number, drift: number, clock: Clock): s
 
 /**
  * Checks that this client may sign these inputs with this key.
- * @throws HsmError `ERR_UNKNOWN_KEY`, `ERR_KEY_NOT_ACTIVE`, `ERR_REFUSED_BY_POLICY`
+ * @throws HsmError `ERR_UNKNOWN_KEY`, `ERR_KEY_NOT_ACTIVE`, `ERR_UNSUPPORTED_MECHANISM`, `ERR_REFUSED_BY_POLICY`
  */
 export function requireAllowed(request: SignRequest, key: KeyEntry, cluster: Cluster): void {
   const { proposal, dealing } = key.record;
@@ -57,6 +57,8 @@ export function requireAllowed(request: SignRequest, key: KeyEntry, cluster: Clu
     throw new HsmError("ERR_UNKNOWN_KEY", `key ${request.key} has no epoch ${request.epoch}`);
   }
   requireState(key, request.kind === "test" ? ["proposed", "active"] : ["active"]);
+  if (key.unsupported !== undefined)
+    throw new HsmError("ERR_UNSUPPORTED_MECHANISM", key.unsupported);
   const violation = policyViolation(request, key.record) ?? zoneViolation(request, proposal);
   if (violation !== undefined) throw new HsmError("ERR_REFUSED_BY_POLICY", violation);
   // A redeal may have removed the client, and one node can keep the earlier shares from being erased.

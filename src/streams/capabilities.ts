@@ -1,0 +1,24 @@
+/**
+ * @module The features of this release that earlier ones lack. A node announces this list beside its heartbeats, and a
+ * dealing may name entries of it in `requires`.
+ */
+
+export const capabilities = [
+  /** It reads requests on reusable subject slots. Announced only while THSM_REQ allows several messages per subject. */
+  "seats",
+  /** It accepts an RSA modulus of any size from 1024 to 4096 bits. */
+  "any-modulus-size",
+  /** It accepts an empty Ed25519 message, and PSS salts of more than 64 bytes. */
+  "any-length",
+] as const;
+
+export type NodeCapability = (typeof capabilities)[number];
+
+/** Why this release must not take, use or erase a share of a dealing with these requirements. Undefined if it may. */
+export function unmetRequirement(requires: readonly string[]): string | undefined {
+  const unknown = requires.find((one) => !capabilities.some((known) => known === one));
+  return (
+    unknown &&
+    `the key requires "${unknown}", which this node's release does not support: upgrade the node`
+  );
+}
