@@ -261,7 +261,12 @@ describe("the warnings of thsm status on members and unfinished work", () => {
     const open = { end: undefined, request: { proposal: proposed.hash, client: "alice", expires } };
     const redeal = { ...open, approved: new Set(), released: new Set(), needed: 2 };
     const records = recordsAfter().map((one) =>
-      Object.assign({}, one, { redeals: [redeal], refreshes: [open] }),
+      Object.assign({}, one, {
+        changes: [
+          { ...redeal, kind: "redeal" },
+          { ...open, kind: "refresh" },
+        ],
+      }),
     );
     const codes = (ms: number): string[] =>
       unfinishedWork(records, Date.parse(expires) + ms).map(({ code }) => code);
