@@ -11,8 +11,8 @@ import type { Command } from "commander";
 import { oneLine, quoted } from "../client/index.js";
 import { fingerprintOf, readPart } from "../deployment/public-part.js";
 import { HsmError } from "../errors.js";
+import { approvalFingerprint } from "../identity/approvals.js";
 import {
-  approvalFingerprint,
   identityFingerprint,
   AdminConsole,
   type ConsoleState,

@@ -41,7 +41,8 @@ import { destroyKey, resultOf } from "./keys/destroy.js";
 import { signingMetrics } from "./metrics.js";
 import type { ClientFigures } from "./metrics-types.js";
 import { ExpiringKeys } from "./keys/expiring-keys.js";
-import { Following } from "./changes/watcher.js";
+import type { ChangeContext } from "./changes/driver.js";
+import { ChangeWatcher } from "./changes/watcher.js";
 import type { IdentityLock } from "./identity-lock.js";
 import { importKey, type ImportContext } from "./import/import-key.js";
 import { boundBy, decideAll, relabelling } from "./keys/key-updates.js";
@@ -51,7 +52,7 @@ import { requireBackup } from "./changes/backup.js";
 import { checkKeyOptions } from "./keygen/key-proposal.js";
 import { OverdueKeys } from "./changes/overdue-keys.js";
 import { PreparedDealers } from "./dealer/prepared-dealers.js";
-import { redealKeys, type RedealContext } from "./redeal/redeal.js";
+import { redealKeys } from "./redeal/redeal.js";
 import type { RestoreContext } from "./restore/restore-as-new.js";
 import { restoreKeys } from "./restore/restore.js";
 import { refreshKeys } from "./refresh/refresh.js";
@@ -83,9 +84,9 @@ export class Client implements HsmClient {
     `this client is still connecting to NATS at ${this.#cluster.servers.join(", ")}: try again`;
   #overdue: OverdueKeys | undefined;
   #expiring: ExpiringKeys | undefined;
-  #following: Following | undefined;
-  /** Redeals and refreshes in progress in this process. */
-  readonly #redealing = new Set<Promise<unknown>>();
+  #watcher: ChangeWatcher | undefined;
+  /** Redeals, restores and refreshes in progress in this process. */
+  readonly #changes = new Set<Promise<unknown>>();
   readonly #closing = new AbortController();
   readonly #sessions = new Set<Session>();
   readonly #dealers = new PreparedDealers();
@@ -261,19 +262,19 @@ export class Client implements HsmClient {
   }
 
   redealKeys(options: RedealOptions): Promise<readonly RedealResult[]> {
-    return this.#redeal(options, (context, signal) => {
+    return this.#change("redeal", options, (context, signal) => {
       for (const { keyId } of options.wishes) this.#record(context.bus, keyId);
-      return redealKeys(context, options, signal);
+      return redealKeys(context, { ...options, enrollmentMs: this.#config.enrollmentMs }, signal);
     });
   }
 
   restoreKeys(options: RestoreOptions): Promise<readonly RedealResult[]> {
-    return this.#redeal(options, (context, signal) =>
+    return this.#change("restore", options, (context, signal) =>
       restoreKeys(this.#restoring(context, signal), options, signal),
     );
   }
 
-  #restoring(context: RedealContext, signal: AbortSignal): RestoreContext {
+  #restoring(context: ChangeContext, signal: AbortSignal): RestoreContext {
     return {
       ...context,
       backupDirectory: this.#config.backupDirectory,
@@ -290,46 +291,37 @@ export class Client implements HsmClient {
     };
   }
 
-  async #redeal<T>(
-    { signal }: Pick<RedealOptions, "signal">,
-    run: (context: RedealContext, signal: AbortSignal) => Promise<T>,
+  refreshKeys(options: RefreshOptions): Promise<readonly RefreshResult[]> {
+    return this.#change("refresh", options, (context, signal) => {
+      for (const keyId of options.keyIds) this.#record(context.bus, keyId);
+      return refreshKeys(context, options, signal);
+    });
+  }
+
+  /** Runs an operation that gives existing keys new shares. It is cancelled when the client closes. */
+  async #change<T>(
+    operation: "redeal" | "restore" | "refresh",
+    { signal }: Pick<CallOptions, "signal">,
+    run: (context: ChangeContext, signal: AbortSignal) => Promise<T>,
   ): Promise<T> {
     const bus = await this.#current(signal === undefined ? {} : { signal });
-    const context = {
-      bus,
-      cluster: this.#cluster,
-      client: this.name,
-      enrollmentMs: this.#config.enrollmentMs,
-      openSession: (token: string) => this.#session(bus, token, "re-deal"),
-    };
+    // The audit log shows this name for the session of the test signature.
+    const application = operation === "refresh" ? "refresh" : "re-deal";
+    const openSession = (token: string): Session => this.#session(bus, token, application);
     const combined = AbortSignal.any([
       this.#closing.signal,
       ...(signal === undefined ? [] : [signal]),
     ]);
     // Every pending request to the dealer process listens to this signal.
     setMaxListeners(0, combined);
-    const running = run(context, combined);
-    track(this.#redealing, running);
-    return await running;
-  }
-
-  async refreshKeys(options: RefreshOptions): Promise<readonly RefreshResult[]> {
-    const { signal } = options;
-    const bus = await this.#current(signal === undefined ? {} : { signal });
-    for (const keyId of options.keyIds) this.#record(bus, keyId);
-    const context = {
-      bus,
-      cluster: this.#cluster,
-      client: this.name,
-      openSession: (token: string) => this.#session(bus, token, "refresh"),
-    };
-    const combined = AbortSignal.any([
-      this.#closing.signal,
-      ...(signal === undefined ? [] : [signal]),
-    ]);
-    const running = refreshKeys(context, options, combined);
-    track(this.#redealing, running);
-    return await running;
+    const running = run({ bus, cluster: this.#cluster, client: this.name, openSession }, combined);
+    track(this.#changes, running);
+    try {
+      return await running;
+    } catch (cause) {
+      if (!combined.aborted) throw cause;
+      throw new HsmError("ERR_ABORTED", `the ${operation} was cancelled`, { cause });
+    }
   }
 
   async destroyKey(keyId: string, options: CallOptions = {}): Promise<DestroyResult> {
@@ -457,11 +449,11 @@ export class Client implements HsmClient {
     this.#closing.abort();
     this.#dealers.close();
     // Let key generations and redeals record their cancellation before the connection closes.
-    const ended = Promise.all([this.#maker.ended(), Promise.allSettled(this.#redealing)]);
+    const ended = Promise.all([this.#maker.ended(), Promise.allSettled(this.#changes)]);
     await Promise.race([ended, delay(abandonMs, undefined, { ref: false })]);
     this.#overdue?.close();
     this.#expiring?.close();
-    this.#following?.close();
+    this.#watcher?.close();
     await this.#opening.then(
       (bus) => bus.close(),
       () => undefined,
@@ -526,7 +518,7 @@ export class Client implements HsmClient {
       isOurs: (keyId) => this.#maker.isMaking(keyId),
     });
     this.#expiring = new ExpiringKeys(bus, this.name, this.tokens);
-    this.#following = new Following(bus, this.name, this.tokens);
+    this.#watcher = new ChangeWatcher(bus, this.name, this.tokens);
     this.#bus = bus;
     bus.orphanedFiles.takeOver();
     return bus;

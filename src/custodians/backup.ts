@@ -168,9 +168,10 @@ export function readBackup(bytes: Uint8Array): Backup {
   const sealed = parts.map((one) => validated(SealedPart, one, "ERR_INVALID_ARGUMENT"));
   const backup = Object.assign(new Backup(), rest, { parts: sealed });
   const { custodians, custodianKeys, commitments } = backup;
-  const guard = namedCustodianSet(backup);
+  const custodianSet = namedCustodianSet(backup);
   const counts = [custodianKeys, commitments, parts].map(({ length }) => length);
-  const fault = guard === undefined ? "the backup lists no custodians" : custodianSetFault(guard);
+  const fault =
+    custodianSet === undefined ? "the backup lists no custodians" : custodianSetFault(custodianSet);
   if (fault === undefined && counts.every((count) => count === custodians.length)) return backup;
   throw new HsmError(
     "ERR_INVALID_ARGUMENT",

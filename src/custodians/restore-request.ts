@@ -3,14 +3,9 @@
  * carries the signed restore requests and the backups. Each custodian returns an answer file with their parts,
  * sealed to the waiting process.
  */
-import { createHash } from "node:crypto";
 import { HsmError } from "../errors.js";
-import {
-  custodianKey,
-  custodianApprovalBytes,
-  hasSigned,
-  inGroups,
-} from "../identity/custodian.js";
+import { requestFingerprint } from "../identity/approvals.js";
+import { custodianKey, custodianApprovalBytes, hasSigned } from "../identity/custodian.js";
 import { memberName } from "../identity/names.js";
 import { assembleMessage, type SignedMessage } from "../streams/envelope.js";
 import { canonical, IsMessageHash } from "../streams/fields.js";
@@ -96,11 +91,6 @@ export function readRequest(bytes: Uint8Array): RestoreRequest {
 
 function termsOf({ client, reason, parties, identities }: RedealWished): string {
   return JSON.stringify([client, reason, parties, identities]);
-}
-
-/** `hashes` are those of the `redeal-wished` messages. */
-export function requestFingerprint(hashes: readonly string[]): string {
-  return inGroups(createHash("sha256").update(hashes.join()).digest("hex"));
 }
 
 function parseRestore({ key, payload, signature, backup: text }: RestoreEntry): AskedRestore {

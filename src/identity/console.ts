@@ -22,7 +22,6 @@ import { fromBase64url } from "../util/encoding.js";
 import {
   eraseDrafts,
   eraseFile,
-  isMissing,
   readIfPresent,
   readSecretFile,
   requireSafeDirectory,
@@ -84,15 +83,6 @@ const verdictFile = /^[0-9a-f]{64}$/;
 /** Of an identity key in base64url: SHA-256 in groups. It begins with the key's id. */
 export function identityFingerprint(identity: string): string {
   return inGroups(createHash("sha256").update(fromBase64url(identity, "identity")).digest("hex"));
-}
-
-/**
- * Identifies exactly these redeal requests, with the one-time keys that receive the shares. The requester reads it out,
- * and the node's administrator types it.
- */
-export function approvalFingerprint(hashes: readonly string[]): string {
-  const text = ["thsm/v1 approval", ...hashes.toSorted()].join("\0");
-  return inGroups(createHash("sha256").update(text).digest("hex"));
 }
 
 /** The node's side of the console. */
@@ -189,15 +179,5 @@ export class AdminConsole {
     // If root writes the verdict, the node's user must still be able to read it.
     const like = join(this.#directory, stateFile);
     await writeSecretFile(join(this.#directory, hash), `${verdict}\n`, like);
-  }
-
-  /** Whether the verdict is still there. The node removes it once the request has ended. */
-  async has(hash: string): Promise<boolean> {
-    try {
-      return (await readdir(this.#directory)).includes(hash);
-    } catch (error) {
-      if (isMissing(error)) return false;
-      throw error;
-    }
   }
 }

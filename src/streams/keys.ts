@@ -118,10 +118,13 @@ export function isKeyEventType(type: string): type is KeyEventType {
 }
 
 /** The wire name of a step that has only one for this kind. */
-export function wireName(kind: ChangeKind, step: KeyStep): KeyEventType {
+export function wireName<Step extends KeyStep>(kind: ChangeKind, step: Step): TypesOf<Step> {
   const name = Object.keys(keyEventTypes)
     .filter(isKeyEventType)
-    .find((type) => stepOf({ type }) === step && [kind, "key"].includes(kindOf({ type })));
+    .find(
+      (type): type is TypesOf<Step> =>
+        stepOf({ type }) === step && [kind, "key"].includes(kindOf({ type })),
+    );
   if (name === undefined) throw new TypeError(`a ${kind} has no step ${step}`);
   return name;
 }

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { Command } from "commander";
 import { addConsoleCommands } from "../../src/cli/node-console.js";
-import { fingerprintsOf } from "../../src/client/redeal/fingerprints.js";
+import { fingerprintsOf } from "../../src/identity/approvals.js";
 import { NodeConsole, type ShownRedeal } from "../../src/identity/console.js";
 import { failure } from "../support/errors.js";
 import { eventually } from "../support/eventually.js";

@@ -51,16 +51,16 @@ describe("shares that holders give for one key", function () {
     shares.add(await give(3));
     expect(await shares.quorum()).to.deep.equal(["n2", "n3"]);
     const { dealer } = shares;
-    const next = await dealer.deal(key, 4, 3, signal);
+    const next = await dealer.redeal(key, 4, 3, signal);
     expect(next).to.include({ parties: 4, threshold: 3 });
     expect(next.numbers["modulus"]).to.deep.equal(record.numbers["modulus"]);
     shares.end();
-    await failure(() => dealer.deal(key, 4, 3, signal), "ERR_KEY_ABANDONED");
+    await failure(() => dealer.redeal(key, 4, 3, signal), "ERR_KEY_ABANDONED");
   });
 
   it("leave nothing of it where others are waited for", async () => {
     expect(listener.isAlive).to.equal(true);
-    const error = await failure(() => listener.deal(key, 3, 2, signal), "ERR_INTERNAL");
+    const error = await failure(() => listener.redeal(key, 3, 2, signal), "ERR_INTERNAL");
     expect(error.message).to.match(/received no shares or backup parts/);
   });
 });

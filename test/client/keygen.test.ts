@@ -11,7 +11,7 @@ import { openBus, type Bus } from "../../src/client/bus.js";
 import { connect, readClientConfig, type HsmClient } from "../../src/client/index.js";
 import { Dealer } from "../../src/client/dealer/dealer.js";
 import { destroyKey } from "../../src/client/keys/destroy.js";
-import { sealAndAwait } from "../../src/client/changes/enrollment.js";
+import { sharesFromDealer } from "../../src/client/changes/enrollment.js";
 import { IdentityLock } from "../../src/client/identity-lock.js";
 import { defaultMinimum } from "../../src/client/keygen/key-proposal.js";
 import { dealAndActivate, type KeygenContext } from "../../src/client/keygen/keygen.js";
@@ -39,10 +39,6 @@ import { dealt, ScriptedNode } from "./scripted-node.js";
 import { replacements } from "../support/replace.js";
 
 const { signal: never } = new AbortController();
-
-function unexpected(): never {
-  throw new Error("the record is news");
-}
 
 /** A dealer with prepared primes, in this process. */
 const preparedDealer: KeygenContext["dealer"] = {
@@ -174,6 +170,29 @@ describe("generating and destroying a key", () => {
     expect(readdirSync(directory)).to.deep.equal([`${record.keyId}-0.backup`]);
   });
 
+  it("keeps the key and its backup if the activation is stored but not acknowledged", async () => {
+    const custodians = await Promise.all(
+      ["anna", "bert"].map((name, i) => custodianOf(name, Buffer.alloc(32, i + 1))),
+    );
+    const directory = join(cluster.dir, "unacknowledged");
+    mkdirSync(directory);
+    const dealer = { ...preparedDealer, backUp: () => Promise.resolve(Buffer.from("a backup")) };
+    const publish = bus.publisher.publish.bind(bus.publisher);
+    const published: string[] = [];
+    replace.value(bus.publisher, "publish", async (message, limits) => {
+      const stored = await publish(message, limits);
+      const [, type] =
+        /"type":"(activated|abandoned)"/.exec(Buffer.from(message.payload).toString()) ?? [];
+      if (type !== undefined) published.push(type);
+      if (type === "activated") throw new HsmError("ERR_BROKER_UNREACHABLE", "no acknowledgement");
+      return stored;
+    });
+    const record = await run({ dealer }, undefined, { backup: { custodians, directory } });
+    expect(record.state).to.equal("active");
+    expect(published).to.deep.equal(["activated"]);
+    expect(readdirSync(directory)).to.deep.equal([`${record.keyId}-0.backup`]);
+  });
+
   it("waits for no receipt of a retired node, and says that it is missing", async () => {
     const record = await run();
     dealWith(5, "silent");
@@ -263,27 +282,14 @@ describe("generating and destroying a key", () => {
     const dealing = { ...made.dealing, accepted: new Set<number>(), ready };
     const record = { ...made, state: "proposed", dealing } as const;
     const sealedTo: number[] = [];
-    const dealer: Pick<Dealer, "seal"> = {
+    const dealer: Pick<Dealer, "seal" | "backUp"> = {
+      ...noBackup,
       seal(to, signal) {
         sealedTo.push(to.party);
         return preparedDealer.seal(to, signal);
       },
     };
-    bus.keys.until = (_, test) => {
-      bus.keys.until = () => Promise.reject(new HsmError("ERR_ABORTED", "seen enough"));
-      return Promise.resolve(test(record) ?? unexpected());
-    };
-    try {
-      const terms = { dealing: dealing.hash, minimum: 5, enrollmentMs: 1000 };
-      const waiting = { bus, dealer, ...terms };
-      await failure(
-        sealAndAwait(waiting, made.keyId, never, () => undefined),
-        "ERR_ABORTED",
-      );
-    } finally {
-      // Behind it is the class's own.
-      Reflect.deleteProperty(bus.keys, "until");
-    }
+    await sharesFromDealer(bus, dealer, { enrollmentMs }, never).distribute(record);
     expect(sealedTo).to.deep.equal([1, 2]);
   });
 

@@ -15,12 +15,15 @@ describe("the wait for the erasure of old shares", () => {
     lives.apply(say("n2", { ...accepted, node: "n2", party: 2 }));
     const [first = expect.fail("no key")] = lives.all();
     const record = { ...first, state: "active", others: [first.dealing] };
-    const bus = { keys: { record: () => record } } as unknown as Bus;
+    const cancel = new AbortController();
     let pauses = 0;
-    const [result] = await awaitReceipts(bus, [{ keyId: first.keyId }], () => {
+    const until = (): Promise<never> => {
       pauses++;
-      return Promise.reject(new HsmError("ERR_ABORTED", "the redeal was cancelled"));
-    });
+      cancel.abort();
+      return Promise.reject(new HsmError("ERR_ABORTED", "the caller cancelled the call"));
+    };
+    const bus = { keys: { record: () => record, until } } as unknown as Bus;
+    const [result] = await awaitReceipts(bus, [{ keyId: first.keyId }], cancel.signal);
     expect(pauses).to.equal(1);
     expect(result?.pending).to.include("n2");
   });

@@ -1,6 +1,6 @@
 /** @module What nobody is asked to approve, because it cannot be: said before any share leaves its node. */
 import { expect } from "chai";
-import { planOf } from "../../src/client/redeal/plan.js";
+import { planRedeal } from "../../src/client/redeal/plan.js";
 import { proposedNumbers } from "../../src/keys/group-key.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
@@ -45,7 +45,7 @@ describe("a wish to deal a key anew", () => {
 
   it("is refused for more nodes than can sign with the key's exponent", async () => {
     const plan = (nodes: readonly string[]): unknown =>
-      planOf(cluster, record, { keyId, nodes }, {});
+      planRedeal(cluster, record, { keyId, nodes }, {});
     expect(plan(["n1", "n3"])).to.deep.include({ threshold: 2, needed: 2 });
     await failure(() => plan(["n1", "n2", "n3"]), "ERR_INVALID_ARGUMENT");
   });
@@ -53,7 +53,7 @@ describe("a wish to deal a key anew", () => {
   it("is refused when who is lost shall have a share again", async () => {
     const wish = { keyId, nodes: ["n1", "n2"] };
     const refusal = await failure(
-      () => planOf(cluster, record, wish, { lost: ["n2"] }),
+      () => planRedeal(cluster, record, wish, { lost: ["n2"] }),
       "ERR_INVALID_ARGUMENT",
     );
     expect(refusal.message).to.match(/n2 is lost and cannot receive a new share/);

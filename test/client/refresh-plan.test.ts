@@ -1,6 +1,6 @@
 /** @module Which keys are not refreshed, who deals after a failure, and who is named for it. */
 import { expect } from "chai";
-import { nextRecord, whyNotRefreshable, WrongCommitments } from "../../src/client/refresh/plan.js";
+import { nextNumbers, whyNotRefreshable, WrongCommitments } from "../../src/client/refresh/plan.js";
 import { Complaints } from "../../src/client/refresh/complaints.js";
 import { toBase64url } from "../../src/util/encoding.js";
 import type { Complaint } from "../../src/keys/dealing.js";
@@ -62,8 +62,7 @@ describe("a plan to refresh a key", () => {
     const spiteful = numberToBytes(inverse(others, modulus) ?? 0n, modulusLength);
     const refused = async (said: [number, Uint8Array][]): Promise<WrongCommitments> => {
       const all = new Map(said.map(([party, one]) => [party, [toBase64url(one)]]));
-      const refresh = { hash: "", dealt: all } as unknown as Parameters<typeof nextRecord>[2];
-      const error = await failure(() => nextRecord(record, key, refresh), "ERR_INVALID_MESSAGE");
+      const error = await failure(() => nextNumbers(record, key, all), "ERR_INVALID_MESSAGE");
       if (error instanceof WrongCommitments) return error;
       throw error;
     };
@@ -89,7 +88,7 @@ describe("quarrels over pieces", () => {
     tracker: Complaints,
     party: number,
     { missing = [], wrong = [] }: Partial<Complaint>,
-  ): void => tracker.hear({ ...base, complaints: new Map([[party, { missing, wrong }]]) });
+  ): void => tracker.add({ ...base, complaints: new Map([[party, { missing, wrong }]]) });
 
   it("keep both sides from dealing as far as there are others, and first of all who dealt", () => {
     const tracker = new Complaints();

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { Command } from "commander";
 import { addConsoleCommands } from "../../src/cli/node-console.js";
 import { describeError, HsmError } from "../../src/errors.js";
-import { approvalFingerprint } from "../../src/identity/console.js";
+import { approvalFingerprint } from "../../src/identity/approvals.js";
 import { ErasureConsole, type KeptShare } from "../../src/identity/erasure-console.js";
 import { isMissing } from "../../src/identity/secret-file.js";
 import { acceptHistory } from "../../src/node/storage/history-guard.js";

@@ -16,9 +16,8 @@ import { requireShape } from "../keys/key-updates.js";
 import type { DealingProcess } from "../dealer/dealing-process.js";
 import { decide, type Decision } from "../keys/decisions.js";
 
-export interface BackupContext {
-  readonly bus: Bus;
-  readonly client: string;
+/** A backup to make, and the process that holds the key. */
+export interface BackupOrder extends BackupWish {
   readonly dealer: Pick<DealingProcess, "backUp">;
 }
 
@@ -33,10 +32,10 @@ export function custodianSetOf({ custodians, opening }: BackupWish): CustodianSe
  */
 export async function requireBackup(options: BackupWish): Promise<void> {
   const { directory } = options;
-  const guard = custodianSetOf(options);
+  const custodianSet = custodianSetOf(options);
   const placeholder = { keyId: "0".repeat(32), hash: "0".repeat(64) };
-  requireShape([backedUp(placeholder.hash, guard)], "nobody", placeholder);
-  const fault = custodianSetFault(guard);
+  requireShape([backedUp(placeholder.hash, custodianSet)], "nobody", placeholder);
+  const fault = custodianSetFault(custodianSet);
   if (fault !== undefined) throw new HsmError("ERR_INVALID_ARGUMENT", fault);
   try {
     await mkdir(directory, { recursive: true });
@@ -47,8 +46,8 @@ export async function requireBackup(options: BackupWish): Promise<void> {
   }
 }
 
-function backedUp(hash: string, guard: CustodianSet): Decision {
-  return { type: "backed-up", backup: hash, ...custodianSetFields(guard) };
+function backedUp(hash: string, custodianSet: CustodianSet): Decision {
+  return { type: "backed-up", backup: hash, ...custodianSetFields(custodianSet) };
 }
 
 /**
@@ -56,16 +55,19 @@ function backedUp(hash: string, guard: CustodianSet): Decision {
  * @throws HsmError `ERR_CONFLICT`; `ERR_INVALID_ARGUMENT` if the file cannot be written; errors of the dealer
  */
 export async function backUp(
-  { bus, client, dealer }: BackupContext,
+  bus: Bus,
+  client: string,
   record: KeyRecord,
-  options: BackupWish,
+  { dealer, ...options }: BackupOrder,
   signal: AbortSignal,
 ): Promise<string> {
-  const guard = custodianSetOf(options);
+  const custodianSet = custodianSetOf(options);
   const { keyId, dealing } = record;
-  const bytes = await dealer.backUp(subjectOf(record), guard, signal);
+  const bytes = await dealer.backUp(subjectOf(record), custodianSet, signal);
   const hash = backupHash(bytes);
-  await decide(bus, client, { keyId, hash: dealing.hash }, backedUp(hash, guard), { signal });
+  await decide(bus, client, { keyId, hash: dealing.hash }, backedUp(hash, custodianSet), {
+    signal,
+  });
   await bus.keys.catchUp();
   if (bus.keys.record(keyId)?.backups.some((one) => one.hash === hash) !== true) {
     throw new HsmError(

@@ -5,7 +5,7 @@
 import type { KeyRecord } from "../../keys/key-record.js";
 import { expiryOf } from "../../keys/change.js";
 import type { Bus } from "../bus.js";
-import { abandon } from "../keys/decisions.js";
+import { publishCancellation } from "../keys/decisions.js";
 
 const sweepMs = 1000;
 /** The delay before a failed publication is retried. */
@@ -42,7 +42,7 @@ export class OverdueKeys {
     for (const record of overdue) {
       if (now < (this.#triedMs.get(record.keyId) ?? -Infinity) + retryMs) continue;
       this.#triedMs.set(record.keyId, now);
-      await abandon(bus, client, record, expiredReason);
+      await publishCancellation(bus, client, "generation", record, expiredReason);
     }
   }
 

@@ -1,9 +1,9 @@
 /** @module Finds the old shares that remain after a redeal or refresh, and waits for their erasure. */
-import { HsmError } from "../../errors.js";
 import { nodesWithShare, unconfirmedNodes, type DealingRecord } from "../../keys/dealing.js";
 import { mayBeStolen } from "../../keys/group-key.js";
 import type { OpenReceipts } from "../api.js";
 import type { Bus } from "../bus.js";
+import { waitFor } from "./waiting.js";
 
 /**
  * Nodes erase as soon as all holders have confirmed their new shares and the old ones are no longer requested.
@@ -34,18 +34,17 @@ export async function awaitReceipts<
 >(
   bus: Pick<Bus, "keys">,
   results: readonly T[],
-  pause: () => Promise<void>,
+  signal: AbortSignal,
 ): Promise<(T & OpenReceipts)[]> {
-  const endsMs = performance.now() + longestMs;
   const now = (): (T & OpenReceipts)[] =>
     results.map((one) => ({ ...one, ...openReceipts(bus, one.keyId) }));
   const isOpen = ({ pending, failure }: T & OpenReceipts): boolean =>
     failure === undefined && pending.length > 0;
   try {
-    while (now().some(isOpen) && performance.now() < endsMs) await pause();
+    await waitFor(bus, () => !now().some(isOpen), signal, AbortSignal.timeout(longestMs));
   } catch (error) {
     // The new shares are already active, so a cancellation ends only the wait.
-    if (!(error instanceof HsmError) || error.code !== "ERR_ABORTED") throw error;
+    if (!signal.aborted) throw error;
   }
   return now();
 }

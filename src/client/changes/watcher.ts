@@ -10,7 +10,7 @@ import { decide, type Decision } from "../keys/decisions.js";
 
 const pollMs = 1000;
 
-export class Following {
+export class ChangeWatcher {
   readonly #bus: Bus;
   readonly #client: string;
   readonly #tokens: readonly string[];

@@ -155,7 +155,7 @@ async function faultOf(take: () => Promise<void>): Promise<string | undefined> {
 /** Encrypts the key for its custodians. It is reconstructed from the new shares, which also checks them. */
 async function backUp({
   subject,
-  guard,
+  custodianSet,
 }: Extract<ToDealer, { op: "back-up" }>): Promise<Uint8Array> {
   if (dealt === undefined) throw new Error("the key has not been dealt yet");
   const { record } = dealt;
@@ -169,7 +169,7 @@ async function backUp({
   let whole: Uint8Array | undefined;
   try {
     whole = await scheme.recover(openKey(record), shares);
-    return await sealBackup(whole, { ...subject, publicKey: publicKeyOf(record) }, guard);
+    return await sealBackup(whole, { ...subject, publicKey: publicKeyOf(record) }, custodianSet);
   } finally {
     for (const secret of [whole, ...shares]) secret?.fill(0);
   }

@@ -31,20 +31,15 @@ export class Dealer extends DealingProcess {
     this.#onReady = callback;
   }
 
-  /**
-   * Deals the key once it is generated, and returns its public record.
-   * @throws HsmError `ERR_INTERNAL`; `ERR_ABORTED`; `ERR_KEY_ABANDONED` if the child has exited
-   */
-  async deal(
+  /** `onPrime` receives the number of primes that have been found. */
+  override deal(
     parties: number,
     threshold: number,
     signal: AbortSignal,
-    onPrime: (found: number) => void,
+    onPrime?: (found: number) => void,
   ): Promise<PublicRecord> {
     this.#onPrime = onPrime;
-    if (this.#primesFound > 0) onPrime(this.#primesFound);
-    return await this.ask({ op: "deal", parties, threshold }, signal, (message) =>
-      message.op === "dealt" ? message.record : undefined,
-    );
+    if (this.#primesFound > 0) onPrime?.(this.#primesFound);
+    return super.deal(parties, threshold, signal);
   }
 }

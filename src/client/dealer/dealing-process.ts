@@ -6,6 +6,7 @@ import type { BackupSubject } from "../../custodians/backup.js";
 import { HsmError } from "../../errors.js";
 import type { CustodianSet } from "../../keys/key-record.js";
 import { packageFolder } from "../../package.js";
+import type { PublicRecord } from "../../scheme/index.js";
 import type { SealedShare } from "../../streams/deals.js";
 import type { Addressee } from "../../streams/sealing.js";
 import type { FromDealer, ToDealer } from "./protocol.js";
@@ -43,6 +44,16 @@ export class DealingProcess {
   }
 
   /**
+   * Deals the key that the child holds or is generating, and returns its public record.
+   * @throws HsmError `ERR_INTERNAL`; `ERR_ABORTED`; `ERR_KEY_ABANDONED` if the child has exited
+   */
+  async deal(parties: number, threshold: number, signal: AbortSignal): Promise<PublicRecord> {
+    return await this.ask({ op: "deal", parties, threshold }, signal, (message) =>
+      message.op === "dealt" ? message.record : undefined,
+    );
+  }
+
+  /**
    * Returns a party's encrypted share.
    * @throws HsmError `ERR_INVALID_MESSAGE` if the party's one-time key is invalid; `ERR_ABORTED`;
    * `ERR_KEY_ABANDONED` if the child has exited
@@ -63,10 +74,10 @@ export class DealingProcess {
    */
   async backUp(
     subject: Omit<BackupSubject, "publicKey">,
-    guard: CustodianSet,
+    custodianSet: CustodianSet,
     signal: AbortSignal,
   ): Promise<Uint8Array> {
-    return await this.ask({ op: "back-up", subject, guard }, signal, (message) =>
+    return await this.ask({ op: "back-up", subject, custodianSet }, signal, (message) =>
       message.op === "backed-up" ? message.file : undefined,
     );
   }

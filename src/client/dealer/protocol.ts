@@ -24,7 +24,7 @@ export type ToDealer =
   | {
       readonly op: "back-up";
       readonly subject: Omit<BackupSubject, "publicKey">;
-      readonly guard: CustodianSet;
+      readonly custodianSet: CustodianSet;
     }
   /** Starts a reconstruction: creates the one-time key to which shares and backup parts are encrypted. */
   | { readonly op: "listen"; readonly key: string }

@@ -52,7 +52,7 @@ export class Redealer extends DealingProcess {
   }
 
   /** Reconstructs and deals the key. Returns the new public record. */
-  async deal(
+  async redeal(
     key: string,
     parties: number,
     threshold: number,
@@ -61,9 +61,7 @@ export class Redealer extends DealingProcess {
     await this.ask({ op: "join", key }, signal, (message) =>
       message.op === "joined" && message.key === key ? true : undefined,
     );
-    return await this.ask({ op: "deal", parties, threshold }, signal, (message) =>
-      message.op === "dealt" ? message.record : undefined,
-    );
+    return await this.deal(parties, threshold, signal);
   }
 
   async #taken(message: ToDealer, key: string, by: string, signal: AbortSignal): Promise<void> {

@@ -1,5 +1,4 @@
 /** @module Controls the dealer process of an import. Only that process parses the key file and deals the key. */
-import type { PublicRecord } from "../../scheme/index.js";
 import { DealingProcess } from "../dealer/dealing-process.js";
 import type { ForeignKey, KeyFileOptions } from "./read-key.js";
 
@@ -18,12 +17,5 @@ export class ImportDealer extends DealingProcess {
       message.op === "read" ? message : undefined,
     );
     return reply.key;
-  }
-
-  /** Deals the key that `read` has loaded, and returns its public record. @throws HsmError as `read` */
-  async deal(parties: number, threshold: number, signal: AbortSignal): Promise<PublicRecord> {
-    return await this.ask({ op: "deal", parties, threshold }, signal, (message) =>
-      message.op === "dealt" ? message.record : undefined,
-    );
   }
 }

@@ -20,6 +20,8 @@ import { KeyProposed } from "../../streams/key-attributes.js";
 import { validated } from "../../validation/validate.js";
 import { initialDecisions, requireShape } from "../keys/key-updates.js";
 import { hashes, type GenerateKeyOptions, type KeyAlgorithm, type KeyPolicy } from "../api.js";
+import { dealingMs } from "../changes/enrollment.js";
+import { validFor } from "../keys/decisions.js";
 
 /**
  * The default policy of RSA keys. SHA-1, opaque payloads and raw blocks must be requested
@@ -68,11 +70,6 @@ export interface ProposalTerms {
   readonly minimum: number;
   /** How long nodes have to accept. */
   readonly enrollmentMs: number;
-}
-
-/** The lifetime of a proposal: the enrollment time, plus half of it for the test signature. */
-export function dealingMs({ enrollmentMs }: Pick<ProposalTerms, "enrollmentMs">): number {
-  return enrollmentMs * 1.5;
 }
 
 /**
@@ -162,13 +159,12 @@ export function proposalOf(
   options: NewKeyOptions,
   record: PublicRecord,
   parties: readonly string[],
-): { readonly expires: string } {
+): object {
   const { clients, rate, zone, ...policy } = {
     ...defaultPolicyOf(options.algorithm),
     ...options.policy,
   };
-  const now = Date.now();
-  const body = {
+  return {
     version: formatVersion,
     type: "proposed",
     key: keyId,
@@ -194,8 +190,6 @@ export function proposalOf(
     ...(zone === undefined ? {} : { zone }),
     rateLimit: rate?.signatures,
     ratePeriodSeconds: rate?.perSeconds,
-    time: new Date(now).toISOString(),
-    expires: new Date(now + dealingMs(terms)).toISOString(),
+    ...validFor(dealingMs(terms.enrollmentMs)),
   };
-  return body;
 }

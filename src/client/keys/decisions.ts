@@ -1,11 +1,11 @@
 /** @module Publishes a client's decisions about a key as signed events on THSM_KEY. */
 import { describeError } from "../../errors.js";
-import { signMessage } from "../../streams/envelope.js";
+import { signMessage, type SignedMessage } from "../../streams/envelope.js";
 import { reasonAfter } from "../../streams/erasures.js";
 import { formatVersion } from "../../streams/fields.js";
 import { later } from "../../keys/destruction.js";
 import type { KeyRecord } from "../../keys/key-record.js";
-import type { KeyEvent, StepEvent } from "../../streams/keys.js";
+import { wireName, type ChangeKind, type KeyEvent, type StepEvent } from "../../streams/keys.js";
 import type { PublishLimits } from "../../streams/publish.js";
 import { keySubject, streamNames, type StreamName } from "../../streams/subjects.js";
 import type { Bus } from "../bus.js";
@@ -35,6 +35,28 @@ export async function publishSigned(
   const message = signMessage(bus.identity.require(), stream, subject, body);
   await bus.publisher.publish(message, options);
   return message.hash;
+}
+
+/** Signs an event of a key's life cycle. */
+export function signKeyEvent(bus: Bus, keyId: string, body: object): SignedMessage {
+  return signMessage(bus.identity.require(), streamNames.keys, keySubject(keyId), body);
+}
+
+/** Publishes a request or a dealing. Returns the message once it is stored. */
+export async function publishKeyEvent(
+  bus: Bus,
+  keyId: string,
+  body: object,
+): Promise<SignedMessage> {
+  const message = signKeyEvent(bus, keyId, body);
+  await bus.publisher.publish(message);
+  return message;
+}
+
+/** The times of a request or a dealing that is made now. */
+export function validFor(lifetimeMs: number): { time: string; expires: string } {
+  const now = Date.now();
+  return { time: new Date(now).toISOString(), expires: new Date(now + lifetimeMs).toISOString() };
 }
 
 /** Resolves when the decision is stored. The order of the stream determines whether it takes effect. */
@@ -69,20 +91,41 @@ export async function decideDestruction(
   await decide(bus, client, record, { type: "destroyed", reason }, options);
 }
 
-/** Tells the nodes to erase what they have of a key that will never be active. */
-export async function abandon(
+/**
+ * Ends a change, so that the nodes erase its shares. Returns whether that was stored. A failure is only logged,
+ * because the change will expire anyway.
+ */
+export async function publishCancellation(
   bus: Bus,
   client: string,
-  key: DecidedKey,
+  kind: ChangeKind,
+  request: DecidedKey,
   reason: string,
-): Promise<void> {
+): Promise<boolean> {
   try {
-    await decide(bus, client, key, { type: "abandoned", reason: reason.slice(0, 400) });
-  } catch (error) {
-    // Once the proposal expires, nodes erase their shares anyway, and any client of the token abandons it.
-    bus.log.error(
-      { event: "cannot-abandon-the-key", key: key.keyId, error: describeError(error) },
-      "cannot record that the key was abandoned; its proposal will expire",
-    );
+    await decide(bus, client, request, {
+      type: wireName(kind, "cancel"),
+      reason: reason.slice(0, 400),
+    });
+    return true;
+  } catch (cause) {
+    const [key, error] = [request.keyId, describeError(cause)];
+    if (kind === "generation") {
+      bus.log.error(
+        { event: "cannot-abandon-the-key", key, error },
+        "cannot record that the key was abandoned; its proposal will expire",
+      );
+    } else if (kind === "redeal") {
+      bus.log.error(
+        { event: "cannot-end-a-re-deal", key, error },
+        "cannot cancel a redeal; its request will expire",
+      );
+    } else {
+      bus.log.error(
+        { event: "cannot-end-a-refresh", key, error },
+        "cannot cancel a refresh; its request will expire",
+      );
+    }
+    return false;
   }
 }

@@ -10,18 +10,18 @@ export class Complaints {
   /** Party → its opponents in complaints about invalid sub-shares, which the network cannot cause. */
   readonly #disputes = new Map<number, Set<number>>();
 
-  /** Penalises a party that failed to do its part. */
-  distrust(party: number, points = 2): void {
-    this.#penalties.set(party, (this.#penalties.get(party) ?? 0) + points);
+  /** Penalises parties that failed to do their part. */
+  distrust(parties: readonly number[], points = 2): void {
+    for (const party of parties)
+      this.#penalties.set(party, (this.#penalties.get(party) ?? 0) + points);
   }
 
-  hear({ complaints }: DealingRecord): void {
+  add({ complaints }: DealingRecord): void {
     for (const [party, { missing, wrong }] of complaints) {
-      for (const dealer of [...missing, ...wrong]) {
-        // Either may be at fault. The dealer gets the larger penalty, so that the complainer deals first.
-        this.distrust(party, 1);
-        this.distrust(dealer);
-      }
+      const accused = [...missing, ...wrong];
+      // Either may be at fault. A dealer gets the larger penalty, so that the complainer deals first.
+      this.distrust([party], accused.length);
+      this.distrust(accused);
       for (const dealer of wrong) {
         this.#dispute(party, dealer);
         this.#dispute(dealer, party);

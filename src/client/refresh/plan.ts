@@ -8,9 +8,8 @@ import { proposedNumbers } from "../../keys/group-key.js";
 import type { DealingRecord } from "../../keys/dealing.js";
 import { redealsOf, type KeyRecord, type RefreshRecord } from "../../keys/key-record.js";
 import { isExpired } from "../../keys/redeal.js";
-import { nextEpoch } from "../../keys/epochs.js";
 import { refreshCount } from "../../keys/refresh.js";
-import { schemeOf, type Refresh, type ThresholdKey } from "../../scheme/index.js";
+import { schemeOf, type ThresholdKey } from "../../scheme/index.js";
 
 /** Why the key cannot be refreshed now, even with retries. Undefined if it can. */
 export function whyNotRefreshable(record: KeyRecord): string | undefined {
@@ -49,13 +48,13 @@ export class WrongCommitments extends HsmError {
 }
 
 /**
- * The body of `refreshed`, to which the caller adds the client and the times.
+ * The public numbers of the refreshed dealing.
  * @throws HsmError WrongCommitments
  */
-export function nextRecord(
+export function nextNumbers(
   record: KeyRecord,
   key: ThresholdKey,
-  { hash, dealt }: RefreshRecord,
+  dealt: RefreshRecord["dealt"],
 ): object {
   const refresh = schemeOf(record.proposal)?.refresh;
   if (refresh === undefined) {
@@ -64,31 +63,11 @@ export function nextRecord(
       `${record.proposal.algorithm} keys cannot be refreshed`,
     );
   }
-  const { ...before } = record.proposal;
-  return {
-    ...before,
-    ...proposedNumbers(numbersOf(refresh, key, record.dealing, dealt)),
-    type: "refreshed",
-    refresh: hash,
-    // Only a redealt dealing has this field.
-    redeal: undefined,
-    epoch: nextEpoch(record),
-    // All nodes must accept, because the old shares will be erased.
-    minimum: record.dealing.parties.length,
-  };
-}
-
-function numbersOf(
-  refresh: Refresh,
-  key: ThresholdKey,
-  base: DealingRecord,
-  dealt: RefreshRecord["dealt"],
-): ReturnType<Refresh["next"]> {
   const commitments = new Map(
     [...dealt].map(([party, all]) => [party, all.map((one) => fromBase64url(one, "commitment"))]),
   );
   try {
-    return refresh.next(key, [...commitments.values()]);
+    return proposedNumbers(refresh.next(key, [...commitments.values()]));
   } catch (cause) {
     const dealers = [...commitments.keys()];
     const wrong = dealers.filter((party) => {
@@ -101,6 +80,6 @@ function numbersOf(
     });
     // If only the combination is invalid, a dealer chose its commitments after seeing the others', which a NATS
     // server can reveal early.
-    throw new WrongCommitments(base, wrong.length > 0 ? wrong : dealers, cause);
+    throw new WrongCommitments(record.dealing, wrong.length > 0 ? wrong : dealers, cause);
   }
 }

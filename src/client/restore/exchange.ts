@@ -4,20 +4,23 @@
  */
 import { mkdir, readdir, rm, stat } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import {
-  readAnswer,
-  requestFingerprint,
-  requestText,
-  type RestoreAnswer,
-} from "../../custodians/restore-request.js";
+import type { Backup } from "../../custodians/backup.js";
+import { readAnswer, requestText, type RestoreAnswer } from "../../custodians/restore-request.js";
 import { readSavedFile } from "../../custodians/saved-file.js";
 import { describeError, HsmError, reasonOf } from "../../errors.js";
+import { requestFingerprint } from "../../identity/approvals.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import type { SignedMessage } from "../../streams/envelope.js";
 import type { RestoreOptions } from "../api.js";
 import type { Bus } from "../bus.js";
-import type { OpenedBackup } from "../redeal/plan.js";
 import type { Redealer } from "../dealer/redealer.js";
+
+/** A backup file, with its parsed public fields. */
+export interface OpenedBackup {
+  readonly path: string;
+  readonly bytes: Uint8Array;
+  readonly file: Backup;
+}
 
 /** The request to restore one key. */
 export interface CustodianRequest {
@@ -27,36 +30,36 @@ export interface CustodianRequest {
 }
 
 /** A backup part that has been verified. */
-export interface TakenPart {
-  /** The hash of the request that it answers. */
-  readonly requestHash: string;
+interface VerifiedPart {
+  readonly request: CustodianRequest;
   /** The custodian's name, public keys, and signature. */
   readonly name: string;
   readonly custodian: string;
   readonly signature: string;
 }
 
-const pollMs = 500;
+export const exchangePollMs = 500;
 
 export class Exchange {
-  readonly #options: Pick<RestoreOptions, "onRequest" | "onRemark">;
+  readonly #options: RestoreOptions;
   readonly #directory: string;
   readonly #redealer: Redealer;
   readonly #asked = new Map<string, CustodianRequest>();
   /** The path, size and time of each file that was read. A file that was still being copied is read again. */
   readonly #seen = new Set<string>();
-  /** The accepted parts, as `request custodian`. */
-  readonly #taken = new Set<string>();
-  #request: string | undefined;
-  #polledMs = -Infinity;
+  /** The verified parts, as `request custodian`. */
+  readonly #verified = new Set<string>();
+  /** Verified parts that do not count yet. */
+  readonly #unrecorded: VerifiedPart[] = [];
+  /** Request hash → the names of the custodians whose parts count. */
+  readonly #answered = new Map<string, string[]>();
+  readonly #remarks = new Set<string>();
+  #requestFile: string | undefined;
   #isUnreadable = false;
 
-  constructor(
-    { exchange, ...options }: Pick<RestoreOptions, "exchange" | "onRequest" | "onRemark">,
-    redealer: Redealer,
-  ) {
+  constructor(options: RestoreOptions, redealer: Redealer) {
     this.#options = options;
-    this.#directory = resolve(exchange);
+    this.#directory = resolve(options.exchange);
     this.#redealer = redealer;
   }
 
@@ -74,26 +77,67 @@ export class Exchange {
       const text = `cannot write the request ${file}: ${reasonOf(cause)}`;
       throw new HsmError("ERR_INVALID_ARGUMENT", text, { cause });
     }
-    this.#request = file;
+    this.#requestFile = file;
     this.#options.onRequest?.({ file, content, fingerprint });
   }
 
-  /** Returns the valid parts that have arrived since the last call. */
-  async look(signal: AbortSignal): Promise<TakenPart[]> {
-    if (performance.now() < this.#polledMs + pollMs) return [];
-    this.#polledMs = performance.now();
+  /** Reads new answers. A part counts once `record` has returned true for it. */
+  async collect(
+    signal: AbortSignal,
+    record?: (part: VerifiedPart) => Promise<boolean>,
+  ): Promise<void> {
     if (!this.#redealer.isAlive) {
       const text =
         "the dealer process has exited, so the custodians' answers can no longer be decrypted: start the restore again";
       throw new HsmError("ERR_KEY_ABANDONED", text);
     }
-    const taken: TakenPart[] = [];
     for (const name of await this.#list()) {
       if (!name.endsWith(".answer")) continue;
       const answer = await this.#read(join(this.#directory, name));
-      if (answer !== undefined) taken.push(...(await this.#take(answer, signal)));
+      if (answer !== undefined) await this.#verify(answer, signal);
     }
-    return taken;
+    for (const part of this.#unrecorded.slice()) {
+      try {
+        if (record === undefined || (await record(part))) this.#count(part);
+      } catch (error) {
+        // Keep the part and retry later, so that the custodian need not answer again.
+        if (error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE") return;
+        throw error;
+      }
+      this.#unrecorded.shift();
+    }
+  }
+
+  answersTo(hash: string): number {
+    return this.#answered.get(hash)?.length ?? 0;
+  }
+
+  /** Names the nodes to start before the parts are used, and tells the user once. Undefined if enough nodes are up. */
+  missingNodes(
+    { health }: Bus,
+    nodes: readonly string[],
+    minimum: number = nodes.length,
+  ): string | undefined {
+    const down = nodes.filter((node) => !health.isAlive(node));
+    if (nodes.length - down.length >= minimum) return undefined;
+    const text = `waiting for ${down.join(", ")}: start the nodes that are down`;
+    if (!this.#remarks.has(text)) this.#options.onRemark?.(text);
+    this.#remarks.add(text);
+    return text;
+  }
+
+  /** Removes the request, so that no custodian answers it in vain. */
+  async close(): Promise<void> {
+    if (this.#requestFile !== undefined) await rm(this.#requestFile, { force: true });
+  }
+
+  #count({ request: { key: keyId, message, backup }, name }: VerifiedPart): void {
+    const { hash } = message;
+    const { custodians, opening: total } = backup.file;
+    const nodes = [...(this.#answered.get(hash) ?? []), name];
+    this.#answered.set(hash, nodes);
+    const open = custodians.filter((one) => !nodes.includes(one));
+    this.#options.onProgress?.({ keyId, hash, step: "vouched", nodes, total, open });
   }
 
   /** Tolerates a missing directory, which may be on a USB stick that is with a custodian. */
@@ -113,12 +157,6 @@ export class Exchange {
     }
   }
 
-  /** Removes the request, so that no custodian answers it in vain. */
-  async end(): Promise<void> {
-    if (this.#request !== undefined) await rm(this.#request, { force: true });
-    this.#request = undefined;
-  }
-
   async #read(path: string): Promise<RestoreAnswer | undefined> {
     try {
       const { size, mtimeMs } = await stat(path);
@@ -133,8 +171,7 @@ export class Exchange {
     }
   }
 
-  async #take({ custodian, key, parts }: RestoreAnswer, signal: AbortSignal): Promise<TakenPart[]> {
-    const taken: TakenPart[] = [];
+  async #verify({ custodian, key, parts }: RestoreAnswer, signal: AbortSignal): Promise<void> {
     for (const given of parts) {
       const { wish: requestHash, signature } = given;
       const asked = this.#asked.get(requestHash);
@@ -143,7 +180,7 @@ export class Exchange {
         this.#refuse(`the answer of ${custodian}: it belongs to a different request`);
         break;
       }
-      if (this.#taken.has(name)) continue;
+      if (this.#verified.has(name)) continue;
       const { file, bytes } = asked.backup;
       const index = file.custodianKeys.indexOf(key);
       try {
@@ -157,30 +194,13 @@ export class Exchange {
         this.#refuse(`the answer of ${custodian}: ${describeError(error)}`);
         continue;
       }
-      this.#taken.add(name);
-      taken.push({
-        requestHash,
-        name: file.custodians[index] ?? custodian,
-        custodian: key,
-        signature,
-      });
+      this.#verified.add(name);
+      const known = file.custodians[index] ?? custodian;
+      this.#unrecorded.push({ request: asked, name: known, custodian: key, signature });
     }
-    return taken;
   }
 
   #refuse(what: string): void {
     this.#options.onRemark?.(`ignored ${what}`);
   }
-}
-
-/** Names the nodes to start before the custodians' parts are used. Undefined if enough nodes are up. */
-export function absenceOf(
-  { health }: Pick<Bus, "health">,
-  nodes: readonly string[],
-  minimum: number = nodes.length,
-): string | undefined {
-  const down = nodes.filter((node) => !health.isAlive(node));
-  return nodes.length - down.length >= minimum
-    ? undefined
-    : `waiting for ${down.join(", ")}: start the nodes that are down`;
 }

@@ -1,7 +1,4 @@
-/**
- * @module Restores keys from backups, with custodians' parts instead of holders' shares. An active key is
- * redealt. Any other key is restored as a new key by `restore-as-new.ts`.
- */
+/** @module Chooses the backup files to restore, and whether their keys are restored in place or as new keys. */
 import { backupHash, readBackup } from "../../custodians/backup.js";
 import { readSavedFile } from "../../custodians/saved-file.js";
 import { HsmError, reasonOf } from "../../errors.js";
@@ -10,8 +7,8 @@ import { namedCustodianSet, isFinished, recordOfBackup } from "../../keys/backup
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { RedealResult, RestoreOptions } from "../api.js";
 import { restoreAsNew, type RestoreContext } from "./restore-as-new.js";
-import type { OpenedBackup } from "../redeal/plan.js";
-import { redealKeys } from "../redeal/redeal.js";
+import type { OpenedBackup } from "./exchange.js";
+import { restoreActive } from "./restore-active.js";
 
 /** @throws HsmError as `HsmClient.restoreKeys` */
 export async function restoreKeys(
@@ -19,8 +16,7 @@ export async function restoreKeys(
   options: RestoreOptions,
   signal: AbortSignal,
 ): Promise<RedealResult[]> {
-  const { cluster } = context;
-  const { asNew = false, revived = [], onRemark, threshold } = options;
+  const { asNew = false, revived = [], onRemark } = options;
   const isAsNew = asNew || revived.length > 0;
   const chosen = (await openAll(context, options)).filter(({ backup: { path }, record }) => {
     const { state = "not recorded" } = record ?? {};
@@ -47,15 +43,11 @@ export async function restoreKeys(
     const text = "a recorded key keeps its token and clients: --token and --client need --as-new";
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
-  const isLost = (node: string): boolean => options.lost?.includes(node) === true;
-  const others = cluster.parties.map(({ name }) => name).filter((node) => !isLost(node));
-  const requests = chosen.map(({ backup, record }) => ({
+  const keys = chosen.map(({ backup, record }) => ({
     keyId: record?.keyId ?? backup.file.key,
-    nodes: options.nodes ?? others,
     backup,
-    ...(threshold === undefined ? {} : { threshold }),
   }));
-  return await redealKeys(context, { ...options, wishes: requests }, signal);
+  return await restoreActive(context, keys, options, signal);
 }
 
 interface BackupWithRecord {
@@ -148,8 +140,8 @@ function bestOfEach(
     const [best, ...rest] = ranked;
     if (best === undefined) throw new TypeError("unreachable");
     const names = ranked.map(({ backup: { path, file } }) => {
-      const guard = namedCustodianSet(file);
-      return `${path} from ${file.time}${guard === undefined ? "" : `, restorable by ${custodianSetText(guard)}`}`;
+      const custodianSet = namedCustodianSet(file);
+      return `${path} from ${file.time}${custodianSet === undefined ? "" : `, restorable by ${custodianSetText(custodianSet)}`}`;
     });
     if (rest.length > 0 && ranked.some(({ record }) => record === undefined)) {
       const text = `key ${best.backup.file.label} is not recorded and has several backups. Specify one of them: ${names.join("; ")}`;

@@ -1,0 +1,34 @@
+/** @module The waits of a key change. */
+import { setTimeout as delay } from "node:timers/promises";
+import type { Bus } from "../bus.js";
+import { cancelledError } from "../deadline.js";
+
+/**
+ * Waits until `isDone` holds or one of the `limits` fires. `isDone` is called now and after every key event.
+ * @throws HsmError `ERR_ABORTED` or `ERR_DEADLINE` if `signal` fires
+ */
+export async function waitFor(
+  { keys }: Pick<Bus, "keys">,
+  isDone: () => boolean,
+  signal: AbortSignal,
+  ...limits: AbortSignal[]
+): Promise<void> {
+  // `AbortSignal.any` would leave a reference in `signal` for each wait, and a restore may wait for weeks.
+  const signals = [signal, ...limits];
+  const stop = new AbortController();
+  const abort = (): void => stop.abort(signal.reason);
+  for (const one of signals) one.addEventListener("abort", abort);
+  if (signals.some(({ aborted }) => aborted)) abort();
+  try {
+    await keys.until("", () => isDone() || undefined, stop.signal);
+  } catch (error) {
+    if (signal.aborted || !stop.signal.aborted) throw error;
+  } finally {
+    for (const one of signals) one.removeEventListener("abort", abort);
+  }
+}
+
+/** For conditions that no event announces. @throws HsmError `ERR_ABORTED` */
+export async function pause(ms: number, signal: AbortSignal): Promise<void> {
+  await delay(ms, undefined, { signal }).catch(() => Promise.reject(cancelledError()));
+}

@@ -1,0 +1,123 @@
+/** @module Restores active keys. This is a redeal that the custodians approve, from their parts of a backup. */
+import { backupHash } from "../../custodians/backup.js";
+import { describeError } from "../../errors.js";
+import type { RedealResult, RestoreOptions } from "../api.js";
+import { activeRecord, type ChangeContext } from "../changes/driver.js";
+import { awaitReceipts } from "../changes/receipts.js";
+import type { Redealer } from "../dealer/redealer.js";
+import { decide } from "../keys/decisions.js";
+import { planSharing, type RedealPlan } from "../redeal/plan.js";
+import { RedealRun, type KeySource, type OpenRedeal } from "../redeal/run.js";
+import { Exchange, exchangePollMs, type OpenedBackup } from "./exchange.js";
+
+interface RestorePlan extends RedealPlan {
+  readonly backup: OpenedBackup;
+}
+
+/** Generous, because after a timeout the custodians would have to answer again. */
+const enrollmentMs = 60_000;
+
+/** @throws HsmError as `HsmClient.restoreKeys` */
+export async function restoreActive(
+  context: ChangeContext,
+  keys: readonly { readonly keyId: string; readonly backup: OpenedBackup }[],
+  options: RestoreOptions,
+  signal: AbortSignal,
+): Promise<RedealResult[]> {
+  const { bus, cluster } = context;
+  const { lost = [], threshold } = options;
+  const remaining = cluster.parties.map(({ name }) => name).filter((node) => !lost.includes(node));
+  const { nodes = remaining } = options;
+  const plans = keys.map(({ keyId, backup }): RestorePlan => {
+    const record = activeRecord(bus, keyId);
+    const { custodians: approvers, opening: needed } = backup.file;
+    const sharing = planSharing(cluster, record, record, { nodes, threshold }, lost);
+    return Object.assign(sharing, {
+      approvers,
+      needed,
+      backup,
+      restores: backupHash(backup.bytes),
+    });
+  });
+  const run = new RedealRun<RestorePlan>(context, options, signal);
+  if (options.isRehearsal === true) {
+    const results = await run.execute(plans, (dealer) => new Rehearsal(run, dealer, options));
+    return results.map((one) => Object.assign(one, { isRehearsed: true } as const));
+  }
+  const results = await run.execute(plans, (dealer) => new Restore(run, dealer, options));
+  return await awaitReceipts(bus, results, signal);
+}
+
+/** Asks the custodians for their parts, and records their approvals. */
+class Custodians {
+  readonly pollMs = exchangePollMs;
+  protected readonly run: RedealRun<RestorePlan>;
+  protected readonly dealer: Redealer;
+  protected readonly exchange: Exchange;
+
+  constructor(run: RedealRun<RestorePlan>, dealer: Redealer, options: RestoreOptions) {
+    this.run = run;
+    this.dealer = dealer;
+    this.exchange = new Exchange(options, dealer);
+  }
+
+  async ask(): Promise<void> {
+    const requests = [...this.run.open.values()];
+    await this.exchange.ask(
+      requests.map(({ record, message, backup }) => ({ key: record.keyId, message, backup })),
+    );
+  }
+
+  async collect(): Promise<void> {
+    const { context, open, signal } = this.run;
+    await this.exchange.collect(signal, async ({ request, custodian, signature }) => {
+      const { driver } = open.get(request.message.hash) ?? {};
+      if (driver === undefined) return false;
+      const approval = { type: "redeal-vouched", custodian, signature } as const;
+      await decide(context.bus, context.client, driver, approval);
+      return true;
+    });
+  }
+
+  missing({ driver, needed }: OpenRedeal): string | undefined {
+    const count = this.exchange.answersTo(driver.hash);
+    return count < needed ? `${count} of ${needed} custodians answered in time` : undefined;
+  }
+
+  close(): Promise<void> {
+    return this.exchange.close();
+  }
+}
+
+class Restore extends Custodians implements KeySource<RestorePlan> {
+  override async ask(): Promise<void> {
+    await this.run.requireAcknowledgements();
+    await super.ask();
+  }
+
+  override missing(redeal: OpenRedeal): string | undefined {
+    return super.missing(redeal) ?? this.exchange.missingNodes(this.run.context.bus, redeal.nodes);
+  }
+
+  complete(redeal: OpenRedeal<RestorePlan>): Promise<string | undefined> {
+    return this.run.deal(redeal, this.dealer, enrollmentMs);
+  }
+}
+
+/** Tests only the backup: it reconstructs and deals the key, but needs no node and distributes no share. */
+class Rehearsal extends Custodians implements KeySource<RestorePlan> {
+  readonly outlivesRequest = true;
+
+  async complete({ driver, nodes, threshold }: OpenRedeal): Promise<string | undefined> {
+    const { signal } = this.run;
+    let fault: string | undefined;
+    try {
+      await this.dealer.redeal(driver.keyId, nodes.length, threshold, signal);
+    } catch (cause) {
+      if (signal.aborted) throw cause;
+      fault = describeError(cause);
+    }
+    await driver.cancel(fault ?? "it was a rehearsal: the backup opens the key");
+    return fault;
+  }
+}

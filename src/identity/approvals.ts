@@ -1,0 +1,33 @@
+/**
+ * @module The fingerprints that a requester reads to the people who approve. Each identifies exactly one set of requests by
+ * their hashes, which cover all terms and the one-time keys that receive the secrets.
+ */
+import { createHash } from "node:crypto";
+import { inGroups } from "./custodian.js";
+
+/** For a node's administrator, who types it. It covers the requests that the node has yet to approve, in any order. */
+export function approvalFingerprint(hashes: readonly string[]): string {
+  return fingerprintOf(["thsm/v1 approval", ...hashes.toSorted()].join("\0"));
+}
+
+/** For the custodians. It covers the requests in the order of their file. */
+export function requestFingerprint(hashes: readonly string[]): string {
+  return fingerprintOf(hashes.join());
+}
+
+/** `awaited` are the holders that have not approved a request. Nodes with the same requests share a fingerprint. */
+export function fingerprintsOf(
+  requests: readonly { readonly hash: string; readonly awaited: readonly string[] }[],
+): { nodes: string[]; fingerprint: string }[] {
+  const nodesOf = new Map<string, string[]>();
+  for (const node of new Set(requests.flatMap(({ awaited }) => awaited))) {
+    const own = requests.filter(({ awaited }) => awaited.includes(node));
+    const fingerprint = approvalFingerprint(own.map(({ hash }) => hash));
+    nodesOf.set(fingerprint, [...(nodesOf.get(fingerprint) ?? []), node]);
+  }
+  return [...nodesOf].map(([fingerprint, nodes]) => ({ nodes, fingerprint }));
+}
+
+function fingerprintOf(text: string): string {
+  return inGroups(createHash("sha256").update(text).digest("hex"));
+}
