@@ -158,7 +158,7 @@ describe("reading from a server that is behind the others", () => {
       const common = { connection, reader, stream, filter: allKeys, log: silentLogger };
       const another = new StreamFollower({ ...common, end, apply });
       await another.catchUp();
-      another.close();
+      await another.close();
       expect(seen.at(-1)).to.equal(known);
     });
   });

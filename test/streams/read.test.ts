@@ -166,7 +166,7 @@ describe("reading a stream", () => {
     // And live, without being asked.
     const [live = ""] = await publish(1);
     await eventually("the live message", () => applied.at(-1) === live || undefined);
-    follower.close();
+    await follower.close();
   });
 
   it("has applied at the end of catchUp what was stored at its beginning", async () => {
@@ -179,7 +179,7 @@ describe("reading a stream", () => {
         follower.catchUp().then(() => expect(applied).to.include.members(hashes)),
       ]);
     }
-    follower.close();
+    await follower.close();
   });
 
   it("goes on after an event that cannot be applied", async () => {
@@ -199,7 +199,7 @@ describe("reading a stream", () => {
     await follower.catchUp();
     expect(applied).to.deep.equal([hashes[0], hashes[2]]);
     expect(follower.applied).to.equal(3);
-    follower.close();
+    await follower.close();
   });
 
   it("notices that a stream has become shorter", async () => {
@@ -217,7 +217,7 @@ describe("reading a stream", () => {
         "THSM_KEY ends at message 0, but this process has already read up to message 3",
       );
     } finally {
-      follower.close();
+      await follower.close();
       await shorter.stop();
     }
   });
@@ -229,7 +229,7 @@ describe("reading a stream", () => {
     const waiting = follower.catchUp();
     // It asks for the 300 in several turns.
     while (applied.length === 0) await turn();
-    follower.close();
+    await follower.close();
     await failure(waiting, "ERR_ABORTED");
   });
 
