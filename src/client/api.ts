@@ -324,7 +324,7 @@ export interface KeygenProgress {
   readonly total?: number;
 }
 
-/** The requested new sharing of one key. */
+/** The requested new sharing of one key. It is applied exactly, or the redeal fails. */
 export interface RedealWish {
   readonly keyId: string;
   /** The names of the nodes that will hold the key. Retired nodes are not allowed. */
@@ -428,7 +428,7 @@ export interface RedealProgress {
   readonly open: readonly string[];
 }
 
-/** The nodes that still hold old shares of a key, and why. */
+/** The nodes that still hold old shares of a key, and why. A receipt is a node's report that it has erased its share. */
 export interface OpenReceipts {
   /** The nodes that have not yet erased their old shares. */
   readonly pending: readonly string[];

@@ -40,7 +40,7 @@ export class Session implements SigningSession {
   readonly id: string = toBase64url(randomBytes(16));
   readonly token: string;
   readonly #context: SessionContext;
-  readonly #record: SessionRecord;
+  readonly #auditTrail: SessionRecord;
   readonly #lanes: Lanes;
   readonly #calls: CallContext;
   readonly #outage = new Outage();
@@ -51,8 +51,8 @@ export class Session implements SigningSession {
   constructor(context: SessionContext, token: string, application: string) {
     this.#context = context;
     this.token = token;
-    this.#record = new SessionRecord(context.bus, context.client, this.id, token, application);
-    this.#lanes = new Lanes(context, this.id, this.#record);
+    this.#auditTrail = new SessionRecord(context.bus, context.client, this.id, token, application);
+    this.#lanes = new Lanes(context, this.id, this.#auditTrail);
     this.#calls = {
       measures: context.bus.calls,
       late: (timeoutMs) => this.#timeoutError(timeoutMs),
@@ -150,7 +150,7 @@ export class Session implements SigningSession {
     });
     const item = { data: digest, encoded, salt: undefined };
     const outcome = await this.#lanes.run("test", record, key, encoding, hash, [item], deadlineMs);
-    await this.#record.openedBy(deadlineMs);
+    await this.#auditTrail.openedBy(deadlineMs);
     return outcome;
   }
 
@@ -164,7 +164,7 @@ export class Session implements SigningSession {
     const waitMs = isConnected(this.#context.bus.connection) ? closeMs : 0;
     await this.#lanes.close(waitMs);
     this.#stopListening();
-    await this.#record.close(waitMs);
+    await this.#auditTrail.close(waitMs);
     this.#context.onClosed?.();
   }
 

@@ -6,7 +6,7 @@ import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import type { Attempt, ThresholdKey } from "../scheme/index.js";
 import type { SignedMessage } from "../streams/envelope.js";
-import { mayBeStolen } from "../keys/group-key.js";
+import { toleratedCompromises } from "../keys/group-key.js";
 import type { KeyRecord } from "../keys/key-record.js";
 import { readKeyEvent } from "../streams/open.js";
 import type { SignRequest } from "../streams/requests.js";
@@ -69,7 +69,7 @@ interface ProvenFault {
 export function limitOfProof(
   key: ThresholdKey,
 ): { maxHostile: number; unless: string } | undefined {
-  const maxHostile = mayBeStolen(key);
+  const maxHostile = toleratedCompromises(key);
   if (maxHostile >= Math.floor(key.parties / 2)) return undefined;
   return { maxHostile, unless: `, unless at least ${maxHostile + 1} other nodes collude` };
 }

@@ -1,6 +1,6 @@
 /**
  * @module The one state machine for generation, redeal, restore and refresh. docs/architecture.md has its diagram. A kind
- * of change decides only who authorises it. A dealing stays valid after its client has left the token.
+ * of change decides who authorises it. A dealing stays valid after its client has left the token.
  */
 import { isStep, kindOf, type KeyEvent, type StepEvent } from "../streams/keys.js";
 import { newDealing, type Dealing, type DealingState } from "./dealing.js";
@@ -127,8 +127,8 @@ function isNamed({ hash, dealing }: Change, event: ChangeEvent): boolean {
 }
 
 function deal(before: KeyRecord, change: Change, event: Dealing, hash: string): Outcome {
-  const [state, isBacked] = [stateOf(before, change), isAuthorised(before, change)];
-  if (state === "requested" || (!isBacked && change.kind !== "redeal")) {
+  const [state, hasAuthorisation] = [stateOf(before, change), isAuthorised(before, change)];
+  if (state === "requested" || (!hasAuthorisation && change.kind !== "redeal")) {
     return conflict(`the stream does not show that the ${change.kind} is authorised`);
   }
   const newest = newestDealing(before);
@@ -139,7 +139,7 @@ function deal(before: KeyRecord, change: Change, event: Dealing, hash: string): 
   if (state === "dealt" || state === "accepted") return conflict("the request has a dealing");
   if (change.dealing !== undefined) return before;
   const dealt = { ...change, dealing: hash };
-  if (!isBacked) {
+  if (!hasAuthorisation) {
     // Any client can publish this without an approval, so it must not take the epoch of an approved dealing.
     if (event.epoch !== nextEpoch(before)) return before;
     return withChange({ ...before, claimedEpoch: event.epoch }, dealt);

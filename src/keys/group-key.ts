@@ -35,7 +35,7 @@ export function hasNewSize(proposal: Proposal): boolean {
 }
 
 /** How many compromised nodes the key tolerates. 0 for a scheme that this version does not know. */
-export function mayBeStolen(
+export function toleratedCompromises(
   proposal: Pick<Proposal, "algorithm" | "scheme" | "threshold">,
 ): number {
   const { threshold } = proposal;

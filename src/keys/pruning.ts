@@ -12,8 +12,7 @@ const remembered = 16;
  * event, and release 0.2.0 forgets its refreshes at the same points.
  */
 export function pruned(before: KeyRecord, record: KeyRecord, event: KeyEvent): KeyRecord {
-  const open = ({ changes }: KeyRecord) => changes.filter(({ end }) => end === undefined).length;
-  if (record === before || (!isStep(event, "request") && open(record) === open(before)))
+  if (record === before || (!isStep(event, "request") && openCount(record) === openCount(before)))
     return record;
   const counts = new Map<string, number>();
   const changes = record.changes.toReversed().filter((change) => {
@@ -23,6 +22,10 @@ export function pruned(before: KeyRecord, record: KeyRecord, event: KeyEvent): K
   });
   const after = { ...record, changes: changes.toReversed().map(withoutRoundData) };
   return after.others.filter((one) => isObsolete(after, one)).reduce(withoutDealing, after);
+}
+
+function openCount({ changes }: KeyRecord): number {
+  return changes.filter(({ end }) => end === undefined).length;
 }
 
 /** A client displaces only its own redeal requests, and never one that a holder or a custodian has approved. */

@@ -60,28 +60,29 @@ export function openRedeal(
   const { restores, custodians, clients } = optionsOf(start.request);
   const fault = custodians && custodianSetFault(custodians);
   if (fault !== undefined) return conflict(fault);
-  const isWidening = custodians !== undefined || clients !== undefined;
+  const changesClientsOrCustodians = custodians !== undefined || clients !== undefined;
   // A backup whose dealing was never activated may be unapproved, or forged by a client.
   const backup = backups.find((one) => one.hash === restores && isFinished(before, one));
-  if (restores !== undefined && (backup === undefined || isWidening)) {
+  if (restores !== undefined && (backup === undefined || changesClientsOrCustodians)) {
     return conflict("it restores from an unknown backup, or changes the custodians or clients too");
   }
   const redeal: RedealRecord = {
     ...start,
     kind: "redeal",
     backup,
-    needed: backup === undefined ? approvalsFor(base, dealing, threshold, isWidening) : 0,
+    needed:
+      backup === undefined ? approvalsFor(base, dealing, threshold, changesClientsOrCustodians) : 0,
     seen: new Set(),
     approved: new Set(),
     released: new Set(),
     custodianApprovals: new Set(),
-    end: backup === undefined && canReplace(before, base, lost) ? undefined : start.end,
+    end: backup === undefined && canRedealFromEarlier(before, base, lost) ? undefined : start.end,
   };
   return { ...before, changes: [...changes, redeal] };
 }
 
 /** Whether an earlier dealing may be the base of a redeal: without the lost nodes it has a quorum, and the present one has none. */
-export function canReplace(
+export function canRedealFromEarlier(
   { dealing }: KeyRecord,
   earlier: DealingRecord,
   lost: readonly string[],
@@ -104,10 +105,12 @@ export function approvalsFor(
   base: DealingRecord,
   present: DealingRecord,
   threshold: number,
-  isWidening: boolean,
+  changesClientsOrCustodians: boolean,
 ): number {
   const least = Math.max(base.threshold, present.threshold);
-  return threshold < least || isWidening ? Math.max(least, base.holders.length) : least;
+  return threshold < least || changesClientsOrCustodians
+    ? Math.max(least, base.holders.length)
+    : least;
 }
 
 export interface RequestOptions {

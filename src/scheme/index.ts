@@ -29,7 +29,7 @@ export {
   type Accusation,
   type Combined,
   type PartyAnswer,
-} from "./rsa/quorum-tracker.js";
+} from "./quorum-tracker.js";
 export type {
   Attempt,
   Contribution,

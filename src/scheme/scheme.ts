@@ -42,7 +42,7 @@ export interface Attempt {
  * request, publishes one round message per input, and signs once it has the other parties' messages.
  */
 export interface RoundOpening {
-  /** The public round message. */
+  /** The public round message: a commitment to the nonce, despite the names of this field and of its type. */
   readonly word: Uint8Array;
   /** Secret state that the party needs to sign, in shared memory. Its holder must zero it. */
   readonly secret: Uint8Array;

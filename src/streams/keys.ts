@@ -26,11 +26,14 @@ export const keyEventTypes = {
   erased: ["generation", "erase", "PartyEvent"],
 
   "redeal-proposed": ["redeal", "request", "RedealProposed"],
+  // A request that may also name custodians, clients, or a backup to restore from.
   "redeal-wished": ["redeal", "request", "RedealWished"],
+  // Another client, or an affected node, has read the request.
   "redeal-known": ["redeal", "acknowledge", "ClientEvent"],
   "redeal-seen": ["redeal", "acknowledge", "NodeEvent"],
   "redeal-approved": ["redeal", "authorise", "NodeEvent"],
   "redeal-released": ["redeal", "authorise", "NodeEvent"],
+  // The requester relays a custodian's approval.
   "redeal-vouched": ["redeal", "authorise", "RedealVouched"],
   "redeal-vetoed": ["redeal", "veto", "NodeEvent"],
   "redeal-ended": ["redeal", "cancel", "Cancellation"],

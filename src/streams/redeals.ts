@@ -47,6 +47,7 @@ export class RedealWished extends RedealRequestEvent {
   @IsAbsentUnless("custodianKeys") @IsCustodianNames() readonly custodians?: string[];
   /** Their public keys, in the same order. */
   @IsAbsentUnless("opening") @IsCustodianKeys() readonly custodianKeys?: string[];
+  /** The custodian threshold m. */
   @IsAbsentUnless("custodians") @IsOpening() readonly opening?: number;
   /** The clients that may sign from then on. All holders must approve that. Release 0.2.0 refuses the field. */
   @MayBeAbsent() @IsNameList() readonly clients?: string[];

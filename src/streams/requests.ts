@@ -1,4 +1,4 @@
-/** @module THSM_REQ: `thsm.v1.req.<client>.<session>.<seat>`, client → nodes. */
+/** @module THSM_REQ: `thsm.v1.req.<client>.<session>.<slot>`, client → nodes. `RequestAddress` describes the slot. */
 import { IsIn } from "../validation/validators.js";
 import {
   formatVersion,
@@ -47,6 +47,7 @@ export class SignRequest {
   /** The parties that must answer. The others only acknowledge the request. */
   @IsPartyList() readonly parties!: number[];
   @IsMechanism() readonly encoding!: string;
+  /** The name of the hash algorithm. */
   @MayBeAbsent() @IsMechanism() readonly hash?: string;
   /** Digests, messages, payloads, blocks or blinded ciphertexts: lower-case hex. */
   @IsList(/^(?:[0-9a-f]{2})*$/, 1, maxInputs, 2 * maxInputBytes) readonly inputs!: string[];
@@ -54,7 +55,7 @@ export class SignRequest {
   @MayBeAbsent()
   @IsList(/^([0-9a-f]{2})*$/, 1, maxInputs, 2 * maxSaltBytes)
   readonly salts?: string[];
-  /** No node answers after this. */
+  /** No node signs after this. */
   @IsTime() readonly expires!: string;
   /** 1 for the first request. An escalation increments it, and names the first request in `of`. */
   @IsCount() readonly attempt!: number;

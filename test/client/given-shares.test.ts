@@ -17,18 +17,18 @@ const key = "0".repeat(32);
 describe("shares that holders give for one key", function () {
   this.timeout(60_000);
   const { signal } = new AbortController();
-  let listener: Redealer;
+  let relay: Redealer;
   let shares: ReleasedShares;
   let sealingKey: string;
 
   before(async () => {
-    listener = new Redealer();
-    sealingKey = await listener.listen(key, signal);
-    shares = new ReleasedShares({ key, record, listener, log: silentLogger, signal });
+    relay = new Redealer();
+    sealingKey = await relay.listen(key, signal);
+    shares = new ReleasedShares({ key, record, relay, log: silentLogger, signal });
   });
   after(() => {
     shares.end();
-    listener.end();
+    relay.end();
   });
 
   async function give(party: number, secretOf = party): Promise<SealedShare> {
@@ -59,8 +59,8 @@ describe("shares that holders give for one key", function () {
   });
 
   it("leave nothing of it where others are waited for", async () => {
-    expect(listener.isAlive).to.equal(true);
-    const error = await failure(() => listener.redeal(key, 3, 2, signal), "ERR_INTERNAL");
+    expect(relay.isAlive).to.equal(true);
+    const error = await failure(() => relay.redeal(key, 3, 2, signal), "ERR_INTERNAL");
     expect(error.message).to.match(/received no shares or backup parts/);
   });
 });

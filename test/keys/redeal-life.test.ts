@@ -8,7 +8,7 @@ import { HsmError } from "../../src/errors.js";
 import { nodesWithShare } from "../../src/keys/dealing.js";
 import { dealingsOf, redealsOf, type KeyRecord } from "../../src/keys/key-record.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
-import { canReplace } from "../../src/keys/redeal.js";
+import { canRedealFromEarlier } from "../../src/keys/redeal.js";
 import { erasureOf } from "../../src/node/keys/erasure-rule.js";
 import { KeyEntry } from "../../src/node/keys/key-directory.js";
 import { requireAllowed } from "../../src/node/signing/policy.js";
@@ -347,7 +347,7 @@ describe("a key that is dealt anew", () => {
   it("starts from its old shares if too many new holders are lost before they confirm", () => {
     const failed = course(first.hash, 1, ["n1", "n2"], ["n2", "n3"]);
     const before = recordAfter(...made, ...failed.whole);
-    expect(canReplace(before, before.others[0]!, [])).to.equal(false);
+    expect(canRedealFromEarlier(before, before.others[0]!, [])).to.equal(false);
     const rescue = course(first.hash, 2, ["n1", "n2"], ["n1", "n2"], { lost: ["n3"] });
     const record = recordAfter(...made, ...failed.whole, ...rescue.whole, ...rescue.confirmed);
     expect(record.dealing).to.include({ epoch: 2, base: first.hash });
@@ -378,7 +378,7 @@ describe("a key that is dealt anew", () => {
   it("may start from old shares whose holders an earlier request has declared lost", () => {
     const moved = course(first.hash, 1, ["n1", "n3"], ["n3", "n4"], { lost: ["n2"] });
     const record = recordAfter(...made, ...moved.whole);
-    expect(canReplace(record, record.others[0]!, ["n3", "n4"])).to.equal(true);
+    expect(canRedealFromEarlier(record, record.others[0]!, ["n3", "n4"])).to.equal(true);
   });
 
   it("gets other clients only if all of its holders approve", async () => {

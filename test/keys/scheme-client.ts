@@ -4,7 +4,7 @@ import type { KeyPolicy } from "../../src/client/api.js";
 import { openBus, type Bus } from "../../src/client/bus.js";
 import { readClientConfig } from "../../src/client/config.js";
 import { IdentityLock } from "../../src/client/identity-lock.js";
-import { dealAndActivate, type KeygenContext } from "../../src/client/keygen/keygen.js";
+import { dealAndActivate, type KeygenContext } from "../../src/client/keygen/deal-new-key.js";
 import { Session } from "../../src/client/session.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { silentLogger } from "../../src/log.js";

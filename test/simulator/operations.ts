@@ -1,10 +1,10 @@
 /** @module What honest users and administrators do. */
 import { destroyKey } from "../../src/client/keys/destroy.js";
-import { decide } from "../../src/client/keys/decisions.js";
+import { publishDecision } from "../../src/client/keys/decisions.js";
 import { awaitRevival, reviveKey } from "../../src/client/keys/revive.js";
 import { presentBackup } from "../../src/keys/backups.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { canReplace } from "../../src/keys/redeal.js";
+import { canRedealFromEarlier } from "../../src/keys/redeal.js";
 import { holderNames } from "../../src/keys/dealing.js";
 import { pickClient, pickKey, type Actions } from "./action.js";
 import { order } from "./administrator.js";
@@ -67,7 +67,8 @@ export const operations: Actions = {
       const sharing = pickSharing(world, dice);
       const leaving = record.dealing.parties.filter((node) => !sharing.parties.includes(node));
       const lost = leaving.filter((node) => !world.node(node).isResponsive || dice.oneIn(3));
-      const base = record.others.findLast((one) => canReplace(record, one, lost)) ?? record.dealing;
+      const base =
+        record.others.findLast((one) => canRedealFromEarlier(record, one, lost)) ?? record.dealing;
       const holders = holderNames(base);
       const approvers = dice.some(holders, dice.oneIn(6) ? base.threshold - 1 : holders.length);
       const move = { ...sharing, base, lost, approvers };
@@ -106,7 +107,7 @@ export const operations: Actions = {
       const { client, record, name } = pickKey(world, dice, "active") ?? {};
       if (client === undefined || record === undefined) return undefined;
       const event = { type: "let-go", ends: world.clock.time(letGoMs) } as const;
-      world.command(client, () => decide(client.bus, client.name, record, event));
+      world.command(client, () => publishDecision(client.bus, client.name, record, event));
       return `${client.name} lets ${name} go`;
     },
   },
@@ -184,7 +185,7 @@ export function keep(world: World, client: SimulatedClient, record: KeyRecord): 
   const { bus, name } = client;
   world.command(client, async () => {
     if (record.state === "active") {
-      await decide(bus, name, record, { type: "kept" });
+      await publishDecision(bus, name, record, { type: "kept" });
       if (record.letGo.size > 0) world.reach("kept");
       return;
     }

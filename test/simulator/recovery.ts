@@ -6,7 +6,7 @@
  * were never activated are gone, because each of them weakens a later refresh.
  */
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { canReplace } from "../../src/keys/redeal.js";
+import { canRedealFromEarlier } from "../../src/keys/redeal.js";
 import { holderNames } from "../../src/keys/dealing.js";
 import type { SimulatedClient } from "./client.js";
 import { Dealer } from "./dealer.js";
@@ -99,7 +99,7 @@ async function replaceHostileHolders(
   record: KeyRecord | undefined,
 ): Promise<void> {
   const hostile = world.hostile.map(({ name }) => name);
-  const base = record?.others.findLast((one) => canReplace(record, one, hostile));
+  const base = record?.others.findLast((one) => canRedealFromEarlier(record, one, hostile));
   if (record?.state !== "active" || base === undefined) return;
   const parties = world.honest.map(({ name }) => name);
   const lost = hostile.filter((node) =>

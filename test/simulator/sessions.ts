@@ -1,5 +1,5 @@
 /** @module What daemons do with session keys. */
-import { decide } from "../../src/client/keys/decisions.js";
+import { publishDecision } from "../../src/client/keys/decisions.js";
 import { endSessionKey, makePermanent } from "../../src/client/keys/session-keys.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { pickKey, type Actions } from "./action.js";
@@ -29,7 +29,7 @@ const close: Deed = async (world, { bus, name }, record) => {
 
 /** Its reason lets `authority.ts` tell it from a deliberate destruction. */
 const closeAsReleased: Deed = async (world, { bus, name }, record) => {
-  await decide(bus, name, record, { type: "destroyed", reason: oldLeaseEnded });
+  await publishDecision(bus, name, record, { type: "destroyed", reason: oldLeaseEnded });
   if (record.owner === undefined) world.reach("released daemon ends a permanent key");
 };
 

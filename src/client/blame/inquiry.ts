@@ -7,7 +7,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { toBase64url } from "../../util/encoding.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { SignedMessage } from "../../streams/envelope.js";
-import { mayBeStolen } from "../../keys/group-key.js";
+import { toleratedCompromises } from "../../keys/group-key.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { Answer, Collector } from "../signing/collector.js";
 import type { KeyRecords } from "../keys/key-records.js";
@@ -101,7 +101,7 @@ class Inquiry {
         "a known culprit sent another share that does not combine with the others",
       );
     }
-    return book.isCulprit(node, mayBeStolen(keys.key(this.#incident.record)));
+    return book.isCulprit(node, toleratedCompromises(keys.key(this.#incident.record)));
   }
 
   async #ask(open: readonly number[]): Promise<void> {

@@ -14,7 +14,7 @@ import type { BackupWish } from "../api.js";
 import type { Bus } from "../bus.js";
 import { requireShape } from "../keys/key-updates.js";
 import type { DealingProcess } from "../dealer/dealing-process.js";
-import { decide, type Decision } from "../keys/decisions.js";
+import { publishDecision, type Decision } from "../keys/decisions.js";
 
 /** A backup to make, and the process that holds the key. */
 export interface BackupOrder extends BackupWish {
@@ -65,7 +65,7 @@ export async function backUp(
   const { keyId, dealing } = record;
   const bytes = await dealer.backUp(subjectOf(record), custodianSet, signal);
   const hash = backupHash(bytes);
-  await decide(bus, client, { keyId, hash: dealing.hash }, backedUp(hash, custodianSet), {
+  await publishDecision(bus, client, { keyId, hash: dealing.hash }, backedUp(hash, custodianSet), {
     signal,
   });
   await bus.keys.catchUp();

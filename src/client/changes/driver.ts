@@ -13,7 +13,12 @@ import { testDigest } from "../../keys/policy.js";
 import { wireName, type ChangeKind } from "../../streams/keys.js";
 import { fromHex } from "../../util/encoding.js";
 import type { Bus } from "../bus.js";
-import { decide, publishCancellation, publishKeyEvent, validFor } from "../keys/decisions.js";
+import {
+  publishDecision,
+  publishCancellation,
+  publishKeyEvent,
+  validFor,
+} from "../keys/decisions.js";
 import type { Session } from "../session.js";
 import { backUp, removeBackup, type BackupOrder } from "./backup.js";
 import { waitFor } from "./waiting.js";
@@ -150,7 +155,7 @@ export class ChangeDriver<Kind extends ChangeKind> {
     const type = wireName(this.#kind, "activate");
     // Only a new key may do without some of its parties.
     const activation = type === "activated" ? { type, accepted, ...test } : { type, ...test };
-    await decide(bus, client, { keyId: this.keyId, hash: dealing.hash }, activation);
+    await publishDecision(bus, client, { keyId: this.keyId, hash: dealing.hash }, activation);
     await bus.keys.catchUp();
     // A key that is in use keeps every backup whose activation has been stored.
     if (this.#kind !== "generation") this.#backupFile = undefined;

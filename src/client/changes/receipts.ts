@@ -1,6 +1,6 @@
 /** @module Finds the old shares that remain after a redeal or refresh, and waits for their erasure. */
 import { nodesWithShare, unconfirmedNodes, type DealingRecord } from "../../keys/dealing.js";
-import { mayBeStolen } from "../../keys/group-key.js";
+import { toleratedCompromises } from "../../keys/group-key.js";
 import type { OpenReceipts } from "../api.js";
 import type { Bus } from "../bus.js";
 import { waitFor } from "./waiting.js";
@@ -18,7 +18,7 @@ export function openReceipts(bus: Pick<Bus, "keys">, keyId: string): OpenReceipt
   const lost = [...new Set(record.others.flatMap(lostWithShare))];
   if (lost.length === 0) return { pending, unconfirmed };
   const canLostReconstruct = record.others.some(
-    (dealing) => lostWithShare(dealing).length > mayBeStolen(dealing.proposal),
+    (dealing) => lostWithShare(dealing).length > toleratedCompromises(dealing.proposal),
   );
   return { pending, unconfirmed, lost, canLostReconstruct };
 }

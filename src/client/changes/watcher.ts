@@ -6,7 +6,7 @@ import { redealsOf, type KeyRecord, type RedealRecord } from "../../keys/key-rec
 import { isOverdue } from "../../keys/change.js";
 import { openRefreshes } from "../../keys/refresh.js";
 import type { Bus } from "../bus.js";
-import { decide, type Decision } from "../keys/decisions.js";
+import { publishDecision, type Decision } from "../keys/decisions.js";
 
 const pollMs = 1000;
 
@@ -60,7 +60,7 @@ export class ChangeWatcher {
     if (this.#published.has(name)) return;
     this.#published.add(name);
     try {
-      await decide(this.#bus, this.#client, { keyId, hash }, decision);
+      await publishDecision(this.#bus, this.#client, { keyId, hash }, decision);
     } catch (error) {
       const facts = { key: keyId, error: describeError(error) };
       if (decision.type === "refresh-known")

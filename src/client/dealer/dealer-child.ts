@@ -40,7 +40,7 @@ async function handle(message: ToDealer): Promise<void> {
     case "prepare": {
       const scheme = schemeOf(message);
       if (scheme === undefined) throw new Error(`unknown scheme ${message.scheme}`);
-      prepared = scheme.prepare(message.size, () => reply({ op: "part" }));
+      prepared = scheme.prepare(message.size, () => reply({ op: "prime-found" }));
       await prepared;
       return;
     }
@@ -72,14 +72,14 @@ async function handle(message: ToDealer): Promise<void> {
       reply({ op: "backed-up", file: await backUp(message) });
       return;
     }
-    case "listen": {
+    case "create-one-time-key": {
       const { key } = message;
       const one = await GatheredKey.open();
       gathered.set(key, one);
       reply({ op: "listening", key, sealingKey: one.sealingKey });
       return;
     }
-    case "pass": {
+    case "re-encrypt": {
       const { sealed, sealingKey } = message;
       const { key, party } = sealed;
       try {
@@ -104,7 +104,7 @@ async function handle(message: ToDealer): Promise<void> {
       reply({ op: "taken", key, by: custodian, fault });
       return;
     }
-    case "join": {
+    case "reconstruct": {
       const { scheme, whole, publicKey } = await gatheredFor(message.key).join();
       gathered.delete(message.key);
       prepared = Promise.resolve(async (parties, threshold) => {

@@ -13,7 +13,7 @@ export class Dealer extends DealingProcess {
   constructor(size: number, { algorithm, scheme }: SchemeName = rsa) {
     super();
     this.onMessage((message) => {
-      if (message.op !== "part") return;
+      if (message.op !== "prime-found") return;
       this.#primesFound += 1;
       this.#onPrime?.(this.#primesFound);
       if (this.#primesFound === 2) this.#onReady?.();

@@ -27,9 +27,9 @@ export type ToDealer =
       readonly custodianSet: CustodianSet;
     }
   /** Starts a reconstruction: creates the one-time key to which shares and backup parts are encrypted. */
-  | { readonly op: "listen"; readonly key: string }
+  | { readonly op: "create-one-time-key"; readonly key: string }
   /** Re-encrypts a holder's share for another dealer process. */
-  | { readonly op: "pass"; readonly sealed: SealedShare; readonly sealingKey: string }
+  | { readonly op: "re-encrypt"; readonly sealed: SealedShare; readonly sealingKey: string }
   /** A holder's share, and the public record that it must match. */
   | { readonly op: "take"; readonly sealed: SealedShare; readonly record: PublicRecord }
   /** A custodian's part of a backup. */
@@ -42,11 +42,11 @@ export type ToDealer =
       readonly backup: Uint8Array;
     }
   /** Reconstructs the key from the accepted shares or parts. The next `deal` deals it. */
-  | { readonly op: "join"; readonly key: string };
+  | { readonly op: "reconstruct"; readonly key: string };
 
 export type FromDealer =
   /** One of the two RSA primes has been found. */
-  | { readonly op: "part" }
+  | { readonly op: "prime-found" }
   /** `key` is absent if the file needs a passphrase. */
   | { readonly op: "read"; readonly key?: ForeignKey }
   | { readonly op: "dealt"; readonly record: PublicRecord }

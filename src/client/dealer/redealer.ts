@@ -15,7 +15,7 @@ export class Redealer extends DealingProcess {
    * @throws HsmError as `DealingProcess.seal`
    */
   listen(key: string, signal: AbortSignal): Promise<string> {
-    return this.ask({ op: "listen", key }, signal, (message) =>
+    return this.ask({ op: "create-one-time-key", key }, signal, (message) =>
       message.op === "listening" && message.key === key ? message.sealingKey : undefined,
     );
   }
@@ -26,7 +26,7 @@ export class Redealer extends DealingProcess {
    */
   async pass(sealed: SealedShare, sealingKey: string, signal: AbortSignal): Promise<SealedShare> {
     const { key, party } = sealed;
-    const message = { op: "pass", sealed, sealingKey } as const;
+    const message = { op: "re-encrypt", sealed, sealingKey } as const;
     const passed = await this.ask(message, signal, (answer) =>
       answer.op === "passed" && answer.key === key && answer.party === party ? answer : undefined,
     );
@@ -58,7 +58,7 @@ export class Redealer extends DealingProcess {
     threshold: number,
     signal: AbortSignal,
   ): Promise<PublicRecord> {
-    await this.ask({ op: "join", key }, signal, (message) =>
+    await this.ask({ op: "reconstruct", key }, signal, (message) =>
       message.op === "joined" && message.key === key ? true : undefined,
     );
     return await this.deal(parties, threshold, signal);

@@ -13,7 +13,7 @@ import type { ClientConfig } from "../config.js";
 import type { Session } from "../session.js";
 import { requireCapability } from "../capabilities.js";
 import { Dealer } from "../dealer/dealer.js";
-import { decide } from "../keys/decisions.js";
+import { publishDecision } from "../keys/decisions.js";
 import {
   defaultMinimum,
   keyIdOf,
@@ -21,7 +21,7 @@ import {
   type NewKeyOptions,
   type ProposalTerms,
 } from "./key-proposal.js";
-import { dealAndActivate, type KeygenContext } from "./keygen.js";
+import { dealAndActivate, type KeygenContext } from "./deal-new-key.js";
 import type { PreparedDealers } from "../dealer/prepared-dealers.js";
 
 /** What making keys needs of its client. */
@@ -102,7 +102,7 @@ export class KeyMaker {
    */
   async #takeOver(bus: Bus, record: KeyRecord): Promise<void> {
     const reason = "the dealer process died, and the key was requested again";
-    await decide(bus, this.#client, record, { type: "abandoned", reason });
+    await publishDecision(bus, this.#client, record, { type: "abandoned", reason });
     await bus.keys.catchUp();
   }
 

@@ -20,7 +20,7 @@ import { KeyProposed } from "../../streams/key-attributes.js";
 import { validated } from "../../validation/validate.js";
 import { initialDecisions, requireShape } from "../keys/key-updates.js";
 import { hashes, type GenerateKeyOptions, type KeyAlgorithm, type KeyPolicy } from "../api.js";
-import { dealingMs } from "../changes/enrollment.js";
+import { dealingMs } from "../changes/share-delivery.js";
 import { validFor } from "../keys/decisions.js";
 
 /**

@@ -60,7 +60,7 @@ export function validFor(lifetimeMs: number): { time: string; expires: string } 
 }
 
 /** Resolves when the decision is stored. The order of the stream determines whether it takes effect. */
-export async function decide(
+export async function publishDecision(
   bus: Bus,
   client: string,
   { keyId, hash, keptAt }: DecidedKey,
@@ -88,7 +88,7 @@ export async function decideDestruction(
   options?: PublishLimits,
 ): Promise<void> {
   const reason = reasonAfter(record.lastDecision, why);
-  await decide(bus, client, record, { type: "destroyed", reason }, options);
+  await publishDecision(bus, client, record, { type: "destroyed", reason }, options);
 }
 
 /**
@@ -103,7 +103,7 @@ export async function publishCancellation(
   reason: string,
 ): Promise<boolean> {
   try {
-    await decide(bus, client, request, {
+    await publishDecision(bus, client, request, {
       type: wireName(kind, "cancel"),
       reason: reason.slice(0, 400),
     });

@@ -4,7 +4,7 @@
  */
 import { describeError, HsmError } from "../../errors.js";
 import { retentionOf, revived } from "../../keys/destruction.js";
-import { mayBeStolen } from "../../keys/group-key.js";
+import { toleratedCompromises } from "../../keys/group-key.js";
 import { holderNames, type DealingRecord } from "../../keys/dealing.js";
 import { dealingsOf, type KeyRecord } from "../../keys/key-record.js";
 import type { DestroyOptions, DestroyResult } from "../api.js";
@@ -135,13 +135,13 @@ export function resultOf(record: KeyRecord): DestroyResult {
   return {
     keyId: record.keyId,
     threshold: record.dealing.threshold,
-    mayBeStolen: mayBeStolen(record.dealing.proposal),
+    mayBeStolen: toleratedCompromises(record.dealing.proposal),
     erased,
     pending,
     scheduled,
     lost: nodes.filter((node) => !erased.includes(node) && !pending.includes(node)),
     beyondRecovery: dealings.every(
-      (one) => one.parties.length - one.erased.size <= mayBeStolen(one.proposal),
+      (one) => one.parties.length - one.erased.size <= toleratedCompromises(one.proposal),
     ),
     isRevivable: dealing !== undefined,
     ...(end === Number.MAX_VALUE ? {} : { revivableUntil: new Date(end).toISOString() }),

@@ -10,7 +10,7 @@ import {
   pointOf,
   rsaPublicKeyOf,
   thresholdKeyOf,
-  mayBeStolen,
+  toleratedCompromises,
   publicNumbersOf,
 } from "../../keys/group-key.js";
 import { publicKeyDer } from "../../keys/public-key.js";
@@ -304,7 +304,7 @@ export class KeyRecords {
       publicExponent,
       ...(point === undefined ? {} : { point }),
       threshold: dealing.threshold,
-      mayBeStolen: mayBeStolen(proposal),
+      mayBeStolen: toleratedCompromises(proposal),
       parties: dealing.parties,
       lacking: this.#lacking(record.dealing),
       ...(proposal.zone === undefined ? {} : { ignoringZone: ignoringZone(dealing) }),

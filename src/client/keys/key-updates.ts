@@ -9,7 +9,7 @@ import { keyEventClass } from "../../streams/keys.js";
 import { validated } from "../../validation/validate.js";
 import type { CallOptions, KeyBond, KeyHalf, Names } from "../api.js";
 import type { Bus } from "../bus.js";
-import { decide, type DecidedKey, type Decision } from "./decisions.js";
+import { publishDecision, type DecidedKey, type Decision } from "./decisions.js";
 
 /** The decisions to publish before a key is activated, so that no application sees the key without them. */
 export function initialDecisions(names: Names | undefined, bond: KeyBond | undefined): Decision[] {
@@ -37,7 +37,7 @@ export async function decideAll(
 ): Promise<void> {
   if (decisions.length === 0) return;
   requireShape(decisions, client, record);
-  for (const one of decisions) await decide(bus, client, record, one, options);
+  for (const one of decisions) await publishDecision(bus, client, record, one, options);
   await bus.keys.catchUp();
 }
 

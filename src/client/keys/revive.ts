@@ -5,7 +5,7 @@ import type { KeyRecord } from "../../keys/key-record.js";
 import { holderNames } from "../../keys/dealing.js";
 import type { CallOptions } from "../api.js";
 import type { Bus } from "../bus.js";
-import { decide } from "./decisions.js";
+import { publishDecision } from "./decisions.js";
 
 const answersMs = 15_000;
 
@@ -29,7 +29,7 @@ export async function reviveKey(
     const text = `key ${keyId} cannot be revived: the active key ${twin.keyId} has the same public key`;
     throw new HsmError("ERR_CONFLICT", text);
   }
-  await decide(bus, client, record, { type: "revived", after }, options);
+  await publishDecision(bus, client, record, { type: "revived", after }, options);
   await bus.keys.catchUp();
 }
 

@@ -9,7 +9,7 @@ import {
   type RedealRequest,
 } from "../../keys/key-record.js";
 import { thresholdKeyOf } from "../../keys/group-key.js";
-import { approvalsFor, canReplace } from "../../keys/redeal.js";
+import { approvalsFor, canRedealFromEarlier } from "../../keys/redeal.js";
 import { holderNames } from "../../keys/dealing.js";
 import { isValidThreshold, schemeOf } from "../../scheme/index.js";
 import { formatVersion } from "../../streams/fields.js";
@@ -113,12 +113,12 @@ export function planRedeal(
   // After a failed handover or a forged restore, only an earlier dealing has enough shares.
   const gone = lostNodes(cluster, declaredLost);
   const dealing =
-    present.others.findLast((one) => canReplace(present, one, gone)) ?? present.dealing;
+    present.others.findLast((one) => canRedealFromEarlier(present, one, gone)) ?? present.dealing;
   const record = recordIn(present, dealing);
   const sharing = planSharing(cluster, present, record, request, declaredLost);
   const { holders, lost, threshold, clients } = sharing;
-  const isWidening = custodians !== undefined || clients !== undefined;
-  const needed = approvalsFor(dealing, present.dealing, threshold, isWidening);
+  const changesClientsOrCustodians = custodians !== undefined || clients !== undefined;
+  const needed = approvalsFor(dealing, present.dealing, threshold, changesClientsOrCustodians);
   if (dealing !== present.dealing && holders.length < needed) {
     refuse(
       record,

@@ -28,21 +28,21 @@ export async function redealKeys(
     planRedeal(cluster, activeRecord(bus, request.keyId), request, { lost, custodians }),
   );
   const run = new RedealRun(context, options, signal);
-  const results = await run.execute(plans, (listener) => new Holders(run, listener, options));
+  const results = await run.execute(plans, (relay) => new Holders(run, relay, options));
   return await awaitReceipts(bus, results, signal);
 }
 
 class Holders implements KeySource {
   readonly #run: RedealRun;
-  readonly #listener: Redealer;
+  readonly #relay: Redealer;
   readonly #options: Options;
   readonly #subscription: { unsubscribe(): void };
   readonly #shares = new WeakMap<OpenRedeal, ReleasedShares>();
   readonly #shownFingerprints = new Set<string>();
 
-  constructor(run: RedealRun, listener: Redealer, options: Options) {
+  constructor(run: RedealRun, relay: Redealer, options: Options) {
     this.#run = run;
-    this.#listener = listener;
+    this.#relay = relay;
     this.#options = options;
     const { cluster, bus } = run.context;
     this.#subscription = listenForShares(
@@ -55,7 +55,7 @@ class Holders implements KeySource {
     return this.#run.requireAcknowledgements();
   }
 
-  async missing(redeal: OpenRedeal): Promise<string | undefined> {
+  async reasonNotReady(redeal: OpenRedeal): Promise<string | undefined> {
     const approved = [...(redeal.driver.change?.approved ?? [])];
     redeal.report("approved", approved, redeal.needed);
     if ((await this.#sharesOf(redeal).quorum()).length > 0) return undefined;
@@ -109,7 +109,7 @@ class Holders implements KeySource {
     const [key, { record }] = [redeal.record.keyId, keys.key(redeal.record)];
     const shares =
       this.#shares.get(redeal) ??
-      new ReleasedShares({ key, record, listener: this.#listener, log, signal });
+      new ReleasedShares({ key, record, relay: this.#relay, log, signal });
     this.#shares.set(redeal, shares);
     return shares;
   }

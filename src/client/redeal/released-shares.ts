@@ -1,7 +1,7 @@
 /**
  * @module Collects the shares that holders release for one key. Each key is reconstructed in its own
- * short-lived process, because approvals for other keys may take long. The long-lived process only re-encrypts
- * the shares.
+ * short-lived process, because approvals for other keys may take long. The long-lived relay process re-encrypts
+ * the shares, and so briefly holds each in plaintext.
  */
 import { describeError, HsmError } from "../../errors.js";
 import type { Logger } from "../../log.js";
@@ -14,7 +14,7 @@ export interface ReleasedSharesOptions {
   /** The public record of the dealing to which the shares belong. */
   readonly record: PublicRecord;
   /** The process to whose one-time key the shares are encrypted. */
-  readonly listener: Redealer;
+  readonly relay: Redealer;
   readonly log: Logger;
   readonly signal: AbortSignal;
 }
@@ -57,7 +57,7 @@ export class ReleasedShares {
 
   /** Starts a dealer process with k valid shares. Undefined if too few are valid. */
   async #open(): Promise<Redealer | undefined> {
-    const { key, record, listener, log, signal } = this.#options;
+    const { key, record, relay, log, signal } = this.#options;
     const dealer = new Redealer();
     let taken = 0;
     try {
@@ -65,10 +65,10 @@ export class ReleasedShares {
       for (const [node, share] of this.#given) {
         if (taken === record.threshold || this.#wrong.has(node)) continue;
         try {
-          await dealer.take(await listener.pass(share, sealingKey, signal), record, signal);
+          await dealer.take(await relay.pass(share, sealingKey, signal), record, signal);
           taken++;
         } catch (error) {
-          if (signal.aborted || !dealer.isAlive || !listener.isAlive) throw error;
+          if (signal.aborted || !dealer.isAlive || !relay.isAlive) throw error;
           this.#wrong.add(node);
           log.error(
             { event: "a-node-gave-a-wrong-share", node, key, error: describeError(error) },

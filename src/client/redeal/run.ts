@@ -9,7 +9,7 @@ import { maxRedealLifetimeMs } from "../../keys/redeal.js";
 import type { SignedMessage } from "../../streams/envelope.js";
 import type { BackupWish, RedealOptions, RedealProgress, RedealResult } from "../api.js";
 import { ChangeDriver, otherClients, type ChangeContext } from "../changes/driver.js";
-import { dealingMs, sharesFromDealer } from "../changes/enrollment.js";
+import { dealingMs, sharesFromDealer } from "../changes/share-delivery.js";
 import { namesOf, withoutRepeats } from "../changes/progress.js";
 import { openReceipts } from "../changes/receipts.js";
 import { waitFor } from "../changes/waiting.js";
@@ -38,7 +38,7 @@ export interface KeySource<Plan extends RedealPlan = RedealPlan> {
   ask(): Promise<void>;
   collect?(): Promise<void>;
   /** The reason to give if the time is up now. Undefined if the request can be completed. */
-  missing(redeal: OpenRedeal<Plan>): string | undefined | Promise<string | undefined>;
+  reasonNotReady(redeal: OpenRedeal<Plan>): string | undefined | Promise<string | undefined>;
   /** Called when no request can be completed yet. */
   onWait?(): void;
   /** Returns the reason for a failure, or undefined. */
@@ -70,7 +70,7 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
    */
   async execute(
     plans: readonly Plan[],
-    sourceOf: (listener: Redealer) => KeySource<Plan>,
+    sourceOf: (relay: Redealer) => KeySource<Plan>,
   ): Promise<RedealResult[]> {
     const { timeoutMs = defaultApprovalMs } = this.#options;
     if (timeoutMs > maxRedealLifetimeMs) {
@@ -78,11 +78,11 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }
     const endsMs = performance.now() + timeoutMs;
-    const listener = new Redealer();
+    const relay = new Redealer();
     let source: KeySource<Plan> | undefined;
     try {
-      source = sourceOf(listener);
-      for (const plan of plans) await this.#request(plan, listener, timeoutMs);
+      source = sourceOf(relay);
+      for (const plan of plans) await this.#request(plan, relay, timeoutMs);
       await this.context.bus.keys.catchUp();
       await source.ask();
       const results: RedealResult[] = [];
@@ -102,7 +102,7 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
       throw cause;
     } finally {
       // Ending the process destroys the keys that it has reconstructed.
-      listener.end();
+      relay.end();
       await source?.close();
     }
   }
@@ -160,13 +160,13 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
     return failure?.reason;
   }
 
-  async #request(plan: Plan, listener: Redealer, timeoutMs: number): Promise<void> {
+  async #request(plan: Plan, relay: Redealer, timeoutMs: number): Promise<void> {
     const { bus, client } = this.context;
     const { keyId } = plan.record;
     // The process behind an earlier request of this client has presumably died.
     for (const earlier of this.#requestsOfClient(keyId))
       await earlier.cancel("a newer request replaced it");
-    const sealingKey = await listener.listen(keyId, this.signal);
+    const sealingKey = await relay.listen(keyId, this.signal);
     const terms = { ...plan, keyId, base: plan.record.dealing.hash, sealingKey };
     const body = requestBody(this.context.cluster, client, terms, this.#options.reason, timeoutMs);
     const message = await publishKeyEvent(bus, keyId, body);
@@ -196,7 +196,7 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
       for (const redeal of this.open.values()) {
         const end = redeal.driver.change?.end;
         if (end !== undefined && source.outlivesRequest !== true) return [redeal, end];
-        const missing = await source.missing(redeal);
+        const missing = await source.reasonNotReady(redeal);
         if (missing === undefined) return [redeal, await source.complete(redeal)];
         if (performance.now() < endsMs) continue;
         await redeal.driver.cancel(missing);

@@ -5,7 +5,7 @@ import type { RedealResult, RestoreOptions } from "../api.js";
 import { activeRecord, type ChangeContext } from "../changes/driver.js";
 import { awaitReceipts } from "../changes/receipts.js";
 import type { Redealer } from "../dealer/redealer.js";
-import { decide } from "../keys/decisions.js";
+import { publishDecision } from "../keys/decisions.js";
 import { planSharing, type RedealPlan } from "../redeal/plan.js";
 import { RedealRun, type KeySource, type OpenRedeal } from "../redeal/run.js";
 import { Exchange, exchangePollMs, type OpenedBackup } from "./exchange.js";
@@ -74,12 +74,12 @@ class Custodians {
       const { driver } = open.get(request.message.hash) ?? {};
       if (driver === undefined) return false;
       const approval = { type: "redeal-vouched", custodian, signature } as const;
-      await decide(context.bus, context.client, driver, approval);
+      await publishDecision(context.bus, context.client, driver, approval);
       return true;
     });
   }
 
-  missing({ driver, needed }: OpenRedeal): string | undefined {
+  reasonNotReady({ driver, needed }: OpenRedeal): string | undefined {
     const count = this.exchange.answersTo(driver.hash);
     return count < needed ? `${count} of ${needed} custodians answered in time` : undefined;
   }
@@ -95,8 +95,10 @@ class Restore extends Custodians implements KeySource<RestorePlan> {
     await super.ask();
   }
 
-  override missing(redeal: OpenRedeal): string | undefined {
-    return super.missing(redeal) ?? this.exchange.missingNodes(this.run.context.bus, redeal.nodes);
+  override reasonNotReady(redeal: OpenRedeal): string | undefined {
+    return (
+      super.reasonNotReady(redeal) ?? this.exchange.missingNodes(this.run.context.bus, redeal.nodes)
+    );
   }
 
   complete(redeal: OpenRedeal<RestorePlan>): Promise<string | undefined> {

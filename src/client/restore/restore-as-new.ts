@@ -11,7 +11,7 @@ import { encodings, hashes, type KeyInfo, type RedealResult, type RestoreOptions
 import type { Bus } from "../bus.js";
 import type { NewKeyOptions, ProposalTerms } from "../keygen/key-proposal.js";
 import { requireBackup } from "../changes/backup.js";
-import type { KeygenContext } from "../keygen/keygen.js";
+import type { KeygenContext } from "../keygen/deal-new-key.js";
 import { Redealer } from "../dealer/redealer.js";
 import type { ChangeContext } from "../changes/driver.js";
 import { pause } from "../changes/waiting.js";

@@ -13,7 +13,7 @@ import { anotherQuorum, selectNodes } from "./node-selection.js";
 import type { RunContext, Work } from "./work.js";
 
 /** Time for a node to store and send its refusal after it has stopped waiting for a peer. */
-export const refusalMs = 1000;
+export const refusalGraceMs = 1000;
 
 export interface SentAttempt {
   readonly rid: string;
@@ -23,7 +23,7 @@ export interface SentAttempt {
   readonly silent: Set<number>;
   readonly atMs: number;
   /** When the request was stored, or sent if that is not known yet. Response times are measured from here. */
-  storedMs: number;
+  storedAtMs: number;
   /** Shared by all attempts whose answers can be combined. */
   readonly tracker: QuorumTracker;
   /** When the request must be replaced, if it expires before the run's deadline. */
@@ -166,7 +166,7 @@ class RestartQuorum implements AttemptStrategy {
     const now = Date.now();
     return [...waitingFor].flatMap(([party, { atMs }]) => {
       const node = nodeOf(party);
-      const isInTime = now - atMs < waitLimitMs(work.deadlineMs - atMs) + refusalMs;
+      const isInTime = now - atMs < waitLimitMs(work.deadlineMs - atMs) + refusalGraceMs;
       return isInTime && context.health.isAlive(node) ? [node] : [];
     });
   }

@@ -1,7 +1,7 @@
 /**
  * @module Batches concurrent calls for one key, because messaging costs per request and exponentiation per
  * input. A few callers share two requests, which are sent at once. With more callers, each request waits
- * briefly for its portion of them, because they return one after another. If `grouping.ts` has measured that it
+ * briefly to fill, because the callers of an answered request submit their next inputs one by one. If `grouping.ts` has measured that it
  * is faster, callers wait for each other and fill as few requests as possible.
  */
 import { HsmError } from "../../errors.js";
@@ -40,10 +40,10 @@ export interface BatcherOptions {
    * The inputs per request that justify a third request in flight. Default 4. Two requests are always allowed,
    * so that one is computed while the other is published or combined.
    */
-  readonly fewest?: number;
+  readonly inputsPerExtraRequest?: number;
   /** The maximum total size of a request's inputs. A single input may exceed it. */
   readonly batchBytes: number;
-  /** How long a request waits for its portion of the callers, given the mean request duration. */
+  /** How long a request waits to fill, given the mean request duration. */
   readonly gatherMs: (meanMs: number) => number;
   /** Shared with the other batchers of the key. */
   readonly backlog?: Backlog;
@@ -56,7 +56,7 @@ export interface BatcherOptions {
    * Awaited before the signatures are returned. It does not count towards the backlog, so it delays no other
    * session.
    */
-  readonly release?: (items: readonly Item[]) => Promise<void>;
+  readonly beforeReturn?: (items: readonly Item[]) => Promise<void>;
 }
 
 export class Batcher {
@@ -141,8 +141,11 @@ export class Batcher {
    * them.
    */
   #plan(): { requests: number; wanted: number; waitMs: number } {
-    const { window, batch, fewest = fewestInputs, gatherMs } = this.#options;
-    const requests = Math.min(window, Math.max(2, Math.ceil(this.#callers / fewest)));
+    const { window, batch, inputsPerExtraRequest = fewestInputs, gatherMs } = this.#options;
+    const requests = Math.min(
+      window,
+      Math.max(2, Math.ceil(this.#callers / inputsPerExtraRequest)),
+    );
     const { callers: before, untilMs } = this.#expected;
     const all = Math.max(this.#callers, performance.now() < untilMs ? before : 0);
     const full = Math.ceil(all / batch);
@@ -204,7 +207,7 @@ export class Batcher {
     const startedMs = performance.now();
     try {
       const signatures = await this.#backlog.during(items.length, this.#options.sign(items));
-      await this.#options.release?.(items);
+      await this.#options.beforeReturn?.(items);
       for (const [index, item] of items.entries()) {
         const signature = signatures[index];
         if (signature === undefined) item.reject(new HsmError("ERR_INTERNAL", "signature missing"));

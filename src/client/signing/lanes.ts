@@ -45,7 +45,7 @@ export interface LanesContext {
 export class Lanes {
   readonly #context: LanesContext;
   readonly #session: string;
-  readonly #record: SessionRecord;
+  readonly #auditTrail: SessionRecord;
   readonly #batchers = new Map<string, Batcher>();
   readonly #runs = new Set<Promise<unknown>>();
   readonly #ending = new AbortController();
@@ -53,7 +53,7 @@ export class Lanes {
   constructor(context: LanesContext, session: string, record: SessionRecord) {
     this.#context = context;
     this.#session = session;
-    this.#record = record;
+    this.#auditTrail = record;
     // Every run in progress listens to this signal.
     setMaxListeners(0, this.#ending.signal);
   }
@@ -92,14 +92,14 @@ export class Lanes {
       batch: Math.min(most, record.proposal.maxInputs),
       backlog,
       require: (items) => key.requireSignable(...items.map(({ encoded }) => encoded)),
-      ...(key.needsRound ? { fewest: fewestOfRound } : {}),
+      ...(key.needsRound ? { inputsPerExtraRequest: fewestOfRound } : {}),
       batchBytes,
       gatherMs: (meanMs) => Math.min(maxGatherMs, meanMs / 10),
       sign: async (items) => {
         this.#context.onSigning?.();
         return (await this.#sign(record, key, input, items, lastDeadline(items))).signatures;
       },
-      release: (items) => this.#record.openedBy(lastDeadline(items)),
+      beforeReturn: (items) => this.#auditTrail.openedBy(lastDeadline(items)),
     });
     this.#batchers.set(lane, batcher);
     return batcher;
@@ -156,7 +156,7 @@ export class Lanes {
     const asked: PublishedRequest[] = [];
     const rids: string[] = [];
     const publish: RunContext["publish"] = (fields, untilMs) => {
-      const published = this.#record.request(fields, untilMs);
+      const published = this.#auditTrail.request(fields, untilMs);
       asked.push(published);
       rids.push(fields.rid);
       return published;
@@ -197,11 +197,11 @@ export class Lanes {
       // Write the result to the outbox before any signature is returned.
       if (incident === undefined) {
         this.#releaseSlots(run, asked, deadlineMs);
-        await bus.calls.record.during(this.#record.append(full()));
+        await bus.calls.record.during(this.#auditTrail.append(full()));
       } else {
-        const saved = this.#record.savePreliminary(result);
+        const saved = this.#auditTrail.savePreliminary(result);
         this.#inquire(incident, publish, () => {
-          this.#record.appendInBackground(full(), result);
+          this.#auditTrail.appendInBackground(full(), result);
           this.#releaseSlots(run, asked, deadlineMs);
         });
         await saved;
@@ -213,7 +213,7 @@ export class Lanes {
       const failed = { type: "failure", rid: run.rid, key: record.keyId, code, reason };
       // Record the failure only if the request is, or may be, on its stream.
       const recorded = asked[0]?.isTaken.then(
-        (isTaken) => isTaken && this.#record.appendInBackground(failed),
+        (isTaken) => isTaken && this.#auditTrail.appendInBackground(failed),
       );
       if (recorded !== undefined) track(this.#runs, recorded);
       const { incident } = run;

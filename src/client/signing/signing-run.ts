@@ -8,7 +8,7 @@ import { randomBytes } from "node:crypto";
 import { HsmError } from "../../errors.js";
 import { fromBase64url, toBase64url, toHex } from "../../util/encoding.js";
 import { requestedDealing } from "../../keys/dealing.js";
-import { mayBeStolen } from "../../keys/group-key.js";
+import { toleratedCompromises } from "../../keys/group-key.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { maxAdaptiveTimeoutMs } from "../../util/adaptive-timeout.js";
 import {
@@ -28,7 +28,7 @@ import { disputeCharge, disputesOfRefusal } from "./attempt-disputes.js";
 import type { Dispute } from "./disputes.js";
 import { quorumError, shortfallError, type Refusal, type Shortfall } from "./shortfall.js";
 import {
-  refusalMs,
+  refusalGraceMs,
   strategyFor,
   type AttemptStrategy,
   type SentAttempt,
@@ -69,7 +69,7 @@ export class SigningRun {
   #fail!: (error: Error) => void;
   #isDone = false;
   #onAllAnswered: (() => void) | undefined;
-  #unstored: Promise<unknown>[] = [];
+  #storeAcks: Promise<unknown>[] = [];
   /** NATS has acknowledged at least one request of this run. */
   #isRecorded = false;
   readonly #unacknowledged = new Set<SentAttempt>();
@@ -117,13 +117,13 @@ export class SigningRun {
     try {
       const { threshold } = this.#work.key;
       // Nodes may have restarted with an earlier release while the input waited for its turn.
-      if (this.#need !== undefined && this.#open().length < threshold) {
+      if (this.#need !== undefined && this.#askableParties().length < threshold) {
         this.#fail(unmetNeed(this.#need, threshold));
       } else this.#ask(threshold);
       this.#timer = setInterval(() => this.#tick(), tickMs);
       const combined = await this.#done;
       // Return signatures only after their requests are stored.
-      await Promise.all(this.#unstored);
+      await Promise.all(this.#storeAcks);
       ({ quorum } = combined);
       for (const [answer] of this.contributions(quorum)) {
         health.contributed(this.#tookMs.get(answer) ?? 0);
@@ -182,7 +182,7 @@ export class SigningRun {
   #ask(count: number): void {
     const { health, collector, publish, log } = this.#context;
     const { record, kind, inputs, deadlineMs } = this.#work;
-    const open = this.#open();
+    const open = this.#askableParties();
     if (count === 0 || open.length === 0) return;
     const ranked = health.rank(open.map((party) => this.#nodeOf(party)));
     const chosen = this.#strategy.choose(ranked, count);
@@ -215,12 +215,12 @@ export class SigningRun {
     }
     const { message, stored } = published;
     collector.expect(message, rid, this.#take);
-    this.#unstored.push(stored);
+    this.#storeAcks.push(stored);
     const atMs = Date.now();
     const tracker = this.#strategy.keptShares ?? this.#newTracker();
     const silent = new Set(parties);
     const renewAtMs = expiresMs < deadlineMs ? expiresMs - maxClockOffsetMs : Infinity;
-    const attempt = { rid, message, parties, silent, atMs, storedMs: atMs, tracker, renewAtMs };
+    const attempt = { rid, message, parties, silent, atMs, storedAtMs: atMs, tracker, renewAtMs };
     this.#attempts.push(attempt);
     void this.#awaitRecord(stored, attempt);
     for (const party of parties) {
@@ -235,7 +235,7 @@ export class SigningRun {
     try {
       await stored;
       this.#unacknowledged.delete(attempt);
-      attempt.storedMs = Date.now();
+      attempt.storedAtMs = Date.now();
       this.#isRecorded = true;
     } catch (error) {
       this.#failBy(this.#wasSentTooLate(error) ? quorumError(this.#shortfall) : error);
@@ -298,7 +298,7 @@ export class SigningRun {
     const awaited = this.#waitingFor.get(body.party);
     if (awaited?.tracker === attempt.tracker) {
       this.#waitingFor.delete(body.party);
-      this.#context.health.answered(body.node, this.#work.inputs.length, now - attempt.storedMs);
+      this.#context.health.answered(body.node, this.#work.inputs.length, now - attempt.storedAtMs);
     }
     if (isRefusal) this.#refused(body, attempt);
     if (this.#isDone) {
@@ -307,7 +307,7 @@ export class SigningRun {
     }
     if (!isRefusal && !attempt.tracker.hasAnswered(body.party)) {
       this.#answers.push(answer);
-      this.#tookMs.set(answer, now - attempt.storedMs);
+      this.#tookMs.set(answer, now - attempt.storedAtMs);
       const { request } = body;
       attempt.tracker.add(body.party, sharesIn(answer), { request, parties: attempt.parties });
     }
@@ -356,7 +356,7 @@ export class SigningRun {
       return;
     }
     this.#addDisputes(this.#strategy.disputesOf(attempt), attempt);
-    const possible = this.#open().length + this.#waitingFor.size;
+    const possible = this.#askableParties().length + this.#waitingFor.size;
     const kept = this.#strategy.keptShares?.contributors ?? 0;
     if (kept + possible < this.#work.key.threshold) {
       this.#fail(shortfallError(this.#shortfall));
@@ -397,7 +397,7 @@ export class SigningRun {
   /**
    * The holders that may be asked. Excludes those that refused, sent an invalid share, or still owe an answer.
    */
-  #open(): number[] {
+  #askableParties(): number[] {
     const wrong = this.#accusations().map(({ party }) => party);
     const { keptShares } = this.#strategy;
     return holdersOf(this.#work.record).filter(
@@ -417,7 +417,7 @@ export class SigningRun {
   }
 
   #isCulprit(node: string): boolean {
-    return this.#context.book.isCulprit(node, mayBeStolen(this.#work.key));
+    return this.#context.book.isCulprit(node, toleratedCompromises(this.#work.key));
   }
 
   #tick(): void {
@@ -522,7 +522,7 @@ export class SigningRun {
       scheme: key.scheme,
       quorum: quorum.map((party) => this.#nodeOf(party)),
       disputes: disputes.map(([nodes]) => nodes),
-      tolerated: Math.min(key.parties - key.threshold, mayBeStolen(key)),
+      tolerated: Math.min(key.parties - key.threshold, toleratedCompromises(key)),
     });
     for (const one of reported) {
       const [, attempt] = disputes.find(([nodes]) => nodes.includes(one.node)) ?? [];
@@ -591,15 +591,15 @@ export class SigningRun {
       refusals: new Map([...this.#refusals].map(([party, one]) => [this.#nodeOf(party), one])),
       wrong: nodes(this.#accusations().map(({ party }) => party)),
       silent: nodes(this.#waitingFor.keys()),
-      notAsked: nodes(this.#open()),
+      notAsked: nodes(this.#askableParties()),
       waitedMs: Date.now() - this.#startedMs,
     };
   }
 }
 
 /** By then an honest node has answered, even if it waited for a peer in vain. */
-function dueMs({ storedMs }: SentAttempt): number {
-  return storedMs + maxAdaptiveTimeoutMs + refusalMs;
+function dueMs({ storedAtMs }: SentAttempt): number {
+  return storedAtMs + maxAdaptiveTimeoutMs + refusalGraceMs;
 }
 
 function holdersOf({ state, dealing }: KeyRecord): readonly number[] {

@@ -236,7 +236,7 @@ export class Redeals {
     base: DealingRecord,
   ): ShownRedeal {
     const { clients, custodians } = optionsOf(request);
-    const guard = backup ?? custodians;
+    const custodianSet = backup ?? custodians;
     const { key, client, reason, expires, threshold, parties, identities, lost = [] } = request;
     return {
       hash,
@@ -255,11 +255,13 @@ export class Redeals {
       lost,
       needed,
       approved: [...approved],
-      ...(guard === undefined
+      ...(custodianSet === undefined
         ? {}
         : {
-            custodians: guard.custodians.map((one) => `${one.name}, ${custodianFingerprint(one)}`),
-            opening: guard.opening,
+            custodians: custodianSet.custodians.map(
+              (one) => `${one.name}, ${custodianFingerprint(one)}`,
+            ),
+            opening: custodianSet.opening,
           }),
       ...(clients === undefined ? {} : { clients }),
       ...(backup === undefined ? {} : { isRestore: true }),

@@ -1,6 +1,6 @@
 /**
  * @module Answers each stored request once, with signature shares or a refusal. The answer is journaled, then
- * published, and only then is the request acknowledged.
+ * published, and only then is the request acknowledged. A request beyond its token's quota is acknowledged at once.
  */
 import { describeError, HsmError, RoundError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
@@ -127,15 +127,15 @@ export class RequestHandler {
       return;
     }
     const owner = this.#ownerOf(request);
-    const isOpen = this.#open.take(owner, 1);
+    const isWithinQuota = this.#open.take(owner, 1);
     // A request over its token's quota is not redelivered after a crash. Its client then asks another node.
-    if (!isOpen) delivery.ack();
+    if (!isWithinQuota) delivery.ack();
     try {
       await this.#answerOnce(message, request);
     } finally {
-      if (isOpen) this.#open.give(owner, 1);
+      if (isWithinQuota) this.#open.give(owner, 1);
     }
-    if (isOpen) delivery.ack();
+    if (isWithinQuota) delivery.ack();
   }
 
   async #answerOnce(message: StoredMessage, request: SignRequest): Promise<void> {
@@ -145,10 +145,10 @@ export class RequestHandler {
     const pendingEntry = answer.then((one) => one?.entry);
     // Avoids an unhandled rejection. The failure is thrown below, and to any redelivery that awaits the entry.
     pendingEntry.catch(() => undefined);
-    const { until, isFar } = this.#retentionOf(request);
+    const { until, expiresTooFarAhead } = this.#retentionOf(request);
     const remember = (what: RememberedAnswer["entry"]): void => {
       const one = { request: message.hash, until, entry: what };
-      if (isFar) answers.setFar(name, one);
+      if (expiresTooFarAhead) answers.setFar(name, one);
       else answers.set(name, one);
     };
     remember(pendingEntry);
@@ -221,8 +221,8 @@ export class RequestHandler {
     }
     let key = directory.find(request.key, request.epoch);
     // Catching up is pointless if the audit log was altered.
-    const isLate = key === undefined || key.state === "proposed";
-    if (isLate && guard.breach === undefined) {
+    const needsCatchUp = key === undefined || key.state === "proposed";
+    if (needsCatchUp && guard.breach === undefined) {
       // The key's events may be stored but not yet applied here.
       await catchUp();
       key = directory.find(request.key, request.epoch);
@@ -285,17 +285,17 @@ export class RequestHandler {
       check();
       // The single test signature before activation does not count towards the rate limit.
       if (request.kind !== "test") await rates.take(key, request.inputs.length);
-      const threshold = key.key();
-      if (threshold.needsRound && !isNew) {
+      const thresholdKey = key.key();
+      if (thresholdKey.needsRound && !isNew) {
         // This node may have sent its round message already, and the round's secrets were only in memory.
         throw new RoundError(
           [],
           "this node may already have started a round for this request: send a new request",
         );
       }
-      const encodedMessages = encodedInputs(request, threshold);
+      const encodedMessages = encodedInputs(request, thresholdKey);
       const isProven =
-        threshold.verifyProof !== undefined &&
+        thresholdKey.verifyProof !== undefined &&
         (request.kind === "explain" || key.record.proposal.proofs === "always");
       const proof = { keyId: request.key, epoch: request.epoch };
       const signed = await this.#sign(message, request, key, {
@@ -313,7 +313,7 @@ export class RequestHandler {
       return {
         kind: request.kind === "explain" ? "explanation" : "shares",
         shares: signed.shares.map((share) => toBase64url(share)),
-        ...(threshold.wordsOf === undefined ? {} : { heard: [...signed.heard] }),
+        ...(thresholdKey.wordsOf === undefined ? {} : { heard: [...signed.heard] }),
         ...(isProven ? { proofs: signed.proofs.map((one) => toBase64url(one)) } : {}),
       };
     } catch (error) {
@@ -396,12 +396,12 @@ export class RequestHandler {
   }
 
   /** How long to remember the request's answer. */
-  #retentionOf(request: SignRequest): { until: number; isFar: boolean } {
+  #retentionOf(request: SignRequest): { until: number; expiresTooFarAhead: boolean } {
     const { now, maxRequestLifetimeMs, clockToleranceMs } = this.#options;
     const expires = Date.parse(request.expires);
     // An invalid date never expires.
     const until = Number.isNaN(expires) ? Infinity : expires + clockToleranceMs;
-    return { until, isFar: until > now() + maxRequestLifetimeMs + clockToleranceMs };
+    return { until, expiresTooFarAhead: until > now() + maxRequestLifetimeMs + clockToleranceMs };
   }
 }
 

@@ -25,7 +25,7 @@ export type Calls<Name extends OpName> = Readonly<Record<Name, Prepare>>;
 export const noBody: Uint8Array = new Uint8Array(0);
 
 /** Combines a parser and a handler, so that a malformed body is rejected before any side effect. */
-export function prepared<Request>(
+export function parseThenHandle<Request>(
   parse: (reader: Reader) => Request,
   run: (request: Request, context: CallContext) => Promise<Uint8Array>,
 ): Prepare {

@@ -7,7 +7,7 @@ import type { ObjectDirectory } from "../object-directory.js";
 import { toPadding, toSignInput } from "../mechanisms.js";
 import { Writer } from "../rpc/codec.js";
 import { parsers } from "../rpc/ops.js";
-import { assertLoggedIn, noBody, prepared, type CallContext, type Calls } from "./call.js";
+import { assertLoggedIn, noBody, parseThenHandle, type CallContext, type Calls } from "./call.js";
 
 /** Any peer can send a public key, and using it blocks all other calls. The module sends no larger keys. */
 const maxModulusBytes = 512;
@@ -27,7 +27,7 @@ export function cryptoCalls(
   }
 
   return {
-    sign: prepared(parsers.sign, async ({ token, handle, input }, context) => {
+    sign: parseThenHandle(parsers.sign, async ({ token, handle, input }, context) => {
       const { application, client, options } = context;
       const { keyId, modulus } = await privateKey(token, handle, context);
       const session = await application.session(client, token);
@@ -35,16 +35,19 @@ export function cryptoCalls(
       return new Writer().bytes(signature).finish();
     }),
 
-    verify: prepared(parsers.verify, async ({ modulus, publicExponent, input, signature }) => {
-      const key = givenKey(modulus, publicExponent);
-      const signed = toSignInput("", modulus.length, input);
-      if (!verifySignature(key, signed, signature)) {
-        throw new CkrError(ckr.SIGNATURE_INVALID, "the signature is invalid");
-      }
-      return noBody;
-    }),
+    verify: parseThenHandle(
+      parsers.verify,
+      async ({ modulus, publicExponent, input, signature }) => {
+        const key = givenKey(modulus, publicExponent);
+        const signed = toSignInput("", modulus.length, input);
+        if (!verifySignature(key, signed, signature)) {
+          throw new CkrError(ckr.SIGNATURE_INVALID, "the signature is invalid");
+        }
+        return noBody;
+      },
+    ),
 
-    "verify-on-curve": prepared(parsers["verify-on-curve"], async (request) => {
+    "verify-on-curve": parseThenHandle(parsers["verify-on-curve"], async (request) => {
       const { algorithm, point, input, signature } = request;
       const key = { algorithm, point, ...noModulus };
       if (!verifySignature(key, toSignInput("", 0, input), signature)) {
@@ -53,7 +56,7 @@ export function cryptoCalls(
       return noBody;
     }),
 
-    decrypt: prepared(parsers.decrypt, async ({ token, handle, input }, context) => {
+    decrypt: parseThenHandle(parsers.decrypt, async ({ token, handle, input }, context) => {
       const { application, client, options } = context;
       const { keyId } = await privateKey(token, handle, context);
       const session = await application.session(client, token);
@@ -64,7 +67,7 @@ export function cryptoCalls(
       return body;
     }),
 
-    encrypt: prepared(parsers.encrypt, async ({ modulus, publicExponent, input }) => {
+    encrypt: parseThenHandle(parsers.encrypt, async ({ modulus, publicExponent, input }) => {
       const key = givenKey(modulus, publicExponent);
       return new Writer().bytes(encryptTo(key, toPadding(input), input.data)).finish();
     }),

@@ -16,7 +16,7 @@ import {
   assertToken,
   labelText,
   noBody,
-  prepared,
+  parseThenHandle,
   type CallContext,
   type Calls,
 } from "./call.js";
@@ -122,28 +122,28 @@ export function keyCalls(
   }
 
   return {
-    keys: prepared(parsers.keys, async ({ token, known, first }, context) => {
+    keys: parseThenHandle(parsers.keys, async ({ token, known, first }, context) => {
       assertToken(context.client, token);
       return await directory.page(context, token, known, first);
     }),
 
-    generate: prepared(parsers.generate, (request, context) =>
+    generate: parseThenHandle(parsers.generate, (request, context) =>
       create({ ...requestDefaults, ...request }, context),
     ),
 
-    "generate-pair": prepared(parsers["generate-pair"], (request, context) =>
+    "generate-pair": parseThenHandle(parsers["generate-pair"], (request, context) =>
       create({ ...requestDefaults, ...request }, context),
     ),
 
-    "generate-on-curve": prepared(parsers["generate-on-curve"], (request, context) =>
+    "generate-on-curve": parseThenHandle(parsers["generate-on-curve"], (request, context) =>
       create({ ...requestDefaults, ...request }, context),
     ),
 
-    "generate-restricted": prepared(parsers["generate-restricted"], create),
+    "generate-restricted": parseThenHandle(parsers["generate-restricted"], create),
 
-    import: prepared(parsers.import, importKey),
+    import: parseThenHandle(parsers.import, importKey),
 
-    "end-session": prepared(parsers["end-session"], async ({ token, session }, context) => {
+    "end-session": parseThenHandle(parsers["end-session"], async ({ token, session }, context) => {
       assertLoggedIn(context, token);
       await endSessionKeys(context.client, context.application, token, session);
       return noBody;

@@ -7,7 +7,7 @@ import { ckr } from "../ckr.js";
 import { CkrError } from "../ckr-error.js";
 import { Writer } from "../rpc/codec.js";
 import { parsers } from "../rpc/ops.js";
-import { assertToken, noBody, prepared, utf8, type Calls } from "./call.js";
+import { assertToken, noBody, parseThenHandle, utf8, type Calls } from "./call.js";
 
 export function loginCalls(
   applications: Applications,
@@ -32,7 +32,7 @@ export function loginCalls(
   }
 
   return {
-    login: prepared(
+    login: parseThenHandle(
       parsers.login,
       async ({ token, pin }, { application, client, disconnected }) => {
         assertToken(client, token);
@@ -44,14 +44,14 @@ export function loginCalls(
       },
     ),
 
-    resume: prepared(parsers.resume, async ({ token, ticket }, { application, client }) => {
+    resume: parseThenHandle(parsers.resume, async ({ token, ticket }, { application, client }) => {
       assertToken(client, token);
       await logIn(application, client, token, () => client.unlockWithTicket(ticket));
       return noBody;
     }),
 
     /** All applications of this client share the PIN, so a change invalidates their tickets. */
-    "set-pin": prepared(parsers["set-pin"], async ({ token, oldPin, newPin }, context) => {
+    "set-pin": parseThenHandle(parsers["set-pin"], async ({ token, oldPin, newPin }, context) => {
       const { application, client, disconnected } = context;
       assertToken(client, token);
       try {
@@ -63,20 +63,20 @@ export function loginCalls(
       }
     }),
 
-    "pin-state": prepared(parsers["pin-state"], async ({ token }, { client }) => {
+    "pin-state": parseThenHandle(parsers["pin-state"], async ({ token }, { client }) => {
       assertToken(client, token);
       const { wrong, left } = await client.pinState();
       return new Writer().u32(wrong).u32(left).finish();
     }),
 
     /** The security officer logs in with the recovery code. The module keeps the code for C_InitPIN. */
-    "check-code": prepared(parsers["check-code"], async ({ token, code }, { client }) => {
+    "check-code": parseThenHandle(parsers["check-code"], async ({ token, code }, { client }) => {
       assertToken(client, token);
       await client.checkRecoveryCode(pinText(code));
       return noBody;
     }),
 
-    "reset-pin": prepared(parsers["reset-pin"], async ({ token, code, newPin }, context) => {
+    "reset-pin": parseThenHandle(parsers["reset-pin"], async ({ token, code, newPin }, context) => {
       const { application, client } = context;
       assertToken(client, token);
       (await client.resetPin(pinText(code), newPinText(newPin))).fill(0);
@@ -87,7 +87,7 @@ export function loginCalls(
       return noBody;
     }),
 
-    logout: prepared(parsers.logout, async ({ token }, { application, client }) => {
+    logout: parseThenHandle(parsers.logout, async ({ token }, { application, client }) => {
       applications.logOut(application, token, client);
       return noBody;
     }),

@@ -27,7 +27,7 @@ import {
   assertToken,
   labelText,
   noBody,
-  prepared,
+  parseThenHandle,
   type CallContext,
   type Calls,
 } from "./call.js";
@@ -59,7 +59,7 @@ export function objectCalls(
   }
 
   return {
-    relabel: prepared(parsers.relabel, async (request, context) => {
+    relabel: parseThenHandle(parsers.relabel, async (request, context) => {
       const { token, handle } = request;
       const found = await find(token, handle, context);
       const names = namesIn(request);
@@ -72,7 +72,7 @@ export function objectCalls(
       return noBody;
     }),
 
-    keep: prepared(parsers.keep, async (request, context) => {
+    keep: parseThenHandle(parsers.keep, async (request, context) => {
       const { token, handle } = request;
       const { client, options, application } = context;
       const found = await find(token, handle, context);
@@ -91,7 +91,7 @@ export function objectCalls(
       return noBody;
     }),
 
-    store: prepared(parsers.store, async (request, context) => {
+    store: parseThenHandle(parsers.store, async (request, context) => {
       const { token, operationId, objectClass, attributes } = request;
       assertLoggedIn(context, token);
       if (objectClass > cko.PUBLIC_KEY) {
@@ -131,7 +131,7 @@ export function objectCalls(
       return new Writer().u64(handleOf(object)).finish();
     }),
 
-    destroy: prepared(parsers.destroy, async ({ token, handle }, context) => {
+    destroy: parseThenHandle(parsers.destroy, async ({ token, handle }, context) => {
       const { client, options, application } = context;
       const found = await find(token, handle, context);
       if (found.half === "neither") {
@@ -184,7 +184,7 @@ export function objectCalls(
       return noBody;
     }),
 
-    note: prepared(parsers.note, async ({ token, what }, { application, client }) => {
+    note: parseThenHandle(parsers.note, async ({ token, what }, { application, client }) => {
       assertToken(client, token);
       application.log.warn(
         { event: "refused-by-the-module", token, reason: notes[what] ?? "unknown" },

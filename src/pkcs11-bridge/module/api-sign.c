@@ -13,7 +13,7 @@ CK_RV C_SignInit(CK_SESSION_HANDLE handle, CK_MECHANISM_PTR mechanism, CK_OBJECT
 static CK_RV request_signature(struct work *work, uint8_t *signature)
 {
   struct operation *operation = &work->operation;
-  CK_RV result = operation_close(operation);
+  CK_RV result = operation_end_input(operation);
   if (result != CKR_OK) return result;
   size_t capacity = 2 + CONFIG_LABEL_MAX + 8 + operation_encoded_max(operation);
   uint8_t *buffer = malloc(capacity);

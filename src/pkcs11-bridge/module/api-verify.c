@@ -13,7 +13,7 @@ CK_RV C_VerifyInit(CK_SESSION_HANDLE handle, CK_MECHANISM_PTR mechanism, CK_OBJE
 static CK_RV request_verdict(struct work *work, const uint8_t *signature)
 {
   struct operation *operation = &work->operation;
-  CK_RV result = operation_close(operation);
+  CK_RV result = operation_end_input(operation);
   if (result != CKR_OK) return result;
   size_t capacity = operation->public_key_size + operation_encoded_max(operation) + 2 + operation->signature_size;
   uint8_t *buffer = malloc(capacity);

@@ -306,7 +306,7 @@ CK_RV operation_update(CK_SESSION_HANDLE handle, CK_FLAGS purpose, const uint8_t
   return operation_give_back(&work, result);
 }
 
-CK_RV operation_close(struct operation *operation)
+CK_RV operation_end_input(struct operation *operation)
 {
   enum hash_kind hash = operation->mechanism.hash;
   if (operation->mechanism.hashes) {

@@ -3,7 +3,7 @@ import { HsmError, reasonOf } from "../../errors.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { Bus } from "../bus.js";
 import { ChangeDriver, type ChangeContext } from "../changes/driver.js";
-import { sharesFromDealer } from "../changes/enrollment.js";
+import { sharesFromDealer } from "../changes/share-delivery.js";
 import { withoutRepeats } from "../changes/progress.js";
 import type { Dealer } from "../dealer/dealer.js";
 import { publishKeyEvent } from "../keys/decisions.js";

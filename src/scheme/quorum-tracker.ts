@@ -2,11 +2,11 @@
  * @module Collects one answer per party and combines the first k. It looks for misbehaving parties only if
  * that fails.
  */
-import { describeError, HsmError } from "../../errors.js";
-import { ascending } from "../../util/threshold.js";
-import { maxQuorumsTried, subsets } from "./quorum.js";
-import type { Attempt, Judgement, PartyShare, ThresholdKey } from "../scheme.js";
-import type { ProofContext } from "../types.js";
+import { describeError, HsmError } from "../errors.js";
+import { ascending } from "../util/threshold.js";
+import { maxQuorumsTried, subsets } from "./rsa/quorum.js";
+import type { Attempt, Judgement, PartyShare, ThresholdKey } from "./scheme.js";
+import type { ProofContext } from "./types.js";
 
 /** A party's answer: one share per input, in order, and optionally their proofs. */
 export interface PartyAnswer {
