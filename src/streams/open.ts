@@ -103,7 +103,10 @@ function readRecord(format: new () => KeyEvent, plain: Record<string, unknown>):
     throw new HsmError(code, `${format.name}: unknown property "${name}"`);
   }
   const known = Object.fromEntries(Object.entries(plain).filter(([one]) => isField(one)));
-  return Object.assign(validated(format, known, code), { [unknownField]: name });
+  const body = validated(format, known, code);
+  // Otherwise any client could add a field in a refresh on old nodes, and so disable the key at their upgrade.
+  const mayRestrict = isRequiring || body.type === "proposed";
+  return mayRestrict ? Object.assign(body, { [unknownField]: name }) : body;
 }
 
 /** @see readKeyEvent */

@@ -36,7 +36,7 @@ describe("an inquiry that only one of two nodes answers", () => {
       cluster,
       keys: {
         key: () => ({ verifyProof: () => true, mixesAttempts: true, threshold: 2 }),
-        charter: () => Promise.resolve([]),
+        proposalAndAcceptance: () => Promise.resolve([]),
       },
       collector: {
         expect: (_: unknown, __: string, take: (answer: Answer) => void) =>

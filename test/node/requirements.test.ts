@@ -73,6 +73,13 @@ describe("a dealing that a node does not fully understand", () => {
     expect(entry?.unsupported).to.include("approvers");
   });
 
+  it("cannot be made of an existing key by a refresh that old nodes accepted", () => {
+    const messages = refreshedKey(1, undefined, elliptic, cases["an unknown field"]);
+    const entry = directoryAfter(messages).find(keyId);
+    expect(entry?.dealing.epoch).to.equal(1);
+    expect(entry?.unsupported).to.equal(undefined);
+  });
+
   it("is refused if its version and its requirements disagree", async () => {
     for (const fields of [{ version: 2 }, { version: 2, requires: [] }, { requires: ["seats"] }]) {
       await failure(() => readKeyEvent(event("alice", "proposed", fields)), "ERR_INVALID_MESSAGE");

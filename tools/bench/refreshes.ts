@@ -9,25 +9,27 @@ import { TestCluster } from "../../test/e2e/cluster.js";
 import { until } from "../../test/support/until.js";
 import { note, readFlags, tableOf } from "./command-line.js";
 import { quantile } from "./measure.js";
+import { addRefreshes } from "./past-refreshes.js";
 
 const usage = `npm run bench:refreshes -- [--refreshes 5000] [--starts 15]
 
   --refreshes N  how often the key of the second cluster is refreshed
   --starts N     how many starts of each program are measured`;
 const few = 10;
-const perCall = 100;
+const nodes = ["n1", "n2", "n3"];
+const longestMs = 3_600_000;
 /** Longer than a member takes to save its snapshot, and than two heartbeats. */
 const settleMs = 6000;
 
 /** Each returns the milliseconds until the program is ready. */
 const programs: Record<string, (cluster: TestCluster) => Promise<number>> = {
-  "a node": startNode,
+  "a node": (cluster) => startNode(cluster, "n1"),
   "the daemon": startDaemon,
   "`thsm status`": (cluster) => timed(() => cluster.thsm("status")),
 };
 
 const options = readFlags(usage, ["refreshes", "starts"], (typed) => ({
-  refreshes: typed.number("refreshes", 5000, 1_000_000),
+  refreshes: typed.number("refreshes", 5000, 1_000_000, few),
   starts: typed.number("starts", 15, 1000),
 }));
 if (options !== undefined) await measure(options.refreshes, options.starts);
@@ -60,35 +62,50 @@ async function measure(many: number, starts: number): Promise<void> {
   }
 }
 
+/** The last ten refreshes are real, which shows that the members have accepted the earlier ones. */
 async function refresh(cluster: TestCluster, times: number): Promise<void> {
+  const creator = await cluster.client();
+  const { keyId } = await creator.generateKey({
+    token: "dns",
+    label: "bench",
+    algorithm: "ed25519",
+  });
+  await creator.close();
+  if (times > few) {
+    for (const name of [...nodes, "pkcs11d"]) await cluster.processes.stop(name);
+    note(`adding ${times - few} refreshes`);
+    await addRefreshes(cluster, keyId, times - few);
+    for (const name of nodes) {
+      note(`${name} started without a snapshot in ${await startNode(cluster, name)} ms`);
+    }
+  }
   const client = await cluster.client();
   try {
-    const { keyId } = await client.generateKey({
-      token: "dns",
-      label: "bench",
-      algorithm: "ed25519",
-    });
-    for (let epoch = 0; epoch < times;) {
-      const keyIds = Array.from({ length: Math.min(perCall, times - epoch) }, () => keyId);
-      const last = (await client.refreshKeys({ keyIds })).at(-1);
-      if (last === undefined || last.failure !== undefined) throw new Error(last?.failure);
-      ({ epoch } = last);
-      note(`${epoch} of ${times} refreshes`);
-    }
+    const hasRead = (): Promise<boolean> =>
+      client.keys("dns").then(
+        () => true,
+        () => false,
+      );
+    await until("the client has read the keys", hasRead, longestMs);
+    const last = (
+      await client.refreshKeys({ keyIds: Array.from({ length: few }, () => keyId) })
+    ).at(-1);
+    if (last?.epoch !== times)
+      throw new Error(`the key has epoch ${last?.epoch}: ${last?.failure}`);
   } finally {
     await client.close();
   }
 }
 
 /** By the time in the node's log, which is emptied first so that it shows only this start. */
-async function startNode(cluster: TestCluster): Promise<number> {
-  await cluster.processes.stop("n1");
-  await truncate(cluster.processes.logFile("n1"));
+async function startNode(cluster: TestCluster, name: string): Promise<number> {
+  await cluster.processes.stop(name);
+  await truncate(cluster.processes.logFile(name));
   const beganMs = Date.now();
-  await cluster.startNode("n1");
+  await cluster.startNode(name);
   const mark = '"msg":"serving"';
-  await until("n1 serves", async () => (await cluster.log("n1")).includes(mark));
-  const line = (await cluster.log("n1")).split("\n").find((one) => one.includes(mark)) ?? "";
+  await until(`${name} serves`, async () => (await cluster.log(name)).includes(mark), longestMs);
+  const line = (await cluster.log(name)).split("\n").find((one) => one.includes(mark)) ?? "";
   return Date.parse((JSON.parse(line) as { time: string }).time) - beganMs;
 }
 

@@ -260,7 +260,9 @@ class Inquiry {
     const { record, requests, rid } = this.#incident;
     const answers = this.#answers;
     const node = this.#nodeOf(party);
-    const charter = await keys.charter(record.dealing, party).catch(() => []);
+    const proposalAndAcceptance = await keys
+      .proposalAndAcceptance(record.dealing, party)
+      .catch(() => []);
     const proof = this.#proofs.get(party);
     const own = answers.filter(({ body }) => body.party === party);
     const mine = [...own, ...(proof === undefined ? [] : [proof])];
@@ -272,7 +274,7 @@ class Inquiry {
       ? [own, [...mine, ...answers], [...mine, ...answers, ...proofs]]
       : [...own.map((one) => [one]), ...attempts];
     for (const used of sets) {
-      const messages = withRequests(charter, [...requests, this.#proofRequest], used);
+      const messages = withRequests(proposalAndAcceptance, [...requests, this.#proofRequest], used);
       const { guilt, text, shown, maxHostile } = weigh(cluster, node, messages);
       if (guilt === undefined) continue;
       book.charge({
@@ -326,12 +328,12 @@ class Inquiry {
 
 /** Assembles evidence: the key's record, the distinct answers, and the requests to which they are bound. */
 function withRequests(
-  charter: readonly SignedMessage[],
+  proposalAndAcceptance: readonly SignedMessage[],
   requests: readonly (SignedMessage | undefined)[],
   answers: readonly Answer[],
 ): SignedMessage[] {
   const bound = new Set(answers.map(({ body }) => body.request));
   const asked = requests.flatMap((one) => (one !== undefined && bound.has(one.hash) ? [one] : []));
   const given = new Map(answers.map(({ hash, message }) => [hash, message]));
-  return [...charter, ...asked, ...given.values()];
+  return [...proposalAndAcceptance, ...asked, ...given.values()];
 }

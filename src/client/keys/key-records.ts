@@ -216,7 +216,7 @@ export class KeyRecords {
    * The dealing's proposal and the party's acceptance, which evidence against the party must include.
    * @throws HsmError `ERR_BROKER_UNREACHABLE`
    */
-  async charter({ hash }: DealingRecord, party: number): Promise<SignedMessage[]> {
+  async proposalAndAcceptance({ hash }: DealingRecord, party: number): Promise<SignedMessage[]> {
     const sequences = [hash, `${hash} ${party}`].flatMap((name) => this.#sequences.get(name) ?? []);
     const entries = await Promise.all(
       sequences.map((seq) => this.#reader.at(streamNames.keys, seq)),
