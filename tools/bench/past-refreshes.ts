@@ -17,7 +17,7 @@ import { keySubject, streamNames } from "../../src/streams/subjects.js";
 import type { TestCluster } from "../../test/e2e/cluster.js";
 
 const names = ["n1", "n2", "n3"];
-const anyKey = "A".repeat(43);
+const anyKey = `${"B".repeat(42)}A`;
 const anyId = "A".repeat(22);
 
 /** The key must be new, and the nodes stopped. */
