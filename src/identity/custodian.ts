@@ -66,7 +66,7 @@ export function inGroups(hex: string): string {
  * content.
  */
 export function custodianApprovalBytes(requestHash: string): Uint8Array {
-  return Buffer.concat([Buffer.from("thsm custodian v1\0"), fromHex(requestHash, "wish")]);
+  return Buffer.concat([Buffer.from("thsm custodian v1\0"), fromHex(requestHash, "request")]);
 }
 
 /** Verifies a custodian's signature. `signature`: base64url of 64 bytes. */

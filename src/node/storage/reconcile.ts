@@ -51,7 +51,9 @@ export async function reconcile(options: ReconcileOptions): Promise<readonly Jou
     const numbers = heads.filter((head) => head.stream === stream).map(({ n }) => n);
     return numbers.length === 0 ? Infinity : Math.max(...numbers) + 1;
   };
-  const entries = await allOf(journal, { from: behind, also: heads.map(({ n }) => n), since });
+  // Asking for message 0 would search a whole file.
+  const also = heads.map(({ n }) => n).filter((n) => n > 0);
+  const entries = await allOf(journal, { from: behind, also, since });
   for (const { stream, n, hash } of heads) {
     if (n > (last?.n ?? 0)) {
       throw damaged(
