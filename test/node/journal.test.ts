@@ -146,7 +146,7 @@ describe("the journal", () => {
     const lines = all.map(({ place }) => whole.slice(place.offset, place.offset + place.length));
     expect(`${lines.join("\n")}\n`).to.equal(whole);
     // Around the place where the newest piece that is read begins.
-    const seam = all.findIndex(({ place }) => place.offset > whole.length - (256 << 10));
+    const seam = all.findIndex(({ place }) => place.offset > whole.length - (32 << 10));
     for (let gone = seam - 2; gone <= seam + 2; gone++) {
       await writeFile(path, `${lines.toSpliced(gone, 1).join("\n")}\n`);
       expect(await codeOf(open()), `line ${gone}`).to.equal("ERR_JOURNAL");

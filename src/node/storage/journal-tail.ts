@@ -14,6 +14,8 @@ import {
 } from "./journal-segments.js";
 
 const newline = 10;
+/** A start parses the newest chunks completely and only searches the others, so the chunks grow. */
+const firstChunkBytes = 32 << 10;
 const chunkBytes = 256 << 10;
 /** The field as it appears in a line, whose payload is JSON within JSON. */
 const timeField = Buffer.from(String.raw`\"time\":\"`);
@@ -139,11 +141,11 @@ function requireSuccessor({ path, n, prev }: Successor, last: WrittenEntry): voi
   }
 }
 
-/** Yields a file's lines backwards from offset `size`, or from its end. All chunks share one buffer. */
+/** Yields a file's lines backwards from offset `size`, or from its end. A later chunk may reuse the buffer. */
 async function* linesBefore(path: string, size: number | undefined): AsyncGenerator<Lines> {
   const file = await open(path, "r");
   try {
-    let buffer = Buffer.allocUnsafeSlow(chunkBytes);
+    let buffer = Buffer.allocUnsafeSlow(firstChunkBytes);
     for (let end = size ?? (await file.stat()).size; end > 0;) {
       const from = Math.max(0, end - buffer.length);
       const { bytesRead } = await file.read(buffer, 0, end - from, from);
@@ -157,6 +159,7 @@ async function* linesBefore(path: string, size: number | undefined): AsyncGenera
       }
       end = from + begin;
       yield { path, offset: end, bytes: read.subarray(begin) };
+      if (buffer.length < chunkBytes) buffer = Buffer.allocUnsafeSlow(2 * buffer.length);
     }
   } finally {
     await file.close();
