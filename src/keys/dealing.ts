@@ -8,6 +8,7 @@ import {
   type KeyEvent,
   type StepEvent,
 } from "../streams/keys.js";
+import { ascending } from "../util/threshold.js";
 import { conflict, unauthorised, type KeyRefusal } from "./refusal.js";
 
 /** `retired`: a later dealing has replaced it, and its holders erase their shares. */
@@ -189,8 +190,4 @@ export function nodesWithShare(dealing: DealingRecord): string[] {
 /** The nodes that have not confirmed that their shares are on disk. Older shares are kept until all have. */
 export function unconfirmedNodes({ epoch, parties, confirmed }: DealingRecord): string[] {
   return epoch === 0 ? [] : parties.filter((_, i) => !confirmed.has(i + 1));
-}
-
-export function ascending(parties: Iterable<number>): number[] {
-  return [...parties].toSorted((a, b) => a - b);
 }

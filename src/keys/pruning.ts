@@ -1,8 +1,8 @@
 /** @module Bounds a key's record over years of refreshes, and under a flood of requests. */
+import { isStep, kindOf, type KeyEvent } from "../streams/keys.js";
 import type { DealingRecord } from "./dealing.js";
 import { mapDealings, newestDealing } from "./epochs.js";
 import type { Change, KeyRecord } from "./key-record.js";
-import { isStep, kindOf, type KeyEvent } from "../streams/keys.js";
 
 /** How many changes of each group are kept, so that their late events are still recognised. */
 const remembered = 16;
@@ -32,9 +32,8 @@ function openCount({ changes }: KeyRecord): number {
 function groupOf(change: Change): string | undefined {
   if (change.kind === "refresh") return change.end === undefined ? undefined : "ended refreshes";
   if (change.kind === "generation") return undefined;
-  return change.approved.size + change.custodianApprovals.size > 0
-    ? undefined
-    : change.request.client;
+  const isApproved = change.approved.size + change.custodianApprovals.size > 0;
+  return isApproved ? undefined : change.request.client;
 }
 
 function withoutRoundData(change: Change): Change {

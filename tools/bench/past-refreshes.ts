@@ -46,7 +46,8 @@ export async function addRefreshes(dev: TestCluster, key: string, count: number)
   const asNodes = (body: { type: string; [field: string]: unknown }, some = nodes): void => {
     for (const [index, { name: node, journal }] of some.entries()) {
       const party = body.type.startsWith("refreshed") ? index + 1 : undefined;
-      const written = journal.append(stream, subject, { ...body, ...head(), ...{ node, party } });
+      const event = { ...body, ...head(), node, party };
+      const written = journal.append(stream, subject, event);
       queued.push(written.then(({ message }) => message));
     }
   };

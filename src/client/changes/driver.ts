@@ -6,12 +6,13 @@
 import { describeError, HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { expiryOf } from "../../keys/change.js";
-import { ascending, wasActivated, type DealingRecord } from "../../keys/dealing.js";
+import { wasActivated, type DealingRecord } from "../../keys/dealing.js";
 import { nextEpoch } from "../../keys/epochs.js";
 import type { Change, KeyRecord } from "../../keys/key-record.js";
 import { testDigest } from "../../keys/policy.js";
 import { wireName, type ChangeKind } from "../../streams/keys.js";
 import { fromHex } from "../../util/encoding.js";
+import { ascending } from "../../util/threshold.js";
 import type { Bus } from "../bus.js";
 import {
   publishDecision,
