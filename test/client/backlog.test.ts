@@ -77,7 +77,7 @@ describe("sessions that sign with one key", () => {
   });
 
   it("do not wait for one whose opening is not on record", async () => {
-    session("a", undefined, { release: () => new Promise(() => undefined) });
+    session("a", undefined, { beforeReturn: () => new Promise(() => undefined) });
     session("b");
     expect(await serve(5, 2000)).to.equal("aabbb");
   });
