@@ -212,9 +212,10 @@ export class KeyTracker {
     );
     if (isRefusal(after)) return after;
     this.#records.set(event.key, after);
-    if (before?.changes !== after.changes) {
-      const gone = before?.others.filter((one) => dealingWith(after, one.hash) === undefined);
-      for (const dealing of gone ?? []) this.#forget(event.key, dealing);
+    // No event both adds a dealing and prunes one.
+    if (before !== undefined && after.others.length < before.others.length) {
+      const gone = before.others.filter((one) => dealingWith(after, one.hash) === undefined);
+      for (const dealing of gone) this.#forget(event.key, dealing);
     }
     return after;
   }

@@ -4,8 +4,8 @@
  */
 import type { Cluster } from "../identity/cluster.js";
 import type { NodeSettings } from "../streams/erasures.js";
-import type { DealingRecord } from "./dealing.js";
 import { conflict, type KeyRefusal } from "./refusal.js";
+import type { Sharing } from "./key-record.js";
 
 interface Announcement {
   /** It votes from this position on. */
@@ -53,9 +53,6 @@ class NodeAnnouncements {
   }
 }
 
-/** The holders of a key vote on which clients may manage it. */
-export type Electorate = Pick<DealingRecord, "parties" | "threshold">;
-
 /** The token members in the format of `NodeSettings.members`. */
 export function membersOf({ tokens }: Pick<Cluster, "tokens">): string[] {
   const all = tokens.flatMap(({ name, clients }) => clients.map((client) => `${name}/${client}`));
@@ -100,7 +97,7 @@ export class TokenMembers {
   }
 
   /** Whether k nodes had announced their tokens at that position. Before that, the vote is partly a guess. */
-  isKnown({ parties, threshold }: Electorate, position: number): boolean {
+  isKnown({ parties, threshold }: Sharing, position: number): boolean {
     const firsts = parties.map(
       (node) => this.#announcements.get(node)?.all[0]?.storedAt ?? Infinity,
     );
@@ -114,7 +111,7 @@ export class TokenMembers {
   wasServedRightly(
     client: string,
     token: string,
-    electorate: Electorate,
+    electorate: Sharing,
     node: string,
     n: number,
   ): boolean {
@@ -131,7 +128,7 @@ export class TokenMembers {
    * nor keep a client, and the old vote of a dead node blocks nothing. For a node that has announced nothing, the
    * reader's cluster.toml votes.
    */
-  includes(client: string, token: string, electorate: Electorate, position: number): boolean {
+  includes(client: string, token: string, electorate: Sharing, position: number): boolean {
     const votes = electorate.parties.map((node) => {
       const own = this.#announcements.get(node);
       const last = own?.all.findLastIndex((one) => one.position <= position) ?? -1;

@@ -10,7 +10,7 @@ import {
   IsList,
   IsName,
   IsRandomId,
-  IsText,
+  IsReason,
   IsTime,
   IsVersion,
   MayBeAbsent,
@@ -32,7 +32,7 @@ export class Heartbeat {
   /** Signature shares computed since the start. */
   @MayBeAbsent() @IsCount() readonly signed?: number;
   /** Why the node refuses to sign: the streams differ from what it saw earlier. */
-  @MayBeAbsent() @IsText(400) readonly halted?: string;
+  @MayBeAbsent() @IsReason() readonly halted?: string;
   /**
    * Why the node cannot answer: its disk is full ("room"), or a stream does not accept its messages. Clients do
    * not count such a heartbeat as a sign of life. Releases before 0.2.0 reject it because of the unknown field.

@@ -1,6 +1,6 @@
 /** @module The formats of the THSM_KEY events that create a key, change its attributes, or destroy it. */
 import { Equals, Matches } from "../validation/validators.js";
-import { IsPartyList, IsText, IsTime, MayBeAbsent } from "./fields.js";
+import { IsPartyList, IsReason, IsText, IsTime, MayBeAbsent } from "./fields.js";
 import { Activation, ClientEvent, Proposal } from "./key-event.js";
 
 /** A new key. */
@@ -39,5 +39,5 @@ export class Lease extends ClientEvent {
 
 /** The key stops signing at once. Each node erases its share after its deletion delay. See `reasonAfter`. */
 export class Destruction extends ClientEvent {
-  @MayBeAbsent() @IsText(400) readonly reason?: string;
+  @MayBeAbsent() @IsReason() readonly reason?: string;
 }

@@ -24,6 +24,7 @@ import {
   IsNumberList,
   IsParty,
   IsRandomId,
+  IsReason,
   IsText,
   IsTime,
   IsVersion,
@@ -127,7 +128,7 @@ export class ReadyEvent extends PartyEvent {
 /** A party cannot accept its share. */
 export class RejectedEvent extends PartyEvent {
   @Matches(/^ERR_[A-Z_]{1,60}$/) readonly code!: string;
-  @IsText(400) readonly reason!: string;
+  @IsReason() readonly reason!: string;
 }
 
 /** Common fields of a client's key events. */
@@ -152,5 +153,5 @@ export class Activation extends ClientEvent {
 
 /** A client ends a change before its activation. */
 export class Cancellation extends ClientEvent {
-  @IsText(400) readonly reason!: string;
+  @IsReason() readonly reason!: string;
 }

@@ -7,7 +7,7 @@ import {
   IsMessageHash,
   IsNameList,
   IsParty,
-  IsText,
+  IsReason,
   IsTime,
   IsX25519Key,
   MayBeAbsent,
@@ -29,7 +29,7 @@ class RedealRequestEvent extends ClientEvent {
   @IsList(/^[A-Za-z0-9_-]{43}$/, 1, maxParties, 43) readonly identities!: string[];
   /** Holders that are permanently gone. The redeal does not wait for them to erase their shares. */
   @MayBeAbsent() @IsNameList() readonly lost?: string[];
-  @IsText(400) readonly reason!: string;
+  @IsReason() readonly reason!: string;
   /** The dealer's one-time X25519 key, to which the shares are sealed. */
   @IsX25519Key() readonly sealingKey!: string;
   /** After this time, no holder approves the request or releases a share for it. */

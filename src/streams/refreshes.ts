@@ -7,8 +7,8 @@ import {
   IsMessageHash,
   IsNumber,
   IsPartyList,
+  IsReason,
   IsSealingKey,
-  IsText,
   IsTime,
   MayBeAbsent,
 } from "./fields.js";
@@ -36,7 +36,7 @@ export class RefreshReady extends NodeEvent {
  */
 export class RefreshRefused extends NodeEvent {
   @Equals("refresh-refused") readonly type = "refresh-refused";
-  @IsText(400) readonly reason!: string;
+  @IsReason() readonly reason!: string;
 }
 
 /** A dealer has chosen its polynomial, and is sending the sealed sub-shares. */

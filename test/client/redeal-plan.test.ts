@@ -51,9 +51,9 @@ describe("a wish to deal a key anew", () => {
   });
 
   it("is refused when who is lost shall have a share again", async () => {
-    const wish = { keyId, nodes: ["n1", "n2"] };
+    const redealRequest = { keyId, nodes: ["n1", "n2"] };
     const refusal = await failure(
-      () => planRedeal(cluster, record, wish, { lost: ["n2"] }),
+      () => planRedeal(cluster, record, redealRequest, { lost: ["n2"] }),
       "ERR_INVALID_ARGUMENT",
     );
     expect(refusal.message).to.match(/n2 is lost and cannot receive a new share/);

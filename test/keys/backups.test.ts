@@ -67,7 +67,11 @@ describe("the custodians of a key", () => {
     const record = { epoch, parties, minimum: 3, verificationKeys: parties.map(() => "AQAB") };
     return say("alice", bodyOf("redealt", { ...record, redeal: redealRequest.hash }));
   };
-  const vouched = (redealRequest: StoredMessage, who = 0, more: object = {}): StoredMessage => {
+  const custodianApproval = (
+    redealRequest: StoredMessage,
+    who = 0,
+    more: object = {},
+  ): StoredMessage => {
     const one = people[who];
     const approval = {
       custodian: one?.key,
@@ -177,13 +181,22 @@ describe("the custodians of a key", () => {
     const made = [first, backedUp(), ...accepted, activated];
     const redealRequest = wishFor(first.hash, { restores: backup, lost: ["n2"] });
     const dealt = dealtFor(redealRequest);
-    await refused("ERR_CONFLICT", [...made, redealRequest, vouched(redealRequest)], dealt);
     await refused(
       "ERR_CONFLICT",
-      [...made, redealRequest, vouched(redealRequest), vouched(redealRequest)],
+      [...made, redealRequest, custodianApproval(redealRequest)],
       dealt,
     );
-    const both = [...made, redealRequest, vouched(redealRequest, 0), vouched(redealRequest, 2)];
+    await refused(
+      "ERR_CONFLICT",
+      [...made, redealRequest, custodianApproval(redealRequest), custodianApproval(redealRequest)],
+      dealt,
+    );
+    const both = [
+      ...made,
+      redealRequest,
+      custodianApproval(redealRequest, 0),
+      custodianApproval(redealRequest, 2),
+    ];
     expect(after(...both, dealt).others).to.have.length(1);
 
     const other = wishFor(first.hash, { restores: backup, reason: "another" });
@@ -191,14 +204,18 @@ describe("the custodians of a key", () => {
     await refused(
       "ERR_CONFLICT",
       [...made, redealRequest],
-      vouched(redealRequest, 0, { signature }),
+      custodianApproval(redealRequest, 0, { signature }),
     );
     const stranger = await custodianOf("anna", Buffer.alloc(32, 9));
     const approval = {
       custodian: stranger.key,
       signature: stranger.signApproval(redealRequest.hash),
     };
-    await refused("ERR_CONFLICT", [...made, redealRequest], vouched(redealRequest, 0, approval));
+    await refused(
+      "ERR_CONFLICT",
+      [...made, redealRequest],
+      custodianApproval(redealRequest, 0, approval),
+    );
     // No holder is asked, and none can refuse: a thief would.
     for (const type of ["redeal-approved", "redeal-released", "redeal-vetoed"]) {
       await refused("ERR_CONFLICT", both, byNode(type, "n1", redealRequest.hash));
@@ -212,7 +229,13 @@ describe("the custodians of a key", () => {
       ["n1", "n3", "n4"].map((node, i) => byNode(type, node, dealt.hash, { party: i + 1 }));
     const destroyed = byClient("destroyed", first.hash);
     const ended = [first, backedUp(), ...accepted, activated].concat(
-      [request, vouched(request, 0), vouched(request, 2), dealt, ...reports("redealt-accepted")],
+      [
+        request,
+        custodianApproval(request, 0),
+        custodianApproval(request, 2),
+        dealt,
+        ...reports("redealt-accepted"),
+      ],
       [byClient("redealt-activated", dealt.hash), ...reports("redealt-confirmed")],
       [destroyed, ...reports("redealt-erased")],
     );
@@ -238,7 +261,10 @@ describe("the custodians of a key", () => {
       ["n1", "n3"].map((node) => byNode(type, node, redeal.hash)),
     );
     const made = [first, backedUp(), ...accepted, activated];
-    const restored = [...made, ...completed(restore, [vouched(restore, 0), vouched(restore, 2)])];
+    const restored = [
+      ...made,
+      ...completed(restore, [custodianApproval(restore, 0), custodianApproval(restore, 2)]),
+    ];
     const isRestoredAfter = (before: StoredMessage[]): boolean => {
       const log = [[...before, ...completed(redeal, approvals)], restored].flatMap((history) =>
         history.map((message, i) => ({ ...message, seq: i + 1 })),

@@ -43,7 +43,7 @@ const made = [
 
 /** The wish for other holders, with all that follows it, step by step. */
 interface Course {
-  readonly wish: StoredMessage;
+  readonly redealRequest: StoredMessage;
   readonly dealt: StoredMessage;
   readonly approvals: readonly StoredMessage[];
   readonly releases: readonly StoredMessage[];
@@ -70,26 +70,26 @@ function course(
     expires: at(60_000),
     ...more,
   };
-  const wish = byClient("redeal-proposed", base, "alice", terms);
-  const approvals = holders.map((node) => byNode("redeal-approved", node, wish.hash));
-  const releases = holders.map((node) => byNode("redeal-released", node, wish.hash));
+  const redealRequest = byClient("redeal-proposed", base, "alice", terms);
+  const approvals = holders.map((node) => byNode("redeal-approved", node, redealRequest.hash));
+  const releases = holders.map((node) => byNode("redeal-released", node, redealRequest.hash));
   const { threshold } = terms;
   const numbers = parties.map(() => "AQAB");
   const record = { epoch, threshold, parties, minimum: parties.length, verificationKeys: numbers };
-  const dealt = say("alice", bodyOf("redealt", { ...record, redeal: wish.hash }));
+  const dealt = say("alice", bodyOf("redealt", { ...record, redeal: redealRequest.hash }));
   const ofParties = (type: string): StoredMessage[] =>
     parties.map((node, i) => byNode(type, node, dealt.hash, { party: i + 1 }));
   const accepted = ofParties("redealt-accepted");
   const activated = byClient("redealt-activated", dealt.hash);
   return {
-    wish,
+    redealRequest,
     dealt,
     approvals,
     releases,
     accepted,
     activated,
     confirmed: ofParties("redealt-confirmed"),
-    whole: [wish, ...approvals, ...releases, dealt, ...accepted, activated],
+    whole: [redealRequest, ...approvals, ...releases, dealt, ...accepted, activated],
   };
 }
 
@@ -118,8 +118,8 @@ describe("a flood of redeal requests", () => {
     const codes: string[] = [];
     const history = new KeyHistory(cluster, ({ code }) => codes.push(code));
     const flood = requests("eve", 18);
-    const released = [next.wish, ...next.approvals, ...next.releases];
-    const ended = byClient("redeal-ended", next.wish.hash);
+    const released = [next.redealRequest, ...next.approvals, ...next.releases];
+    const ended = byClient("redeal-ended", next.redealRequest.hash);
     for (const message of [
       ...made,
       ...flood.slice(0, 16),
@@ -224,19 +224,25 @@ describe("a key that is dealt anew", () => {
   });
 
   it("takes k holders' approvals of the very same request, before a share leaves", async () => {
-    const { wish, approvals, releases, dealt } = next;
+    const { redealRequest, approvals, releases, dealt } = next;
     const [a1 = first, a3 = first] = approvals;
     const [r1 = first, r3 = first] = releases;
-    await refused("ERR_CONFLICT", [wish], r1);
-    await refused("ERR_CONFLICT", [wish, a1], r1);
-    await refused("ERR_CONFLICT", [wish, a1, a3, r1], dealt);
-    await refused("ERR_UNKNOWN_SENDER", [wish], byNode("redeal-approved", "n4", wish.hash));
+    await refused("ERR_CONFLICT", [redealRequest], r1);
+    await refused("ERR_CONFLICT", [redealRequest, a1], r1);
+    await refused("ERR_CONFLICT", [redealRequest, a1, a3, r1], dealt);
+    await refused(
+      "ERR_UNKNOWN_SENDER",
+      [redealRequest],
+      byNode("redeal-approved", "n4", redealRequest.hash),
+    );
     // An approval for another roster is none for this one.
     const other = course(first.hash, 1, ["n1", "n3"], ["n2", "n3", "n4"]);
     const [, b3 = first] = other.approvals;
-    await refused("ERR_CONFLICT", [wish, other.wish, a1, b3], r1);
-    await refused("ERR_UNKNOWN_KEY", [wish, a1], b3);
-    expect(redealsOf(recordAfter(...made, wish, a1, a3, r1, r3))[0]?.released.size).to.equal(2);
+    await refused("ERR_CONFLICT", [redealRequest, other.redealRequest, a1, b3], r1);
+    await refused("ERR_UNKNOWN_KEY", [redealRequest, a1], b3);
+    expect(
+      redealsOf(recordAfter(...made, redealRequest, a1, a3, r1, r3))[0]?.released.size,
+    ).to.equal(2);
   });
 
   it("takes all holders' approvals when fewer nodes shall sign than now", async () => {
@@ -245,13 +251,17 @@ describe("a key that is dealt anew", () => {
     const before = [...wide.whole];
     const narrow = course(wide.dealt.hash, 2, [...holders, "n4"], holders);
     const [r1 = first] = narrow.releases;
-    await refused("ERR_CONFLICT", [...before, narrow.wish, ...narrow.approvals.slice(0, 3)], r1);
+    await refused(
+      "ERR_CONFLICT",
+      [...before, narrow.redealRequest, ...narrow.approvals.slice(0, 3)],
+      r1,
+    );
     expect(recordAfter(...made, ...before, ...narrow.whole).dealing.epoch).to.equal(2);
   });
 
   it("is ended by one holder's veto, by who wished it, and by any client once it has expired", async () => {
-    const { wish, approvals, releases, dealt, accepted, activated } = next;
-    const veto = byNode("redeal-vetoed", "n3", wish.hash);
+    const { redealRequest, approvals, releases, dealt, accepted, activated } = next;
+    const veto = byNode("redeal-vetoed", "n3", redealRequest.hash);
     const all = [...approvals, ...releases, dealt, ...accepted, activated];
     // What follows was under way: it changes nothing, and nobody is blamed for it.
     for (let come = 0; come < all.length; come++) {
@@ -259,7 +269,7 @@ describe("a key that is dealt anew", () => {
       const end = come < all.indexOf(dealt) ? all.indexOf(dealt) + 1 : all.length;
       const record = recordAfter(
         ...made,
-        wish,
+        redealRequest,
         ...all.slice(0, come),
         veto,
         ...all.slice(come, end),
@@ -269,35 +279,35 @@ describe("a key that is dealt anew", () => {
       for (const one of record.others) expect(one.state).to.equal("abandoned");
     }
     const end = (client: string, time: string): StoredMessage =>
-      byClient("redeal-ended", wish.hash, client, { time });
-    await refused("ERR_UNKNOWN_SENDER", [wish], end("bob", at(59_999)));
-    await refused("ERR_UNKNOWN_SENDER", [wish], end("eve", at(60_000)));
+      byClient("redeal-ended", redealRequest.hash, client, { time });
+    await refused("ERR_UNKNOWN_SENDER", [redealRequest], end("bob", at(59_999)));
+    await refused("ERR_UNKNOWN_SENDER", [redealRequest], end("eve", at(60_000)));
     for (const [one, reason] of [
       [end("alice", at(1)), "Ctrl-C"],
       [end("bob", at(60_000)), "client bob: Ctrl-C"],
     ] as const) {
-      expect(redealsOf(recordAfter(...made, wish, one))[0]?.end).to.equal(reason);
+      expect(redealsOf(recordAfter(...made, redealRequest, one))[0]?.end).to.equal(reason);
     }
-    const late = byNode("redeal-approved", "n1", wish.hash, { time: at(60_000) });
-    expect(redealsOf(recordAfter(...made, wish, late))[0]?.approved.size).to.equal(0);
-    const tooLate = byNode("redeal-vetoed", "n3", wish.hash);
+    const late = byNode("redeal-approved", "n1", redealRequest.hash, { time: at(60_000) });
+    expect(redealsOf(recordAfter(...made, redealRequest, late))[0]?.approved.size).to.equal(0);
+    const tooLate = byNode("redeal-vetoed", "n3", redealRequest.hash);
     expect(recordAfter(...made, ...next.whole, tooLate).dealing.epoch).to.equal(1);
   });
 
   it("does not ask a node that is declared lost, so that no attacker can keep its share in use", async () => {
-    const { wish, approvals } = next;
+    const { redealRequest, approvals } = next;
     for (const type of ["redeal-vetoed", "redeal-approved", "redeal-released"]) {
-      const said = byNode(type, "n2", wish.hash);
-      await refused("ERR_UNKNOWN_SENDER", [wish, ...approvals], said);
+      const said = byNode(type, "n2", redealRequest.hash);
+      await refused("ERR_UNKNOWN_SENDER", [redealRequest, ...approvals], said);
     }
     // Nobody is silenced so who is to have a share again.
     const silenced = course(first.hash, 1, ["n1", "n3"], ["n1", "n2", "n4"], { lost: ["n2"] });
-    await refused("ERR_CONFLICT", [], silenced.wish);
+    await refused("ERR_CONFLICT", [], silenced.redealRequest);
   });
 
   it("keeps its public key and policy, and counts its epochs on", async () => {
-    const { wish, approvals, releases } = next;
-    const before = [wish, ...approvals, ...releases];
+    const { redealRequest, approvals, releases } = next;
+    const before = [redealRequest, ...approvals, ...releases];
     const dealt = (more: object): StoredMessage =>
       say("alice", {
         ...(JSON.parse(Buffer.from(next.dealt.payload).toString()) as object),
@@ -320,10 +330,10 @@ describe("a key that is dealt anew", () => {
     await refused(
       "ERR_UNKNOWN_SENDER",
       before,
-      say("bob", bodyOf("redealt", { client: "bob", redeal: wish.hash })),
+      say("bob", bodyOf("redealt", { client: "bob", redeal: redealRequest.hash })),
     );
     // One that was given up has had its epoch.
-    const veto = byNode("redeal-vetoed", "n1", wish.hash);
+    const veto = byNode("redeal-vetoed", "n1", redealRequest.hash);
     const again = course(first.hash, 2, ["n1", "n2"], ["n1", "n2", "n4"]);
     const tries = [...next.whole.slice(0, -1), veto, ...again.whole];
     const record = recordAfter(...made, ...tries);
@@ -336,7 +346,11 @@ describe("a key that is dealt anew", () => {
 
   it("loses no epoch to a client that claims one without any approval", () => {
     const claim = course(first.hash, 1, [], ["n1", "n2", "n4"]);
-    const claimed = [claim.wish, byClient("redeal-ended", claim.wish.hash), claim.dealt];
+    const claimed = [
+      claim.redealRequest,
+      byClient("redeal-ended", claim.redealRequest.hash),
+      claim.dealt,
+    ];
     const record = recordAfter(...made, ...claimed, ...next.whole);
     expect(record.dealing).to.include({ epoch: 1, hash: next.dealt.hash });
     // Release 0.2.0 counted the claim, so its histories continue with epoch 2.
@@ -370,7 +384,7 @@ describe("a key that is dealt anew", () => {
     const theft = course(first.hash, 2, ["n1", "n2"], ["n1", "n2"], { lost: ["n3", "n4"] });
     await refused(
       "ERR_CONFLICT",
-      [...grown.whole, theft.wish, ...theft.approvals],
+      [...grown.whole, theft.redealRequest, ...theft.approvals],
       theft.releases[0]!,
     );
   });
@@ -382,10 +396,9 @@ describe("a key that is dealt anew", () => {
   });
 
   it("gets other clients only if all of its holders approve", async () => {
-    const { parties, identities } = JSON.parse(Buffer.from(next.wish.payload).toString()) as Record<
-      string,
-      unknown
-    >;
+    const { parties, identities } = JSON.parse(
+      Buffer.from(next.redealRequest.payload).toString(),
+    ) as Record<string, unknown>;
     const none = {
       custodians: undefined,
       custodianKeys: undefined,
@@ -401,20 +414,24 @@ describe("a key that is dealt anew", () => {
       expires: at(60_000),
       clients: ["bob"],
     };
-    const wish = byClient("redeal-wished", first.hash, "alice", terms);
+    const redealRequest = byClient("redeal-wished", first.hash, "alice", terms);
     const steps = (type: string, ...nodes: string[]): StoredMessage[] =>
-      nodes.map((node) => byNode(type, node, wish.hash));
+      nodes.map((node) => byNode(type, node, redealRequest.hash));
     const [release] = steps("redeal-released", "n1");
-    await refused("ERR_CONFLICT", [wish, ...steps("redeal-approved", "n1", "n2")], release!);
+    await refused(
+      "ERR_CONFLICT",
+      [redealRequest, ...steps("redeal-approved", "n1", "n2")],
+      release!,
+    );
     const given = [
-      wish,
+      redealRequest,
       ...steps("redeal-approved", "n1", "n2", "n3"),
       ...steps("redeal-released", "n1", "n2"),
     ];
     const dealt = (clients: string[]): StoredMessage =>
       say("alice", {
         ...(JSON.parse(Buffer.from(next.dealt.payload).toString()) as object),
-        redeal: wish.hash,
+        redeal: redealRequest.hash,
         clients,
       });
     await refused("ERR_CONFLICT", given, dealt(["alice", "bob"]));
@@ -449,7 +466,7 @@ describe("a key that is dealt anew", () => {
     expect(record.dealing.epoch).to.equal(2);
     expect(record.others.map(({ state }) => state)).to.deep.equal(["active", "abandoned"]);
     const late = course(first.hash, 3, ["n1", "n2"], ["n1", "n2", "n3"]);
-    const after2 = recordAfter(...made, ...both, other.activated, late.wish);
+    const after2 = recordAfter(...made, ...both, other.activated, late.redealRequest);
     expect(redealsOf(after2).at(-1)?.end).to.match(/changed the key.s shares first/);
   });
 
@@ -469,8 +486,8 @@ describe("a key that is dealt anew", () => {
     const anything = courses.flatMap((one) => [
       ...one.whole,
       ...one.confirmed,
-      byNode("redeal-vetoed", "n1", one.wish.hash),
-      byClient("redeal-ended", one.wish.hash),
+      byNode("redeal-vetoed", "n1", one.redealRequest.hash),
+      byClient("redeal-ended", one.redealRequest.hash),
       ...one.confirmed.map((_, i) =>
         byNode("redealt-erased", `n${i + 1}`, one.dealt.hash, { party: i + 1 }),
       ),

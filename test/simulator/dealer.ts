@@ -77,8 +77,8 @@ export class Dealer {
 
   async refresh({ dealing }: KeyRecord, dealers: readonly number[]): Promise<void> {
     const expires = this.#world.clock.time(dealLifetimeMs);
-    const wish = { type: "refresh-proposed", proposal: dealing.hash, dealers, expires };
-    const attempt = await this.#say(wish);
+    const redealRequest = { type: "refresh-proposed", proposal: dealing.hash, dealers, expires };
+    const attempt = await this.#say(redealRequest);
     await this.#orEnd("refresh-ended", attempt, async () => {
       const [record, dealt] = await this.#until((now) => {
         const own = refreshesOf(now).find(({ hash }) => hash === attempt);
@@ -101,7 +101,7 @@ export class Dealer {
     const { base, parties, threshold, lost, approvers } = move;
     const { publicKey: sealingKey } = await createSealingKey();
     const restores = approvers === undefined ? presentBackup(record)?.hash : undefined;
-    const wish = await this.#say({
+    const redealRequest = await this.#say({
       ...(restores === undefined
         ? { type: "redeal-proposed" }
         : { type: "redeal-wished", restores }),
@@ -114,19 +114,24 @@ export class Dealer {
       sealingKey,
       expires: this.#world.clock.time(dealLifetimeMs),
     });
-    await this.#orEnd("redeal-ended", wish, async () => {
+    await this.#orEnd("redeal-ended", redealRequest, async () => {
       if (approvers === undefined) {
-        for (const one of custodians.custodians) await this.#say(vouching(wish, one));
-      } else await this.#gather(wish, sealingKey, base, approvers);
+        for (const one of custodians.custodians) await this.#say(vouching(redealRequest, one));
+      } else await this.#gather(redealRequest, sealingKey, base, approvers);
       const now = await this.#until((one) => {
-        const own = redealsOf(one).find(({ hash }) => hash === wish);
+        const own = redealsOf(one).find(({ hash }) => hash === redealRequest);
         if (own?.end !== undefined) throw new HsmError("ERR_CONFLICT", own.end);
         return (
           (own?.custodianApprovals.size === 2 || (own?.released.size ?? 0) >= base.threshold) && one
         );
       });
       const numbers = dealNumbers(base.proposal.public);
-      const own = { type: "redealt", redeal: wish, epoch: nextEpoch(now), public: numbers };
+      const own = {
+        type: "redealt",
+        redeal: redealRequest,
+        epoch: nextEpoch(now),
+        public: numbers,
+      };
       const proposal = await this.#say({ ...nextProposal(now, move), ...own });
       await this.#distribute(proposal);
       await this.#activate({ type: "redealt-activated", proposal });
@@ -137,7 +142,7 @@ export class Dealer {
 
   /** Has the administrators approve, and waits for a quorum of shares. */
   async #gather(
-    wish: string,
+    redealRequest: string,
     sealingKey: string,
     base: DealingRecord,
     approvers: readonly string[],
@@ -156,9 +161,9 @@ export class Dealer {
     });
     for (const node of approvers) {
       const isShown = (record: KeyRecord): boolean =>
-        redealsOf(record).some(({ hash, seen }) => hash === wish && seen.has(node));
+        redealsOf(record).some(({ hash, seen }) => hash === redealRequest && seen.has(node));
       this.#until(isShown).then(
-        () => approve(this.#world, node, wish),
+        () => approve(this.#world, node, redealRequest),
         () => undefined,
       );
     }

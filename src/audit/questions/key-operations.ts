@@ -6,7 +6,12 @@ import type { Cluster } from "../../identity/cluster.js";
 import { wasActivated } from "../../keys/dealing.js";
 import { dnskeyNameOf, isImportedProposal } from "../../keys/group-key.js";
 import { isRefusal } from "../../keys/refusal.js";
-import { dealingsOf, redealsOf, type KeyRecord, type RedealRecord } from "../../keys/key-record.js";
+import {
+  dealingWith,
+  redealsOf,
+  type KeyRecord,
+  type RedealRecord,
+} from "../../keys/key-record.js";
 import { KeyTracker } from "../../keys/key-tracker.js";
 import type { KeyEvent } from "../../streams/keys.js";
 import type { AuditedEvent } from "../checks/audit-items.js";
@@ -97,7 +102,7 @@ type Entry = readonly [hash: string, described: Described];
  * `firstKeyIds`: for each public key so far, the first key that had it.
  */
 function describeOrigin(record: KeyRecord, firstKeyIds: Map<string, string>): Entry[] {
-  const first = dealingsOf(record).find(({ hash }) => hash === record.hash);
+  const first = dealingWith(record, record.hash);
   if (first === undefined || !wasActivated(first.state)) return [];
   const publicKey = dnskeyNameOf(first.proposal) ?? record.keyId;
   const earlier = firstKeyIds.get(publicKey);
@@ -129,7 +134,7 @@ function describeRedeal(record: KeyRecord, redeal: RedealRecord): Described {
   const names = custodians.map(({ name }) => name);
   const sources = backup === undefined ? [...released] : names;
   const what = backup === undefined ? "their shares" : "their parts of the backup";
-  const dealing = dealingsOf(record).find(({ hash }) => hash === redeal.dealing);
+  const dealing = dealingWith(record, redeal.dealing);
   const outcome = wasActivated(dealing?.state)
     ? `The key then signed with ${request.threshold} of ${request.parties.join(", ")}.`
     : end === undefined

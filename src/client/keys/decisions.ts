@@ -2,7 +2,7 @@
 import { describeError } from "../../errors.js";
 import { signMessage, type SignedMessage } from "../../streams/envelope.js";
 import { reasonAfter } from "../../streams/erasures.js";
-import { formatVersion } from "../../streams/fields.js";
+import { cutReason, formatVersion } from "../../streams/fields.js";
 import { later } from "../../keys/destruction.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { wireName, type ChangeKind, type KeyEvent, type StepEvent } from "../../streams/keys.js";
@@ -105,7 +105,7 @@ export async function publishCancellation(
   try {
     await publishDecision(bus, client, request, {
       type: wireName(kind, "cancel"),
-      reason: reason.slice(0, 400),
+      reason: cutReason(reason),
     });
     return true;
   } catch (cause) {

@@ -1,7 +1,7 @@
 /** @module Publishes this node's key events on THSM_KEY, as part of its hash chain. */
 import { describeError, HsmError, PieceError } from "../../errors.js";
 import type { Logger } from "../../log.js";
-import { formatVersion } from "../../streams/fields.js";
+import { cutReason, formatVersion } from "../../streams/fields.js";
 import type { ErasureClosed, ErasureScheduled } from "../../streams/erasures.js";
 import type { RefreshedRejected } from "../../streams/refreshes.js";
 import { formatSubject, streamNames } from "../../streams/subjects.js";
@@ -9,8 +9,6 @@ import { wireName, type KeyEvent } from "../../streams/keys.js";
 import type { KeyDirectory, KeyEntry } from "./key-directory.js";
 import type { NodeOutbox } from "../storage/outbox.js";
 import type { PartyStep } from "../../keys/dealing.js";
-
-const longestReason = 400;
 
 export interface KeyEventPublisherOptions {
   readonly node: string;
@@ -85,7 +83,7 @@ export class KeyEventPublisher {
       { event: "key-rejected", key: entry.record.keyId, error: describeError(error) },
       "key rejected",
     );
-    const reason = error.message.slice(0, longestReason);
+    const reason = cutReason(error.message);
     await this.publish(entry, "reject", { code: error.code, reason, ...complaintIn(error) });
   }
 }

@@ -23,6 +23,7 @@ import type { SealedShare } from "../../streams/deals.js";
 import type { SignedMessage } from "../../streams/envelope.js";
 import { createSealingKey, type SealingKey } from "../../streams/sealing.js";
 import { listenForShares, readSealedShare, sendShare } from "../../streams/share-channel.js";
+import { cutReason } from "../../streams/fields.js";
 import type { HistoryGuard } from "../storage/history-guard.js";
 import type { IgnoredMessages } from "../monitoring/ignored.js";
 import type { KeyDirectory, KeyEntry } from "./key-directory.js";
@@ -37,7 +38,6 @@ const longestMs = 600_000;
 const turnMs = 1000;
 /** An unused share should be erased this long after its dealing has expired. */
 const leftoverMs = 60_000;
-const longestReason = 400;
 /** How long to wait for sub-shares once the next dealing is recorded. Dealers resend them every second. */
 const subShareTimeoutMs = 8000;
 
@@ -205,7 +205,7 @@ export class Refreshes {
       { event: "no-part-in-a-refresh", key: keyId, reason },
       "refresh refused",
     );
-    const fields = { reason: reason.slice(0, longestReason) };
+    const fields = { reason: cutReason(reason) };
     await this.#events.publishStep("refresh-refused", keyId, hash, fields);
   }
 
