@@ -2,7 +2,7 @@
 import { decisionBefore } from "../streams/erasures.js";
 import type { KeyEvent, StepEvent } from "../streams/keys.js";
 import type { DealingRecord } from "./dealing.js";
-import { endChanges, fallBack, mapDealings } from "./epochs.js";
+import { endChanges, fallBack, hasQuorum, mapDealings } from "./epochs.js";
 import { dealingsOf, type KeyRecord, type Outcome, type Retention } from "./key-record.js";
 import { unknownProposal, conflict, unauthorised } from "./refusal.js";
 
@@ -56,7 +56,7 @@ export function revived(before: KeyRecord): KeyRecord | undefined {
     letGo: new Set(),
     ends: undefined,
   };
-  const after = hasQuorum(active.dealing) ? active : fallBack(active);
+  const after = fallBack(active);
   return hasQuorum(after.dealing) ? after : undefined;
 }
 
@@ -94,8 +94,4 @@ function withoutErased(dealing: DealingRecord): DealingRecord {
   const { state, holders, erased } = dealing;
   if (state !== "active" || erased.size === 0) return dealing;
   return { ...dealing, holders: holders.filter((party) => !erased.has(party)) };
-}
-
-function hasQuorum({ holders, threshold }: DealingRecord): boolean {
-  return holders.length >= threshold;
 }

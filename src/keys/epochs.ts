@@ -97,6 +97,10 @@ export function takeOver(
   return signingWith({ ...mapDealings(before, mark), state: "active", isAuthorised }, active);
 }
 
+export function hasQuorum({ holders, threshold }: DealingRecord): boolean {
+  return holders.length >= threshold;
+}
+
 /**
  * Reactivates the previous dealing when too few holders of the present one have their shares. That happens if
  * NATS hides an activation until nodes abandon the dealing. The previous shares still exist, because they are
@@ -104,11 +108,11 @@ export function takeOver(
  * keep its shares, because the restore may be forged.
  */
 export function fallBack(before: KeyRecord): KeyRecord {
-  const last = before.others
-    .map((one) => (one.state === "retired" ? reinstated(before, one) : one))
-    .findLast(({ state, holders, threshold }) => state === "active" && holders.length >= threshold);
+  const { dealing, others } = before;
+  if (hasQuorum(dealing)) return before;
+  const candidates = others.map((one) => (one.state === "retired" ? reinstated(before, one) : one));
+  const last = candidates.findLast((one) => one.state === "active" && hasQuorum(one));
   if (last === undefined) return before;
-  const { dealing } = before;
   const retired: DealingRecord = { ...dealing, state: "retired", retiredBy: dealing.kind };
   return signingWith({ ...before, dealing: retired }, last);
 }

@@ -104,7 +104,7 @@ function applyPartyEvent(before: KeyRecord, event: PartyKeyEvent): Outcome {
     const isPast = isSettled && one.epoch < next.epoch && one.state === "active";
     return isPast ? { ...one, state: "retired", retiredBy: next.kind } : one;
   });
-  return after.dealing.holders.length < after.dealing.threshold ? fallBack(after) : after;
+  return fallBack(after);
 }
 
 /** These events change neither whether the key signs nor which nodes hold it. */
@@ -129,20 +129,14 @@ function setAttribute(before: KeyRecord, event: StepEvent<"set-attribute">, hash
     case "undestroyable":
       if (state !== "proposed") return conflict(`the key is ${state}`);
       return { ...before, isUndestroyable: true };
-    case "bound":
+    case "bound": {
       // An active key that others may rely on must not become a session key.
       if (state === "active" && owner !== event.owner)
         return conflict("the key does not belong to that PKCS#11 session");
-      if (event.ends === neverEnds) {
-        return { ...before, owner: undefined, ends: undefined, lastDecision: hash };
-      }
-      return {
-        ...before,
-        owner: event.owner,
-        wasBound: true,
-        ends: event.ends,
-        lastDecision: hash,
-      };
+      const decided = { ...before, lastDecision: hash };
+      if (event.ends === neverEnds) return { ...decided, owner: undefined, ends: undefined };
+      return { ...decided, owner: event.owner, ends: event.ends, wasBound: true };
+    }
     case "let-go": {
       if (owner !== undefined) return conflict("the key is a session key");
       if (later(keptAt, event.time) !== event.time) return before;

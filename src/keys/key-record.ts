@@ -191,9 +191,3 @@ export function recordIn(record: KeyRecord, dealing: DealingRecord): KeyRecord {
     state: isDead(record) ? record.state : state,
   };
 }
-
-/** Like `recordIn`, for the dealing with this proposal hash. */
-export function recordInDealing(record: KeyRecord, hash: string): KeyRecord | undefined {
-  const dealing = dealingWith(record, hash);
-  return dealing && recordIn(record, dealing);
-}

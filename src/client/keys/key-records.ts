@@ -16,7 +16,7 @@ import {
 import { publicKeyDer } from "../../keys/public-key.js";
 import { isDealing, nodesWithShare, type DealingRecord } from "../../keys/dealing.js";
 import { isFinished, presentBackup } from "../../keys/backups.js";
-import { recordInDealing, type KeyRecord } from "../../keys/key-record.js";
+import { dealingWith, recordIn, type KeyRecord } from "../../keys/key-record.js";
 import { KeyTracker, type TrackerState } from "../../keys/key-tracker.js";
 import type { Logger } from "../../log.js";
 import { keyAlgorithms, type ThresholdKey } from "../../scheme/index.js";
@@ -193,7 +193,8 @@ export class KeyRecords {
   /** The record with the dealing of this hash as its current one. */
   recordIn(keyId: string, hash: string): KeyRecord | undefined {
     const record = this.record(keyId);
-    return record && recordInDealing(record, hash);
+    const dealing = record && dealingWith(record, hash);
+    return record && dealing && recordIn(record, dealing);
   }
 
   /**
