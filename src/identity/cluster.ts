@@ -21,6 +21,7 @@ import { fromBase64url, toBase64url } from "../util/encoding.js";
 import { IdentityPublicKey } from "./identity-key.js";
 import { isLoopback, memberName, nkeyBytes, userNKey } from "./names.js";
 import { parseToml, readSettings, settingsError } from "./settings-file.js";
+import { keySettingsOf, type KeySettings } from "./key-settings.js";
 
 export const roles = ["node", "client", "operator", "auditor"] as const;
 export type Role = (typeof roles)[number];
@@ -90,6 +91,10 @@ export class ClusterFile {
   @IsOptional()
   @IsArray()
   readonly auditor?: object[];
+
+  @Setting("with this section, the nodes generate, refresh and move keys without a dealer")
+  @IsOptional()
+  readonly keys?: object;
 }
 
 class MemberEntry {
@@ -140,6 +145,8 @@ export class Cluster {
   readonly tlsCa: string | undefined;
   readonly members: readonly Member[];
   readonly tokens: readonly Token[];
+  /** The section `[keys]`. Without it, clients deal keys. */
+  readonly keys: KeySettings | undefined;
   readonly #byKeyId = new Map<string, Member>();
 
   /** @throws HsmError `ERR_INVALID_CONFIG` when a name or a key occurs twice. */
@@ -164,6 +171,8 @@ export class Cluster {
     this.tokens = file.token.map((entry, index) =>
       at(`token ${index + 1}`, () => validated(TokenEntry, entry, "ERR_INVALID_CONFIG")),
     );
+    const { keys } = file;
+    this.keys = keys === undefined ? keys : at("keys", () => keySettingsOf(keys, parties));
     // Unique across roles, because the name also identifies the member's private NATS inbox.
     requireDistinct(this.members.map(({ name }) => `member name ${name}`));
     requireDistinct(this.members.map(({ login }) => `login ${login}`));

@@ -59,6 +59,10 @@ export class ShownRedeal {
   @IsOptional() @IsString({ each: true }) readonly clients?: string[];
   /** The key is restored from the custodians' backup, so no holder is asked. */
   @IsOptional() @IsBoolean() readonly isRestore?: boolean;
+  /** Present only in a resharing, which has no dealer: the nodes of `next` that need not prove a present share. */
+  @IsOptional() @IsString({ each: true }) readonly newcomers?: string[];
+  /** The key could be reshared, but the request reconstructs it. An approval needs `--allow-dealer`. */
+  @IsOptional() @IsBoolean() readonly avoidsResharing?: boolean;
 }
 
 class ConsoleStateFile {

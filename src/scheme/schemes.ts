@@ -6,6 +6,7 @@ import { prss } from "./p256/prss.js";
 import { shoup } from "./rsa/shoup.js";
 import { shoupIntegers } from "./rsa/shoup-integers.js";
 import type { KeyAlgorithm } from "./types.js";
+import type { JointScheme } from "./joint.js";
 
 const schemes = new Map<string, Scheme>(
   [shoup, shoupIntegers, frost, prss].map((scheme) => [textOf(scheme), scheme]),
@@ -14,6 +15,18 @@ const schemes = new Map<string, Scheme>(
 /** Undefined for a scheme of a later version. */
 export function schemeOf(name: SchemeName): Scheme | undefined {
   return schemes.get(textOf(name));
+}
+
+const jointSchemes = new Map<string, JointScheme>();
+
+/** Undefined if the scheme's keys always need a dealer. */
+export function jointSchemeOf(name: SchemeName): JointScheme | undefined {
+  return jointSchemes.get(textOf(name));
+}
+
+/** Registers the joint dealings of a scheme in the current thread only. */
+export function addJointScheme(name: SchemeName, joint: JointScheme): void {
+  jointSchemes.set(textOf(name), joint);
 }
 
 /** The scheme for new keys of each algorithm. */

@@ -1,0 +1,71 @@
+/** @module The section `[keys]` of cluster.toml: the terms on which a node takes part in generating a key. */
+import { HsmError } from "../errors.js";
+import { isValidThreshold, majorityOf } from "../util/threshold.js";
+import { Setting } from "../validation/setting.js";
+import { validated } from "../validation/validate.js";
+import { IsArray, IsInt, IsOptional, Matches, Max, Min } from "../validation/validators.js";
+import { custodianKey, maxCustodians, type Custodian } from "./custodian.js";
+import { memberName } from "./names.js";
+
+export class KeysSection {
+  @Setting("the lowest threshold of a key that the nodes generate", "a majority of the nodes")
+  @IsOptional()
+  @IsInt()
+  readonly threshold?: number;
+
+  @Setting("the custodians who may get a backup of such a key, each with `name` and `key`", "none")
+  @IsOptional()
+  @IsArray()
+  readonly custodians?: object[];
+
+  @Setting("the lowest number of custodians that such a backup must need")
+  @IsInt()
+  @Min(2)
+  @Max(maxCustodians)
+  readonly custodianThreshold: number = 2;
+}
+
+class CustodianEntry {
+  @Matches(memberName) readonly name!: string;
+  @Matches(custodianKey) readonly key!: string;
+}
+
+export interface KeySettings {
+  readonly threshold: number;
+  readonly custodians: readonly Custodian[];
+  readonly custodianThreshold: number;
+}
+
+/** @throws HsmError `ERR_INVALID_CONFIG` */
+export function keySettingsOf(section: object, nodes: number): KeySettings {
+  const code = "ERR_INVALID_CONFIG";
+  const file = validated(KeysSection, section, code);
+  const { threshold = majorityOf(nodes), custodianThreshold } = file;
+  // Nodes may have been added since the threshold was set.
+  const least = Math.max(threshold, majorityOf(nodes));
+  if (threshold < 2 || !isValidThreshold(least, nodes)) {
+    throw new HsmError(code, `threshold must be between 2 and ${nodes}, the number of nodes`);
+  }
+  const custodians = (file.custodians ?? []).map((one) => validated(CustodianEntry, one, code));
+  return { threshold: least, custodians, custodianThreshold };
+}
+
+/** Why nodes with these settings do not generate such a key. Undefined if they do. */
+export function generationFault(
+  settings: KeySettings | undefined,
+  threshold: number,
+  backup: { readonly custodians: readonly Custodian[]; readonly opening: number } | undefined,
+): string | undefined {
+  if (settings === undefined) return "cluster.toml has no section [keys]";
+  if (threshold < settings.threshold) {
+    return `[keys] in cluster.toml requires a threshold of at least ${settings.threshold}, not ${threshold}`;
+  }
+  if (backup === undefined) return undefined;
+  const other = backup.custodians.find(
+    ({ name, key }) => !settings.custodians.some((one) => one.name === name && one.key === key),
+  );
+  if (other !== undefined) return `[keys] in cluster.toml does not list custodian ${other.name}`;
+  return backup.opening < settings.custodianThreshold
+    ? `[keys] in cluster.toml requires a custodian threshold of at least ${settings.custodianThreshold}, not ${backup.opening}`
+    : undefined;
+}
