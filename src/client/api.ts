@@ -228,6 +228,8 @@ export interface GenerateKeyOptions extends CallOptions {
    * process, returns the first call's key instead of generating another.
    */
   readonly operationId?: Uint8Array;
+  /** Fail unless the nodes generate the key. By default they do so whenever `[keys]` in cluster.toml allows it. */
+  readonly isDealerless?: boolean;
   /**
    * The custodians who can restore the key without the nodes. Default: those in client.toml, except
    * for a session key.
@@ -364,6 +366,8 @@ export interface RedealOptions extends CallOptions {
    * the redeal.
    */
   readonly without?: readonly string[];
+  /** Reconstruct the keys on this machine, although the nodes could reshare them. That shortens RSA shares again. */
+  readonly usesDealer?: boolean;
   /** Also back up the keys for these custodians. All holders must approve. */
   readonly backup?: BackupWish;
   /** How long to wait for approval. Default: one hour. */

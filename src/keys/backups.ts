@@ -2,9 +2,10 @@
 import { keysOf } from "../identity/custodian.js";
 import type { KeyBackedUp } from "../streams/backups.js";
 import type { RedealWished } from "../streams/redeals.js";
-import { wasActivated } from "./dealing.js";
+import { isBlank, wasActivated } from "./dealing.js";
 import {
   dealingWith,
+  jointBehind,
   redealsOf,
   type BackupRecord,
   type CustodianSet,
@@ -77,7 +78,10 @@ export function recordBackup(before: KeyRecord, event: KeyBackedUp): Outcome {
     return conflict("a backup must be recorded before its dealing is activated");
   }
   const redeal = redealsOf(before).find((one) => one.dealing === dealing.hash);
-  if (dealing.epoch > 0 && textOf(approvedCustodians(redeal)) !== textOf(custodianSet)) {
+  const approved = jointBehind(before, dealing)?.custodians ?? approvedCustodians(redeal);
+  // The dealer of a new key has the key anyway.
+  const mayChoose = dealing.protocol === "generation" && !isBlank(dealing.proposal);
+  if (!mayChoose && textOf(approved) !== textOf(custodianSet)) {
     return conflict("the key's holders approved other custodians, or none");
   }
   const { backup: hash, time } = event;

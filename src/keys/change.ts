@@ -1,9 +1,9 @@
 /**
- * @module The one state machine for generation, redeal, restore and refresh. docs/architecture.md has its diagram. A kind
+ * @module The one state machine for generation, redeal, restore and refresh, with or without a dealer. docs/architecture.md has its diagram. A kind
  * of change decides who authorises it. A dealing stays valid after its client has left the token.
  */
 import { isStep, kindOf, type KeyEvent, type StepEvent } from "../streams/keys.js";
-import { newDealing, type Dealing, type DealingState } from "./dealing.js";
+import { isBlank, newDealing, type Dealing, type DealingState } from "./dealing.js";
 import {
   differenceOf,
   newestDealing,
@@ -12,8 +12,10 @@ import {
   takeOver,
   withChange,
 } from "./epochs.js";
+import { openJoint, recordedTerms, supportJoint } from "./joint.js";
 import {
   dealingWith,
+  redealsOf,
   type Change,
   type KeyRecord,
   type Members,
@@ -28,7 +30,9 @@ type OpenState = "requested" | "authorised" | "dealt" | "accepted";
 export type ChangeState = OpenState | Exclude<DealingState, "proposed">;
 
 export function stateOf(record: KeyRecord, change: Change): ChangeState {
-  const dealing = dealingWith(record, change.dealing);
+  const last = dealingWith(record, change.dealing);
+  // A resharing outlives its failed attempts.
+  const dealing = change.end === undefined && last?.state === "abandoned" ? undefined : last;
   if (dealing === undefined && change.end !== undefined) return "abandoned";
   if (dealing === undefined) return isAuthorised(record, change) ? "authorised" : "requested";
   if (dealing.state !== "proposed") return dealing.state;
@@ -36,8 +40,10 @@ export function stateOf(record: KeyRecord, change: Change): ChangeState {
 }
 
 function isAuthorised(record: KeyRecord, change: Change): boolean {
+  if (change.kind === "joint") return change.transcript !== undefined;
   if (change.kind !== "redeal") return change.kind === "generation" || change.isDealt;
   const { backup, released, custodianApprovals, request } = change;
+  if (request.type === "reshare-proposed") return change.approved.size >= change.needed;
   return backup === undefined
     ? released.size >= baseOf(record, request).threshold
     : custodianApprovals.size >= backup.opening;
@@ -50,7 +56,8 @@ export function expiryOf({ expires, time }: Pick<Change["request"], "expires" | 
 
 /** Whether the request or its dealing has expired, so that the change cannot finish. */
 export function isOverdue(record: KeyRecord, change: Change, now: number): boolean {
-  const { expires } = dealingWith(record, change.dealing)?.proposal ?? {};
+  const hasAttempts = change.kind === "redeal" && change.request.type === "reshare-proposed";
+  const { expires } = hasAttempts ? {} : (dealingWith(record, change.dealing)?.proposal ?? {});
   return now >= expiryOf(change.request) || (expires !== undefined && now >= Date.parse(expires));
 }
 
@@ -61,7 +68,8 @@ export function requestChange(
   hash: string,
 ): Outcome {
   if (before.changes.some((one) => one.hash === hash)) return before;
-  if (before.state !== "active") return conflict(`the key is ${before.state}`);
+  const generates = request.type === "joint-proposed" && isBlank(before.proposal);
+  if (before.state !== "active" && !generates) return conflict(`the key is ${before.state}`);
   // A request for a forgotten dealing fails, but must have the same side effects as for readers that remember it.
   const gone = members.forgotten?.(request.proposal);
   const standIn = gone && { ...before.dealing, ...gone, state: "abandoned" as const };
@@ -70,12 +78,16 @@ export function requestChange(
   // With two concurrent requests, the second may name a dealing that the first has replaced.
   const end = base === before.dealing ? undefined : supersededReason;
   const start = { hash, dealing: undefined, end };
+  if (request.type === "joint-proposed") return openJoint(before, base, { ...start, request });
   return request.type === "refresh-proposed"
     ? openRefresh(before, base, { ...start, request })
     : openRedeal(members, before, base, { ...start, request });
 }
 
-type ChangeEvent = Support | StepEvent<"activate" | "cancel"> | KeyEvent<"redealt" | "refreshed">;
+type ChangeEvent =
+  | Support
+  | StepEvent<"activate" | "cancel">
+  | Exclude<Dealing, KeyEvent<"proposed">>;
 
 export function advanceChange(
   members: Members,
@@ -88,13 +100,14 @@ export function advanceChange(
   const { kind, request, end } = change;
   if (isStep(event, "acknowledge", "authorise", "veto")) {
     if (kind === "redeal") return supportRedeal(before, change, event);
+    if (kind === "joint") return supportJoint(before, change, event, hash);
     return kind === "refresh" ? supportRefresh(before, change, event) : unknownProposal();
   }
   // Several clients may cancel an expired redeal at once.
   if (event.type === "redeal-ended" && end !== undefined) return before;
-  // If the requester is gone, another client may clean up. The holders of an expired refresh veto it themselves.
+  // If the requester is gone, another client may clean up. Nodes end an expired refresh or joint dealing themselves.
   const mayCleanUp = (): boolean =>
-    kind !== "refresh" &&
+    (kind === "generation" || kind === "redeal") &&
     isOverdue(before, change, Date.parse(event.time)) &&
     members.mayUse(event.client, before.proposal.token);
   if (event.client !== request.client && !(isStep(event, "cancel") && mayCleanUp())) {
@@ -114,14 +127,22 @@ export function advanceChange(
     if (next === undefined || counted < Math.max(listed.length, next.proposal.minimum)) {
       return conflict("fewer parties accepted than the dealing requires");
     }
-    return takeOver(before, next, kind === "redeal" ? request.lost : []);
+    if (next.protocol !== kind) return conflict(`${event.type} does not apply to this dealing`);
+    const isBackedUp = before.backups.some(({ dealing }) => dealing === next.hash);
+    if (kind === "joint" && change.custodians !== undefined && !isBackedUp) {
+      return conflict("its backup is not recorded");
+    }
+    const redeal = redealsOf(before).find(({ dealing }) => dealing === next.hash);
+    return takeOver(before, next, redeal?.request.lost);
   }
   const by = event.client === request.client ? "" : `client ${event.client}: `;
   return withChange(before, { ...change, end: `${by}${event.reason}` });
 }
 
-function isNamed({ hash, dealing }: Change, event: ChangeEvent): boolean {
-  if (event.type === "redealt") return event.redeal === hash;
+function isNamed({ hash, dealing, request }: Change, event: ChangeEvent): boolean {
+  // Only a request with a dealer has a one-time key.
+  if (event.type === "redealt") return event.redeal === hash && "sealingKey" in request;
+  if (event.type === "joint-recorded") return event.joint === hash;
   if (event.type === "refreshed") return event.refresh === hash;
   return event.proposal === (isStep(event, "activate") ? dealing : hash);
 }
@@ -133,8 +154,9 @@ function deal(before: KeyRecord, change: Change, event: Dealing, hash: string): 
   }
   const newest = newestDealing(before);
   // With two concurrent dealers, the second has not seen the first one's epoch.
-  if (change.dealing === hash || event.epoch <= newest.epoch) return before;
-  const fault = differenceOf(before, change, event);
+  const isFirst = isBlank(before.proposal);
+  if (change.dealing === hash || (!isFirst && event.epoch <= newest.epoch)) return before;
+  const fault = differenceOf(before, termsOf(before, change), event);
   if (fault !== undefined) return conflict(fault);
   if (state === "dealt" || state === "accepted") return conflict("the request has a dealing");
   if (change.dealing !== undefined) return before;
@@ -145,11 +167,29 @@ function deal(before: KeyRecord, change: Change, event: Dealing, hash: string): 
     return withChange({ ...before, claimedEpoch: event.epoch }, dealt);
   }
   const base = "proposal" in change.request ? change.request.proposal : undefined;
+  const fresh = newDealing(event, hash, dealingWith(before, base));
+  const { receivers = fresh.parties, parent } = change.kind === "joint" ? change : {};
   const next = {
-    ...newDealing(event, hash, dealingWith(before, base)),
-    refreshes: newest.refreshes + (change.kind === "refresh" ? 1 : 0),
+    ...fresh,
+    absent: fresh.parties.filter((node) => !receivers.includes(node)),
+    refreshes: newest.refreshes + (fresh.kind === "refresh" ? 1 : 0),
     isRestored: change.kind === "redeal" && change.backup !== undefined,
   };
+  const changes = before.changes.map((one) =>
+    one.hash === parent && (isFirst || change.end === undefined) ? { ...one, dealing: hash } : one,
+  );
+  const dealings = isFirst
+    ? { proposal: event, dealing: { ...next, base: undefined } }
+    : { others: [...before.others, next] };
   // A dealing that was in flight when its change ended is recorded as abandoned, so that its parties' events are legal.
-  return withChange({ ...before, others: [...before.others, next] }, dealt);
+  return withChange({ ...before, ...dealings, changes }, dealt);
+}
+
+/** The fields in which the change's dealing must differ from the present one. */
+function termsOf(before: KeyRecord, change: Change): object {
+  if (change.kind === "joint") return recordedTerms(before, change);
+  const { request } = change;
+  const { threshold, parties } = "parties" in request ? request : before.dealing;
+  const clients = ("clients" in request ? request.clients : undefined) ?? before.proposal.clients;
+  return { threshold, parties, minimum: parties.length, clients };
 }

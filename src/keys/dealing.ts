@@ -1,4 +1,5 @@
 /** @module One sharing of a key among its parties, and the rules for the parties' events on it. */
+import type { Purpose } from "../streams/joint.js";
 import { unknownField, type Proposal, type ReadyEvent } from "../streams/key-event.js";
 import {
   isKeyEventType,
@@ -26,7 +27,9 @@ export function wasActivated(state: DealingState | undefined): boolean {
 export interface DealingRecord {
   /** Hash of the proposal message. It identifies the dealing in later events and in storage. */
   readonly hash: string;
-  readonly kind: ChangeKind;
+  readonly kind: Purpose;
+  /** The kind of change that has produced it: `joint`, or else the same as `kind`. */
+  readonly protocol: ChangeKind;
   /** 0, 1, 2 …; unique among a key's dealings, including abandoned ones. */
   readonly epoch: number;
   /** How many refreshed dealings the key has had up to this epoch, including abandoned ones. */
@@ -37,13 +40,15 @@ export interface DealingRecord {
   readonly isRestored: boolean;
   readonly state: DealingState;
   /** The kind of dealing that replaced it, once it is retired. */
-  readonly retiredBy?: ChangeKind;
+  readonly retiredBy?: Purpose;
   readonly proposal: Proposal;
   /** The capabilities that a holder needs. An unknown field of this record or of its base counts as one. */
   readonly requires: readonly string[];
   readonly threshold: number;
   /** Node names; party i is the i-th. */
   readonly parties: readonly string[];
+  /** The parties that took no part in a joint generation. */
+  readonly absent: readonly string[];
   /** Each party's newest `ready`. */
   readonly ready: ReadonlyMap<number, ReadyEvent>;
   readonly accepted: ReadonlySet<number>;
@@ -57,6 +62,10 @@ export interface DealingRecord {
   readonly holders: readonly number[];
   /** Parties that have seen the activation and read their shares back from disk. */
   readonly confirmed: ReadonlySet<number>;
+  /** Party → the proof in its confirmation, which `settlement.ts` verifies. */
+  readonly proofs: ReadonlyMap<number, string>;
+  /** Party → the hash of its backup envelope. */
+  readonly envelopes: ReadonlyMap<number, string>;
   readonly erased: ReadonlySet<number>;
   /** Nodes that an approved redeal has declared lost. Their erasure is not awaited. */
   readonly lost: readonly string[];
@@ -74,7 +83,7 @@ export type PartyKeyEvent = Extract<KeyEvent, { party: number }>;
 export type PartyStep = ReturnType<typeof stepOf<PartyKeyEvent["type"]>>;
 
 /**
- * The dealing hash that a request must name beside the epoch; only refreshed dealings need one. A client other
+ * The dealing hash that a request must name beside the epoch; only refreshed and joint dealings need one. A client other
  * than the dealer, colluding with NATS, could make a node accept two dealings with one epoch. The node's
  * shares from one would then look invalid under the other.
  */
@@ -82,11 +91,33 @@ export function requestedDealing({
   proposal,
   hash,
 }: Pick<DealingRecord, "proposal" | "hash">): string | undefined {
-  return "refresh" in proposal ? hash : undefined;
+  return "refresh" in proposal || "joint" in proposal ? hash : undefined;
 }
 
 export function isDealing(event: { readonly type: string }): event is Dealing {
   return isKeyEventType(event.type) && stepOf({ type: event.type }) === "deal";
+}
+
+/** Whether a key's first proposal leaves its public values to a joint generation, whose dealing replaces it. */
+export function isBlank(proposal: Proposal): boolean {
+  const { requires = [], epoch, public: values } = proposal;
+  const isFirst = epoch === 0 && !("joint" in proposal);
+  return isFirst && values === undefined && requires.includes("dealerless");
+}
+
+/** Whether it is a joint dealing, or descends from one. */
+export function needsResharing({ requires }: DealingRecord): boolean {
+  return requires.includes("resharing");
+}
+
+/** Nodes confirm every dealing except a first one that a client dealt. */
+export function isConfirmable({ protocol }: DealingRecord): boolean {
+  return protocol !== "generation";
+}
+
+/** The kind whose wire name a party uses for this step. Only that of joint dealings confirms with a proof. */
+export function protocolOf(dealing: DealingRecord, step: PartyStep): ChangeKind {
+  return step === "confirm" && needsResharing(dealing) ? "joint" : dealing.protocol;
 }
 
 export function newDealing(proposal: Dealing, hash: string, base?: DealingRecord): DealingRecord {
@@ -95,7 +126,8 @@ export function newDealing(proposal: Dealing, hash: string, base?: DealingRecord
   const own = field === undefined ? requires : [...requires, `field ${field}`];
   return {
     hash,
-    kind: kindOf(proposal),
+    kind: proposal.type === "joint-recorded" ? proposal.purpose : kindOf(proposal),
+    protocol: kindOf(proposal),
     epoch,
     refreshes: 0,
     base: base?.hash,
@@ -105,6 +137,7 @@ export function newDealing(proposal: Dealing, hash: string, base?: DealingRecord
     requires: [...new Set([...(base?.requires ?? []), ...own])],
     threshold,
     parties,
+    absent: [],
     ready: new Map(),
     accepted: new Set(),
     rejected: new Map(),
@@ -112,6 +145,8 @@ export function newDealing(proposal: Dealing, hash: string, base?: DealingRecord
     complaints: new Map(),
     holders: [],
     confirmed: new Set(),
+    proofs: new Map(),
+    envelopes: new Map(),
     erased: new Set(),
     lost: [],
   };
@@ -127,7 +162,8 @@ export function afterParty(
   const { state, epoch, parties, accepted, rejected, ready, holders, confirmed, erased } = dealing;
   const [kind, step] = [kindOf(event), stepOf(event)];
   // A receipt has the wire name of the later dealing that replaced the share.
-  if (kind !== dealing.kind && kind !== "key" && (step !== "erase" || kind === "generation")) {
+  const isGeneral = kind === "key" || (step === "erase" && kind !== "generation");
+  if (isBlank(dealing.proposal) || (!isGeneral && kind !== protocolOf(dealing, step))) {
     return conflict(`${event.type} does not apply to epoch ${epoch}`);
   }
   if (parties[party - 1] !== node) return unauthorised(`${node} is not party ${party} of this key`);
@@ -150,10 +186,12 @@ export function afterParty(
   }
   // A late event was in flight, and is not misbehaviour. Events on a destroyed key count, because it may be revived.
   if (hasEnded) return dealing;
+  if (dealing.absent.includes(node)) return unauthorised(`${node} took no part in the generation`);
   if (step === "enforce-zone") return adding("knowZone");
   if (step === "confirm") {
     if (!holders.includes(party)) return conflict(`party ${party} holds no active share`);
-    return adding("confirmed");
+    if (!("proof" in event) || confirmed.has(party)) return adding("confirmed");
+    return { ...adding("confirmed"), proofs: new Map(dealing.proofs).set(party, event.proof) };
   }
   // A holder's withdrawal after the activation is also just a late event.
   if (holders.includes(party)) return dealing;
@@ -168,6 +206,10 @@ export function afterParty(
   if ("reason" in event) return { ...dealing, ...withdrawal(event.reason) };
   if (rejected.has(party)) return conflict(`party ${party} has rejected its share before`);
   if (erased.has(party)) return dealing;
+  if (event.type === "joint-accepted" && event.envelope !== undefined && !accepted.has(party)) {
+    const envelopes = new Map(dealing.envelopes).set(party, event.envelope);
+    return { ...adding("accepted"), envelopes };
+  }
   // If the minimum is below the number of parties, a party may accept after the activation, and then sign.
   if (state !== "active") return adding("accepted");
   return { ...adding("accepted"), holders: ascending([...holders, party]) };
@@ -177,17 +219,18 @@ export function holderNames({ parties, holders }: DealingRecord): string[] {
   return holders.flatMap((party) => parties[party - 1] ?? []);
 }
 
+export function receiverNames({ parties, absent }: DealingRecord): string[] {
+  return parties.filter((node) => !absent.includes(node));
+}
+
 /** The nodes that may still store a share of this dealing, whether it is active or not. */
 export function nodesWithShare(dealing: DealingRecord): string[] {
   const { parties, accepted, holders, erased, lost } = dealing;
   return parties.filter((node, index) => {
     const party = index + 1;
-    const has = accepted.has(party) || holders.includes(party);
+    // NATS can hide an acceptance, so every receiver of a joint dealing counts until it reports the erasure.
+    const hasReceived = dealing.protocol === "joint" && !dealing.absent.includes(node);
+    const has = hasReceived || accepted.has(party) || holders.includes(party);
     return has && !erased.has(party) && !lost.includes(node);
   });
-}
-
-/** The nodes that have not confirmed that their shares are on disk. Older shares are kept until all have. */
-export function unconfirmedNodes({ epoch, parties, confirmed }: DealingRecord): string[] {
-  return epoch === 0 ? [] : parties.filter((_, i) => !confirmed.has(i + 1));
 }

@@ -1,7 +1,8 @@
 /** @module The succession of a key's dealings: which may follow, which one signs, and what ends the others. */
-import { wasActivated, type Dealing, type DealingRecord } from "./dealing.js";
+import { isBlank, wasActivated, type Dealing, type DealingRecord } from "./dealing.js";
 import { dealingsOf, type Change, type KeyRecord } from "./key-record.js";
 import { ascending } from "../util/threshold.js";
+import type { Proposal } from "../streams/key-event.js";
 
 export const supersededReason = "another operation changed the key's shares first";
 
@@ -11,6 +12,7 @@ export function newestDealing(record: KeyRecord): DealingRecord {
 
 /** The epoch that a client gives the key's next dealing. Releases up to 0.2.0 accept no other. */
 export function nextEpoch(record: KeyRecord): number {
+  if (isBlank(record.proposal)) return 0;
   return Math.max(newestDealing(record).epoch, record.claimedEpoch) + 1;
 }
 
@@ -20,31 +22,25 @@ export function nextEpoch(record: KeyRecord): number {
  */
 const highestSkippedEpoch = 1_000_000;
 
-/** The fields that may differ between dealings. All others belong to the key and must not change. */
+/** The fields that each dealing chooses. All others belong to the key, or to the terms of the change. */
 const ownFields: ReadonlySet<string> = new Set(
   [
-    ["type", "redeal", "refresh", "epoch", "client", "time", "expires"],
-    ["threshold", "parties", "minimum"],
+    ["type", "redeal", "refresh", "joint", "epoch", "client", "time", "expires"],
     ["verificationBase", "verificationKeys", "verificationRoot", "public"],
   ].flat(),
 );
 
-/** Why the event is not the dealing that the change requested, or undefined if it is. */
-export function differenceOf(
-  before: KeyRecord,
-  { request }: Change,
-  event: Dealing,
-): string | undefined {
+/** Why the event is not the key's present dealing with these terms changed, or undefined if it is. */
+export function differenceOf(before: KeyRecord, terms: object, event: Dealing): string | undefined {
   const { epoch, threshold, parties, minimum, verificationKeys = parties } = event;
-  const terms = "parties" in request ? request : before.dealing;
-  const clients = ("clients" in request ? request.clients : undefined) ?? before.proposal.clients;
-  const proposal = Object.assign({}, before.proposal, { clients });
+  const proposal: Proposal = Object.assign({}, before.proposal, terms);
   const next = nextEpoch(before);
-  if (epoch > Math.max(next, highestSkippedEpoch)) return `its epoch is ${epoch}, and not ${next}`;
-  if (threshold !== terms.threshold || parties.join() !== terms.parties.join()) {
+  const highest = next === 0 ? 0 : Math.max(next, highestSkippedEpoch);
+  if (epoch > highest) return `its epoch is ${epoch}, and not ${next}`;
+  if (threshold !== proposal.threshold || parties.join() !== proposal.parties.join()) {
     return "its holders approved other parties, or another threshold";
   }
-  if (minimum !== parties.length) return "it does not require all parties to accept";
+  if (minimum !== proposal.minimum) return "it does not require all parties to accept";
   if (verificationKeys.length !== parties.length)
     return "it does not have one verification key per party";
   const changed = Object.keys(event).find(
@@ -72,7 +68,14 @@ export function withChange(before: KeyRecord, change: Change): KeyRecord {
   const after = mapDealings({ ...before, changes }, (one) =>
     one.hash === change.dealing && one.state === "proposed" ? { ...one, state: "abandoned" } : one,
   );
-  return after.dealing.state === "abandoned" ? { ...after, state: "abandoned" } : after;
+  const state = after.dealing.state === "abandoned" ? "abandoned" : after.state;
+  // An attempt ends with the change that it fulfils, and a generation ends with its only attempt.
+  const isOnly = change.kind === "joint" && change.purpose === "generation";
+  const linked = changes.find(
+    (one) => one.end === undefined && (one.kind === "joint" ? one.parent === change.hash : isOnly),
+  );
+  const ended: KeyRecord = { ...after, state };
+  return linked === undefined ? ended : withChange(ended, { ...linked, end: change.end });
 }
 
 /** Ends the open changes for which `reasonFor` gives a reason. */
@@ -82,7 +85,9 @@ export function endChanges(
 ): KeyRecord {
   return record.changes
     .filter(({ end }) => end === undefined)
-    .reduce((after, change) => withChange(after, { ...change, end: reasonFor(change) }), record);
+    .map((change) => ({ ...change, end: reasonFor(change) }))
+    .filter(({ end }) => end !== undefined)
+    .reduce(withChange, record);
 }
 
 /** Activates `next`. Every party that has accepted is a holder, even if the dealer had not seen its acceptance. */

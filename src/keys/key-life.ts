@@ -27,7 +27,7 @@ export function advanceKey(
     return before === undefined ? propose(members, event, hash) : conflict("the key id is taken");
   }
   if (before === undefined || event.type === "node-settings") return unknownProposal();
-  if ("party" in event) return applyPartyEvent(before, event);
+  if ("party" in event) return applyPartyEvent(members, before, event);
   if (event.type === "backed-up") return recordBackup(before, event);
   if (isStep(event, "retain")) return retain(before, event);
   if (!isStep(event, "destroy", "revive", "set-attribute")) {
@@ -87,9 +87,14 @@ function propose(members: Members, event: KeyEvent<"proposed">, hash: string): O
   };
 }
 
-function applyPartyEvent(before: KeyRecord, event: PartyKeyEvent): Outcome {
+function applyPartyEvent(members: Members, before: KeyRecord, event: PartyKeyEvent): Outcome {
   const dealing = dealingWith(before, event.proposal);
   if (dealing === undefined) return unknownProposal();
+  // NATS has shown the node another history, in which a refresh gave it a share that is as good as the erased one.
+  const holds = event.type === "joint-erased" && dealing.state === "retired" ? event.holds : [];
+  if (holds.some((one) => (dealingWith(before, one) ?? members.forgotten?.(one)) === undefined)) {
+    return conflict("the node still holds a share of a dealing that the stream does not show");
+  }
   const key = {
     isDestroyed: before.state === "destroyed",
     wasDestroyed: before.destroyer !== undefined,

@@ -1,6 +1,7 @@
 /** @module The state of a key, and queries on it. `key-life.ts` has the rules that change it. */
 import type { Cluster } from "../identity/cluster.js";
 import type { Custodian } from "../identity/custodian.js";
+import type { JointDealt, JointReady, Purpose } from "../streams/joint.js";
 import type { Proposal } from "../streams/key-event.js";
 import type { ChangeKind, StepEvent } from "../streams/keys.js";
 import type { DealingRecord } from "./dealing.js";
@@ -82,7 +83,7 @@ export interface Members extends Pick<Cluster, "find" | "mayUse"> {
 export type RedealRequest = StepEvent<"request", "redeal">;
 
 /** An operation that gives a key new shares. `change.ts` has its state machine. */
-export type Change = Generation | RedealRecord | RefreshRecord;
+export type Change = Generation | RedealRecord | RefreshRecord | JointRecord;
 
 interface ChangeOf<Kind extends ChangeKind, Request> {
   readonly kind: Kind;
@@ -95,7 +96,7 @@ interface ChangeOf<Kind extends ChangeKind, Request> {
   readonly end: string | undefined;
 }
 
-/** A key's first proposal is both the request and the dealing. */
+/** A key's first proposal is both the request and the dealing, unless it is blank. */
 export type Generation = ChangeOf<"generation", Proposal>;
 
 export interface RedealRecord extends ChangeOf<"redeal", RedealRequest> {
@@ -122,6 +123,30 @@ export interface RefreshRecord extends ChangeOf<"refresh", StepEvent<"request", 
   readonly dealt: ReadonlyMap<number, readonly string[]>;
   /** All dealers have published their commitments, so the new dealing may follow. */
   readonly isDealt: boolean;
+}
+
+/** One attempt of the nodes to deal to each other. */
+export interface JointRecord extends ChangeOf<"joint", StepEvent<"request", "joint">>, Sharing {
+  readonly purpose: Purpose;
+  /** Hash of the generation or redeal that it fulfils. */
+  readonly parent?: string;
+  readonly dealers: readonly string[];
+  /** The parties that get a share. Only a generation may leave some out. */
+  readonly receivers: readonly string[];
+  readonly custodians?: CustodianSet | undefined;
+  /** The clients that may sign afterwards, if they change. */
+  readonly clients?: string[] | undefined;
+  /** Clients that have acknowledged the attempt. */
+  readonly seen: ReadonlySet<string>;
+  /** By node, with the hashes of their messages. Both maps are cleared when the attempt ends. */
+  readonly ready: ReadonlyMap<string, { readonly event: JointReady; readonly hash: string }>;
+  readonly dealt: ReadonlyMap<string, { readonly event: JointDealt; readonly hash: string }>;
+  /** At least one dealer has sent sub-shares. */
+  readonly hasDealt: boolean;
+  /** Set once all dealers have published their commitments, so that the new dealing may follow. */
+  readonly transcript?: string | undefined;
+  /** The node that ended the attempt, and those that it accuses. */
+  readonly complaint?: { readonly node: string; readonly blames: readonly string[] };
 }
 
 /** A custodian set: any `opening` of these custodians can open the backup together. */
@@ -173,6 +198,15 @@ export function redealsOf({ changes }: KeyRecord): RedealRecord[] {
 
 export function refreshesOf({ changes }: KeyRecord): RefreshRecord[] {
   return changes.filter((one) => one.kind === "refresh");
+}
+
+export function jointsOf({ changes }: KeyRecord): JointRecord[] {
+  return changes.filter((one) => one.kind === "joint");
+}
+
+/** The attempt that has produced a joint dealing. */
+export function jointBehind(record: KeyRecord, { hash }: DealingRecord): JointRecord | undefined {
+  return jointsOf(record).find((one) => one.dealing === hash);
 }
 
 /** The key as the parties of one of its dealings see it: with that dealing's state and public record. */

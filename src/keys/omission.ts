@@ -78,7 +78,8 @@ export class OmissionFilter {
     const state = this.#subjects.get(subject) ?? { isNew: isCovered, label, count: 0 };
     this.#subjects.set(subject, state);
     const isExcess = isCovered && ++state.count > maxOnOlderSubject;
-    if (state.isNew ? type === "activated" : isExcess) this.#note(subject, state);
+    const isActivation = type === "activated" || type === "joint-activated";
+    if (state.isNew ? isActivation : isExcess) this.#note(subject, state);
     return state.isNew || isExcess;
   }
 

@@ -30,14 +30,15 @@ function openCount({ changes }: KeyRecord): number {
 
 /** A client displaces only its own redeal requests, and never one that a holder or a custodian has approved. */
 function groupOf(change: Change): string | undefined {
-  if (change.kind === "refresh") return change.end === undefined ? undefined : "ended refreshes";
-  if (change.kind === "generation") return undefined;
+  const purpose = change.kind === "joint" ? change.purpose : change.kind;
+  if (purpose === "refresh") return change.end === undefined ? undefined : "ended refreshes";
+  if (change.kind !== "redeal") return undefined;
   const isApproved = change.approved.size + change.custodianApprovals.size > 0;
   return isApproved ? undefined : change.request.client;
 }
 
 function withoutRoundData(change: Change): Change {
-  const isSpent = change.kind === "refresh" && change.end !== undefined && change.ready.size > 0;
+  const isSpent = "ready" in change && change.end !== undefined && change.ready.size > 0;
   return isSpent ? { ...change, ready: new Map(), dealt: new Map() } : change;
 }
 

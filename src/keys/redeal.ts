@@ -124,8 +124,8 @@ export interface RequestOptions {
 
 export function optionsOf(request: RedealRequest): RequestOptions {
   if (request.type === "redeal-proposed") return {};
-  const { restores, clients } = request;
-  return { restores, clients, custodians: namedCustodianSet(request) };
+  const restores = request.type === "redeal-wished" ? request.restores : undefined;
+  return { restores, clients: request.clients, custodians: namedCustodianSet(request) };
 }
 
 export function supportRedeal(before: KeyRecord, redeal: RedealRecord, event: Support): Outcome {
@@ -158,6 +158,7 @@ export function supportRedeal(before: KeyRecord, redeal: RedealRecord, event: Su
     return withChange(before, { ...redeal, end: `the administrator of ${node} refused it` });
   }
   if (type === "redeal-approved") return adding("approved", node);
+  if (request.type === "reshare-proposed") return conflict("a resharing releases no share");
   if (approved.has(node) && approved.size >= needed) return adding("released", node);
   return conflict("the node released its share before enough holders had approved");
 }

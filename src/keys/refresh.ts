@@ -3,7 +3,7 @@
  * Holders and auditors check separately that the new public record matches the commitments, and nodes take part only for
  * a client of the token.
  */
-import { wasActivated, type DealingRecord } from "./dealing.js";
+import { needsResharing, wasActivated, type DealingRecord } from "./dealing.js";
 import { endChanges, newestDealing, withChange } from "./epochs.js";
 import {
   dealingsOf,
@@ -29,17 +29,23 @@ export function refreshCount(record: KeyRecord): number {
   return newestDealing(record).refreshes - (dealt.at(-1)?.refreshes ?? 0);
 }
 
+/** A refresh would leave a party without a share behind. */
+export function whyIncomplete({ parties, holders }: DealingRecord): string | undefined {
+  const lack = "not all parties of the key hold a share: run thsm key redeal";
+  return holders.length < parties.length ? lack : undefined;
+}
+
 export function openRefresh(
   before: KeyRecord,
-  { parties, holders, threshold }: DealingRecord,
+  { parties, threshold }: DealingRecord,
   start: Pick<RefreshRecord, "hash" | "request" | "dealing" | "end">,
 ): Outcome {
   const { dealers, client } = start.request;
   if (dealers.length !== threshold || dealers.some((party) => party > parties.length)) {
     return conflict(`a refresh needs ${threshold} of the key's parties as dealers`);
   }
-  const lack = "not all parties of the key hold a share: run thsm key redeal";
-  const end = start.end ?? (holders.length < parties.length ? lack : undefined);
+  const jointly = needsResharing(before.dealing) ? "the key needs a joint refresh" : undefined;
+  const end = start.end ?? whyIncomplete(before.dealing) ?? jointly;
   const progress = { ready: new Map(), dealt: new Map(), isDealt: false, end };
   // A client's new request implies that the process behind its earlier one is gone.
   const replaced = "the same client requested another refresh";

@@ -10,6 +10,10 @@ export const capabilities = [
   "any-modulus-size",
   /** It accepts an empty Ed25519 message, and PSS salts of more than 64 bytes. */
   "any-length",
+  /** It takes part in joint dealings, and erases a replaced share only after verifying the new holders' proofs. */
+  "resharing",
+  /** It never releases its share of such a key to a dealer. */
+  "dealerless",
 ] as const;
 
 export type NodeCapability = (typeof capabilities)[number];

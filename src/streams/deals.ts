@@ -23,7 +23,7 @@ export class SealedShare {
   @IsName() readonly client!: string;
   @IsName() readonly node!: string;
   @IsParty() readonly party!: number;
-  /** Hash of the dealing. For a released share or a sub-share, hash of the redeal or refresh request. */
+  /** Hash of the dealing. For a released share or a sub-share, hash of the request, or the view of a joint dealing. */
   @IsMessageHash() readonly proposal!: string;
   /** The one-time key it is sealed to, base64url. */
   @IsX25519Key() readonly sealingKey!: string;

@@ -5,6 +5,7 @@
 import { Equals } from "../validation/validators.js";
 import * as backups from "./backups.js";
 import * as erasures from "./erasures.js";
+import * as joint from "./joint.js";
 import * as attributes from "./key-attributes.js";
 import * as common from "./key-event.js";
 import * as redeals from "./redeals.js";
@@ -28,6 +29,8 @@ export const keyEventTypes = {
   "redeal-proposed": ["redeal", "request", "RedealProposed"],
   // A request that may also name custodians, clients, or a backup to restore from.
   "redeal-wished": ["redeal", "request", "RedealWished"],
+  // A request that joint dealings fulfil, so that no share is released.
+  "reshare-proposed": ["redeal", "request", "ReshareProposed"],
   // Another client, or an affected node, has read the request.
   "redeal-known": ["redeal", "acknowledge", "ClientEvent"],
   "redeal-seen": ["redeal", "acknowledge", "NodeEvent"],
@@ -58,6 +61,19 @@ export const keyEventTypes = {
   "refreshed-confirmed": ["refresh", "confirm", "PartyEvent"],
   "refreshed-erased": ["refresh", "erase", "PartyEvent"],
 
+  "joint-proposed": ["joint", "request", "JointProposed"],
+  "joint-known": ["joint", "acknowledge", "ClientEvent"],
+  "joint-ready": ["joint", "authorise", "JointReady"],
+  "joint-dealt": ["joint", "authorise", "JointDealt"],
+  "joint-refused": ["joint", "veto", "JointRefused"],
+  "joint-ended": ["joint", "cancel", "Cancellation"],
+  "joint-recorded": ["joint", "deal", "JointRecorded"],
+  "joint-accepted": ["joint", "accept", "JointAccepted"],
+  "joint-rejected": ["joint", "reject", "RejectedEvent"],
+  "joint-activated": ["joint", "activate", "Activation"],
+  "joint-confirmed": ["joint", "confirm", "JointConfirmed"],
+  "joint-erased": ["joint", "erase", "JointErased"],
+
   "zone-known": ["key", "enforce-zone", "PartyEvent"],
   "backed-up": ["key", "back-up", "KeyBackedUp"],
   relabelled: ["key", "set-attribute", "Relabelling"],
@@ -79,12 +95,13 @@ type Formats = typeof common &
   typeof attributes &
   typeof redeals &
   typeof refreshes &
+  typeof joint &
   typeof backups &
   typeof erasures;
 
 export type KeyEventType = keyof Table;
 export type KeyStep = Table[KeyEventType][1];
-/** The ways in which a key gets new shares. A restore is a redeal from a backup. */
+/** The ways in which a key gets new shares. A restore is a redeal from a backup. A joint dealing has any `Purpose`. */
 export type ChangeKind = Exclude<Table[KeyEventType][0], "key">;
 
 /** The events with these wire names. */
@@ -137,6 +154,7 @@ const formats: Formats = {
   ...attributes,
   ...redeals,
   ...refreshes,
+  ...joint,
   ...backups,
   ...erasures,
 };

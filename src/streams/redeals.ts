@@ -30,19 +30,18 @@ class RedealRequestEvent extends ClientEvent {
   /** Holders that are permanently gone. The redeal does not wait for them to erase their shares. */
   @MayBeAbsent() @IsNameList() readonly lost?: string[];
   @IsReason() readonly reason!: string;
-  /** The dealer's one-time X25519 key, to which the shares are sealed. */
-  @IsX25519Key() readonly sealingKey!: string;
   /** After this time, no holder approves the request or releases a share for it. */
   @IsTime() readonly expires!: string;
 }
 
 export class RedealProposed extends RedealRequestEvent {
   @Equals("redeal-proposed") readonly type = "redeal-proposed";
+  /** The dealer's one-time X25519 key, to which the shares are sealed. */
+  @IsX25519Key() readonly sealingKey!: string;
 }
 
-/** A request that gives custodians a backup, restores the key from one, or changes the key's clients. */
-export class RedealWished extends RedealRequestEvent {
-  @Equals("redeal-wished") readonly type = "redeal-wished";
+/** A request that may give custodians a backup, or change the key's clients. */
+class RequestWithOptions extends RedealRequestEvent {
   /** The custodians who can recover the key. All holders must approve them and their threshold. */
   @IsAbsentUnless("custodianKeys") @IsCustodianNames() readonly custodians?: string[];
   /** Their public keys, in the same order. */
@@ -51,6 +50,15 @@ export class RedealWished extends RedealRequestEvent {
   @IsAbsentUnless("custodians") @IsOpening() readonly opening?: number;
   /** The clients that may sign from then on. All holders must approve that. Release 0.2.0 refuses the field. */
   @MayBeAbsent() @IsNameList() readonly clients?: string[];
+}
+
+export class ReshareProposed extends RequestWithOptions {
+  @Equals("reshare-proposed") readonly type = "reshare-proposed";
+}
+
+export class RedealWished extends RequestWithOptions {
+  @Equals("redeal-wished") readonly type = "redeal-wished";
+  @IsX25519Key() readonly sealingKey!: string;
   /** SHA-256 of the backup to restore from. Its custodians are asked instead of the holders. */
   @MayBeAbsent() @IsMessageHash() readonly restores?: string;
 }

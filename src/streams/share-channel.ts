@@ -26,7 +26,7 @@ const routes = {
   dealt: { stream: streamNames.deals, kind: "deal", repeated: ["node", "key"], sender: "client" },
   /** From a holder to the dealer of a redeal. No stream captures the heartbeat subject, and every client receives it. */
   released: { stream: "", kind: "beat", repeated: ["node"], sender: "node" },
-  /** From a dealer to another holder in a refresh. */
+  /** From a dealer to another node in a refresh or a joint dealing. */
   "sub-share": { stream: "", kind: "piece", repeated: ["node"], sender: "node" },
 } as const;
 

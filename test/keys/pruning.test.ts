@@ -36,6 +36,7 @@ describe("a key after many refreshes", () => {
       isUndestroyable: false,
       isClient: () => true,
       isClosed: () => false,
+      isUnproven: () => false,
       lacksShareOf: ({ hash }) => hash !== record.dealing.hash,
     });
     expect(erasure).to.deep.equal({ when: "now" });

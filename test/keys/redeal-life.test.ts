@@ -372,6 +372,7 @@ describe("a key that is dealt anew", () => {
         isClosed: () => false,
         isClient: () => true,
         lacksShareOf: () => false,
+        isUnproven: () => false,
       };
       return erasureOf({ hash: dealing.hash, shown, wasActive: true, ...unprotected }).when;
     });

@@ -25,7 +25,7 @@ function directoryAfter(messages: readonly StoredMessage[]): KeyDirectory {
 function erasure({ life: { record }, dealing, party }: KeyEntry): unknown {
   const facts = { wasActive: true, isUndestroyable: false, isClient: () => true };
   const shown = { record, dealing, party };
-  const nothing = { isClosed: () => false, lacksShareOf: () => false };
+  const nothing = { isClosed: () => false, lacksShareOf: () => false, isUnproven: () => false };
   return erasureOf({ hash: dealing.hash, shown, ...facts, ...nothing });
 }
 

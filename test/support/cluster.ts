@@ -67,6 +67,8 @@ export interface TestClusterOptions {
   readonly nodes?: readonly string[];
   /** THSM_REQ as releases until 0.2.0 made it: one message a subject. */
   readonly isWriteOnce?: boolean;
+  /** The lines of the section `[keys]`. Default: no such section. */
+  readonly keys?: readonly string[];
   /** Leave the streams out. */
   readonly isBare?: boolean;
   /** How many NATS servers keep each stream. Members connect to any. */
@@ -127,8 +129,9 @@ export async function startCluster(options: TestClusterOptions = {}): Promise<Te
     `[[token]]\nname = "zones"\nclients = ["alice", "bob"]`,
     `[[token]]\nname = "other"\nclients = ["eve"]`,
   ];
+  const section = options.keys === undefined ? [] : ["[keys]", ...options.keys];
   const head = `version = 1\nname = "test"\nservers = ${JSON.stringify(urls)}`;
-  await writeFile(join(dir, "cluster.toml"), [head, ...members, ...tokens].join("\n"));
+  await writeFile(join(dir, "cluster.toml"), [head, ...members, ...tokens, ...section].join("\n"));
 
   const connections: NatsConnection[] = [];
   const connect = async (name: string): Promise<NatsConnection> => {

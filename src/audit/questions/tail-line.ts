@@ -7,6 +7,7 @@ import { custodianSetText } from "../../identity/custodian.js";
 import { namedCustodianSet } from "../../keys/backups.js";
 import { namedText } from "../../evidence/named.js";
 import type { KeptStream } from "../../streams/subjects.js";
+import { optionsOf } from "../../keys/redeal.js";
 
 /** One stored message. */
 export interface TailLine {
@@ -206,11 +207,13 @@ function describe(admitted: Admitted, names: TailContext): Description {
       const to = `${body.threshold} of ${body.parties.join(",")}`;
       return { type, text: `requests a redeal to ${to}: ${body.reason}` };
     }
+    case "reshare-proposed":
     case "redeal-wished": {
       const to = `${body.threshold} of ${body.parties.join(",")}`;
       const guard = namedCustodianSet(body);
       const how = [
-        ...(body.restores === undefined ? [] : ["from a backup"]),
+        ...(body.type === "reshare-proposed" ? ["without a dealer"] : []),
+        ...(optionsOf(body).restores === undefined ? [] : ["from a backup"]),
         ...(guard === undefined ? [] : [`recoverable by ${custodianSetText(guard)}`]),
         ...(body.clients === undefined ? [] : [`for the clients ${body.clients.join(",")}`]),
       ].join(", ");
@@ -247,18 +250,21 @@ function describe(admitted: Admitted, names: TailContext): Description {
     case "redealt-accepted":
     case "redealt-confirmed":
       return { type, text: `new share ${type.slice("redealt-".length)}` };
+    case "joint-activated":
     case "redealt-activated":
       return { type, text: "key signs with its new shares" };
     case "redealt-erased":
       return { type, text: "old share erased" };
     case "refresh-proposed":
       return { type, text: "requests a refresh of the key's shares" };
+    case "joint-known":
     case "refresh-known":
       return { type, text: "supports refreshes of this key" };
     case "refresh-ready":
       return { type, text: "is ready for the refresh" };
     case "refresh-refused":
       return { type, text: `REFUSES the refresh: ${body.reason}`, isFailure: true };
+    case "joint-dealt":
     case "refresh-dealt":
       return { type, text: "has dealt its sub-shares" };
     case "refresh-ended":
@@ -268,6 +274,7 @@ function describe(admitted: Admitted, names: TailContext): Description {
         type,
         text: `publishes the public record of the refreshed shares, epoch ${body.epoch}`,
       };
+    case "joint-rejected":
     case "refreshed-rejected":
       return { type, text: `new share REJECTED, ${body.code}: ${body.reason}`, isFailure: true };
     case "refreshed-accepted":
@@ -277,6 +284,27 @@ function describe(admitted: Admitted, names: TailContext): Description {
       return { type, text: "key signs with its refreshed shares" };
     case "refreshed-erased":
       return { type, text: "old share erased" };
+    case "joint-proposed": {
+      const guard = namedCustodianSet(body);
+      const backup = guard === undefined ? "" : `, recoverable by ${custodianSetText(guard)}`;
+      return { type, text: `asks the nodes to deal new shares to each other${backup}` };
+    }
+    case "joint-ready":
+      return { type, text: "is ready for its sub-shares" };
+    case "joint-refused":
+      return { type, text: `ENDS the attempt: ${body.reason}`, isFailure: true };
+    case "joint-ended":
+      return { type, text: `attempt cancelled: ${body.reason}`, isFailure: true };
+    case "joint-recorded":
+      return {
+        type,
+        text: `publishes the public record of the nodes' ${body.purpose}, epoch ${body.epoch}`,
+      };
+    case "joint-accepted":
+    case "joint-confirmed":
+      return { type, text: `new share ${type.slice("joint-".length)}` };
+    case "joint-erased":
+      return { type, text: "share erased" };
     case "public-relabelled":
     case "public-removed":
       return { type, text: type.replace("-", " key object ") };

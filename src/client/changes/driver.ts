@@ -64,6 +64,23 @@ export class ChangeFailed extends HsmError {
   }
 }
 
+/** Another attempt would wait for the same members. */
+export class NoResponse extends ChangeFailed {
+  constructor(names: readonly string[]) {
+    super(
+      `no response from ${names.join(", ")}. Each must run this version, and an application must log in to each client once. ` +
+        "Use thsm node replace for a node that is permanently gone, or --without to skip a client",
+    );
+  }
+}
+
+/** The fields that only some kinds of dealing have, and that the next one must not inherit. */
+const uninherited = Object.fromEntries(
+  ["redeal", "refresh", "joint", "purpose", "transcript", "verificationRoot", "public"].map(
+    (name) => [name, undefined],
+  ),
+);
+
 /** How many epoch numbers a dealing tries while other dealings take them first. */
 const maxEpochs = 5;
 
@@ -102,6 +119,14 @@ export class ChangeDriver<Kind extends ChangeKind> {
       (one): one is Extract<Change, { kind: Kind }> =>
         one.hash === this.hash && one.kind === this.#kind,
     );
+  }
+
+  /** @throws HsmError `ERR_CONFLICT` if the request is not recorded; ChangeFailed if it has ended */
+  requireOpen(): Extract<Change, { kind: Kind }> {
+    const { change } = this;
+    if (change === undefined) throw new HsmError("ERR_CONFLICT", "the request did not take effect");
+    if (change.end !== undefined) throw new ChangeFailed(change.end);
+    return change;
   }
 
   /** Waits until `isDone` holds, the change has ended, or `limit` fires. */
@@ -159,7 +184,7 @@ export class ChangeDriver<Kind extends ChangeKind> {
     await publishDecision(bus, client, { keyId: this.keyId, hash: dealing.hash }, activation);
     await bus.keys.catchUp();
     // A key that is in use keeps every backup whose activation has been stored.
-    if (this.#kind !== "generation") this.#backupFile = undefined;
+    if (dealing.kind !== "generation") this.#backupFile = undefined;
     await this.until(() => this.#isActive(), AbortSignal.timeout(source.acceptMs));
     if (!this.#isActive()) {
       this.#requireProposed();
@@ -170,24 +195,22 @@ export class ChangeDriver<Kind extends ChangeKind> {
 
   async #publishDealing({ fields, lifetimeMs }: Required<ShareSource>["dealing"]): Promise<void> {
     const { bus, client } = this.#context;
-    let epoch = 0;
+    let epoch = -1;
     for (let attempt = 1; attempt <= maxEpochs; attempt++) {
       const record = bus.keys.record(this.keyId);
       // Publish again only if another dealing has just taken the epoch number.
       if (record === undefined || nextEpoch(record) === epoch) return;
       epoch = nextEpoch(record);
-      const { ...next } = Object.assign({}, record.proposal, fields);
+      const { ...next } = Object.assign({}, record.proposal, uninherited, fields);
       const body = {
         ...next,
         type: wireName(this.#kind, "deal"),
         // A dealing names its request in a field that is called after the kind.
-        redeal: undefined,
-        refresh: undefined,
         [this.#kind]: this.hash,
         epoch,
         client,
-        // All nodes must accept, because the old shares will be erased.
-        minimum: next.parties.length,
+        // All nodes must accept, because the old shares will be erased. A joint dealing counts its receivers.
+        minimum: "minimum" in fields ? fields.minimum : next.parties.length,
         ...validFor(lifetimeMs),
       };
       this.#dealing = (await publishKeyEvent(bus, this.keyId, body)).hash;
@@ -255,8 +278,10 @@ export class ChangeDriver<Kind extends ChangeKind> {
 }
 
 /** The nodes that have neither accepted nor rejected their shares. */
-export function silentParties({ accepted, rejected, parties }: DealingRecord): string[] {
-  return parties.filter((_, i) => !accepted.has(i + 1) && !rejected.has(i + 1));
+export function silentParties({ accepted, rejected, parties, absent }: DealingRecord): string[] {
+  return parties.filter(
+    (node, i) => !absent.includes(node) && !accepted.has(i + 1) && !rejected.has(i + 1),
+  );
 }
 
 /** The token's other clients. They must acknowledge a change, or they might keep requesting the old shares. */

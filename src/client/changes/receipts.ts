@@ -1,6 +1,7 @@
 /** @module Finds the old shares that remain after a redeal or refresh, and waits for their erasure. */
-import { nodesWithShare, unconfirmedNodes, type DealingRecord } from "../../keys/dealing.js";
+import { nodesWithShare, type DealingRecord } from "../../keys/dealing.js";
 import { toleratedCompromises } from "../../keys/group-key.js";
+import { unconfirmedNodes } from "../../keys/settlement.js";
 import type { OpenReceipts } from "../api.js";
 import type { Bus } from "../bus.js";
 import { waitFor } from "./waiting.js";

@@ -95,16 +95,23 @@ function causeOfSilence(node: string, { cluster, connection }: Bus): string | un
   return `${node} is running: see its log, and run thsm status`;
 }
 
+/** What is known of the nodes that are running but did not answer. */
+export function causesOfSilence(
+  bus: Bus,
+  nodes: readonly string[],
+  suitsEveryRelease: boolean,
+): string[] {
+  return nodes
+    .filter((node) => bus.health.isAlive(node))
+    .flatMap((node) => causeOfSilence(node, bus) ?? (suitsEveryRelease ? [] : oldRelease(node)));
+}
+
 function timeoutError(bus: Bus, { dealing, proposal }: KeyRecord, enrollmentMs: number): HsmError {
   const { accepted, rejected, parties, kind } = dealing;
   const missing = parties.filter((_, index) => !accepted.has(index + 1));
   const causes = [
     ...[...rejected].map(([party, why]) => `${parties[party - 1]} rejected its share: ${why}`),
-    ...silentParties(dealing)
-      .filter((node) => bus.health.isAlive(node))
-      .flatMap(
-        (node) => causeOfSilence(node, bus) ?? (isFirstScheme(proposal) ? [] : oldRelease(node)),
-      ),
+    ...causesOfSilence(bus, silentParties(dealing), isFirstScheme(proposal)),
   ];
   const remedy =
     causes.length === 0 ? "start them" : `${causes.join(". ")}. Repair or start those nodes`;

@@ -4,6 +4,8 @@
 import { describeError } from "../../errors.js";
 import { redealsOf, type KeyRecord, type RedealRecord } from "../../keys/key-record.js";
 import { isOverdue } from "../../keys/change.js";
+import { needsResharing } from "../../keys/dealing.js";
+import { openJoints } from "../../keys/joint.js";
 import { openRefreshes } from "../../keys/refresh.js";
 import type { Bus } from "../bus.js";
 import { publishDecision, type Decision } from "../keys/decisions.js";
@@ -42,6 +44,12 @@ export class ChangeWatcher {
       const [refresh] = record.followers.has(this.#client) ? [] : openRefreshes(record);
       if (refresh !== undefined)
         await this.#publish(record, refresh.hash, { type: "refresh-known" });
+      for (const { hash, purpose, request } of needsResharing(record.dealing)
+        ? []
+        : openJoints(record)) {
+        if (purpose !== "refresh" || request.client === this.#client) continue;
+        await this.#publish(record, hash, { type: "joint-known" });
+      }
     }
   }
 
@@ -63,7 +71,7 @@ export class ChangeWatcher {
       await publishDecision(this.#bus, this.#client, { keyId, hash }, decision);
     } catch (error) {
       const facts = { key: keyId, error: describeError(error) };
-      if (decision.type === "refresh-known")
+      if (decision.type === "refresh-known" || decision.type === "joint-known")
         this.#bus.log.warn(
           { event: "cannot-answer-a-refresh", ...facts },
           "cannot acknowledge another client's refresh",

@@ -6,7 +6,7 @@ import { ChangeDriver, type ChangeContext } from "../changes/driver.js";
 import { sharesFromDealer } from "../changes/share-delivery.js";
 import { withoutRepeats } from "../changes/progress.js";
 import type { Dealer } from "../dealer/dealer.js";
-import { publishKeyEvent } from "../keys/decisions.js";
+import { publishKeyEvent, type Decision } from "../keys/decisions.js";
 import { decideAll, initialDecisions } from "../keys/key-updates.js";
 import { proposalOf, type NewKeyOptions, type ProposalTerms } from "./key-proposal.js";
 
@@ -25,8 +25,7 @@ export async function dealAndActivate(
   const report = withoutRepeats(options.onProgress);
   const parties = cluster.parties.map(({ name }) => name);
   const total = parties.length;
-  const decisions = initialDecisions(options.publicNames, options.bond);
-  if (isMadeUndestroyable(bus, options)) decisions.push({ type: "undestroyable" });
+  const decisions = decisionsOf(bus, options);
 
   const reportPrimes = (done: number): void => {
     if ((options.algorithm ?? "rsa") === "rsa") report({ step: "primes", done, total: 2 });
@@ -55,6 +54,13 @@ export async function dealAndActivate(
   const { cause } = failure ?? {};
   const reason = failure === undefined ? "it was destroyed at once" : reasonOf(cause);
   throw new HsmError("ERR_KEY_ABANDONED", `no key was created: ${reason}`, { cause });
+}
+
+/** The attributes that a new key gets before its activation. @throws as `isMadeUndestroyable` */
+export function decisionsOf(bus: Bus, options: NewKeyOptions): Decision[] {
+  const decisions = initialDecisions(options.publicNames, options.bond);
+  if (isMadeUndestroyable(bus, options)) decisions.push({ type: "undestroyable" });
+  return decisions;
 }
 
 /** @throws HsmError `ERR_REFUSED_BY_POLICY`, `ERR_INVALID_ARGUMENT` */

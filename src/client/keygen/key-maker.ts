@@ -3,6 +3,7 @@
  * even from another process.
  */
 import { randomBytes } from "node:crypto";
+import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { modulusSizes } from "../../scheme/index.js";
@@ -22,6 +23,7 @@ import {
   type ProposalTerms,
 } from "./key-proposal.js";
 import { dealAndActivate, type KeygenContext } from "./deal-new-key.js";
+import { JointGeneration, whyDealer } from "./generate-jointly.js";
 import type { PreparedDealers } from "../dealer/prepared-dealers.js";
 
 /** What making keys needs of its client. */
@@ -45,7 +47,7 @@ export class KeyMaker {
   readonly #context: MakerContext;
   readonly #client: string;
   /** Key generations in progress in this process, by key ID. */
-  readonly #generating = new Map<string, Promise<KeyInfo>>();
+  readonly #generating = new Map<string, Promise<KeyRecord | undefined>>();
 
   constructor(context: MakerContext) {
     this.#context = context;
@@ -74,26 +76,63 @@ export class KeyMaker {
     await bus.keys.catchUp();
     await this.#context.sweep();
     const operationId = options.operationId ?? randomBytes(16);
-    for (let attempt = 1; ; attempt++) {
+    const job = { options, deadlineMs };
+    const joint = dealer === undefined ? this.#jointGeneration(bus, job) : undefined;
+    const make = (keyId: string): Promise<KeyRecord | undefined> =>
+      joint?.attempt(keyId) ??
+      (dealer === undefined
+        ? this.#generate(bus, keyId, job)
+        : this.#deal(bus, keyId, job, dealer));
+    for (let attempt = 1; ;) {
       const keyId = keyIdOf(this.#client, operationId, attempt);
-      const running = this.#generating.get(keyId);
-      if (running !== undefined) return await running;
       const record = bus.keys.record(keyId);
-      if (record?.state === "active") return bus.keys.info(record);
-      if (record === undefined) {
-        const job = { options, deadlineMs };
-        const generation = (
-          dealer === undefined
-            ? this.#generate(bus, keyId, job)
-            : this.#deal(bus, keyId, job, dealer)
-        ).finally(() => this.#generating.delete(keyId));
-        this.#generating.set(keyId, generation);
-        return await generation;
+      if (record === undefined && !this.#generating.has(keyId)) {
+        this.#generating.set(
+          keyId,
+          make(keyId).finally(() => this.#generating.delete(keyId)),
+        );
       }
-      if (record.state === "proposed") await this.#takeOver(bus, record);
+      const running = this.#generating.get(keyId);
+      if (running !== undefined) {
+        const made = await running;
+        if (made !== undefined) return bus.keys.info(made);
+        continue;
+      }
+      if (record?.state === "proposed") await this.#takeOver(bus, record);
       // It may have become active meanwhile.
-      if (bus.keys.record(keyId)?.state === "active") attempt -= 1;
+      const latest = bus.keys.record(keyId);
+      if (latest?.state === "active") return bus.keys.info(latest);
+      attempt++;
     }
+  }
+
+  /** Undefined if a dealer generates the key. @throws HsmError `ERR_REFUSED_BY_POLICY` if the caller forbids that */
+  #jointGeneration(bus: Bus, { options, deadlineMs }: KeyJob): JointGeneration | undefined {
+    const context = this.#changeContext(bus, options);
+    const reason = whyDealer(context.cluster, context, options);
+    if (reason === undefined) {
+      return new JointGeneration(context, options, this.signalOf(options, deadlineMs));
+    }
+    if (options.isDealerless === true) {
+      throw new HsmError("ERR_REFUSED_BY_POLICY", `this key would need a dealer: ${reason}`);
+    }
+    if (context.cluster.keys !== undefined && (options.algorithm ?? "rsa") !== "rsa") {
+      bus.log.warn(
+        { event: "key-generated-by-a-dealer", reason },
+        "the nodes would refuse to generate this key, so this machine deals it and briefly holds it",
+      );
+    }
+    return undefined;
+  }
+
+  #changeContext(bus: Bus, options: NewKeyOptions): Omit<KeygenContext, "dealer"> {
+    const { cluster, openSession } = this.#context;
+    return {
+      ...this.terms(options),
+      bus,
+      cluster,
+      openSession: () => openSession(bus, options.token),
+    };
   }
 
   /**
@@ -106,7 +145,7 @@ export class KeyMaker {
     await bus.keys.catchUp();
   }
 
-  async #generate(bus: Bus, keyId: string, job: KeyJob): Promise<KeyInfo> {
+  async #generate(bus: Bus, keyId: string, job: KeyJob): Promise<KeyRecord> {
     const { algorithm = "rsa", modulusBits = 2048 } = job.options;
     if (algorithm === "rsa" && !modulusSizes.includes(modulusBits)) {
       await this.requireSize(bus, modulusBits, this.signalOf(job.options, job.deadlineMs));
@@ -128,16 +167,9 @@ export class KeyMaker {
     keyId: string,
     { options, deadlineMs }: KeyJob,
     dealer: KeygenContext["dealer"],
-  ): Promise<KeyInfo> {
-    const context = {
-      ...this.terms(options),
-      bus,
-      cluster: this.#context.cluster,
-      dealer,
-      openSession: () => this.#context.openSession(bus, options.token),
-    };
-    const signal = this.signalOf(options, deadlineMs);
-    return bus.keys.info(await dealAndActivate(context, keyId, options, signal));
+  ): Promise<KeyRecord> {
+    const context = { ...this.#changeContext(bus, options), dealer };
+    return await dealAndActivate(context, keyId, options, this.signalOf(options, deadlineMs));
   }
 
   /**
@@ -171,7 +203,7 @@ export class KeyMaker {
   terms(options: Pick<GenerateKeyOptions, "algorithm">): ProposalTerms {
     const { cluster, config } = this.#context;
     const parties = cluster.parties.length;
-    const configured = config.threshold ?? majorityOf(parties);
+    const configured = config.threshold ?? cluster.keys?.threshold ?? majorityOf(parties);
     const threshold = schemeFor(options).thresholdFor?.(configured) ?? configured;
     const minimum = config.minimumAccepted ?? defaultMinimum(parties, threshold);
     return {

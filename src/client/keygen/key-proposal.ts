@@ -17,6 +17,7 @@ import {
 } from "../../scheme/index.js";
 import { formatVersion, maxInputs } from "../../streams/fields.js";
 import { KeyProposed } from "../../streams/key-attributes.js";
+import { requiringVersion } from "../../streams/key-event.js";
 import { validated } from "../../validation/validate.js";
 import { initialDecisions, requireShape } from "../keys/key-updates.js";
 import { hashes, type GenerateKeyOptions, type KeyAlgorithm, type KeyPolicy } from "../api.js";
@@ -61,6 +62,8 @@ export function schemeFor({ algorithm = "rsa" }: Pick<GenerateKeyOptions, "algor
 /** The options for a generated or imported key. */
 export interface NewKeyOptions extends GenerateKeyOptions {
   readonly isImported?: boolean;
+  /** Capabilities that its nodes must have. */
+  readonly requires?: readonly string[] | undefined;
 }
 
 /** The fields of a proposal that come from the client's configuration. */
@@ -165,7 +168,8 @@ export function proposalOf(
     ...options.policy,
   };
   return {
-    version: formatVersion,
+    version: options.requires === undefined ? formatVersion : requiringVersion,
+    requires: options.requires,
     type: "proposed",
     key: keyId,
     epoch: 0,

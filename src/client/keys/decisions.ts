@@ -17,12 +17,7 @@ type Decided<T> = T extends unknown
   ? Omit<T, "version" | "key" | "client" | "proposal" | "time">
   : never;
 /** The events that a client can publish about an existing key, without their common fields. */
-export type Decision = Decided<
-  Exclude<
-    KeyEvent,
-    StepEvent<"deal"> | KeyEvent<"redeal-proposed" | "refresh-proposed"> | { node: string }
-  >
->;
+export type Decision = Decided<Exclude<KeyEvent, StepEvent<"deal" | "request"> | { node: string }>>;
 
 /** Signs and publishes a message. Returns its hash once it is stored. */
 export async function publishSigned(
@@ -119,6 +114,11 @@ export async function publishCancellation(
       bus.log.error(
         { event: "cannot-end-a-re-deal", key, error },
         "cannot cancel a redeal; its request will expire",
+      );
+    } else if (kind === "joint") {
+      bus.log.error(
+        { event: "cannot-end-a-joint-dealing", key, error },
+        "cannot cancel the nodes' attempt to generate, refresh or reshare a key; it will expire",
       );
     } else {
       bus.log.error(

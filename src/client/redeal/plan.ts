@@ -11,12 +11,14 @@ import {
 import { thresholdKeyOf } from "../../keys/group-key.js";
 import { approvalsFor, canRedealFromEarlier } from "../../keys/redeal.js";
 import { holderNames } from "../../keys/dealing.js";
+import { usesResharing, whyNoDealer } from "../../keys/resharing.js";
+import { jointSchemeOf } from "../../scheme/schemes.js";
 import { isValidThreshold, schemeOf } from "../../scheme/index.js";
 import { formatVersion } from "../../streams/fields.js";
-import { RedealProposed, RedealWished } from "../../streams/redeals.js";
+import { RedealProposed, RedealWished, ReshareProposed } from "../../streams/redeals.js";
 import { majorityOf } from "../../util/threshold.js";
 import { validated } from "../../validation/validate.js";
-import type { RedealWish } from "../api.js";
+import type { RedealOptions, RedealWish } from "../api.js";
 import { validFor } from "../keys/decisions.js";
 
 /** The terms of a request. */
@@ -42,6 +44,8 @@ export interface RedealPlan extends RedealTerms {
   /** The holders or custodians who are asked. `needed` of them must approve. */
   readonly approvers: readonly string[];
   readonly needed: number;
+  /** The nodes deal to each other, and the key is not reconstructed. */
+  readonly isResharing?: boolean;
 }
 
 /**
@@ -108,7 +112,11 @@ export function planRedeal(
   cluster: Cluster,
   present: KeyRecord,
   request: RedealWish,
-  { lost: declaredLost = [], custodians }: Partial<Pick<RedealTerms, "lost" | "custodians">>,
+  {
+    lost: declaredLost = [],
+    custodians,
+    usesDealer = false,
+  }: Partial<Pick<RedealTerms, "lost" | "custodians">> & Pick<RedealOptions, "usesDealer">,
 ): RedealPlan {
   // After a failed handover or a forged restore, only an earlier dealing has enough shares.
   const gone = lostNodes(cluster, declaredLost);
@@ -146,7 +154,27 @@ export function planRedeal(
       `all ${dealing.holders.length} holders must approve ${what}, but ${lost.join(", ")} cannot. First replace the lost nodes in a redeal ${first}`,
     );
   }
-  return { ...sharing, custodians, approvers: holders, needed };
+  const isResharing = !usesDealer && usesResharing(cluster, present);
+  const fault = isResharing ? resharingFault(sharing) : whyNoDealer(present);
+  if (fault !== undefined) refuse(record, fault);
+  return { ...sharing, custodians, approvers: holders, needed, isResharing };
+}
+
+/** Finds before anybody approves what the nodes would refuse afterwards. */
+function resharingFault({
+  record,
+  nodes,
+  threshold,
+}: Pick<RedealPlan, "record" | "nodes" | "threshold">): string | undefined {
+  const { proposal, dealing } = record;
+  return jointSchemeOf(proposal)?.fault({
+    purpose: "redeal",
+    base: thresholdKeyOf(proposal),
+    parties: nodes.length,
+    threshold,
+    dealers: dealing.holders.slice(0, dealing.threshold),
+    receivers: nodes.map((_, i) => i + 1),
+  });
 }
 
 /** Retired nodes always count as lost. */
@@ -160,11 +188,11 @@ function refuse({ label, keyId }: KeyRecord, text: string): never {
   throw new HsmError("ERR_INVALID_ARGUMENT", `key ${label} (${keyId.slice(0, 8)}): ${text}`);
 }
 
-/** The body of `redeal-proposed`, or of `redeal-wished` if it involves custodians or changes the clients. */
+/** The body of the request. Without a dealer's one-time key, it asks for a resharing. */
 export function requestBody(
   cluster: Cluster,
   client: string,
-  terms: RedealTerms & Readonly<Record<"keyId" | "base" | "sealingKey", string>>,
+  terms: RedealTerms & Readonly<{ keyId: string; base: string; sealingKey: string | undefined }>,
   reason: string,
   lifetimeMs: number,
 ): RedealRequest {
@@ -180,7 +208,7 @@ export function requestBody(
     identities: nodes.map((node) => cluster.find("node", node)?.identity.text),
     ...(lost.length === 0 ? {} : { lost }),
     reason,
-    sealingKey,
+    ...(sealingKey === undefined ? {} : { sealingKey }),
     ...validFor(lifetimeMs),
   };
   const extras = {
@@ -188,6 +216,10 @@ export function requestBody(
     ...(clients === undefined ? {} : { clients }),
     ...(restores === undefined ? {} : { restores }),
   };
+  if (sealingKey === undefined) {
+    const resharing = { ...body, ...extras, type: "reshare-proposed" };
+    return validated(ReshareProposed, resharing, "ERR_INVALID_ARGUMENT");
+  }
   return Object.keys(extras).length === 0
     ? validated(RedealProposed, body, "ERR_INVALID_ARGUMENT")
     : validated(

@@ -1,4 +1,4 @@
-/** @module Redeals keys: the holders' administrators approve, and the holders release their shares to a dealer process. */
+/** @module Redeals keys: the holders' administrators approve, and the holders reshare or release their shares to a dealer. */
 import { fingerprintsOf } from "../../identity/approvals.js";
 import type { SealedShare } from "../../streams/deals.js";
 import { listenForShares } from "../../streams/share-channel.js";
@@ -6,9 +6,9 @@ import type { RedealOptions, RedealResult } from "../api.js";
 import { custodianSetOf, requireBackup } from "../changes/backup.js";
 import { activeRecord, type ChangeContext } from "../changes/driver.js";
 import { awaitReceipts } from "../changes/receipts.js";
-import type { Redealer } from "../dealer/redealer.js";
 import { planRedeal } from "./plan.js";
 import { ReleasedShares } from "./released-shares.js";
+import { reshare } from "./reshare.js";
 import { RedealRun, type KeySource, type OpenRedeal } from "./run.js";
 
 /** `enrollmentMs` is how long nodes have to accept their new shares. */
@@ -21,28 +21,30 @@ export async function redealKeys(
   signal: AbortSignal,
 ): Promise<RedealResult[]> {
   const { bus, cluster } = context;
-  const { wishes: requests, lost = [], backup } = options;
+  const { wishes: requests, lost = [], backup, usesDealer = false } = options;
   if (backup !== undefined) await requireBackup(backup);
   const custodians = backup && custodianSetOf(backup);
   const plans = requests.map((request) =>
-    planRedeal(cluster, activeRecord(bus, request.keyId), request, { lost, custodians }),
+    planRedeal(cluster, activeRecord(bus, request.keyId), request, {
+      lost,
+      custodians,
+      usesDealer,
+    }),
   );
   const run = new RedealRun(context, options, signal);
-  const results = await run.execute(plans, (relay) => new Holders(run, relay, options));
+  const results = await run.execute(plans, () => new Holders(run, options));
   return await awaitReceipts(bus, results, signal);
 }
 
 class Holders implements KeySource {
   readonly #run: RedealRun;
-  readonly #relay: Redealer;
   readonly #options: Options;
   readonly #subscription: { unsubscribe(): void };
   readonly #shares = new WeakMap<OpenRedeal, ReleasedShares>();
   readonly #shownFingerprints = new Set<string>();
 
-  constructor(run: RedealRun, relay: Redealer, options: Options) {
+  constructor(run: RedealRun, options: Options) {
     this.#run = run;
-    this.#relay = relay;
     this.#options = options;
     const { cluster, bus } = run.context;
     this.#subscription = listenForShares(
@@ -58,7 +60,11 @@ class Holders implements KeySource {
   async reasonNotReady(redeal: OpenRedeal): Promise<string | undefined> {
     const approved = [...(redeal.driver.change?.approved ?? [])];
     redeal.report("approved", approved, redeal.needed);
-    if ((await this.#sharesOf(redeal).quorum()).length > 0) return undefined;
+    const isReady =
+      redeal.isResharing === true
+        ? approved.length >= redeal.needed
+        : (await this.#sharesOf(redeal).quorum()).length > 0;
+    if (isReady) return undefined;
     return `${approved.length} of ${redeal.needed} holders approved in time`;
   }
 
@@ -75,6 +81,7 @@ class Holders implements KeySource {
   }
 
   async complete(redeal: OpenRedeal): Promise<string | undefined> {
+    if (redeal.isResharing === true) return await reshare(this.#run, redeal, this.#options);
     const { enrollmentMs, backup } = this.#options;
     const shares = this.#sharesOf(redeal);
     try {
@@ -104,12 +111,11 @@ class Holders implements KeySource {
   }
 
   #sharesOf(redeal: OpenRedeal): ReleasedShares {
-    const { context, signal } = this.#run;
+    const { context, signal, relay } = this.#run;
     const { keys, log } = context.bus;
     const [key, { record }] = [redeal.record.keyId, keys.key(redeal.record)];
     const shares =
-      this.#shares.get(redeal) ??
-      new ReleasedShares({ key, record, relay: this.#relay, log, signal });
+      this.#shares.get(redeal) ?? new ReleasedShares({ key, record, relay, log, signal });
     this.#shares.set(redeal, shares);
     return shares;
   }

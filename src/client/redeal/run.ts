@@ -1,6 +1,6 @@
 /**
  * @module Runs the redeal requests of one command. It publishes them together, so that people approve them together, and
- * deals each key as soon as its `KeySource` can reconstruct it.
+ * deals each key as soon as its `KeySource` is ready.
  */
 import { describeError, HsmError } from "../../errors.js";
 import { proposedNumbers } from "../../keys/group-key.js";
@@ -8,7 +8,12 @@ import { redealsOf } from "../../keys/key-record.js";
 import { maxRedealLifetimeMs } from "../../keys/redeal.js";
 import type { SignedMessage } from "../../streams/envelope.js";
 import type { BackupWish, RedealOptions, RedealProgress, RedealResult } from "../api.js";
-import { ChangeDriver, otherClients, type ChangeContext } from "../changes/driver.js";
+import {
+  ChangeDriver,
+  otherClients,
+  type ChangeContext,
+  type ShareSource,
+} from "../changes/driver.js";
 import { dealingMs, sharesFromDealer } from "../changes/share-delivery.js";
 import { namesOf, withoutRepeats } from "../changes/progress.js";
 import { openReceipts } from "../changes/receipts.js";
@@ -23,7 +28,8 @@ export type RunOptions = Omit<RedealOptions, "wishes">;
 /** A published request. */
 export type OpenRedeal<Plan extends RedealPlan = RedealPlan> = Plan & {
   readonly message: SignedMessage;
-  readonly sealingKey: string;
+  /** Undefined in a resharing. */
+  readonly sealingKey: string | undefined;
   readonly driver: ChangeDriver<"redeal">;
   readonly report: (step: RedealProgress["step"], nodes: readonly string[], total: number) => void;
 };
@@ -56,6 +62,7 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
   /** By the hash of the request. */
   readonly open: Map<string, OpenRedeal<Plan>> = new Map();
   readonly #options: RunOptions;
+  #relay: Redealer | undefined;
   #woken = new AbortController();
 
   constructor(context: ChangeContext, options: RunOptions, signal: AbortSignal) {
@@ -64,25 +71,23 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
     this.#options = options;
   }
 
-  /**
-   * `sourceOf` receives the process that holds the one-time keys of the requests.
-   * @throws HsmError as `HsmClient.redealKeys`
-   */
-  async execute(
-    plans: readonly Plan[],
-    sourceOf: (relay: Redealer) => KeySource<Plan>,
-  ): Promise<RedealResult[]> {
+  /** The process that holds the one-time keys of the requests. Resharings never start it. */
+  get relay(): Redealer {
+    return (this.#relay ??= new Redealer());
+  }
+
+  /** @throws HsmError as `HsmClient.redealKeys` */
+  async execute(plans: readonly Plan[], sourceOf: () => KeySource<Plan>): Promise<RedealResult[]> {
     const { timeoutMs = defaultApprovalMs } = this.#options;
     if (timeoutMs > maxRedealLifetimeMs) {
       const text = `a request can wait for approval for at most ${maxRedealLifetimeMs / 86_400_000} days: reduce --wait`;
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }
     const endsMs = performance.now() + timeoutMs;
-    const relay = new Redealer();
     let source: KeySource<Plan> | undefined;
     try {
-      source = sourceOf(relay);
-      for (const plan of plans) await this.#request(plan, relay, timeoutMs);
+      source = sourceOf();
+      for (const plan of plans) await this.#request(plan, timeoutMs);
       await this.context.bus.keys.catchUp();
       await source.ask();
       const results: RedealResult[] = [];
@@ -102,7 +107,7 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
       throw cause;
     } finally {
       // Ending the process destroys the keys that it has reconstructed.
-      relay.end();
+      this.#relay?.end();
       await source?.close();
     }
   }
@@ -145,28 +150,25 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
     const failure = await driver.run(async () => {
       const dealt = await dealer.redeal(driver.keyId, parties.length, threshold, signal);
       const terms = { threshold, parties, ...(clients === undefined ? {} : { clients }) };
-      // Only a refreshed dealing has a `verificationRoot`.
-      const fields = { verificationRoot: undefined, ...proposedNumbers(dealt), ...terms };
+      const fields = { ...proposedNumbers(dealt), ...terms };
       return {
         ...sharesFromDealer(context.bus, dealer, { enrollmentMs, backup }, signal),
         dealing: { fields, lifetimeMs: dealingMs(enrollmentMs) },
-        onStep: (step, dealing) => {
-          const nodes = step === "active" ? parties : namesOf(dealing, dealing.accepted);
-          if (step !== "test") report(step, nodes, parties.length);
-        },
+        onStep: stepReporter({ nodes: parties, report }),
       };
     });
     if (failure !== undefined && signal.aborted) throw failure.cause;
     return failure?.reason;
   }
 
-  async #request(plan: Plan, relay: Redealer, timeoutMs: number): Promise<void> {
+  async #request(plan: Plan, timeoutMs: number): Promise<void> {
     const { bus, client } = this.context;
     const { keyId } = plan.record;
     // The process behind an earlier request of this client has presumably died.
     for (const earlier of this.#requestsOfClient(keyId))
       await earlier.cancel("a newer request replaced it");
-    const sealingKey = await relay.listen(keyId, this.signal);
+    const sealingKey =
+      plan.isResharing === true ? undefined : await this.relay.listen(keyId, this.signal);
     const terms = { ...plan, keyId, base: plan.record.dealing.hash, sealingKey };
     const body = requestBody(this.context.cluster, client, terms, this.#options.reason, timeoutMs);
     const message = await publishKeyEvent(bus, keyId, body);
@@ -233,4 +235,14 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
       .filter(({ request, end }) => request.client === this.context.client && end === undefined)
       .map(({ hash }) => new ChangeDriver(this.context, "redeal", keyId, hash, this.signal));
   }
+}
+
+export function stepReporter({
+  nodes,
+  report,
+}: Pick<OpenRedeal, "nodes" | "report">): ShareSource["onStep"] {
+  return (step, dealing) => {
+    const done = step === "active" ? nodes : namesOf(dealing, dealing.accepted);
+    if (step !== "test") report(step, done, nodes.length);
+  };
 }

@@ -12,11 +12,11 @@ import { refreshCount } from "../../keys/refresh.js";
 import { schemeOf, type ThresholdKey } from "../../scheme/index.js";
 
 /** Why the key cannot be refreshed now, even with retries. Undefined if it can. */
-export function whyNotRefreshable(record: KeyRecord): string | undefined {
+export function whyNotRefreshable(record: KeyRecord, isJoint = false): string | undefined {
   const { proposal, dealing } = record;
-  const refresh = schemeOf(proposal)?.refresh;
+  const most = schemeOf(proposal)?.refresh?.most ?? (isJoint ? Infinity : 0);
   const { parties, holders, threshold } = dealing;
-  const isPossible = refresh !== undefined && threshold > 1 && refreshCount(record) < refresh.most;
+  const isPossible = threshold > 1 && refreshCount(record) < most;
   if (!isPossible) return "its shares cannot be refreshed: use thsm key redeal to replace them";
   // A pending redeal needs the current shares. A request that fewer than k nodes have seen does not count.
   const isRedealPending = redealsOf(record).some(

@@ -2,20 +2,24 @@
  * @module Refreshes keys: the holders deal sub-shares to each other. The client computes the next public record from their
  * commitments, but learns no secret.
  */
-import { HsmError } from "../../errors.js";
-import type { DealingRecord } from "../../keys/dealing.js";
-import type { RefreshRecord } from "../../keys/key-record.js";
+import { needsResharing, type DealingRecord } from "../../keys/dealing.js";
+import type { KeyRecord } from "../../keys/key-record.js";
+import { usesResharing } from "../../keys/resharing.js";
 import { formatVersion } from "../../streams/fields.js";
 import type { RefreshOptions, RefreshProgress, RefreshResult } from "../api.js";
 import {
   activeRecord,
   ChangeDriver,
   ChangeFailed,
+  NoResponse,
   otherClients,
   silentParties,
   type ChangeContext,
+  type Failure,
   type ShareSource,
 } from "../changes/driver.js";
+import { Disputes } from "../changes/disputes.js";
+import { dealJointly, type JointOrder } from "../changes/joint.js";
 import { namesOf, withoutRepeats } from "../changes/progress.js";
 import { awaitReceipts } from "../changes/receipts.js";
 import { pause } from "../changes/waiting.js";
@@ -33,27 +37,18 @@ const acceptMs = 15_000;
 const testMs = 15_000;
 const heartbeatPollMs = 100;
 
-/** Another attempt would wait for the same members. */
-class NoResponse extends ChangeFailed {
-  constructor(names: readonly string[]) {
-    super(
-      `no response from ${names.join(", ")}. Each must run this version, and an application must log in to each client once. ` +
-        "Use thsm node replace for a node that is permanently gone, or --without to skip a client",
-    );
-  }
-}
-
 /** @throws HsmError as `HsmClient.refreshKeys` */
 export async function refreshKeys(
   context: ChangeContext,
   options: RefreshOptions,
   signal: AbortSignal,
 ): Promise<RefreshResult[]> {
-  const { bus } = context;
+  const { bus, cluster } = context;
   for (const keyId of options.keyIds) activeRecord(bus, keyId);
   const results: Omit<RefreshResult, "pending" | "unconfirmed">[] = [];
   for (const keyId of options.keyIds) {
-    const blocker = whyNotRefreshable(activeRecord(bus, keyId));
+    const record = activeRecord(bus, keyId);
+    const blocker = whyNotRefreshable(record, usesResharing(cluster, record));
     const failure = blocker ?? (await refreshKey(context, options, keyId, signal));
     const { epoch } = bus.keys.record(keyId)?.dealing ?? { epoch: 0 };
     results.push({ keyId, epoch, ...(failure === undefined ? {} : { failure }) });
@@ -68,11 +63,12 @@ async function refreshKey(
   keyId: string,
   signal: AbortSignal,
 ): Promise<string | undefined> {
-  const { bus, client } = context;
-  const complaints = new Complaints();
+  const { bus, cluster } = context;
+  const [complaints, disputes] = [new Complaints(), new Disputes()];
   for (let attempt = 1; ; attempt++) {
     await bus.keys.catchUp();
-    const { dealing: base, others } = activeRecord(bus, keyId);
+    const record = activeRecord(bus, keyId);
+    const { dealing: base, others } = record;
     // Failed attempts stay in THSM_KEY, so a scheduled refresh must not start one that cannot succeed.
     const gone = (): string[] => base.parties.filter((node) => bus.health.isGone(node));
     const endsMs = performance.now() + readyMs;
@@ -80,19 +76,9 @@ async function refreshKey(
     if (gone().length > 0) return new NoResponse(gone()).message;
     if (attempt === 1) for (const one of others) if (one.epoch > base.epoch) complaints.add(one);
 
-    const { hash } = await publishKeyEvent(bus, keyId, {
-      version: formatVersion,
-      type: "refresh-proposed",
-      key: keyId,
-      client,
-      proposal: base.hash,
-      dealers: complaints.dealersOf(base),
-      ...validFor(readyMs + dealMs + acceptMs + testMs),
-    });
-    const driver = new ChangeDriver(context, "refresh", keyId, hash, signal);
-    const failure = await driver.run(() =>
-      sharesFromNodes(context, options, driver, base, complaints),
-    );
+    const failure = usesResharing(cluster, record)
+      ? await dealJointly(context, jointOrder(context, options, record, disputes), signal)
+      : await attemptRefresh(context, options, record, complaints, signal);
     if (failure === undefined) return undefined;
     const { reason, cause } = failure;
     if (signal.aborted) throw cause;
@@ -101,6 +87,62 @@ async function refreshKey(
     if (!isTransient || cause instanceof NoResponse || attempt === maxAttempts) return reason;
     bus.log.warn({ event: "refresh-failed", key: keyId, reason }, "refresh failed; retrying");
   }
+}
+
+function jointOrder(
+  context: ChangeContext,
+  { without, onProgress }: RefreshOptions,
+  base: KeyRecord,
+  disputes: Disputes,
+): JointOrder {
+  const { keyId, dealing } = base;
+  const { report, onStep } = reporter(keyId, dealing, onProgress);
+  const dealers = disputes.choose(dealing.parties, dealing.threshold);
+  // A client that can use a joint dealing can follow the next one.
+  const clients = needsResharing(dealing) ? [] : otherClients(context, base, without);
+  const onRound: JointOrder["onRound"] = (step, nodes, total) => {
+    if (step === "ready" || nodes.length === total) report(step, nodes, total);
+  };
+  return { base, dealers, clients, stepMs: acceptMs, disputes, onRound, onStep };
+}
+
+function reporter(keyId: string, base: DealingRecord, onProgress: RefreshOptions["onProgress"]) {
+  const { parties } = base;
+  const notify = withoutRepeats(onProgress);
+  const report = (
+    step: RefreshProgress["step"],
+    nodes: readonly string[],
+    total = parties.length,
+  ): void => {
+    if (nodes.length > 0) notify({ keyId, step, nodes, total });
+  };
+  const onStep: ShareSource["onStep"] = (step, dealing) => {
+    if (step === "accepted") report(step, namesOf(base, dealing.accepted));
+    if (step === "active") report(step, parties);
+  };
+  return { report, onStep };
+}
+
+/** One attempt in a cluster without `[keys]`. */
+async function attemptRefresh(
+  context: ChangeContext,
+  options: RefreshOptions,
+  { keyId, dealing: base }: KeyRecord,
+  complaints: Complaints,
+  signal: AbortSignal,
+): Promise<Failure | undefined> {
+  const { bus, client } = context;
+  const { hash } = await publishKeyEvent(bus, keyId, {
+    version: formatVersion,
+    type: "refresh-proposed",
+    key: keyId,
+    client,
+    proposal: base.hash,
+    dealers: complaints.dealersOf(base),
+    ...validFor(readyMs + dealMs + acceptMs + testMs),
+  });
+  const driver = new ChangeDriver(context, "refresh", keyId, hash, signal);
+  return await driver.run(() => sharesFromNodes(context, options, driver, base, complaints));
 }
 
 /** Waits until all holders are ready, and the dealers among them have published their commitments. */
@@ -114,17 +156,10 @@ async function sharesFromNodes(
   const { bus } = context;
   const { keyId } = driver;
   const { parties } = base;
-  const notify = withoutRepeats(onProgress);
-  const report = (
-    step: RefreshProgress["step"],
-    nodes: readonly string[],
-    total = parties.length,
-  ): void => {
-    if (nodes.length > 0) notify({ keyId, step, nodes, total });
-  };
+  const { report, onStep } = reporter(keyId, base, onProgress);
   const unresponsive = (): string[] => {
     const record = activeRecord(bus, keyId);
-    const ready = namesOf(base, openRefresh(driver).ready.keys());
+    const ready = namesOf(base, driver.requireOpen().ready.keys());
     report("ready", ready);
     return [
       ...parties.filter((node) => !ready.includes(node)),
@@ -133,11 +168,11 @@ async function sharesFromNodes(
   };
   await bus.keys.catchUp();
   await driver.until(() => unresponsive().length === 0, AbortSignal.timeout(readyMs));
-  const { dealers } = openRefresh(driver).request;
+  const { dealers } = driver.requireOpen().request;
   if (unresponsive().length > 0) throw new NoResponse(unresponsive());
 
-  await driver.until(() => openRefresh(driver).isDealt, AbortSignal.timeout(dealMs));
-  const { dealt } = openRefresh(driver);
+  await driver.until(() => driver.requireOpen().isDealt, AbortSignal.timeout(dealMs));
+  const { dealt } = driver.requireOpen();
   const idle = dealers.filter((party) => !dealt.has(party));
   if (idle.length > 0) {
     complaints.distrust(idle);
@@ -155,20 +190,8 @@ async function sharesFromNodes(
       complaints.add(dealing);
       return new ChangeFailed(whyNotAccepted(dealing, complaints));
     },
-    onStep: (step, dealing) => {
-      if (step === "accepted") report(step, namesOf(base, dealing.accepted));
-      if (step === "active") report(step, parties);
-    },
+    onStep,
   };
-}
-
-/** @throws HsmError `ERR_CONFLICT` if the request is not recorded; ChangeFailed if it has ended */
-function openRefresh({ change }: ChangeDriver<"refresh">): RefreshRecord {
-  if (change === undefined) {
-    throw new HsmError("ERR_CONFLICT", "the refresh request did not take effect");
-  }
-  if (change.end !== undefined) throw new ChangeFailed(change.end);
-  return change;
 }
 
 function whyNotAccepted(dealing: DealingRecord, complaints: Complaints): string {

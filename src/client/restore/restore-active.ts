@@ -41,10 +41,10 @@ export async function restoreActive(
   });
   const run = new RedealRun<RestorePlan>(context, options, signal);
   if (options.isRehearsal === true) {
-    const results = await run.execute(plans, (dealer) => new Rehearsal(run, dealer, options));
+    const results = await run.execute(plans, () => new Rehearsal(run, run.relay, options));
     return results.map((one) => Object.assign(one, { isRehearsed: true } as const));
   }
-  const results = await run.execute(plans, (dealer) => new Restore(run, dealer, options));
+  const results = await run.execute(plans, () => new Restore(run, run.relay, options));
   return await awaitReceipts(bus, results, signal);
 }
 

@@ -6,7 +6,8 @@ import { HsmError } from "../../errors.js";
 import { expiringFiles, expiringServers } from "../../streams/certificates.js";
 import { explainFailure } from "../../streams/connect-failure.js";
 import { greetings, type Greeting } from "../../streams/greetings.js";
-import { nodesWithShare, unconfirmedNodes } from "../../keys/dealing.js";
+import { nodesWithShare } from "../../keys/dealing.js";
+import { unconfirmedNodes } from "../../keys/settlement.js";
 import { retentionOf } from "../../keys/destruction.js";
 import type { KeyRecord, KeyState } from "../../keys/key-record.js";
 import type { KeyTracker } from "../../keys/key-tracker.js";
@@ -386,10 +387,10 @@ function summaryOf(lives: KeyTracker): KeySummary {
     const { keyId, label, state, dealing, others } = record;
     counts[state] += 1;
     if (state !== "active") continue;
-    const unconfirmed = unconfirmedNodes(dealing);
     for (const one of others) {
       const nodes = one.state === "proposed" ? [] : nodesWithShare(one);
       if (nodes.length === 0) continue;
+      const unconfirmed = unconfirmedNodes(dealing);
       const keeping = nodes.filter((node) => retentionOf(record, node, one.hash) !== undefined);
       const kept = keeping.length === 0 ? {} : { keeping };
       older.push({ keyId, label, epoch: one.epoch, nodes, unconfirmed, ...kept });

@@ -5,16 +5,18 @@
  */
 import { describeError, HsmError, type HsmErrorCode } from "../../errors.js";
 import type { KeptShare } from "../../identity/erasure-console.js";
+import { openJoints } from "../../keys/joint.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { openRefreshes } from "../../keys/refresh.js";
 import type { Delivery } from "../../streams/consume.js";
 import type { SealedShare } from "../../streams/deals.js";
 import type { StoredMessage } from "../../streams/envelope.js";
-import { readSealedShare, shareSubject } from "../../streams/share-channel.js";
+import { listenForShares, readSealedShare, shareSubject } from "../../streams/share-channel.js";
 import { ActiveDealings } from "./active-dealings.js";
 import { Dealings } from "./dealings.js";
 import { ErasureState } from "./erasure-state.js";
 import { Erasures, type ErasuresOptions } from "./erasures.js";
+import { JointDealings } from "./joint-dealings.js";
 import type { KeyEntry } from "./key-directory.js";
 import type { KeyLog } from "./key-log.js";
 import { KeyQueues } from "./key-queues.js";
@@ -46,12 +48,13 @@ export class Custody {
   readonly #erasures: Erasures;
   readonly #dealings: Dealings;
   readonly #refreshes: Refreshes;
+  readonly #joints: JointDealings;
   readonly #redeals: Redeals;
   /** By key. At most one such step waits in a queue, however slow the key is. */
   readonly #due = new Map<string, DueWork>();
   /** This node's dealings that are not activated yet. */
   readonly #proposed = new Set<KeyEntry>();
-  /** Keys that had an open refresh or redeal at the last tick, or have received one since. */
+  /** Keys that had an open request at the last tick, or have received one since. */
   readonly #changing = new Set<string>();
   #announcing: Promise<void> | undefined;
   #isPolling = false;
@@ -66,9 +69,32 @@ export class Custody {
     };
     this.#intake = new ShareIntake(options);
     this.#erasures = new Erasures({ ...options, onDead }, (key, step) => this.#enqueue(key, step));
-    this.#refreshes = new Refreshes({ ...options, onProgress: (entry) => this.consider(entry) });
+    const onProgress = (entry: KeyEntry): void => this.consider(entry);
+    this.#refreshes = new Refreshes({ ...options, onProgress });
+    this.#joints = new JointDealings({ ...options, onProgress, redeals });
     const parts = { intake: this.#intake, erasures: this.#erasures, refreshes: this.#refreshes };
-    this.#dealings = new Dealings({ ...options, ...parts });
+    this.#dealings = new Dealings({ ...options, ...parts, joints: this.#joints });
+    this.#listenForSubShares();
+  }
+
+  #listenForSubShares(): void {
+    const { cluster, connection, node, ignored } = this.#options;
+    const receiverOf = (subShare: SealedShare): Refreshes | JointDealings | undefined =>
+      [this.#refreshes, this.#joints].find((one) => one.awaits(subShare));
+    listenForShares(
+      { route: "sub-share", to: node },
+      {
+        cluster,
+        connection,
+        isWanted: (subShare) => receiverOf(subShare) !== undefined,
+        onShare: (subShare) => receiverOf(subShare)?.receive(subShare),
+        onInvalid: (error) =>
+          ignored.count(
+            error instanceof HsmError ? error.code : "ERR_INTERNAL",
+            describeError(error),
+          ),
+      },
+    );
   }
 
   /**
@@ -113,7 +139,8 @@ export class Custody {
   async tick(): Promise<void> {
     const { log } = this.#options;
     for (const entry of this.#proposed) {
-      if (this.#intake.isOver(entry) || this.#refreshes.isWaiting(entry)) this.consider(entry);
+      const isWaiting = this.#refreshes.isWaiting(entry) || this.#joints.isWaiting(entry);
+      if (isWaiting || this.#intake.isOver(entry)) this.consider(entry);
     }
     const tasks = [
       this.#erasures.tick(),
@@ -167,7 +194,7 @@ export class Custody {
 
   #isChanging(record: KeyRecord): boolean {
     const isRefreshing = record.state === "active" && openRefreshes(record).length > 0;
-    return isRefreshing || this.#redeals.openOf(record).length > 0;
+    return isRefreshing || openJoints(record).length > 0 || this.#redeals.openOf(record).length > 0;
   }
 
   #schedule(key: string): DueWork {
@@ -181,6 +208,7 @@ export class Custody {
       for (const entry of due.entries) await this.#logged(key, this.#dealings.advance(entry));
       await this.#refreshes.advance(key, due.resends);
       await this.#redeals.advance(key, due.resends);
+      await this.#joints.advance(key, due.resends);
     });
     return due;
   }

@@ -4,11 +4,14 @@
  * point. Call the methods only within the key's queue.
  */
 import { HsmError } from "../../errors.js";
+import { isConfirmable, needsResharing } from "../../keys/dealing.js";
+import { confirmationProof } from "../../keys/settlement.js";
 import type { SealedShare } from "../../streams/deals.js";
 import type { StoredMessage } from "../../streams/envelope.js";
 import { verifyShareSender } from "../../streams/share-channel.js";
 import type { Erasures, ErasuresOptions } from "./erasures.js";
 import { KeyEventPublisher } from "./event-publisher.js";
+import type { JointDealings } from "./joint-dealings.js";
 import type { KeyEntry } from "./key-directory.js";
 import type { Refreshes } from "./refreshes.js";
 import { openShare, takenKeyId, type ShareIntake } from "./share-intake.js";
@@ -18,6 +21,7 @@ export interface DealingsOptions extends ErasuresOptions {
   readonly erasures: Pick<Erasures, "handle">;
   /** Computes this node's new share in a refresh. */
   readonly refreshes: Pick<Refreshes, "renew" | "forget">;
+  readonly joints: Pick<JointDealings, "renew">;
 }
 
 export class Dealings {
@@ -46,14 +50,15 @@ export class Dealings {
   /** Takes one action for a dealing that is open or in use. Returns whether another may follow. */
   async #act(entry: KeyEntry): Promise<boolean> {
     const { store, active } = this.#options;
-    const { published, binding } = entry;
+    const { published, binding, dealing } = entry;
+    if (dealing.absent.includes(this.#options.node)) return false;
     if (!store.has(binding)) {
       if (entry.state !== "proposed" || published.has("reject")) return false;
       if (published.has("accept")) {
         const text = "another process accepted a share with this node's identity";
         await this.#events.reject(entry, new HsmError("ERR_CONFLICT", text));
       } else if (this.#intake.isOver(entry)) this.#intake.forget(entry);
-      else if (entry.dealing.kind === "refresh") return await this.#renew(entry);
+      else if (["refresh", "joint"].includes(dealing.protocol)) return await this.#renew(entry);
       else if (!this.#intake.isPrepared(entry)) await this.#prepare(entry);
       return false;
     }
@@ -74,7 +79,7 @@ export class Dealings {
     }
     if (entry.state === "proposed") await this.#withdrawIfOver(entry);
     // `Erasures` has recorded on disk that the dealing is active, or does so in the step that the activation queued.
-    else if (binding.epoch > 0 && active.has(binding.proposal)) await this.#confirm(entry);
+    else if (isConfirmable(dealing) && active.has(binding.proposal)) await this.#confirm(entry);
     return false;
   }
 
@@ -83,18 +88,22 @@ export class Dealings {
    */
   async #confirm(entry: KeyEntry): Promise<void> {
     if (entry.published.has("confirm")) return;
-    const share = await this.#options.store.load(entry.binding);
+    const { binding, dealing, party } = entry;
+    const share = await this.#options.store.load(binding);
+    let proof: string | undefined;
     try {
-      if (!(await entry.key().isShareOf(entry.party, share))) {
+      if (!(await entry.key().isShareOf(party, share))) {
         throw new HsmError(
           "ERR_INVALID_KEY_SHARE",
           "the share on disk does not match this node's verification key",
         );
       }
+      if (needsResharing(dealing))
+        proof = await confirmationProof(dealing, entry.key(), party, share);
     } finally {
       share.fill(0);
     }
-    await this.#events.publish(entry, "confirm");
+    await this.#events.publish(entry, "confirm", { proof });
   }
 
   /**
@@ -126,10 +135,10 @@ export class Dealings {
 
   /** Does nothing while sub-shares are missing. It is called again when they arrive. */
   async #renew(entry: KeyEntry): Promise<boolean> {
-    const { refreshes, store } = this.#options;
+    const { refreshes, joints, store } = this.#options;
     let share: Uint8Array | undefined;
     try {
-      share = await refreshes.renew(entry);
+      share = await (entry.dealing.protocol === "joint" ? joints : refreshes).renew(entry);
       if (share === undefined) return false;
       this.#intake.requireAcceptable(entry);
       await store.save(entry.binding, share);

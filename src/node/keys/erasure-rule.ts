@@ -22,6 +22,8 @@ export interface ShareFacts {
   readonly isClosed: (id: string) => boolean;
   /** Whether the node is a party of that dealing and has no share of it. */
   readonly lacksShareOf: (dealing: DealingRecord) => boolean;
+  /** Whether that dealing's confirmations fail to prove that its parties hold this key. */
+  readonly isUnproven: (dealing: DealingRecord) => boolean;
 }
 
 export interface PendingErasure {
@@ -86,7 +88,7 @@ export function isShownActive({ state, rejected }: DealingRecord, party: number)
 function settledSuccessor(
   record: KeyRecord,
   ancestor: DealingRecord,
-  { lacksShareOf }: ShareFacts,
+  { lacksShareOf, isUnproven }: ShareFacts,
 ): "handover" | "restore" | undefined {
   if (ancestor === record.dealing && record.others.length === 0) return undefined;
   /** Descendant → whether a restore lies on the way to it. */
@@ -98,6 +100,7 @@ function settledSuccessor(
     const isRestored = isAfterRestore || dealing.isRestored;
     descendants.set(dealing.hash, isRestored);
     if (dealing.confirmed.size < dealing.parties.length || lacksShareOf(dealing)) continue;
+    if (isUnproven(dealing)) continue;
     if (!isRestored) return "handover";
     found = "restore";
   }

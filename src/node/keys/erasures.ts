@@ -10,10 +10,14 @@ import {
   type ErasureOrder,
   type KeptShare,
 } from "../../identity/erasure-console.js";
+import { needsResharing, wasActivated, type DealingRecord } from "../../keys/dealing.js";
 import { cancelledDestructions } from "../../keys/destruction.js";
 import { publicNumbersOf } from "../../keys/group-key.js";
 import { publicKeyDer } from "../../keys/public-key.js";
+import { dealingsOf } from "../../keys/key-record.js";
+import { isProvenSuccessor, unconfirmedNodes } from "../../keys/settlement.js";
 import type { Logger } from "../../log.js";
+import { maxListedDealings } from "../../streams/joint.js";
 import type { ActiveDealings } from "./active-dealings.js";
 import { erasureOf, isShownActive, type Erasure, type PendingErasure } from "./erasure-rule.js";
 import type { ErasureState } from "./erasure-state.js";
@@ -68,6 +72,8 @@ export class Erasures {
   readonly #postponed = new Set<KeyEntry>();
   readonly #retiredAtMs = new WeakMap<KeyEntry, number>();
   readonly #fingerprints = new WeakMap<KeyEntry, string>();
+  /** The records of the dealings whose invalid proofs have been logged. */
+  readonly #unproven = new WeakSet<object>();
   #countedAtMs: number;
   #savedMs: number;
   #isShown = false;
@@ -189,7 +195,7 @@ export class Erasures {
     await this.#events.report(entry, { type: "closed", id: last });
   }
 
-  #erasureOf({ life: { record }, dealing, party }: KeyEntry): Erasure {
+  #erasureOf({ life: { record }, dealing, party, binding }: KeyEntry): Erasure {
     const { node, cluster, active, state, store } = this.#options;
     const key = record.keyId;
     return erasureOf({
@@ -201,7 +207,21 @@ export class Erasures {
       isClosed: (id) => state.isClosed(key, id),
       lacksShareOf: ({ parties, epoch, hash }) =>
         parties.includes(node) && !store.has({ key, epoch, proposal: hash }),
+      // The proofs protect this node's share, so a node without one saves the arithmetic.
+      isUnproven: (next) => store.has(binding) && !this.#isProven(next, dealing),
     });
+  }
+
+  #isProven(next: DealingRecord, replaced: DealingRecord): boolean {
+    if (isProvenSuccessor(next, replaced)) return true;
+    if (this.#unproven.has(next.proposal)) return false;
+    this.#unproven.add(next.proposal);
+    const { key, epoch } = next.proposal;
+    this.#options.log.error(
+      { event: "invalid-confirmation", key, epoch, nodes: unconfirmedNodes(next) },
+      "the holders of a new dealing have not all proved their shares of the key: do not erase the earlier shares",
+    );
+    return false;
   }
 
   #isDue({ binding }: KeyEntry, erasure: Erasure): boolean {
@@ -290,7 +310,22 @@ export class Erasures {
     // A node that rejected the dealing before it held a share owes no receipt.
     const isGone = entry.isWithdrawn || hasJustErased || this.#hasGivenUp(entry);
     const isOwed = entry.isDead || (entry.published.has("accept") && isGone);
-    if (isOwed && !entry.published.has("erase")) await this.#events.publish(entry, "erase");
+    if (!isOwed || entry.published.has("erase")) return;
+    const listsShares = dealingsOf(entry.life.record).some(
+      (one) => needsResharing(one) && (one === entry.dealing || wasActivated(one.state)),
+    );
+    await this.#events.publish(entry, "erase", listsShares ? { holds: this.#held(entry) } : {});
+  }
+
+  /** Dealings that THSM_KEY does not show come first, so that the limit cannot hide them. */
+  #held({ binding }: KeyEntry): string[] {
+    const { store, active, directory } = this.#options;
+    const rank = (hash: string): number => (directory.entryOf(hash) === undefined ? 0 : 1);
+    return store.shares
+      .flatMap(({ key, proposal = "" }) => (key === binding.key && proposal !== "" ? proposal : []))
+      .filter((hash) => active.has(hash))
+      .toSorted((one, other) => rank(one) - rank(other))
+      .slice(0, maxListedDealings);
   }
 
   /** Whether requests that were in flight when a later dealing took over may still need this share. */
@@ -384,7 +419,8 @@ export class Erasures {
       const { key, proposal: hash } = share;
       const wasActive = hash !== undefined && active.has(hash);
       const unprotected = { isUndestroyable: false, isClosed: () => false, isClient: () => false };
-      const { when } = erasureOf({ hash, wasActive, ...unprotected, lacksShareOf: () => true });
+      const unsettled = { lacksShareOf: () => true, isUnproven: () => true };
+      const { when } = erasureOf({ hash, wasActive, ...unprotected, ...unsettled });
       if (when !== "now") continue;
       await this.#enqueue(key, () => this.#eraseFile(share));
       log.warn(

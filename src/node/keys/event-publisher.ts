@@ -8,7 +8,7 @@ import { formatSubject, streamNames } from "../../streams/subjects.js";
 import { wireName, type KeyEvent } from "../../streams/keys.js";
 import type { KeyDirectory, KeyEntry } from "./key-directory.js";
 import type { NodeOutbox } from "../storage/outbox.js";
-import type { PartyStep } from "../../keys/dealing.js";
+import { protocolOf, type PartyStep } from "../../keys/dealing.js";
 
 export interface KeyEventPublisherOptions {
   readonly node: string;
@@ -32,8 +32,8 @@ export class KeyEventPublisher {
   async publish(entry: KeyEntry, step: PartyStep, fields: object = {}): Promise<void> {
     const { keyId, dealing } = entry.record;
     // A release that skips the later kind of change must also skip the receipt for the share that it replaced.
-    const kinds = [dealing.kind, dealing.retiredBy];
-    const kind = (["refresh", "redeal"] as const).find((one) => kinds.includes(one));
+    const kinds = [protocolOf(dealing, step), "holds" in fields ? "joint" : dealing.retiredBy];
+    const kind = (["joint", "refresh", "redeal"] as const).find((one) => kinds.includes(one));
     const type = wireName(kind ?? "generation", step);
     await this.#append(keyId, dealing.hash, { type, ...fields }, entry.party);
     // A journaled event counts as published, although it is read back from the stream only later.

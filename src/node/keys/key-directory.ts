@@ -4,11 +4,12 @@
  */
 import { HsmError, type HsmErrorCode } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import type { DealingRecord, PartyStep } from "../../keys/dealing.js";
+import { isBlank, type DealingRecord, type PartyStep } from "../../keys/dealing.js";
 import { thresholdKeyOf } from "../../keys/group-key.js";
 import { mistakesForSessionKey } from "../../keys/destruction.js";
 import {
   dealingsOf,
+  dealingWith,
   isDead,
   recordIn,
   type KeyRecord,
@@ -37,7 +38,7 @@ interface SharedKeyRecord {
 export class KeyEntry {
   readonly life: SharedKeyRecord;
   dealing: DealingRecord;
-  /** This node's party index, counted from 1, or 0 if it is not a party. */
+  /** This node's party index, counted from 1, or 0 if it is not a party. A blank proposal has no shares, and so no parties. */
   readonly party: number;
   /**
    * The events that this node has published for the dealing, including those that are only journaled so far.
@@ -50,7 +51,7 @@ export class KeyEntry {
   constructor(life: SharedKeyRecord, dealing: DealingRecord, node: string) {
     this.life = life;
     this.dealing = dealing;
-    this.party = dealing.parties.indexOf(node) + 1;
+    this.party = isBlank(dealing.proposal) ? 0 : dealing.parties.indexOf(node) + 1;
   }
 
   /** The key as this dealing's parties see it. */
@@ -143,6 +144,8 @@ export class KeyDirectory {
   readonly #lives: KeyTracker;
   /** By dealing: the hash of its proposal. */
   readonly #entries = new Map<string, KeyEntry>();
+  /** By key id. */
+  readonly #shared = new Map<string, SharedKeyRecord>();
   /** The redeal and erasure steps that this node has published, as `hash type`. */
   readonly #steps = new Set<string>();
   /**
@@ -282,8 +285,8 @@ export class KeyDirectory {
   }
 
   #noteStored(event: NodeKeyEvent): void {
-    // A restart ends a refresh attempt, so its steps need not be remembered.
-    if (kindOf(event) === "refresh" && !("party" in event)) return;
+    // A restart ends an attempt, so its steps need not be remembered.
+    if (["refresh", "joint"].includes(kindOf(event)) && !("party" in event)) return;
     // Anyone can store an event again.
     const { proposal, type, n } = event;
     const others = this.#ownEvents.get(proposal)?.filter((one) => one.n !== n || one.type !== type);
@@ -323,8 +326,11 @@ export class KeyDirectory {
 
   /** Returns the entries that are new or whose state has changed. */
   #update(record: KeyRecord): KeyEntry[] {
-    const life = this.#entries.get(record.hash)?.life ?? { record };
+    const life = this.#shared.get(record.keyId) ?? { record };
+    this.#shared.set(record.keyId, life);
     life.record = record;
+    // A joint generation has replaced the blank proposal.
+    if (dealingWith(record, record.hash) === undefined) this.#entries.delete(record.hash);
     const changed: KeyEntry[] = [];
     for (const dealing of dealingsOf(record)) {
       const known = this.#entries.get(dealing.hash);

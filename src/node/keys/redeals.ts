@@ -1,7 +1,7 @@
 /**
  * @module This node's part in a redeal. It shows each request on its console, accepts its administrator's
  * decision only from there, and releases its share only when THSM_KEY records enough approvals of that same
- * request. The share is sealed to the dealer, and no stream stores it.
+ * request. The share is sealed to the dealer, and no stream stores it. A resharing releases no share.
  */
 import type { NatsConnection } from "nats";
 import { describeError } from "../../errors.js";
@@ -15,7 +15,13 @@ import {
 } from "../../identity/console.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import { holderNames, type DealingRecord } from "../../keys/dealing.js";
-import { redealsOf, type KeyRecord, type RedealRecord } from "../../keys/key-record.js";
+import { provingNodes } from "../../keys/joint-round.js";
+import {
+  redealsOf,
+  type JointRecord,
+  type KeyRecord,
+  type RedealRecord,
+} from "../../keys/key-record.js";
 import {
   askedHolders,
   baseOf,
@@ -23,6 +29,7 @@ import {
   maxRedealLifetimeMs,
   optionsOf,
 } from "../../keys/redeal.js";
+import { usesResharing, whyNoDealer } from "../../keys/resharing.js";
 import type { Logger } from "../../log.js";
 import type { SignedMessage } from "../../streams/envelope.js";
 import { sendShare, shareMessage } from "../../streams/share-channel.js";
@@ -48,6 +55,12 @@ export interface RedealsOptions {
 }
 
 type RedealStep = Parameters<KeyEventPublisher["publishStep"]>[0];
+
+/** A request for which this node releases its share to a dealer. */
+interface Release {
+  readonly hash: string;
+  readonly request: Extract<RedealRecord["request"], { sealingKey: string }>;
+}
 
 export class Redeals {
   readonly #options: RedealsOptions;
@@ -117,6 +130,17 @@ export class Redeals {
     });
   }
 
+  /** Why this node takes no part in an attempt at a resharing, if so. THSM_KEY shows enough approvals for any attempt. */
+  whyNoResharing(record: KeyRecord, { parent, dealers }: JointRecord): string | undefined {
+    const redeal = this.openOf(record).find(({ hash }) => hash === parent);
+    if (redeal === undefined) return "the approved request has ended or expired";
+    // A copy of this node's identity key could have published its approval, so only the console counts.
+    if (dealers.includes(this.#options.node) && this.#shown.get(redeal.hash) !== "approve") {
+      return "this node's administrator has not approved the request";
+    }
+    return this.#refusalReason(record, redeal);
+  }
+
   /** Returns whether the work succeeded. */
   async #attempt(subject: string, work: () => Promise<void>): Promise<boolean> {
     try {
@@ -169,16 +193,17 @@ export class Redeals {
     if (verdict === "reject") await this.#publishOnce("redeal-vetoed", request.key, hash);
     if (verdict !== "approve") return;
     await this.#publishOnce("redeal-approved", request.key, hash);
+    if (request.type === "reshare-proposed") return;
     // Count only the approvals on THSM_KEY, which all other members see too.
     const isApproved = approved.has(node) && approved.size >= needed;
     if (isApproved) await this.#publishOnce("redeal-released", request.key, hash);
     if (released.has(node) && dealing === undefined && (resends || !this.#sealed.has(hash))) {
-      await this.#send(baseOf(record, request), redeal);
+      await this.#send(baseOf(record, request), { hash, request });
     }
   }
 
   /** Why this node refuses the request, if it does. Identities are checked against its own cluster.toml. */
-  #refusalReason(record: KeyRecord, { request }: RedealRecord): string | undefined {
+  #refusalReason(record: KeyRecord, { request, backup }: RedealRecord): string | undefined {
     const { proposal } = record;
     const unsupported = unmetRequirement(baseOf(record, request).requires);
     if (unsupported !== undefined) return unsupported;
@@ -186,6 +211,11 @@ export class Redeals {
     if (!cluster.mayUse(request.client, proposal.token)) {
       return `client ${request.client} may not use token ${proposal.token}`;
     }
+    if (request.type !== "reshare-proposed") {
+      const forbidden = backup === undefined ? whyNoDealer(record) : undefined;
+      if (forbidden !== undefined) return forbidden;
+    } else if (!usesResharing(cluster, record))
+      return "this node's cluster.toml has no section [keys]";
     if (Date.parse(request.expires) > now() + maxRedealLifetimeMs) {
       return `the request expires too far in the future (${request.expires})`;
     }
@@ -205,7 +235,7 @@ export class Redeals {
     this.#published.add(name);
   }
 
-  async #send(base: DealingRecord, redeal: RedealRecord): Promise<void> {
+  async #send(base: DealingRecord, redeal: Release): Promise<void> {
     const { connection, guard } = this.#options;
     guard.require();
     // The next tick tries again. Waiting for the guard would block the key's queue.
@@ -215,7 +245,7 @@ export class Redeals {
     sendShare(connection, message);
   }
 
-  async #seal({ epoch }: DealingRecord, { hash, request }: RedealRecord): Promise<SignedMessage> {
+  async #seal({ epoch }: DealingRecord, { hash, request }: Release): Promise<SignedMessage> {
     const { node, key, directory, store } = this.#options;
     const entry = directory.find(request.key, epoch);
     if (entry === undefined) throw new TypeError(`no dealing ${epoch} of ${request.key}`);
@@ -231,10 +261,15 @@ export class Redeals {
   }
 
   #shownOf(
-    { label, proposal, dealing: current }: KeyRecord,
+    record: KeyRecord,
     { hash, request, backup, needed, approved }: RedealRecord,
     base: DealingRecord,
   ): ShownRedeal {
+    const { label, proposal, dealing: current } = record;
+    const isResharing = request.type === "reshare-proposed";
+    const avoidsResharing =
+      !isResharing && backup === undefined && usesResharing(this.#options.cluster, record);
+    const newcomers = request.parties.filter((node) => !provingNodes(base).includes(node));
     const { clients, custodians } = optionsOf(request);
     const custodianSet = backup ?? custodians;
     const { key, client, reason, expires, threshold, parties, identities, lost = [] } = request;
@@ -265,6 +300,8 @@ export class Redeals {
           }),
       ...(clients === undefined ? {} : { clients }),
       ...(backup === undefined ? {} : { isRestore: true }),
+      ...(isResharing ? { newcomers } : {}),
+      ...(avoidsResharing ? { avoidsResharing } : {}),
     };
   }
 }

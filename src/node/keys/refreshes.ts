@@ -8,38 +8,23 @@ import { describeError, HsmError, reasonOf } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import { followsFrom } from "../../keys/group-key.js";
-import { expiryOf } from "../../keys/change.js";
-import {
-  redealsOf,
-  refreshesOf,
-  type KeyRecord,
-  type RefreshRecord,
-} from "../../keys/key-record.js";
-import { isExpired } from "../../keys/redeal.js";
-import { openRefreshes, refreshCount } from "../../keys/refresh.js";
+import { refreshesOf, type KeyRecord, type RefreshRecord } from "../../keys/key-record.js";
+import { openRefreshes } from "../../keys/refresh.js";
 import type { Logger } from "../../log.js";
 import { schemeOf, type Refresh } from "../../scheme/index.js";
 import type { SealedShare } from "../../streams/deals.js";
 import type { SignedMessage } from "../../streams/envelope.js";
 import { createSealingKey, type SealingKey } from "../../streams/sealing.js";
-import { listenForShares, readSealedShare, sendShare } from "../../streams/share-channel.js";
+import { readSealedShare, sendShare } from "../../streams/share-channel.js";
 import { cutReason } from "../../streams/fields.js";
 import type { HistoryGuard } from "../storage/history-guard.js";
 import type { IgnoredMessages } from "../monitoring/ignored.js";
+import { subShareTimeoutMs, turnMs, whyNotAdmitted } from "./admission.js";
 import type { KeyDirectory, KeyEntry } from "./key-directory.js";
 import type { KeyStore } from "./key-store.js";
 import { KeyEventPublisher } from "./event-publisher.js";
 import { addSubShares, commitmentsOf, dealSubShares } from "./sub-shares.js";
 import type { NodeOutbox } from "../storage/outbox.js";
-
-/** How far ahead an attempt may expire. */
-const longestMs = 600_000;
-/** The holders take turns at this interval to end an expired attempt, until one has done so. */
-const turnMs = 1000;
-/** An unused share should be erased this long after its dealing has expired. */
-const leftoverMs = 60_000;
-/** How long to wait for sub-shares once the next dealing is recorded. Dealers resend them every second. */
-const subShareTimeoutMs = 8000;
 
 export interface RefreshesOptions {
   readonly node: string;
@@ -86,21 +71,6 @@ export class Refreshes {
   constructor(options: RefreshesOptions) {
     this.#options = options;
     this.#events = new KeyEventPublisher(options);
-    const { cluster, connection, node, ignored } = options;
-    listenForShares(
-      { route: "sub-share", to: node },
-      {
-        cluster,
-        connection,
-        isWanted: (subShare) => this.#dealerOf(subShare) !== undefined,
-        onShare: (subShare) => this.#receive(subShare),
-        onInvalid: (error) =>
-          ignored.count(
-            error instanceof HsmError ? error.code : "ERR_INTERNAL",
-            describeError(error),
-          ),
-      },
-    );
   }
 
   /** Takes the next step of each open attempt, within the key's queue. It never rejects. */
@@ -246,7 +216,7 @@ export class Refreshes {
     const { hash } = refresh;
     const { keyId } = record;
     if (!guard.isIntact && guard.breach === undefined) return;
-    const reason = guard.breach?.message ?? this.#refusalReason(record, refresh, base);
+    const reason = guard.breach?.message ?? whyNotAdmitted(this.#options, refresh, base);
     if (reason !== undefined) {
       await this.#refuse(keyId, hash, reason);
       return;
@@ -256,40 +226,6 @@ export class Refreshes {
     const nothing = { subShares: new Map(), sealed: undefined, dueMs: undefined };
     this.#attempts.set(hash, { keyId, announcedKey, sealingKey, ...nothing });
     await this.#events.publishStep("refresh-ready", keyId, hash, { sealingKey: announcedKey });
-  }
-
-  /** Why this node refuses the refresh, if it does. The client is checked against its own cluster.toml. */
-  #refusalReason(
-    record: KeyRecord,
-    { request }: RefreshRecord,
-    base: KeyEntry,
-  ): string | undefined {
-    const { cluster, node, now, store } = this.#options;
-    const { proposal } = base.record;
-    if (!cluster.mayUse(request.client, proposal.token)) {
-      return `client ${request.client} may not use token ${proposal.token}`;
-    }
-    if (base.unsupported !== undefined) return base.unsupported;
-    if (Date.parse(request.expires) > now() + longestMs)
-      return `the refresh expires too far in the future (${request.expires})`;
-    const most = refreshOf(base)?.most;
-    if (most === undefined) return `shares of ${proposal.algorithm} keys cannot be refreshed`;
-    if (refreshCount(record) >= most)
-      return "the key has reached its maximum number of refreshes: run thsm key redeal";
-    const isApproved = redealsOf(record).some(
-      (one) => one.end === undefined && !isExpired(one, now()) && one.approved.has(node),
-    );
-    if (isApproved) return "this node's administrator has approved a redeal of the key";
-    // A leftover share may combine with earlier ones, so a later compromise of the node must not find it.
-    const hasLeftover = record.others.some(
-      ({ state, epoch, hash: one, proposal: otherProposal }) =>
-        state === "proposed" &&
-        now() > expiryOf(otherProposal) + leftoverMs &&
-        store.has({ key: record.keyId, epoch, proposal: one }),
-    );
-    if (hasLeftover)
-      return "THSM_KEY does not show how an earlier attempt ended: restart this node";
-    return store.has(base.binding) ? undefined : "this node holds no share of the key";
   }
 
   async #deal(base: KeyEntry, refresh: RefreshRecord, attempt: RefreshAttempt): Promise<void> {
@@ -324,7 +260,11 @@ export class Refreshes {
     return isDealer && !attempt.subShares.has(dealer) ? dealer : undefined;
   }
 
-  #receive(subShare: SealedShare): void {
+  awaits(subShare: SealedShare): boolean {
+    return this.#dealerOf(subShare) !== undefined;
+  }
+
+  receive(subShare: SealedShare): void {
     const { directory, onProgress } = this.#options;
     const { key, proposal } = subShare;
     const dealer = this.#dealerOf(subShare);

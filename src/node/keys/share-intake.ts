@@ -160,7 +160,11 @@ export async function openShare(
   oneTime: SealingKey,
   sealed: SealedShare,
 ): Promise<Uint8Array> {
-  const plain = await oneTime.open(sealed);
+  return await requireShareOf(entry, await oneTime.open(sealed));
+}
+
+/** Returns the share, or erases it. @throws HsmError `ERR_INVALID_KEY_SHARE` unless it is this party's share of the dealing */
+export async function requireShareOf(entry: KeyEntry, plain: Uint8Array): Promise<Uint8Array> {
   try {
     if (!(await entry.key().isShareOf(entry.party, plain))) {
       throw new HsmError(

@@ -57,6 +57,14 @@ export function requireAllowed(request: SignRequest, key: KeyEntry, cluster: Clu
     throw new HsmError("ERR_UNKNOWN_KEY", `key ${request.key} has no epoch ${request.epoch}`);
   }
   requireState(key, request.kind === "test" ? ["proposed", "active"] : ["active"]);
+  // Until all receivers have accepted the same record, a dealer may have given them inconsistent shares.
+  if (
+    dealing.protocol === "joint" &&
+    key.state === "proposed" &&
+    dealing.accepted.size < proposal.minimum
+  ) {
+    throw new HsmError("ERR_KEY_NOT_ACTIVE", `not all nodes have accepted key ${request.key}`);
+  }
   if (key.unsupported !== undefined)
     throw new HsmError("ERR_UNSUPPORTED_MECHANISM", key.unsupported);
   const violation = policyViolation(request, key.record) ?? zoneViolation(request, proposal);

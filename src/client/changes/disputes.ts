@@ -1,0 +1,44 @@
+/**
+ * @module Chooses the nodes to leave out of the next attempt at a joint dealing. A complaint proves nothing, but the
+ * complainant or the accused is at fault.
+ */
+
+export class Disputes {
+  /** Each has at least one faulty node. The likelier one comes first. */
+  readonly #sets: (readonly string[])[] = [];
+
+  addFaulty(nodes: readonly string[]): void {
+    for (const node of nodes) this.addOneOf([node]);
+  }
+
+  addOneOf(nodes: readonly string[]): void {
+    this.#sets.push([...new Set(nodes)]);
+  }
+
+  addComplaint(node: string, blames: readonly string[]): void {
+    if (blames.length === 0) this.addFaulty([node]);
+    for (const accused of blames) this.addOneOf([accused, node]);
+  }
+
+  /**
+   * Few nodes that explain all disputes, the most involved first. A node that complains falsely is thus left out after
+   * its second complaint.
+   */
+  get suspects(): string[] {
+    const suspects: string[] = [];
+    for (let open = this.#sets; ;) {
+      const names = open.flat();
+      const countOf = (node: string): number => names.filter((one) => one === node).length;
+      const [worst] = names.toSorted((one, other) => countOf(other) - countOf(one));
+      if (worst === undefined) return suspects;
+      suspects.push(worst);
+      open = open.filter((nodes) => !nodes.includes(worst));
+    }
+  }
+
+  /** `count` of the nodes, with as few suspects as possible. */
+  choose(nodes: readonly string[], count: number): string[] {
+    const rank = this.suspects.toReversed();
+    return nodes.toSorted((one, other) => rank.indexOf(one) - rank.indexOf(other)).slice(0, count);
+  }
+}

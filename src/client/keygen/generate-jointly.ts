@@ -1,0 +1,162 @@
+/** @module Has the nodes generate a key. Every node of an attempt must accept, so a retry leaves out the suspects. */
+import { HsmError } from "../../errors.js";
+import type { Cluster } from "../../identity/cluster.js";
+import { generationFault } from "../../identity/key-settings.js";
+import { isBlank } from "../../keys/dealing.js";
+import type { KeyRecord } from "../../keys/key-record.js";
+import { unconfirmedNodes } from "../../keys/settlement.js";
+import { jointSchemeOf } from "../../scheme/schemes.js";
+import { custodianSetOf } from "../changes/backup.js";
+import { Disputes } from "../changes/disputes.js";
+import { NoResponse, type ChangeContext, type Failure } from "../changes/driver.js";
+import { attemptMs, dealJointly } from "../changes/joint.js";
+import { withoutRepeats } from "../changes/progress.js";
+import { causesOfSilence } from "../changes/share-delivery.js";
+import { pause, waitFor } from "../changes/waiting.js";
+import { publishKeyEvent, validFor } from "../keys/decisions.js";
+import { decideAll } from "../keys/key-updates.js";
+import { decisionsOf } from "./deal-new-key.js";
+import { proposalOf, schemeFor, type NewKeyOptions, type ProposalTerms } from "./key-proposal.js";
+
+const heartbeatPollMs = 100;
+
+/** Why a dealer must generate this key. Undefined if the nodes do. Whether the nodes answer plays no part. */
+export function whyDealer(
+  cluster: Cluster,
+  { threshold }: ProposalTerms,
+  options: NewKeyOptions,
+): string | undefined {
+  const scheme = schemeFor(options);
+  if (jointSchemeOf(scheme)?.canGenerate !== true) {
+    return `the nodes cannot generate ${scheme.algorithm} keys`;
+  }
+  return generationFault(cluster.keys, threshold, options.backup && custodianSetOf(options.backup));
+}
+
+/** The attempts of one call. Each needs a key id of its own. */
+export class JointGeneration {
+  readonly #context: ChangeContext & ProposalTerms;
+  readonly #options: NewKeyOptions;
+  readonly #signal: AbortSignal;
+  readonly #disputes = new Disputes();
+  /** The sets of nodes that have failed. */
+  readonly #tried = new Set<string>();
+  #failure: Failure | undefined;
+
+  constructor(context: ChangeContext & ProposalTerms, options: NewKeyOptions, signal: AbortSignal) {
+    this.#context = context;
+    this.#options = options;
+    this.#signal = signal;
+  }
+
+  /**
+   * Returns the record of the activated key, or undefined if the attempt failed.
+   * @throws HsmError `ERR_KEY_ABANDONED` if no further attempt can succeed
+   */
+  async attempt(keyId: string): Promise<KeyRecord | undefined> {
+    const { bus, client, enrollmentMs } = this.#context;
+    const [{ backup, onProgress }, signal] = [this.#options, this.#signal];
+    const decisions = decisionsOf(bus, this.#options);
+    const dealers = await this.#chooseNodes();
+    const report = withoutRepeats(onProgress);
+    report({ step: "propose" });
+    const base = await this.#propose(keyId);
+    if (base === undefined) return undefined;
+    this.#tried.add(dealers.join());
+    this.#failure = await dealJointly(
+      this.#context,
+      {
+        base,
+        dealers,
+        backup,
+        stepMs: enrollmentMs,
+        disputes: this.#disputes,
+        prepare: (record) => decideAll(bus, client, record, decisions, { signal }),
+        onRound: (step, { length: done }, total) => {
+          if (step === "ready") report({ step, done, total });
+        },
+        onStep: (step, { accepted }) => {
+          if (step === "accepted") report({ step, done: accepted.size, total: dealers.length });
+          else if (step !== "dealt") report({ step });
+        },
+      },
+      signal,
+    );
+    if (this.#failure === undefined) return await this.#awaitConfirmations(base);
+    const { reason } = this.#failure;
+    // While the outcome is unknown, another attempt might leave the caller with two keys.
+    if (signal.aborted || bus.keys.record(keyId)?.state !== "abandoned") throw this.#error(reason);
+    bus.log.warn(
+      { event: "key-generation-attempt-failed", key: keyId, reason },
+      "an attempt of the nodes to generate a key failed",
+    );
+    return undefined;
+  }
+
+  async #chooseNodes(): Promise<string[]> {
+    const { bus, cluster, minimum, enrollmentMs } = this.#context;
+    const all = cluster.parties.map(({ name }) => name);
+    const { suspects } = this.#disputes;
+    const trusted = all.filter((node) => !suspects.includes(node));
+    const present = (): string[] => trusted.filter((node) => !bus.health.isGone(node));
+    const endsMs = performance.now() + (this.#failure === undefined ? enrollmentMs : 0);
+    while (present().length < minimum && performance.now() < endsMs) {
+      await pause(heartbeatPollMs, this.#signal);
+    }
+    const nodes = present();
+    const { reason = "", cause } = this.#failure ?? {};
+    if (nodes.length >= minimum) {
+      const isWorthTrying = !this.#tried.has(nodes.join()) && this.#tried.size < all.length;
+      if (isWorthTrying) return nodes;
+      throw this.#error(reason);
+    }
+    const missing = all.filter((node) => !nodes.includes(node));
+    const isSilence = cause === undefined || cause instanceof NoResponse;
+    const causes = isSilence ? causesOfSilence(bus, missing, false) : [reason];
+    const remedy =
+      causes.length === 0 ? "start them" : `${causes.join(". ")}. Repair or start those nodes`;
+    throw this.#error(
+      `${missing.join(", ")} did not accept a share; ${remedy}, or set minimumAccepted in client.toml below ${minimum}`,
+    );
+  }
+
+  /** Undefined if another process with the same operation ID has proposed this key first. */
+  async #propose(keyId: string): Promise<KeyRecord | undefined> {
+    const { bus, cluster, threshold, enrollmentMs } = this.#context;
+    const parties = cluster.parties.map(({ name }) => name);
+    const { algorithm, scheme } = schemeFor(this.#options);
+    const blank = { algorithm, scheme, threshold, parties: parties.length, numbers: {} };
+    const options = { ...this.#options, requires: ["dealerless", "resharing"] };
+    const { hash } = await publishKeyEvent(bus, keyId, {
+      ...proposalOf(this.#context, keyId, options, blank, parties),
+      ...validFor(attemptMs(enrollmentMs)),
+    });
+    await bus.keys.catchUp();
+    const late = AbortSignal.timeout(enrollmentMs);
+    await waitFor(bus, () => bus.keys.record(keyId) !== undefined, this.#signal, late);
+    const record = bus.keys.record(keyId);
+    if (record === undefined) throw this.#error("its proposal did not take effect");
+    return record.hash === hash && isBlank(record.proposal) ? record : undefined;
+  }
+
+  /** NATS can make a node erase a share that it has not confirmed, so the caller must not rely on the key before. */
+  async #awaitConfirmations(proposed: KeyRecord): Promise<KeyRecord> {
+    const { bus, threshold, enrollmentMs } = this.#context;
+    const current = (): KeyRecord => bus.keys.record(proposed.keyId) ?? proposed;
+    const isSettled = (): boolean => current().dealing.confirmed.size >= current().proposal.minimum;
+    await waitFor(bus, isSettled, this.#signal, AbortSignal.timeout(enrollmentMs));
+    const record = current();
+    if (record.state !== "active") throw this.#error("it was destroyed at once");
+    const unconfirmed = unconfirmedNodes(record.dealing);
+    if (record.proposal.minimum - unconfirmed.length >= threshold) return record;
+    throw new HsmError(
+      "ERR_DEADLINE",
+      `${unconfirmed.join(", ")} did not confirm their shares of the new key ${record.keyId}: run thsm status before you use it`,
+    );
+  }
+
+  #error(reason: string): HsmError {
+    const cause = this.#failure?.cause;
+    return new HsmError("ERR_KEY_ABANDONED", `no key was created: ${reason}`, { cause });
+  }
+}

@@ -1,0 +1,137 @@
+/** @module The public arithmetic of one attempt at a joint dealing, which nodes, clients and auditors all repeat. */
+import { HsmError } from "../errors.js";
+import type { PublicRecord, ThresholdKey } from "../scheme/index.js";
+import type { JointPlan, JointScheme, JointValues } from "../scheme/joint.js";
+import { jointSchemeOf } from "../scheme/schemes.js";
+import type { JointDealt, JointReady } from "../streams/joint.js";
+import { fromBase64url, fromHex } from "../util/encoding.js";
+import { holderNames, receiverNames, type DealingRecord } from "./dealing.js";
+import { thresholdKeyOf } from "./group-key.js";
+import { hashOf } from "./joint.js";
+import { dealingWith, type JointRecord, type KeyRecord } from "./key-record.js";
+
+export type Announcement = Pick<JointReady, "sealingKey" | "subsetKeys" | "commitmentHash">;
+
+/**
+ * The nodes that must prove their share of a dealing to receive the next one. A receipt for an erasure exempts no node,
+ * because a copy of its identity key could have signed it.
+ */
+export function provingNodes(base: DealingRecord): string[] {
+  return base.protocol === "generation" ? holderNames(base) : receiverNames(base);
+}
+
+/** The methods take the attempt's latest record, which has its events only while it is open. */
+export class JointRound {
+  readonly scheme: JointScheme;
+  readonly plan: JointPlan;
+  readonly provers: readonly string[];
+  readonly #joint: JointRecord;
+  /** Dealers are numbered as in the base. */
+  readonly #baseParties: readonly string[];
+
+  /** @throws HsmError `ERR_UNSUPPORTED_MECHANISM` if the key's scheme cannot do this; as `thresholdKeyOf` */
+  constructor(
+    record: KeyRecord,
+    joint: JointRecord,
+    open: (base: DealingRecord) => ThresholdKey = ({ proposal }) => thresholdKeyOf(proposal),
+  ) {
+    const { purpose, parties, threshold, request } = joint;
+    const base = purpose === "generation" ? undefined : dealingWith(record, request.proposal);
+    const scheme = jointSchemeOf(record.proposal);
+    if (scheme === undefined || (base === undefined && !scheme.canGenerate)) {
+      const text = `the ${purpose} of ${record.proposal.algorithm} keys needs a dealer`;
+      throw new HsmError("ERR_UNSUPPORTED_MECHANISM", text);
+    }
+    this.scheme = scheme;
+    this.#joint = joint;
+    this.#baseParties = base?.parties ?? parties;
+    this.provers = base === undefined ? [] : provingNodes(base);
+    this.plan = {
+      purpose,
+      base: base && open(base),
+      parties: parties.length,
+      threshold,
+      dealers: joint.dealers.map((node) => this.baseParty(node)),
+      receivers: joint.receivers.map((node) => this.party(node)),
+    };
+    const fault = scheme.fault(this.plan);
+    if (fault !== undefined) throw new HsmError("ERR_UNSUPPORTED_MECHANISM", fault);
+  }
+
+  /** The node's index in the new dealing, or 0. */
+  party(node: string): number {
+    return this.#joint.parties.indexOf(node) + 1;
+  }
+
+  baseParty(node: string): number {
+    return this.#baseParties.indexOf(node) + 1;
+  }
+
+  commitmentHash(node: string, commitments: readonly string[]): string {
+    return hashOf("commitments", this.#joint.hash, node, commitments);
+  }
+
+  readyContext(node: string, { sealingKey, subsetKeys }: Announcement): Uint8Array {
+    return contextOf("ready", this.#joint.hash, node, sealingKey, subsetKeys);
+  }
+
+  dealtContext(node: string, dealt: Pick<JointDealt, "view" | "commitments">): Uint8Array {
+    return contextOf("dealt", dealt.view, node, dealt.commitments);
+  }
+
+  /** The receivers whose `joint-ready` is invalid or missing. */
+  wronglyReady({ receivers, ready }: JointRecord): string[] {
+    return receivers.filter((node) => !this.#isReady(ready.get(node)?.event));
+  }
+
+  #isReady(event: JointReady | undefined): boolean {
+    if (event === undefined) return false;
+    const { scheme, plan } = this;
+    const { node, subsetKeys, commitmentHash, proof } = event;
+    if (!scheme.isLead(plan, this.party(node), subsetKeys.map(bytesOf))) return false;
+    if (plan.base === undefined) return commitmentHash !== undefined;
+    if (!this.provers.includes(node)) return true;
+    const [party, context] = [this.baseParty(node), this.readyContext(node, event)];
+    return proof !== undefined && scheme.isShareProof(plan.base, party, bytesOf(proof), context);
+  }
+
+  /** The dealers whose `joint-dealt` is invalid or missing. */
+  wronglyDealt({ dealers, ready, dealt }: JointRecord): string[] {
+    return dealers.filter((node) => !this.#isDealt(dealt.get(node)?.event, ready.get(node)?.event));
+  }
+
+  #isDealt(event: JointDealt | undefined, ready: JointReady | undefined): boolean {
+    if (event === undefined) return false;
+    const { scheme, plan } = this;
+    const { node, commitments, proof } = event;
+    const isAnnounced = ready?.commitmentHash === this.commitmentHash(node, commitments);
+    if (plan.base === undefined && !isAnnounced) return false;
+    const dealt = { commitments: commitments.map(bytesOf), proof: bytesOf(proof) };
+    return scheme.isContribution(plan, this.baseParty(node), dealt, this.dealtContext(node, event));
+  }
+
+  commitments({ ready, dealt }: JointRecord): JointValues<readonly Uint8Array[]> {
+    return {
+      dealt: new Map(
+        [...dealt].map(([node, one]) => [this.baseParty(node), one.event.commitments.map(bytesOf)]),
+      ),
+      led: new Map(
+        [...ready].map(([node, one]) => [this.party(node), one.event.subsetKeys.map(bytesOf)]),
+      ),
+    };
+  }
+
+  /** The public values of the new dealing. @throws as `JointScheme.next` */
+  next(joint: JointRecord): PublicRecord {
+    return this.scheme.next(this.plan, this.commitments(joint));
+  }
+}
+
+/** What a proof is bound to. */
+export function contextOf(label: string, ...values: readonly unknown[]): Uint8Array {
+  return fromHex(hashOf(label, ...values), "context");
+}
+
+function bytesOf(text: string): Uint8Array {
+  return fromBase64url(text, "commitment or proof");
+}

@@ -1,0 +1,18 @@
+/** @module Which keys change their shares without a dealer. Each member decides this by its own cluster.toml. */
+import type { Cluster } from "../identity/cluster.js";
+import { jointSchemeOf } from "../scheme/schemes.js";
+import { needsResharing } from "./dealing.js";
+import type { KeyRecord } from "./key-record.js";
+
+/** Whether the key is refreshed and redealt by joint dealings. After the first one, it no longer depends on `[keys]`. */
+export function usesResharing({ keys }: Pick<Cluster, "keys">, { dealing }: KeyRecord): boolean {
+  const isWanted = keys !== undefined || needsResharing(dealing);
+  return isWanted && jointSchemeOf(dealing.proposal) !== undefined;
+}
+
+/** Why no node releases its share of this key to a dealer, whatever is approved. Undefined if nodes may. */
+export function whyNoDealer({ dealing }: KeyRecord): string | undefined {
+  return dealing.requires.includes("dealerless")
+    ? "the nodes generated this key, and never release its shares to a dealer"
+    : undefined;
+}

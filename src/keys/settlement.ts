@@ -1,0 +1,68 @@
+/**
+ * @module Verifies the confirmations of a dealing. If its public values are consistent and all its parties have proved
+ * their shares, they can sign together, whoever wrote the record.
+ */
+import { HsmError, unlessRefused } from "../errors.js";
+import type { ThresholdKey } from "../scheme/index.js";
+import { jointSchemeOf } from "../scheme/schemes.js";
+import { fromBase64url, toBase64url } from "../util/encoding.js";
+import { isConfirmable, needsResharing, receiverNames, type DealingRecord } from "./dealing.js";
+import { dnskeyNameOf, thresholdKeyOf } from "./group-key.js";
+import { contextOf } from "./joint-round.js";
+
+/** Each confirmation replaces the map of proofs, and no other event does. */
+const verdicts = new WeakMap<DealingRecord["proofs"], readonly number[]>();
+
+/** @throws HsmError `ERR_UNSUPPORTED_MECHANISM` */
+export async function confirmationProof(
+  dealing: DealingRecord,
+  key: ThresholdKey,
+  party: number,
+  share: Uint8Array,
+): Promise<string> {
+  const proof = await jointSchemeOf(key)?.proveShare(
+    key,
+    share,
+    confirmationContext(dealing, party),
+  );
+  if (proof !== undefined) return toBase64url(proof);
+  throw new HsmError(
+    "ERR_UNSUPPORTED_MECHANISM",
+    `scheme ${key.scheme} has no proofs of key shares`,
+  );
+}
+
+function confirmationContext({ hash }: DealingRecord, party: number): Uint8Array {
+  return contextOf("confirmed", hash, party);
+}
+
+/** The nodes that have not confirmed that their shares are on disk, or whose proofs are invalid. */
+export function unconfirmedNodes(dealing: DealingRecord): string[] {
+  if (!isConfirmable(dealing)) return [];
+  const proven = provenParties(dealing).map((party) => dealing.parties[party - 1]);
+  return receiverNames(dealing).filter((node) => !proven.includes(node));
+}
+
+/** Whether a dealing that all its parties have confirmed really holds the key of `earlier`. */
+export function isProvenSuccessor(dealing: DealingRecord, earlier: DealingRecord): boolean {
+  if (!needsResharing(dealing)) return true;
+  const isSameKey = dnskeyNameOf(dealing.proposal) === dnskeyNameOf(earlier.proposal);
+  return isSameKey && unconfirmedNodes(dealing).length === 0;
+}
+
+function provenParties(dealing: DealingRecord): readonly number[] {
+  if (!needsResharing(dealing)) return [...dealing.confirmed];
+  const proven = verdicts.get(dealing.proofs) ?? unlessRefused(() => verify(dealing)) ?? [];
+  verdicts.set(dealing.proofs, proven);
+  return proven;
+}
+
+function verify(dealing: DealingRecord): number[] {
+  const { proposal, proofs } = dealing;
+  const [scheme, key] = [jointSchemeOf(proposal), thresholdKeyOf(proposal)];
+  if (scheme === undefined || !key.isSound()) return [];
+  return [...proofs].flatMap(([party, proof]) => {
+    const context = confirmationContext(dealing, party);
+    return scheme.isShareProof(key, party, fromBase64url(proof, "proof"), context) ? [party] : [];
+  });
+}

@@ -1,0 +1,93 @@
+/** @module Whether this node takes part in a refresh or a joint dealing. It checks requests against its own cluster.toml. */
+import type { Cluster } from "../../identity/cluster.js";
+import { generationFault } from "../../identity/key-settings.js";
+import { expiryOf } from "../../keys/change.js";
+import { needsResharing } from "../../keys/dealing.js";
+import {
+  redealsOf,
+  type JointRecord,
+  type KeyRecord,
+  type RefreshRecord,
+} from "../../keys/key-record.js";
+import { isExpired } from "../../keys/redeal.js";
+import { refreshCount } from "../../keys/refresh.js";
+import { usesResharing } from "../../keys/resharing.js";
+import { schemeOf } from "../../scheme/index.js";
+import type { KeyEntry } from "./key-directory.js";
+import type { KeyStore } from "./key-store.js";
+import { takenKeyId } from "./share-intake.js";
+
+/** How far ahead an attempt may expire. */
+const longestMs = 600_000;
+/** An unused share should be erased this long after its dealing has expired. */
+const leftoverMs = 60_000;
+/** The participants take turns at this interval to end an expired attempt, until one has done so. */
+export const turnMs = 1000;
+/** How long to wait for sub-shares once the next dealing is recorded. Dealers resend them every second. */
+export const subShareTimeoutMs = 8000;
+
+export interface Admission {
+  readonly node: string;
+  readonly cluster: Cluster;
+  readonly store: Pick<KeyStore, "has" | "hasShareOf">;
+  readonly now: () => number;
+}
+
+/** Why this node refuses the attempt, if it does. `Redeals` checks the approval of a resharing. */
+export function whyNotAdmitted(
+  own: Admission,
+  change: RefreshRecord | JointRecord,
+  base: KeyEntry,
+): string | undefined {
+  const { cluster, now } = own;
+  const { record } = base.life;
+  const { client, expires } = change.request;
+  const { token, algorithm } = record.proposal;
+  if (!cluster.mayUse(client, token)) return `client ${client} may not use token ${token}`;
+  if (base.unsupported !== undefined) return base.unsupported;
+  if (Date.parse(expires) > now() + longestMs) {
+    return `the attempt expires too far in the future (${expires})`;
+  }
+  const isJoint = usesResharing(cluster, record);
+  if (change.kind === "refresh") {
+    if (isJoint)
+      return "this node refreshes only with proofs: give the client the cluster.toml that has [keys]";
+    const isPossible = schemeOf(record.proposal)?.refresh !== undefined;
+    return isPossible ? whyNoRefresh(own, base) : `shares of ${algorithm} keys cannot be refreshed`;
+  }
+  if (change.purpose === "generation") return whyNoGeneration(own, record, change);
+  if (!isJoint) return "this node's cluster.toml has no section [keys]";
+  return change.purpose === "refresh" ? whyNoRefresh(own, base) : undefined;
+}
+
+function whyNoGeneration(
+  { cluster, store }: Admission,
+  { keyId, dealing }: KeyRecord,
+  { parties, threshold, custodians }: JointRecord,
+): string | undefined {
+  const retired = parties.find((node) => cluster.find("node", node)?.retired !== false);
+  if (retired !== undefined) return `${retired} is retired in this node's cluster.toml`;
+  if (!needsResharing(dealing)) return "the proposal does not require resharing";
+  if (store.hasShareOf(keyId)) return takenKeyId.message;
+  return generationFault(cluster.keys, threshold, custodians);
+}
+
+function whyNoRefresh({ node, now, store }: Admission, base: KeyEntry): string | undefined {
+  const { record } = base.life;
+  if (refreshCount(record) >= (schemeOf(record.proposal)?.refresh?.most ?? Infinity)) {
+    return "the key has reached its maximum number of refreshes: run thsm key redeal";
+  }
+  const isApproved = redealsOf(record).some(
+    (one) => one.end === undefined && !isExpired(one, now()) && one.approved.has(node),
+  );
+  if (isApproved) return "this node's administrator has approved a redeal of the key";
+  // A leftover share may combine with earlier ones, so a later compromise of the node must not find it.
+  const hasLeftover = record.others.some(
+    ({ state, epoch, hash, proposal }) =>
+      state === "proposed" &&
+      now() > expiryOf(proposal) + leftoverMs &&
+      store.has({ key: record.keyId, epoch, proposal: hash }),
+  );
+  if (hasLeftover) return "THSM_KEY does not show how an earlier attempt ended: restart this node";
+  return store.has(base.binding) ? undefined : "this node holds no share of the key";
+}

@@ -1,0 +1,222 @@
+/**
+ * @module Schedules this node's part in joint dealings, up to the point at which `dealings.ts` stores the new share. A
+ * node that restarts before then ends the attempt. Call the asynchronous methods only within the key's queue.
+ */
+import { describeError, HsmError, reasonOf } from "../../errors.js";
+import { JointRound } from "../../keys/joint-round.js";
+import { openJoints, participantsOf, viewOf } from "../../keys/joint.js";
+import { jointBehind, type JointRecord } from "../../keys/key-record.js";
+import type { SealedShare } from "../../streams/deals.js";
+import { cutReason } from "../../streams/fields.js";
+import { sendShare } from "../../streams/share-channel.js";
+import { subShareTimeoutMs, turnMs, whyNotAdmitted } from "./admission.js";
+import { KeyEventPublisher } from "./event-publisher.js";
+import { Complaint, JointParticipant } from "./joint-participant.js";
+import type { KeyEntry } from "./key-directory.js";
+import type { Redeals } from "./redeals.js";
+import type { RefreshesOptions } from "./refreshes.js";
+import { requireShareOf } from "./share-intake.js";
+
+export interface JointDealingsOptions extends RefreshesOptions {
+  readonly redeals: Pick<Redeals, "whyNoResharing">;
+}
+
+interface Attempt {
+  participant?: JointParticipant;
+  isRefused?: boolean;
+  /** Since when sub-shares are due, by the monotonic clock. */
+  dueMs?: number;
+}
+
+export class JointDealings {
+  readonly #options: JointDealingsOptions;
+  readonly #events: KeyEventPublisher;
+  /** The open attempts in which this node has a part, by key id and hash. */
+  readonly #attempts = new Map<string, Map<string, Attempt>>();
+
+  constructor(options: JointDealingsOptions) {
+    this.#options = options;
+    this.#events = new KeyEventPublisher(options);
+  }
+
+  /** Takes the next step of each open attempt, and forgets those that have ended. */
+  async advance(keyId: string, resends: boolean): Promise<void> {
+    const open = this.#openOf(keyId);
+    const known = this.#attempts.get(keyId) ?? new Map<string, Attempt>();
+    const attempts = new Map(open.map(({ hash }) => [hash, known.get(hash) ?? {}]));
+    for (const [hash, { participant }] of known) if (!attempts.has(hash)) participant?.erase();
+    if (attempts.size === 0) this.#attempts.delete(keyId);
+    else this.#attempts.set(keyId, attempts);
+    for (const joint of open) {
+      await this.#orRefuse(joint, (attempt) => this.#step(joint, attempt, resends));
+    }
+  }
+
+  /** Whether this node has yet to compute its share of this dealing. */
+  isWaiting({ record, dealing }: KeyEntry): boolean {
+    const joint = jointBehind(record, dealing);
+    return joint !== undefined && this.#attemptOf(joint)?.participant?.isReceiving === true;
+  }
+
+  /** Computes this node's share of the dealing, which the caller erases. Undefined while it cannot, or after a refusal. */
+  async renew(entry: KeyEntry): Promise<Uint8Array | undefined> {
+    const joint = jointBehind(entry.record, entry.dealing);
+    if (joint === undefined) return undefined;
+    return await this.#orRefuse(joint, async (attempt) => {
+      const { participant } = attempt;
+      if (!participant?.hasSealed || !participant.isReceiving || !this.#isIntact())
+        return undefined;
+      attempt.dueMs ??= performance.now();
+      const isLate = performance.now() - attempt.dueMs >= subShareTimeoutMs;
+      if (!isLate && participant.missing(joint).length > 0) return undefined;
+      return await requireShareOf(entry, await participant.combine(joint, entry.dealing.proposal));
+    });
+  }
+
+  awaits(subShare: SealedShare): boolean {
+    return this.#awaiting(subShare) !== undefined;
+  }
+
+  receive(subShare: SealedShare): void {
+    const joint = this.#awaiting(subShare);
+    if (joint === undefined) return;
+    this.#attemptOf(joint)?.participant?.receive(subShare);
+    this.#wake(joint);
+  }
+
+  async #step(joint: JointRecord, attempt: Attempt, resends: boolean): Promise<void> {
+    const { node, now } = this.#options;
+    const { participant } = attempt;
+    const { expires } = joint.request;
+    const overdueMs = now() - Date.parse(expires);
+    if (overdueMs >= 0) {
+      participant?.erase();
+      if (overdueMs < participantsOf(joint).indexOf(node) * turnMs) return;
+      throw new HsmError("ERR_EXPIRED", `the attempt expired at ${expires}, by this node's clock`);
+    }
+    if (!this.#isIntact()) return;
+    if (participant === undefined) await this.#join(joint, attempt);
+    else if (resends) this.#send(joint, participant);
+    // A dealer that receives no share may find all receivers ready when it joins.
+    if (attempt.participant?.hasSealed === false) await this.#seal(joint, attempt.participant);
+  }
+
+  async #join(joint: JointRecord, attempt: Attempt): Promise<void> {
+    const { node, key: identity, directory, store } = this.#options;
+    const { hash, request, ready, dealt, receivers } = joint;
+    const next = directory.entryOf(joint.dealing ?? "");
+    // An earlier run of this node has already stored the new share.
+    if (next !== undefined && store.has(next.binding)) return;
+    if (ready.has(node) || dealt.has(node)) {
+      throw new HsmError(
+        "ERR_CONFLICT",
+        "this node has restarted, or another process uses its identity",
+      );
+    }
+    const base = this.#admittedBase(joint);
+    const round = new JointRound(base.life.record, joint, () => base.key());
+    const loadBase = (): Promise<Uint8Array> => this.#load(base);
+    attempt.participant = new JointParticipant({ node, identity, round, loadBase });
+    if (!receivers.includes(node)) return;
+    const fields = await attempt.participant.announce();
+    await this.#events.publishStep("joint-ready", request.key, hash, fields);
+  }
+
+  async #seal(joint: JointRecord, participant: JointParticipant): Promise<void> {
+    const view = viewOf(joint);
+    if (view === undefined) return;
+    // The administrator may have withdrawn the approval since this node joined.
+    if (joint.purpose === "redeal") this.#admittedBase(joint);
+    const dealt = await participant.seal(joint, view);
+    if (dealt !== undefined) {
+      await this.#events.publishStep("joint-dealt", joint.request.key, joint.hash, dealt);
+    }
+    this.#send(joint, participant);
+    this.#wake(joint);
+  }
+
+  /** @throws HsmError `ERR_REFUSED_BY_POLICY` */
+  #admittedBase(joint: JointRecord): KeyEntry {
+    const { directory, redeals } = this.#options;
+    const base = directory.entryOf(joint.request.proposal);
+    if (base === undefined) throw new HsmError("ERR_UNKNOWN_KEY", "its base is not recorded");
+    const reason =
+      whyNotAdmitted(this.#options, joint, base) ??
+      (joint.purpose === "redeal" ? redeals.whyNoResharing(base.life.record, joint) : undefined);
+    if (reason === undefined) return base;
+    throw new HsmError("ERR_REFUSED_BY_POLICY", reason);
+  }
+
+  async #load(base: KeyEntry): Promise<Uint8Array> {
+    const { node, store } = this.#options;
+    try {
+      return await requireShareOf(base, await store.load(base.binding));
+    } catch (cause) {
+      const text = `this node's share is missing or damaged: redeal the key to the other nodes with --lost ${node}, and then to all nodes`;
+      throw new HsmError("ERR_INVALID_KEY_SHARE", text, { cause });
+    }
+  }
+
+  /** Sends the sealed messages to the receivers that have not yet accepted the new dealing. */
+  #send({ dealing = "", parties }: JointRecord, { outgoing }: JointParticipant): void {
+    const { directory, connection } = this.#options;
+    const accepted = directory.entryOf(dealing)?.dealing.accepted;
+    for (const [node, message] of outgoing) {
+      if (accepted?.has(parties.indexOf(node) + 1) !== true) sendShare(connection, message);
+    }
+  }
+
+  /** Any failure ends the attempt, so that no secret is drawn or used twice. */
+  async #orRefuse<T>(
+    joint: JointRecord,
+    work: (attempt: Attempt) => Promise<T>,
+  ): Promise<T | undefined> {
+    const attempt = this.#attemptOf(joint);
+    if (attempt === undefined || attempt.isRefused === true) return undefined;
+    try {
+      return await work(attempt);
+    } catch (error) {
+      attempt.isRefused = true;
+      attempt.participant?.erase();
+      const { purpose, hash, request } = joint;
+      const { key } = request;
+      this.#options.log.error(
+        { event: "joint-dealing-refused", key, purpose, error: describeError(error) },
+        "ended an attempt to generate, refresh or reshare a key",
+      );
+      const blames =
+        error instanceof Complaint && error.blames.length > 0 ? error.blames : undefined;
+      const reason = cutReason(reasonOf(error));
+      await this.#events.publishStep("joint-refused", key, hash, { reason, blames });
+      return undefined;
+    }
+  }
+
+  /** False while the guard is undecided. The next tick tries again, because waiting would block the key's queue. */
+  #isIntact(): boolean {
+    this.#options.guard.require();
+    return this.#options.guard.isIntact;
+  }
+
+  #wake({ dealing = "" }: JointRecord): void {
+    const next = this.#options.directory.entryOf(dealing);
+    if (next !== undefined) this.#options.onProgress(next);
+  }
+
+  #openOf(keyId: string): JointRecord[] {
+    const { directory, node } = this.#options;
+    const record = directory.find(keyId)?.record;
+    const open = record === undefined ? [] : openJoints(record);
+    return open.filter((one) => participantsOf(one).includes(node));
+  }
+
+  #awaiting(subShare: SealedShare): JointRecord | undefined {
+    return this.#openOf(subShare.key).find((one) =>
+      this.#attemptOf(one)?.participant?.awaits(subShare),
+    );
+  }
+
+  #attemptOf({ request, hash }: JointRecord): Attempt | undefined {
+    return this.#attempts.get(request.key)?.get(hash);
+  }
+}

@@ -1,0 +1,247 @@
+/**
+ * @module This node's secrets and arithmetic in one attempt at a joint dealing. They exist only in memory. Each step
+ * first verifies what the other participants have published.
+ */
+import { isDeepStrictEqual } from "node:util";
+import { HsmError } from "../../errors.js";
+import type { IdentityKey } from "../../identity/identity-key.js";
+import { followsFrom } from "../../keys/group-key.js";
+import type { Announcement, JointRound } from "../../keys/joint-round.js";
+import type { JointRecord } from "../../keys/key-record.js";
+import type { Contribution } from "../../scheme/index.js";
+import type { JointContribution } from "../../scheme/joint.js";
+import type { SealedShare } from "../../streams/deals.js";
+import type { SignedMessage } from "../../streams/envelope.js";
+import type { JointDealt, JointReady } from "../../streams/joint.js";
+import type { Proposal } from "../../streams/key-event.js";
+import { createSealingKey, type SealingKey } from "../../streams/sealing.js";
+import { readSealedShare, shareMessage } from "../../streams/share-channel.js";
+import { toBase64url } from "../../util/encoding.js";
+
+/** Other participants have sent something invalid, or nothing. */
+export class Complaint extends HsmError {
+  readonly blames: readonly string[];
+
+  constructor(what: string, blames: readonly string[]) {
+    super("ERR_ROUND_FAILED", `received ${what} from ${blames.join(", ")}`);
+    this.blames = blames;
+  }
+}
+
+export interface ParticipantOptions {
+  readonly node: string;
+  readonly identity: IdentityKey;
+  readonly round: JointRound;
+  /** Loads this node's share of the base, which the caller erases. */
+  readonly loadBase: () => Promise<Uint8Array>;
+}
+
+type Dealt = Pick<JointDealt, "view" | "commitments" | "proof">;
+
+/** A sealed message holds the length of the sub-share, the sub-share, and the subset keys. */
+const lengthBytes = 2;
+
+export class JointParticipant {
+  /** What this node has sealed to other receivers, by name. Only they can open it. */
+  readonly outgoing: Map<string, SignedMessage> = new Map();
+  readonly #options: ParticipantOptions;
+  /** By sender. */
+  readonly #incoming = new Map<string, SealedShare>();
+  #sealingKey: SealingKey | undefined;
+  #announced: Announcement | undefined;
+  #subsetKeys: Contribution | undefined;
+  #polynomial: JointContribution | undefined;
+  #dealt: Dealt | undefined;
+  #view: string | undefined;
+
+  constructor(options: ParticipantOptions) {
+    this.#options = options;
+  }
+
+  get hasSealed(): boolean {
+    return this.#view !== undefined;
+  }
+
+  /** Whether this node has yet to compute its new share. */
+  get isReceiving(): boolean {
+    return this.#sealingKey !== undefined;
+  }
+
+  /** For a receiver: returns the fields of its `joint-ready`. */
+  async announce(): Promise<Announcement & Pick<JointReady, "proof">> {
+    const { node, round } = this.#options;
+    const { scheme, plan, provers } = round;
+    const { base } = plan;
+    this.#sealingKey = await createSealingKey();
+    this.#subsetKeys = scheme.lead(plan, round.party(node));
+    const subsetKeys = this.#subsetKeys.commitments.map(toBase64url);
+    const announced = { sealingKey: this.#sealingKey.publicKey, subsetKeys };
+    this.#announced = announced;
+    if (base === undefined) {
+      this.#polynomial = await scheme.contribute(plan, round.party(node));
+      const commitments = this.#polynomial.commitments.map(toBase64url);
+      this.#announced = { ...announced, commitmentHash: round.commitmentHash(node, commitments) };
+      return this.#announced;
+    }
+    if (!provers.includes(node)) return announced;
+    const context = round.readyContext(node, announced);
+    const proof = await this.#withBase((share) => scheme.proveShare(base, share, context));
+    return { ...announced, proof: toBase64url(proof) };
+  }
+
+  /**
+   * Once all receivers are ready: seals this node's sub-shares and subset keys, and forgets them. For a dealer, returns
+   * the fields of its `joint-dealt`.
+   * @throws HsmError the reason to end the attempt
+   */
+  async seal(joint: JointRecord, view: string): Promise<Dealt | undefined> {
+    const { node, round } = this.#options;
+    requireOwn(this.#announced, joint.ready.get(node)?.event);
+    complainOf("an invalid announcement", round.wronglyReady(joint));
+    try {
+      if (joint.dealers.includes(node)) {
+        this.#polynomial ??= await this.#withBase((share) =>
+          round.scheme.contribute(round.plan, round.baseParty(node), share),
+        );
+        const dealt = { view, commitments: this.#polynomial.commitments.map(toBase64url) };
+        const proof = this.#polynomial.prove(round.dealtContext(node, dealt));
+        this.#dealt = { ...dealt, proof: toBase64url(proof) };
+      }
+      if (sendersOf(joint).includes(node)) {
+        for (const { event } of joint.ready.values()) await this.#sealTo(joint, view, event);
+      }
+    } finally {
+      this.#eraseDrawn();
+    }
+    this.#view = view;
+    return this.#dealt;
+  }
+
+  async #sealTo({ request }: JointRecord, view: string, ready: JointReady): Promise<void> {
+    const { node, identity, round } = this.#options;
+    const { node: to, sealingKey } = ready;
+    const party = round.party(to);
+    const subShare = this.#polynomial?.pieceOf(party) ?? new Uint8Array();
+    const subsetKeys = this.#subsetKeys?.pieceOf(party) ?? new Uint8Array();
+    const plain = Buffer.concat([Buffer.alloc(lengthBytes), subShare, subsetKeys]);
+    plain.writeUInt16BE(subShare.length);
+    // The new epoch is not known yet. The view identifies the dealing.
+    const about = { key: request.key, epoch: 0, client: request.client, proposal: view };
+    try {
+      const addressee = { ...about, node, party, sealingKey, to };
+      const message = await shareMessage("sub-share", identity, addressee, plain);
+      if (to === node) this.#incoming.set(node, readSealedShare("sub-share", message));
+      else this.outgoing.set(to, message);
+    } finally {
+      for (const secret of [subShare, subsetKeys, plain]) secret.fill(0);
+    }
+  }
+
+  /** A sub-share may arrive before this node knows the view, so only its one-time key identifies the attempt. */
+  awaits({ node, sealingKey }: SealedShare): boolean {
+    return this.#sealingKey?.publicKey === sealingKey && !this.#incoming.has(node);
+  }
+
+  /** The sender's signature has been verified. */
+  receive(sealed: SealedShare): void {
+    if (this.awaits(sealed)) this.#incoming.set(sealed.node, sealed);
+  }
+
+  /** The participants whose sealed messages have not arrived. */
+  missing(joint: JointRecord): string[] {
+    return sendersOf(joint).filter((node) => !this.#incoming.has(node));
+  }
+
+  /**
+   * Computes this node's share of the recorded dealing, which the caller erases, and forgets everything else.
+   * @throws HsmError the reason to end the attempt
+   */
+  async combine(joint: JointRecord, recorded: Proposal): Promise<Uint8Array> {
+    const { node, round } = this.#options;
+    const pieces = { dealt: new Map<number, Uint8Array>(), led: new Map<number, Uint8Array>() };
+    const opened: Uint8Array[] = [];
+    try {
+      requireOwn(this.#dealt, joint.dealt.get(node)?.event);
+      complainOf("invalid commitments", round.wronglyDealt(joint));
+      if (!followsFrom(recorded, round.next(joint))) {
+        const text = "the new dealing does not match the dealers' commitments";
+        throw new HsmError("ERR_INVALID_MESSAGE", text);
+      }
+      complainOf("no sub-share", this.missing(joint));
+      for (const sender of sendersOf(joint)) {
+        const plain = await this.#open(sender);
+        opened.push(plain);
+        const end = lengthBytes + 256 * (plain[0] ?? 0) + (plain[1] ?? 0);
+        if (joint.dealt.has(sender)) {
+          pieces.dealt.set(round.baseParty(sender), plain.subarray(lengthBytes, end));
+        }
+        if (joint.ready.has(sender)) pieces.led.set(round.party(sender), plain.subarray(end));
+      }
+      const add = (share?: Uint8Array) =>
+        round.scheme.combine(
+          round.plan,
+          round.party(node),
+          round.commitments(joint),
+          pieces,
+          share,
+        );
+      const result = await (joint.purpose === "refresh" ? this.#withBase(add) : add());
+      if (result instanceof Uint8Array) return result;
+      const isWrong = (one: string): boolean =>
+        result.dealers.includes(round.baseParty(one)) || result.leaders.includes(round.party(one));
+      throw new Complaint("an invalid sub-share", sendersOf(joint).filter(isWrong));
+    } finally {
+      for (const plain of opened) plain.fill(0);
+      // A leftover sub-share could be combined with the new share to reveal the old one.
+      this.erase();
+    }
+  }
+
+  async #open(sender: string): Promise<Uint8Array> {
+    const sealed = this.#incoming.get(sender);
+    const isMeant = sealed !== undefined && sealed.proposal === this.#view;
+    const plain = isMeant ? await this.#sealingKey?.open(sealed).catch(() => undefined) : undefined;
+    if (plain === undefined) throw new Complaint("an invalid sub-share", [sender]);
+    return plain;
+  }
+
+  /** Discards all secrets. `outgoing` stays. */
+  erase(): void {
+    this.#eraseDrawn();
+    this.#sealingKey = undefined;
+    this.#incoming.clear();
+  }
+
+  #eraseDrawn(): void {
+    this.#polynomial?.erase();
+    this.#subsetKeys?.erase();
+    [this.#polynomial, this.#subsetKeys] = [undefined, undefined];
+  }
+
+  async #withBase<T>(use: (share: Uint8Array) => Promise<T>): Promise<T> {
+    const share = await this.#options.loadBase();
+    try {
+      return await use(share);
+    } finally {
+      share.fill(0);
+    }
+  }
+}
+
+/** The dealers, and the receivers that lead subset keys. */
+function sendersOf({ dealers, ready }: JointRecord): string[] {
+  const leaders = [...ready].filter(([, { event }]) => event.subsetKeys.length > 0);
+  return [...new Set([...dealers, ...leaders.map(([node]) => node)])];
+}
+
+function complainOf(what: string, nodes: readonly string[]): void {
+  if (nodes.length > 0) throw new Complaint(what, nodes);
+}
+
+/** The event in this node's name may come from an earlier run, or from a copy of its identity key. */
+function requireOwn(fields: object = {}, recorded: object = {}): void {
+  const isRecorded = ([name, value]: [string, unknown]): boolean =>
+    isDeepStrictEqual(Reflect.get(recorded, name), value);
+  if (Object.entries(fields).every(isRecorded)) return;
+  throw new HsmError("ERR_CONFLICT", "another process has taken part with this node's identity");
+}
