@@ -52,6 +52,7 @@ describe("the key directory", () => {
       time: timeFromNow(),
       ...more,
     });
+  let decisions = 0;
   const bodies = {
     activated: { accepted: [1, 2], session: randomId(), rid: randomId() },
     abandoned: { reason: "" },
@@ -64,7 +65,8 @@ describe("the key directory", () => {
     signer: MemberName = client,
   ): StoredMessage => {
     const head = { version: 1, type, key, client, proposal };
-    return say(signer, { ...head, ...bodies[type], time: timeFromNow() });
+    // Two decisions with the same time would be one message, and the second would count as a replay.
+    return say(signer, { ...head, ...bodies[type], time: timeFromNow(++decisions) });
   };
   /** This node, party 2, and another one take part. */
   const accept = (proposal: string): void => {
