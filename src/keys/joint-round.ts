@@ -4,9 +4,10 @@ import type { PublicRecord, ThresholdKey } from "../scheme/index.js";
 import type { JointPlan, JointScheme, JointValues } from "../scheme/joint.js";
 import { jointSchemeOf } from "../scheme/schemes.js";
 import type { JointDealt, JointReady } from "../streams/joint.js";
+import type { Proposal } from "../streams/key-event.js";
 import { fromBase64url, fromHex } from "../util/encoding.js";
 import { holderNames, receiverNames, type DealingRecord } from "./dealing.js";
-import { thresholdKeyOf } from "./group-key.js";
+import { followsFrom, thresholdKeyOf } from "./group-key.js";
 import { hashOf } from "./joint.js";
 import { dealingWith, type JointRecord, type KeyRecord } from "./key-record.js";
 
@@ -124,6 +125,24 @@ export class JointRound {
   /** The public values of the new dealing. @throws as `JointScheme.next` */
   next(joint: JointRecord): PublicRecord {
     return this.scheme.next(this.plan, this.commitments(joint));
+  }
+}
+
+/** Why a recorded dealing does not follow from its open attempt. Undefined if it does. */
+export function recordFault(
+  record: KeyRecord,
+  joint: JointRecord,
+  recorded: Proposal,
+): string | undefined {
+  try {
+    const round = new JointRound(record, joint);
+    const wrong = new Set([...round.wronglyReady(joint), ...round.wronglyDealt(joint)]);
+    if (wrong.size > 0) return `${[...wrong].join(", ")} published invalid commitments or proofs`;
+    if (followsFrom(recorded, round.next(joint))) return undefined;
+    return "the new public values do not match the dealers' commitments";
+  } catch (error) {
+    if (error instanceof HsmError) return error.message;
+    throw error;
   }
 }
 

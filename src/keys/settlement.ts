@@ -58,11 +58,17 @@ function provenParties(dealing: DealingRecord): readonly number[] {
 }
 
 function verify(dealing: DealingRecord): number[] {
-  const { proposal, proofs } = dealing;
-  const [scheme, key] = [jointSchemeOf(proposal), thresholdKeyOf(proposal)];
-  if (scheme === undefined || !key.isSound()) return [];
-  return [...proofs].flatMap(([party, proof]) => {
-    const context = confirmationContext(dealing, party);
-    return scheme.isShareProof(key, party, fromBase64url(proof, "proof"), context) ? [party] : [];
-  });
+  const key = thresholdKeyOf(dealing.proposal);
+  return key.isSound()
+    ? [...dealing.proofs.keys()].filter((party) => hasProved(dealing, key, party))
+    : [];
+}
+
+/** Whether the party's confirmation has a valid proof. `key` has the dealing's public values. */
+export function hasProved(dealing: DealingRecord, key: ThresholdKey, party: number): boolean {
+  const proof = fromBase64url(dealing.proofs.get(party) ?? "", "proof");
+  return (
+    jointSchemeOf(key)?.isShareProof(key, party, proof, confirmationContext(dealing, party)) ===
+    true
+  );
 }

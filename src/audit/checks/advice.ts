@@ -215,7 +215,7 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
   ),
   AUDIT_KEY_EVENT_REPEATED: of("An event in a key's life cycle repeats an earlier one.", nothing),
   AUDIT_SHARES_RELEASED_UNUSED: of(
-    "Nodes gave a client enough shares to reconstruct a key, and the redeal was not completed.",
+    "A redeal was not completed, although nodes had given enough shares to a client, or sub-shares to the new nodes.",
     "Find out who ran the redeal and why it ended. If it was not authorised, treat the key as compromised.",
   ),
 };

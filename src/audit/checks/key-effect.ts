@@ -1,13 +1,16 @@
 /** @module Whether the life-cycle rules accepted a dealing or its activation. */
 import { isDealing } from "../../keys/dealing.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
-import type { KeyEvent } from "../../streams/keys.js";
+import { isStep, type KeyEvent } from "../../streams/keys.js";
 
 /** `after` is the key's record once the event has been judged. False for all other events. */
 export function hadNoEffect(event: KeyEvent, hash: string, after: KeyRecord | undefined): boolean {
   if (isDealing(event)) {
     return after === undefined || dealingWith(after, hash) === undefined;
   }
-  const isActivation = event.type === "redealt-activated" || event.type === "refreshed-activated";
-  return isActivation && after?.dealing.hash !== event.proposal;
+  return (
+    isStep(event, "activate") &&
+    event.type !== "activated" &&
+    after?.dealing.hash !== event.proposal
+  );
 }

@@ -6,11 +6,21 @@ import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { fromBase64url } from "../../util/encoding.js";
 import { followsFrom, isKnownScheme, thresholdKeyOf } from "../../keys/group-key.js";
-import { isDealing, type Dealing, type DealingRecord, type PartyStep } from "../../keys/dealing.js";
+import {
+  isBlank,
+  isDealing,
+  type Dealing,
+  type DealingRecord,
+  type PartyStep,
+} from "../../keys/dealing.js";
+import { recordFault } from "../../keys/joint-round.js";
+import { openJoints } from "../../keys/joint.js";
+import { hasProved } from "../../keys/settlement.js";
 import { isRefusal } from "../../keys/refusal.js";
 import {
   dealingsOf,
   dealingWith,
+  jointsOf,
   recordIn,
   redealsOf,
   refreshesOf,
@@ -147,11 +157,22 @@ export class KeyHistory {
     if (isDealing(body) && after !== before) {
       return (
         this.#register(recordInNewDealing(after, event.message.hash)) ??
-        this.#refreshFault(before, body)
+        this.#refreshFault(before, body) ??
+        jointFault(before, body)
       );
     }
     this.#remember(event);
-    return dishonestEventFault(before, body);
+    return dishonestEventFault(before, body) ?? this.#confirmationFault(body);
+  }
+
+  #confirmationFault(body: KeyEvent): string | undefined {
+    if (body.type !== "joint-confirmed") return undefined;
+    const { dealing, key } = this.#dealings.get(body.proposal) ?? {};
+    // A late confirmation is not recorded.
+    if (key === undefined || dealing?.proofs.has(body.party) !== true) return undefined;
+    return hasProved(dealing, key, body.party)
+      ? undefined
+      : "the node's proof of its share is wrong";
   }
 
   /** A requester who obtains the shares and never deals may have wanted only the key. */
@@ -165,6 +186,10 @@ export class KeyHistory {
     for (const { hash, end, released, dealing, request } of redealsOf(after)) {
       const hasEnded = end !== undefined && open.has(hash);
       if (!hasEnded || dealing === after.dealing.hash) continue;
+      if (jointsOf(after).some(({ parent, hasDealt }) => parent === hash && hasDealt)) {
+        const what = `which ended a resharing after sub-shares had been sent to ${request.parties.join(", ")}`;
+        this.#reportFinding("AUDIT_SHARES_RELEASED_UNUSED", event, what);
+      }
       if (released.size < baseOf(after, request).threshold) continue;
       const what = `which ended a redeal after ${[...released].join(", ")} had released their shares to client ${request.client}`;
       this.#reportFinding("AUDIT_SHARES_RELEASED_UNUSED", event, what);
@@ -181,7 +206,7 @@ export class KeyHistory {
   /** Registers a dealing. Returns why its well-formed proposal is invalid, if it is. */
   #register(record: KeyRecord): string | undefined {
     const { keyId, proposal, dealing, isAuthorised } = record;
-    const isKnown = isKnownScheme(proposal);
+    const isKnown = isKnownScheme(proposal) && !isBlank(proposal);
     const key = isKnown ? keyOf(proposal) : undefined;
     if (isKnown && key === undefined) return "the key's public values are out of range";
     const nothing = {
@@ -246,6 +271,11 @@ export class KeyHistory {
   }
 }
 
+function jointFault(before: KeyRecord, body: Dealing): string | undefined {
+  const joint = openJoints(before).find(({ hash }) => "joint" in body && hash === body.joint);
+  return joint && isKnownScheme(body) ? recordFault(before, joint, body) : undefined;
+}
+
 /** The map that stores the chain numbers of this kind of event. */
 function numbersOf(
   { acceptedAt, erasedAt, zoneKnownAt }: AuditedKey,
@@ -275,7 +305,9 @@ function dishonestEventFault(before: KeyRecord, body: KeyEvent): string | undefi
   if (step === "accept") {
     if (dealing.accepted.has(body.party)) return "the node had already answered this dealing";
     const wasReady =
-      dealing.kind === "refresh" || dealing.ready.has(body.party) || dealing.state !== "proposed";
+      ["refresh", "joint"].includes(dealing.protocol) ||
+      dealing.ready.has(body.party) ||
+      dealing.state !== "proposed";
     return wasReady ? undefined : "the node had not announced that it was ready for a share";
   }
   if (step === "reject" && dealing.rejected.has(body.party)) {

@@ -7,7 +7,9 @@ import { wasActivated } from "../../keys/dealing.js";
 import { dnskeyNameOf, isImportedProposal } from "../../keys/group-key.js";
 import { isRefusal } from "../../keys/refusal.js";
 import {
+  dealingsOf,
   dealingWith,
+  jointsOf,
   redealsOf,
   type KeyRecord,
   type RedealRecord,
@@ -38,6 +40,7 @@ const origins: ReadonlySet<KeyEvent["type"]> = new Set<KeyEvent["type"]>([
   "proposed",
   "redeal-proposed",
   "redeal-wished",
+  "reshare-proposed",
   "destroyed",
 ]);
 
@@ -102,7 +105,7 @@ type Entry = readonly [hash: string, described: Described];
  * `firstKeyIds`: for each public key so far, the first key that had it.
  */
 function describeOrigin(record: KeyRecord, firstKeyIds: Map<string, string>): Entry[] {
-  const first = dealingWith(record, record.hash);
+  const [first] = dealingsOf(record);
   if (first === undefined || !wasActivated(first.state)) return [];
   const publicKey = dnskeyNameOf(first.proposal) ?? record.keyId;
   const earlier = firstKeyIds.get(publicKey);
@@ -140,7 +143,11 @@ function describeRedeal(record: KeyRecord, redeal: RedealRecord): Described {
     : end === undefined
       ? "The operation has not finished."
       : `The operation ended without new shares: ${end}.`;
+  const hasDealt = jointsOf(record).some((one) => one.parent === redeal.hash && one.hasDealt);
   const sentences = [
+    ...(hasDealt
+      ? [`The holders reshared the key to ${request.parties.join(", ")}, without a dealer.`]
+      : []),
     ...(sources.length === 0 ? [] : [`${sources.join(", ")} gave ${what} to ${request.client}.`]),
     outcome,
     ...(request.lost === undefined ? [] : [`Declared lost: ${request.lost.join(", ")}.`]),

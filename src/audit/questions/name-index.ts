@@ -18,6 +18,9 @@ export class NameIndex {
     if (body.type === "session-opened") this.#sessions.set(sessionName(body), body);
     // The first proposal of an id is the one that counts.
     if (body.type === "proposed" && !this.#keys.has(body.key)) this.#keys.set(body.key, body);
+    // It replaces a blank proposal, which has no public key.
+    const isGenerated = body.type === "joint-recorded" && body.purpose === "generation";
+    if (isGenerated && hadNoEffect !== true) this.#keys.set(body.key, body);
     if (isDealing(body)) this.#dealings.add(body, message.hash, hadNoEffect !== true);
   }
 

@@ -10,7 +10,7 @@ import type {
 } from "../../streams/audit-events.js";
 import { isDealing } from "../../keys/dealing.js";
 import type { Proposal } from "../../streams/key-event.js";
-import type { KeyEvent } from "../../streams/keys.js";
+import { isStep, type KeyEvent } from "../../streams/keys.js";
 import type { SignRequest } from "../../streams/requests.js";
 import type { ShareMessage } from "../../streams/shares.js";
 import type { AuditedEvent, AuditItem } from "../checks/audit-items.js";
@@ -134,16 +134,16 @@ export class Statistics {
   #keyEvent(body: KeyEvent, { message: { seq, hash }, hadNoEffect }: AuditedEvent): void {
     if (body.type === "proposed") this.keys.of(body.key, () => newKey(body));
     if (isDealing(body)) this.#dealings.add(body, hash, hadNoEffect !== true);
-    const isActivation = body.type === "redealt-activated" || body.type === "refreshed-activated";
-    if (isActivation && hadNoEffect !== true) {
+    if (body.type !== "activated" && isStep(body, "activate") && hadNoEffect !== true) {
       const { threshold, parties } = this.#dealings.byHash(body.key, body.proposal) ?? {};
       if (parties !== undefined)
         Object.assign(this.keys.get(body.key) ?? {}, { threshold, parties });
     }
     const life = this.keys.get(body.key)?.life;
     const by = "node" in body ? body.node : body.client;
-    const step = life?.get(body.type);
-    if (step === undefined) life?.set(body.type, { by: new Set([by]), time: body.time, seq });
+    const type = life === undefined ? body.type : lifeStepOf(body, life);
+    const step = life?.get(type);
+    if (step === undefined) life?.set(type, { by: new Set([by]), time: body.time, seq });
     else Object.assign(step, { by: step.by.add(by), time: body.time, seq });
   }
 
@@ -242,6 +242,14 @@ export class Statistics {
 }
 
 const noSignings: SigningCounts = { requests: 0, signatures: 0, failed: 0 };
+
+/** A key that the nodes generated is activated, abandoned and erased by events with other names. */
+function lifeStepOf({ type }: KeyEvent, life: KeyStatistics["life"]): KeyEvent["type"] {
+  if (type === "joint-erased" && (life.has("destroyed") || life.has("abandoned"))) return "erased";
+  if (life.has("activated")) return type;
+  if (type === "joint-ended" || type === "joint-refused") return "abandoned";
+  return type === "joint-activated" ? "activated" : type;
+}
 
 function newKey(proposal: Proposal): KeyStatistics {
   const { key, client, token, label, algorithm, threshold, parties, modulus = "" } = proposal;

@@ -17,6 +17,7 @@ import { HsmError } from "../../errors.js";
 import { addCheckpointCommand, readCheckpoints } from "./checkpoint.js";
 import { addExplainCommand } from "./explain.js";
 import { addExportCommands } from "./export.js";
+import { addKeyCommand } from "./key.js";
 import { addListCommand } from "./list.js";
 import { addProofCommands } from "./prove.js";
 import { addTailCommand } from "./tail.js";
@@ -203,6 +204,7 @@ Exit codes:
   addRotateCommand(program, audit);
   addExplainCommand(program, audit);
   addZoneCommand(program, audit);
+  addKeyCommand(program, audit);
   addListCommand(program, audit);
   addTailCommand(program, audit);
   addReportCommand(program, audit);

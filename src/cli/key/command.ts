@@ -32,6 +32,7 @@ import { addKeyRefresh } from "./refresh.js";
 import { backupIn, withBackupFlags, type BackupFlags } from "./backup-flags.js";
 import { addKeyBackup } from "./backup.js";
 import { addKeyRestore } from "./restore.js";
+import { addKeyCertificate } from "./certificate.js";
 import { addKeyShow, plain } from "./show.js";
 import { collect, integerBetween, parseZone } from "../parse.js";
 import { addKeyRedeal } from "./redeal.js";
@@ -156,6 +157,7 @@ ${exitCodes}`,
     });
 
   addKeyShow(key, program);
+  addKeyCertificate(key, program);
   addKeyDestroy(key, program);
   return key;
 }

@@ -17,7 +17,7 @@ export function operationsSection({ operations }: Report): Html {
   const left = operations.length - newestFirst.length;
   const more = left === 0 ? "" : ` The ${count(left)} oldest are listed only with --json.`;
   const rows = table(
-    `All operations in the audit log, newest first. During an import, a redeal or a restore, the client holds the whole private key.${more}`,
+    `All operations in the audit log, newest first. During an import, a restore or a redeal with a dealer, the client holds the whole private key.${more}`,
     ["Time", "Operation", "Key", "Client", "Approved by", "Details", "THSM_KEY"],
     newestFirst.map(({ time, kind, key, label, client, approvedBy, text, seq }) => [
       markup`<span class="keep">${minute(time)}</span>`,

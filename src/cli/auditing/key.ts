@@ -1,0 +1,116 @@
+/** @module `thsm audit key`: verifies a certificate of generation offline, against a DNSKEY. */
+import type { Command } from "commander";
+import { readCertificate } from "../../audit/certificate/certificate.js";
+import { verifyCertificate } from "../../audit/certificate/verify.js";
+import { zoneKeyOf, zoneRecords, type ZoneKey } from "../../dns/master-file.js";
+import { HsmError, reasonOf } from "../../errors.js";
+import { custodianSetText } from "../../identity/custodian.js";
+import { receiverNames } from "../../keys/dealing.js";
+import { dnskeyNameOf, toleratedCompromises } from "../../keys/group-key.js";
+import type { KeyRecord } from "../../keys/key-record.js";
+import { unconfirmedNodes } from "../../keys/settlement.js";
+import { oneLine } from "../../util/one-line.js";
+import { decodeText, readSmallFile } from "../../util/small-file.js";
+import { print, type GlobalOptions } from "../context.js";
+import { clusterOf } from "./source.js";
+
+interface KeyFlags {
+  readonly dnskey: string;
+  readonly cluster?: string;
+}
+
+const dnssecAlgorithms: Readonly<Record<string, number>> = { p256: 13, ed25519: 15 };
+
+export function addKeyCommand(program: Command, audit: Command): void {
+  audit
+    .command("key")
+    .description("verify that the nodes generated a DNSKEY's key, using only cluster.toml")
+    .argument("<certificate>", "a file from thsm key certificate")
+    .requiredOption("--dnskey <record>", "one DNSKEY record, or a file that contains it")
+    .option("--cluster <file>", "cluster.toml (default: in the directory of $THSM_AUDITOR_CONFIG)")
+    .addHelpText(
+      "after",
+      `
+Verifies the nodes' signatures and proofs, and recomputes the public key. Use a
+machine and a cluster.toml that the name server does not control. Do this early:
+the signatures of retired nodes no longer count.
+
+The certificate covers only the generation. thsm audit report lists later
+resharings, backups and restores.
+
+Example:
+  keymgr example.com dnskey > ksk.dnskey
+  thsm audit key ksk.certificate --dnskey ksk.dnskey --cluster cluster.toml
+
+Exit codes:
+  0  the nodes generated this key
+  1  usage error
+  2  a file or the DNSKEY record could not be read
+  3  the certificate is invalid, or does not match`,
+    )
+    .action(async (file: string, flags: KeyFlags) => {
+      const options = program.opts<GlobalOptions>();
+      const cluster = await clusterOf(flags.cluster);
+      const [certificate, dnskey] = [await readCertificate(file), await readDnskey(flags.dnskey)];
+      try {
+        const record = verifyCertificate(cluster, certificate);
+        requireMatch(record, dnskey);
+        printCertified(options, record, dnskey);
+      } catch (error) {
+        if (!(error instanceof HsmError) || error.code !== "ERR_AUDIT_MISMATCH") throw error;
+        const { message: reason } = error;
+        print(
+          options,
+          { version: 1, certified: false, reason },
+          `NOT CERTIFIED: ${oneLine(reason)}`,
+        );
+        process.exitCode = 3;
+      }
+    });
+}
+
+/** With several records, a success could be mistaken for a statement about all of them. */
+async function readDnskey(given: string): Promise<ZoneKey> {
+  try {
+    const isRecord = /(?:^|\s)\d+\s+3\s+\S+\s+\S/.test(given);
+    const text = isRecord ? given : decodeText(await readSmallFile(given));
+    // dig +short prints only the record's data.
+    const lines = text.replaceAll(/^(?=\d+\s+3\s)/gm, ". DNSKEY ").split("\n");
+    const keys: (ZoneKey | undefined)[] = [];
+    for await (const record of zoneRecords(lines)) {
+      if (["DNSKEY", "CDNSKEY"].includes(record.type)) keys.push(zoneKeyOf(record));
+    }
+    if (keys.length !== 1) throw new Error(`expected one DNSKEY record, found ${keys.length}`);
+    if (keys[0] === undefined) throw new Error("the record's algorithm is not supported");
+    return keys[0];
+  } catch (cause) {
+    throw new HsmError("ERR_INVALID_ARGUMENT", `--dnskey: ${reasonOf(cause)}`, { cause });
+  }
+}
+
+function requireMatch({ keyId, proposal }: KeyRecord, dnskey: ZoneKey): void {
+  const isSameAlgorithm = dnssecAlgorithms[proposal.algorithm] === dnskey.algorithm;
+  if (isSameAlgorithm && dnskeyNameOf(proposal) === dnskey.publicKey) return;
+  const text = `the certificate is for key ${keyId}, but the DNSKEY with tag ${dnskey.keyTag} has another public key`;
+  throw new HsmError("ERR_AUDIT_MISMATCH", text);
+}
+
+function printCertified(options: GlobalOptions, record: KeyRecord, { keyTag }: ZoneKey): void {
+  const { keyId, label, createdAt, proposal, dealing, backups } = record;
+  const { threshold, absent } = dealing;
+  const [nodes, unconfirmed] = [receiverNames(dealing), unconfirmedNodes(dealing)];
+  const [backup] = backups;
+  const { custodians = [], opening } = backup ?? {};
+  const lines = [
+    `CERTIFIED: the nodes generated the DNSKEY with tag ${keyTag} without a dealer`,
+    `  key         ${keyId} ${label}`,
+    `  requested   by ${proposal.client} at ${createdAt}`,
+    `  nodes       ${nodes.join(", ")}${absent.length === 0 ? "" : `; absent: ${absent.join(", ")}`}`,
+    `  threshold   ${threshold}; compromised nodes tolerated: ${toleratedCompromises(proposal)}`,
+    `  confirmed   ${unconfirmed.length === 0 ? "by all these nodes" : `NOT by ${unconfirmed.join(", ")}: do not publish a DS record yet`}`,
+    `  custodians  ${backup === undefined ? "none" : `${custodianSetText(backup)} can obtain the key`}`,
+  ];
+  const facts = { keyId, label, keyTag, createdAt, threshold, nodes, absent, unconfirmed };
+  const value = { version: 1, certified: true, ...facts, custodians, opening };
+  print(options, value, lines.map(oneLine).join("\n"));
+}

@@ -1,0 +1,44 @@
+/** @module `thsm key certificate`: exports the proof that the nodes generated a key. */
+import { writeFile } from "node:fs/promises";
+import type { Command } from "commander";
+import { exportCertificate } from "../../audit/certificate/certificate.js";
+import { openMember } from "../../members/member.js";
+import { StreamReader } from "../../streams/read.js";
+import { escapeJson } from "../../util/one-line.js";
+import { chooseKey, configFile, print, withClient, type GlobalOptions } from "../context.js";
+import { exitCodes } from "../exit-codes.js";
+
+export function addKeyCertificate(key: Command, program: Command): void {
+  key
+    .command("certificate")
+    .description("export the proof that the nodes generated a key without a dealer")
+    .argument("<key>", "the key's label, id or id prefix")
+    .option("--token <name>", "search only this token")
+    .option("--out <file>", "write the certificate to this file instead of standard output")
+    .addHelpText(
+      "after",
+      `
+The certificate contains the nodes' signed messages, and no secret. Verify it
+with thsm audit key on another machine before you publish the key's DS record.
+RSA keys, imported keys and other dealt keys have no certificate.
+
+Example:
+  thsm key certificate ksk --out ksk.certificate
+
+${exitCodes}`,
+    )
+    .action(async (wanted: string, { token, out }: { token?: string; out?: string }) => {
+      const options = program.opts<GlobalOptions>();
+      const { keyId } = await withClient(options, (client) => chooseKey(client, token, wanted));
+      const { cluster, connection } = await openMember(configFile(options));
+      const certificate = await exportCertificate(
+        new StreamReader(connection),
+        cluster,
+        keyId,
+      ).finally(() => connection.close());
+      // `print` would escape a label's control characters in a way that is not JSON.
+      const json = JSON.stringify(certificate, undefined, 2).split("\n").map(escapeJson).join("\n");
+      if (out !== undefined) await writeFile(out, `${json}\n`);
+      print(options, certificate, out === undefined ? json : `certificate written to ${out}`);
+    });
+}
