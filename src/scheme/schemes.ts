@@ -2,6 +2,8 @@
 import { HsmError } from "../errors.js";
 import { frost } from "./frost/frost.js";
 import type { PublicRecord, Scheme, SchemeName, ThresholdKey } from "./scheme.js";
+import { frostJoint } from "./frost/joint.js";
+import { prssJoint } from "./p256/joint.js";
 import { prss } from "./p256/prss.js";
 import { shoup } from "./rsa/shoup.js";
 import { shoupIntegers } from "./rsa/shoup-integers.js";
@@ -17,7 +19,10 @@ export function schemeOf(name: SchemeName): Scheme | undefined {
   return schemes.get(textOf(name));
 }
 
-const jointSchemes = new Map<string, JointScheme>();
+const jointSchemes = new Map<string, JointScheme>([
+  [textOf(frost), frostJoint],
+  [textOf(prss), prssJoint],
+]);
 
 /** Undefined if the scheme's keys always need a dealer. */
 export function jointSchemeOf(name: SchemeName): JointScheme | undefined {

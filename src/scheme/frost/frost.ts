@@ -307,4 +307,4 @@ export class FrostKey implements ThresholdKey {
 }
 
 /** "THKF" and the version; then the party in one byte, and x_i in 32, little-endian. */
-const magic = Uint8Array.of(0x54, 0x48, 0x4b, 0x46, 1);
+export const magic: Uint8Array = Uint8Array.of(0x54, 0x48, 0x4b, 0x46, 1);

@@ -15,7 +15,7 @@ import { commitmentTo, type SubsetKey, subsetKeyLength } from "./subset-keys.js"
 
 /** The number of subset keys, n choose t, is too large beyond this. */
 export const maxP256Parties = 9;
-const commitmentLength = 32;
+export const commitmentLength = 32;
 
 /** The public values of a dealt P-256 key. */
 export interface P256Group {
@@ -143,7 +143,7 @@ export class P256Share {
 }
 
 /** "THP2" and the version. */
-const magic = Uint8Array.of(0x54, 0x48, 0x50, 0x32, 1);
+export const magic: Uint8Array = Uint8Array.of(0x54, 0x48, 0x50, 0x32, 1);
 
 /** `"THP2" ‖ version 1 ‖ party (1 byte) ‖ x_i ‖ its subset keys in order`. Secret: to be sealed at once, and overwritten. */
 export function serializeP256Share(

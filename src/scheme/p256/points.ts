@@ -81,6 +81,20 @@ export interface Term {
   readonly point: Point;
 }
 
+/**
+ * Any public multiple of P as a term. OpenSSL computes long multiples, but returns only x. The x of k·P and of
+ * (k+1)·P together determine the y of k·P, by the addition formula.
+ */
+export function termOf(factor: bigint, point: Point): Term {
+  const k = modulo(factor, curveOrder);
+  if (k < 2n ** 31n) return { factor: Number(k), point };
+  if (curveOrder - k < 2n ** 31n) return { factor: Number(k - curveOrder), point };
+  const [x, next] = [multipleX(k, point), multipleX(k + 1n, point)];
+  const product = 2n * constantB + (point.x * x - 3n) * (point.x + x) - next * (point.x - x) ** 2n;
+  const [inverse = 0n] = inverses([modulo(2n * point.y, fieldPrime)], fieldPrime);
+  return { factor: 1, point: { x, y: modulo(product * inverse, fieldPrime) } };
+}
+
 /** Each list's sum, undefined for the point at infinity. All together cost one inversion. */
 export function sumsOf(lists: readonly (readonly Term[])[]): (Point | undefined)[] {
   const found = lists.map(sumOf);

@@ -1,0 +1,52 @@
+/** @module Joint dealings of Ed25519 keys. All arithmetic on secrets runs in libsodium. */
+import { HsmError } from "../../errors.js";
+import type { EllipticGroup } from "../elliptic/group.js";
+import { EllipticJoint } from "../elliptic/joint.js";
+import type { JointScheme } from "../joint.js";
+import { leadsNothing } from "../joint-plan.js";
+import { bytesToNumber, modulo } from "../math/bytes.js";
+import { scalarOf } from "./attempt.js";
+import { basePoint, groupOrder } from "./edwards.js";
+import { frost, magic } from "./frost.js";
+import { isReduced } from "./signer.js";
+import { availablePoints, loadCurve } from "./sodium.js";
+
+/** y = 1 */
+const neutral = scalarOf(1n);
+
+export const edwardsGroup: EllipticGroup = {
+  name: "ed25519",
+  order: groupOrder,
+  base: basePoint,
+  isPoint: (bytes) => availablePoints().isGenerator(bytes),
+  sum(terms) {
+    const points = availablePoints();
+    let total = neutral;
+    for (const [factor, point] of terms) {
+      const reduced = modulo(factor, groupOrder);
+      if (point === undefined || reduced === 0n) continue;
+      const multiple = reduced === 1n ? point : points.multiply(scalarOf(reduced), point);
+      if (multiple === undefined) throw new HsmError("ERR_INVALID_MESSAGE", "invalid point");
+      total = points.add(total, multiple);
+    }
+    return Buffer.compare(total, neutral) === 0 ? undefined : total;
+  },
+  scalarOf,
+  numberOf: (scalar) => bytesToNumber(scalar.toReversed()),
+  async secrets() {
+    const curve = await loadCurve();
+    return { ...curve, isReduced: (scalar) => isReduced(curve, scalar) };
+  },
+};
+
+export const frostJoint: JointScheme = new EllipticJoint({
+  scheme: frost,
+  group: edwardsGroup,
+  magic,
+  subsetKeys: {
+    ...leadsNothing,
+    recorded: () => [],
+    isPiece: (_plan, _leader, _party, _commitments, piece) => piece.length === 0,
+    received: () => [],
+  },
+});
