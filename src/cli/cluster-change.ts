@@ -14,11 +14,17 @@ import { readPlan, tokensOf, type TokenPlan } from "../deployment/cluster-plan.j
 import { majorityOf } from "../util/threshold.js";
 import { print, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
+import {
+  custodiansOption,
+  custodianThresholdOption,
+  keysIn,
+  type KeysFlags,
+} from "./keys-flags.js";
 import { collect, parseToken } from "./parse.js";
 import { chooseThreshold } from "./parties.js";
 import { fingerprintOf, readPart, type PublicPart } from "../deployment/public-part.js";
 
-export interface ChangeFlags {
+export interface ChangeFlags extends KeysFlags {
   readonly dir: string;
   readonly token: readonly TokenPlan[];
   readonly retire: readonly string[];
@@ -54,7 +60,9 @@ export function addChangeCommands(program: Command, cluster: Command): void {
     "the cluster directory from 'thsm cluster create' or 'thsm init', including ca/ (required)";
   cluster
     .command("change")
-    .description("add or retire members of a running cluster, or change a token's clients")
+    .description(
+      "add or retire members of a running cluster, or change a token's clients or [keys]",
+    )
     .argument("[public...]", "the NAME.public.toml file of each new member")
     .requiredOption("--dir <dir>", directory)
     .option(
@@ -74,6 +82,12 @@ export function addChangeCommands(program: Command, cluster: Command): void {
       "number of nodes needed to sign with new keys (default: unchanged)",
       Number,
     )
+    .option(
+      "--dealerless",
+      "add or update [keys] in cluster.toml, so that the nodes generate and move keys without a dealer",
+    )
+    .addOption(custodiansOption())
+    .addOption(custodianThresholdOption())
     .addHelpText(
       "after",
       `
@@ -90,7 +104,12 @@ cannot log in and receives no new keys. A retired client loses its login and all
 its tokens. Upgrade all members before you retire a client: releases up to 0.2.0
 reject a cluster.toml that has one. See docs/members.md.
 
+Upgrade all members before you specify --dealerless, too. Later changes keep the
+section [keys], and its threshold follows --threshold. See docs/upgrade.md.
+
 Examples:
+  # Let the nodes generate and move keys
+  thsm cluster change --dir ./cluster --dealerless --custodians *.custodian.toml
   # Add a second name server
   thsm cluster change --dir ./cluster --token dns=alice,bob bob.public.toml
   # Replace the failed node n2 with n6
@@ -126,10 +145,13 @@ export async function changeCluster(
 ): Promise<ChangedCluster> {
   const { plan, parts } = await readPlan(resolve(flags.dir));
   const added = await Promise.all(files.map((file) => readPart(file)));
-  if (added.length + flags.retire.length + flags.token.length === 0) {
+  const { dealerless = false } = flags;
+  const keys = await keysIn({ ...flags, dealerless }, plan.keys);
+  const changesMembers = added.length + flags.retire.length + flags.token.length > 0;
+  if (!changesMembers && !dealerless) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      "nothing to change: specify a NAME.public.toml file, --retire or --token",
+      "nothing to change: specify a NAME.public.toml file, --retire, --token or --dealerless",
     );
   }
   if (added.some(({ role }) => role === "server")) {
@@ -160,7 +182,13 @@ export async function changeCluster(
     }));
   const tokens = [...unchanged, ...flags.token];
   if (plan.tls) await requireAuthority(plan.dir);
-  const next = { ...plan, tokens, retired, ...(threshold === undefined ? {} : { threshold }) };
+  const next = {
+    ...plan,
+    ...keys,
+    tokens,
+    retired,
+    ...(threshold === undefined ? {} : { threshold }),
+  };
   await extendCluster(next, parts, added);
 
   const isNodes = added.some(({ role }) => role === "node");
@@ -181,10 +209,23 @@ export async function changeCluster(
   const left = holders.filter((name) => !retired.includes(name)).length;
   const needed = plan.threshold ?? majorityOf(holders.length);
   const steps = [
-    `Copy each NATS server's server.conf from ${plan.dir} to that server, reapply any local changes, and run there: nats-server --signal reload`,
+    ...(dealerless
+      ? [
+          "Upgrade every node, client, operator and auditor first: releases up to 0.2.0 reject a cluster.toml with [keys]",
+        ]
+      : []),
+    ...(changesMembers
+      ? [
+          `Copy each NATS server's server.conf from ${plan.dir} to that server, reapply any local changes, and run there: nats-server --signal reload`,
+        ]
+      : []),
     ...(isNodes ? [`Run: thsm provision --dir ${plan.dir}`] : []),
     ...installSteps(({ role }) => role === "node"),
-    'Copy cluster.toml from any member\'s directory to all existing members. Restart the nodes one at a time, and wait until each logs "serving". Then restart the daemons',
+    ...(dealerless
+      ? nodesFirstSteps
+      : [
+          'Copy cluster.toml from any member\'s directory to all existing members. Restart the nodes one at a time, and wait until each logs "serving". Then restart the daemons',
+        ]),
     ...(flags.threshold === undefined
       ? []
       : [`Set threshold = ${threshold} in each client.toml before you restart its daemon`]),
@@ -213,6 +254,12 @@ function quorumWarning(left: number, needed: number): string | undefined {
     ? `${start}, so signing stops while any of them restarts`
     : `${start}. Such keys stop signing, and cannot be redealt: you must restore them from their backups. If the retired nodes still work, redeal the keys before you apply this change`;
 }
+
+/** A client with the new `[keys]` proposes keys that nodes with the old file refuse. */
+const nodesFirstSteps: readonly string[] = [
+  'Copy cluster.toml from any member\'s directory to the existing nodes. Restart them one at a time, and wait until each logs "serving"',
+  "Only then copy cluster.toml to the clients, operators and auditors, and restart the daemons",
+];
 
 const restoreSteps: readonly string[] = [
   "Run thsm status, which names the keys that have too few shares",

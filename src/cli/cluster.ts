@@ -15,6 +15,13 @@ import { fillDirectory } from "../deployment/new-directory.js";
 import type { TokenPlan } from "../deployment/cluster-plan.js";
 import { print, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
+import {
+  custodiansOption,
+  custodianThresholdOption,
+  keysIn,
+  noDealerlessOption,
+  type KeysFlags,
+} from "./keys-flags.js";
 import { destroyDelayOption, productionDelayDays, parseName, parseToken } from "./parse.js";
 import { chooseThreshold } from "./parties.js";
 import { fingerprintOf, readPart } from "../deployment/public-part.js";
@@ -26,7 +33,7 @@ import {
   syncAlwaysOption,
 } from "./cluster-flags.js";
 
-export interface ClusterFlags {
+export interface ClusterFlags extends KeysFlags {
   readonly out: string;
   readonly name: string;
   readonly token: readonly TokenPlan[];
@@ -74,6 +81,9 @@ export function addClusterCommands(program: Command): void {
       "number of nodes needed to sign with new keys (default: a majority)",
       Number,
     )
+    .addOption(noDealerlessOption())
+    .addOption(custodiansOption())
+    .addOption(custodianThresholdOption())
     .addOption(destroyDelayOption(productionDelayDays))
     .addOption(storageOption())
     .addOption(syncAlwaysOption())
@@ -153,6 +163,7 @@ export async function createCluster(
       "--server: either all URLs use tls://, or all use nats:// with a loopback address",
     );
   }
+  const keys = await keysIn(flags);
   await fillDirectory(dir, () =>
     assembleCluster(
       {
@@ -160,6 +171,7 @@ export async function createCluster(
         folderOf: ({ name }) => name,
         name: flags.name,
         tokens: flags.token,
+        ...keys,
         ...(servers === undefined ? {} : { servers }),
         ...(threshold === undefined ? {} : { threshold }),
         ...(storage === undefined ? {} : { natsBytes: storage }),

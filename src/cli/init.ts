@@ -19,6 +19,13 @@ import type { FolderOf } from "../deployment/cluster-plan.js";
 import { print, warnOfUnusedFlag, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { exampleZone, knotConfig } from "../deployment/knot-files.js";
+import {
+  custodiansOption,
+  custodianThresholdOption,
+  keysIn,
+  noDealerlessOption,
+  type KeysFlags,
+} from "./keys-flags.js";
 import { destroyDelayOption, productionDelayDays, parseName } from "./parse.js";
 import { chooseThreshold, withParties, type PartiesFlags } from "./parties.js";
 import {
@@ -34,7 +41,7 @@ interface Owner {
   readonly gid: number;
 }
 
-export interface InitFlags extends PartiesFlags {
+export interface InitFlags extends PartiesFlags, KeysFlags {
   readonly dir: string;
   readonly name: string;
   readonly token: string;
@@ -88,6 +95,9 @@ export function addInitCommand(program: Command): void {
     .addOption(portOption())
     .addOption(listenOption())
     .option("--no-tls", "disable TLS; allowed only if NATS listens on a loopback address")
+    .addOption(noDealerlessOption())
+    .addOption(custodiansOption())
+    .addOption(custodianThresholdOption())
     .addOption(destroyDelayOption(productionDelayDays))
     .addOption(storageOption())
     .addOption(syncAlwaysOption())
@@ -184,6 +194,7 @@ async function writeFiles(dir: string, threshold: number, flags: InitFlags): Pro
     name: flags.name,
     parties: flags.parties,
     threshold,
+    ...(await keysIn(flags)),
     token,
     hosts: flags.host,
     port: flags.port,

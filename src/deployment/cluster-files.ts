@@ -126,6 +126,7 @@ function clusterText(plan: ClusterPlan, parts: readonly PublicPart[]): string {
       login,
       ...(isRetired(plan, name) ? { retired: true } : {}),
     }));
+  const threshold = plan.threshold === undefined ? {} : { threshold: plan.threshold };
   const text = stringify({
     version: 1,
     name: plan.name,
@@ -136,6 +137,7 @@ function clusterText(plan: ClusterPlan, parts: readonly PublicPart[]): string {
     operator: entries("operator"),
     auditor: entries("auditor"),
     token: plan.tokens.map(({ name, clients }) => ({ name, clients })),
+    ...(plan.keys === undefined ? {} : { keys: { ...threshold, ...plan.keys } }),
   });
   parseCluster(text, join(plan.dir, "cluster.toml"));
   return text;

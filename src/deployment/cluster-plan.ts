@@ -7,6 +7,7 @@ import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { stringify } from "smol-toml";
 import { HsmError } from "../errors.js";
+import type { Custodian } from "../identity/custodian.js";
 import { memberName } from "../identity/names.js";
 import { fileProblem, parseToml, readText } from "../identity/settings-file.js";
 import { validated } from "../validation/validate.js";
@@ -31,12 +32,20 @@ export interface TokenPlan {
   readonly clients: readonly string[];
 }
 
+/** The section `[keys]` of cluster.toml. Its threshold is the plan's, so that the two cannot diverge. */
+export interface KeysPlan {
+  readonly custodians?: readonly Custodian[];
+  readonly custodianThreshold?: number;
+}
+
 export interface ClusterPlan {
   readonly dir: string;
   readonly folderOf: FolderOf;
   readonly name: string;
   /** The threshold k of new keys. If absent, clients use a majority. */
   readonly threshold?: number;
+  /** If absent, clients deal all keys. */
+  readonly keys?: KeysPlan;
   readonly tokens: readonly TokenPlan[];
   /** Permanently removed nodes and clients. They stay listed for the audit log, but cannot log in. */
   readonly retired?: readonly string[];
@@ -78,6 +87,7 @@ class PlanFile {
   @Equals(1) readonly version: number = 1;
   @Matches(memberName) readonly name!: string;
   @IsOptional() @IsInt() readonly threshold?: number;
+  @IsOptional() @IsObject() readonly keys?: KeysPlan;
   @IsArray() readonly tokens!: TokenPlan[];
   @IsOptional() @IsString({ each: true }) readonly servers?: string[];
   @IsInt() readonly port!: number;
@@ -116,7 +126,7 @@ export async function readPlan(dir: string): Promise<{ plan: ClusterPlan; parts:
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
       `${file} does not exist: --dir must be the directory that thsm cluster create or thsm init created. If the file is lost, run ` +
-        "thsm cluster create --out ./next and complete all steps in docs/members.md, “If plan.toml is lost”. Otherwise retired members get their logins back",
+        "thsm cluster create --out ./next and complete all steps in docs/members.md, “If plan.toml is lost”. Otherwise retired members get their logins back, and [keys] may change",
     );
   }
   try {

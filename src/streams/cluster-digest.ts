@@ -6,10 +6,10 @@ import { hash } from "node:crypto";
 import type { Cluster } from "../identity/cluster.js";
 
 /**
- * Covers the cluster's name, its members and its tokens. Comments and layout do not count, and order counts only among
+ * Covers the cluster's name, its members, its tokens and `[keys]`. Comments and layout do not count, and order counts only among
  * nodes. `servers` and `tlsCa` do not count either, because sites may reach NATS by different names.
  */
-export function clusterDigest({ name, nodes, members, tokens }: Cluster): string {
+export function clusterDigest({ name, nodes, members, tokens, keys }: Cluster): string {
   const meaning = [
     name,
     nodes.map((node) => node.name),
@@ -17,6 +17,14 @@ export function clusterDigest({ name, nodes, members, tokens }: Cluster): string
       .map((one) => [one.role, one.name, one.identity.text, one.login, one.retired].join(" "))
       .toSorted(),
     tokens.map((token) => [token.name, ...new Set(token.clients.toSorted())].join(" ")).toSorted(),
+    // Without the section, the digest is the one that earlier builds compute.
+    ...(keys === undefined
+      ? []
+      : [
+          keys.threshold,
+          keys.custodianThreshold,
+          keys.custodians.map((one) => `${one.name} ${one.key}`).toSorted(),
+        ]),
   ];
   return hash("sha256", `thsm/v1 cluster\0${JSON.stringify(meaning)}`).slice(0, 32);
 }

@@ -9,6 +9,7 @@ import { ProvisionerConfig } from "../../src/cli/provision.js";
 import { ClientConfig } from "../../src/client/config.js";
 import { MemberConfig } from "../../src/members/member.js";
 import { ClusterFile, NodeEntry, TokenEntry } from "../../src/identity/cluster.js";
+import { KeysSection } from "../../src/identity/key-settings.js";
 import { NodeFile } from "../../src/node/config.js";
 import { DaemonConfig } from "../../src/pkcs11-bridge/config.js";
 import { settingsOf, type SettingText } from "../../src/validation/setting.js";
@@ -28,6 +29,7 @@ const tables: Readonly<Record<string, () => readonly SettingText[]>> = {
   "cluster.toml": () => settingsOf(ClusterFile),
   "cluster.toml, node": () => settingsOf(NodeEntry),
   "cluster.toml, token": () => settingsOf(TokenEntry),
+  "cluster.toml, keys": () => settingsOf(KeysSection),
   "pkcs11.conf": moduleSettings,
 };
 

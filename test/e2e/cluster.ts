@@ -35,6 +35,8 @@ const mark = "THSM_E2E";
 export interface ClusterOptions {
   readonly parties?: number;
   readonly threshold?: number;
+  /** False leaves `[keys]` out, for tests of the dealer and of the refresh of release 0.2.0. */
+  readonly dealerless?: boolean;
   /** For a longer history than the usual sizes hold. */
   readonly limits?: StreamLimits;
   /** Edits the cluster's files before the first start, which saves a restart. */
@@ -91,6 +93,7 @@ export class TestCluster {
       threshold = 3,
       limits,
       prepare,
+      dealerless = true,
       daemon = true,
       cheapPin = true,
     } = this.#options;
@@ -103,6 +106,7 @@ export class TestCluster {
       parties,
       threshold,
       token: "dns",
+      keys: { dealerless },
       onStep,
       onCreated: async () => void (await prepare?.(this)),
       daemon,

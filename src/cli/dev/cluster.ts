@@ -19,6 +19,7 @@ import { moduleConfig } from "../../deployment/cluster-files.js";
 import { fillDirectory } from "../../deployment/new-directory.js";
 import { createWholeCluster } from "../../deployment/whole-cluster.js";
 import type { FolderOf } from "../../deployment/cluster-plan.js";
+import { keysIn, type KeysFlags } from "../keys-flags.js";
 import { asInstalled, findNatsServer } from "../programs.js";
 import { provisionCluster } from "../provision.js";
 import { freePort } from "./free-port.js";
@@ -54,6 +55,8 @@ export interface DevOptions {
   readonly limits?: StreamLimits;
   /** The deletion delay of a new cluster. Default: none. */
   readonly destroyDelayDays?: number;
+  /** The section `[keys]` of a new cluster. Default: present, without custodians. */
+  readonly keys?: KeysFlags;
   /** The NATS port of a new cluster. Default: a free port. */
   readonly port?: number;
   /** Runs once the files of a new cluster exist, before any process starts. */
@@ -235,6 +238,7 @@ async function create(options: DevOptions, dir: string): Promise<void> {
       name: "dev",
       parties,
       threshold,
+      ...(await keysIn(options.keys ?? {})),
       token,
       hosts: ["127.0.0.1"],
       port,

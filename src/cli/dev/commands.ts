@@ -4,6 +4,12 @@ import { existsSync } from "node:fs";
 import type { Command } from "commander";
 import { print, printMessage, warnOfUnusedFlag, type GlobalOptions } from "../context.js";
 import { exitCodes } from "../exit-codes.js";
+import {
+  custodiansOption,
+  custodianThresholdOption,
+  noDealerlessOption,
+  type KeysFlags,
+} from "../keys-flags.js";
 import { destroyDelayOption } from "../parse.js";
 import { chooseThreshold, withParties, type PartiesFlags } from "../parties.js";
 import {
@@ -22,9 +28,12 @@ const creationFlags: ReadonlySet<string> = new Set([
   "--threshold",
   "--token",
   "--destroy-delay",
+  "--no-dealerless",
+  "--custodians",
+  "--custodian-threshold",
 ]);
 
-interface UpFlags extends PartiesFlags {
+interface UpFlags extends PartiesFlags, KeysFlags {
   readonly dir: string;
   readonly token: string;
   readonly destroyDelay: number;
@@ -47,6 +56,9 @@ export function addDevCommands(program: Command): void {
     )
     .option(...dirFlag)
     .option("--token <name>", "name of the token", "dns")
+    .addOption(noDealerlessOption())
+    .addOption(custodiansOption())
+    .addOption(custodianThresholdOption())
     .addOption(destroyDelayOption(0))
     .option("--detach", "return once the cluster is running, instead of waiting for Ctrl-C")
     .addHelpText(
@@ -54,8 +66,8 @@ export function addDevCommands(program: Command): void {
       `
 The command prints shell 'export' lines that tell thsm, the PKCS#11 module and
 the nats CLI where the cluster is. If the cluster already exists, the command
-starts only the processes that are not running, and ignores --parties,
---threshold, --token and --destroy-delay.
+starts only the processes that are not running, and ignores all options except
+--dir and --detach.
 
 Warning: all key shares and the PIN are stored in one directory. Do not use a
 development cluster for production keys.
@@ -77,6 +89,7 @@ ${exitCodes}`,
           threshold,
           token,
           destroyDelayDays,
+          keys: flags,
           onStep: printMessage,
         });
       } catch (error) {

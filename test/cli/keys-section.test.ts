@@ -1,0 +1,130 @@
+/** @module The commands that write cluster.toml add `[keys]` only when they should, and never lose it. */
+import { hash } from "node:crypto";
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { stringify } from "smol-toml";
+import { changeCluster, type ChangeFlags } from "../../src/cli/cluster-change.js";
+import { createCluster } from "../../src/cli/cluster.js";
+import { initCluster, type InitFlags } from "../../src/cli/init.js";
+import { readPlan } from "../../src/deployment/cluster-plan.js";
+import { readCluster } from "../../src/identity/cluster.js";
+import { clusterDigest } from "../../src/streams/cluster-digest.js";
+import { thsmProgram } from "../e2e/cluster.js";
+import { withCheapPin } from "../support/cheap-pin.js";
+import { failure } from "../support/errors.js";
+import { succeed } from "../support/run.js";
+
+describe("the section [keys] of a generated cluster.toml", function () {
+  this.timeout(120_000);
+  let root: string;
+  let dir: string;
+  let custodians: string[];
+  before(async () => {
+    root = await mkdtemp(join(tmpdir(), "thsm-keys-"));
+    custodians = await Promise.all(
+      ["ann", "ben", "cy"].map(async (name) => {
+        const out = join(root, name);
+        await succeed(process.execPath, [
+          thsmProgram,
+          "custodian",
+          "create",
+          "--name",
+          name,
+          "--out",
+          out,
+        ]);
+        return join(out, `${name}.custodian.toml`);
+      }),
+    );
+  });
+  beforeEach(async () => (dir = await mkdtemp(join(root, "c"))));
+  after(() => rm(root, { recursive: true }));
+
+  const common = { name: "zones", port: 4222, syncAlways: true };
+  const usual = { ...common, parties: 5, token: "dns", host: ["127.0.0.1"], tls: false, zone: "a" };
+  const init = (flags: Partial<InitFlags> = {}) =>
+    withCheapPin(() => initCluster({ ...usual, dir, ...flags }));
+  const change = (flags: Partial<ChangeFlags>) =>
+    changeCluster([], { dir, token: [], retire: [], ...flags });
+  const written = () => readCluster(join(dir, "n1", "cluster.toml"));
+
+  it("has the cluster's threshold and custodians, also after the cluster shrinks", async () => {
+    await init({ threshold: 4, custodians, custodianThreshold: 3 });
+    const { keys } = await written();
+    expect(keys).to.include({ threshold: 4, custodianThreshold: 3 });
+    expect(keys?.custodians.map(({ name }) => name)).to.deep.equal(["ann", "ben", "cy"]);
+    await failure(() => change({ retire: ["n4", "n5"] }), "ERR_INVALID_ARGUMENT");
+    await change({ dealerless: true });
+    expect((await written()).keys).to.deep.equal(keys);
+    await change({ retire: ["n4", "n5"], threshold: 2 });
+    expect((await written()).keys).to.deep.equal({ ...keys, threshold: 2 });
+  });
+
+  it("is in a rebuilt plan, and follows the majority if no threshold is set", async () => {
+    await init();
+    const digest = clusterDigest(await written());
+    const parts = (await readPlan(dir)).parts.filter(({ role }) => role !== "provisioner");
+    const fileOf = ({ name }: { name: string }): string => join(root, `${name}.public.toml`);
+    for (const part of parts) await writeFile(fileOf(part), stringify(part), { mode: 0o644 });
+    dir = join(dir, "next");
+    const token = [{ name: "dns", clients: ["c1"] }];
+    await createCluster(parts.map(fileOf), {
+      ...common,
+      out: dir,
+      token,
+      server: ["nats://127.0.0.1:4222"],
+    });
+    expect(clusterDigest(await written())).to.equal(digest);
+    await change({ retire: ["n3", "n4", "n5"] });
+    expect((await written()).keys?.threshold).to.equal(2);
+  });
+
+  it("reaches an existing cluster only with --dealerless, nodes first", async () => {
+    await init({ dealerless: false });
+    await change({ retire: ["n5"] });
+    await failure(() => change({ custodians }), "ERR_INVALID_ARGUMENT");
+    expect((await written()).keys).to.equal(undefined);
+    const { steps } = await change({ dealerless: true });
+    expect(steps.join("\n")).to.match(/^Upgrade every.*\n.*existing nodes.*\n.*the clients.*$/);
+    expect((await written()).keys?.threshold).to.equal(3);
+  });
+
+  it("changes the digest with each setting, and adds nothing to it while absent", async () => {
+    await init({ dealerless: false });
+    const plain = await written();
+    const members = plain.members.map((one) =>
+      [one.role, one.name, one.identity.text, one.login, one.retired].join(" "),
+    );
+    const earlier = JSON.stringify([
+      "zones",
+      plain.nodes.map(({ name }) => name),
+      members.toSorted(),
+      ["dns c1"],
+    ]);
+    const digests = new Set([clusterDigest(plain)]);
+    expect(digests).to.include(hash("sha256", `thsm/v1 cluster\0${earlier}`).slice(0, 32));
+    for (const flags of [{}, { threshold: 4 }, { custodians }, { custodianThreshold: 3 }]) {
+      await change({ dealerless: true, ...flags });
+      digests.add(clusterDigest(await written()));
+    }
+    expect(digests.size).to.equal(5);
+    await change({ dealerless: true, custodians: custodians.toReversed() });
+    expect(digests).to.include(clusterDigest(await written()));
+  });
+
+  it("refuses custodians that no backup could have, and changes nothing", async () => {
+    await init();
+    const plan = await readFile(join(dir, "plan.toml"), "utf8");
+    for (const flags of [
+      { custodianThreshold: 2 },
+      { custodians: custodians.slice(2) },
+      { custodians: [...custodians, ...custodians] },
+      { custodians, custodianThreshold: 4 },
+    ]) {
+      await failure(() => change({ dealerless: true, ...flags }), "ERR_INVALID_ARGUMENT");
+    }
+    expect(await readFile(join(dir, "plan.toml"), "utf8")).to.equal(plan);
+  });
+});
