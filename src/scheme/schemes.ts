@@ -5,6 +5,7 @@ import type { PublicRecord, Scheme, SchemeName, ThresholdKey } from "./scheme.js
 import { frostJoint } from "./frost/joint.js";
 import { prssJoint } from "./p256/joint.js";
 import { prss } from "./p256/prss.js";
+import { rsaJoint } from "./rsa/joint.js";
 import { shoup } from "./rsa/shoup.js";
 import { shoupIntegers } from "./rsa/shoup-integers.js";
 import type { KeyAlgorithm } from "./types.js";
@@ -20,6 +21,8 @@ export function schemeOf(name: SchemeName): Scheme | undefined {
 }
 
 const jointSchemes = new Map<string, JointScheme>([
+  [textOf(shoup), rsaJoint],
+  [textOf(shoupIntegers), rsaJoint],
   [textOf(frost), frostJoint],
   [textOf(prss), prssJoint],
 ]);

@@ -75,7 +75,18 @@ export interface GroupKey extends RsaPublicKey {
   readonly sharing?: Sharing;
   /** u, with v = u². Present once the shares have been refreshed (`rsa/refresh.ts`), which makes them longer. */
   readonly verificationRoot?: bigint;
+  /** Present once the nodes have reshared the key (`rsa/reshared.ts`). Such a key has no `verificationRoot`. */
+  readonly reshared?: {
+    /** K: the shares interpolate to K·d. */
+    readonly multiplier: bigint;
+    /** L: every share is below it. */
+    readonly limit: bigint;
+    /** θ: bounds the sum of the dealers' constant terms, without their signs, in the last resharing. */
+    readonly spread: bigint;
+  };
 }
+
+export type Reshared = NonNullable<GroupKey["reshared"]>;
 
 /** n!·d is shared over the integers: for imported keys, whose primes need not be safe. */
 export type Sharing = "integers";
@@ -98,6 +109,8 @@ export interface GroupKeyBytes {
   readonly verificationKeys: readonly Uint8Array[];
   /** Of refreshed shares only. */
   readonly verificationRoot?: Uint8Array;
+  /** K, L and θ, of reshared keys only. */
+  readonly public?: Uint8Array;
 }
 
 /**

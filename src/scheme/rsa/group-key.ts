@@ -7,6 +7,7 @@ import { isValidThreshold } from "../../util/threshold.js";
 import { bitLength, bytesToNumber, numberToBytes } from "../math/bytes.js";
 import { areNonDegenerate, isCoprime } from "../math/inverse.js";
 import { factorial } from "../math/polynomial.js";
+import { parseReshared, resharedBytes } from "./reshared.js";
 import {
   type GroupKey,
   type GroupKeyBytes,
@@ -58,6 +59,9 @@ export function parseGroupKey(bytes: GroupKeyBytes, sharing?: Sharing): GroupKey
   const { verificationRoot: rootBytes } = bytes;
   const root = rootBytes === undefined ? undefined : element(rootBytes, "verification root");
   check(root === undefined || root ** 2n % modulus === verificationBase, "verification root");
+  check(root === undefined || bytes.public === undefined, "verification root");
+  const reshared =
+    bytes.public && parseReshared(bytes.public, { modulus, publicExponent, threshold, parties });
   // If v_i were ±1 modulo a factor, so would the party's signature shares be, which makes them invalid.
   check(
     areNonDegenerate([verificationBase, ...verificationKeys], modulus),
@@ -74,6 +78,7 @@ export function parseGroupKey(bytes: GroupKeyBytes, sharing?: Sharing): GroupKey
     verificationKeys: Object.freeze(verificationKeys),
     ...(isGenerated ? {} : { sharing }),
     ...(root === undefined ? {} : { verificationRoot: root }),
+    ...(reshared === undefined ? {} : { reshared }),
   });
 }
 
@@ -108,6 +113,7 @@ export function groupKeyBytes(group: GroupKey): GroupKeyBytes {
     verificationBase: numberToBytes(group.verificationBase, length),
     verificationKeys: group.verificationKeys.map((key) => numberToBytes(key, length)),
     ...(root === undefined ? {} : { verificationRoot: numberToBytes(root, length) }),
+    ...(group.reshared === undefined ? {} : { public: resharedBytes(group.reshared) }),
   };
 }
 

@@ -20,9 +20,9 @@ import type { GroupKey, ProofContext, RandomSource, SignatureShare } from "../ty
 
 const domain = Buffer.from("thsm/v1/shoup-share-proof");
 const version = 1;
-const nonceExtraBytes = 64;
+export const nonceExtraBytes = 64;
 /** With s_i < 2^L: z = s_i·c + r < 2^{L+512} + 2^{L+256}, one bit more than r. */
-const responseExtraBytes = nonceExtraBytes + 1;
+export const responseExtraBytes: number = nonceExtraBytes + 1;
 
 interface Statement {
   /** x̃ = x^{4Δ} */

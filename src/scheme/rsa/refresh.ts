@@ -32,19 +32,28 @@ import type { GroupKey, RandomSource } from "../types.js";
  * bytes.
  */
 export function contribute(group: GroupKey, random: RandomSource = randomBytes): Contribution {
-  const { modulusLength, threshold } = group;
-  let polynomial = randomPolynomial(0n, threshold, refreshLimit(group), random);
-  const exponentiator = new Exponentiator(group.modulus);
+  const polynomial = randomPolynomial(0n, group.threshold, refreshLimit(group), random);
+  return contributionOf(group, rootOf(group), polynomial, subShareLength(group));
+}
+
+/** Takes over the polynomial, and commits to all coefficients but the constant. Sub-shares have `length` bytes. */
+export function contributionOf(
+  { modulus, modulusLength }: GroupKey,
+  root: bigint,
+  polynomial: bigint[],
+  length: number,
+): Contribution {
+  const exponentiator = new Exponentiator(modulus);
   const commitments = polynomial
     .slice(1)
-    .map((coefficient) => exponentiator.setExponent(coefficient).power(rootOf(group)))
+    .map((coefficient) => exponentiator.setExponent(coefficient).power(root))
     .map((power) => numberToBytes(power, modulusLength));
   exponentiator.erase();
   return {
     commitments,
-    pieceOf: (party) => numberToBytes(evaluate(polynomial, party), subShareLength(group)),
+    pieceOf: (party) => numberToBytes(evaluate(polynomial, party), length),
     erase() {
-      polynomial = [];
+      polynomial.fill(0n);
     },
   };
 }
@@ -138,7 +147,14 @@ export function refreshOf(
   };
 }
 
-function rootOf({ verificationRoot, verificationBase }: GroupKey): bigint {
+/** @throws HsmError `ERR_INVALID_MESSAGE` for a reshared key, whose shares are too long for these masks */
+function rootOf({ verificationRoot, verificationBase, reshared }: GroupKey): bigint {
+  if (reshared !== undefined) {
+    throw new HsmError(
+      "ERR_INVALID_MESSAGE",
+      "a reshared key needs a joint refresh: upgrade the client",
+    );
+  }
   return verificationRoot ?? verificationBase;
 }
 
@@ -153,22 +169,30 @@ function parseSubShare(group: GroupKey, subShare: Uint8Array): bigint | undefine
   return isInRange ? number : undefined;
 }
 
-/** @throws HsmError `ERR_INVALID_MESSAGE` */
-function squaresOf(
+/** Whether these are exactly k-1 units, canonically encoded. */
+export function areCommitments(
   { modulus, modulusLength, threshold }: GroupKey,
   commitments: readonly Uint8Array[],
-): bigint[] {
-  const numbers = commitments.map(bytesToNumber);
-  const areUnits =
+): boolean {
+  return (
     commitments.length === threshold - 1 &&
     commitments.every(({ length }) => length === modulusLength) &&
-    numbers.every((one) => one > 0n && one < modulus && isCoprime(one, modulus));
-  if (!areUnits) throw new HsmError("ERR_INVALID_MESSAGE", "commitments are out of range");
-  return numbers.map((one) => one ** 2n % modulus);
+    commitments
+      .map(bytesToNumber)
+      .every((one) => one > 0n && one < modulus && isCoprime(one, modulus))
+  );
+}
+
+/** @throws HsmError `ERR_INVALID_MESSAGE` */
+export function squaresOf(group: GroupKey, commitments: readonly Uint8Array[]): bigint[] {
+  if (!areCommitments(group, commitments)) {
+    throw new HsmError("ERR_INVALID_MESSAGE", "commitments are out of range");
+  }
+  return commitments.map((one) => bytesToNumber(one) ** 2n % group.modulus);
 }
 
 /** The polynomial at i, in the exponent: Π A_t^{i^t} over t = 1, 2, …, by Horner's rule. */
-function powerAt(powers: readonly bigint[], party: number, modulus: bigint): bigint {
+export function powerAt(powers: readonly bigint[], party: number, modulus: bigint): bigint {
   return powers.reduceRight(
     (product, one) => productOfPowers([[(product * one) % modulus, BigInt(party)]], modulus),
     1n,

@@ -8,10 +8,13 @@
 import { factorial } from "../math/polynomial.js";
 import type { GroupKey } from "../types.js";
 
-type Shape = Pick<GroupKey, "modulus" | "threshold" | "parties" | "sharing" | "verificationRoot">;
+type Shape = Pick<
+  GroupKey,
+  "modulus" | "threshold" | "parties" | "sharing" | "verificationRoot" | "reshared"
+>;
 
 /** k-1 shares hide d up to a statistical distance of 2^-144, or 2^-128 over 2^16 dealings of one key. */
-const hidingBits = 144n;
+export const hidingBits = 144n;
 /** The maximum number of refreshes. Refreshed shares are sized for the last one. */
 export const maxRefreshes: number = 2 ** 16;
 
@@ -20,7 +23,9 @@ export function multiplierOf({
   sharing,
   parties,
   verificationRoot,
-}: Pick<Shape, "sharing" | "parties" | "verificationRoot">): bigint {
+  reshared,
+}: Pick<Shape, "sharing" | "parties" | "verificationRoot" | "reshared">): bigint {
+  if (reshared !== undefined) return reshared.multiplier;
   const isPlain = sharing === undefined && verificationRoot === undefined;
   return isPlain ? 1n : factorial(parties);
 }
@@ -121,6 +126,7 @@ export function subShareLimit(
 
 /** The bound on every s_i. Parties do not know m, so for sharing modulo m it uses m = (p-1)(q-1)/4 < N/4. */
 export function secretLimit(group: Shape): bigint {
+  if (group.reshared !== undefined) return group.reshared.limit;
   const { modulus, sharing, parties, threshold, verificationRoot } = group;
   const dealt =
     sharing === undefined
@@ -133,7 +139,9 @@ export function secretLimit(group: Shape): bigint {
 
 /** Bytes that hold every s_i. */
 export function secretLength(group: Shape & Pick<GroupKey, "modulusLength">): number {
-  return group.sharing === undefined && group.verificationRoot === undefined
+  return group.sharing === undefined &&
+    group.verificationRoot === undefined &&
+    group.reshared === undefined
     ? group.modulusLength
     : Math.ceil(secretLimit(group).toString(16).length / 2);
 }

@@ -21,7 +21,7 @@ import type {
   ThresholdKey,
 } from "../scheme.js";
 import { messageRepresentatives, parseSignatureShare } from "./share.js";
-import { provesByOthers } from "./sharing.js";
+import { provesByOthers, secretLength } from "./sharing.js";
 import { refreshOf } from "./refresh.js";
 import { ShareSigner } from "./signer.js";
 import {
@@ -92,6 +92,7 @@ export function openShoupKey(
     verificationBase: bytesOrEmpty(verificationBase),
     verificationKeys: verificationKeys instanceof Uint8Array ? [] : (verificationKeys ?? []),
     ...(verificationRoot === undefined ? {} : { verificationRoot: bytesOrEmpty(verificationRoot) }),
+    ...(numbers["public"] === undefined ? {} : { public: bytesOrEmpty(numbers["public"]) }),
   };
   return new ShoupKey(parseGroupKey(bytes, sharing));
 }
@@ -135,8 +136,10 @@ export class ShoupKey implements ThresholdKey {
     this.provesByOthers = provesByOthers(group);
     this.threshold = group.threshold;
     this.parties = group.parties;
+    // Resharing lengthens the exponent.
+    const growth = group.reshared === undefined ? 1 : secretLength(group) / group.modulusLength;
     // An exponentiation costs the cube of the modulus' length, and a proof four of them.
-    const share = (group.modulusBits / 2048) ** 3;
+    const share = growth * (group.modulusBits / 2048) ** 3;
     this.price = { share, proven: 5 * share };
   }
 
