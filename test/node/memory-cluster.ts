@@ -14,7 +14,7 @@ export interface MemoryCluster {
 }
 
 /** alice and bob share the token "zones"; eve has "other" for herself. The same on every call. */
-export function memoryCluster(): MemoryCluster {
+export function memoryCluster(keysSection?: object): MemoryCluster {
   const keys = Object.fromEntries(
     names.map((name) => [name, new IdentityKey(createHash("sha256").update(name).digest())]),
   ) as Record<MemberName, IdentityKey>;
@@ -34,6 +34,7 @@ export function memoryCluster(): MemoryCluster {
       servers: ["nats://127.0.0.1:4222"],
       node: entries(["n1", "n2", "n3"]),
       client: entries(["alice", "bob", "eve"]),
+      ...(keysSection === undefined ? {} : { keys: keysSection }),
       token: [
         { name: "zones", clients: ["alice", "bob"] },
         { name: "other", clients: ["eve"] },

@@ -291,6 +291,82 @@ export const examples: Readonly<Record<string, Example>> = {
   },
   "refreshed-confirmed": { subject: keySubject, body: { ...byNode, type: "refreshed-confirmed" } },
   "refreshed-erased": { subject: keySubject, body: { ...byNode, type: "refreshed-erased" } },
+  "reshare-proposed": {
+    subject: keySubject,
+    body: {
+      ...byClient,
+      threshold: 2,
+      parties: ["n1", "n3"],
+      identities: ["A", "B"].map((letter) => letter.repeat(43)),
+      reason: "n2 leaves",
+      expires: time,
+      ...guard,
+      type: "reshare-proposed",
+    },
+  },
+  "joint-proposed": {
+    subject: keySubject,
+    body: {
+      ...byClient,
+      dealers: [1, 3],
+      redeal: hash,
+      expires: time,
+      ...guard,
+      type: "joint-proposed",
+    },
+  },
+  "joint-known": { subject: keySubject, body: { ...byClient, type: "joint-known" } },
+  "joint-ready": {
+    subject: keySubject,
+    body: {
+      ...ofNode,
+      sealingKey: "B".repeat(42) + "A",
+      subsetKeys: ["A".repeat(43)],
+      commitmentHash: hash,
+      proof: number,
+      type: "joint-ready",
+    },
+  },
+  "joint-dealt": {
+    subject: keySubject,
+    body: { ...ofNode, view: hash, commitments: [number], proof: number, type: "joint-dealt" },
+  },
+  "joint-refused": {
+    subject: keySubject,
+    body: { ...ofNode, reason: "no sub-share", blames: ["n2"], type: "joint-refused" },
+  },
+  "joint-ended": {
+    subject: keySubject,
+    body: { ...byClient, reason: "Ctrl-C", type: "joint-ended" },
+  },
+  "joint-recorded": {
+    subject: keySubject,
+    body: {
+      ...dealing,
+      purpose: "refresh",
+      joint: hash,
+      transcript: hash,
+      epoch: 1,
+      type: "joint-recorded",
+    },
+  },
+  "joint-accepted": {
+    subject: keySubject,
+    body: { ...byNode, envelope: hash, type: "joint-accepted" },
+  },
+  "joint-rejected": {
+    subject: keySubject,
+    body: { ...byNode, code: "ERR_EXPIRED", reason: "too late", type: "joint-rejected" },
+  },
+  "joint-activated": {
+    subject: keySubject,
+    body: { ...byClient, session: id, rid: id, type: "joint-activated" },
+  },
+  "joint-confirmed": {
+    subject: keySubject,
+    body: { ...byNode, proof: number, type: "joint-confirmed" },
+  },
+  "joint-erased": { subject: keySubject, body: { ...byNode, holds: [hash], type: "joint-erased" } },
   "object-stored": {
     subject: objectSubject,
     body: {

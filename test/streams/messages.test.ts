@@ -118,6 +118,10 @@ const absent: Readonly<Record<string, readonly string[]>> = {
   redealt: ["expires"],
   refreshed: ["expires", "verificationRoot"],
   "refreshed-rejected": ["missing", "wrong"],
+  "joint-proposed": ["redeal"],
+  "joint-ready": ["commitmentHash", "proof"],
+  "joint-refused": ["blames"],
+  "joint-accepted": ["envelope"],
   "public-relabelled": ["label", "id"],
   "object-stored": attributes,
   "object-described": [
@@ -167,8 +171,14 @@ describe("messages", () => {
             if (free.has(field) && typeof value === "string" && value.length < 200) continue;
             if (value === "" && empty[name]?.includes(field) === true) continue;
             const mayBeEmpty =
-              ["members", "unrecorded"].includes(field) ||
+              ["members", "unrecorded", "holds"].includes(field) ||
               (name === "share-gaps" && ["missing", "causes", "grants", "faults"].includes(field));
+            if (
+              field === "subsetKeys" &&
+              Array.isArray(value) &&
+              value.every((one) => one === "AQAB")
+            )
+              continue;
             if (mayBeEmpty && JSON.stringify(value) === "[]") continue;
             await refused({ ...example.body, [field]: value });
           }

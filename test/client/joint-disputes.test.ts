@@ -1,0 +1,26 @@
+import { expect } from "chai";
+import fc from "fast-check";
+import { Disputes } from "../../src/client/changes/disputes.js";
+
+const nodes = ["n1", "n2", "n3", "n4", "n5"];
+
+describe("the choice of nodes after failed joint dealings", () => {
+  it("leaves out one faulty node, and no other, by the third attempt", () => {
+    const move = fc.record({ isComplainant: fc.boolean(), others: fc.shuffledSubarray(nodes) });
+    fc.assert(
+      fc.property(fc.constantFrom(...nodes), fc.tuple(move, move), (faulty, moves) => {
+        const disputes = new Disputes();
+        for (const { isComplainant, others } of moves) {
+          const { suspects } = disputes;
+          if (suspects.includes(faulty)) break;
+          const present = others.filter((node) => !suspects.includes(node));
+          if (isComplainant) disputes.addComplaint(faulty, present);
+          else disputes.addComplaint(present[0] ?? faulty, [faulty]);
+          expect(disputes.suspects).to.have.length(1);
+        }
+        expect(disputes.suspects).to.deep.equal([faulty]);
+        expect(disputes.choose(nodes, 4)).not.to.include(faulty);
+      }),
+    );
+  });
+});

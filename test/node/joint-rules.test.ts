@@ -1,0 +1,352 @@
+/** @module Each rule of a joint dealing, against a member that breaks it. test/scheme has the rules of the arithmetic. */
+import { expect } from "chai";
+import { validFor } from "../../src/client/keys/decisions.js";
+import { nodesWithShare } from "../../src/keys/dealing.js";
+import { proposedNumbers } from "../../src/keys/group-key.js";
+import { JointRound } from "../../src/keys/joint-round.js";
+import { viewOf } from "../../src/keys/joint.js";
+import { confirmationProof, unconfirmedNodes } from "../../src/keys/settlement.js";
+import { requireAllowed } from "../../src/node/signing/policy.js";
+import { openKey, schemeOfNew } from "../../src/scheme/index.js";
+import type { SealedShare } from "../../src/streams/deals.js";
+import { messageHeaders } from "../../src/streams/envelope.js";
+import type { SignRequest } from "../../src/streams/requests.js";
+import { createSealingKey } from "../../src/streams/sealing.js";
+import { shareMessage } from "../../src/streams/share-channel.js";
+import { toBase64url } from "../../src/util/encoding.js";
+import { JointRig, keyId, nodes, type Body } from "./joint-rig.js";
+import { memoryCluster, type MemberName } from "./memory-cluster.js";
+
+const { cluster, keys } = memoryCluster({});
+const everyone = [1, 2, 3];
+const custodianKeys = [1, 3].map((i) =>
+  toBase64url(Buffer.concat([Buffer.alloc(32, i), Buffer.alloc(32, i + 1)])),
+);
+const backup = { custodians: ["a", "b"], custodianKeys, opening: 2 };
+const refusal = (work: Promise<unknown>) => work.then(() => "accepted", String);
+
+describe("the rules of joint dealings", () => {
+  let rig: JointRig;
+  beforeEach(async () => {
+    rig = await JointRig.start();
+  });
+  afterEach(() => rig.close());
+
+  /** The node changes its events of one type, and never ends an attempt. */
+  function corrupt(node: string, type: string, change: (body: Body) => object | Promise<object>) {
+    rig.tamper = async (body) => {
+      if (body.node !== node) return body;
+      if (body.type === "joint-refused") return undefined;
+      return body.type === type ? { ...body, ...(await change(body)) } : body;
+    };
+  }
+
+  function expectBlamed(node: string, reason: string): void {
+    expect(rig.joint.end).to.contain(reason);
+    expect(rig.joint.complaint?.blames).to.deep.equal([node]);
+  }
+
+  describe("in a generation", () => {
+    beforeEach(() => rig.propose("ed25519", 2));
+
+    for (const [reason, section, more] of [
+      ["no section [keys]", undefined, {}],
+      ["a threshold of at least 3", { threshold: 3 }, {}],
+      ["does not list custodian", {}, backup],
+    ] as const) {
+      it(`a node refuses what its own settings do not allow: ${reason}`, async () => {
+        await rig.restart("n2", section);
+        await rig.attempt(everyone, more);
+        expect(rig.joint.end).to.contain(reason);
+        expect(rig.senders("joint-dealt")).to.deep.equal([]);
+        expect(rig.record.state).to.equal("abandoned");
+      });
+    }
+
+    it("a dealer cannot choose its commitments after its announcement", async () => {
+      corrupt("n3", "joint-dealt", async () => {
+        const round = new JointRound(rig.record, rig.joint);
+        const late = await round.scheme.contribute(round.plan, 3);
+        const dealt = { view: viewOf(rig.joint)!, commitments: late.commitments.map(toBase64url) };
+        return { ...dealt, proof: toBase64url(late.prove(round.dealtContext("n3", dealt))) };
+      });
+      await rig.attempt(everyone);
+      await rig.recordDealing();
+      expectBlamed("n3", "invalid commitments");
+    });
+
+    it("a dealer must prove its constant term", async () => {
+      corrupt("n3", "joint-dealt", () => ({ proof: "AAAA" }));
+      await rig.attempt(everyone);
+      await rig.recordDealing();
+      expectBlamed("n3", "invalid commitments");
+    });
+
+    it("a dealer that saw other one-time keys ends the attempt", async () => {
+      corrupt("n3", "joint-dealt", () => ({ view: "0".repeat(64) }));
+      await rig.attempt(everyone);
+      expect(rig.joint.end).to.equal("n3: it dealt to other one-time keys");
+    });
+
+    it("a node deals nothing after another process has announced a one-time key in its name", async () => {
+      const { publicKey: sealingKey } = await createSealingKey();
+      corrupt("n3", "joint-ready", () => ({ sealingKey }));
+      await rig.attempt(everyone);
+      expect(rig.senders("joint-dealt")).to.have.members(["n1", "n2"]);
+    });
+
+    it("the client cannot record a key of its own", async () => {
+      await rig.attempt(everyone);
+      const own = (await schemeOfNew("ed25519")!.prepare(0, () => undefined))(3, 2);
+      await rig.recordDealing(proposedNumbers(own.record));
+      expect(rig.joint.end).to.contain("does not match the dealers' commitments");
+      expect(rig.shareCounts).to.deep.equal([0, 0, 0]);
+    });
+
+    it("the client cannot record a backup that the nodes did not make", async () => {
+      const recording = () =>
+        refusal(
+          rig.publish("alice", {
+            type: "backed-up",
+            proposal: rig.record.dealing.hash,
+            backup: "0".repeat(64),
+            ...backup,
+          }),
+        );
+      expect(await recording()).to.contain("other custodians");
+      await rig.attempt(everyone);
+      await rig.recordDealing();
+      expect(await recording()).to.contain("other custodians");
+    });
+
+    it("an absent node holds no share, and cannot accept in place of a receiver", async () => {
+      await rig.complete([1, 3]);
+      expect(rig.shareCounts).to.deep.equal([1, 0, 1]);
+      expect(unconfirmedNodes(rig.record.dealing)).to.deep.equal([]);
+      const accepting = rig.publish("n2", {
+        type: "joint-accepted",
+        party: 2,
+        proposal: rig.joint.dealing,
+      });
+      expect(await refusal(accepting)).to.contain("took no part");
+    });
+
+    describe("whose sub-share from n3 to n1 is missing", () => {
+      beforeEach(async () => {
+        rig.drops = ({ subject }) => subject.includes(".n3.n1.");
+        await rig.attempt(everyone);
+      });
+      async function sendWrong(signer: MemberName): Promise<void> {
+        const real = JSON.parse(
+          Buffer.from(rig.packets.find(rig.drops)!.data).toString(),
+        ) as SealedShare;
+        const plain = Buffer.concat([Buffer.of(0, 32), Buffer.alloc(32, 1)]);
+        const message = await shareMessage(
+          "sub-share",
+          keys[signer],
+          Object.assign(real, { to: "n1" }),
+          plain,
+        );
+        rig.deliver({
+          subject: message.subject,
+          data: message.payload,
+          headers: messageHeaders(message),
+        });
+      }
+
+      it("no node signs, and the key cannot be activated", async () => {
+        await rig.recordDealing();
+        expect(rig.shareCounts).to.deep.equal([0, 1, 1]);
+        const test = { client: "alice", key: keyId, epoch: 0, kind: "test" } as SignRequest;
+        const entry = rig.running.get("n2")!.directory.find(keyId)!;
+        expect(() => requireAllowed(test, entry, cluster)).to.throw("not all nodes have accepted");
+        expect(await refusal(rig.activate())).to.contain("fewer parties accepted");
+      });
+
+      it("n1 blames n3 for a wrong one, and all shares are erased", async () => {
+        await sendWrong("n3");
+        await rig.recordDealing();
+        expectBlamed("n3", "an invalid sub-share");
+        expect(rig.shareCounts).to.deep.equal([0, 0, 0]);
+        expect(nodesWithShare(rig.record.dealing)).to.deep.equal([]);
+      });
+
+      it("n1 ignores one that n3 has not signed, and takes the repetition", async () => {
+        await sendWrong("n2");
+        rig.drops = () => false;
+        await rig.recordDealing();
+        expect(rig.shareCounts).to.deep.equal([1, 1, 1]);
+      });
+
+      it("a restart of n1 ends the attempt, but not a restart of a node that has its share", async () => {
+        await rig.recordDealing();
+        await rig.restart("n2", {});
+        expect(rig.joint.end).to.equal(undefined);
+        await rig.restart("n1", {});
+        await rig.settle();
+        expect(rig.joint.end).to.contain("n1: this node has restarted");
+        expect(rig.shareCounts).to.deep.equal([0, 0, 0]);
+      });
+    });
+  });
+
+  describe("for a key in use", () => {
+    beforeEach(async () => {
+      await rig.propose("ed25519", 2);
+      await rig.complete(everyone);
+    });
+
+    it("a refresh changes nothing but the shares", async () => {
+      expect(await refusal(rig.attempt([1, 2], backup))).to.contain("no custodians");
+      expect(await refusal(rig.attempt([1]))).to.contain("must name 2 dealers");
+      await rig.attempt([1, 2]);
+      const changes = {
+        token: "other",
+        requires: ["resharing"],
+        clients: ["bob"],
+        purpose: "redeal",
+        transcript: "0".repeat(64),
+      };
+      for (const [field, value] of Object.entries(changes)) {
+        expect(await refusal(rig.recordDealing({ [field]: value }))).to.contain(
+          `changes the key's ${field}`,
+        );
+      }
+      expect(await refusal(rig.recordDealing({ threshold: 3 }))).to.contain("another threshold");
+      expect(await refusal(rig.recordDealing({ minimum: 2 }))).to.contain("all parties");
+    });
+
+    it("the refresh without proofs is refused, also after [keys] is removed", async () => {
+      for (const node of nodes) await rig.restart(node, undefined);
+      const { hash: proposal } = rig.record.dealing;
+      await rig.publish("alice", {
+        type: "refresh-proposed",
+        proposal,
+        dealers: [1, 2],
+        ...validFor(60_000),
+      });
+      expect(rig.record.changes.at(-1)?.end).to.equal("the key needs a joint refresh");
+      await rig.complete([1, 2]);
+      expect(rig.record.dealing.epoch).to.equal(1);
+    });
+
+    for (const purpose of ["refresh", "resharing"]) {
+      it(`a copy of a holder's identity key gets no sub-share in a ${purpose}`, async () => {
+        const { publicKey: sealingKey } = await createSealingKey();
+        const redeal = purpose === "refresh" ? undefined : await rig.request(nodes);
+        for (const forged of [{ sealingKey }, { sealingKey, proof: undefined }]) {
+          corrupt("n3", "joint-ready", () => forged);
+          await rig.attempt([1, 2], { redeal });
+          expectBlamed("n3", "an invalid announcement");
+          expect(rig.senders("joint-dealt")).to.deep.equal([]);
+        }
+      });
+    }
+
+    it("a resharing needs k approvals, and all for new custodians or clients", async () => {
+      for (const [approvers, more] of [
+        [["n1"], {}],
+        [["n1", "n3"], {}],
+        [["n1", "n2"], backup],
+        [["n1", "n2"], { clients: ["bob"] }],
+      ] as const) {
+        const redeal = await rig.request(approvers, more);
+        expect(await refusal(rig.attempt([1, 2], { redeal }))).to.contain("approved it");
+      }
+    });
+
+    it("a dealer takes its approval from its console, and not from the stream", async () => {
+      const redeal = await rig.request(["n1"]);
+      await rig.publish("n2", { type: "redeal-approved", proposal: redeal });
+      await rig.attempt([1, 2], { redeal });
+      expect(rig.joint.end).to.equal("n2: this node's administrator has not approved the request");
+    });
+
+    it("a node with an open approval joins no refresh", async () => {
+      await rig.request(["n3"]);
+      await rig.attempt([1, 2]);
+      expect(rig.joint.end).to.contain("has approved a redeal");
+    });
+
+    it("an approval covers 16 attempts, and a veto ends the open one", async () => {
+      const redeal = await rig.request(["n1", "n2"]);
+      for (let i = 0; i < 16; i++) await rig.attempt([1, 2], { redeal });
+      expect(await refusal(rig.attempt([1, 2], { redeal }))).to.contain("covers 16 attempts");
+      await rig.recordDealing();
+      expect(rig.shareCounts).to.deep.equal([2, 2, 2]);
+      await rig.publish("n3", { type: "redeal-vetoed", proposal: redeal });
+      expect(rig.shareCounts).to.deep.equal([1, 1, 1]);
+    });
+
+    it("no approval makes a node release its share of a key that the nodes generated", async () => {
+      const { publicKey: sealingKey } = await createSealingKey();
+      await rig.request(nodes, { type: "redeal-proposed", sealingKey });
+      expect(rig.senders("redeal-released")).to.deep.equal([]);
+    });
+
+    it("old shares stay until all new holders have proved theirs", async () => {
+      const { proofs } = rig.record.dealing;
+      corrupt("n3", "joint-confirmed", () => ({ proof: proofs.get(3) }));
+      await rig.complete([1, 2]);
+      expect(unconfirmedNodes(rig.record.dealing)).to.deep.equal(["n3"]);
+      expect(rig.shareCounts).to.deep.equal([2, 2, 2]);
+      corrupt("n3", "joint-confirmed", () => ({ type: "refreshed-confirmed", proof: undefined }));
+      await rig.complete([1, 2]);
+      expect(rig.shareCounts).to.deep.equal([3, 3, 3]);
+      rig.tamper = (body) => body;
+      await rig.complete([1, 2]);
+      expect(rig.shareCounts).to.deep.equal([1, 1, 1]);
+    });
+
+    it("a departing node keeps its share if the new holders prove shares of another key", async () => {
+      const redeal = await rig.request(nodes, {}, ["n2", "n3"]);
+      await rig.attempt([1, 2], { redeal });
+      rig.tamper = (body) => (body.node === "n1" ? body : undefined);
+      const other = (await schemeOfNew("ed25519")!.prepare(0, () => undefined))(2, 2);
+      await rig.recordDealing(proposedNumbers(other.record));
+      const { dealing: proposal } = rig.joint;
+      const parties = [
+        ["n2", 1],
+        ["n3", 2],
+      ] as const;
+      for (const [node, party] of parties)
+        await rig.publish(node, { type: "joint-accepted", proposal, party });
+      await rig.activate();
+      for (const [node, party] of parties) {
+        const proof = await confirmationProof(
+          rig.record.dealing,
+          openKey(other.record),
+          party,
+          other.secretOf(party),
+        );
+        await rig.publish(node, { type: "joint-confirmed", proposal, party, proof });
+      }
+      expect(unconfirmedNodes(rig.record.dealing)).to.deep.equal([]);
+      expect(rig.shareCounts[0]).to.equal(1);
+    });
+
+    it("a receipt does not count while its node holds a share from another history", async () => {
+      corrupt("n3", "joint-erased", () => ({ holds: ["f".repeat(64)] }));
+      await rig.complete([1, 2]);
+      expect(rig.record.others.map(nodesWithShare)).to.deep.equal([["n3"]]);
+      const honest = rig.bodies.find(({ type, node }) => type === "joint-erased" && node === "n1");
+      expect(honest?.["holds"]).to.deep.equal([rig.record.dealing.hash]);
+    });
+
+    it("the record stops growing with refreshes", async () => {
+      const sizes: number[][] = [];
+      for (let i = 0; i < 20; i++) {
+        await rig.complete([1, 2]);
+        sizes.push([rig.record.changes.length, rig.record.others.length]);
+      }
+      expect(sizes.at(-1)).to.deep.equal(sizes.at(-2));
+    });
+  });
+
+  it("a P-256 node must commit to exactly the subset keys that it leads", async () => {
+    await rig.propose("p256", 3);
+    corrupt("n3", "joint-ready", () => ({ subsetKeys: ["A".repeat(43)] }));
+    await rig.attempt(everyone);
+    expectBlamed("n3", "an invalid announcement");
+  });
+});
