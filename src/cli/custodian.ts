@@ -7,15 +7,11 @@
 import { basename, dirname, join } from "node:path";
 import type { Command } from "commander";
 import { oneLine } from "../client/index.js";
-import {
-  backupHash,
-  custodiansOf,
-  openPart,
-  readBackup,
-  type Backup,
-} from "../custodians/backup.js";
+import { backupHash, custodiansOf, type BackupHead } from "../custodians/backup.js";
 import type { CustodianKey } from "../custodians/custodian-key.js";
+import { readBackupFile } from "../custodians/joint-backup.js";
 import { createCustodian, openCustodian, readCustodian } from "../custodians/key-file.js";
+import { openFilePart } from "../custodians/parts.js";
 import { answerText, readRequest, type RestoreRequest } from "../custodians/restore-request.js";
 import { readSavedFile } from "../custodians/saved-file.js";
 import { describeError, HsmError, reasonOf } from "../errors.js";
@@ -169,7 +165,7 @@ interface CheckedPart {
    */
   readonly state: "right" | "wrong" | "none" | "other";
   readonly text: string;
-  readonly backup?: Backup;
+  readonly backup?: BackupHead;
 }
 
 function isBad({ state }: Pick<CheckedPart, "state">): boolean {
@@ -183,12 +179,18 @@ function plain({ file, state, text }: CheckedPart): object {
 async function checkPart(custodian: CustodianKey, file: string): Promise<CheckedPart> {
   try {
     const bytes = await readSavedFile(file, "backup");
-    const backup = readBackup(bytes);
+    const backup = readBackupFile(bytes);
     const guard = { custodians: custodiansOf(backup), opening: backup.opening };
     const text = `key ${backup.label}, backup ${backupHash(bytes).slice(0, 16)}, can be opened by ${custodianSetText(guard)}`;
-    const isForCustodian = backup.custodianKeys.includes(custodian.key);
-    if (isForCustodian) (await openPart(custodian, backup)).fill(0);
-    return { file, state: isForCustodian ? "right" : "none", text, backup };
+    if (!backup.custodianKeys.includes(custodian.key)) return { file, state: "none", text, backup };
+    const { part, remark } = await openFilePart(custodian, backup);
+    part.fill(0);
+    return {
+      file,
+      state: "right",
+      text: remark === undefined ? text : `${text}; ${remark}`,
+      backup,
+    };
   } catch (error) {
     return { file, state: "wrong", text: describeError(error) };
   }
@@ -247,10 +249,15 @@ ${exitCodes}`,
       printMessage(describeRequest(request, flags.zone));
       await requireFingerprint(request, flags);
       const custodian = await openWith(flags);
-      const text = await answerText(custodian, request, Date.now(), ({ label }, error) =>
-        printMessage(
-          oneLine(`the answer omits key ${JSON.stringify(label)}: ${describeError(error)}`),
-        ),
+      const text = await answerText(
+        custodian,
+        request,
+        Date.now(),
+        ({ label }, error) =>
+          printMessage(
+            oneLine(`the answer omits key ${JSON.stringify(label)}: ${describeError(error)}`),
+          ),
+        ({ label }, remark) => printMessage(oneLine(`key ${JSON.stringify(label)}: ${remark}`)),
       );
       const name = `${basename(path, ".request")}.${custodian.name}.answer`;
       const out = flags.out ?? join(dirname(path), name);

@@ -5,7 +5,7 @@
  */
 import { createHash } from "node:crypto";
 import { oneLine, quoted } from "../client/index.js";
-import { custodiansOf, dnskeysIn, type Backup } from "../custodians/backup.js";
+import { custodiansOf, dnskeysIn, type BackupHead } from "../custodians/backup.js";
 import type { RestoreRequest } from "../custodians/restore-request.js";
 import { dsOf, keyTagOf } from "../dns/dnskey.js";
 import { algorithmName } from "../dns/names.js";
@@ -38,6 +38,11 @@ export function describeRequest({ restores }: RestoreRequest, zone?: string): st
           ]
         : []),
       `key        ${JSON.stringify(backup.label)} of token ${backup.token}: ${threshold} of ${parties.length} nodes will sign`,
+      ...(backup.requires?.includes("dealerless") === true
+        ? [
+            "  warning  this key was generated without a dealer; a restore or rehearsal reveals it to the client",
+          ]
+        : []),
       ...describeBackup(backup, hash, zone),
     ]),
   ]
@@ -45,7 +50,7 @@ export function describeRequest({ restores }: RestoreRequest, zone?: string): st
     .join("\n");
 }
 
-function describeBackup(backup: Backup, hash: string, zone = backup.zone): string[] {
+function describeBackup(backup: BackupHead, hash: string, zone = backup.zone): string[] {
   const dnskeys = dnskeysIn(backup);
   const who = custodianSetText({ custodians: custodiansOf(backup), opening: backup.opening });
   const [first] = dnskeys;

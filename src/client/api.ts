@@ -183,6 +183,8 @@ export interface RecordedBackup extends KeyBackup {
    * never have been written.
    */
   readonly state: "present" | "older" | "unfinished";
+  /** For a backup that the nodes made: the hash that each party published of its envelope. */
+  readonly envelopes?: readonly (readonly [party: number, hash: string])[];
 }
 
 /** The lease of a session key. The key is destroyed at `ends` unless the lease is extended. */

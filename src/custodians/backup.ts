@@ -16,10 +16,11 @@ import { possibleDnskeys, type Dnskey } from "../dns/dnskey.js";
 import { HsmError } from "../errors.js";
 import { maxCustodians, sealingKeyOf, type Custodian } from "../identity/custodian.js";
 import { fromBase64url, toBase64url, toHex } from "../util/encoding.js";
-import { custodianSetFault, namedCustodianSet } from "../keys/backups.js";
-import type { CustodianSet } from "../keys/key-record.js";
-import { dnskeyOf } from "../keys/public-key.js";
-import { joinSecret, partLength, shareSecret } from "../scheme/index.js";
+import { custodianSetFault, custodianSetFields, namedCustodianSet } from "../keys/backups.js";
+import { publicNumbersOf } from "../keys/group-key.js";
+import type { CustodianSet, KeyRecord } from "../keys/key-record.js";
+import { dnskeyOf, publicKeyDer } from "../keys/public-key.js";
+import { joinSecret, partLength, shareSecret, type ThresholdKey } from "../scheme/index.js";
 import { IsCustodianKeys, IsCustodianNames, IsOpening } from "../streams/backups.js";
 import {
   canonical,
@@ -54,7 +55,8 @@ import type { CustodianKey } from "./custodian-key.js";
 
 /** The cleartext header. */
 export class BackupHead {
-  @Equals(1) readonly version: number = 1;
+  /** 2 for the files of `joint-backup.ts`. */
+  @IsIn([1, 2]) readonly version: number = 1;
   @Equals("thsm-key-backup") readonly type: string = "thsm-key-backup";
   /** Makes every backup unique. */
   @IsRandomId() readonly nonce!: string;
@@ -82,6 +84,8 @@ export class BackupHead {
   @Min(1)
   @Max(31_536_000)
   readonly ratePeriodSeconds?: number;
+  /** The capabilities that the key requires of its nodes. */
+  @MayBeAbsent() @IsList(/^[a-z-]{1,40}$/, 1, 64, 40) readonly requires?: string[];
   /** The client that created the backup. */
   @IsName() readonly client!: string;
   @IsTime() readonly time!: string;
@@ -95,8 +99,8 @@ class SealedPart {
   @Matches(canonical) @MaxLength(200) readonly ciphertext!: string;
 }
 
-/** The whole file. */
-export class Backup extends BackupHead {
+/** A secret that is encrypted to the custodians. */
+export class Encrypted {
   /** A SHA-256 commitment to each custodian's part, which detects a wrong part. */
   @IsList(/^[0-9a-f]{64}$/, 2, maxCustodians, 64) readonly commitments!: string[];
   /** One part per custodian, sealed with HPKE. */
@@ -105,12 +109,54 @@ export class Backup extends BackupHead {
   @Matches(canonical) @MaxLength(4096) readonly ciphertext!: string;
 }
 
+/** The whole file of version 1. */
+export interface Backup extends BackupHead, Encrypted {}
+
 /** The header fields that the caller supplies to describe the key. */
 export type BackupSubject = Omit<
   BackupHead,
   "version" | "type" | "nonce" | "time" | "opening" | "custodians" | "custodianKeys"
 >;
 
+export function subjectOf({
+  keyId,
+  label,
+  id,
+  proposal,
+  dealing,
+}: KeyRecord): Omit<BackupSubject, "publicKey"> {
+  const { token, algorithm, scheme, encodings, hashes, proofs, client } = proposal;
+  const { clients, rateLimit, ratePeriodSeconds, zone, imported, requires } = proposal;
+  return {
+    key: keyId,
+    epoch: dealing.epoch,
+    token,
+    label,
+    id,
+    algorithm,
+    scheme,
+    encodings,
+    hashes,
+    maxInputs: proposal.maxInputs,
+    proofs,
+    client,
+    ...(zone === undefined ? {} : { zone }),
+    ...(imported === undefined ? {} : { imported }),
+    ...(requires === undefined ? {} : { requires }),
+    ...(clients === undefined ? {} : { clients }),
+    ...(rateLimit === undefined || ratePeriodSeconds === undefined
+      ? {}
+      : { rateLimit, ratePeriodSeconds }),
+  };
+}
+
+/** The header's `publicKey`. */
+export function publicKeyText(key: ThresholdKey): string {
+  return toBase64url(publicKeyDer(publicNumbersOf(key)));
+}
+
+/** Only the envelopes of version 2 have the last three. */
+const boundFields = [...Object.keys(new BackupHead()), "dealing", "recordHash", "party"];
 /** Longer than any key, so that the ciphertext's length reveals nothing. */
 const paddedLength = 2048;
 const tagLength = 16;
@@ -124,25 +170,31 @@ const cipherNonce = Buffer.alloc(12);
 export async function sealBackup(
   privateKey: Uint8Array,
   subject: BackupSubject,
-  { custodians, opening }: CustodianSet,
+  custodianSet: CustodianSet,
 ): Promise<Uint8Array> {
-  const { secret, parts } = shareSecret(opening, custodians.length, randomBytes);
+  const fields = {
+    ...subject,
+    ...custodianSetFields(custodianSet),
+    version: 1,
+    nonce: toBase64url(randomBytes(16)),
+    time: new Date().toISOString(),
+  };
+  const head = validated(BackupHead, fields, "ERR_INVALID_ARGUMENT");
+  const bytes = fileBytes(Object.assign({}, head, await encryptUnder(head, privateKey)));
+  readBackup(bytes);
+  return bytes;
+}
+
+export function fileBytes(file: BackupHead): Uint8Array {
+  return Buffer.from(`${JSON.stringify(file, undefined, 1)}\n`, "utf8");
+}
+
+/** Encrypts a key or a share to the header's custodians, and binds it to that header. */
+export async function encryptUnder(head: BackupHead, privateKey: Uint8Array): Promise<Encrypted> {
+  const custodians = custodiansOf(head);
+  const { secret, parts } = shareSecret(head.opening, custodians.length, randomBytes);
   const padded = Buffer.alloc(paddedLength);
   try {
-    const head = validated(
-      BackupHead,
-      {
-        ...subject,
-        version: 1,
-        type: "thsm-key-backup",
-        nonce: toBase64url(randomBytes(16)),
-        time: new Date().toISOString(),
-        opening,
-        custodians: custodians.map((one) => one.name),
-        custodianKeys: custodians.map(({ key }) => key),
-      },
-      "ERR_INVALID_ARGUMENT",
-    );
     const sealed = await Promise.all(
       custodians.map((one, i) =>
         sealTo(sealingKeyOf(one), partInfo(head, i), parts[i] ?? new Uint8Array()),
@@ -153,10 +205,9 @@ export async function sealBackup(
     const cipher = createCipheriv("aes-256-gcm", cipherKey(head, secret), cipherNonce);
     const text = Buffer.concat([cipher.update(padded), cipher.final(), cipher.getAuthTag()]);
     const commitments = parts.map((part, i) => commitmentTo(head, i, part));
-    const file = Object.assign(head, { commitments, parts: sealed, ciphertext: toBase64url(text) });
-    const bytes = Buffer.from(`${JSON.stringify(file, undefined, 1)}\n`, "utf8");
-    requireOpens(readBackup(bytes), parts, privateKey);
-    return bytes;
+    const encrypted = { commitments, parts: sealed, ciphertext: toBase64url(text) };
+    requireOpens(Object.assign({}, head, encrypted), parts, privateKey);
+    return encrypted;
   } finally {
     for (const one of [secret, padded, ...parts]) one.fill(0);
   }
@@ -164,15 +215,26 @@ export async function sealBackup(
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` for a damaged backup, or another kind of file */
 export function readBackup(bytes: Uint8Array): Backup {
-  const { parts, ...rest } = validated(Backup, parseJson(bytes), "ERR_INVALID_ARGUMENT");
+  const { commitments, parts, ciphertext, ...rest }: Record<string, unknown> = Object(
+    parseJson(bytes),
+  );
+  const head = validated(BackupHead, rest, "ERR_INVALID_ARGUMENT");
+  if (head.version !== 1)
+    throw new HsmError("ERR_INVALID_ARGUMENT", "expected a backup of version 1");
+  return Object.assign(head, readEncrypted(head, { commitments, parts, ciphertext }));
+}
+
+/** @throws HsmError `ERR_INVALID_ARGUMENT` if it is malformed, or does not fit the header's custodians */
+export function readEncrypted(head: BackupHead, plain: unknown): Encrypted {
+  const { commitments, parts, ciphertext } = validated(Encrypted, plain, "ERR_INVALID_ARGUMENT");
   const sealed = parts.map((one) => validated(SealedPart, one, "ERR_INVALID_ARGUMENT"));
-  const backup = Object.assign(new Backup(), rest, { parts: sealed });
-  const { custodians, custodianKeys, commitments } = backup;
-  const custodianSet = namedCustodianSet(backup);
+  const { custodians, custodianKeys } = head;
+  const custodianSet = namedCustodianSet(head);
   const counts = [custodianKeys, commitments, parts].map(({ length }) => length);
   const fault =
     custodianSet === undefined ? "the backup lists no custodians" : custodianSetFault(custodianSet);
-  if (fault === undefined && counts.every((count) => count === custodians.length)) return backup;
+  if (fault === undefined && counts.every((count) => count === custodians.length))
+    return { commitments, parts: sealed, ciphertext };
   throw new HsmError(
     "ERR_INVALID_ARGUMENT",
     fault ?? "the backup does not have exactly one part for each custodian",
@@ -212,11 +274,15 @@ export async function openPart(custodian: CustodianKey, backup: Backup): Promise
   return part;
 }
 
+export function isPart(backup: Backup, index: number, part: Uint8Array): boolean {
+  return (
+    part.length === partLength && commitmentTo(backup, index, part) === backup.commitments[index]
+  );
+}
+
 /** @throws HsmError `ERR_INVALID_KEY_SHARE` naming the custodian whose part is wrong */
 export function requirePart(backup: Backup, index: number, part: Uint8Array): void {
-  const isRight =
-    part.length === partLength && commitmentTo(backup, index, part) === backup.commitments[index];
-  if (isRight) return;
+  if (isPart(backup, index, part)) return;
   const text = `the part of custodian ${backup.custodians[index]} does not match the backup`;
   throw new HsmError("ERR_INVALID_KEY_SHARE", text);
 }
@@ -272,9 +338,9 @@ function cipherKey(head: BackupHead, secret: Uint8Array): Uint8Array {
  * SHA-256 of the header. The parts and the key decrypt only with this exact header, so an attacker who shows a
  * custodian a different label or public key obtains nothing.
  */
-function bindingOf(head: BackupHead): Uint8Array {
+export function bindingOf(head: BackupHead): Uint8Array {
   // Absent fields do not affect the hash, so that later versions can add fields.
-  const fields = Object.keys(new BackupHead()).map((name) => [name, Reflect.get(head, name)]);
+  const fields = boundFields.map((name) => [name, Reflect.get(head, name)]);
   return createHash("sha256")
     .update(JSON.stringify(Object.fromEntries(fields)))
     .digest();

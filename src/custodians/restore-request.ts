@@ -22,8 +22,11 @@ import {
   IsString,
   Matches,
 } from "../validation/validators.js";
-import { backupHash, openPart, readBackup, type Backup } from "./backup.js";
+import { backupHash } from "./backup.js";
 import type { CustodianKey } from "./custodian-key.js";
+import { readBackupFile, type BackupFile } from "./joint-backup.js";
+import { openFilePart } from "./parts.js";
+import { maxBytes } from "./saved-file.js";
 
 /** The maximum number of keys in a request. */
 const maxRestores = 1000;
@@ -48,7 +51,7 @@ export interface AskedRestore {
   /** Hash of the `redeal-wished` message, which covers all its terms. */
   readonly hash: string;
   readonly request: RedealWished;
-  readonly backup: Backup;
+  readonly backup: BackupFile;
 }
 
 export interface RestoreRequest {
@@ -57,6 +60,7 @@ export interface RestoreRequest {
   readonly fingerprint: string;
 }
 
+/** @throws HsmError `ERR_INVALID_ARGUMENT` for a request that is too large for the custodians to read */
 export function requestText(
   restores: readonly {
     readonly key: string;
@@ -70,7 +74,12 @@ export function requestText(
     signature: message.signature,
     backup: Buffer.from(backup).toString("utf8"),
   }));
-  return `${JSON.stringify({ version: 1, type: "thsm-restore-request", restores: asked })}\n`;
+  const text = `${JSON.stringify({ version: 1, type: "thsm-restore-request", restores: asked })}\n`;
+  if (asked.length <= maxRestores && Buffer.byteLength(text) <= maxBytes.request) return text;
+  throw new HsmError(
+    "ERR_INVALID_ARGUMENT",
+    `a request holds at most ${maxRestores} backups and ${maxBytes.request >> 20} MiB: restore fewer keys at a time`,
+  );
 }
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_MESSAGE` for one that was changed or damaged */
@@ -99,7 +108,7 @@ function parseRestore({ key, payload, signature, backup: text }: RestoreEntry): 
   const message = assembleMessage(streamNames.keys, subject, bytes, signature);
   const request = readKeyEvent(message);
   const file = Buffer.from(text, "utf8");
-  const backup = readBackup(file);
+  const backup = readBackupFile(file);
   if (request?.type !== "redeal-wished" || request.restores !== backupHash(file)) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
@@ -138,14 +147,15 @@ export interface RestoreAnswer {
 
 /**
  * Builds a custodian's answer to an approved request, with a part for each backup that lists the custodian. A
- * backup that does not open is reported to `onFault` and skipped.
+ * backup that does not open is reported to `onFault` and skipped. Skipped envelopes are reported to `onRemark`.
  * @throws HsmError as `openPart` if no part opens; `ERR_EXPIRED`
  */
 export async function answerText(
   custodian: CustodianKey,
   { restores }: RestoreRequest,
   now: number,
-  onFault: (backup: Backup, error: unknown) => void = () => {},
+  onFault: (backup: BackupFile, error: unknown) => void = () => {},
+  onRemark: (backup: BackupFile, text: string) => void = () => {},
 ): Promise<string> {
   const own = restores.filter(({ backup }) => backup.custodianKeys.includes(custodian.key));
   const parts: object[] = [];
@@ -156,9 +166,10 @@ export async function answerText(
       throw new HsmError("ERR_EXPIRED", text);
     }
     try {
-      const part = await openPart(custodian, backup);
+      const { part, remark } = await openFilePart(custodian, backup);
       const sealed = await sealTo(request.sealingKey, answerInfo(hash, custodian.key), part);
       part.fill(0);
+      if (remark !== undefined) onRemark(backup, remark);
       parts.push({ wish: hash, signature: custodian.signApproval(hash), ...sealed });
     } catch (error) {
       fault ??= error;

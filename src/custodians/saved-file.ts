@@ -4,8 +4,8 @@ import { normalizedText, readSmallFile } from "../util/small-file.js";
 
 type Kind = "key file" | "backup" | "answer" | "request";
 
-/** A backup for 16 custodians has about 10 kB, and a request has up to 1000 backups. */
-const maxBytes: Readonly<Record<Kind, number>> = {
+/** With 32 nodes and 16 custodians, a key takes under 300 kB in a backup or a request, and 3 kB in an answer. */
+export const maxBytes: Readonly<Record<Kind, number>> = {
   "key file": 1 << 20,
   backup: 1 << 20,
   answer: 4 << 20,

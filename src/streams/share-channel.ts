@@ -1,11 +1,13 @@
 /**
  * @module The one channel on which members send each other sealed shares. Its three routes differ only in the subject
- * and the sender's role. A route without a stream may lose messages, so its senders repeat them.
+ * and the sender's role. A route without a stream may lose messages, so its senders repeat them. Backup envelopes
+ * travel like released shares.
  */
 import type { NatsConnection, Subscription } from "nats";
 import type { Cluster } from "../identity/cluster.js";
 import type { IdentityKey } from "../identity/identity-key.js";
 import { parseJson, validated } from "../validation/validate.js";
+import { IsString, MaxLength } from "../validation/validators.js";
 import { SealedShare } from "./deals.js";
 import {
   assembleMessage,
@@ -14,6 +16,7 @@ import {
   signMessage,
   type SignedMessage,
 } from "./envelope.js";
+import { formatVersion, IsMessageHash, IsName, IsVersion } from "./fields.js";
 import { requireAgreement, subjectOf, verifySender } from "./open.js";
 import { sealShare, type Addressee } from "./sealing.js";
 import { allBeats, formatSubject, streamNames, subSharesTo } from "./subjects.js";
@@ -96,16 +99,65 @@ export function listenForShares(
   address: { readonly route: "released" } | { readonly route: "sub-share"; readonly to: string },
   { cluster, connection, isWanted, onShare, onInvalid }: ShareListener,
 ): Subscription {
-  return connection.subscribe("to" in address ? subSharesTo(address.to) : allBeats, {
+  const onMessage = (message: SignedMessage): void => {
+    const share = readSealedShare(address.route, message);
+    if (isWanted?.(share) === false) return;
+    verifyShareSender(address.route, cluster, message, share);
+    onShare(share);
+  };
+  return listen(
+    connection,
+    "to" in address ? subSharesTo(address.to) : allBeats,
+    onMessage,
+    onInvalid,
+  );
+}
+
+/** A node's share, encrypted to the custodians. The subject's other listeners skip it for its unknown fields. */
+export class SentEnvelope {
+  @IsVersion() readonly version: number = formatVersion;
+  @IsName() readonly node!: string;
+  /** Hash of the `joint-proposed` event. */
+  @IsMessageHash() readonly joint!: string;
+  /** JSON, of about 7 kB for 16 custodians. */
+  @IsString() @MaxLength(16_384) readonly envelope!: string;
+}
+
+export function envelopeMessage(
+  sender: IdentityKey,
+  body: Omit<SentEnvelope, "version">,
+): SignedMessage {
+  const subject = formatSubject({ kind: "beat", node: body.node });
+  return signMessage(sender, "", subject, { version: formatVersion, ...body });
+}
+
+/** Passes on each authentic envelope of the attempt `joint`. The caller unsubscribes. */
+export function listenForEnvelopes(
+  { cluster, connection }: Pick<ShareListener, "cluster" | "connection">,
+  joint: string,
+  onEnvelope: (sent: SentEnvelope) => void,
+): Subscription {
+  return listen(connection, allBeats, (message) => {
+    const sent = validated(SentEnvelope, parseJson(message.payload), "ERR_INVALID_MESSAGE");
+    if (sent.joint !== joint) return;
+    requireAgreement(message, { node: subjectOf(message, "beat").node }, sent);
+    verifySender(cluster, message, sent, "node");
+    onEnvelope(sent);
+  });
+}
+
+function listen(
+  connection: ShareListener["connection"],
+  subject: string,
+  onMessage: (message: SignedMessage) => void,
+  onInvalid?: ShareListener["onInvalid"],
+): Subscription {
+  return connection.subscribe(subject, {
     callback: (failure, received) => {
       if (failure !== null) return;
       try {
         const signature = signatureOf(received.headers);
-        const message = assembleMessage("", received.subject, received.data, signature);
-        const share = readSealedShare(address.route, message);
-        if (isWanted?.(share) === false) return;
-        verifyShareSender(address.route, cluster, message, share);
-        onShare(share);
+        onMessage(assembleMessage("", received.subject, received.data, signature));
       } catch (error) {
         onInvalid?.(error);
       }

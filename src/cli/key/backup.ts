@@ -6,7 +6,12 @@
  */
 import type { Command } from "commander";
 import type { HsmClient, KeyInfo, RecordedBackup } from "../../client/index.js";
-import { backupHash, readBackup, type Backup } from "../../custodians/backup.js";
+import { backupHash } from "../../custodians/backup.js";
+import {
+  envelopeMismatch,
+  readBackupFile,
+  type BackupFile,
+} from "../../custodians/joint-backup.js";
 import { readSavedFile } from "../../custodians/saved-file.js";
 import { HsmError } from "../../errors.js";
 import { custodianSetText } from "../../identity/custodian.js";
@@ -17,7 +22,15 @@ import { backupsOf, print, withClient, type GlobalOptions } from "../context.js"
 interface Verdict {
   readonly file?: string;
   readonly key?: string;
-  readonly state: "good" | "older" | "unfinished" | "destroyed" | "unknown" | "missing" | "none";
+  readonly state:
+    | "good"
+    | "older"
+    | "unfinished"
+    | "destroyed"
+    | "unknown"
+    | "forged"
+    | "missing"
+    | "none";
   readonly text: string;
 }
 
@@ -26,6 +39,7 @@ const bad: ReadonlySet<Verdict["state"]> = new Set([
   "unfinished",
   "destroyed",
   "unknown",
+  "forged",
   "missing",
 ]);
 
@@ -45,11 +59,14 @@ the backup of a destroyed key, or damaged or unknown. It also lists the keys
 whose backup is not among the files. To check that a backup can be decrypted,
 each custodian runs 'thsm custodian check'.
 
+A backup that the nodes made is also compared with the hashes that they
+published. Run the command on another host than the one that wrote the file.
+
 Example:
   thsm key backup verify /var/lib/thsm-pkcs11d/backup
 
 Exit codes: 0 no problems, 1 usage error, 2 failure, 3 a backup is missing,
-damaged or unknown, or should be deleted.`,
+damaged, forged or unknown, or should be deleted.`,
     )
     .action(async (paths: string[], { token }: { token?: string }) => {
       const options = program.opts<GlobalOptions>();
@@ -94,6 +111,13 @@ async function classify(file: string, recorded: readonly RecordedBackup[]): Prom
   const guard = custodianSetText({ custodians, opening });
   const named = { file, key: keyId };
   const name = `key ${label} (${keyId.slice(0, 8)}), backup ${hash.slice(0, 16)}`;
+  for (const { envelopes } of same) {
+    const mismatch =
+      header && envelopes && envelopeMismatch(header, { envelopes: new Map(envelopes) });
+    if (mismatch === undefined) continue;
+    const text = `${name}: ${mismatch.text}. Back the key up again from another client`;
+    return { ...named, state: "forged", text };
+  }
   if (keyState === "proposed") {
     return { ...named, state: "older", text: `${name}: the key is still being generated` };
   }
@@ -106,9 +130,9 @@ async function classify(file: string, recorded: readonly RecordedBackup[]): Prom
   return { ...named, state, text };
 }
 
-function headOf(bytes: Uint8Array): Backup | undefined {
+function headOf(bytes: Uint8Array): BackupFile | undefined {
   try {
-    return readBackup(bytes);
+    return readBackupFile(bytes);
   } catch {
     return undefined;
   }

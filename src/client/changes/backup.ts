@@ -4,7 +4,7 @@
  */
 import { access, constants, mkdir, readFile, rm } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import { backupHash, type BackupSubject } from "../../custodians/backup.js";
+import { backupHash } from "../../custodians/backup.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { custodianSetFault, custodianSetFields } from "../../keys/backups.js";
@@ -13,12 +13,11 @@ import { majorityOf } from "../../util/threshold.js";
 import type { BackupWish } from "../api.js";
 import type { Bus } from "../bus.js";
 import { requireShape } from "../keys/key-updates.js";
-import type { DealingProcess } from "../dealer/dealing-process.js";
 import { publishDecision, type Decision } from "../keys/decisions.js";
 
-/** A backup to make, and the process that holds the key. */
+/** A backup to make, and the source of its file. */
 export interface BackupOrder extends BackupWish {
-  readonly dealer: Pick<DealingProcess, "backUp">;
+  readonly createFile: (record: KeyRecord, custodianSet: CustodianSet) => Promise<Uint8Array>;
 }
 
 /** The custodians and their threshold, which defaults to a majority. */
@@ -52,18 +51,18 @@ function backedUp(hash: string, custodianSet: CustodianSet): Decision {
 
 /**
  * Records and writes the backup of a proposed dealing, and returns its path.
- * @throws HsmError `ERR_CONFLICT`; `ERR_INVALID_ARGUMENT` if the file cannot be written; errors of the dealer
+ * @throws HsmError `ERR_CONFLICT`; `ERR_INVALID_ARGUMENT` if the file cannot be written; errors of `createFile`
  */
 export async function backUp(
   bus: Bus,
   client: string,
   record: KeyRecord,
-  { dealer, ...options }: BackupOrder,
+  { createFile, ...options }: BackupOrder,
   signal: AbortSignal,
 ): Promise<string> {
   const custodianSet = custodianSetOf(options);
   const { keyId, dealing } = record;
-  const bytes = await dealer.backUp(subjectOf(record), custodianSet, signal);
+  const bytes = await createFile(record, custodianSet);
   const hash = backupHash(bytes);
   await publishDecision(bus, client, { keyId, hash: dealing.hash }, backedUp(hash, custodianSet), {
     signal,
@@ -90,35 +89,4 @@ export async function backUp(
 /** Removes the backup of a dealing that was never activated. */
 export async function removeBackup(path: string | undefined): Promise<void> {
   if (path !== undefined) await rm(path, { force: true });
-}
-
-function subjectOf({
-  keyId,
-  label,
-  id,
-  proposal,
-  dealing,
-}: KeyRecord): Omit<BackupSubject, "publicKey"> {
-  const { token, algorithm, scheme, encodings, hashes, maxInputs, proofs, client } = proposal;
-  const { clients, rateLimit, ratePeriodSeconds, zone, imported } = proposal;
-  return {
-    key: keyId,
-    epoch: dealing.epoch,
-    token,
-    label,
-    id,
-    algorithm,
-    scheme,
-    encodings,
-    hashes,
-    maxInputs,
-    proofs,
-    client,
-    ...(zone === undefined ? {} : { zone }),
-    ...(imported === undefined ? {} : { imported }),
-    ...(clients === undefined ? {} : { clients }),
-    ...(rateLimit === undefined || ratePeriodSeconds === undefined
-      ? {}
-      : { rateLimit, ratePeriodSeconds }),
-  };
 }

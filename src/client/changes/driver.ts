@@ -170,10 +170,10 @@ export class ChangeDriver<Kind extends ChangeKind> {
     const { dealing, proposal } = record;
     source.onStep("dealt", dealing);
     await source.prepare?.(record);
-    if (source.backup !== undefined) {
-      this.#backupFile = await backUp(bus, client, record, source.backup, this.#signal);
-    }
+    // A dealer backs the key up before any share leaves it. Nodes send their envelopes when they accept.
+    if (this.#kind !== "joint") await this.#backUp(record, source);
     const accepted = await this.#awaitAcceptance(source);
+    if (this.#kind === "joint") await this.#backUp(this.#requireProposed(), source);
 
     source.onStep("test", dealing);
     const endsMs = source.testMs === undefined ? expiryOf(proposal) : Date.now() + source.testMs;
@@ -191,6 +191,12 @@ export class ChangeDriver<Kind extends ChangeKind> {
       throw new ChangeFailed("the activation of the new shares did not take effect");
     }
     source.onStep("active", dealing);
+  }
+
+  async #backUp(record: KeyRecord, { backup }: ShareSource): Promise<void> {
+    const { bus, client } = this.#context;
+    if (backup === undefined) return;
+    this.#backupFile = await backUp(bus, client, record, backup, this.#signal);
   }
 
   async #publishDealing({ fields, lifetimeMs }: Required<ShareSource>["dealing"]): Promise<void> {

@@ -21,6 +21,7 @@ import {
   type Failure,
   type ShareSource,
 } from "./driver.js";
+import { EnvelopeCollector } from "./envelopes.js";
 import { namesOf } from "./progress.js";
 import { dealingMs } from "./share-delivery.js";
 
@@ -71,7 +72,17 @@ export async function dealJointly(
     ...validFor(attemptMs(stepMs)),
   });
   const driver = new ChangeDriver(context, "joint", keyId, hash, signal);
-  const failure = await driver.run(() => sharesFromNodes(context, order, driver));
+  const envelopes = backup && new EnvelopeCollector(context.bus, driver, disputes);
+  const failure = await driver
+    .run(async () => ({
+      ...(await sharesFromNodes(context, order, driver)),
+      backup: envelopes && {
+        ...backup,
+        // The wait ends before the dealing expires, so that the node at fault is named.
+        createFile: (record, custodianSet) => envelopes.file(record, custodianSet, stepMs / 2),
+      },
+    }))
+    .finally(() => envelopes?.close());
   const joint = driver.change;
   if (failure === undefined || joint === undefined) return failure;
   const next = context.bus.keys.recordIn(keyId, joint.dealing ?? "")?.dealing;

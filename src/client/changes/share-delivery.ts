@@ -1,4 +1,5 @@
 /** @module Shares that come from a dealer process: each node's `ready` is answered with its encrypted share. */
+import { subjectOf } from "../../custodians/backup.js";
 import { HsmError } from "../../errors.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { oneLine } from "../../util/one-line.js";
@@ -29,7 +30,10 @@ export function sharesFromDealer(
   const answered = new Set<string>();
   return {
     acceptMs: enrollmentMs,
-    backup: backup && { ...backup, dealer },
+    backup: backup && {
+      ...backup,
+      createFile: (record, custodianSet) => dealer.backUp(subjectOf(record), custodianSet, signal),
+    },
     distribute: async (record) => {
       const { ready, accepted } = record.dealing;
       for (const { party, sealingKey } of ready.values()) {

@@ -4,11 +4,9 @@
  * keeps its parent's priority, because on a busy host a lower one would prolong the life of the whole key.
  */
 import { concealProcess } from "../../process/conceal.js";
-import { readBackup, sealBackup } from "../../custodians/backup.js";
+import { publicKeyText, sealBackup } from "../../custodians/backup.js";
+import { readBackupFile } from "../../custodians/joint-backup.js";
 import { asHsmError, describeError, HsmError } from "../../errors.js";
-import { toBase64url } from "../../util/encoding.js";
-import { publicNumbersOf } from "../../keys/group-key.js";
-import { publicKeyDer } from "../../keys/public-key.js";
 import { openKey, schemeOf, type Dealt } from "../../scheme/index.js";
 import { sealShare } from "../../streams/sealing.js";
 import { readAll, readKey, type ForeignKey, type KeyFileOptions } from "../import/read-key.js";
@@ -98,10 +96,11 @@ async function handle(message: ToDealer): Promise<void> {
     }
     case "take-part": {
       const { key, custodian, given, backup } = message;
-      const fault = await faultOf(() =>
-        gatheredFor(key).takePart(custodian, given, readBackup(backup)),
-      );
-      reply({ op: "taken", key, by: custodian, fault });
+      let isEnough = false;
+      const fault = await faultOf(async () => {
+        isEnough = await gatheredFor(key).takePart(custodian, given, readBackupFile(backup));
+      });
+      reply({ op: "taken", key, by: custodian, fault, isEnough });
       return;
     }
     case "reconstruct": {
@@ -176,7 +175,7 @@ async function backUp({
 }
 
 function publicKeyOf(record: Dealt["record"]): string {
-  return toBase64url(publicKeyDer(publicNumbersOf(openKey(record))));
+  return publicKeyText(openKey(record));
 }
 
 function reply(message: FromDealer): void {

@@ -3,7 +3,8 @@
  * dealer process. Everything here is secret except the public one-time key.
  */
 import { answerInfo, type ReleasedPart } from "../../custodians/restore-request.js";
-import { openBackup, requirePart, type Backup } from "../../custodians/backup.js";
+import type { BackupFile } from "../../custodians/joint-backup.js";
+import { canOpenFile, openFile, requireFilePart } from "../../custodians/parts.js";
 import { HsmError } from "../../errors.js";
 import { openKey, schemeOf, type PublicRecord, type Scheme } from "../../scheme/index.js";
 import type { SealedShare } from "../../streams/deals.js";
@@ -19,9 +20,9 @@ export interface WholeKey {
 
 export class GatheredKey {
   readonly #oneTime: SealingKey;
-  /** By party number, or by custodian number starting at 1. */
+  /** By party number, or by zero-based custodian index. */
   readonly #secrets = new Map<number, Uint8Array>();
-  #from: { readonly record: PublicRecord } | { readonly backup: Backup } | undefined;
+  #from: { readonly record: PublicRecord } | { readonly backup: BackupFile } | undefined;
 
   private constructor(oneTime: SealingKey) {
     this.#oneTime = oneTime;
@@ -61,18 +62,22 @@ export class GatheredKey {
     this.#from = { record };
   }
 
-  /** @throws HsmError `ERR_INVALID_KEY_SHARE` unless it is that custodian's part of the backup */
-  async takePart(custodian: string, given: ReleasedPart, backup: Backup): Promise<void> {
+  /**
+   * Returns whether the parts so far open the backup.
+   * @throws HsmError `ERR_INVALID_KEY_SHARE` unless it is that custodian's part of the backup
+   */
+  async takePart(custodian: string, given: ReleasedPart, backup: BackupFile): Promise<boolean> {
     const index = backup.custodianKeys.indexOf(custodian);
     const part = await this.#oneTime.openSealed(given, answerInfo(given.wish, custodian));
     try {
-      requirePart(backup, index, part);
+      requireFilePart(backup, index, part);
     } catch (error) {
       part.fill(0);
       throw error;
     }
-    this.#secrets.set(index + 1, part);
+    this.#secrets.set(index, part);
     this.#from = { backup };
+    return await canOpenFile(backup, this.#secrets);
   }
 
   /** Reconstructs the key, and erases the shares or parts. @throws HsmError */
@@ -87,8 +92,11 @@ export class GatheredKey {
       }
       if ("backup" in from) {
         const { backup } = from;
-        const parts = new Map([...this.#secrets].map(([at, part]) => [at - 1, part]));
-        return { scheme, whole: openBackup(backup, parts), publicKey: backup.publicKey };
+        return {
+          scheme,
+          whole: await openFile(backup, this.#secrets),
+          publicKey: backup.publicKey,
+        };
       }
       const { record } = from;
       const chosen = [...this.#secrets.values()].slice(0, record.threshold);

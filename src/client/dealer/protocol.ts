@@ -72,5 +72,7 @@ export type FromDealer =
       readonly by: string;
       /** Undefined if the share or part is valid. */
       readonly fault: string | undefined;
+      /** The parts so far open the backup. */
+      readonly isEnough?: boolean;
     }
   | { readonly op: "failed"; readonly code: HsmErrorCode; readonly message: string };

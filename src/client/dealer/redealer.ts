@@ -39,16 +39,19 @@ export class Redealer extends DealingProcess {
     await this.#taken({ op: "take", sealed, record }, sealed.key, String(sealed.party), signal);
   }
 
-  /** Adds a custodian's part of a backup. @throws HsmError `ERR_INVALID_KEY_SHARE` if the part is invalid */
+  /**
+   * Adds a custodian's part of a backup. Returns whether the parts so far open it.
+   * @throws HsmError `ERR_INVALID_KEY_SHARE` if the part is invalid
+   */
   async takePart(
     key: string,
     custodian: string,
     given: ReleasedPart,
     backup: Uint8Array,
     signal: AbortSignal,
-  ): Promise<void> {
+  ): Promise<boolean> {
     const message = { op: "take-part", key, custodian, given, backup } as const;
-    await this.#taken(message, key, custodian, signal);
+    return await this.#taken(message, key, custodian, signal);
   }
 
   /** Reconstructs and deals the key. Returns the new public record. */
@@ -64,10 +67,11 @@ export class Redealer extends DealingProcess {
     return await this.deal(parties, threshold, signal);
   }
 
-  async #taken(message: ToDealer, key: string, by: string, signal: AbortSignal): Promise<void> {
-    const { fault } = await this.ask(message, signal, (answer) =>
+  async #taken(message: ToDealer, key: string, by: string, signal: AbortSignal): Promise<boolean> {
+    const { fault, isEnough = false } = await this.ask(message, signal, (answer) =>
       answer.op === "taken" && answer.key === key && answer.by === by ? answer : undefined,
     );
     if (fault !== undefined) throw new HsmError("ERR_INVALID_KEY_SHARE", fault);
+    return isEnough;
   }
 }

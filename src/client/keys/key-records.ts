@@ -270,7 +270,9 @@ export class KeyRecords {
           const state = isFinished(record, one) ? "older" : "unfinished";
           const publicKey = this.publicKey(record) ?? "";
           const named = { keyId, label, keyState, publicKey, hash, opening, custodians, time };
-          return { ...named, state: one === present ? "present" : state };
+          const dealing = dealingWith(record, one.dealing);
+          const joint = dealing?.protocol === "joint" ? { envelopes: [...dealing.envelopes] } : {};
+          return { ...named, ...joint, state: one === present ? "present" : state };
         });
       });
   }

@@ -4,7 +4,7 @@
  */
 import { mkdir, readdir, rm, stat } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import type { Backup } from "../../custodians/backup.js";
+import type { BackupFile } from "../../custodians/joint-backup.js";
 import { readAnswer, requestText, type RestoreAnswer } from "../../custodians/restore-request.js";
 import { readSavedFile } from "../../custodians/saved-file.js";
 import { describeError, HsmError, reasonOf } from "../../errors.js";
@@ -19,7 +19,7 @@ import type { Redealer } from "../dealer/redealer.js";
 export interface OpenedBackup {
   readonly path: string;
   readonly bytes: Uint8Array;
-  readonly file: Backup;
+  readonly file: BackupFile;
 }
 
 /** The request to restore one key. */
@@ -36,6 +36,8 @@ interface VerifiedPart {
   readonly name: string;
   readonly custodian: string;
   readonly signature: string;
+  /** This part and the earlier ones open the backup. */
+  readonly isEnough: boolean;
 }
 
 export const exchangePollMs = 500;
@@ -53,6 +55,8 @@ export class Exchange {
   readonly #unrecorded: VerifiedPart[] = [];
   /** Request hash → the names of the custodians whose parts count. */
   readonly #answered = new Map<string, string[]>();
+  /** The requests that wait for no further answer. */
+  readonly #complete = new Set<string>();
   readonly #remarks = new Set<string>();
   #requestFile: string | undefined;
   #isUnreadable = false;
@@ -108,6 +112,10 @@ export class Exchange {
     }
   }
 
+  isComplete(hash: string): boolean {
+    return this.#complete.has(hash);
+  }
+
   answersTo(hash: string): number {
     return this.#answered.get(hash)?.length ?? 0;
   }
@@ -131,13 +139,19 @@ export class Exchange {
     if (this.#requestFile !== undefined) await rm(this.#requestFile, { force: true });
   }
 
-  #count({ request: { key: keyId, message, backup }, name }: VerifiedPart): void {
+  #count({ request: { key: keyId, message, backup }, name, isEnough }: VerifiedPart): void {
     const { hash } = message;
     const { custodians, opening: total } = backup.file;
     const nodes = [...(this.#answered.get(hash) ?? []), name];
     this.#answered.set(hash, nodes);
     const open = custodians.filter((one) => !nodes.includes(one));
     this.#options.onProgress?.({ keyId, hash, step: "vouched", nodes, total, open });
+    if (isEnough || open.length === 0) this.#complete.add(hash);
+    else if (nodes.length >= total) {
+      this.#options.onRemark?.(
+        `the answers open too few envelopes of key ${backup.file.label}: also ask ${open.join(" or ")}`,
+      );
+    }
   }
 
   /** Tolerates a missing directory, which may be on a USB stick that is with a custodian. */
@@ -183,12 +197,13 @@ export class Exchange {
       if (this.#verified.has(name)) continue;
       const { file, bytes } = asked.backup;
       const index = file.custodianKeys.indexOf(key);
+      let isEnough: boolean;
       try {
         if (index < 0) {
           const text = `the backup has no part for this key of custodian ${custodian}`;
           throw new HsmError("ERR_UNKNOWN_SENDER", text);
         }
-        await this.#redealer.takePart(asked.key, key, given, bytes, signal);
+        isEnough = await this.#redealer.takePart(asked.key, key, given, bytes, signal);
       } catch (error) {
         if (signal.aborted || !this.#redealer.isAlive) throw error;
         this.#refuse(`the answer of ${custodian}: ${describeError(error)}`);
@@ -196,7 +211,7 @@ export class Exchange {
       }
       this.#verified.add(name);
       const known = file.custodians[index] ?? custodian;
-      this.#unrecorded.push({ request: asked, name: known, custodian: key, signature });
+      this.#unrecorded.push({ request: asked, name: known, custodian: key, signature, isEnough });
     }
   }
 

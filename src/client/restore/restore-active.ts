@@ -80,8 +80,11 @@ class Custodians {
   }
 
   reasonNotReady({ driver, needed }: OpenRedeal): string | undefined {
+    if (this.exchange.isComplete(driver.hash)) return undefined;
     const count = this.exchange.answersTo(driver.hash);
-    return count < needed ? `${count} of ${needed} custodians answered in time` : undefined;
+    return count < needed
+      ? `${count} of ${needed} custodians answered in time`
+      : "the custodians' answers open too few envelopes";
   }
 
   close(): Promise<void> {

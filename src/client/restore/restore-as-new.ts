@@ -80,9 +80,7 @@ export async function restoreAsNew(
     const endsMs = performance.now() + timeoutMs;
     for (;;) {
       await exchange.collect(signal);
-      const missing = asked.some(
-        (one) => exchange.answersTo(one.message.hash) < one.backup.file.opening,
-      )
+      const missing = asked.some((one) => !exchange.isComplete(one.message.hash))
         ? "not enough custodians answered in time"
         : exchange.missingNodes(bus, nodes, minimum);
       if (missing === undefined) break;
@@ -174,6 +172,7 @@ function keyOptionsOf(
     id: fromHex(id, "id"),
     ...(kind === undefined ? {} : { algorithm: kind }),
     isImported: imported,
+    requires: file.requires,
     policy: {
       encodings: encodings.filter((name) => file.encodings.includes(name)),
       hashes: hashes.filter((name) => file.hashes.includes(name)),

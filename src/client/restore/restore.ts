@@ -1,10 +1,11 @@
 /** @module Chooses the backup files to restore, and whether their keys are restored in place or as new keys. */
-import { backupHash, readBackup } from "../../custodians/backup.js";
+import { backupHash } from "../../custodians/backup.js";
+import { envelopeMismatch, readBackupFile } from "../../custodians/joint-backup.js";
 import { readSavedFile } from "../../custodians/saved-file.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { custodianSetText } from "../../identity/custodian.js";
 import { namedCustodianSet, isFinished, recordOfBackup } from "../../keys/backups.js";
-import type { KeyRecord } from "../../keys/key-record.js";
+import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import type { RedealResult, RestoreOptions } from "../api.js";
 import { restoreAsNew, type RestoreContext } from "./restore-as-new.js";
 import type { OpenedBackup } from "./exchange.js";
@@ -31,6 +32,12 @@ export async function restoreKeys(
       ? "every key in these backups is active or was destroyed: to restore a destroyed key, specify its backup file instead of a directory"
       : "no key in these backups is active: use --as-new to restore one as a new key";
     throw new HsmError("ERR_UNKNOWN_KEY", text);
+  }
+  for (const { file } of chosen.map(({ backup }) => backup)) {
+    if (options.isRehearsal !== true || file.requires?.includes("dealerless") !== true) continue;
+    onRemark?.(
+      `warning: key ${file.label} was generated without a dealer, and a rehearsal reveals it to this machine. To avoid that, stop now and rehearse with a test key`,
+    );
   }
   if (isAsNew) {
     const backups = chosen.map(({ backup }) => backup);
@@ -74,6 +81,7 @@ async function openAll(
       if (token !== undefined && !cluster.mayUse(client, token)) {
         throw new HsmError("ERR_UNKNOWN_KEY", `client ${client} may not use token ${token}`);
       }
+      if (record !== undefined) checkEnvelopes(backup, record, onRemark);
       found.push({ backup, record });
     } catch (error) {
       fault ??= error;
@@ -84,11 +92,26 @@ async function openAll(
   return bestOfEach(found, onRemark);
 }
 
+/** @throws HsmError `ERR_CONFLICT` if a client has recorded a file with too few of the nodes' envelopes */
+function checkEnvelopes(
+  { path, bytes, file }: OpenedBackup,
+  record: KeyRecord,
+  onRemark: RestoreOptions["onRemark"],
+): void {
+  const hash = backupHash(bytes);
+  const dealing = dealingWith(record, record.backups.find((one) => one.hash === hash)?.dealing);
+  const mismatch = dealing?.protocol === "joint" ? envelopeMismatch(file, dealing) : undefined;
+  if (mismatch === undefined) return;
+  if (!mismatch.canRestore)
+    throw new HsmError("ERR_CONFLICT", `${mismatch.text}: use another backup`);
+  onRemark?.(`${path}: ${mismatch.text}`);
+}
+
 /** @throws HsmError `ERR_INVALID_ARGUMENT` */
 async function openFile(path: string): Promise<OpenedBackup> {
   try {
     const bytes = await readSavedFile(path, "backup");
-    return { path, bytes, file: readBackup(bytes) };
+    return { path, bytes, file: readBackupFile(bytes) };
   } catch (cause) {
     throw new HsmError("ERR_INVALID_ARGUMENT", `${path}: ${reasonOf(cause)}`, { cause });
   }

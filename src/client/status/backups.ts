@@ -1,7 +1,7 @@
 /** @module What `thsm status` reports on backups: the custodians of each key, and restores in progress. */
 import { custodianText } from "../../identity/custodian.js";
-import { presentBackup } from "../../keys/backups.js";
-import { redealsOf, type KeyRecord } from "../../keys/key-record.js";
+import { isFinished, presentBackup } from "../../keys/backups.js";
+import { jointsOf, redealsOf, type CustodianSet, type KeyRecord } from "../../keys/key-record.js";
 import { isExpired } from "../../keys/redeal.js";
 
 /** A set of custodians, `opening` of whom can restore keys without the nodes. */
@@ -28,11 +28,9 @@ export function custodyOf(records: Iterable<KeyRecord>, now: number): KeyCustody
     const { state, label, keyId } = record;
     if (state !== "active") continue;
     const backup = presentBackup(record);
-    if (backup === undefined) {
-      if (record.owner === undefined) without.push(label);
-    } else {
-      const { opening, custodians } = backup;
-      const name = JSON.stringify([opening, custodians.map(({ key }) => key)]);
+    if (backup === undefined && record.owner === undefined) without.push(label);
+    const sets = [...(backup === undefined ? [] : [backup]), ...unfinishedSets(record)];
+    for (const [name, { opening, custodians }] of new Map(sets.map((one) => [nameOf(one), one]))) {
       const keys = [...(guards.get(name)?.keys ?? []), label];
       guards.set(name, { opening, custodians: custodians.map(custodianText), keys });
     }
@@ -46,4 +44,19 @@ export function custodyOf(records: Iterable<KeyRecord>, now: number): KeyCustody
     }
   }
   return { guards: [...guards.values()], warnings, without: guards.size === 0 ? [] : without };
+}
+
+/**
+ * The custodians who got envelopes only in attempts that were not activated. NATS may have kept those envelopes, so
+ * they count even without a file.
+ */
+function unfinishedSets(record: KeyRecord): CustodianSet[] {
+  const finished = new Set(record.backups.filter((one) => isFinished(record, one)).map(nameOf));
+  return jointsOf(record)
+    .flatMap(({ hasDealt, custodians }) => (hasDealt ? (custodians ?? []) : []))
+    .filter((one) => !finished.has(nameOf(one)));
+}
+
+function nameOf({ opening, custodians }: CustodianSet): string {
+  return JSON.stringify([opening, custodians.map(({ key }) => key)]);
 }

@@ -13,6 +13,7 @@ import type { SealedShare } from "../../streams/deals.js";
 import type { StoredMessage } from "../../streams/envelope.js";
 import { listenForShares, readSealedShare, shareSubject } from "../../streams/share-channel.js";
 import { ActiveDealings } from "./active-dealings.js";
+import { BackupEnvelopes } from "./backup-envelopes.js";
 import { Dealings } from "./dealings.js";
 import { ErasureState } from "./erasure-state.js";
 import { Erasures, type ErasuresOptions } from "./erasures.js";
@@ -49,6 +50,7 @@ export class Custody {
   readonly #dealings: Dealings;
   readonly #refreshes: Refreshes;
   readonly #joints: JointDealings;
+  readonly #envelopes: BackupEnvelopes;
   readonly #redeals: Redeals;
   /** By key. At most one such step waits in a queue, however slow the key is. */
   readonly #due = new Map<string, DueWork>();
@@ -72,8 +74,14 @@ export class Custody {
     const onProgress = (entry: KeyEntry): void => this.consider(entry);
     this.#refreshes = new Refreshes({ ...options, onProgress });
     this.#joints = new JointDealings({ ...options, onProgress, redeals });
+    this.#envelopes = new BackupEnvelopes(options);
     const parts = { intake: this.#intake, erasures: this.#erasures, refreshes: this.#refreshes };
-    this.#dealings = new Dealings({ ...options, ...parts, joints: this.#joints });
+    this.#dealings = new Dealings({
+      ...options,
+      ...parts,
+      joints: this.#joints,
+      envelopes: this.#envelopes,
+    });
     this.#listenForSubShares();
   }
 
@@ -236,6 +244,7 @@ export class Custody {
       if (!this.#isChanging(record)) this.#changing.delete(record.keyId);
       this.#schedule(record.keyId).resends = true;
     }
+    this.#envelopes.resend();
   }
 
   /** Announces the node's settings, once, when the history is intact. */

@@ -9,6 +9,7 @@ import { confirmationProof } from "../../keys/settlement.js";
 import type { SealedShare } from "../../streams/deals.js";
 import type { StoredMessage } from "../../streams/envelope.js";
 import { verifyShareSender } from "../../streams/share-channel.js";
+import type { BackupEnvelopes } from "./backup-envelopes.js";
 import type { Erasures, ErasuresOptions } from "./erasures.js";
 import { KeyEventPublisher } from "./event-publisher.js";
 import type { JointDealings } from "./joint-dealings.js";
@@ -21,6 +22,7 @@ export interface DealingsOptions extends ErasuresOptions {
   readonly erasures: Pick<Erasures, "handle">;
   /** Computes this node's new share in a refresh. */
   readonly refreshes: Pick<Refreshes, "renew" | "forget">;
+  readonly envelopes: Pick<BackupEnvelopes, "seal" | "send">;
   readonly joints: Pick<JointDealings, "renew">;
 }
 
@@ -73,14 +75,28 @@ export class Dealings {
       await this.#events.publish(entry, "enforce-zone");
       return true;
     }
-    if (!published.has("accept")) {
-      await this.#events.publish(entry, "accept");
-      return true;
-    }
+    if (!published.has("accept")) return await this.#accept(entry);
     if (entry.state === "proposed") await this.#withdrawIfOver(entry);
     // `Erasures` has recorded on disk that the dealing is active, or does so in the step that the activation queued.
     else if (isConfirmable(dealing) && active.has(binding.proposal)) await this.#confirm(entry);
     return false;
+  }
+
+  async #accept(entry: KeyEntry): Promise<boolean> {
+    const { envelopes } = this.#options;
+    let envelope: string | undefined;
+    if (entry.dealing.protocol === "joint") {
+      if (entry.published.has("reject")) return false;
+      try {
+        envelope = await envelopes.seal(entry);
+      } catch (error) {
+        await this.#events.reject(entry, error);
+        return false;
+      }
+    }
+    await this.#events.publish(entry, "accept", { envelope });
+    envelopes.send(entry);
+    return true;
   }
 
   /**

@@ -1,0 +1,67 @@
+/**
+ * @module Encrypts this node's new share to the custodians of a joint dealing, and sends it to the client. Envelopes are
+ * kept only in memory, so a restart may cost the attempt.
+ */
+import { envelopeHash, jointHeadOf, sealEnvelope } from "../../custodians/joint-backup.js";
+import { asHsmError } from "../../errors.js";
+import { expiryOf } from "../../keys/change.js";
+import { jointBehind } from "../../keys/key-record.js";
+import { jointSchemeOf } from "../../scheme/schemes.js";
+import type { SignedMessage } from "../../streams/envelope.js";
+import { envelopeMessage, sendShare } from "../../streams/share-channel.js";
+import type { KeyEntry } from "./key-directory.js";
+import type { RefreshesOptions } from "./refreshes.js";
+import { requireShareOf } from "./share-intake.js";
+
+type Options = Pick<RefreshesOptions, "node" | "key" | "store" | "connection" | "now">;
+
+export class BackupEnvelopes {
+  readonly #options: Options;
+  readonly #outgoing = new Map<KeyEntry, SignedMessage>();
+
+  constructor(options: Options) {
+    this.#options = options;
+  }
+
+  /** Returns the envelope's hash, or undefined if the dealing has no custodians. @throws HsmError */
+  async seal(entry: KeyEntry): Promise<string | undefined> {
+    const { node, key: identity, store } = this.#options;
+    const { record, dealing, party } = entry;
+    const [joint, scheme] = [jointBehind(record, dealing), jointSchemeOf(dealing.proposal)];
+    if (joint?.custodians === undefined || scheme === undefined) return undefined;
+    let share: Uint8Array | undefined;
+    let content: Uint8Array | undefined;
+    try {
+      const head = jointHeadOf(record, joint.custodians);
+      share = await requireShareOf(entry, await store.load(entry.binding));
+      content = scheme.backupOf(entry.key(), share);
+      const envelope = await sealEnvelope(head, party, content);
+      const body = { node, joint: joint.hash, envelope: JSON.stringify(envelope) };
+      this.#outgoing.set(entry, envelopeMessage(identity, body));
+      return envelopeHash(head, envelope);
+    } catch (error) {
+      const text = "cannot encrypt the share to the custodians: check their public files";
+      throw asHsmError(error, "ERR_INVALID_ARGUMENT", text);
+    } finally {
+      share?.fill(0);
+      content?.fill(0);
+    }
+  }
+
+  resend(): void {
+    for (const entry of this.#outgoing.keys()) this.send(entry);
+  }
+
+  /** Sends the dealing's envelope, or forgets it once the client has no use for it. */
+  send(entry: KeyEntry): void {
+    const { connection, now } = this.#options;
+    const message = this.#outgoing.get(entry);
+    if (message === undefined) return;
+    const { record, dealing, state, published } = entry;
+    const isRecorded = record.backups.some((one) => one.dealing === dealing.hash);
+    const isOver = state !== "proposed" || now() >= expiryOf(dealing.proposal);
+    if (isRecorded || isOver) this.#outgoing.delete(entry);
+    // No envelope leaves before the journal has its hash.
+    else if (published.has("accept")) sendShare(connection, message);
+  }
+}
