@@ -1,6 +1,5 @@
 /** @module The numbers K, L and θ of a reshared RSA key: how they grow, and their encoding. */
 import { HsmError } from "../../errors.js";
-import type { JointPlan } from "../joint.js";
 import { bitLength, bytesToNumber, concatBytes, numberToBytes } from "../math/bytes.js";
 import { lengthOf } from "../math/engines.js";
 import { isCoprime } from "../math/inverse.js";
@@ -32,7 +31,10 @@ export interface Step extends Ranges {
 }
 
 /** Constants are multiples of n'!, because a sub-share f(i) reveals the constant modulo i. */
-export function resharingStep(base: GroupKey, plan: Size & Pick<JointPlan, "dealers">): Step {
+export function resharingStep(
+  base: GroupKey,
+  plan: Size & { readonly dealers: readonly number[] },
+): Step {
   const { denominator, coefficients } = interpolation(plan.dealers, 0);
   const delta = factorial(plan.parties);
   const factors = coefficients.map((one) => delta * one);
