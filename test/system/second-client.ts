@@ -7,14 +7,15 @@ import { createIdentityFile } from "../../src/identity/identity-file.js";
 import { writeSecretFile } from "../../src/identity/secret-file.js";
 import type { TestCluster } from "../e2e/cluster.js";
 
-/** Returns the folder with `identity.json` (no PIN) and `login.nk` of client c2. With "dns" it shares the first one's token. */
+/** Returns the folder with `identity.json` (no PIN by default) and `login.nk` of client c2. With "dns" it shares the first one's token. */
 export async function addSecondClient(
   cluster: TestCluster,
   token: "other" | "dns" = "other",
+  pin?: string,
 ): Promise<string> {
   const at = join(cluster.dir, "client2");
   await mkdir(at, { mode: 0o700 });
-  const identity = await createIdentityFile(join(at, "identity.json"), "c2");
+  const identity = await createIdentityFile(join(at, "identity.json"), "c2", pin);
   const pair = createUser();
   await writeSecretFile(join(at, "login.nk"), pair.getSeed());
   const login = pair.getPublicKey();
