@@ -2,13 +2,15 @@
  * @module `npm run bench:refreshes`: start-up times after many refreshes of one key, beside those after ten. The two
  * clusters take turns, so that other load on the machine affects both.
  */
-import { truncate } from "node:fs/promises";
+import { readdir, readFile, truncate, writeFile } from "node:fs/promises";
+import { basename, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { parse, stringify } from "smol-toml";
 import { developmentLimits } from "../../src/streams/settings.js";
 import { TestCluster } from "../../test/e2e/cluster.js";
 import { until } from "../../test/support/until.js";
 import { note, readFlags, tableOf } from "./command-line.js";
-import { quantile } from "./measure.js";
+import { processorMs, quantile } from "./measure.js";
 import { addRefreshes } from "./past-refreshes.js";
 
 const usage = `npm run bench:refreshes -- [--refreshes 5000] [--starts 15]
@@ -21,9 +23,13 @@ const longestMs = 3_600_000;
 /** Longer than a member takes to save its snapshot, and than two heartbeats. */
 const settleMs = 6000;
 
-/** Each returns the milliseconds until the program is ready. */
+/** Each returns the milliseconds until the program is ready: elapsed, unless its name says otherwise. */
 const programs: Record<string, (cluster: TestCluster) => Promise<number>> = {
   "a node": (cluster) => startNode(cluster, "n1"),
+  async "a node, processor time"(cluster) {
+    await startNode(cluster, "n1");
+    return await processorMs(await cluster.pidOf("n1"));
+  },
   "the daemon": startDaemon,
   "`thsm status`": (cluster) => timed(() => cluster.thsm("status")),
 };
@@ -39,7 +45,12 @@ async function measure(many: number, starts: number): Promise<void> {
   try {
     for (const times of [many, few]) {
       const limits = { ...developmentLimits, keys: developmentLimits.keys + times * 20_000 };
-      const cluster = await TestCluster.start({ parties: 3, threshold: 2, limits });
+      const cluster = await TestCluster.start({
+        parties: 3,
+        threshold: 2,
+        limits,
+        prepare: removeKeysSection,
+      });
       clusters.unshift(cluster);
       await refresh(cluster, times);
       // The first status replays the whole stream, and saves the snapshot for the later ones.
@@ -59,6 +70,15 @@ async function measure(many: number, starts: number): Promise<void> {
     console.log(tableOf(["median, ms", `${few} refreshes`, `${many} refreshes`, "ratio"], rows));
   } finally {
     for (const cluster of clusters) await cluster.close();
+  }
+}
+
+/** `addRefreshes` writes the refresh protocol of a cluster without `[keys]`. */
+async function removeKeysSection({ dir }: TestCluster): Promise<void> {
+  const names = await readdir(dir, { recursive: true });
+  for (const name of names.filter((one) => basename(one) === "cluster.toml")) {
+    const { keys: _keys, ...rest } = parse(await readFile(join(dir, name), "utf8"));
+    await writeFile(join(dir, name), stringify(rest));
   }
 }
 
