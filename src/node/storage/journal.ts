@@ -3,7 +3,7 @@
  * reorder or deny those messages unnoticed, and after a crash the node continues its hash chain instead of
  * forking it.
  */
-import { mkdir, readFile } from "node:fs/promises";
+import { mkdir } from "node:fs/promises";
 import type { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
@@ -191,7 +191,7 @@ export async function verifyJournal(
   const path = (await listSegments(directory)).at(-1)?.path;
   if (path === undefined) return 0;
   // The node may be running or may have crashed, so ignore an incomplete tail.
-  const size = endOfLines(await readFile(path));
+  const size = await endOfLines(path);
   let count = 0;
   for await (const chunk of chunksBefore(directory, key.publicKey.keyId, { path, size })) {
     for (const entry of chunk.entries()) requireSigned(cluster, entry);

@@ -17,6 +17,8 @@ const chunk = Buffer.alloc(256 << 10, filler);
 const sector = Buffer.alloc(512, filler);
 /** Preallocation does not pay off for fewer writes. */
 const appendsBeforeFilling = 16;
+/** Every start scans the newest file. Reusing one buffer costs less than allocating memory for the whole file. */
+export const scanBytes: number = 1 << 20;
 
 export class SegmentFile {
   readonly path: string;
@@ -96,25 +98,52 @@ export class SegmentFile {
  * The offset at which the complete lines end. Anything after it was never published, because a message is
  * published only once its whole line is on disk.
  */
-export function endOfLines(bytes: Buffer): number {
-  const hole = bytes.indexOf(sector);
-  for (let from = 0; ;) {
-    const to = bytes.indexOf(newline, from);
-    if (to < 0 || bytes[from] === filler || (hole >= from && hole < to)) return from;
-    from = to + 1;
+export async function endOfLines(path: string): Promise<number> {
+  const file = await open(path, "r");
+  try {
+    const buffer = Buffer.allocUnsafeSlow(scanBytes);
+    let end = 0;
+    // The pieces overlap, so that every sign of a torn write lies wholly within one of them.
+    for (let offset = 0; ;) {
+      const { bytesRead } = await file.read(buffer, 0, buffer.length, offset);
+      const bytes = buffer.subarray(0, bytesRead);
+      const torn = offset === 0 && bytes[0] === filler ? 0 : firstTear(bytes);
+      const last = bytes.subarray(0, torn).lastIndexOf(newline);
+      if (last >= 0) end = offset + last + 1;
+      if (torn < bytesRead || bytesRead <= sector.length) return end;
+      offset += bytesRead - sector.length;
+    }
+  } finally {
+    await file.close();
   }
+}
+
+/** An offset in the first torn line, or the length if there is none. */
+function firstTear(bytes: Buffer): number {
+  const blankStart = bytes.indexOf("\n ");
+  const limit = blankStart < 0 ? bytes.length : blankStart + 1;
+  // A sector of spaces covers one of these offsets. Probing them is much faster than a search of all bytes.
+  const step = sector.length;
+  for (let at = 0; at < limit; at += step) {
+    if (bytes[at] !== filler) continue;
+    const from = Math.max(0, at - step);
+    const hole = bytes.subarray(from, at + step).indexOf(sector);
+    if (hole >= 0) return from + hole;
+  }
+  return limit;
 }
 
 /** Truncates what a crash left after the complete lines. Returns how many message bytes were removed. */
 export async function cutUnfinished(path: string): Promise<number> {
+  const end = await endOfLines(path);
   const file = await open(path, "r+");
   try {
-    const bytes = await file.readFile();
-    const end = endOfLines(bytes);
-    if (end === bytes.length) return 0;
+    const rest = Buffer.alloc((await file.stat()).size - end, filler);
+    if (rest.length === 0) return 0;
+    await file.read(rest, 0, rest.length, end);
     await file.truncate(end);
     await file.sync();
-    return bytes.subarray(end).filter((byte) => byte !== filler).length;
+    return rest.filter((byte) => byte !== filler).length;
   } finally {
     await file.close();
   }
