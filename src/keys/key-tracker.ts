@@ -12,6 +12,7 @@ import { advanceKey } from "./key-life.js";
 import { isRefusal, type KeyRefusal } from "./refusal.js";
 import type { DealingRecord } from "./dealing.js";
 import { dealingWith, type KeyRecord, type Sharing } from "./key-record.js";
+import { addHash, hasHash, type PackedHashes } from "./packed-hashes.js";
 import { isUsable } from "./redeal.js";
 import { TokenMembers, type AnnouncementsState } from "./token-members.js";
 
@@ -35,6 +36,12 @@ interface Provisional {
   checks: (() => boolean)[];
 }
 
+/** A key's pruned dealings that have the same parties and threshold. */
+interface Forgotten {
+  readonly sharing: Sharing;
+  readonly hashes: PackedHashes;
+}
+
 export interface KeyTrackerOptions {
   readonly verify?: typeof verifyMessage | undefined;
   /**
@@ -51,8 +58,8 @@ export interface KeyTrackerOptions {
 /** Everything that later events depend on, as plain data. */
 export interface TrackerState {
   readonly records: Map<string, KeyRecord>;
-  readonly judged: Set<string>;
-  readonly forgotten: Map<string, Map<string, Sharing>>;
+  readonly judged: PackedHashes;
+  readonly forgotten: Map<string, Forgotten[]>;
   readonly announcements: AnnouncementsState;
   readonly position: number;
 }
@@ -63,10 +70,9 @@ export class KeyTracker {
   #records = new Map<string, KeyRecord>();
   readonly #members: TokenMembers;
   /** Hashes of the clients' events. Anyone can store one again, so each is judged only where it first appears. */
-  #judged = new Set<string>();
-  /** The pruned dealings, by key id and hash. */
-  #forgotten = new Map<string, Map<string, Sharing>>();
-  #lastForgotten: Sharing | undefined;
+  #judged: PackedHashes = new Map();
+  /** The pruned dealings, by key id. */
+  #forgotten = new Map<string, Forgotten[]>();
   readonly #provisional = new Map<string, Provisional>();
   #position = 0;
 
@@ -181,8 +187,7 @@ export class KeyTracker {
     if (event.type === "node-settings") return this.#announce(event);
     const before = this.get(event.key);
     if (before !== undefined && "client" in event) {
-      if (this.#judged.has(hash)) return before;
-      this.#judged.add(hash);
+      if (!addHash(this.#judged, hash)) return before;
     }
     const after = this.#advance(before, applied);
     if (before === undefined && !isRefusal(after) && !this.#haveAllAnnounced()) {
@@ -203,7 +208,8 @@ export class KeyTracker {
       this.#provisional.get(event.key)?.checks.push(() => check() === result);
       return result;
     };
-    const forgotten = (dealing: string) => this.#forgotten.get(event.key)?.get(dealing);
+    const forgotten = (dealing: string) =>
+      this.#forgotten.get(event.key)?.find(({ hashes }) => hasHash(hashes, dealing))?.sharing;
     const after = advanceKey(
       { find: (...who) => cluster.find(...who), mayUse, forgotten },
       before,
@@ -222,11 +228,14 @@ export class KeyTracker {
 
   #forget(key: string, dealing: DealingRecord): void {
     const { hash, parties, threshold } = dealing;
-    // Successive dealings share one object, which a snapshot stores only once.
-    const isSame = isDeepStrictEqual(this.#lastForgotten, { parties, threshold });
-    const sharing = (isSame ? this.#lastForgotten : undefined) ?? { parties, threshold };
-    this.#lastForgotten = sharing;
-    this.#forgotten.set(key, (this.#forgotten.get(key) ?? new Map()).set(hash, sharing));
+    const sharing = { parties, threshold };
+    const groups = this.#forgotten.get(key) ?? [];
+    let group = groups.find((one) => isDeepStrictEqual(one.sharing, sharing));
+    if (group === undefined) {
+      group = { sharing, hashes: new Map() };
+      this.#forgotten.set(key, [...groups, group]);
+    }
+    addHash(group.hashes, hash);
     this.#options.onPruned?.(dealing);
   }
 
