@@ -69,7 +69,7 @@ for (const { scheme, invalid } of cases) {
         const lists = [
           [...right, must(right[0])],
           right.slice(0, -1),
-          ...[...invalid, Uint8Array.of(2)].map((one) => right.with(-1, one)),
+          ...[...invalid, Uint8Array.of(2)].map((one) => right.toSpliced(-1, 1, one)),
         ];
         for (const list of [right, ...lists]) {
           // Changed in place, so that the dealer's proof covers the list.
@@ -91,7 +91,7 @@ for (const { scheme, invalid } of cases) {
         const { held, plan, dealt } = await start();
         const own = must(dealt.get(4));
         const sent = { commitments: own.commitments, proof: own.prove(context) };
-        const commitments = own.commitments.with(-1, must(dealt.get(5)?.commitments[0]));
+        const commitments = own.commitments.toSpliced(-1, 1, must(dealt.get(5)?.commitments[0]));
         assert(joint.isContribution(plan, 4, sent, context));
         assert(!joint.isContribution(plan, 5, sent, context));
         assert(!joint.isContribution(plan, 4, sent, empty));
