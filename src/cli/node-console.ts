@@ -27,6 +27,14 @@ export const defaultNodeConfig = "/etc/thsm/node.toml";
 /** How long to wait for the node, which polls every second. */
 const nodeTimeoutMs = 5000;
 
+interface ApproveFlags {
+  readonly yes?: string[];
+  readonly fingerprint?: string;
+  readonly allowDealer?: boolean;
+}
+
+type DecisionOptions = GlobalOptions & Pick<ApproveFlags, "allowDealer">;
+
 /** Waits until the node has read an order from its data directory. Returns false if it has not done so in time. */
 export async function waitForNode(isTaken: () => Promise<boolean>): Promise<boolean> {
   const deadlineMs = performance.now() + nodeTimeoutMs;
@@ -39,7 +47,7 @@ export function addConsoleCommands(node: Command, program: Command): void {
     AdminConsole.open(program.opts<GlobalOptions>().config ?? defaultNodeConfig);
   node
     .command("approve")
-    .description("on a node: review pending redeal requests, and release this node's shares")
+    .description("on a node: review and approve pending redeal requests")
     .option(
       "--fingerprint <text>",
       "approve without a prompt, using the fingerprint that the requester reads to you",
@@ -47,6 +55,10 @@ export function addConsoleCommands(node: Command, program: Command): void {
     .option(
       "--yes <hashes...>",
       "approve without a prompt, using full request hashes from the requester's screen",
+    )
+    .option(
+      "--allow-dealer",
+      "also approve requests that reconstruct a key although the nodes could reshare it",
     )
     .addHelpText(
       "after",
@@ -56,8 +68,13 @@ Run this on the node's own machine, as the node's user, with node.toml as
 fingerprint. Otherwise it only lists the requests, unless you specify
 --fingerprint or --yes.
 
-Warning: anyone whose request is approved by k node administrators obtains the
-private keys. Call the requester on a number that you already know, and type the
+In a resharing, the listed nodes receive new shares, and no machine reconstructs
+the key. In a redeal by a dealer, the requester's machine reconstructs it.
+
+Warning: k approvals give the private keys to the dealer, or to anyone who
+controls enough of the listed nodes or custodians.
+
+Call the requester on a number that you already know, and type the
 fingerprint that they read from their screen. This command does not show it.
 Never take the hashes for --yes from this command's own list. For each new node,
 compare its identity with the one that 'thsm node approve' shows on that node.
@@ -67,8 +84,8 @@ Example:
 
 ${exitCodes}`,
     )
-    .action(async ({ yes, fingerprint }: { yes?: string[]; fingerprint?: string }) => {
-      const options = program.opts<GlobalOptions>();
+    .action(async ({ yes, fingerprint, allowDealer = false }: ApproveFlags) => {
+      const options = { ...program.opts<GlobalOptions>(), allowDealer };
       const console = await openConsole();
       const state = await console.state();
       if (yes !== undefined && fingerprint !== undefined) {
@@ -180,6 +197,8 @@ function changesOf(redeals: readonly ShownRedeal[]): ShownRedeal[][] {
       one.opening,
       one.isRestore,
       one.clients,
+      one.newcomers,
+      one.avoidsResharing,
     ]);
     changes.set(name, [...(changes.get(name) ?? []), one]);
   }
@@ -190,9 +209,11 @@ function describe(change: readonly ShownRedeal[]): string {
   const [first] = change;
   if (first === undefined) return "";
   const { client, reason, token, expires, holders, next, fingerprints, lost, needed } = first;
-  const { custodians = [], clients, opening, isRestore = false } = first;
+  const { custodians = [], clients, opening, newcomers = [], isRestore = false } = first;
   const joins = next.flatMap((node, index) =>
-    holders.includes(node) ? [] : [`joins      ${node}, identity ${fingerprints[index]}`],
+    holders.includes(node) && !newcomers.includes(node)
+      ? []
+      : [`joins      ${node}, identity ${fingerprints[index]}`],
   );
   const leaves = holders
     .filter((node) => !next.includes(node))
@@ -204,6 +225,11 @@ function describe(change: readonly ShownRedeal[]): string {
   return [
     `client ${client} requests a redeal of ${change.length === 1 ? "a key" : `${change.length} keys`} of token ${token}: ${quoted(reason)}`,
     ...(joins.length + leaves.length === 0 ? ["the nodes stay the same"] : [...joins, ...leaves]),
+    methodOf(first),
+    ...newcomers.map(
+      (node) =>
+        `NEWCOMER   ${node} proves no present share: anyone with its identity key can receive its new share`,
+    ),
     `holders    ${next.join(", ")}`,
     `threshold  ${first.nextThreshold} of ${next.length}, currently ${first.threshold} of ${holders.length}`,
     ...(isRestore
@@ -225,8 +251,17 @@ function describe(change: readonly ShownRedeal[]): string {
     .join("\n");
 }
 
+function methodOf({ client, newcomers, avoidsResharing }: ShownRedeal): string {
+  if (newcomers !== undefined) return "method     resharing: no machine reconstructs the key";
+  const caveat =
+    avoidsResharing === true
+      ? ", although the nodes could reshare it: approval needs --allow-dealer"
+      : "";
+  return `method     DEALER: client ${client} obtains the whole private key${caveat}`;
+}
+
 async function ask(
-  options: GlobalOptions,
+  options: DecisionOptions,
   console: AdminConsole,
   state: ConsoleState,
   run: readonly ShownRedeal[],
@@ -238,8 +273,9 @@ async function ask(
     printMessage(`node ${state.node} has already approved this request`);
     return;
   }
+  const verb = asked.every(({ newcomers }) => newcomers !== undefined) ? "reshare" : "release";
   const question =
-    `To release the shares of node ${state.node}, type the fingerprint that the requester reads to you.\n` +
+    `To ${verb} the shares of node ${state.node}, type the fingerprint that the requester reads to you.\n` +
     'Type "reject" to cancel the request for all nodes, or press Enter to skip it: ';
   const answer = (await prompted(question)).trim();
   if (answer === "") printMessage("skipped");
@@ -261,7 +297,7 @@ async function ask(
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` for a hash that the node does not list; nothing is submitted then */
 async function decide(
-  options: GlobalOptions,
+  options: DecisionOptions,
   console: AdminConsole,
   { node, redeals }: ConsoleState,
   hashes: readonly string[],
@@ -274,7 +310,13 @@ async function decide(
       `node ${node} has no pending request ${unknown}: specify the full hash, as thsm node approve shows it`,
     );
   }
-  const keys = redeals.filter(({ hash }) => hashes.includes(hash)).map(({ key }) => key);
+  const chosen = redeals.filter(({ hash }) => hashes.includes(hash));
+  const avoiding = chosen.find(({ avoidsResharing }) => avoidsResharing === true);
+  if (verdict === "approve" && avoiding !== undefined && options.allowDealer !== true) {
+    const text = `nothing was approved: client ${avoiding.client} would obtain the whole key ${avoiding.key}, although the nodes could reshare it. If the requester intends that, specify --allow-dealer`;
+    throw new HsmError("ERR_INVALID_ARGUMENT", text);
+  }
+  const keys = chosen.map(({ key }) => key);
   const twice = keys.find((key, index) => keys.indexOf(key) !== index);
   if (verdict === "approve" && twice !== undefined) {
     const text = `nothing was approved: two of these requests are for key ${twice}, and each would obtain it. Ask the requester which one is theirs`;

@@ -4,6 +4,7 @@
  */
 import type { Custodian } from "../identity/custodian.js";
 import type { PinState } from "../identity/pin-attempts.js";
+import type { KeyExposure } from "../keys/exposure.js";
 import { keyStates, type KeyState } from "../keys/key-record.js";
 import {
   encodings,
@@ -99,6 +100,8 @@ export interface RateLimit {
   readonly perSeconds: number;
 }
 
+export type { KeyExposure };
+
 /** The public record of a key. */
 export interface KeyInfo {
   /** 32 lower-case hex digits. */
@@ -155,6 +158,10 @@ export interface KeyInfo {
   readonly isPublicRemoved?: boolean;
   /** The key was imported. Anyone who kept a copy of it can sign without the nodes. */
   readonly isImported?: boolean;
+  /** The recorded occasions on which one machine held the whole key. Empty only if the nodes generated it. */
+  readonly exposures: readonly KeyExposure[];
+  /** A redeal of the key is a resharing, which does not reconstruct it. A P-256 key can be refreshed only if this is set. */
+  readonly usesResharing?: boolean;
   /** Applications cannot destroy the key, and only node administrators can erase its shares. */
   readonly isUndestroyable?: boolean;
   /** For a session key: the application session that it belongs to. */

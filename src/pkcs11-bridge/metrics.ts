@@ -128,7 +128,7 @@ function metricsOfSigning(figures: SigningFigures): Metric[] {
     {
       name: "thsm_client_node_cluster_file_differs",
       type: "gauge",
-      help: "1 if the node's cluster.toml lists other members or tokens than the client's.",
+      help: "1 if the node's cluster.toml has other members, tokens or key settings than the client's.",
       samples: nodes.map(({ node }) => ({
         labels: { node },
         value: Number(figures.differingNodes.includes(node)),

@@ -62,11 +62,12 @@ export class RefreshTimer {
     }
   }
 
-  #isDue({ keyId, algorithm, owner, dealtAt, isImported }: KeyInfo): boolean {
+  #isDue({ keyId, algorithm, owner, dealtAt, isImported, usesResharing }: KeyInfo): boolean {
     // A compromised node that knows the primes of an imported RSA key could spoil its refresh and lose the key.
     if (algorithm === "rsa" && isImported === true) return false;
-    // Operators renew the shares of P-256 keys. Session keys are destroyed with their application.
-    if (algorithm === "p256" || owner !== undefined || this.#closing.signal.aborted) return false;
+    if (algorithm === "p256" && usesResharing !== true) return false;
+    // Session keys are destroyed with their application.
+    if (owner !== undefined || this.#closing.signal.aborted) return false;
     const isOld = Date.now() - Date.parse(dealtAt) >= this.#options.days * dayMs;
     return isOld && performance.now() >= (this.#failed.get(keyId)?.untilMs ?? 0);
   }

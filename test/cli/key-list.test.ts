@@ -21,6 +21,7 @@ const ed25519: KeyInfo = {
   epoch: 0,
   dealtAt: "2026-03-01T12:00:00.000Z",
   older: [],
+  exposures: [],
   policy: defaultPolicyOf("ed25519"),
   state: "active",
   createdAt: "2026-03-01T12:00:00.000Z",
@@ -37,6 +38,11 @@ function rsa(policy: Partial<KeyPolicy> = {}): KeyInfo {
     ...rest,
     keyId: "b".repeat(32),
     label: "zsk",
+    exposures: [
+      { kind: "dealt", client: "c1", time: rest.createdAt, isCertain: true },
+      { kind: "redealt", client: "c1", time: rest.createdAt, isCertain: false },
+      { kind: "restored", client: "c2", time: rest.createdAt, isCertain: false },
+    ],
     algorithm: "rsa",
     modulusBits: 512,
     publicExponent: data.subarray(1, 4),
@@ -50,9 +56,9 @@ describe("thsm key list", () => {
 
   it("has a header, aligned columns and both key tags on a terminal", () => {
     expect(keyTable([ed25519, { ...rsa(), lacking: ["n3"] }]).slice(0, 3)).to.deep.equal([
-      "ID                                TOKEN  TYPE     NODES   DNSSEC  KSK TAG  ZSK TAG  CREATED     LABEL",
-      "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa  dns    ed25519  2-of-3  15      3613     3612     2026-03-01  csk",
-      "bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb  dns    rsa512   2-of-3  8       9034     9033     2026-03-01  zsk (without a share: n3)",
+      "ID                                TOKEN  TYPE     NODES   DNSSEC  KSK TAG  ZSK TAG  CREATED     EXPOSED TO  LABEL",
+      "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa  dns    ed25519  2-of-3  15      3613     3612     2026-03-01  -           csk",
+      "bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb  dns    rsa512   2-of-3  8       9034     9033     2026-03-01  c1,c2?      zsk (without a share: n3)",
     ]);
   });
 

@@ -72,6 +72,21 @@ describe("thsm node approve", () => {
     });
   }
 
+  for (const flags of [
+    ["--fingerprint", fingerprint],
+    ["--yes", ...honest.map(({ hash }) => hash)],
+  ]) {
+    it(`approves an avoidable dealer by ${flags[0]} only with --allow-dealer`, async () => {
+      await show([request("a", "1"), Object.assign(request("b", "2"), { avoidsResharing: true })]);
+      await failure(() => approve(...flags), "ERR_INVALID_ARGUMENT");
+      expect((await console.verdicts()).size).to.equal(0);
+      const approving = approve("--allow-dealer", ...flags);
+      await eventually("both are approved", async () => (await console.verdicts()).size === 2);
+      await show([]);
+      await approving;
+    });
+  }
+
   it("refuses two hashes for one key", async () => {
     const shown = [...honest, request("c", "1")];
     await show(shown);

@@ -8,6 +8,7 @@ import { stepsAfterCreation } from "../../src/cli/cluster.js";
 import { warningsAfterDestruction } from "../../src/cli/key/destroy.js";
 import { notesOn } from "../../src/cli/key/import.js";
 import { p256Warnings } from "../../src/cli/key/kinds.js";
+import { describeReceipts, resharingWarnings } from "../../src/cli/key/redeal.js";
 
 describe("the warnings of thsm", () => {
   it("give the limits of this cluster's P-256 keys, once for each threshold", () => {
@@ -42,6 +43,31 @@ describe("the warnings of thsm", () => {
     ]);
     const [, twin] = warningsAfterDestruction("a", [own, { keyId: "c", publicKey: "A" }]);
     expect(twin).to.include("key c is the same key pair");
+  });
+
+  it("advise wiping a disk only when all new shares are confirmed", () => {
+    for (const canLostReconstruct of [true, false]) {
+      const receipts = { pending: ["n1"], lost: ["n2"], canLostReconstruct };
+      expect(describeReceipts({ ...receipts, unconfirmed: [] })).to.include("wipe");
+      expect(describeReceipts({ ...receipts, unconfirmed: ["n6"] })).not.to.include("wipe");
+    }
+  });
+
+  it("precede the resharing of an imported RSA key only if it has no backup", () => {
+    const key = { label: "ksk", algorithm: "rsa", isImported: true } as const;
+    const backup = { hash: "", opening: 2, custodians: [], time: "" };
+    expect(resharingWarnings([key], false).join()).to.include('"ksk" has no backup');
+    expect(resharingWarnings([key], true).join()).not.to.include("backup");
+    expect(
+      resharingWarnings(
+        [
+          { ...key, backup },
+          { ...key, isImported: false },
+          { ...key, algorithm: "p256" },
+        ],
+        false,
+      ),
+    ).to.deep.equal([]);
   });
 
   it("mention the CA only for a cluster with TLS", () => {

@@ -8,6 +8,10 @@ import { clusterFaultsOf } from "../../src/client/status/streams.js";
 import { findingsOf } from "../../src/client/status/warnings.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
+import { findingsOfJointKeys } from "../../src/client/status/joint-keys.js";
+import { resharedBytes, resharingsLeft, resharingStep } from "../../src/scheme/rsa/reshared.js";
+import { toBase64url } from "../../src/util/encoding.js";
+import { numbersOf, testKey } from "../support/keys.js";
 import { maxListedKeys, type NodeHealthReport, type ShareGaps } from "../../src/streams/beats.js";
 import { clusterDigest, grantOf } from "../../src/streams/cluster-digest.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
@@ -271,6 +275,44 @@ describe("the warnings of thsm status on members and unfinished work", () => {
     const codes = (ms: number): string[] =>
       unfinishedWork(records, Date.parse(expires) + ms).map(({ code }) => code);
     expect([codes(-1), codes(1)]).to.deep.equal([["redeal-unfinished"], ["refresh-unfinished"]]);
+  });
+
+  it("name a joint refresh and a resharing that have expired", () => {
+    const expires = "2026-01-01T00:10:00.000Z";
+    const open = { end: undefined, request: { proposal: proposed.hash, client: "alice", expires } };
+    const codes = (ms: number, ...changes: object[]): string[] =>
+      unfinishedWork(
+        recordsAfter().map((one) => Object.assign({}, one, { changes })),
+        Date.parse(expires) + ms,
+      ).map(({ code }) => code);
+    const refresh = { ...open, kind: "joint", purpose: "refresh" };
+    expect([codes(-1, refresh), codes(1, refresh)]).to.deep.equal([[], ["refresh-unfinished"]]);
+    const redeal = { ...open, kind: "redeal", hash: "a", released: new Set() };
+    const attempt = { ...refresh, purpose: "redeal", parent: "a" };
+    expect([codes(1, redeal), codes(1, redeal, attempt)]).to.deep.equal([
+      [],
+      ["redeal-unfinished"],
+    ]);
+  });
+
+  it("name an RSA key once it has two resharings left", () => {
+    const dealt = testKey(1024);
+    let { group } = dealt;
+    const { threshold, parties: count } = group;
+    const names = Array.from({ length: count }, (_, i) => `n${i + 1}`);
+    const dealers = names.map((_, i) => i + 1).slice(-threshold);
+    const record = recordsAfter()[0] ?? expect.fail("no key");
+    const dealing = { ...record.dealing, requires: ["resharing"] };
+    const warned: number[] = [];
+    while (resharingsLeft(group) > 0) {
+      const { next } = resharingStep(group, { threshold, parties: count, dealers });
+      group = { ...group, reshared: next };
+      const fields = { threshold, parties: names, public: toBase64url(resharedBytes(next)) };
+      const proposal = Object.assign({}, record.proposal, numbersOf(dealt), fields);
+      const [finding] = findingsOfJointKeys([{ ...record, dealing, proposal }]);
+      if (finding?.code === "resharing-limit") warned.push(resharingsLeft(group));
+    }
+    expect(warned).to.deep.equal([2, 1, 0]);
   });
 
   it("compare what cluster.toml means, not its order", () => {

@@ -2,6 +2,7 @@
 import { expect } from "chai";
 import { custodianOf, type CustodianKey } from "../../src/custodians/custodian-key.js";
 import { presentBackup, recordOfBackup } from "../../src/keys/backups.js";
+import { exposuresOf, rehearsedReason } from "../../src/keys/exposure.js";
 import { oneHistory } from "../../src/keys/histories.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
@@ -91,6 +92,39 @@ describe("the custodians of a key", () => {
     await refused("ERR_CONFLICT", [first, backedUp()], backedUp({ backup: "ef".repeat(32) }));
     await refused("ERR_CONFLICT", [first], backedUp({ opening: 4 }));
     await refused("ERR_CONFLICT", [first], backedUp({ custodians: ["anna", "bert"] }));
+  });
+
+  const exposures = (...messages: StoredMessage[]): string[] =>
+    exposuresOf(after(first, backedUp(), ...accepted, activated, ...messages)).map(
+      ({ kind, client, isCertain }) => `${kind} ${client}${isCertain ? "" : "?"}`,
+    );
+
+  it("expose the key to the client whose restore or rehearsal they answer", () => {
+    const request = wishFor(first.hash, { restores: backup });
+    const answers = [0, 1].map((who) => custodianApproval(request, who));
+    const end = byClient("redeal-ended", request.hash, { reason: rehearsedReason });
+    expect(exposures(request, end)).to.deep.equal(["dealt alice"]);
+    expect(exposures(request, ...answers.slice(1))).to.deep.equal([
+      "dealt alice",
+      "restored alice?",
+    ]);
+    expect(exposures(request, ...answers, end)).to.deep.equal(["dealt alice", "rehearsed alice"]);
+  });
+
+  it("are added by a dealer that may have the key once enough shares are released, even if it cancels", () => {
+    const request = wishFor(first.hash, guard);
+    const approvals = ["n1", "n2", "n3"].map((node) =>
+      byNode("redeal-approved", node, request.hash),
+    );
+    const cancelledAfter = (...nodes: string[]): string[] =>
+      exposures(
+        request,
+        ...approvals,
+        ...nodes.map((node) => byNode("redeal-released", node, request.hash)),
+        byClient("redeal-ended", request.hash),
+      );
+    expect(cancelledAfter("n1")).to.deep.equal(["dealt alice"]);
+    expect(cancelledAfter("n1", "n2")).to.deep.equal(["dealt alice", "redealt alice?"]);
   });
 
   it("keep a usable backup after a failed restore, and beside another token's copy of its hash", () => {

@@ -14,6 +14,7 @@ describe("the timer of refreshes", () => {
       { keyId: "young", algorithm: "rsa", dealtAt: daysAgo(6) },
       { keyId: "failing", algorithm: "ed25519", dealtAt: daysAgo(80) },
       { keyId: "ecdsa", algorithm: "p256", dealtAt: daysAgo(80) },
+      { keyId: "joint", algorithm: "p256", dealtAt: daysAgo(80), usesResharing: true },
       { keyId: "imported", algorithm: "rsa", dealtAt: daysAgo(80), isImported: true },
       { keyId: "session", algorithm: "rsa", dealtAt: daysAgo(80), owner: "a program" },
     ] as unknown as KeyInfo[];
@@ -41,7 +42,7 @@ describe("the timer of refreshes", () => {
         running -= 1;
         const failure = keyId === "failing" ? { failure: "n2 is away" } : {};
         const at = keys.findIndex((one) => one.keyId === keyId);
-        if (keyId === "old") keys[at] = { ...(keys[at] as KeyInfo), dealtAt: daysAgo(0) };
+        if (keyId !== "failing") keys[at] = { ...(keys[at] as KeyInfo), dealtAt: daysAgo(0) };
         return [{ keyId, epoch: 1, pending: [], unconfirmed: [], ...failure }];
       },
     };
@@ -56,7 +57,7 @@ describe("the timer of refreshes", () => {
       expect(looks).to.equal(0);
       isUnlocked = true;
       await eventually("it has looked often", () => looks > 50);
-      expect(asked).to.deep.equal(["old", "failing"]);
+      expect(asked).to.deep.equal(["old", "failing", "joint"]);
     } finally {
       timer.close();
     }

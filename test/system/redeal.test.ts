@@ -28,7 +28,7 @@ describe("a key that outlives its nodes", function () {
   let loop: SignLoop;
 
   before(async () => {
-    cluster = await TestCluster.start();
+    cluster = await TestCluster.start({ dealerless: false });
     // Longer than a busy machine takes to start a daemon.
     cluster.env["THSM_PKCS11_TIMEOUT"] = "120";
     const first = await cluster.client();

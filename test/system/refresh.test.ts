@@ -36,7 +36,7 @@ describe("a key whose shares are refreshed", function () {
   let loop: SignLoop;
 
   before(async () => {
-    cluster = await TestCluster.start();
+    cluster = await TestCluster.start({ dealerless: false });
     key = await cluster.makeKey("zsk", 1024);
     const program = await buildApplication(cluster, "sign-loop");
     loop = new SignLoop(cluster, program, key, 1_000_000, "signatures", { pauseMs: 600 });

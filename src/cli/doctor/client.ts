@@ -6,6 +6,9 @@ import { readBackup } from "../../custodians/backup.js";
 import { readCustodian } from "../../custodians/key-file.js";
 import { readSavedFile } from "../../custodians/saved-file.js";
 import { HsmError } from "../../errors.js";
+import { generationFault } from "../../identity/key-settings.js";
+import type { CustodianSet } from "../../keys/key-record.js";
+import { majorityOf } from "../../util/threshold.js";
 import { chain, copy, edit, onWorkstation, restore, runAs, shellQuote } from "./fix-commands.js";
 import { checkDirectory } from "./directories.js";
 import { checkSecret, checkSettings } from "./files.js";
@@ -41,6 +44,7 @@ export async function checkClient(
     const directory = { path: config.outboxDirectory, setting: "outboxDirectory", service };
     await checkDirectory(run, owner, directory);
   }
+  let backup: CustodianSet | undefined;
   if (backupDirectory !== undefined) {
     const setting = "backupDirectory, without which no key can be generated";
     await checkDirectory(run, owner, {
@@ -50,13 +54,19 @@ export async function checkClient(
       service,
     });
     await asOwner(owner, () => checkBackups(run, member, backupDirectory));
-    await checkCustodians(run, member, config.custodians ?? [], config.custodianThreshold);
+    backup = await checkCustodians(run, member, config.custodians ?? [], config.custodianThreshold);
   }
   if (login === undefined) return undefined;
   const nodes = login.cluster.parties.length;
   for (const setting of ["threshold", "minimumAccepted"] as const) {
     if ((config[setting] ?? 0) <= nodes) continue;
     const text = `${path} has ${setting} = ${config[setting]}, but the cluster has only ${nodes} nodes, so no key can be generated`;
+    run.report("SETTING_WRONG", text, edit(path));
+  }
+  const { keys } = login.cluster;
+  const fault = keys && generationFault(keys, config.threshold ?? keys.threshold, backup);
+  if (fault !== undefined) {
+    const text = `with the settings in ${path}, this machine deals elliptic-curve keys that the nodes could generate, because ${fault}. Change those settings, or change [keys] with thsm cluster change --dealerless`;
     run.report("SETTING_WRONG", text, edit(path));
   }
   if (login.cluster.tokensOf(login.name).length === 0) {
@@ -104,12 +114,13 @@ async function checkBackups(run: DoctorRun, { owner }: Member, directory: string
   }
 }
 
+/** Returns the readable custodians, unless the set is invalid. */
 async function checkCustodians(
   run: DoctorRun,
   { path, owner }: Member,
   files: readonly string[],
   threshold: number | undefined,
-): Promise<void> {
+): Promise<CustodianSet | undefined> {
   const custodians = [];
   for (const file of files) {
     const fetch = chain(
@@ -123,11 +134,14 @@ async function checkCustodians(
     if (custodian !== undefined) custodians.push(custodian);
   }
   const isRepeated = new Set(custodians.map(({ key }) => key)).size < custodians.length;
-  if (!isRepeated && (threshold ?? 0) <= files.length) return;
+  if (!isRepeated && (threshold ?? 0) <= files.length) {
+    return { custodians, opening: threshold ?? majorityOf(files.length) };
+  }
   const fault = isRepeated
     ? "two custodians have the same key"
     : "custodianThreshold exceeds the number of custodians";
   run.report("SETTING_WRONG", `${path}: ${fault}, so no key can be generated`, edit(path));
+  return undefined;
 }
 
 /**

@@ -80,6 +80,8 @@ export const fixes: Partial<Record<WarningCode, readonly [DoctorCode, command: s
     "STATUS",
     "thsm key show KEY    # if nobody ordered this redeal, veto it on a node with thsm node reject, and treat the client as compromised",
   ],
+  "key-unconfirmed": ["KEY_SHARES", "thsm doctor    # on each of those nodes"],
+  "resharing-limit": ["STATUS", asClient("redeal KEY --dealer")],
   "refresh-unfinished": ["STATUS", asClient("refresh KEY")],
 };
 

@@ -136,7 +136,7 @@ export const doctorCodes = {
   KEY_SHARES: {
     meaning: "Nodes lack usable shares of a key, or all keys of a token are destroyed.",
     advice:
-      "Run `thsm doctor` on those nodes. If a share is lost, redeal the key. If fewer than k shares remain, restore it: see docs/backup.md.",
+      "Run `thsm doctor` on those nodes. If a share is lost, replace it: see docs/members.md. If fewer than k shares remain, restore it: see docs/backup.md.",
   },
   NODE_TWICE: {
     meaning:

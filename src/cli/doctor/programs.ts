@@ -61,7 +61,7 @@ export async function runNodeCheck(
     run.report(
       "KEY_SHARES",
       `node ${name}: ${text}`,
-      "runuser -u thsm -- thsm status    # on a name server. If you still have the files, put them back and restart this node. Otherwise run thsm key redeal KEY if the key can sign, or restore it (docs/backup.md) if too few shares are left",
+      "runuser -u thsm -- thsm status    # on a name server. If you still have the files, put them back and restart this node. Otherwise run thsm key redeal as docs/members.md, “Replace a lost share”, describes if the key can sign, or restore it (docs/backup.md) if too few shares are left",
       configFile,
     );
   } else {

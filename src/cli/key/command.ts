@@ -13,9 +13,11 @@ import {
   type KeygenProgress,
   type RateLimit,
 } from "../../client/index.js";
+import { readCluster } from "../../identity/cluster.js";
 import { fromHex } from "../../util/encoding.js";
 import {
   chooseToken,
+  clusterFileOf,
   login,
   print,
   printMessage,
@@ -24,6 +26,7 @@ import {
   type GlobalOptions,
 } from "../context.js";
 import { exitCodes } from "../exit-codes.js";
+import { dealerWarnings } from "./exposures.js";
 import { p256Warnings, parseAlgorithm } from "./kinds.js";
 import { keyLines, keyTable, withoutShare } from "./list.js";
 import { showProgress } from "../progress.js";
@@ -40,6 +43,7 @@ import { addKeyRedeal } from "./redeal.js";
 interface GenerateFlags extends NewKeyFlags, BackupFlags {
   readonly algorithm: KeyAlgorithm;
   readonly bits?: number;
+  readonly dealerless?: boolean;
 }
 
 /** The flags common to generating and importing a key. */
@@ -74,9 +78,7 @@ export function addKeyCommands(program: Command): Command {
   addKeyRestore(key, program);
 
   withBackupFlags(withNewKeyFlags(key.command("generate")))
-    .description(
-      "generate a key and split it among the nodes; the whole private key exists only briefly",
-    )
+    .description("generate a key whose shares the nodes hold")
     .option(
       "--algorithm <name>",
       "rsa, ed25519 (DNSSEC algorithm 15) or p256 (13)",
@@ -84,6 +86,10 @@ export function addKeyCommands(program: Command): Command {
       "rsa",
     )
     .option("--bits <n>", "RSA modulus size: 1024 to 4096 (default: 2048)", parseBits)
+    .option(
+      "--dealerless",
+      "fail unless the nodes generate the key, so that no machine ever holds all of it",
+    )
     .addHelpText(
       "after",
       `
@@ -92,6 +98,11 @@ restrictions that you specify. Only the list of clients can be changed later
 ('thsm key redeal --client'). SHA-1, opaque data and raw RSA are disabled by
 default. Each node applies --rate separately, so a k-of-n cluster can make up to
 n/k times that many signatures.
+
+If cluster.toml has the section [keys], the nodes generate Ed25519 and P-256
+keys among themselves. This machine deals all other keys, and briefly holds the
+whole private key. It also does so, with a warning, if [keys] does not allow the
+key's threshold or custodians.
 
 P-256 keys tolerate fewer compromised nodes than RSA and Ed25519 keys: 1 if 3
 nodes sign (clusters of 3 to 5 nodes), and 2 if 5 nodes sign (6 to 9 nodes). The
@@ -112,13 +123,15 @@ ${exitCodes}`,
     .action(async (flags: GenerateFlags) => {
       const options = program.opts<GlobalOptions>();
       const backup = await backupIn(flags);
+      const cluster = await readCluster(await clusterFileOf(options));
       const { key: created } = await showDealing(options, async (client, run) => {
-        const { algorithm, bits } = flags;
+        const { algorithm, bits, dealerless: isDealerless = false } = flags;
         const size = bits === undefined ? {} : { modulusBits: bits };
         const request = { ...keyOptionsOf(client, flags), algorithm, ...size, ...backup };
-        return { key: await client.generateKey({ ...request, ...run }) };
+        return { key: await client.generateKey({ ...request, isDealerless, ...run }) };
       });
       print(options, plain(created), created.keyId);
+      for (const warning of dealerWarnings(cluster.keys, created)) printMessage(warning);
       for (const warning of p256Warnings([created])) printMessage(warning);
     });
 
@@ -135,6 +148,9 @@ tag depends on the DNSKEY's flags and algorithm, which the token does not store.
 The list therefore shows the tag as a KSK (flags 257) and as a ZSK (flags 256),
 for the algorithm in the DNSSEC column. For RSA, that is 10 (RSASHA512) if the
 key allows only SHA-512, and 8 (RSASHA256) otherwise.
+
+EXPOSED TO lists the clients that have held the whole key, with "?" if that is
+uncertain. 'thsm key show' and --json give each occasion.
 
 If the output is not a terminal, there is no header, and the columns are: id,
 token, type, threshold, creation time, label. Remarks follow the label in

@@ -2,9 +2,21 @@
 import { dnskeyOf, oneLine, publicKeyObject, type KeyInfo } from "../../client/index.js";
 import { keyTagOf, type Dnskey } from "../../dns/dnskey.js";
 import { alignColumns } from "../columns.js";
+import { exposureCell } from "./exposures.js";
 import { kindOf } from "./kinds.js";
 
-const titles = ["ID", "TOKEN", "TYPE", "NODES", "DNSSEC", "KSK TAG", "ZSK TAG", "CREATED", "LABEL"];
+const titles = [
+  "ID",
+  "TOKEN",
+  "TYPE",
+  "NODES",
+  "DNSSEC",
+  "KSK TAG",
+  "ZSK TAG",
+  "CREATED",
+  "EXPOSED TO",
+  "LABEL",
+];
 const [kskFlags, zskFlags] = [257, 256];
 
 /** Scripts depend on these columns. */
@@ -16,7 +28,7 @@ export function keyLines(keys: readonly KeyInfo[]): string[] {
 export function keyTable(keys: readonly KeyInfo[]): string[] {
   const rows = keys.map((key) => {
     const date = key.createdAt.slice(0, "2000-01-01".length);
-    return headOf(key).concat(dnssecCells(key), date, labelOf(key));
+    return headOf(key).concat(dnssecCells(key), date, exposureCell(key), labelOf(key));
   });
   const isAssumed = keys.some((key) => key.algorithm === "rsa" && zoneKeyOf(key) !== undefined);
   const note =

@@ -40,6 +40,7 @@ export interface RedealFlags {
 
 interface KeyRedealFlags extends RedealFlags, BackupFlags {
   readonly all?: boolean;
+  readonly dealer?: boolean;
   readonly client: readonly string[];
   readonly nodes?: readonly string[];
   readonly lost: readonly string[];
@@ -50,10 +51,14 @@ The administrators of k nodes that currently hold a key must approve, each by
 running 'thsm node approve' on their own node. All of them must approve a lower
 threshold. Read them the fingerprint that this command shows: they must type it.
 
-A short-lived process on this machine then reconstructs the key and deals new
-shares. Signing continues, and the public key does not change. The old shares
-stay in use until every new share is stored, so you can repeat the command after
-a crash. Ctrl-C cancels the request.`;
+If cluster.toml has the section [keys], the nodes then reshare the key among
+themselves, and no machine reconstructs it. Without that section, or with
+--dealer, a short-lived process on this machine reconstructs the key and deals
+new shares. --dealer is refused for a key that the nodes generated.
+
+Signing continues, and the public key does not change. The old shares stay in
+use until every new share is stored, so you can repeat the command after a
+crash. Ctrl-C cancels the request.`;
 
 const redealExitCodes = "Exit codes: 0 success, 1 usage error, 2 at least one key was not redealt.";
 
@@ -61,9 +66,7 @@ export function addKeyRedeal(key: Command, program: Command): void {
   const command = withTokenFlags(
     key
       .command("redeal")
-      .description(
-        "reconstruct keys and deal new shares, to change their nodes, threshold, clients or custodians",
-      )
+      .description("give keys new shares, to change their nodes, threshold, clients or custodians")
       .argument("[keys...]", "the keys' labels, ids or id prefixes")
       .option("--all", "select all keys of this client's tokens; --token narrows this")
       .option(
@@ -79,7 +82,7 @@ export function addKeyRedeal(key: Command, program: Command): void {
       )
       .option(
         "--lost <node>",
-        "a node that is permanently gone, with its share (repeatable)",
+        "a node that is permanently gone, or has lost its share (repeatable)",
         collect,
         [],
       ),
@@ -166,7 +169,13 @@ ${redealExitCodes}`,
 }
 
 function withTokenFlags(command: Command): Command {
-  return withRedealFlags(command.option("--token <name>", "select only keys of this token"), 60);
+  command
+    .option("--token <name>", "select only keys of this token")
+    .option(
+      "--dealer",
+      "reconstruct the keys on this machine instead of resharing them; node administrators must approve with --allow-dealer",
+    );
+  return withRedealFlags(command, 60);
 }
 
 /** `wait` is the default of --wait, in minutes. */
@@ -184,20 +193,27 @@ export function withRedealFlags(command: Command, wait: number): Command {
 
 async function redeal(
   program: Command,
-  flags: Pick<KeyRedealFlags, "reason" | "without" | "wait" | "lost">,
+  flags: Pick<KeyRedealFlags, "reason" | "without" | "wait" | "lost" | "dealer">,
   requestsOf: (client: HsmClient) => Promise<RedealWish[]>,
   backup: Pick<RedealOptions, "backup"> = {},
 ): Promise<void> {
-  await showRedeal(program, async (client, run) => {
+  const { dealer: usesDealer = false } = flags;
+  await showRedeal(program, async (client, run, reshared) => {
     const requests = await requestsOf(client);
     if (requests.length === 0) throw new HsmError("ERR_UNKNOWN_KEY", "there are no keys to redeal");
     const { reason = "another choice of nodes", without, lost, wait } = flags;
+    const wanted = new Set(requests.map(({ keyId }) => keyId));
+    const keys = (await Promise.all(client.tokens.map((token) => client.keys(token)))).flat();
+    const resharable = keys.filter((one) => wanted.has(one.keyId) && one.usesResharing === true);
+    if (!usesDealer) for (const { keyId } of resharable) reshared.add(keyId);
+    for (const warning of resharingWarnings(resharable, usesDealer)) printMessage(oneLine(warning));
     const timeoutMs = wait * 60_000;
     return await client.redealKeys({
       wishes: requests,
       reason,
       without,
       lost,
+      usesDealer,
       ...backup,
       timeoutMs,
       ...run,
@@ -205,12 +221,37 @@ async function redeal(
   });
 }
 
-/** Runs a redeal or restore, and displays its progress and results. Ctrl-C cancels it. */
+/** `keys` are those that the nodes can reshare. A backup from the same resharing is no help, because it holds the new shares. */
+export function resharingWarnings(
+  keys: readonly Pick<KeyInfo, "label" | "algorithm" | "isImported" | "backup">[],
+  usesDealer: boolean,
+): string[] {
+  if (usesDealer && keys.length > 0) {
+    return [
+      "warning: --dealer reconstructs the keys on this machine. The administrators must run thsm node approve --allow-dealer",
+    ];
+  }
+  return keys
+    .filter(
+      ({ algorithm, isImported, backup }) =>
+        algorithm === "rsa" && isImported === true && backup === undefined,
+    )
+    .map(
+      ({ label }) =>
+        `warning: the imported RSA key ${JSON.stringify(label)} has no backup. Someone who knows its primes and controls one node can make it unusable in a resharing. To avoid that, press Ctrl-C, and redeal it with --dealer`,
+    );
+}
+
+/**
+ * Runs a redeal or restore, and displays its progress and results. Ctrl-C cancels it. `deal` adds the ids of the keys
+ * that need no dealer to `reshared`.
+ */
 export async function showRedeal(
   program: Command,
   deal: (
     client: HsmClient,
     run: Pick<RedealOptions, "signal" | "onProgress" | "onFingerprint">,
+    reshared: Set<string>,
   ) => Promise<readonly RedealResult[]>,
 ): Promise<void> {
   const options = program.opts<GlobalOptions>();
@@ -218,13 +259,17 @@ export async function showRedeal(
     await login(options, client);
     let labels = await labelsOf(client);
     const nameOf = (keyId: string): string => labels.get(keyId) ?? keyId;
-    const results = await deal(client, {
+    const reshared = new Set<string>();
+    const run: Parameters<typeof deal>[1] = {
       signal: untilInterrupted(),
       onProgress: (progress) =>
-        printMessage(lines(describeProgress(progress, nameOf(progress.keyId)))),
+        printMessage(
+          lines(describeProgress(progress, nameOf(progress.keyId), reshared.has(progress.keyId))),
+        ),
       onFingerprint: ({ nodes, fingerprint }) =>
         printMessage(`fingerprint for the administrators of ${nodes.join(", ")}: ${fingerprint}`),
-    });
+    };
+    const results = await deal(client, run, reshared);
     // A restore may have created new keys.
     labels = await labelsOf(client);
     print(
@@ -267,6 +312,7 @@ function lines(text: string): string {
 function describeProgress(
   { hash, step, nodes, total, open }: RedealProgress,
   name: string,
+  isResharing: boolean,
 ): string {
   const who = nodes.join(", ");
   switch (step) {
@@ -277,7 +323,9 @@ function describeProgress(
     case "vouched":
       return `key ${name}: ${who} sent their parts, ${total} needed`;
     case "given":
-      return `key ${name}: ${who} released their shares`;
+      return isResharing
+        ? `key ${name}: ${who} have dealt their sub-shares; no machine reconstructs the key`
+        : `key ${name}: ${who} released their shares`;
     case "dealt":
       return `key ${name}: new shares dealt`;
     case "accepted":
@@ -309,17 +357,24 @@ function describeResult(
 }
 
 export function describeReceipts(receipts: OpenReceipts): string {
-  const { pending, lost = [], canLostReconstruct } = receipts;
+  const { pending, unconfirmed, lost = [], canLostReconstruct } = receipts;
   if (lost.length === 0)
     return pending.length === 0 ? "no older share is left" : describePending(receipts);
   const others =
     pending.length === 0
       ? "the remaining nodes have erased their older shares"
       : describePending(receipts);
-  const advice =
+  const [risk, remedy] =
     canLostReconstruct === true
-      ? "TOGETHER THESE SHARES REVEAL THE KEY: wipe the disks, or roll the key"
-      : "these shares are too few to reveal the key, but wipe the disks if you can";
+      ? ["TOGETHER THESE SHARES REVEAL THE KEY", ": wipe the disks, or roll the key"]
+      : [
+          "these shares are too few to reveal the key",
+          ", but wipe the disks if you can, unless those nodes stay in the cluster",
+        ];
+  // Until the new dealing is settled, the key may still depend on the old shares.
+  const advice =
+    risk +
+    (unconfirmed.length === 0 ? remedy : ". Keep the disks until every new share is confirmed");
   return `${others}; lost nodes never erased theirs (${lost.join(", ")}); ${advice}`;
 }
 

@@ -51,12 +51,12 @@ public key does not change, and custodians' backups stay valid. All nodes that
 hold the key must be running.
 
 Old shares cannot be combined with new ones, so an attacker who has collected up
-to k-1 shares must start over. An attacker who obtains k shares of the same
-epoch has the key permanently, so refresh regularly. To refresh automatically,
-set refreshDays in pkcs11d.toml.
+to k-1 shares, or (k-1)/2 of a P-256 key, must start over. An attacker who
+obtains more shares of one epoch has the key permanently, so refresh regularly.
+To refresh automatically, set refreshDays in pkcs11d.toml.
 
-To change a key's nodes or threshold, or to renew the shares of a P-256 key, use
-'thsm key redeal'.
+To change a key's nodes or threshold, use 'thsm key redeal'. A P-256 key can be
+refreshed only if cluster.toml has the section [keys]; otherwise redeal it.
 
 Examples:
   thsm key refresh ksk
@@ -78,10 +78,12 @@ async function refresh(program: Command, wanted: string[], flags: RefreshFlags):
   await withClient(options, async (client) => {
     await login(options, client);
     const known = all === true ? await keysOf(client, token) : [];
-    const others = known.filter(({ algorithm }) => algorithm === "p256");
+    const others = known.filter(
+      ({ algorithm, usesResharing }) => algorithm === "p256" && usesResharing !== true,
+    );
     if (others.length > 0) {
       printMessage(
-        `P-256 keys cannot be refreshed and were skipped; use thsm key redeal for: ${others.map(({ label }) => oneLine(label)).join(", ")}`,
+        `without [keys] in cluster.toml, P-256 keys cannot be refreshed and were skipped; use thsm key redeal for: ${others.map(({ label }) => oneLine(label)).join(", ")}`,
       );
     }
     const imported = known.filter(

@@ -10,6 +10,7 @@ import { oneLine } from "../../util/one-line.js";
 import { chooseKey, print, printMessage, withClient, type GlobalOptions } from "../context.js";
 import { exitCodes } from "../exit-codes.js";
 import { parseZone } from "../parse.js";
+import { exposureLines } from "./exposures.js";
 
 interface ShowFlags {
   readonly token?: string;
@@ -114,7 +115,9 @@ export function dsRecord(key: KeyInfo, zone: string, algorithm?: number): string
 }
 
 function attributeLines(key: KeyInfo): string[] {
-  return Object.entries(plain(key)).map(([name, value]) =>
+  const { exposures: _, ...attributes } = plain(key);
+  const exposures = exposureLines(key).map((line) => ["exposure", line] as const);
+  return [...Object.entries(attributes), ...exposures].map(([name, value]) =>
     oneLine(`${name.padEnd(15)} ${Array.isArray(value) ? value.join(" ") : String(value)}`),
   );
 }
@@ -155,6 +158,8 @@ export function plain(key: KeyInfo): Record<string, unknown> {
     ...(key.owner === undefined ? {} : { isSessionKey: true }),
     ...(key.isUndestroyable === true ? { isUndestroyable: true } : {}),
     ...(key.isImported === true ? { isImported: true } : {}),
+    exposures: key.exposures,
+    ...(key.usesResharing === true ? { usesResharing: true } : {}),
     ...(key.backup === undefined
       ? {}
       : {

@@ -17,6 +17,8 @@ import { publicKeyDer } from "../../keys/public-key.js";
 import { isDealing, nodesWithShare, type DealingRecord } from "../../keys/dealing.js";
 import { isFinished, presentBackup } from "../../keys/backups.js";
 import { dealingWith, recordIn, type KeyRecord } from "../../keys/key-record.js";
+import { exposuresOf } from "../../keys/exposure.js";
+import { usesResharing } from "../../keys/resharing.js";
 import { KeyTracker, type TrackerState } from "../../keys/key-tracker.js";
 import type { Logger } from "../../log.js";
 import { keyAlgorithms, type ThresholdKey } from "../../scheme/index.js";
@@ -329,6 +331,8 @@ export class KeyRecords {
         return nodes.length === 0 || one.state === "proposed" ? [] : [{ epoch: one.epoch, nodes }];
       }),
       ...(isImportedProposal(proposal) ? { isImported: true } : {}),
+      exposures: exposuresOf(record),
+      ...(usesResharing(this.#cluster, record) ? { usesResharing: true } : {}),
       ...backupOf(record),
       ...metadataOf(record),
     };

@@ -48,6 +48,8 @@ export const warningCodes = [
   "knot-fault",
   "knot-setup",
   "key-destroyed",
+  "key-unconfirmed",
+  "resharing-limit",
 ] as const;
 
 /** The kind of a warning. Later releases may add codes. */

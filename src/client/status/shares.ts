@@ -1,7 +1,9 @@
 /** @module What `thsm status` reports on keys and shares: lost quorums, unusable shares and unfinished work. Pure. */
 import type { Cluster } from "../../identity/cluster.js";
 import { keysText, type NamedKey } from "../../util/key-groups.js";
-import { redealsOf, type KeyRecord } from "../../keys/key-record.js";
+import { openJoints } from "../../keys/joint.js";
+import { usesResharing } from "../../keys/resharing.js";
+import { jointsOf, redealsOf, type KeyRecord } from "../../keys/key-record.js";
 import { isExpired } from "../../keys/redeal.js";
 import { openRefreshes } from "../../keys/refresh.js";
 import { majorityOf } from "../../util/threshold.js";
@@ -14,6 +16,7 @@ import {
   type MarginView,
 } from "./margins.js";
 import { canBeRevived } from "./deletions.js";
+import { findingsOfJointKeys, outAndIn } from "./joint-keys.js";
 import type { KeyNeeds } from "./health.js";
 import { findingsByKeys, type StatusFinding } from "./findings.js";
 
@@ -25,7 +28,6 @@ export interface Shares {
 }
 
 const recover = "run thsm cluster recover (docs/recovery.md)";
-const redeal = "run thsm key redeal";
 const restore = "thsm key restore (docs/backup.md)";
 
 export function sharesOf(records: readonly KeyRecord[], view: MarginView): Shares {
@@ -46,9 +48,10 @@ export function sharesOf(records: readonly KeyRecord[], view: MarginView): Share
         ? `: no client may sign. Add a client that the key's policy allows to token ${token} with thsm cluster change --token`
         : undefined,
     ),
-    ...findingsOfNodes(records, view),
+    ...findingsOfNodes(records, margins, view),
     ...findingsByKeys("key-not-moved", margins, retiredText),
     ...unfinishedWork(records, Date.now()),
+    ...findingsOfJointKeys(records),
   ];
   return { margins, needs: [...needs, ...unrecordedKeys(records, view)], findings };
 }
@@ -119,13 +122,13 @@ function retiredText({ needsRestore, lacking }: KeyMargin): string | undefined {
   return `: the share of retired node ${retired.join(", ")} is still valid, and no other node has taken its place. Run thsm node replace, or thsm key redeal --all (docs/members.md, “Replace a node”)`;
 }
 
-const shareTexts: Partial<Record<LackCause, (keys: string) => string>> = {
-  missing: (keys) =>
-    `lacks its share of ${keys}: if the NATS store was rolled back, ${recover}; otherwise ${redeal}, or put the file back and restart the node`,
-  damaged: (keys) =>
-    `cannot read its share of ${keys}, because the file is deleted, damaged or inaccessible: see share-damaged in the node's log, then repair the file or ${redeal}`,
-  "in-memory": (keys) =>
-    `has its share of ${keys} only in memory, because the file is deleted, damaged or inaccessible: do not restart the node before you repair the file or ${redeal}`,
+const shareTexts: Partial<Record<LackCause, (keys: string, remedy: string) => string>> = {
+  missing: (keys, remedy) =>
+    `lacks its share of ${keys}: if the NATS store was rolled back, ${recover}; otherwise ${remedy}, or put the file back and restart the node`,
+  damaged: (keys, remedy) =>
+    `cannot read its share of ${keys}, because the file is deleted, damaged or inaccessible: see share-damaged in the node's log, then repair the file or ${remedy}`,
+  "in-memory": (keys, remedy) =>
+    `has its share of ${keys} only in memory, because the file is deleted, damaged or inaccessible: do not restart the node before you repair the file or ${remedy}`,
   stopped: (keys) =>
     `has stopped signing with ${keys} after a faulty computation: check its memory, then restart the node`,
   "cluster-file": (keys) =>
@@ -137,17 +140,40 @@ const shareTexts: Partial<Record<LackCause, (keys: string) => string>> = {
     `refuses ${keys}, because it cannot read or write the rate limit's file in the directory rates of its dataDir`,
 };
 
-function findingsOfNodes(records: readonly KeyRecord[], { reports }: MarginView): StatusFinding[] {
-  const labels = new Map(records.map(({ keyId, label }) => [keyId, label]));
+/** How a node gets a new share in place of a lost one. */
+function remedyFor(cluster: Cluster, record?: KeyRecord, margin?: KeyMargin): string {
+  if (margin?.needsRestore === true) return margin.hasBackup ? `run ${restore}` : "replace the key";
+  if (record === undefined || margin === undefined || !usesResharing(cluster, record))
+    return "run thsm key redeal";
+  return outAndIn(
+    record.dealing,
+    margin,
+    cluster.parties.map(({ name }) => name),
+  );
+}
+
+function findingsOfNodes(
+  records: readonly KeyRecord[],
+  margins: readonly KeyMargin[],
+  { reports, cluster }: MarginView,
+): StatusFinding[] {
+  const recordsById = new Map(records.map((one) => [one.keyId, one]));
+  const marginsById = new Map(margins.map((one) => [one.keyId, one]));
   const named = (keyIds: readonly string[]): string =>
-    keysText(keyIds.map((keyId): NamedKey => ({ keyId, label: labels.get(keyId) })));
+    keysText(keyIds.map((keyId): NamedKey => ({ keyId, label: recordsById.get(keyId)?.label })));
   const sorted = [...reports].toSorted(([one], [other]) => one.localeCompare(other));
   return sorted.flatMap(([node, { missing, causes, unrecorded }]) => {
     const lacks = missing.map((_, i) => lackOf(causes[i]));
-    const findings = [...new Set(lacks)].map((cause): StatusFinding => {
-      const keys = missing.filter((_, i) => lacks[i] === cause);
-      const text = `node ${node} ${shareTexts[cause]?.(named(keys))}`;
-      return { code: "share-unusable", node, keys, text };
+    const findings = [...new Set(lacks)].flatMap((cause) => {
+      const affected = missing.filter((_, i) => lacks[i] === cause);
+      const remedies = affected.map((keyId) =>
+        isLoss(cause) ? remedyFor(cluster, recordsById.get(keyId), marginsById.get(keyId)) : "",
+      );
+      return [...new Set(remedies)].map((remedy): StatusFinding => {
+        const keys = affected.filter((_, i) => remedies[i] === remedy);
+        const text = `node ${node} ${shareTexts[cause]?.(named(keys), remedy)}`;
+        return { code: "share-unusable", node, keys, text };
+      });
     });
     if (unrecorded.length === 0) return findings;
     const text = `node ${node} has a share of ${named(unrecorded)} that THSM_KEY has no record of, or that is damaged: if the NATS store was lost or rolled back, ${recover}; if the node's cluster.toml is outdated, replace it; run thsm node erase on that node only if you ordered a redeal to replace a damaged share and the key signs`;
@@ -191,11 +217,15 @@ export function unfinishedWork(records: readonly KeyRecord[], now: number): Stat
       const { request, approved, needed } = waiting;
       return `: a redeal by client ${request.client} is not finished, and ${approved.size} of ${needed} nodes have approved it. Node administrators can review it with thsm node approve. If nobody ordered it, run thsm node reject, and treat that client as compromised`;
     }
-    const cut = open.find((one) => one.released.size > 0 && isExpired(one, now));
+    const attempted = new Set(jointsOf(record).map(({ parent }) => parent));
+    const cut = open.find(
+      (one) => (one.released.size > 0 || attempted.has(one.hash)) && isExpired(one, now),
+    );
     return cut && `: a redeal by client ${cut.request.client} was interrupted. Run it again`;
   };
   const refreshText = (record: KeyRecord): string | undefined => {
-    const cut = openRefreshes(record).find(
+    const joints = openJoints(record).filter(({ purpose }) => purpose === "refresh");
+    const cut = [...openRefreshes(record), ...joints].find(
       ({ request }) =>
         request.proposal === record.dealing.hash && now >= Date.parse(request.expires),
     );

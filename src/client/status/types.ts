@@ -29,7 +29,7 @@ export interface NodeStatus {
   readonly lacks?: "room" | "streams";
   /** The node's clock minus this host's, including the transit time of the heartbeat. */
   readonly clockMs?: number;
-  /** A digest of the members and tokens in its cluster.toml. Absent for releases up to 0.2.0. */
+  /** A digest of the members, tokens and `[keys]` in its cluster.toml. Absent for releases up to 0.2.0. */
   readonly clusterDigest?: string;
   /** Requests in the stream that it has not processed yet. A client gets this figure from the node. */
   readonly lag?: number;
@@ -90,7 +90,7 @@ export interface ClusterStatus {
   readonly keys: Readonly<Record<KeyState, number>>;
   /** One entry for each active key. */
   readonly margins: readonly KeyMargin[];
-  /** A digest of the members and tokens in this host's cluster.toml, to compare with each node's. */
+  /** A digest of the members, tokens and `[keys]` in this host's cluster.toml, to compare with each node's. */
   readonly clusterDigest: string;
   /** Remaining shares of earlier dealings. Any k shares of one dealing reveal the key. */
   readonly olderShares: readonly OlderShares[];

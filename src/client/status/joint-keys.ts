@@ -1,0 +1,62 @@
+/** @module What `thsm status` reports on keys that the nodes generate or reshare. Pure. */
+import { unlessRefused } from "../../errors.js";
+import { needsResharing, receiverNames, type DealingRecord } from "../../keys/dealing.js";
+import { thresholdKeyOf } from "../../keys/group-key.js";
+import type { KeyRecord } from "../../keys/key-record.js";
+import { unconfirmedNodes } from "../../keys/settlement.js";
+import { jointSchemeOf } from "../../scheme/schemes.js";
+import { findingsByKeys, type StatusFinding } from "./findings.js";
+import { isLoss, type KeyMargin } from "./margins.js";
+
+/** Proofs are slow to verify, so only those of the newest keys are: their DS records may not be published yet. */
+const verifiedKeys = 8;
+const fewResharings = 2;
+
+export function findingsOfJointKeys(records: readonly KeyRecord[]): StatusFinding[] {
+  const joint = records.filter(
+    ({ state, dealing }) => state === "active" && needsResharing(dealing),
+  );
+  const generated = joint.filter(
+    ({ dealing, owner }) =>
+      dealing.kind === "generation" && dealing.protocol === "joint" && owner === undefined,
+  );
+  const newest = new Set(generated.slice(-verifiedKeys));
+  return [
+    ...findingsByKeys("key-unconfirmed", generated, (record) => {
+      const nodes = (newest.has(record) ? unconfirmedNodes : silentNodes)(record.dealing);
+      if (nodes.length === 0) return undefined;
+      return `: ${nodes.join(", ")} has not confirmed its share, so do not publish a DS record yet. Start that node. If it is running, see docs/members.md, “Replace a lost share”`;
+    }),
+    ...findingsByKeys("resharing-limit", joint, limitText),
+  ];
+}
+
+function silentNodes(dealing: DealingRecord): string[] {
+  const { confirmed, parties } = dealing;
+  return receiverNames(dealing).filter((node) => !confirmed.has(parties.indexOf(node) + 1));
+}
+
+function limitText({ proposal }: KeyRecord): string | undefined {
+  // An RSA key has this field only after a resharing. Most keys can skip the slow computation.
+  if (proposal.public === undefined) return undefined;
+  const left = unlessRefused(() =>
+    jointSchemeOf(proposal)?.resharingsLeft?.(thresholdKeyOf(proposal)),
+  );
+  if (left === undefined || left > fewResharings) return undefined;
+  return `: the shares grow with each resharing, and allow ${left} more. Roll the key over, or shorten them with thsm key redeal KEY --dealer, which reconstructs the key on that machine`;
+}
+
+/** A holder must prove its share to receive a resharing, so one that has lost its share has to leave and join again. */
+export function outAndIn(
+  { parties }: DealingRecord,
+  { lacking }: KeyMargin,
+  serving: readonly string[],
+): string {
+  const all = parties.filter((node) => serving.includes(node));
+  const lost = all.filter((one) =>
+    lacking.some(({ node, cause }) => node === one && isLoss(cause)),
+  );
+  const others = all.filter((node) => !lost.includes(node));
+  const flags = lost.map((node) => ` --lost ${node}`).join("");
+  return `run thsm key redeal KEY --nodes ${others.join()}${flags}, and then thsm key redeal KEY --nodes ${all.join()}`;
+}
