@@ -1,10 +1,10 @@
 /** @module The flags that write the section `[keys]` of cluster.toml. */
 import { Option } from "commander";
+import { custodianSetFault } from "../client/index.js";
 import { readCustodian } from "../custodians/key-file.js";
 import type { ClusterPlan, KeysPlan } from "../deployment/cluster-plan.js";
 import { HsmError } from "../errors.js";
 import { maxCustodians } from "../identity/custodian.js";
-import { custodianSetFault } from "../keys/backups.js";
 import { integerBetween } from "./parse.js";
 
 export interface KeysFlags {

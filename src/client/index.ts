@@ -45,6 +45,8 @@ export {
   type PublicNumbers,
   type RsaNumbers,
 } from "../keys/public-key.js";
+export { custodianSetFault } from "../keys/backups.js";
+export type { CustodianSet } from "../keys/key-record.js";
 export { encryptTo } from "./padding.js";
 export { verifySignature, type PublicKey } from "./verify.js";
 

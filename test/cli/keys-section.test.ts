@@ -3,6 +3,7 @@ import { hash } from "node:crypto";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { stringify } from "smol-toml";
 import { changeCluster, type ChangeFlags } from "../../src/cli/cluster-change.js";
@@ -11,10 +12,11 @@ import { initCluster, type InitFlags } from "../../src/cli/init.js";
 import { readPlan } from "../../src/deployment/cluster-plan.js";
 import { readCluster } from "../../src/identity/cluster.js";
 import { clusterDigest } from "../../src/streams/cluster-digest.js";
-import { thsmProgram } from "../e2e/cluster.js";
 import { withCheapPin } from "../support/cheap-pin.js";
 import { failure } from "../support/errors.js";
 import { succeed } from "../support/run.js";
+
+const thsmProgram = fileURLToPath(new URL("../../programs/thsm.js", import.meta.url));
 
 describe("the section [keys] of a generated cluster.toml", function () {
   this.timeout(120_000);

@@ -1,13 +1,12 @@
 /** @module A client's own files: everything that a login, a new key and its backup need. */
 import { readdir, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import { IdentityLock, readClientConfig } from "../../client/index.js";
+import { IdentityLock, readClientConfig, type CustodianSet } from "../../client/index.js";
 import { readBackup } from "../../custodians/backup.js";
 import { readCustodian } from "../../custodians/key-file.js";
 import { readSavedFile } from "../../custodians/saved-file.js";
 import { HsmError } from "../../errors.js";
 import { generationFault } from "../../identity/key-settings.js";
-import type { CustodianSet } from "../../keys/key-record.js";
 import { majorityOf } from "../../util/threshold.js";
 import { chain, copy, edit, onWorkstation, restore, runAs, shellQuote } from "./fix-commands.js";
 import { checkDirectory } from "./directories.js";
