@@ -33,7 +33,7 @@ export interface KnotOptions {
   readonly algorithm?: string;
   /** Delegations in the zone; every second one is signed. */
   readonly delegations: number;
-  /** Says which keys instead of the algorithm and the sizes. With it keys may roll, in seconds. */
+  /** Says which keys instead of the algorithm and the sizes. With it keys may roll, in seconds. Empty: Knot's default policy. */
   readonly policy?: string;
   /** Writes another zone than examples/zone.sh. */
   readonly writeZone?: (file: string) => Promise<void>;
@@ -162,6 +162,24 @@ export class Knot {
     if (code !== 0) throw new Error(text);
   }
 
+  /** Signs the zone again and again, from before the change until it is complete. Fails as `finishSigning` does. */
+  async whileSigning<T>(change: () => Promise<T>): Promise<T> {
+    await this.beginSigning();
+    const progress = { isComplete: false };
+    const keepSigning = async (): Promise<void> => {
+      await this.finishSigning();
+      while (!progress.isComplete) {
+        await this.beginSigning();
+        await this.finishSigning();
+      }
+    };
+    const [, result] = await Promise.all([
+      keepSigning(),
+      change().finally(() => (progress.isComplete = true)),
+    ]);
+    return result;
+  }
+
   /** Waits for the end of a signing in which nothing failed, and lets two validators look at it. */
   async finishSigning(timeoutMs?: number): Promise<number> {
     // knotd schedules the next signing after it has begun to serve the new signatures.
@@ -230,7 +248,7 @@ policy:
     keystore: hsm
     ${this.#policy}
     rrsig-pre-refresh: 5
-${this.#options.policy === undefined ? "" : fast}${this.#options.key === undefined ? "" : "    manual: on\n    single-type-signing: on\n"}zone:
+${(this.#options.policy ?? "") === "" ? "" : fast}${this.#options.key === undefined ? "" : "    manual: on\n    single-type-signing: on\n"}zone:
   - domain: ${zone}
     file: "${this.#dir}/${zone}.zone"
     dnssec-signing: on

@@ -5,6 +5,7 @@
  *
  * `THSM_TEST_PRIMES` in the environment of the dealer's parent selects another behaviour: `search` runs the real
  * search, and `never` starts a search that does not end. Sizes that `vectors/safe-primes.json` lacks are searched for.
+ * Each start of a dealer is appended to the file `THSM_TEST_DEALER_LOG`, if that is set.
  *
  * The copy runs outside the checkout, so this file imports only Node's own modules.
  */
@@ -25,6 +26,8 @@ function preloadIntoDealers(): void {
   const { fork } = childProcess;
   childProcess.fork = ((program: string, args: string[], options: ForkOptions) => {
     const mode = process.env["THSM_TEST_PRIMES"] ?? "fixed";
+    const log = process.env["THSM_TEST_DEALER_LOG"];
+    if (isDealer(program) && log !== undefined) builtin("node:fs").appendFileSync(log, "started\n");
     if (!isDealer(program) || mode === "search") return fork(program, args, options);
     const execArgv = [...(options.execArgv ?? []), `--import=${self.href}?${mode}`];
     return fork(program, args, { ...options, execArgv });

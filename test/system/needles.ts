@@ -22,7 +22,9 @@ export const spellings: Readonly<Record<string, (bytes: Buffer) => Buffer[]>> = 
 
 /** Names of the secrets that are in the bytes. */
 export class Needles {
-  readonly #needles: { name: string; bytes: Buffer; isPin: boolean }[] = [];
+  /** By their first three bytes, so that thousands of needles cost one pass over a process's memory. */
+  readonly #needles = new Map<number, { name: string; bytes: Buffer; isPin: boolean }[]>();
+  readonly #isStart = new Uint8Array(1 << 24);
 
   constructor(secrets: readonly Secret[]) {
     for (const { name, bytes, isText } of secrets) {
@@ -32,7 +34,13 @@ export class Needles {
           for (const needle of spell(piece)) {
             // A short text in digits would be found by chance among other digits.
             const isPin = isShort && /^[0-9a-f]+$/i.test(needle.toString("latin1"));
-            if (needle.length >= 8) this.#needles.push({ name, bytes: needle, isPin });
+            if (needle.length < 8) continue;
+            const start = needle.readUIntBE(0, 3);
+            this.#isStart[start] = 1;
+            this.#needles.set(start, [
+              ...(this.#needles.get(start) ?? []),
+              { name, bytes: needle, isPin },
+            ]);
           }
         }
       }
@@ -41,15 +49,18 @@ export class Needles {
 
   find(haystack: Buffer): string[] {
     const found = new Set<string>();
-    for (const { name, bytes, isPin } of this.#needles) {
-      if (found.has(name)) continue;
-      let at = haystack.indexOf(bytes);
-      if (isPin) {
-        while (at >= 0 && isPartOfWord(haystack, at, bytes.length)) {
-          at = haystack.indexOf(bytes, at + 1);
-        }
+    const isStart = this.#isStart;
+    for (let at = -2, start = 0; at + 2 < haystack.length; at++) {
+      start = ((start << 8) | haystack[at + 2]!) & 0xffffff;
+      if (isStart[start] === 0 || at < 0) continue;
+      for (const { name, bytes, isPin } of this.#needles.get(start)!) {
+        if (
+          haystack[at + 7] !== bytes[7] ||
+          !bytes.equals(haystack.subarray(at, at + bytes.length))
+        )
+          continue;
+        if (!isPin || !isPartOfWord(haystack, at, bytes.length)) found.add(name);
       }
-      if (at >= 0) found.add(name);
     }
     return [...found].toSorted();
   }

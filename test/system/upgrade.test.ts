@@ -21,6 +21,8 @@ import {
 } from "../../src/streams/subjects.js";
 import { TestCluster } from "../e2e/cluster.js";
 import { Knot } from "../e2e/knot.js";
+import { addNodes, approveAll } from "./new-nodes.js";
+import { storedBodies } from "./stored-bodies.js";
 import { smallZone } from "./small-zone.js";
 import { until } from "../support/until.js";
 import { procedure } from "../support/steps.js";
@@ -44,6 +46,7 @@ for (const commit of commits) {
     const last = `n${nodes.length}`;
     const step = procedure();
     let cluster: TestCluster;
+    let knot: Knot;
 
     const useOld = (...parameters: string[]): Promise<Outcome> =>
       succeed(process.execPath, [old, ...parameters], { env: cluster.env });
@@ -87,23 +90,10 @@ for (const commit of commits) {
       const signElliptic = async (): Promise<void> => {
         for (const name of elliptic) await useOld("sign", "--key", name, cluster.path("file"));
       };
-      const knot = await Knot.create(cluster, smallZone(4));
+      knot = await Knot.create(cluster, smallZone(4));
       knot.start();
       await knot.finishSigning();
-      /** Knot signs its zone again and again, from before the change until it is complete. */
-      const whileSigning = async (change: () => Promise<unknown>): Promise<void> => {
-        await knot.beginSigning();
-        const progress = { isComplete: false };
-        const keepSigning = async (): Promise<void> => {
-          // Fails when knotd has logged a warning or an error, or a validator finds one.
-          await knot.finishSigning();
-          while (!progress.isComplete) {
-            await knot.beginSigning();
-            await knot.finishSigning();
-          }
-        };
-        await Promise.all([keepSigning(), change().finally(() => (progress.isComplete = true))]);
-      };
+      const whileSigning = knot.whileSigning.bind(knot);
       for (const name of nodes) {
         const before = await serving(name);
         await whileSigning(() => cluster.processes.stop(name));
@@ -138,28 +128,54 @@ for (const commit of commits) {
       await signElliptic();
     });
 
-    if (!isBefore020(commit)) return;
+    if (isBefore020(commit))
+      step("gives requests seats from then on, but while an older node is there", async () => {
+        const client = await cluster.client();
+        const session = await client.openSession("dns", "seats");
+        const keyId = await rsaKey(cluster);
+        const sign = async (): Promise<Subject> => {
+          const data = randomBytes(32);
+          await session.sign({ keyId, encoding: "pkcs1v15", hash: "sha256", data });
+          return await newestRequest(cluster);
+        };
+        await until("a request has a seat", async () => "seat" in (await sign()));
+        await cluster.processes.stop(last);
+        const program = join(builds, commit, "dist/programs/thsm-node.js");
+        const config = join(cluster.dir, "nodes", last, "node.toml");
+        const args = [program, "--config", config];
+        await cluster.processes.start({ name: last, command: process.execPath, args });
+        await until("requests have subjects of their own", async () => "rid" in (await sign()));
+        // Nobody signs without it now.
+        for (const name of nodes.slice(0, threshold - 1)) await cluster.processes.stop(name);
+        expect(await sign()).to.have.property("rid");
+        await client.close();
+      });
 
-    step("gives requests seats from then on, but while an older node is there", async () => {
-      const client = await cluster.client();
-      const session = await client.openSession("dns", "seats");
-      const keyId = await rsaKey(cluster);
-      const sign = async (): Promise<Subject> => {
-        const data = randomBytes(32);
-        await session.sign({ keyId, encoding: "pkcs1v15", hash: "sha256", data });
-        return await newestRequest(cluster);
+    step("moves its keys to new nodes without a dealer, once it has opted in", async () => {
+      const succeeds = async (...words: string[]): Promise<void> => {
+        const { code, text } = await cluster.thsm(...words);
+        expect(code, text).to.equal(0);
       };
-      await until("a request has a seat", async () => "seat" in (await sign()));
-      await cluster.processes.stop(last);
-      const program = join(builds, commit, "dist/programs/thsm-node.js");
-      const config = join(cluster.dir, "nodes", last, "node.toml");
-      const args = [program, "--config", config];
-      await cluster.processes.start({ name: last, command: process.execPath, args });
-      await until("requests have subjects of their own", async () => "rid" in (await sign()));
-      // Nobody signs without it now.
-      for (const name of nodes.slice(0, threshold - 1)) await cluster.processes.stop(name);
-      expect(await sign()).to.have.property("rid");
-      await client.close();
+      await succeeds("cluster", "change", "--dir", cluster.dir, "--dealerless");
+      const fresh = ["n6", "n7", "n8"];
+      await addNodes(cluster, fresh);
+      const approving = new AbortController();
+      const approvals = approveAll(cluster, nodes, approving.signal);
+      await succeeds("key", "redeal", "--all", "--nodes", fresh.join()).finally(() =>
+        approving.abort(),
+      );
+      await approvals;
+      for (const name of nodes) {
+        expect(readdirSync(join(cluster.dir, "nodes", name, "data/keys"))).to.deep.equal([]);
+        await cluster.processes.stop(name);
+      }
+      await succeeds("key", "refresh", "--all");
+      knot.start();
+      await knot.validate();
+      await knot.whileSigning(() => Promise.resolve());
+      await knot.stop();
+      expect(await storedBodies(cluster, "THSM_KEY", "redeal-released")).to.deep.equal([]);
+      await succeeds("audit", "verify");
     });
   });
 }
