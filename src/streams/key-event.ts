@@ -76,7 +76,7 @@ export class Proposal {
   @IsParty() readonly minimum!: number;
   @IsShoupNumber(IsNumber()) readonly verificationBase?: string;
   @IsShoupNumber(IsNumberList()) readonly verificationKeys?: string[];
-  /** The public values of other schemes, in their own encoding, base64url. */
+  /** The public values of other schemes, or a reshared RSA key's bounds, in the scheme's encoding, base64url. */
   @MayBeAbsent() @Matches(canonical) @MaxLength(65536) readonly public?: string;
   /** Marks an imported elliptic-curve key. */
   @MayBeAbsent() @Equals(true) readonly imported?: true;

@@ -1,6 +1,6 @@
 /** @module Keys without a dealer on real nodes: generation, refresh, resharing and the certificate. */
 import { createHash, verify } from "node:crypto";
-import { readdir, writeFile } from "node:fs/promises";
+import { readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import { exportCertificate, type KeyCertificate } from "../../src/audit/certificate/certificate.js";
@@ -113,6 +113,9 @@ describe("keys without a dealer", function () {
       expect(await shareCounts(key)).to.deep.equal([0, 0, 1, 1, 1]);
       expect(await redeal(key, nodeNames)).to.deep.include({ ...done, epoch: 3 });
       await expectSigning(key);
+      const { exposures = [] } =
+        (await client.keys("other")).find((one) => one.keyId === keyId) ?? {};
+      expect(exposures.map(({ kind }) => kind)).to.deep.equal(algorithm === "rsa" ? ["dealt"] : []);
       expect((await client.destroyKey(keyId)).pending).to.deep.equal([]);
       expect(await shareCounts(key)).to.deep.equal([0, 0, 0, 0, 0]);
     });
@@ -192,6 +195,18 @@ describe("keys without a dealer", function () {
       expect(await certificateOf(await generate("rsa")).catch(String)).to.contain(
         "has no certificate",
       );
+    });
+
+    it("agrees with the audit report, which names the machine that held a dealt key", async () => {
+      const dealt = await generate("rsa");
+      const [auditor, out] = [await cluster.clientConfig("aud"), join(cluster.dir, "report.html")];
+      const { code, text } = await thsm("audit", "report", "--auditor", auditor, "--out", out);
+      expect(code, text).to.equal(0);
+      const rows = (await readFile(out, "utf8")).split("<tr");
+      const rowsOf = ({ keyId }: KeyInfo) =>
+        rows.filter((row) => row.includes(keyId.slice(0, 12))).join();
+      expect(rowsOf(key)).to.contain("none recorded").and.not.contain("dealt by");
+      expect(rowsOf(dealt)).to.contain("dealt by eve, which held the whole key");
     });
 
     it("is exported and compared with a DNSKEY by the commands", async () => {

@@ -2,7 +2,7 @@
 import { appendFile, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
-import type { KeyInfo } from "../../src/client/index.js";
+import type { HsmClient } from "../../src/client/index.js";
 import { TestCluster } from "../e2e/cluster.js";
 import { Knot, zone } from "../e2e/knot.js";
 import { spawnNodeWith } from "../node/harness.js";
@@ -13,14 +13,16 @@ import { storedBodies } from "./stored-bodies.js";
 describe("a generation by the nodes, for Knot", function () {
   this.timeout(180_000);
   let cluster: TestCluster;
+  let client: HsmClient;
 
   before(async () => {
     cluster = await TestCluster.start({
       prepare: ({ dir }) => appendFile(join(dir, "client/client.toml"), "\nenrollmentMs = 8000\n"),
     });
+    client = await cluster.client();
     await Knot.create(cluster, { kskSize: 0, zskSize: 0, delegations: 1, policy: "" });
   });
-  after(() => auditAndClose(cluster));
+  after(() => client.close().finally(() => auditAndClose(cluster)));
 
   const keymgr = () => cluster.run("keymgr", "-c", cluster.path("k/knot.conf"), zone, "generate");
   const attempts = async () => (await storedBodies(cluster, "THSM_KEY", "joint-proposed")).length;
@@ -30,8 +32,13 @@ describe("a generation by the nodes, for Knot", function () {
     const { code, text } = await keymgr();
     expect(code, text + (await cluster.log("pkcs11d"))).to.equal(0);
     expect((await attempts()) - before).to.be.within(1, mostAttempts);
-    const keys = await cluster.thsmJson<KeyInfo[]>("key", "list");
-    expect(keys.at(-1)).to.deep.include({ algorithm: "p256", threshold: 3, lacking: nodes });
+    const newest = (await client.keys("dns")).at(-1);
+    expect(newest).to.deep.include({
+      algorithm: "p256",
+      threshold: 3,
+      lacking: nodes,
+      exposures: [],
+    });
   }
 
   it("succeeds while a node is frozen", async () => {
@@ -86,6 +93,7 @@ describe("a generation by the nodes, for Knot", function () {
       expect(code, text).to.equal(0);
     } finally {
       await writeFile(file, config);
+      await cluster.processes.stop("n5");
       await Promise.all(["n1", "n5"].map((node) => startServing(cluster, node)));
     }
   });

@@ -21,7 +21,7 @@ import {
 } from "../../src/streams/subjects.js";
 import { TestCluster } from "../e2e/cluster.js";
 import { Knot } from "../e2e/knot.js";
-import { addNodes, approveAll } from "./new-nodes.js";
+import { addNodes, approveAll, startServing } from "./new-nodes.js";
 import { storedBodies } from "./stored-bodies.js";
 import { smallZone } from "./small-zone.js";
 import { until } from "../support/until.js";
@@ -149,6 +149,7 @@ for (const commit of commits) {
         for (const name of nodes.slice(0, threshold - 1)) await cluster.processes.stop(name);
         expect(await sign()).to.have.property("rid");
         await client.close();
+        for (const name of nodes.slice(0, threshold - 1)) await startServing(cluster, name);
       });
 
     step("moves its keys to new nodes without a dealer, once it has opted in", async () => {

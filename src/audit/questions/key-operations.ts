@@ -4,6 +4,7 @@
  */
 import type { Cluster } from "../../identity/cluster.js";
 import { wasActivated } from "../../keys/dealing.js";
+import { exposuresOf, type KeyExposure } from "../../keys/exposure.js";
 import { dnskeyNameOf, isImportedProposal } from "../../keys/group-key.js";
 import { isRefusal } from "../../keys/refusal.js";
 import {
@@ -72,6 +73,12 @@ export class KeyOperations {
       const text = `Any ${body.opening} of the custodians ${body.custodians.join(", ")} can reconstruct the key.`;
       this.#completed.push(operation(after, origin, { kind: "backup", text }));
     }
+  }
+
+  /** By key id: when a machine held the whole key. Keys that never signed are left out. */
+  exposures(): Record<string, KeyExposure[]> {
+    const used = [...this.#lives.all()].filter(({ dealing }) => wasActivated(dealing.state));
+    return Object.fromEntries(used.map((record) => [record.keyId, exposuresOf(record)]));
   }
 
   /** In the order of THSM_KEY. */

@@ -2,6 +2,9 @@
 import type { Command } from "commander";
 import { readCertificate } from "../../audit/certificate/certificate.js";
 import { verifyCertificate } from "../../audit/certificate/verify.js";
+import { backupHash } from "../../custodians/backup.js";
+import { envelopeMismatch, readBackupFile } from "../../custodians/joint-backup.js";
+import { readSavedFile } from "../../custodians/saved-file.js";
 import { zoneKeyOf, zoneRecords, type ZoneKey } from "../../dns/master-file.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { custodianSetText } from "../../identity/custodian.js";
@@ -17,6 +20,7 @@ import { clusterOf } from "./source.js";
 interface KeyFlags {
   readonly dnskey: string;
   readonly cluster?: string;
+  readonly backup?: string;
 }
 
 const dnssecAlgorithms: Readonly<Record<string, number>> = { p256: 13, ed25519: 15 };
@@ -28,6 +32,10 @@ export function addKeyCommand(program: Command, audit: Command): void {
     .argument("<certificate>", "a file from thsm key certificate")
     .requiredOption("--dnskey <record>", "one DNSKEY record, or a file that contains it")
     .option("--cluster <file>", "cluster.toml (default: in the directory of $THSM_AUDITOR_CONFIG)")
+    .option(
+      "--backup <file>",
+      "also check that this is the backup that the nodes made of the new key",
+    )
     .addHelpText(
       "after",
       `
@@ -55,6 +63,7 @@ Exit codes:
       try {
         const record = verifyCertificate(cluster, certificate);
         requireMatch(record, dnskey);
+        if (flags.backup !== undefined) await requireBackup(record, flags.backup);
         printCertified(options, record, dnskey);
       } catch (error) {
         if (!(error instanceof HsmError) || error.code !== "ERR_AUDIT_MISMATCH") throw error;
@@ -93,6 +102,15 @@ function requireMatch({ keyId, proposal }: KeyRecord, dnskey: ZoneKey): void {
   if (isSameAlgorithm && dnskeyNameOf(proposal) === dnskey.publicKey) return;
   const text = `the certificate is for key ${keyId}, but the DNSKEY with tag ${dnskey.keyTag} has another public key`;
   throw new HsmError("ERR_AUDIT_MISMATCH", text);
+}
+
+async function requireBackup({ dealing, backups }: KeyRecord, path: string): Promise<void> {
+  const bytes = await readSavedFile(path, "backup");
+  const isRecorded = backups.some(({ hash }) => hash === backupHash(bytes));
+  const fault = isRecorded
+    ? envelopeMismatch(readBackupFile(bytes), dealing)?.text
+    : "it is not the backup from the key's generation";
+  if (fault !== undefined) throw new HsmError("ERR_AUDIT_MISMATCH", `${path}: ${fault}`);
 }
 
 function printCertified(options: GlobalOptions, record: KeyRecord, { keyTag }: ZoneKey): void {

@@ -2,7 +2,7 @@
 import type { KeyExposure, KeyInfo } from "../../client/index.js";
 import { generationFault, type KeySettings } from "../../identity/key-settings.js";
 
-export function exposureLines({ exposures }: KeyInfo): string[] {
+export function exposureLines({ exposures }: Pick<KeyInfo, "exposures">): string[] {
   if (exposures.length === 0) return ["none recorded: the nodes generated this key"];
   return exposures.map(({ kind, client, time, isCertain }) =>
     isCertain

@@ -10,6 +10,7 @@ import { count, counted, day, duration, minute, percent } from "./format.js";
 import { untrusted, markup, type Content, type Html } from "./markup.js";
 import type { Report } from "./report.js";
 import { table } from "./table.js";
+import { exposureLines } from "../key/exposures.js";
 
 export function tiles({ statistics }: Report): Html {
   const { requests, signatures, decryptions, failed, open, latency, attempts } = statistics;
@@ -128,7 +129,7 @@ function kindOf({ algorithm, bits }: KeyStatistics): string {
   return { ed25519: "Ed25519", p256: "ECDSA P-256" }[algorithm] ?? algorithm;
 }
 
-export function keysSection({ statistics: { keys } }: Report): Html {
+export function keysSection({ statistics: { keys }, exposures: byKey }: Report): Html {
   const all = keys.values().toSorted((one, other) => other.signatures - one.signatures);
   const most = all[0]?.signatures ?? 0;
   return markup`<section><h2>Keys</h2>
@@ -144,6 +145,16 @@ ${table(
     bar(one.signatures, most),
     count(one.failed),
   ]),
+)}
+${table(
+  "Machines that have held each whole key. Custodians can also open a backup without leaving a record.",
+  ["Key", "Label", "Occasions"],
+  all.flatMap(({ key, label }) => {
+    const exposures = byKey[key];
+    if (exposures === undefined) return [];
+    const occasions = untrusted(exposureLines({ exposures }).join("; "));
+    return [[markup`<code>${key.slice(0, 12)}</code>`, untrusted(label), occasions]];
+  }),
 )}
 ${table(
   "Recorded life cycle of each key: time, THSM_KEY entry and member",

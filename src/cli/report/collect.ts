@@ -69,6 +69,7 @@ export async function collectReport(
     statistics,
     findings,
     operations: operations.list(),
+    exposures: operations.exposures(),
     nodes: {
       culprits,
       suspects,

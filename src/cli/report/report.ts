@@ -1,5 +1,6 @@
 /** @module The data that the HTML report shows. */
 import type { AuditSummary, Finding, KeyOperation, Statistics } from "../../audit/index.js";
+import type { KeyExposure } from "../../keys/exposure.js";
 
 export interface Report {
   readonly cluster: string;
@@ -13,6 +14,8 @@ export interface Report {
   readonly findings: readonly Finding[];
   /** Covers the whole audit log, regardless of the scope. */
   readonly operations: readonly KeyOperation[];
+  /** By key id. */
+  readonly exposures: Readonly<Record<string, readonly KeyExposure[]>>;
   /** `named`: the nodes that any finding names. */
   readonly nodes: Readonly<
     Record<"culprits" | "suspects" | "named" | "retired", ReadonlySet<string>>

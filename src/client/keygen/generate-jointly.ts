@@ -99,7 +99,7 @@ export class JointGeneration {
     const { suspects } = this.#disputes;
     const trusted = all.filter((node) => !suspects.includes(node));
     const present = (): string[] => trusted.filter((node) => !bus.health.isGone(node));
-    const endsMs = performance.now() + (this.#failure === undefined ? enrollmentMs : 0);
+    const endsMs = performance.now() + (trusted.length < minimum ? 0 : enrollmentMs);
     while (present().length < minimum && performance.now() < endsMs) {
       await pause(heartbeatPollMs, this.#signal);
     }
