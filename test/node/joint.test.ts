@@ -200,7 +200,7 @@ describe("keys without a dealer", function () {
     it("agrees with the audit report, which names the machine that held a dealt key", async () => {
       const dealt = await generate("rsa");
       const [auditor, out] = [await cluster.clientConfig("aud"), join(cluster.dir, "report.html")];
-      const { code, text } = await thsm("audit", "report", "--auditor", auditor, "--out", out);
+      const { code, text } = await thsm("audit", "report", "--auditor", auditor, "--html", out);
       expect(code, text).to.equal(0);
       const rows = (await readFile(out, "utf8")).split("<tr");
       const rowsOf = ({ keyId }: KeyInfo) =>

@@ -72,13 +72,17 @@ Exit codes:
           threads: jobsOf(flags.jobs),
           onProgress: showVerifyProgress(progress),
         });
-        const { summary, statistics, findings, operations } = report;
+        const { summary, statistics, findings, operations, exposures } = report;
         if (flags.html !== undefined) await writeAtomically(flags.html, renderPage(report));
         progress.end(
           summary.findings === 0 ? "the audit log is clean" : "the audit log is NOT clean",
         );
         const text = `wrote ${flags.html}: ${summary.findings} findings, ${summary.notes} notes`;
-        print(options, { ...auditReport(summary, findings), statistics, operations }, text);
+        print(
+          options,
+          { ...auditReport(summary, findings), statistics, operations, exposures },
+          text,
+        );
         process.exitCode = auditExitCode(summary);
       });
     });
