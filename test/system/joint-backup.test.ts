@@ -6,17 +6,30 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import {
+  clusterStatus,
   connect,
   publicKeyObject,
   type HsmClient,
   type KeyInfo,
   type RestoreOptions,
 } from "../../src/client/index.js";
+import { EnvelopeCollector } from "../../src/client/changes/envelopes.js";
 import type { CustodianKey } from "../../src/custodians/custodian-key.js";
-import { readBackupFile, type JointBackup } from "../../src/custodians/joint-backup.js";
+import {
+  jointBackupBytes,
+  sealEnvelope,
+  readBackupFile,
+  type JointBackup,
+} from "../../src/custodians/joint-backup.js";
 import { createCustodian, openCustodian } from "../../src/custodians/key-file.js";
 import { answerText, readRequest } from "../../src/custodians/restore-request.js";
 import { AdminConsole } from "../../src/identity/console.js";
+import { envelopeMessage, type SentEnvelope } from "../../src/streams/share-channel.js";
+import { thsmProgram } from "../e2e/cluster.js";
+import { failure } from "../support/errors.js";
+import { NatsProxy, type Packet } from "../support/proxy.js";
+import { replacements } from "../support/replace.js";
+import { run } from "../support/run.js";
 import { nodeNames, startCluster, type TestCluster } from "../support/cluster.js";
 import { startServing, type NodeProcess } from "../node/harness.js";
 
@@ -25,8 +38,11 @@ describe("backups without a dealer", function () {
   let cluster: TestCluster;
   let nodes: NodeProcess[] = [];
   let client: HsmClient;
+  /** Between the client and NATS. */
+  let proxy: NatsProxy;
   let directory: string;
   let custodians: CustodianKey[];
+  const replace = replacements();
 
   before(async () => {
     directory = await mkdtemp(join(tmpdir(), "thsm-backups-"));
@@ -43,10 +59,18 @@ describe("backups without a dealer", function () {
     nodes = await Promise.all(
       nodeNames.map(async (name) => startServing(await cluster.configure(name))),
     );
+    proxy = await NatsProxy.start(cluster.server.url);
+    const file = join(cluster.dir, "cluster.toml");
+    const text = await readFile(file, "utf8");
+    await writeFile(file, text.replace(`:${new URL(cluster.server.url).port}`, `:${proxy.port}`));
     client = await connect({ configFile: await cluster.clientConfig("eve") });
+  });
+  afterEach(() => {
+    proxy.lie = undefined;
   });
   after(async () => {
     await client.close();
+    proxy.close();
     for (const node of nodes) await node.kill();
     await cluster.stop();
     await rm(directory, { recursive: true });
@@ -56,12 +80,8 @@ describe("backups without a dealer", function () {
     custodians: custodians.map(({ name, key }) => ({ name, key })),
     directory,
   });
-  const generate = (
-    algorithm: KeyInfo["algorithm"],
-    more: object = { backup: backup() },
-    by = client,
-  ) =>
-    by.generateKey({
+  const generate = (algorithm: KeyInfo["algorithm"], more: object = { backup: backup() }) =>
+    client.generateKey({
       token: "other",
       label: randomBytes(4).toString("hex"),
       algorithm,
@@ -80,12 +100,12 @@ describe("backups without a dealer", function () {
   const refresh = async ({ keyId }: { keyId: string }) =>
     succeeded(await client.refreshKeys({ keyIds: [keyId] }));
 
-  async function redeal({ keyId }: { keyId: string }, more = {}, to = nodeNames, by = client) {
+  async function redeal({ keyId }: { keyId: string }, more: object = {}, to = nodeNames) {
     const approvals: Promise<void>[] = [];
     let hash = "";
     const approve = async (node: string) =>
       (await AdminConsole.open(join(cluster.dir, `${node}.toml`))).submit(hash, "approve");
-    const results = await by.redealKeys({
+    const results = await client.redealKeys({
       wishes: [{ keyId, nodes: to, threshold: 3 }],
       reason: "test",
       onProgress: (progress) => ({ hash } = progress),
@@ -96,7 +116,11 @@ describe("backups without a dealer", function () {
     return results;
   }
 
-  async function restore(path: string, more: Partial<RestoreOptions> = {}) {
+  async function restore(
+    path: string,
+    more: Partial<RestoreOptions> = {},
+    who = custodians.slice(1),
+  ) {
     const exchange = await mkdtemp(join(directory, "exchange-"));
     const answers: Promise<void>[] = [];
     const answer = async (one: CustodianKey, content: Uint8Array) =>
@@ -108,8 +132,7 @@ describe("backups without a dealer", function () {
       backups: [path],
       exchange,
       reason: "test",
-      onRequest: ({ content }) =>
-        answers.push(...custodians.slice(1).map((one) => answer(one, content))),
+      onRequest: ({ content }) => answers.push(...who.map((one) => answer(one, content))),
       ...more,
     });
     await Promise.all(answers);
@@ -164,4 +187,160 @@ describe("backups without a dealer", function () {
       await refresh(await restoreAsNew(key, path));
     });
   }
+
+  it("keeps the requirements of a reshared key in a dealer's backup", async () => {
+    // [keys] does not list these names, so a dealer generates the key.
+    const renamed = custodians.map(({ name, key }) => ({ name: `${name}2`, key }));
+    const key = await generate("ed25519", { backup: { directory, custodians: renamed } });
+    await refresh(key);
+    const more = { backup: backup(), usesDealer: true };
+    const path = pathOf(succeeded(await redeal(key, more)));
+    const expected = { version: 1, requires: ["resharing"] };
+    expect(await read(path)).to.deep.include(expected);
+    const made = await restoreAsNew(key, path);
+    expect(await read(pathOf(succeeded(await redeal(made, more))))).to.deep.include(expected);
+  });
+
+  const thsm = (...words: string[]) => run(process.execPath, [thsmProgram, ...words]);
+  const verify = (path: string) =>
+    thsm("--config", join(cluster.dir, "eve.toml"), "key", "backup", "verify", path);
+  const check = (path: string) =>
+    thsm(
+      "custodian",
+      "check",
+      "--key",
+      join(directory, "anna.custodian.key"),
+      "--code-source",
+      join(directory, "anna.code"),
+      path,
+    );
+  const partiesIn = async (key: KeyInfo) =>
+    (await read(pathOf(key))).envelopes.map(({ party }) => party);
+
+  function onEnvelope(node: string, change: (packet: Packet) => Packet[]): void {
+    proxy.lie = (packet) =>
+      packet.subject === `thsm.v1.beat.${node}` && packet.payload.includes('"envelope"')
+        ? change(packet)
+        : [packet];
+  }
+
+  function altered(packet: Packet): Packet[] {
+    const { node, joint, envelope: text } = JSON.parse(packet.payload.toString()) as SentEnvelope;
+    const envelope = JSON.stringify({ ...JSON.parse(text), ciphertext: "AAAA" });
+    const { payload, signature } = envelopeMessage(cluster.key(node), { node, joint, envelope });
+    const headers = packet.headers.replace(/ed25519 \S+ \S+/, signature);
+    return [{ ...packet, headers, payload: Buffer.from(payload) }];
+  }
+
+  /** The client records a file in which the first envelope does not open, and the next ones hold no share. */
+  async function generateForged(count: number): Promise<KeyInfo> {
+    const honest = Reflect.get(EnvelopeCollector.prototype, "file");
+    replace.value(
+      EnvelopeCollector.prototype,
+      "file",
+      async function (this: EnvelopeCollector, ...values) {
+        const { record, envelopes, ...head } = readBackupFile(
+          await honest.apply(this, values),
+        ) as JointBackup;
+        const forged = envelopes
+          .slice(0, count)
+          .map(({ party }) =>
+            sealEnvelope(
+              party === 1 ? { ...head, label: "another" } : head,
+              party,
+              Buffer.alloc(32, 1),
+            ),
+          );
+        return jointBackupBytes(head, record, [
+          ...(await Promise.all(forged)),
+          ...envelopes.slice(count),
+        ]);
+      },
+    );
+    return await generate("ed25519");
+  }
+
+  describe("with faults", () => {
+    it("repeats a lost envelope, and ignores one with a wrong signature", async () => {
+      let sent = 0;
+      onEnvelope("n2", (packet) =>
+        sent++ > 0
+          ? [packet]
+          : altered(packet).map((one) => Object.assign(one, { headers: packet.headers })),
+      );
+      const key = await generate("ed25519");
+      expect(sent).to.be.above(1);
+      expect(await partiesIn(key)).to.deep.equal([1, 2, 3, 4, 5]);
+      expect((await verify(pathOf(key))).text).to.match(/^good/m);
+    });
+
+    for (const [what, change] of [
+      ["missing", () => []],
+      ["wrong", altered],
+    ] as const) {
+      it(`generates the key without a node whose envelope is ${what}`, async () => {
+        onEnvelope("n2", change);
+        const key = await generate("ed25519");
+        expect(await partiesIn(key)).to.deep.equal([1, 3, 4, 5]);
+        succeeded(await restore(pathOf(key), { isRehearsal: true }));
+      });
+    }
+
+    it("reports the custodians of a resharing that failed after the nodes had dealt", async () => {
+      const key = await generate("ed25519", {});
+      onEnvelope("n2", altered);
+      const [result] = await redeal(key, { backup: { ...backup(), opening: 3 } });
+      expect(result?.failure).to.contain("n2 did not send a valid backup envelope");
+      const { backups } = await clusterStatus(join(cluster.dir, "eve.toml"));
+      expect(backups.find(({ opening }) => opening === 3)?.keys).to.deep.equal([key.label]);
+    });
+
+    it("restores a key despite f faulty envelopes, and reports them", async () => {
+      const path = pathOf(await generateForged(2));
+      expect((await verify(path)).text).to.match(/^FORGED .*parties 1, 2 are/m);
+      expect((await check(path)).text).to.match(/^right .*invalid envelopes of n1$/m);
+      succeeded(await restore(path));
+    });
+
+    it("refuses a recorded file with too few of the nodes' envelopes", async () => {
+      await failure(restore(pathOf(await generateForged(3))), "ERR_CONFLICT");
+    });
+
+    it("refuses an edited file", async () => {
+      const path = pathOf(await generate("ed25519"));
+      await writeFile(
+        path,
+        JSON.stringify(Object.assign(await read(path), { requires: undefined })),
+      );
+      expect((await check(path)).text).to.match(/^WRONG .*0 of the backup's 5 envelopes/m);
+      expect((await verify(path)).text).to.match(/^UNKNOWN/m);
+      await failure(restore(path), "ERR_CONFLICT");
+    });
+
+    it("waits for another custodian if two answers have too few envelopes in common", async () => {
+      const path = pathOf(await generate("ed25519"));
+      const { envelopes } = await read(path);
+      const omitted = [envelopes.slice(0, 2), envelopes.slice(3), []];
+      let ask: () => void;
+      const isAsked = new Promise<void>((resolve) => {
+        ask = resolve;
+      });
+      const who = custodians.map((one, i): CustodianKey =>
+        Object.assign({}, one, {
+          openSealed: async (...[sealed, info]: Parameters<CustodianKey["openSealed"]>) => {
+            if (i === 2) await isAsked;
+            const omits = omitted[i]?.some(({ parts }) => parts[i]?.enc === sealed.enc) === true;
+            return await one.openSealed(sealed, omits ? new Uint8Array() : info);
+          },
+        }),
+      );
+      const remarks: string[] = [];
+      const onRemark = (text: string) => {
+        remarks.push(text);
+        if (text.includes("also ask carla")) ask();
+      };
+      succeeded(await restore(path, { isRehearsal: true, onRemark }, who));
+      expect(remarks[0]).to.contain("a rehearsal reveals it");
+    });
+  });
 });

@@ -1,0 +1,154 @@
+/** @module The backup file of version 2: what its envelopes are bound to, and how large it gets. */
+import { expect } from "chai";
+import { backupHash } from "../../src/custodians/backup.js";
+import { custodianOf } from "../../src/custodians/custodian-key.js";
+import {
+  envelopeHash,
+  envelopeMismatch,
+  jointBackupBytes,
+  jointHeadOf,
+  readBackupFile,
+  sealEnvelope,
+} from "../../src/custodians/joint-backup.js";
+import { openFilePart } from "../../src/custodians/parts.js";
+import { answerText, readRequest, requestText } from "../../src/custodians/restore-request.js";
+import { maxBytes } from "../../src/custodians/saved-file.js";
+import { newDealing } from "../../src/keys/dealing.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
+import { signMessage } from "../../src/streams/envelope.js";
+import { JointRecorded } from "../../src/streams/joint.js";
+import { createSealingKey } from "../../src/streams/sealing.js";
+import { SentEnvelope } from "../../src/streams/share-channel.js";
+import { validated } from "../../src/validation/validate.js";
+import { keyOf } from "../keys/members.js";
+import { examples } from "../streams/examples.js";
+import { failure } from "../support/errors.js";
+import { numbersOf, testKey } from "../support/keys.js";
+import { fixture } from "../support/steps.js";
+
+const hash = "ab".repeat(32);
+const namesOf = (length: number) => Array.from({ length }, (_, i) => `m${i}`);
+
+/** The envelopes hold placeholders of the greatest length. */
+async function backupOf(bits: number, nodes: number, people: number) {
+  const threshold = Math.floor(nodes / 2) + 1;
+  const body = {
+    ...examples["proposed"]?.body,
+    ...numbersOf(testKey(bits, nodes, threshold)),
+    version: 2,
+    type: "joint-recorded",
+    requires: ["resharing"],
+    purpose: "redeal",
+    joint: hash,
+    transcript: hash,
+    threshold,
+    parties: namesOf(nodes),
+  };
+  const proposal = validated(JointRecorded, body, "ERR_INTERNAL");
+  const custodians = await Promise.all(
+    namesOf(people).map((name, i) => custodianOf(name, Buffer.alloc(32, i))),
+  );
+  const record = {
+    keyId: proposal.key,
+    label: "ksk",
+    id: "01",
+    proposal,
+    dealing: newDealing(proposal, hash),
+  };
+  const head = jointHeadOf(record as unknown as KeyRecord, { custodians, opening: 2 });
+  const envelopes = await Promise.all(
+    proposal.parties.map((_, i) => sealEnvelope(head, i + 1, Buffer.alloc(2046, i))),
+  );
+  const bytes = jointBackupBytes(head, proposal, envelopes);
+  const edited = (change: object) =>
+    readBackupFile(Buffer.from(JSON.stringify(Object.assign(readBackupFile(bytes), change))));
+  const dealing = {
+    envelopes: new Map(envelopes.map((one) => [one.party, envelopeHash(head, one)])),
+  };
+  return { proposal, custodian: custodians[0] ?? expect.fail(), envelopes, bytes, edited, dealing };
+}
+
+describe("a backup of envelopes", function () {
+  this.timeout(120_000);
+  const small = fixture(() => backupOf(1024, 3, 2));
+
+  it("opens, and matches the nodes' hashes, only with its own header and parties", async () => {
+    const { custodian, envelopes, edited, dealing } = await small();
+    expect(await openFilePart(custodian, edited({}))).to.have.keys("part");
+    expect(envelopeMismatch(edited({}), dealing)).to.equal(undefined);
+    const swapped = envelopes
+      .toReversed()
+      .map((one, i) => Object.assign({}, one, { party: i + 1 }));
+    for (const change of [
+      { label: "zsk" },
+      { requires: undefined },
+      { zone: "example." },
+      { dealing: "cd".repeat(32) },
+      { envelopes: swapped },
+    ]) {
+      await failure(openFilePart(custodian, edited(change)), "ERR_INVALID_KEY_SHARE");
+      expect(envelopeMismatch(edited(change), dealing)).to.include({ canRestore: false });
+    }
+    expect(envelopeMismatch(edited({ envelopes: envelopes.slice(1) }), dealing)).to.include({
+      canRestore: true,
+    });
+  });
+
+  it("does not pass an envelope off as a dealer's backup", async () => {
+    const { custodian, envelopes, edited, dealing } = await small();
+    const absent = ["party", "dealing", "recordHash", "record", "envelopes"].map((name) => [
+      name,
+      undefined,
+    ]);
+    const file = edited(Object.assign({ version: 1 }, envelopes[0], Object.fromEntries(absent)));
+    await failure(openFilePart(custodian, file), "ERR_INVALID_KEY_SHARE");
+    expect(envelopeMismatch(file, dealing)).to.include({ canRestore: false });
+  });
+
+  it("is refused with another record, or with repeated or malformed envelopes", async () => {
+    const {
+      proposal,
+      envelopes: [first],
+      edited,
+    } = await small();
+    for (const change of [
+      { record: Object.assign({}, proposal, { threshold: 3 }) },
+      { record: undefined },
+      { publicKey: "AAAA" },
+      { envelopes: [first, first] },
+      { envelopes: [first, null] },
+      { version: 1 },
+    ]) {
+      await failure(() => edited(change), "ERR_INVALID_ARGUMENT");
+    }
+  });
+
+  it("fits every size limit with 32 nodes and 16 custodians", async () => {
+    const {
+      proposal: { key },
+      custodian,
+      envelopes,
+      bytes,
+    } = await backupOf(4096, 32, 16);
+    validated(
+      SentEnvelope,
+      { node: "n1", joint: hash, envelope: JSON.stringify(envelopes[0]) },
+      "ERR_INTERNAL",
+    );
+    const { publicKey: sealingKey } = await createSealingKey();
+    const body = {
+      ...examples["redeal-wished"]?.body,
+      key,
+      sealingKey,
+      restores: backupHash(bytes),
+    };
+    const message = signMessage(keyOf("alice"), "THSM_KEY", `thsm.v1.key.${key}`, body);
+    const request = (length: number) =>
+      requestText(Array.from({ length }, () => ({ key, message, backup: bytes })));
+    const answer = await answerText(custodian, readRequest(Buffer.from(request(1))), 0);
+    expect(bytes.length).to.be.below(maxBytes.backup);
+    expect(1000 * answer.length).to.be.below(maxBytes.answer);
+    expect(request(100).length).to.be.below(maxBytes.request);
+    await failure(() => request(150), "ERR_INVALID_ARGUMENT");
+  });
+});
