@@ -12,6 +12,13 @@ describe("packed hashes", () => {
     expect(set.size).to.be.at.most(256);
   });
 
+  it("keep their strings short if all hashes start alike", () => {
+    const all = Array.from({ length: 4000 }, (_, i) => `000${hash("sha256", String(i)).slice(3)}`);
+    const set: PackedHashes = new Map();
+    expect([...all, ...all].filter((one) => addHash(set, one))).to.deep.equal(all);
+    expect(Math.max(...[...set.values()].map(({ length }) => length))).to.be.below(5000);
+  });
+
   it("do not match a part of a hash, or parts of two", () => {
     const set: PackedHashes = new Map();
     for (const one of ["aa01aa02", "aa03aa04"]) addHash(set, one);
