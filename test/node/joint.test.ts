@@ -19,6 +19,7 @@ import { StreamReader } from "../../src/streams/read.js";
 import { thsmProgram } from "../e2e/cluster.js";
 import { nodeNames, retire, startCluster, type TestCluster } from "../support/cluster.js";
 import { run } from "../support/run.js";
+import { commandsOf } from "../support/verify-page.js";
 import { startServing, type NodeProcess } from "./harness.js";
 
 describe("keys without a dealer", function () {
@@ -120,6 +121,19 @@ describe("keys without a dealer", function () {
       expect(await shareCounts(key)).to.deep.equal([0, 0, 0, 0, 0]);
     });
   }
+
+  it("lets an auditor recombine a reshared RSA key's signature as docs/verify.md says", async () => {
+    expect(await redeal(await generate("rsa"), nodeNames)).to.include({ epoch: 1 });
+    const [auditor, out] = [await cluster.clientConfig("aud"), join(cluster.dir, "export")];
+    await thsm("audit", "export", out, "--auditor", auditor);
+    // The newest result is the test signature of the resharing.
+    const script = commandsOf("Verify an export", -2).replace(
+      "THSM_AUDIT.ndjson | head",
+      "THSM_AUDIT.ndjson | tail",
+    );
+    const { text } = await run("bash", ["-c", `cd ${out}\n${script}\nfield "$dealing" purpose`]);
+    expect(text).to.contain("the shares make the signature\nredeal");
+  });
 
   it("returns one key to concurrent and repeated calls of one operation", async () => {
     const call = () => generate("ed25519", { operationId: Buffer.alloc(16, 7) });

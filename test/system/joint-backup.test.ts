@@ -343,4 +343,33 @@ describe("backups without a dealer", function () {
       expect(remarks[0]).to.contain("a rehearsal reveals it");
     });
   });
+
+  it("is compared with the key's certificate by thsm audit key", async () => {
+    const [key, other] = [await generate("ed25519"), await generate("ed25519")];
+    const command = (...words: string[]) => run(process.execPath, [thsmProgram, ...words]);
+    const out = join(directory, "certificate");
+    await command(
+      "--config",
+      join(cluster.dir, "eve.toml"),
+      "key",
+      "certificate",
+      key.keyId,
+      "--out",
+      out,
+    );
+    const dnskey = `257 3 15 ${Buffer.from(key.point ?? []).toString("base64")}`;
+    const audit = [
+      "audit",
+      "key",
+      out,
+      "--cluster",
+      join(cluster.dir, "cluster.toml"),
+      "--dnskey",
+      dnskey,
+    ];
+    expect((await command(...audit, "--backup", pathOf(key))).text).to.match(
+      /^CERTIFIED[^]*any 2 of anna/,
+    );
+    expect((await command(...audit, "--backup", pathOf(other))).code).to.equal(3);
+  });
 });
