@@ -15,8 +15,8 @@ export function openReceipts(bus: Pick<Bus, "keys">, keyId: string): OpenReceipt
   const record = bus.keys.record(keyId);
   if (record?.state !== "active") return { pending: [], unconfirmed: [] };
   const pending = [...new Set(record.others.flatMap((dealing) => nodesWithShare(dealing)))];
-  const unconfirmed = pending.length === 0 ? [] : unconfirmedNodes(record.dealing);
   const lost = [...new Set(record.others.flatMap(lostWithShare))];
+  const unconfirmed = pending.length + lost.length === 0 ? [] : unconfirmedNodes(record.dealing);
   if (lost.length === 0) return { pending, unconfirmed };
   const canLostReconstruct = record.others.some(
     (dealing) => lostWithShare(dealing).length > toleratedCompromises(dealing.proposal),
@@ -37,15 +37,18 @@ export async function awaitReceipts<
   results: readonly T[],
   signal: AbortSignal,
 ): Promise<(T & OpenReceipts)[]> {
-  const now = (): (T & OpenReceipts)[] =>
-    results.map((one) => ({ ...one, ...openReceipts(bus, one.keyId) }));
-  const isOpen = ({ pending, failure }: T & OpenReceipts): boolean =>
-    failure === undefined && pending.length > 0;
+  // Called after every event, so it verifies no proof.
+  const isOpen = ({ keyId, failure }: T): boolean => {
+    const record = bus.keys.record(keyId);
+    if (failure !== undefined || record?.state !== "active") return false;
+    // An earlier dealing stays active until all new shares are confirmed, even if all its holders are lost.
+    return record.others.some((one) => one.state === "active" || nodesWithShare(one).length > 0);
+  };
   try {
-    await waitFor(bus, () => !now().some(isOpen), signal, AbortSignal.timeout(longestMs));
+    await waitFor(bus, () => !results.some(isOpen), signal, AbortSignal.timeout(longestMs));
   } catch (error) {
     // The new shares are already active, so a cancellation ends only the wait.
     if (!signal.aborted) throw error;
   }
-  return now();
+  return results.map((one) => ({ ...one, ...openReceipts(bus, one.keyId) }));
 }

@@ -9,6 +9,7 @@ import { publishDecision } from "../keys/decisions.js";
 import { planSharing, type RedealPlan } from "../redeal/plan.js";
 import { RedealRun, type KeySource, type OpenRedeal } from "../redeal/run.js";
 import { Exchange, exchangePollMs, type OpenedBackup } from "./exchange.js";
+import { rehearsedReason } from "../../keys/exposure.js";
 
 interface RestorePlan extends RedealPlan {
   readonly backup: OpenedBackup;
@@ -122,7 +123,7 @@ class Rehearsal extends Custodians implements KeySource<RestorePlan> {
       if (signal.aborted) throw cause;
       fault = describeError(cause);
     }
-    await driver.cancel(fault ?? "it was a rehearsal: the backup opens the key");
+    await driver.cancel(fault ?? rehearsedReason);
     return fault;
   }
 }
