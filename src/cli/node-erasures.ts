@@ -18,6 +18,8 @@ const causes: Readonly<Record<ErasureCause, string>> = {
   restored: "the key was restored from a backup",
   unsupported: "the key requires a later release, whose rules may forbid the erasure",
   superseded: "the key now signs with shares that were not derived from this one",
+  unproven:
+    "DO NOT ERASE: the new holders have not proved that they have the key, which may depend on this share",
   contradicted:
     "this share has been used, but THSM_KEY says that it was never active: run thsm cluster recover first",
   unrecorded: "THSM_KEY has no record of this share: it may belong to a key that you still need",

@@ -21,6 +21,7 @@ const causes = [
   "contradicted",
   "unrecorded",
   "unsupported",
+  "unproven",
 ] as const;
 export type ErasureCause = (typeof causes)[number];
 

@@ -60,6 +60,8 @@ export interface DealingRecord {
   readonly complaints: ReadonlyMap<number, Complaint>;
   /** Parties that hold a share of the activated dealing, ascending. */
   readonly holders: readonly number[];
+  /** `holders`, and those that have since reported an erasure. */
+  readonly everHolders: readonly number[];
   /** Parties that have seen the activation and read their shares back from disk. */
   readonly confirmed: ReadonlySet<number>;
   /** Party → the proof in its confirmation, which `settlement.ts` verifies. */
@@ -144,6 +146,7 @@ export function newDealing(proposal: Dealing, hash: string, base?: DealingRecord
     knowZone: new Set(),
     complaints: new Map(),
     holders: [],
+    everHolders: [],
     confirmed: new Set(),
     proofs: new Map(),
     envelopes: new Map(),
@@ -212,11 +215,17 @@ export function afterParty(
   }
   // If the minimum is below the number of parties, a party may accept after the activation, and then sign.
   if (state !== "active") return adding("accepted");
-  return { ...adding("accepted"), holders: ascending([...holders, party]) };
+  const everHolders = [...dealing.everHolders, party];
+  return { ...adding("accepted"), holders: ascending([...holders, party]), everHolders };
 }
 
 export function holderNames({ parties, holders }: DealingRecord): string[] {
   return holders.flatMap((party) => parties[party - 1] ?? []);
+}
+
+/** The parties that missed the key's generation, and so never had a share of this dealing. */
+export function neverHolders({ parties, everHolders }: DealingRecord): string[] {
+  return parties.filter((_, i) => !everHolders.includes(i + 1));
 }
 
 export function receiverNames({ parties, absent }: DealingRecord): string[] {

@@ -97,7 +97,8 @@ export function takeOver(
   lost: readonly string[] = [],
 ): KeyRecord {
   const mark = (one: DealingRecord) => ({ ...one, lost: [...new Set([...one.lost, ...lost])] });
-  const active: DealingRecord = { ...next, state: "active", holders: ascending(next.accepted) };
+  const holders = ascending(next.accepted);
+  const active: DealingRecord = { ...next, state: "active", holders, everHolders: holders };
   const isAuthorised = before.isAuthorised || next.kind !== "generation";
   return signingWith({ ...mapDealings(before, mark), state: "active", isAuthorised }, active);
 }

@@ -6,19 +6,28 @@ import { jointSchemeOf } from "../scheme/schemes.js";
 import type { JointDealt, JointReady } from "../streams/joint.js";
 import type { Proposal } from "../streams/key-event.js";
 import { fromBase64url, fromHex } from "../util/encoding.js";
-import { holderNames, receiverNames, type DealingRecord } from "./dealing.js";
+import { neverHolders, type DealingRecord } from "./dealing.js";
 import { followsFrom, thresholdKeyOf } from "./group-key.js";
 import { hashOf } from "./joint.js";
-import { dealingWith, type JointRecord, type KeyRecord } from "./key-record.js";
+import {
+  dealingWith,
+  redealsOf,
+  type JointRecord,
+  type KeyRecord,
+  type RedealRequest,
+} from "./key-record.js";
 
 export type Announcement = Pick<JointReady, "sealingKey" | "subsetKeys" | "commitmentHash">;
 
 /**
  * The nodes that must prove their share of a dealing to receive the next one. A receipt for an erasure exempts no node,
- * because a copy of its identity key could have signed it.
+ * because a copy of its identity key could have signed it. An absence must also be in the approved request, because NATS
+ * can hide a late acceptance after the approval.
  */
-export function provingNodes(base: DealingRecord): string[] {
-  return base.protocol === "generation" ? holderNames(base) : receiverNames(base);
+export function provingNodes(base: DealingRecord, request?: RedealRequest): string[] {
+  const { absent = [] } = request?.type === "reshare-proposed" ? request : {};
+  const exempt = neverHolders(base).filter((node) => absent.includes(node));
+  return base.parties.filter((node) => !exempt.includes(node));
 }
 
 /** The methods take the attempt's latest record, which has its events only while it is open. */
@@ -46,7 +55,8 @@ export class JointRound {
     this.scheme = scheme;
     this.#joint = joint;
     this.#baseParties = base?.parties ?? parties;
-    this.provers = base === undefined ? [] : provingNodes(base);
+    const redeal = redealsOf(record).find(({ hash }) => hash === joint.parent);
+    this.provers = base === undefined ? [] : provingNodes(base, redeal?.request);
     this.plan = {
       purpose,
       base: base && open(base),

@@ -8,7 +8,7 @@ import { neverEnds } from "../streams/key-attributes.js";
 import { isStep, type KeyEvent, type StepEvent } from "../streams/keys.js";
 import { recordBackup } from "./backups.js";
 import { advanceChange, requestChange } from "./change.js";
-import { afterParty, newDealing, type PartyKeyEvent } from "./dealing.js";
+import { afterParty, newDealing, wasActivated, type PartyKeyEvent } from "./dealing.js";
 import { destroy, later, retain, revive } from "./destruction.js";
 import { fallBack, mapDealings } from "./epochs.js";
 import { dealingWith, type KeyRecord, type Members, type Outcome } from "./key-record.js";
@@ -91,7 +91,7 @@ function applyPartyEvent(members: Members, before: KeyRecord, event: PartyKeyEve
   const dealing = dealingWith(before, event.proposal);
   if (dealing === undefined) return unknownProposal();
   // NATS has shown the node another history, in which a refresh gave it a share that is as good as the erased one.
-  const holds = event.type === "joint-erased" && dealing.state === "retired" ? event.holds : [];
+  const holds = event.type === "joint-erased" && wasActivated(dealing.state) ? event.holds : [];
   if (holds.some((one) => (dealingWith(before, one) ?? members.forgotten?.(one)) === undefined)) {
     return conflict("the node still holds a share of a dealing that the stream does not show");
   }

@@ -54,6 +54,8 @@ class RequestWithOptions extends RedealRequestEvent {
 
 export class ReshareProposed extends RequestWithOptions {
   @Equals("reshare-proposed") readonly type = "reshare-proposed";
+  /** Parties of the present dealing that never had a share of it. */
+  @MayBeAbsent() @IsNameList() readonly absent?: string[];
 }
 
 export class RedealWished extends RequestWithOptions {

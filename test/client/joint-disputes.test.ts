@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Disputes } from "../../src/client/changes/disputes.js";
 
 const nodes = ["n1", "n2", "n3", "n4", "n5"];

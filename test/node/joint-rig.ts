@@ -166,7 +166,7 @@ export class JointRig {
     const message = this.#signed(signer, body);
     const refusal = this.#store(message, body);
     await this.settle();
-    if (refusal !== undefined) throw refusal;
+    if (refusal instanceof Error) throw refusal;
     return message.hash;
   }
 
@@ -176,6 +176,26 @@ export class JointRig {
     const options = { token: "zones", label: "", algorithm, requires: ["dealerless", "resharing"] };
     const blank = { algorithm, scheme, threshold, parties: 3, numbers: {} };
     await this.publish("alice", proposalOf(terms, keyId, options, blank, nodes) as Body);
+  }
+
+  /** A 2-of-3 Ed25519 key from a dealer, of which these nodes get a share. */
+  async deal(holders: readonly MemberName[], client: MemberName = "alice"): Promise<void> {
+    const options = { token: "zones", label: "", algorithm: "ed25519" } as const;
+    const dealt = (await schemeFor(options).prepare(0, () => undefined))(3, 2);
+    const terms = { client, threshold: 2, minimum: 2, enrollmentMs: 60_000 };
+    const proposal = await this.publish(
+      client,
+      proposalOf(terms, keyId, options, dealt.record, nodes) as Body,
+    );
+    for (const node of holders) {
+      const { directory, store, custody } = this.running.get(node)!;
+      const entry = directory.find(keyId)!;
+      await store.save(entry.binding, dealt.secretOf(entry.party));
+      custody.consider(entry);
+    }
+    await this.settle();
+    const test = { session: randomId(), rid: randomId() };
+    await this.publish(client, { type: "activated", proposal, accepted: [1, 2], ...test });
   }
 
   async attempt(dealers: number[], more: object = {}): Promise<void> {

@@ -1,5 +1,7 @@
 /** @module Each rule of a joint dealing, against a member that breaks it. test/scheme has the rules of the arithmetic. */
 import { expect } from "chai";
+import { openReceipts } from "../../src/client/changes/receipts.js";
+import { KeyMaker } from "../../src/client/keygen/key-maker.js";
 import { validFor } from "../../src/client/keys/decisions.js";
 import { nodesWithShare } from "../../src/keys/dealing.js";
 import { proposedNumbers } from "../../src/keys/group-key.js";
@@ -10,6 +12,7 @@ import { requireAllowed } from "../../src/node/signing/policy.js";
 import { openKey, schemeOfNew } from "../../src/scheme/index.js";
 import type { SealedShare } from "../../src/streams/deals.js";
 import { messageHeaders } from "../../src/streams/envelope.js";
+import { reasonAfter } from "../../src/streams/erasures.js";
 import type { SignRequest } from "../../src/streams/requests.js";
 import { createSealingKey } from "../../src/streams/sealing.js";
 import { shareMessage } from "../../src/streams/share-channel.js";
@@ -178,6 +181,14 @@ describe("the rules of joint dealings", () => {
         expect(rig.shareCounts).to.deep.equal([1, 1, 1]);
       });
 
+      it("n1 complains before a client with a short timeout gives up", async () => {
+        await rig.recordDealing(validFor(24_000));
+        const now = performance.now.bind(performance);
+        performance.now = () => now() + 6000;
+        await rig.settle().finally(() => Reflect.deleteProperty(performance, "now"));
+        expectBlamed("n3", "no sub-share");
+      });
+
       it("a restart of n1 ends the attempt, but not a restart of a node that has its share", async () => {
         await rig.recordDealing();
         await rig.restart("n2", {});
@@ -323,6 +334,9 @@ describe("the rules of joint dealings", () => {
       }
       expect(unconfirmedNodes(rig.record.dealing)).to.deep.equal([]);
       expect(rig.shareCounts[0]).to.equal(1);
+      expect(rig.running.get("n1")?.custody.kept.map(({ cause }) => cause)).to.deep.equal([
+        "unproven",
+      ]);
     });
 
     it("a receipt does not count while its node holds a share from another history", async () => {
@@ -333,6 +347,26 @@ describe("the rules of joint dealings", () => {
       expect(honest?.["holds"]).to.deep.equal([rig.record.dealing.hash]);
     });
 
+    it("nor does that receipt count if NATS delivers it early, and hides the confirmation", async () => {
+      rig.tamper = (body) => (body.type === "joint-confirmed" ? undefined : body);
+      await rig.complete([1, 2]);
+      const receipt = {
+        type: "joint-erased",
+        party: 3,
+        proposal: rig.joint.dealing,
+        holds: ["f".repeat(64)],
+      };
+      expect(await refusal(rig.publish("n3", receipt))).to.contain("still holds a share");
+    });
+
+    it("a missing confirmation is reported also if all old holders are lost", async () => {
+      rig.tamper = (body) => (body.type === "joint-confirmed" ? undefined : body);
+      await rig.complete([1, 2]);
+      const record = { ...rig.record, others: [{ ...rig.record.others[0], lost: nodes }] };
+      const receipts = openReceipts({ keys: { record: () => record } } as never, keyId);
+      expect(receipts).to.deep.include({ pending: [], unconfirmed: nodes });
+    });
+
     it("the record stops growing with refreshes", async () => {
       const sizes: number[][] = [];
       for (let i = 0; i < 20; i++) {
@@ -340,6 +374,81 @@ describe("the rules of joint dealings", () => {
         sizes.push([rig.record.changes.length, rig.record.others.length]);
       }
       expect(sizes.at(-1)).to.deep.equal(sizes.at(-2));
+    });
+  });
+
+  describe("for a dealt key", () => {
+    async function expectNoSubShare(redeal: string): Promise<void> {
+      await rig.attempt([1, 2], { redeal });
+      const { publicKey: sealingKey } = await createSealingKey();
+      await rig.publish("n3", {
+        type: "joint-ready",
+        proposal: rig.joint.hash,
+        sealingKey,
+        subsetKeys: [],
+      });
+      expectBlamed("n3", "an invalid announcement");
+      expect(rig.packets).to.deep.equal([]);
+    }
+
+    it("a forged erasure does not make a holder a newcomer", async () => {
+      await rig.deal(nodes);
+      rig.running.delete("n3");
+      const { hash: proposal } = rig.record;
+      await rig.publish("bob", {
+        type: "destroyed",
+        proposal,
+        reason: reasonAfter("1".repeat(64), "stale"),
+      });
+      await rig.publish("n3", { type: "erased", proposal, party: 3 });
+      await expectNoSubShare(await rig.request(["n1", "n2"], { absent: ["n3"] }));
+    });
+
+    it("nor does a hidden acceptance, unless the administrators have approved that", async () => {
+      await rig.deal(["n1", "n2"]);
+      rig.running.delete("n3");
+      await expectNoSubShare(await rig.request(["n1", "n2"]));
+      await rig.restart("n3", {});
+      await rig.complete([1, 2], { redeal: await rig.request(["n1", "n2"], { absent: ["n3"] }) });
+      expect(rig.shareCounts).to.deep.equal([1, 1, 1]);
+    });
+  });
+
+  describe("a client that finds a key under its call's id", () => {
+    function generate(isDealerless: boolean): Promise<string> {
+      const ready = () => Promise.resolve();
+      const bus = {
+        keys: { catchUp: ready, until: ready, record: () => rig.record, info: () => ({}) },
+      };
+      const context = {
+        config: { name: "alice", enrollmentMs: 1000 },
+        cluster,
+        closing: new AbortController().signal,
+        sweep: ready,
+      };
+      const options = { token: "zones", label: "", algorithm: "ed25519", isDealerless } as const;
+      return refusal(
+        new KeyMaker(context as never).findOrMake(bus as never, options, Date.now() + 60_000),
+      );
+    }
+
+    it("refuses another client's", async () => {
+      await rig.deal(nodes, "bob");
+      expect(await generate(false)).to.contain("client bob has created a key of its own");
+    });
+
+    it("takes its own dealt key only if the call allows a dealer", async () => {
+      await rig.deal(nodes);
+      expect(await generate(false)).to.equal("accepted");
+      expect(await generate(true)).to.contain("has dealt key");
+    });
+
+    it("refuses one that fewer than k nodes have confirmed", async () => {
+      rig.tamper = (body) =>
+        body.type === "joint-confirmed" && body.node !== "n1" ? undefined : body;
+      await rig.propose("ed25519", 2);
+      await rig.complete(everyone);
+      expect(await generate(true)).to.contain("n2, n3 did not confirm");
     });
   });
 

@@ -1,3 +1,4 @@
+import { expect } from "chai";
 import { silentLogger } from "../../src/log.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import { KeyDirectory, type KeyEntry } from "../../src/node/keys/key-directory.js";
@@ -12,7 +13,7 @@ import { memoryCluster, storedMessage } from "./memory-cluster.js";
 const { cluster, keys } = memoryCluster();
 
 /** A sound proposal for token "zones". */
-function proposed(): KeyEntry {
+function proposed(more: object = {}): KeyEntry {
   const { subject = "", body } = examples["proposed"] ?? {};
   const numbers = {
     ...numbersOf(testKey(1024)),
@@ -20,7 +21,7 @@ function proposed(): KeyEntry {
     parties: ["n1", "n2", "n3"],
     minimum: 2,
   };
-  const event = { ...body, ...numbers, time: timeFromNow(), expires: timeFromNow(60_000) };
+  const event = { ...body, ...numbers, ...more, time: timeFromNow(), expires: timeFromNow(60_000) };
   const ignored = new IgnoredMessages(silentLogger);
   const directory = new KeyDirectory({ cluster, node: "n1", ignored, onChange: () => undefined });
   directory.apply(storedMessage(keys.alice, streamNames.keys, subject, event));
@@ -36,6 +37,14 @@ describe("what a node takes from a dealer", () => {
     const store = { keys: [], hasShareOf: (key: string) => key === entry.record.keyId };
     const intake = new ShareIntake({ cluster, store, directory: { find: () => entry }, ...times });
     await failure(() => intake.requireAcceptable(entry), "ERR_CONFLICT");
+  });
+
+  it("excludes an RSA record with the bounds of a resharing", () => {
+    const entry = proposed({ public: "AQ" });
+    const times = { clockToleranceMs: 30_000, dealLifetimeMs: 120_000, now: Date.now };
+    const store = { keys: [], hasShareOf: () => false };
+    const intake = new ShareIntake({ cluster, store, directory: { find: () => entry }, ...times });
+    expect(() => intake.requireAcceptable(entry)).to.throw("only a joint dealing");
   });
 
   it("leaves room for other tokens' keys, however many one has", async () => {

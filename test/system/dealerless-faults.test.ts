@@ -22,7 +22,10 @@ describe("a generation by the nodes, for Knot", function () {
     client = await cluster.client();
     await Knot.create(cluster, { kskSize: 0, zskSize: 0, delegations: 1, policy: "" });
   });
-  after(() => client.close().finally(() => auditAndClose(cluster)));
+  after(async () => {
+    await client.close();
+    await auditAndClose(cluster);
+  });
 
   const keymgr = () => cluster.run("keymgr", "-c", cluster.path("k/knot.conf"), zone, "generate");
   const attempts = async () => (await storedBodies(cluster, "THSM_KEY", "joint-proposed")).length;

@@ -4,10 +4,11 @@ import type { Cluster } from "../../identity/cluster.js";
 import { isBlank } from "../../keys/dealing.js";
 import { jointsOf, type JointRecord, type KeyRecord } from "../../keys/key-record.js";
 import { KeyTracker } from "../../keys/key-tracker.js";
+import { openMember } from "../../members/member.js";
 import { carry, IsCarriedList, type CarriedMessage } from "../../streams/carried.js";
 import type { SignedMessage } from "../../streams/envelope.js";
 import type { KeyEventType } from "../../streams/keys.js";
-import type { StreamReader } from "../../streams/read.js";
+import { StreamReader } from "../../streams/read.js";
 import { keySubject, streamNames } from "../../streams/subjects.js";
 import { decodeText, readSmallFile } from "../../util/small-file.js";
 import { parseJson, validated } from "../../validation/validate.js";
@@ -61,6 +62,18 @@ export class GenerationReplay {
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` unless the nodes generated the key; `ERR_BROKER_UNREACHABLE` */
 export async function exportCertificate(
+  configFile: string,
+  keyId: string,
+): Promise<KeyCertificate> {
+  const { cluster, connection } = await openMember(configFile);
+  try {
+    return await collect(new StreamReader(connection), cluster, keyId);
+  } finally {
+    await connection.close();
+  }
+}
+
+async function collect(
   reader: Pick<StreamReader, "nextEntry">,
   cluster: Cluster,
   keyId: string,

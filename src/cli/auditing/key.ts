@@ -1,17 +1,15 @@
 /** @module `thsm audit key`: verifies a certificate of generation offline, against a DNSKEY. */
 import type { Command } from "commander";
-import { readCertificate } from "../../audit/certificate/certificate.js";
-import { verifyCertificate } from "../../audit/certificate/verify.js";
-import { backupHash } from "../../custodians/backup.js";
-import { envelopeMismatch, readBackupFile } from "../../custodians/joint-backup.js";
+import {
+  certifiedKey,
+  readCertificate,
+  verifyCertificate,
+  type CertifiedKey,
+} from "../../audit/index.js";
 import { readSavedFile } from "../../custodians/saved-file.js";
 import { zoneKeyOf, zoneRecords, type ZoneKey } from "../../dns/master-file.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { custodianSetText } from "../../identity/custodian.js";
-import { receiverNames } from "../../keys/dealing.js";
-import { dnskeyNameOf, toleratedCompromises } from "../../keys/group-key.js";
-import type { KeyRecord } from "../../keys/key-record.js";
-import { unconfirmedNodes } from "../../keys/settlement.js";
 import { oneLine } from "../../util/one-line.js";
 import { decodeText, readSmallFile } from "../../util/small-file.js";
 import { print, type GlobalOptions } from "../context.js";
@@ -22,8 +20,6 @@ interface KeyFlags {
   readonly cluster?: string;
   readonly backup?: string;
 }
-
-const dnssecAlgorithms: Readonly<Record<string, number>> = { p256: 13, ed25519: 15 };
 
 export function addKeyCommand(program: Command, audit: Command): void {
   audit
@@ -62,9 +58,9 @@ Exit codes:
       const [certificate, dnskey] = [await readCertificate(file), await readDnskey(flags.dnskey)];
       try {
         const record = verifyCertificate(cluster, certificate);
-        requireMatch(record, dnskey);
-        if (flags.backup !== undefined) await requireBackup(record, flags.backup);
-        printCertified(options, record, dnskey);
+        const backup =
+          flags.backup === undefined ? undefined : await readSavedFile(flags.backup, "backup");
+        printCertified(options, certifiedKey(record, dnskey, backup));
       } catch (error) {
         if (!(error instanceof HsmError) || error.code !== "ERR_AUDIT_MISMATCH") throw error;
         const { message: reason } = error;
@@ -97,38 +93,16 @@ async function readDnskey(given: string): Promise<ZoneKey> {
   }
 }
 
-function requireMatch({ keyId, proposal }: KeyRecord, dnskey: ZoneKey): void {
-  const isSameAlgorithm = dnssecAlgorithms[proposal.algorithm] === dnskey.algorithm;
-  if (isSameAlgorithm && dnskeyNameOf(proposal) === dnskey.publicKey) return;
-  const text = `the certificate is for key ${keyId}, but the DNSKEY with tag ${dnskey.keyTag} has another public key`;
-  throw new HsmError("ERR_AUDIT_MISMATCH", text);
-}
-
-async function requireBackup({ dealing, backups }: KeyRecord, path: string): Promise<void> {
-  const bytes = await readSavedFile(path, "backup");
-  const isRecorded = backups.some(({ hash }) => hash === backupHash(bytes));
-  const fault = isRecorded
-    ? envelopeMismatch(readBackupFile(bytes), dealing)?.text
-    : "it is not the backup from the key's generation";
-  if (fault !== undefined) throw new HsmError("ERR_AUDIT_MISMATCH", `${path}: ${fault}`);
-}
-
-function printCertified(options: GlobalOptions, record: KeyRecord, { keyTag }: ZoneKey): void {
-  const { keyId, label, createdAt, proposal, dealing, backups } = record;
-  const { threshold, absent } = dealing;
-  const [nodes, unconfirmed] = [receiverNames(dealing), unconfirmedNodes(dealing)];
-  const [backup] = backups;
-  const { custodians = [], opening } = backup ?? {};
+function printCertified(options: GlobalOptions, key: CertifiedKey): void {
+  const { keyId, label, keyTag, createdAt, threshold, nodes, absent, unconfirmed, backup } = key;
   const lines = [
     `CERTIFIED: the nodes generated the DNSKEY with tag ${keyTag} without a dealer`,
     `  key         ${keyId} ${label}`,
-    `  requested   by ${proposal.client} at ${createdAt}`,
+    `  requested   by ${key.client} at ${createdAt}`,
     `  nodes       ${nodes.join(", ")}${absent.length === 0 ? "" : `; absent: ${absent.join(", ")}`}`,
-    `  threshold   ${threshold}; compromised nodes tolerated: ${toleratedCompromises(proposal)}`,
+    `  threshold   ${threshold}; compromised nodes tolerated: ${key.tolerates}`,
     `  confirmed   ${unconfirmed.length === 0 ? "by all these nodes" : `NOT by ${unconfirmed.join(", ")}: do not publish a DS record yet`}`,
     `  custodians  ${backup === undefined ? "none" : `${custodianSetText(backup)} can obtain the key`}`,
   ];
-  const facts = { keyId, label, keyTag, createdAt, threshold, nodes, absent, unconfirmed };
-  const value = { version: 1, certified: true, ...facts, custodians, opening };
-  print(options, value, lines.map(oneLine).join("\n"));
+  print(options, { version: 1, certified: true, ...key }, lines.map(oneLine).join("\n"));
 }

@@ -1,9 +1,7 @@
 /** @module `thsm key certificate`: exports the proof that the nodes generated a key. */
 import { writeFile } from "node:fs/promises";
 import type { Command } from "commander";
-import { exportCertificate } from "../../audit/certificate/certificate.js";
-import { openMember } from "../../members/member.js";
-import { StreamReader } from "../../streams/read.js";
+import { exportCertificate } from "../../audit/index.js";
 import { escapeJson } from "../../util/one-line.js";
 import { chooseKey, configFile, print, withClient, type GlobalOptions } from "../context.js";
 import { exitCodes } from "../exit-codes.js";
@@ -30,12 +28,7 @@ ${exitCodes}`,
     .action(async (wanted: string, { token, out }: { token?: string; out?: string }) => {
       const options = program.opts<GlobalOptions>();
       const { keyId } = await withClient(options, (client) => chooseKey(client, token, wanted));
-      const { cluster, connection } = await openMember(configFile(options));
-      const certificate = await exportCertificate(
-        new StreamReader(connection),
-        cluster,
-        keyId,
-      ).finally(() => connection.close());
+      const certificate = await exportCertificate(configFile(options), keyId);
       // `print` would escape a label's control characters in a way that is not JSON.
       const json = JSON.stringify(certificate, undefined, 2).split("\n").map(escapeJson).join("\n");
       if (out !== undefined) await writeFile(out, `${json}\n`);

@@ -1,6 +1,6 @@
 /** @module The data that the HTML report shows. */
 import type { AuditSummary, Finding, KeyOperation, Statistics } from "../../audit/index.js";
-import type { KeyExposure } from "../../keys/exposure.js";
+import type { KeyExposure } from "../../client/index.js";
 
 export interface Report {
   readonly cluster: string;

@@ -4,7 +4,6 @@ import type { Cluster } from "../../identity/cluster.js";
 import { generationFault } from "../../identity/key-settings.js";
 import { isBlank } from "../../keys/dealing.js";
 import type { KeyRecord } from "../../keys/key-record.js";
-import { unconfirmedNodes } from "../../keys/settlement.js";
 import { jointSchemeOf } from "../../scheme/schemes.js";
 import { custodianSetOf } from "../changes/backup.js";
 import { Disputes } from "../changes/disputes.js";
@@ -82,7 +81,7 @@ export class JointGeneration {
       },
       signal,
     );
-    if (this.#failure === undefined) return await this.#awaitConfirmations(base);
+    if (this.#failure === undefined) return bus.keys.record(keyId);
     const { reason } = this.#failure;
     // While the outcome is unknown, another attempt might leave the caller with two keys.
     if (signal.aborted || bus.keys.record(keyId)?.state !== "abandoned") throw this.#error(reason);
@@ -137,22 +136,6 @@ export class JointGeneration {
     const record = bus.keys.record(keyId);
     if (record === undefined) throw this.#error("its proposal did not take effect");
     return record.hash === hash && isBlank(record.proposal) ? record : undefined;
-  }
-
-  /** NATS can make a node erase a share that it has not confirmed, so the caller must not rely on the key before. */
-  async #awaitConfirmations(proposed: KeyRecord): Promise<KeyRecord> {
-    const { bus, threshold, enrollmentMs } = this.#context;
-    const current = (): KeyRecord => bus.keys.record(proposed.keyId) ?? proposed;
-    const isSettled = (): boolean => current().dealing.confirmed.size >= current().proposal.minimum;
-    await waitFor(bus, isSettled, this.#signal, AbortSignal.timeout(enrollmentMs));
-    const record = current();
-    if (record.state !== "active") throw this.#error("it was destroyed at once");
-    const unconfirmed = unconfirmedNodes(record.dealing);
-    if (record.proposal.minimum - unconfirmed.length >= threshold) return record;
-    throw new HsmError(
-      "ERR_DEADLINE",
-      `${unconfirmed.join(", ")} did not confirm their shares of the new key ${record.keyId}: run thsm status before you use it`,
-    );
   }
 
   #error(reason: string): HsmError {

@@ -24,6 +24,7 @@ import {
 } from "./key-proposal.js";
 import { dealAndActivate, type KeygenContext } from "./deal-new-key.js";
 import { JointGeneration, whyDealer } from "./generate-jointly.js";
+import { requireResult } from "./result.js";
 import type { PreparedDealers } from "../dealer/prepared-dealers.js";
 
 /** What making keys needs of its client. */
@@ -73,10 +74,17 @@ export class KeyMaker {
     deadlineMs: number,
     dealer?: KeygenContext["dealer"],
   ): Promise<KeyInfo> {
+    const record = await this.#activated(bus, { options, deadlineMs }, dealer);
+    const terms = { ...options, ...this.terms(options) };
+    return bus.keys.info(
+      await requireResult(bus, record, terms, this.signalOf(options, deadlineMs)),
+    );
+  }
+
+  async #activated(bus: Bus, job: KeyJob, dealer?: KeygenContext["dealer"]): Promise<KeyRecord> {
     await bus.keys.catchUp();
     await this.#context.sweep();
-    const operationId = options.operationId ?? randomBytes(16);
-    const job = { options, deadlineMs };
+    const operationId = job.options.operationId ?? randomBytes(16);
     const joint = dealer === undefined ? this.#jointGeneration(bus, job) : undefined;
     const make = (keyId: string): Promise<KeyRecord | undefined> =>
       joint?.attempt(keyId) ??
@@ -95,13 +103,13 @@ export class KeyMaker {
       const running = this.#generating.get(keyId);
       if (running !== undefined) {
         const made = await running;
-        if (made !== undefined) return bus.keys.info(made);
+        if (made !== undefined) return made;
         continue;
       }
       if (record?.state === "proposed") await this.#takeOver(bus, record);
       // It may have become active meanwhile.
       const latest = bus.keys.record(keyId);
-      if (latest?.state === "active") return bus.keys.info(latest);
+      if (latest?.state === "active") return latest;
       attempt++;
     }
   }

@@ -10,7 +10,7 @@ import {
 } from "../../keys/key-record.js";
 import { thresholdKeyOf } from "../../keys/group-key.js";
 import { approvalsFor, canRedealFromEarlier } from "../../keys/redeal.js";
-import { holderNames } from "../../keys/dealing.js";
+import { holderNames, neverHolders } from "../../keys/dealing.js";
 import { usesResharing, whyNoDealer } from "../../keys/resharing.js";
 import { jointSchemeOf } from "../../scheme/schemes.js";
 import { isValidThreshold, schemeOf } from "../../scheme/index.js";
@@ -31,6 +31,8 @@ interface RedealTerms {
   readonly clients?: readonly string[] | undefined;
   /** The custodians of a new backup. */
   readonly custodians?: CustodianSet | undefined;
+  /** For a resharing: parties that missed the key's generation. */
+  readonly absent?: readonly string[];
   /** SHA-256 of the backup to restore from. */
   readonly restores?: string;
 }
@@ -157,7 +159,14 @@ export function planRedeal(
   const isResharing = !usesDealer && usesResharing(cluster, present);
   const fault = isResharing ? resharingFault(sharing) : whyNoDealer(present);
   if (fault !== undefined) refuse(record, fault);
-  return { ...sharing, custodians, approvers: holders, needed, isResharing };
+  return {
+    ...sharing,
+    custodians,
+    approvers: holders,
+    needed,
+    isResharing,
+    absent: neverHolders(dealing),
+  };
 }
 
 /** Finds before anybody approves what the nodes would refuse afterwards. */
@@ -217,7 +226,8 @@ export function requestBody(
     ...(restores === undefined ? {} : { restores }),
   };
   if (sealingKey === undefined) {
-    const resharing = { ...body, ...extras, type: "reshare-proposed" };
+    const absent = terms.absent?.length === 0 ? undefined : terms.absent;
+    const resharing = { ...body, ...extras, absent, type: "reshare-proposed" };
     return validated(ReshareProposed, resharing, "ERR_INVALID_ARGUMENT");
   }
   return Object.keys(extras).length === 0

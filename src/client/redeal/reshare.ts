@@ -36,7 +36,11 @@ export async function reshare(
     const isFinal = driver.change?.end !== undefined || cause instanceof NoResponse;
     if (isFinal || attempt === maxJointAttempts) {
       await driver.cancel(reason);
-      return reason;
+      const leaving = disputes.suspects.filter((node) => !redeal.nodes.includes(node));
+      const flags = leaving.map((node) => `--lost ${node}`).join(" ");
+      return flags === ""
+        ? reason
+        : `${reason}. To use other dealers, run thsm key redeal with ${flags}`;
     }
     context.bus.log.warn(
       { event: "resharing-attempt-failed", key: base.keyId, reason },

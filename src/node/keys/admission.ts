@@ -63,9 +63,9 @@ export function whyNotAdmitted(
 function whyNoGeneration(
   { cluster, store }: Admission,
   { keyId, dealing }: KeyRecord,
-  { parties, threshold, custodians }: JointRecord,
+  { receivers, threshold, custodians }: JointRecord,
 ): string | undefined {
-  const retired = parties.find((node) => cluster.find("node", node)?.retired !== false);
+  const retired = receivers.find((node) => cluster.find("node", node)?.retired !== false);
   if (retired !== undefined) return `${retired} is retired in this node's cluster.toml`;
   if (!needsResharing(dealing)) return "the proposal does not require resharing";
   if (store.hasShareOf(keyId)) return takenKeyId.message;

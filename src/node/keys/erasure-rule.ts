@@ -75,7 +75,7 @@ function erasureByKnownRules(facts: ShareFacts): Erasure {
   if (dealing.state === "active" && !isWithdrawn) return { when: "never" };
   // No holder approves a restore. An inserted `backed-up` event lets two compromised nodes and a client stage one.
   if (successor === "restore") return delayed("restored", dealing.hash);
-  const cause = isShownActive(dealing, party) ? "superseded" : "contradicted";
+  const cause = isShownActive(dealing, party) ? (successor ?? "superseded") : "contradicted";
   return { when: "by-administrator", cause, id: dealing.hash };
 }
 
@@ -89,20 +89,21 @@ function settledSuccessor(
   record: KeyRecord,
   ancestor: DealingRecord,
   { lacksShareOf, isUnproven }: ShareFacts,
-): "handover" | "restore" | undefined {
+): "handover" | "restore" | "unproven" | undefined {
   if (ancestor === record.dealing && record.others.length === 0) return undefined;
   /** Descendant → whether a restore lies on the way to it. */
   const descendants = new Map([[ancestor.hash, false]]);
-  let found: "restore" | undefined;
+  let found: "restore" | "unproven" | undefined;
   for (const dealing of dealingsOf(record)) {
     const isAfterRestore = descendants.get(dealing.base ?? "");
     if (isAfterRestore === undefined) continue;
     const isRestored = isAfterRestore || dealing.isRestored;
     descendants.set(dealing.hash, isRestored);
-    if (dealing.confirmed.size < dealing.parties.length || lacksShareOf(dealing)) continue;
-    if (isUnproven(dealing)) continue;
-    if (!isRestored) return "handover";
-    found = "restore";
+    if (dealing.confirmed.size < dealing.parties.length) continue;
+    if (isUnproven(dealing)) found ??= "unproven";
+    else if (lacksShareOf(dealing)) continue;
+    else if (isRestored) found = "restore";
+    else return "handover";
   }
   return found;
 }

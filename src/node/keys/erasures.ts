@@ -320,6 +320,8 @@ export class Erasures {
   /** Dealings that THSM_KEY does not show come first, so that the limit cannot hide them. */
   #held({ binding }: KeyEntry): string[] {
     const { store, active, directory } = this.#options;
+    // No other share derives from one that was never active, and a fall-back may depend on this receipt.
+    if (binding.epoch > 0 && !active.has(binding.proposal)) return [];
     const rank = (hash: string): number => (directory.entryOf(hash) === undefined ? 0 : 1);
     return store.shares
       .flatMap(({ key, proposal = "" }) => (key === binding.key && proposal !== "" ? proposal : []))

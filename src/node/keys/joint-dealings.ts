@@ -3,6 +3,7 @@
  * node that restarts before then ends the attempt. Call the asynchronous methods only within the key's queue.
  */
 import { describeError, HsmError, reasonOf } from "../../errors.js";
+import { expiryOf } from "../../keys/change.js";
 import { JointRound } from "../../keys/joint-round.js";
 import { openJoints, participantsOf, viewOf } from "../../keys/joint.js";
 import { jointBehind, type JointRecord } from "../../keys/key-record.js";
@@ -67,9 +68,15 @@ export class JointDealings {
       if (!participant?.hasSealed || !participant.isReceiving || !this.#isIntact())
         return undefined;
       attempt.dueMs ??= performance.now();
-      const isLate = performance.now() - attempt.dueMs >= subShareTimeoutMs;
+      const { proposal } = entry.dealing;
+      // The complaint must arrive before the client gives up, or it would suspect this node.
+      const waitMs = Math.min(
+        subShareTimeoutMs,
+        (expiryOf(proposal) - Date.parse(proposal.time)) / 4,
+      );
+      const isLate = performance.now() - attempt.dueMs >= waitMs;
       if (!isLate && participant.missing(joint).length > 0) return undefined;
-      return await requireShareOf(entry, await participant.combine(joint, entry.dealing.proposal));
+      return await requireShareOf(entry, await participant.combine(joint, proposal));
     });
   }
 

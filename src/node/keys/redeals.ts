@@ -269,7 +269,7 @@ export class Redeals {
     const isResharing = request.type === "reshare-proposed";
     const avoidsResharing =
       !isResharing && backup === undefined && usesResharing(this.#options.cluster, record);
-    const newcomers = request.parties.filter((node) => !provingNodes(base).includes(node));
+    const newcomers = request.parties.filter((node) => !provingNodes(base, request).includes(node));
     const { clients, custodians } = optionsOf(request);
     const custodianSet = backup ?? custodians;
     const { key, client, reason, expires, threshold, parties, identities, lost = [] } = request;

@@ -82,6 +82,17 @@ export class ShareIntake {
     }
     // After the loss of the NATS store, a client derives the same id again. The recovery can keep only one of the two keys.
     if (dealing.epoch === 0 && this.#options.store.hasShareOf(entry.record.keyId)) throw takenKeyId;
+    // Such a record could demand the longest shares, whose arithmetic is slow.
+    if (
+      proposal.algorithm === "rsa" &&
+      proposal.public !== undefined &&
+      dealing.protocol !== "joint"
+    ) {
+      throw new HsmError(
+        "ERR_INVALID_MESSAGE",
+        "only a joint dealing may set the bounds of RSA shares",
+      );
+    }
     this.#requireSamePoint(entry);
     this.#requireQuota(proposal.token);
     if (!entry.key().isSound()) {
@@ -94,8 +105,8 @@ export class ShareIntake {
 
   /** Each dealing of an elliptic-curve key states the public key again, so it must be compared. */
   #requireSamePoint(entry: KeyEntry): void {
-    const present = this.#options.directory.find(entry.record.keyId) ?? entry;
-    const [before, now] = [present, entry].map((one) => Buffer.from(one.key().point ?? []));
+    const first = this.#options.directory.find(entry.record.keyId, 0) ?? entry;
+    const [before, now] = [first, entry].map((one) => Buffer.from(one.key().point ?? []));
     if (before === undefined || now?.equals(before) !== true) {
       throw new HsmError("ERR_CONFLICT", "the new dealing has a different public key");
     }

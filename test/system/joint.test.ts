@@ -15,19 +15,17 @@ import {
 import { AdminConsole } from "../../src/identity/console.js";
 import { carry, type CarriedMessage } from "../../src/streams/carried.js";
 import { signMessage } from "../../src/streams/envelope.js";
-import { StreamReader } from "../../src/streams/read.js";
 import { thsmProgram } from "../e2e/cluster.js";
 import { nodeNames, retire, startCluster, type TestCluster } from "../support/cluster.js";
 import { run } from "../support/run.js";
 import { commandsOf } from "../support/verify-page.js";
-import { startServing, type NodeProcess } from "./harness.js";
+import { startServing, type NodeProcess } from "../node/harness.js";
 
 describe("keys without a dealer", function () {
   this.timeout(180_000);
   let cluster: TestCluster;
   let nodes: NodeProcess[] = [];
   let client: HsmClient;
-  let reader: StreamReader;
 
   before(async () => {
     cluster = await startCluster({ keys: [] });
@@ -35,7 +33,6 @@ describe("keys without a dealer", function () {
       nodeNames.map(async (name) => startServing(await cluster.configure(name))),
     );
     client = await connect({ configFile: await cluster.clientConfig("eve") });
-    reader = new StreamReader(await cluster.connect("eve"));
   });
   after(async () => {
     await client.close();
@@ -54,7 +51,8 @@ describe("keys without a dealer", function () {
       ...(algorithm === "rsa" ? { modulusBits: 1024 } : {}),
       ...more,
     });
-  const certificateOf = ({ keyId }: KeyInfo) => exportCertificate(reader, cluster.cluster, keyId);
+  const certificateOf = ({ keyId }: KeyInfo) =>
+    exportCertificate(join(cluster.dir, "eve.toml"), keyId);
 
   async function expectSigning(key: KeyInfo): Promise<void> {
     const { keyId, algorithm } = key;
@@ -133,6 +131,15 @@ describe("keys without a dealer", function () {
     );
     const { text } = await run("bash", ["-c", `cd ${out}\n${script}\nfield "$dealing" purpose`]);
     expect(text).to.contain("the shares make the signature\nredeal");
+  });
+
+  it("gives a share to a node that missed the generation", async () => {
+    await nodes[1]?.stop();
+    const key = await generate("p256");
+    nodes[1] = await startServing(join(cluster.dir, "n2.toml"));
+    expect(await shareCounts(key)).to.deep.equal([1, 0, 1, 1, 1]);
+    expect(await redeal(key, nodeNames)).to.deep.include({ epoch: 1, pending: [] });
+    expect(await shareCounts(key)).to.deep.equal([1, 1, 1, 1, 1]);
   });
 
   it("returns one key to concurrent and repeated calls of one operation", async () => {

@@ -1,0 +1,62 @@
+/** @module Compares a verified certificate with a DNSKEY and a backup, and states what it certifies. */
+import { backupHash } from "../../custodians/backup.js";
+import { envelopeMismatch, readBackupFile } from "../../custodians/joint-backup.js";
+import type { ZoneKey } from "../../dns/master-file.js";
+import { HsmError } from "../../errors.js";
+import { receiverNames } from "../../keys/dealing.js";
+import { dnskeyNameOf, toleratedCompromises } from "../../keys/group-key.js";
+import type { CustodianSet, KeyRecord } from "../../keys/key-record.js";
+import { unconfirmedNodes } from "../../keys/settlement.js";
+
+export interface CertifiedKey extends Pick<KeyRecord, "keyId" | "label" | "createdAt"> {
+  readonly keyTag: number;
+  readonly client: string;
+  readonly threshold: number;
+  /** How many compromised nodes the key tolerates. */
+  readonly tolerates: number;
+  readonly nodes: readonly string[];
+  readonly absent: readonly string[];
+  readonly unconfirmed: readonly string[];
+  readonly backup: CustodianSet | undefined;
+}
+
+const dnssecAlgorithms: Readonly<Record<string, number>> = { p256: 13, ed25519: 15 };
+
+/** `record` is the result of `verifyCertificate`. @throws HsmError `ERR_AUDIT_MISMATCH` */
+export function certifiedKey(
+  record: KeyRecord,
+  dnskey: ZoneKey,
+  backupFile?: Uint8Array,
+): CertifiedKey {
+  requireMatch(record, dnskey);
+  if (backupFile !== undefined) requireBackup(record, backupFile);
+  const { keyId, label, createdAt, proposal, dealing, backups } = record;
+  return {
+    keyId,
+    label,
+    createdAt,
+    keyTag: dnskey.keyTag,
+    client: proposal.client,
+    threshold: dealing.threshold,
+    tolerates: toleratedCompromises(proposal),
+    nodes: receiverNames(dealing),
+    absent: dealing.absent,
+    unconfirmed: unconfirmedNodes(dealing),
+    backup: backups[0],
+  };
+}
+
+function requireMatch({ keyId, proposal }: KeyRecord, dnskey: ZoneKey): void {
+  const isSameAlgorithm = dnssecAlgorithms[proposal.algorithm] === dnskey.algorithm;
+  if (isSameAlgorithm && dnskeyNameOf(proposal) === dnskey.publicKey) return;
+  const text = `the certificate is for key ${keyId}, but the DNSKEY with tag ${dnskey.keyTag} has another public key`;
+  throw new HsmError("ERR_AUDIT_MISMATCH", text);
+}
+
+function requireBackup({ dealing, backups }: KeyRecord, bytes: Uint8Array): void {
+  const isRecorded = backups.some(({ hash }) => hash === backupHash(bytes));
+  const fault = isRecorded
+    ? envelopeMismatch(readBackupFile(bytes), dealing)?.text
+    : "it is not the one from the key's generation";
+  if (fault !== undefined) throw new HsmError("ERR_AUDIT_MISMATCH", `the backup file: ${fault}`);
+}
