@@ -2,9 +2,11 @@
  * @module Opens backup files of both versions. A custodian's part of a version 2 file consists of their parts of all
  * envelopes, with zeros for each envelope that does not open. The caller erases every part and key.
  */
+import { randomBytes } from "node:crypto";
 import { HsmError } from "../errors.js";
 import { thresholdKeyOf } from "../keys/group-key.js";
 import { partLength } from "../scheme/index.js";
+import { quorums } from "../scheme/rsa/quorum.js";
 import { jointSchemeOf } from "../scheme/schemes.js";
 import { isPart, openBackup, openPart, requirePart, type Backup } from "./backup.js";
 import type { CustodianKey } from "./custodian-key.js";
@@ -57,35 +59,39 @@ export function requireFilePart(file: BackupFile, index: number, part: Uint8Arra
 /** Whether the parts restore the key. Those of m custodians may not, if one of them has omitted a correct envelope. */
 export async function canOpenFile(file: BackupFile, parts: Parts): Promise<boolean> {
   if (!("envelopes" in file)) return parts.size >= file.opening;
-  return await withShares(file, parts, ({ size }) => size >= envelopesNeeded(file));
+  try {
+    (await openFile(file, parts)).fill(0);
+    return true;
+  } catch (error) {
+    if (isDamage(error)) return false;
+    throw error;
+  }
 }
 
 /** Returns the private key, in its scheme's format. @throws HsmError `ERR_INVALID_KEY_SHARE` */
 export async function openFile(file: BackupFile, parts: Parts): Promise<Uint8Array> {
   if (!("envelopes" in file)) return openBackup(file, parts);
-  return await withShares(file, parts, (shares) => {
-    requireEnough(file, shares.size);
-    return schemeIn(file).recover(thresholdKeyOf(file.record), shares);
-  });
-}
-
-/** Decrypts shares until enough of them match the public record, and erases them after `use`. */
-async function withShares<T>(
-  file: JointBackup,
-  parts: Parts,
-  use: (shares: ReadonlyMap<number, Uint8Array>) => T | Promise<T>,
-): Promise<T> {
   const [scheme, key] = [schemeIn(file), thresholdKeyOf(file.record)];
   const shares = new Map<number, Uint8Array>();
   try {
     for (const [at, envelope] of file.envelopes.entries()) {
-      if (shares.size === envelopesNeeded(file)) break;
       const share = openEnvelope(withHead(file, envelope), at, parts);
       if (share === undefined) continue;
       if (await scheme.isBackupOf(key, envelope.party, share)) shares.set(envelope.party, share);
       else share.fill(0);
     }
-    return await use(shares);
+    requireEnough(file, shares.size);
+    // A node that knows the primes of an imported RSA key can add φ(N) to its share, which then still matches the record.
+    for (const quorum of quorums([...shares], envelopesNeeded(file), randomBytes(32))) {
+      try {
+        return await scheme.recover(key, new Map(quorum));
+      } catch (error) {
+        if (!isDamage(error)) throw error;
+      }
+    }
+    const text =
+      "the backup's shares do not reconstruct the key: use another backup, such as the one made at import";
+    throw new HsmError("ERR_INVALID_KEY_SHARE", text);
   } finally {
     for (const share of shares.values()) share.fill(0);
   }

@@ -14,6 +14,7 @@ import {
   type RestoreOptions,
 } from "../../src/client/index.js";
 import { EnvelopeCollector } from "../../src/client/changes/envelopes.js";
+import { KeyRecords } from "../../src/client/keys/key-records.js";
 import type { CustodianKey } from "../../src/custodians/custodian-key.js";
 import {
   jointBackupBytes,
@@ -32,6 +33,7 @@ import { replacements } from "../support/replace.js";
 import { run } from "../support/run.js";
 import { nodeNames, startCluster, type TestCluster } from "../support/cluster.js";
 import { startServing, type NodeProcess } from "../node/harness.js";
+import { sayAt } from "./new-nodes.js";
 
 describe("backups without a dealer", function () {
   this.timeout(180_000);
@@ -286,6 +288,38 @@ describe("backups without a dealer", function () {
       });
     }
 
+    it("warns of a backup with too few spare envelopes when it is made and verified", async () => {
+      const command = (...words: string[]) =>
+        thsm("--config", join(cluster.dir, "eve.toml"), "key", ...words);
+      const files = custodians.map(({ name }) => join(directory, `${name}.custodian.toml`));
+      const flags = ["--token", "other", "--backup", directory, "--custodians", ...files];
+      onEnvelope("n2", altered);
+      const made = await command("generate", "--label", "thin", "--algorithm", "ed25519", ...flags);
+      const warning = 'warning: key "thin" tolerates 2 compromised nodes, but its backup tolerates';
+      expect(made.text).to.contain(`${warning} 1`);
+      const key =
+        (await client.keys("other")).find(({ label }) => label === "thin") ?? expect.fail();
+      expect((await verify(pathOf(key))).text)
+        .to.contain(`${warning} 1`)
+        .and.match(/^good .*tolerated: 1 of 4$/m);
+      proxy.lie = undefined;
+      const { keyId } = await generate("ed25519", {});
+      await Promise.all([
+        command(
+          "redeal",
+          keyId,
+          "--nodes",
+          "n1,n3,n4",
+          "--threshold",
+          "3",
+          "--reason",
+          "fewer",
+          ...flags,
+        ).then(({ text }) => expect(text, text).to.contain("but its backup tolerates 0")),
+        ...nodeNames.map((node) => sayAt(join(cluster.dir, `${node}.toml`), "fewer")),
+      ]);
+    });
+
     it("reports the custodians of a resharing that failed after the nodes had dealt", async () => {
       const key = await generate("ed25519", {});
       onEnvelope("n2", altered);
@@ -304,6 +338,21 @@ describe("backups without a dealer", function () {
 
     it("refuses a recorded file with too few of the nodes' envelopes", async () => {
       await failure(restore(pathOf(await generateForged(3))), "ERR_CONFLICT");
+    });
+
+    it("restores a destroyed key whose file another key's joint dealing has recorded", async () => {
+      const [key, other] = [await generate("ed25519"), await generate("ed25519")];
+      const honest = Reflect.get(KeyRecords.prototype, "withBackup");
+      replace.value(
+        KeyRecords.prototype,
+        "withBackup",
+        function (this: KeyRecords, hash, publicKey) {
+          const record = this.record(other.keyId) ?? expect.fail();
+          const backups = record.backups.map((one) => Object.assign({}, one, { hash }));
+          return [{ ...record, backups }, ...honest.call(this, hash, publicKey)];
+        },
+      );
+      await restoreAsNew(key, pathOf(key));
     });
 
     it("refuses an edited file", async () => {

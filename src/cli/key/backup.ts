@@ -9,6 +9,7 @@ import type { HsmClient, KeyInfo, RecordedBackup } from "../../client/index.js";
 import { backupHash } from "../../custodians/backup.js";
 import {
   envelopeMismatch,
+  envelopesNeeded,
   readBackupFile,
   type BackupFile,
 } from "../../custodians/joint-backup.js";
@@ -17,9 +18,10 @@ import { HsmError } from "../../errors.js";
 import { custodianSetText } from "../../identity/custodian.js";
 import { oneLine } from "../../util/one-line.js";
 import { backupFiles } from "./backup-flags.js";
-import { backupsOf, print, withClient, type GlobalOptions } from "../context.js";
+import { backupMargin, type BackupMargin } from "./backup-margin.js";
+import { backupsOf, print, printMessage, withClient, type GlobalOptions } from "../context.js";
 
-interface Verdict {
+interface Verdict extends Partial<BackupMargin> {
   readonly file?: string;
   readonly key?: string;
   readonly state:
@@ -61,6 +63,9 @@ each custodian runs 'thsm custodian check'.
 
 A backup that the nodes made is also compared with the hashes that they
 published. Run the command on another host than the one that wrote the file.
+This does not detect a node that encrypted junk in place of its share. The
+command states how many such nodes the file tolerates, and warns if the key
+tolerates more compromised nodes. A warning does not change the exit code.
 
 Example:
   thsm key backup verify /var/lib/thsm-pkcs11d/backup
@@ -81,12 +86,17 @@ damaged, forged or unknown, or should be deleted.`,
           ),
         );
         print(options, verdicts, lines.join("\n"));
+        for (const { warning } of verdicts) if (warning !== undefined) printMessage(warning);
         if (verdicts.some(({ state }) => bad.has(state))) process.exitCode = 3;
       });
     });
 }
 
-async function classify(file: string, recorded: readonly RecordedBackup[]): Promise<Verdict> {
+/** `recorded` lists each key's backups in the order in which they were recorded. */
+export async function classify(
+  file: string,
+  recorded: readonly RecordedBackup[],
+): Promise<Verdict> {
   let bytes: Buffer;
   try {
     bytes = await readSavedFile(file, "backup");
@@ -98,8 +108,11 @@ async function classify(file: string, recorded: readonly RecordedBackup[]): Prom
   const header = headOf(bytes);
   // Match the public key too, because any client can record this hash for a key of its own.
   const same = recorded.filter((one) => one.hash === hash && one.publicKey === header?.publicKey);
-  // A key that was restored with --as-new shares its backup with the original key.
-  const known = same.find(({ keyState }) => keyState === "active") ?? same.at(-1);
+  // Others can copy the hash only after the file's own dealing has recorded it.
+  const own = same.find(({ keyId }) => keyId === header?.key);
+  // A key that was restored with --as-new shares its backup with the original key. A joint dealing never shares one.
+  const users = same.filter((one) => one === own || one.envelopes === undefined);
+  const known = [own, ...users].find((one) => one?.keyState === "active") ?? users.at(-1);
   if (known === undefined) {
     const text =
       header === undefined
@@ -111,10 +124,9 @@ async function classify(file: string, recorded: readonly RecordedBackup[]): Prom
   const guard = custodianSetText({ custodians, opening });
   const named = { file, key: keyId };
   const name = `key ${label} (${keyId.slice(0, 8)}), backup ${hash.slice(0, 16)}`;
-  for (const { envelopes } of same) {
-    const mismatch =
-      header && envelopes && envelopeMismatch(header, { envelopes: new Map(envelopes) });
-    if (mismatch === undefined) continue;
+  const mismatch =
+    header && own?.envelopes && envelopeMismatch(header, { envelopes: new Map(own.envelopes) });
+  if (mismatch !== undefined) {
     const text = `${name}: ${mismatch.text}. Back the key up again from another client`;
     return { ...named, state: "forged", text };
   }
@@ -125,7 +137,14 @@ async function classify(file: string, recorded: readonly RecordedBackup[]): Prom
     const text = `${name} is ${keyState}, and ${guard} can restore it: destroy every copy of this file, unless you want that`;
     return { ...named, state: "destroyed", text };
   }
-  if (state === "present") return { ...named, state: "good", text: `${name}, ${guard}` };
+  if (state === "present") {
+    const good = { ...named, state: "good", text: `${name}, ${guard}` } as const;
+    if (header === undefined || !("envelopes" in header)) return good;
+    const { length } = header.envelopes;
+    const margin = backupMargin(label, length, envelopesNeeded(header) - 1);
+    const text = `${good.text}; faulty envelopes tolerated: ${margin.toleratedFaults} of ${length}`;
+    return { ...good, ...margin, text };
+  }
   const text = `${guard} can also restore ${name} from this file: destroy every copy, unless you want that`;
   return { ...named, state, text };
 }

@@ -33,6 +33,7 @@ import { showProgress } from "../progress.js";
 import { addKeyDestroy, addKeyKeep, listDestroyed } from "./destroy.js";
 import { addKeyRefresh } from "./refresh.js";
 import { backupIn, withBackupFlags, type BackupFlags } from "./backup-flags.js";
+import { newBackupWarnings } from "./backup-margin.js";
 import { addKeyBackup } from "./backup.js";
 import { addKeyRestore } from "./restore.js";
 import { addKeyCertificate } from "./certificate.js";
@@ -246,6 +247,10 @@ export async function showDealing<T extends { readonly key: KeyInfo }>(
           `${ignoringZone.join(", ")} did not confirm that they enforce the key's zone. Nodes of earlier releases sign any data` +
             " with this key. Upgrade them; until then, thsm key show lists them as ignoringZone.",
         );
+      }
+      if (created.key.backup !== undefined) {
+        for (const warning of await newBackupWarnings(client, [created.key.keyId]))
+          printMessage(warning);
       }
       return created;
     } catch (error) {

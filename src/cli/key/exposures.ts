@@ -3,7 +3,7 @@ import type { KeyExposure, KeyInfo } from "../../client/index.js";
 import { generationFault, type KeySettings } from "../../identity/key-settings.js";
 
 export function exposureLines({ exposures }: Pick<KeyInfo, "exposures">): string[] {
-  if (exposures.length === 0) return ["none recorded: the nodes generated this key"];
+  if (exposures.length === 0) return ["none recorded; verify this with thsm audit key"];
   return exposures.map(({ kind, client, time, isCertain }) =>
     isCertain
       ? `${time} ${kind} by ${client}, which held the whole key`

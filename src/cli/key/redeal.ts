@@ -18,6 +18,7 @@ import { HsmError } from "../../errors.js";
 import { readCluster } from "../../identity/cluster.js";
 import { memberName } from "../../identity/names.js";
 import { backupIn, withBackupFlags, type BackupFlags } from "./backup-flags.js";
+import { newBackupWarnings } from "./backup-margin.js";
 import {
   chooseKey,
   clusterFileOf,
@@ -208,7 +209,7 @@ async function redeal(
     if (!usesDealer) for (const { keyId } of resharable) reshared.add(keyId);
     for (const warning of resharingWarnings(resharable, usesDealer)) printMessage(oneLine(warning));
     const timeoutMs = wait * 60_000;
-    return await client.redealKeys({
+    const results = await client.redealKeys({
       wishes: requests,
       reason,
       without,
@@ -218,6 +219,11 @@ async function redeal(
       timeoutMs,
       ...run,
     });
+    if (backup.backup !== undefined) {
+      const done = results.filter((one) => one.failure === undefined).map(({ keyId }) => keyId);
+      for (const warning of await newBackupWarnings(client, done)) printMessage(warning);
+    }
+    return results;
   });
 }
 

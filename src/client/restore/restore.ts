@@ -5,6 +5,7 @@ import { readSavedFile } from "../../custodians/saved-file.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { custodianSetText } from "../../identity/custodian.js";
 import { namedCustodianSet, isFinished, recordOfBackup } from "../../keys/backups.js";
+import type { DealingRecord } from "../../keys/dealing.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import type { RedealResult, RestoreOptions } from "../api.js";
 import { restoreAsNew, type RestoreContext } from "./restore-as-new.js";
@@ -92,14 +93,22 @@ async function openAll(
   return bestOfEach(found, onRemark);
 }
 
+function dealingOfBackup(record: KeyRecord, hash: string): DealingRecord | undefined {
+  return dealingWith(record, record.backups.find((one) => one.hash === hash)?.dealing);
+}
+
+/** A joint dealing makes its own backup. If it records the file of another key, its client has copied the hash. */
+function isForeignRecord(record: KeyRecord, hash: string, fileKeyId: string): boolean {
+  return record.keyId !== fileKeyId && dealingOfBackup(record, hash)?.protocol === "joint";
+}
+
 /** @throws HsmError `ERR_CONFLICT` if a client has recorded a file with too few of the nodes' envelopes */
 function checkEnvelopes(
   { path, bytes, file }: OpenedBackup,
   record: KeyRecord,
   onRemark: RestoreOptions["onRemark"],
 ): void {
-  const hash = backupHash(bytes);
-  const dealing = dealingWith(record, record.backups.find((one) => one.hash === hash)?.dealing);
+  const dealing = dealingOfBackup(record, backupHash(bytes));
   const mismatch = dealing?.protocol === "joint" ? envelopeMismatch(file, dealing) : undefined;
   if (mismatch === undefined) return;
   if (!mismatch.canRestore)
@@ -123,7 +132,9 @@ function keyOf(
   { bytes, file }: OpenedBackup,
 ): KeyRecord | undefined {
   const hash = backupHash(bytes);
-  const records = keys.withBackup(hash, file.publicKey);
+  const records = keys
+    .withBackup(hash, file.publicKey)
+    .filter((one) => !isForeignRecord(one, hash, file.key));
   const mayUse = (token: string): boolean => cluster.mayUse(client, token);
   const found = recordOfBackup(records, { hash, keyId: file.key }, mayUse);
   const known = keys.record(file.key);

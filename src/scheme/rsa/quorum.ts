@@ -112,11 +112,11 @@ function liesOnPolynomial(
  * Yields the first k shares, then all k-subsets in lexicographic order, or a sample if there are too many. The
  * message seeds the sample, so an audit can repeat it and an attacker cannot plan for it across messages.
  */
-function* quorums(
-  shares: readonly SignatureShare[],
+export function* quorums<T>(
+  shares: readonly T[],
   threshold: number,
   seed: Uint8Array,
-): Generator<readonly SignatureShare[]> {
+): Generator<readonly T[]> {
   if (shares.length < threshold) return;
   if (countSubsets(shares.length, threshold) <= maxQuorumsTried) {
     yield* subsets(shares, threshold);
