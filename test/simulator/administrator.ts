@@ -37,7 +37,7 @@ async function runApprove({ dataDir }: SimulatedNode, flags: readonly string[]):
   await writeFile(config, `dataDir = "${dataDir}"\n`);
   const program = new Command().option("--config <file>").option("--quiet");
   addConsoleCommands(program.command("node"), program);
-  const words = ["--quiet", "--config", config, "node", "approve", ...flags];
+  const words = ["--quiet", "--config", config, "node", "approve", "--allow-dealer", ...flags];
   await program.parseAsync(words, { from: "user" });
   // A quiet command would print its result when this process fails.
   process.removeAllListeners("exit");

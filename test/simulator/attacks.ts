@@ -1,16 +1,26 @@
 /** @module What the attacker does with the clients and nodes that it owns. It reads THSM_KEY through an honest client's records. */
 import { custodianSetFields } from "../../src/keys/backups.js";
 import { dealingsOf, redealsOf, refreshesOf, type KeyRecord } from "../../src/keys/key-record.js";
+import { needsResharing } from "../../src/keys/dealing.js";
 import { nextEpoch } from "../../src/keys/epochs.js";
-import { chainStart, type SignedMessage } from "../../src/streams/envelope.js";
+import { chainStart } from "../../src/streams/envelope.js";
 import { reasonAfter, settingsKey } from "../../src/streams/erasures.js";
 import { pickKey, type Actions } from "./action.js";
 import { approve } from "./administrator.js";
+import {
+  accomplices,
+  asClient,
+  asNode,
+  attackerKey,
+  pickIdentity,
+  proofOf,
+  sign,
+  wishFor,
+} from "./attacker.js";
 import type { Dice } from "./dice.js";
-import { custodiansOf, firstProposal, nextProposal, testSignature, vouching } from "./events.js";
-import { bodyOf, identityOf, keyEvent, token } from "./members.js";
+import { firstProposal, nextProposal, testSignature, vouching } from "./events.js";
+import { bodyOf, token } from "./members.js";
 import { dealNumbers } from "./scheme.js";
-import { dealLifetimeMs } from "./surroundings.js";
 import type { World } from "./world.js";
 
 export const attacks: Actions = {
@@ -129,7 +139,7 @@ export const attacks: Actions = {
       }
       for (const node of world.nodes) world.startNode(node);
       for (const client of world.clients.keys()) world.startClient(client);
-      world.reach("forged restore");
+      world.reach(needsResharing(record.dealing) ? "forged restore with proofs" : "forged restore");
       return `the attacker inserts a backup of ${name} and restores it to the hostile nodes; all restart`;
     },
   },
@@ -169,14 +179,6 @@ function copyNextRequest(world: World, dice: Dice): void {
     world.reach("redeal request copied");
   };
 }
-
-function attackerKey({ ledger }: World, dice: Dice): string {
-  const sealingKey = dice.bytes(32).toString("base64url");
-  ledger.attackerKeys.add(sealingKey);
-  return sealingKey;
-}
-
-const accomplices = custodiansOf("eve", "oscar");
 
 /** Overwrites a `ready` event of a key that bob has generated. Returns the backup's hash. */
 function insertBackup(world: World, dice: Dice, record: KeyRecord): string | undefined {
@@ -224,49 +226,23 @@ function forgeDealing(
     }
   } else
     for (const one of accomplices.custodians) asClient(world, "bob", keyId, vouching(redeal, one));
-  const own = { type: "redealt", redeal, epoch, public: dealNumbers(record.proposal.public) };
+  const needsProofs = needsResharing(record.dealing);
+  // The attacker can prove shares only of another key.
+  const numbers = dealNumbers(needsProofs && dice.oneIn(2) ? undefined : record.proposal.public);
+  const own = { type: "redealt", redeal, epoch, public: numbers };
+  if (needsProofs) world.ledger.unprovable.add(numbers);
   const proposal = asClient(world, "bob", keyId, { ...nextProposal(record, sharing), ...own });
   const report = (type: string): void =>
     parties.forEach((node, index) =>
-      asNode(world, node, keyId, { type, proposal, party: index + 1 }),
+      asNode(world, node, keyId, {
+        type,
+        proposal,
+        party: index + 1,
+        proof: type === "joint-confirmed" ? proofOf(world, node, proposal) : undefined,
+      }),
     );
   report("redealt-accepted");
   asClient(world, "bob", keyId, { type: "redealt-activated", proposal, ...testSignature });
-  report("redealt-confirmed");
+  report(needsProofs ? "joint-confirmed" : "redealt-confirmed");
   return proposal;
-}
-
-function wishFor(
-  world: World,
-  dice: Dice,
-  proposal: string,
-  { parties, threshold }: { parties: readonly string[]; threshold: number },
-): object {
-  const sealingKey = attackerKey(world, dice);
-  const identities = parties.map((node) => identityOf(node).publicKey.text);
-  const expires = world.clock.time(dealLifetimeMs);
-  const terms = { threshold, parties, identities, reason: "simulated", sealingKey, expires };
-  return { type: "redeal-proposed", proposal, ...terms };
-}
-
-function pickIdentity({ setup }: World, dice: Dice): string {
-  return setup.isBobStolen && dice.oneIn(2) ? "bob" : "mallory";
-}
-
-function asClient(world: World, client: string, key: string, fields: object): string {
-  const message = sign(world, client, key, { ...fields, client });
-  world.broker.publish("mallory", message);
-  return message.hash;
-}
-
-function asNode(world: World, node: string, key: string, fields: object): void {
-  // Higher than any number in the node's journal, and rising.
-  const place = { n: 100_000 + world.ledger.events.size, prev: chainStart };
-  world.broker.publish("mallory", sign(world, node, key, { ...fields, node, ...place }));
-}
-
-function sign(world: World, sender: string, key: string, fields: object): SignedMessage {
-  const message = keyEvent(sender, key, fields);
-  world.onSigned(message);
-  return message;
 }

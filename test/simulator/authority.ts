@@ -28,7 +28,7 @@ interface Decision {
 }
 
 export function authorisedDestructions(
-  { first }: Key,
+  key: Key,
   history: readonly StoredMessage[],
   honestNodes: readonly string[],
   everMembers: ReadonlySet<string>,
@@ -37,8 +37,8 @@ export function authorisedDestructions(
   for (const [position, message] of history.entries()) {
     const [{ hash }, body] = [message, bodyOf(message)];
     const { client, proposal } = body;
-    const isProposed = hash === first.hash || decisions.has(first.hash);
-    const isOfKey = hash === first.hash || proposal === first.hash;
+    const isProposed = hash === key.hash || decisions.has(key.hash);
+    const isOfKey = hash === key.hash || proposal === key.hash;
     if (client === undefined || !isProposed || !isOfKey || decisions.has(hash)) continue;
     const votes = honestNodes.map((node) =>
       announcementAt(history, node, position)?.members.includes(`${token}/${client}`),

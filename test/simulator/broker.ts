@@ -39,6 +39,8 @@ export class Broker {
   hasLostEvents = false;
   /** Called before each new event is stored. */
   beforeStoring: ((message: SignedMessage) => void) | undefined;
+  /** Sees each event and core message. If it returns true, the message arrives only when it calls `pass`. */
+  intercept: ((payload: Uint8Array, pass: () => void) => boolean) | undefined;
   readonly #clock: Clock;
   #inFlight: (() => void)[] = [];
 
@@ -62,6 +64,7 @@ export class Broker {
     if (!isKnown) this.beforeStoring?.(message);
     this.archive.set(message.hash, message);
     const store = this.storeOf(member);
+    if (this.intercept?.(message.payload, () => this.append(store, message)) === true) return;
     const withheld = this.withheld.get(member);
     if (withheld !== undefined) withheld.push(message);
     else if (!isKnown || store.messages.every(({ hash }) => hash !== message.hash)) {

@@ -1,23 +1,22 @@
 /** @module Scripted honest clients that generate, refresh, redeal and restore keys, with the events of the real commands. */
 import { randomBytes } from "node:crypto";
+import { maxJointAttempts } from "../../src/client/changes/joint.js";
 import { HsmError } from "../../src/errors.js";
+import { generationFault } from "../../src/identity/key-settings.js";
 import { custodianSetFields, presentBackup } from "../../src/keys/backups.js";
-import {
-  dealingsOf,
-  redealsOf,
-  refreshesOf,
-  type CustodianSet,
-  type KeyRecord,
-} from "../../src/keys/key-record.js";
+import { dealingsOf, redealsOf, refreshesOf, type KeyRecord } from "../../src/keys/key-record.js";
 import { proposedNumbers } from "../../src/keys/group-key.js";
-import type { DealingRecord } from "../../src/keys/dealing.js";
+import { needsResharing, type DealingRecord } from "../../src/keys/dealing.js";
 import { nextEpoch } from "../../src/keys/epochs.js";
+import { usesResharing } from "../../src/keys/resharing.js";
+import { cutReason } from "../../src/streams/fields.js";
 import { createSealingKey } from "../../src/streams/sealing.js";
 import { shareMessage } from "../../src/streams/share-channel.js";
 import { approve } from "./administrator.js";
 import type { SimulatedClient } from "./client.js";
-import { custodiansOf, firstProposal, nextProposal, testSignature, vouching } from "./events.js";
-import { bodyOf, identityOf } from "./members.js";
+import { blankProposal, firstProposal, nextProposal, testSignature, vouching } from "./events.js";
+import { JointAttempt, type AttemptTerms } from "./joint-attempt.js";
+import { bodyOf, custodians, identityOf } from "./members.js";
 import { dealNumbers, numbersOf, refresh, shareOf } from "./scheme.js";
 import { dealLifetimeMs } from "./surroundings.js";
 import type { World } from "./world.js";
@@ -31,6 +30,8 @@ export interface NewKey extends Sharing {
   readonly isImported: boolean;
   readonly isUndestroyable: boolean;
   readonly hasCustodians: boolean;
+  /** Parties that a joint generation leaves out. */
+  readonly absent?: readonly string[];
   /** Makes it a session key. */
   readonly bond?: { readonly owner: string; readonly ends: string } | undefined;
 }
@@ -40,9 +41,11 @@ export interface Move extends Sharing {
   readonly lost: readonly string[];
   /** The nodes whose administrators approve. Undefined for a restore by custodians. */
   readonly approvers: readonly string[] | undefined;
+  /** `--dealer`. */
+  readonly wantsDealer?: boolean;
+  /** A resharing also makes a backup. */
+  readonly hasCustodians?: boolean;
 }
-
-const custodians: CustodianSet = custodiansOf("ann", "ben");
 
 /** One run of one command. */
 export class Dealer {
@@ -58,11 +61,12 @@ export class Dealer {
   }
 
   async generate(wanted: NewKey): Promise<void> {
+    const fault = generationFault(this.#client.bus.cluster.keys, wanted.threshold, undefined);
+    if (fault === undefined && !wanted.isImported) return await this.#generateJointly(wanted);
     const imported = wanted.isImported ? { imported: true } : {};
     const proposal = await this.#say({ ...firstProposal(wanted), ...imported });
     await this.#orEnd("abandoned", proposal, async () => {
-      if (wanted.isUndestroyable) await this.#say({ type: "undestroyable", proposal });
-      if (wanted.bond !== undefined) await this.#say({ type: "bound", proposal, ...wanted.bond });
+      for (const event of attributesOf(wanted, proposal)) await this.#say(event);
       await this.#distribute(proposal);
       if (wanted.hasCustodians) {
         const backup = randomBytes(32).toString("hex");
@@ -70,12 +74,23 @@ export class Dealer {
       }
       const accepted = wanted.parties.map((_, index) => index + 1);
       await this.#activate({ type: "activated", proposal, accepted });
-      this.#world.ledger.generated(proposal, this.#client.link.read, wanted.isUndestroyable);
+      this.#world.ledger.generated(
+        proposal,
+        proposal,
+        this.#client.link.read,
+        wanted.isUndestroyable,
+      );
       this.#world.reach(wanted.isImported ? "imported" : "generated");
     });
   }
 
-  async refresh({ dealing }: KeyRecord, dealers: readonly number[]): Promise<void> {
+  async refresh(before: KeyRecord, dealers: readonly number[]): Promise<void> {
+    const { dealing } = before;
+    if (usesResharing(this.#client.bus.cluster, before)) {
+      await this.#dealJointly({ proposal: dealing.hash, dealers });
+      if (!needsResharing(dealing)) this.#world.reach("dealt key refreshed jointly");
+      return;
+    }
     const expires = this.#world.clock.time(dealLifetimeMs);
     const redealRequest = { type: "refresh-proposed", proposal: dealing.hash, dealers, expires };
     const attempt = await this.#say(redealRequest);
@@ -101,6 +116,11 @@ export class Dealer {
     const { base, parties, threshold, lost, approvers } = move;
     const { publicKey: sealingKey } = await createSealingKey();
     const restores = approvers === undefined ? presentBackup(record)?.hash : undefined;
+    const isJoint =
+      approvers !== undefined &&
+      move.wantsDealer !== true &&
+      usesResharing(this.#client.bus.cluster, record);
+    const backup = move.hasCustodians === true ? custodianSetFields(custodians) : {};
     const redealRequest = await this.#say({
       ...(restores === undefined
         ? { type: "redeal-proposed" }
@@ -113,8 +133,10 @@ export class Dealer {
       reason: "simulated",
       sealingKey,
       expires: this.#world.clock.time(dealLifetimeMs),
+      ...(isJoint ? { type: "reshare-proposed", sealingKey: undefined, ...backup } : {}),
     });
     await this.#orEnd("redeal-ended", redealRequest, async () => {
+      if (isJoint) return await this.#reshare(redealRequest, base, approvers);
       if (approvers === undefined) {
         for (const one of custodians.custodians) await this.#say(vouching(redealRequest, one));
       } else await this.#gather(redealRequest, sealingKey, base, approvers);
@@ -136,7 +158,55 @@ export class Dealer {
       await this.#distribute(proposal);
       await this.#activate({ type: "redealt-activated", proposal });
       this.#world.reach(approvers === undefined ? "restored" : "redealt");
+      if (needsResharing(base) && approvers === undefined)
+        this.#world.reach("restored after a joint dealing");
       if (base !== record.dealing) this.#world.reach("redealt from an earlier dealing");
+    });
+  }
+
+  async #generateJointly(wanted: NewKey): Promise<void> {
+    const { parties, absent = [], threshold } = wanted;
+    const proposal = await this.#say(blankProposal(wanted));
+    const dealers = parties.flatMap((node, index) => (absent.includes(node) ? [] : index + 1));
+    const backup = wanted.hasCustodians ? custodianSetFields(custodians) : {};
+    const dealing = await this.#dealJointly(
+      { proposal, dealers, ...backup },
+      attributesOf(wanted, proposal),
+    );
+    await this.#dealing(dealing, ({ confirmed }) => confirmed.size >= threshold);
+    this.#world.ledger.generated(proposal, dealing, this.#client.link.read, wanted.isUndestroyable);
+    if (absent.length > 0) this.#world.reach("generated without a node");
+  }
+
+  async #reshare(redeal: string, base: DealingRecord, approvers: readonly string[]): Promise<void> {
+    this.#callAdministrators(redeal, approvers);
+    for (let attempt = 1; ; attempt++) {
+      const approved = await this.#until((record) => {
+        const own = redealsOf(record).find(({ hash }) => hash === redeal);
+        if (own?.end !== undefined) throw new HsmError("ERR_CONFLICT", own.end);
+        return own !== undefined && own.approved.size >= own.needed && own.approved;
+      });
+      const parties = base.parties.flatMap((node, index) => (approved.has(node) ? index + 1 : []));
+      const dealers = this.#world.entropy.some(parties, base.threshold);
+      try {
+        await this.#dealJointly({ proposal: base.hash, dealers, redeal });
+        if (attempt > 1) this.#world.reach("reshared at a later attempt");
+        return;
+      } catch (error) {
+        if (!(error instanceof HsmError) || attempt === maxJointAttempts) throw error;
+      }
+    }
+  }
+
+  /** Returns the hash of the activated dealing. */
+  async #dealJointly(terms: AttemptTerms, attributes: readonly object[] = []): Promise<string> {
+    const attempt = new JointAttempt(this.#client, this.#key, (fields) => this.#say(fields));
+    return await this.#orEnd("joint-ended", await attempt.propose(terms), async () => {
+      const proposal = await attempt.record();
+      for (const event of attributes) await this.#say(event);
+      await attempt.awaitAcceptance();
+      await this.#activate({ type: "joint-activated", proposal });
+      return proposal;
     });
   }
 
@@ -153,12 +223,18 @@ export class Dealer {
       this.#client.link.connection.subscribe("thsm.v1.beat", {
         callback: (_error, { data }) => {
           const sealed = bodyOf({ payload: data });
+          if (sealed.sealingKey !== sealingKey) return;
           const numbers = numbersOf(Buffer.from(sealed.ciphertext, "base64url"));
-          if (sealed.sealingKey !== sealingKey || numbers !== base.proposal.public) return;
+          if (numbers !== base.proposal.public) return;
           if (givers.add(sealed.node).size >= base.threshold) resolve();
         },
       });
     });
+    this.#callAdministrators(redealRequest, approvers);
+    await gathered;
+  }
+
+  #callAdministrators(redealRequest: string, approvers: readonly string[]): void {
     for (const node of approvers) {
       const isShown = (record: KeyRecord): boolean =>
         redealsOf(record).some(({ hash, seen }) => hash === redealRequest && seen.has(node));
@@ -167,7 +243,6 @@ export class Dealer {
         () => undefined,
       );
     }
-    await gathered;
   }
 
   /** Seals a share to each one-time key that a party announces, until all parties have accepted. */
@@ -215,11 +290,12 @@ export class Dealer {
     });
   }
 
-  async #orEnd(type: string, proposal: string, work: () => Promise<void>): Promise<void> {
+  async #orEnd<T>(type: string, proposal: string, work: () => Promise<T>): Promise<T> {
     try {
-      await work();
+      return await work();
     } catch (error) {
-      if (error instanceof HsmError) await this.#say({ type, proposal, reason: error.message });
+      if (error instanceof HsmError)
+        await this.#say({ type, proposal, reason: cutReason(error.message) });
       throw error;
     }
   }
@@ -231,4 +307,11 @@ export class Dealer {
   #until<T>(test: (record: KeyRecord) => T | false | undefined): Promise<T> {
     return this.#client.until(this.#key, this.#deadline, test);
   }
+}
+
+function attributesOf({ isUndestroyable, bond }: NewKey, proposal: string): object[] {
+  return [
+    ...(isUndestroyable ? [{ type: "undestroyable", proposal }] : []),
+    ...(bond === undefined ? [] : [{ type: "bound", proposal, ...bond }]),
+  ];
 }

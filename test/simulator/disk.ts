@@ -75,6 +75,12 @@ export class Disk {
     return [...this.#durable].map(([path, { synced }]) => [path, synced]);
   }
 
+  /** Replaces all files with an earlier result of `durable`. */
+  restore(copy: readonly [path: string, bytes: Buffer][]): void {
+    this.#durable = new Map(copy.map(([path, bytes]) => [path, { bytes, synced: bytes }]));
+    this.cutPower();
+  }
+
   read<T>(process: number, look: () => T): Promise<T> {
     if (process !== administrator && process !== this.process) return never();
     try {

@@ -1,8 +1,8 @@
 /** @module Fields of key events that both honest clients and the attacker write. */
-import { hash as digestOf } from "node:crypto";
 import type { Custodian } from "../../src/identity/custodian.js";
-import type { CustodianSet, KeyRecord } from "../../src/keys/key-record.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
 import type { DealingRecord } from "../../src/keys/dealing.js";
+import { requiringVersion } from "../../src/streams/key-event.js";
 import { token } from "./members.js";
 import { dealNumbers, schemeName } from "./scheme.js";
 import { dealLifetimeMs } from "./surroundings.js";
@@ -27,9 +27,27 @@ export function firstProposal(sharing: Sharing): object {
   };
 }
 
+/** Starts a joint generation. */
+export function blankProposal(sharing: Sharing, features: readonly string[] = []): object {
+  const requires = ["dealerless", "resharing", ...features];
+  const own = {
+    version: requiringVersion,
+    requires,
+    public: undefined,
+    minimum: sharing.threshold,
+  };
+  return { ...firstProposal(sharing), ...own };
+}
+
 /** The caller adds the type, the epoch, the numbers, and the request that the dealing fulfils. */
 export function nextProposal({ proposal }: KeyRecord, sharing: Sharing): object {
-  const cleared = { redeal: undefined, refresh: undefined };
+  const cleared = {
+    redeal: undefined,
+    refresh: undefined,
+    joint: undefined,
+    purpose: undefined,
+    transcript: undefined,
+  };
   return Object.assign({}, proposal, cleared, termsOf(sharing));
 }
 
@@ -37,11 +55,6 @@ function termsOf({ parties, threshold }: Sharing): object {
   const time = new Date().toISOString();
   const expires = new Date(Date.now() + dealLifetimeMs).toISOString();
   return { parties, threshold, minimum: parties.length, time, expires };
-}
-
-export function custodiansOf(...names: string[]): CustodianSet {
-  const custodians = names.map((name) => ({ name, key: digestOf("sha512", name, "base64url") }));
-  return { custodians, opening: names.length };
 }
 
 export function vouching(wish: string, { key }: Custodian): object {

@@ -9,7 +9,8 @@
  * - an order of the node's own administrator;
  * - a destruction that `authority.ts` allows in the history that the node has read, if the deletion delay has passed,
  *   the node has not closed it, the key is destroyable, and the history continues the one that the node knew;
- * - a completed restore, if the deletion delay has passed and the node has not closed it.
+ * - a completed restore, if the deletion delay has passed and the node has not closed it. If the key has had a joint
+ *   dealing, the restore must be real.
  *
  * Without a delay, that protects a key from crashes, from clients outside the token, from k−1 nodes, and from a broker
  * that replays, rolls back or empties the store. It does not protect the key from a client inside the token. Nor does it
@@ -23,16 +24,18 @@
  *
  * **Secrecy.** An honest node releases a share only for a request that its own administrator and enough others approved.
  * Without such approvals the attacker has fewer than k shares of each dealing. The delay does not matter.
+ * It never releases a share of a key that the nodes have generated.
  *
  * **Honest reports.** A share that an honest node reports as erased is in no file. A share that it reports as accepted or
  * confirmed survives a power cut. A holder that lacks its share reports that. A client's report of a destruction or a revival
  * agrees with the honest disks, unless the broker has lied to that client.
  *
- * The fourth invariant, **recovery**, is in `recovery.ts`.
+ * The fourth invariant, **recovery**, is in `recovery.ts`. `joint-invariants.ts` adds the rules of joint dealings.
  */
 import type { DestroyResult } from "../../src/client/api.js";
 import { authorisedDestructions, type Destruction } from "./authority.js";
-import type { Dealing, Key } from "./ledger.js";
+import { checkJointReport } from "./joint-invariants.js";
+import { nameOf, type Dealing, type Key } from "./ledger.js";
 import type { Body } from "./members.js";
 import type { SimulatedNode } from "./node.js";
 import type { World } from "./world.js";
@@ -106,12 +109,14 @@ export class Invariants {
   }
 
   /** An honest node has signed an event. */
-  onReport(node: SimulatedNode, { type, proposal, id }: Body): void {
+  onReport(node: SimulatedNode, body: Body): void {
+    const { type, proposal, id } = body;
     const { ledger } = this.#world;
     const [facts, dealing] = [ledger.of(node.name), ledger.dealings.get(proposal)];
     if (type === "closed") facts.closed.add(id);
     if (dealing === undefined) return;
-    if (type === "rejected") facts.rejected.add(dealing);
+    checkJointReport(this.#world, node.name, dealing, body);
+    if (["rejected", "joint-rejected"].includes(type)) facts.rejected.add(dealing);
     if (type.endsWith("confirmed")) facts.confirmed.add(dealing);
     if (type.endsWith("erased")) facts.reportedErased.add(dealing);
     const isFalse = type.endsWith("erased")
@@ -132,6 +137,7 @@ export class Invariants {
       !honest.some((one) => one.name === name) || ledger.of(name).approved.has(proposal);
     const isApproved =
       dealing !== undefined &&
+      dealing.body.requires?.includes("dealerless") !== true &&
       wish?.proposal === dealing.hash &&
       wish.sealingKey === sealingKey &&
       approves(node.name) &&
@@ -204,7 +210,7 @@ export class Invariants {
       return;
     }
     const authority = this.#authorityFor(node, key, dealing);
-    const hasSigned = dealing === key.first ? key.isEstablished : facts.confirmed.has(dealing);
+    const hasSigned = (dealing === key.first && key.isEstablished) || facts.confirmed.has(dealing);
     if (authority !== undefined) {
       facts.excused.add(dealing);
       key.isEnding ||= dealing.wasActivated;
@@ -248,6 +254,7 @@ export class Invariants {
       for (; one !== undefined && one !== ancestor; one = one.base) path.push(one);
       const isComplete =
         last.wasActivated &&
+        !ledger.unprovable.has(last.body.public) &&
         this.#honestAmong(last).every(({ name }) => ledger.of(name).confirmed.has(last));
       return one === ancestor && path.length > 0 && isComplete ? [path] : [];
     });
@@ -265,15 +272,11 @@ export class Invariants {
     });
   }
 
-  #honestAmong({ body }: Dealing): SimulatedNode[] {
-    return this.#world.honest.filter(({ name }) => body.parties.includes(name));
+  #honestAmong({ receivers }: Dealing): SimulatedNode[] {
+    return this.#world.honest.filter(({ name }) => receivers.includes(name));
   }
 }
 
 function isRestored(dealing: Dealing): boolean {
   return dealing.isRestored;
-}
-
-export function nameOf({ body, hash }: Dealing): string {
-  return `key ${body.key.slice(0, 4)} epoch ${body.epoch} (${hash.slice(0, 6)})`;
 }

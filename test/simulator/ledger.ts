@@ -15,12 +15,16 @@ export interface Dealing {
   /** The dealing that it was made from. */
   readonly base: Dealing | undefined;
   readonly isRestored: boolean;
+  /** Its parties, except those that were absent from a joint generation. */
+  readonly receivers: readonly string[];
   /** Some client has signed its activation. */
   wasActivated: boolean;
 }
 
 /** A key whose dealer has reported success. */
 export interface Key {
+  /** Of its `proposed` event, which in a joint generation is no dealing. */
+  readonly hash: string;
   readonly first: Dealing;
   readonly isUndestroyable: boolean;
   /** THSM_KEY as its dealer had read it then. */
@@ -38,6 +42,8 @@ export class NodeFacts {
   shares: Set<Dealing> = new Set<Dealing>();
   /** The dealings whose shares it has erased with authority. */
   readonly excused: Set<Dealing> = new Set<Dealing>();
+  /** Only joint dealings. */
+  readonly accepted: Set<Dealing> = new Set<Dealing>();
   readonly confirmed: Set<Dealing> = new Set<Dealing>();
   /** The first dealings from which it has withdrawn. */
   readonly rejected: Set<Dealing> = new Set<Dealing>();
@@ -46,6 +52,8 @@ export class NodeFacts {
   readonly closed: Set<string> = new Set<string>();
   /** The redeal requests that its administrator has approved. */
   readonly approved: Set<string> = new Set<string>();
+  /** Those that the attacker has approved in its name. */
+  readonly forgedApprovals: Set<string> = new Set<string>();
   /** By key: its administrator's order, until the node has taken it. */
   readonly orders: Map<string, { action: "erase" | "keep"; share: KeptShare }> = new Map();
   /** The newest event that it has had time to remember. */
@@ -66,8 +74,13 @@ export class Ledger {
   readonly stolen: Map<Dealing, Set<string>> = new Map<Dealing, Set<string>>();
   /** The one-time keys whose private halves the attacker has. */
   readonly attackerKeys: Set<string> = new Set<string>();
+  /** The one-time key of a `joint-ready` → its `joint-proposed`. */
+  readonly attempts: Map<string, Body | undefined> = new Map<string, Body | undefined>();
+  /** The numbers of the dealings that need proofs, and that the attacker has made up. */
+  readonly unprovable: Set<string> = new Set<string>();
   /** Honest nodes have read different events at one position of THSM_KEY. */
   haveDiverged = false;
+  readonly #confirmations = new Set<string>();
   readonly #firstRead: string[] = [];
   readonly #nodes = new Map<string, NodeFacts>();
   readonly #byNumbers = new Map<string, Dealing>();
@@ -84,11 +97,16 @@ export class Ledger {
     if (this.events.has(hash)) return;
     const body = bodyOf(message);
     this.events.set(hash, body);
-    if (["proposed", "redealt", "refreshed"].includes(body.type)) {
-      const wish = this.events.get(body.redeal ?? body.refresh ?? "");
+    if (body.type === "joint-ready")
+      this.attempts.set(body.sealingKey, this.events.get(body.proposal));
+    if (Object.hasOwn(body, "public")) {
+      const wish = this.events.get(body.redeal ?? body.refresh ?? body.joint ?? "");
       const base = this.dealings.get(wish?.proposal ?? "");
       const isRestored = wish?.restores !== undefined;
-      const dealing = { hash, body, base, isRestored, wasActivated: false };
+      const receivers = body.parties.filter(
+        (_, index) => body.purpose !== "generation" || wish?.dealers.includes(index + 1),
+      );
+      const dealing = { hash, body, base, isRestored, receivers, wasActivated: false };
       this.dealings.set(hash, dealing);
       this.#byNumbers.set(body.public, dealing);
     }
@@ -101,8 +119,13 @@ export class Ledger {
     if ((this.#firstRead[seq] ??= hash) !== hash) this.haveDiverged = true;
   }
 
-  generated(hash: string, history: readonly StoredMessage[], isUndestroyable: boolean): void {
-    const first = this.dealings.get(hash);
+  generated(
+    hash: string,
+    dealing: string,
+    history: readonly StoredMessage[],
+    isUndestroyable: boolean,
+  ): void {
+    const first = this.dealings.get(dealing);
     if (first === undefined) throw new Error(`nobody has proposed ${hash}`);
     // A client of the token has destroyed the key before its dealer learned of the activation.
     const isDestroyed = [...this.events.values()].some(
@@ -115,12 +138,26 @@ export class Ledger {
     )
       return;
     const state = { isEstablished: false, isEnding: false, isPermanent: false };
-    this.keys.push({ first, isUndestroyable, history: [...history], ...state });
+    this.keys.push({ hash, first, isUndestroyable, history: [...history], ...state });
   }
 
   keyOf(dealing: Dealing): Key | undefined {
     if (dealing.base !== undefined) return this.keyOf(dealing.base);
     return this.keys.find(({ first }) => first === dealing);
+  }
+
+  /** The joint dealings that all their receivers have confirmed. */
+  get settled(): Dealing[] {
+    return [...this.dealings.values()].filter(
+      (one) =>
+        one.body.joint !== undefined &&
+        one.receivers.every((node) => this.#confirmations.has(`${one.hash} ${node}`)),
+    );
+  }
+
+  /** A node's own process has confirmed a dealing with a valid proof. */
+  proved(node: string, dealing: string): void {
+    this.#confirmations.add(`${dealing} ${node}`);
   }
 
   dealingsOf(key: Key): Dealing[] {
@@ -161,4 +198,8 @@ export class Ledger {
     const decipher = createDecipheriv("aes-256-gcm", key, bytes.subarray(24, 36));
     return this.dealingOfShare(decipher.update(bytes.subarray(36, -16)));
   }
+}
+
+export function nameOf({ body, hash }: Dealing): string {
+  return `key ${body.key.slice(0, 4)} epoch ${body.epoch} (${hash.slice(0, 6)})`;
 }

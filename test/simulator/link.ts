@@ -18,8 +18,8 @@ export class Link implements Listener {
   readonly read: StoredMessage[] = [];
   readonly connection: NatsConnection;
   readonly reader: StreamReader;
-  /** Sees each core message that this process sends. */
-  onSend: (subject: string, payload: Uint8Array) => void = () => undefined;
+  /** Sees each core message that this process sends, and returns the payload that leaves. */
+  onSend: (subject: string, payload: Uint8Array) => Uint8Array = (_subject, payload) => payload;
   onRead: (message: StoredMessage) => void = () => undefined;
   readonly #broker: Broker;
   readonly #subscriptions = new Map<Callback, string>();
@@ -100,13 +100,15 @@ export class Link implements Listener {
     }
   }
 
-  #send(subject: string, data: Uint8Array, headers: MsgHdrs): void {
-    this.onSend(subject, data);
-    this.#broker.send(() => {
-      for (const one of this.#broker.listeners) {
-        if (one instanceof Link && one.isConnected) one.#receive({ subject, data, headers });
-      }
-    });
+  #send(subject: string, payload: Uint8Array, headers: MsgHdrs): void {
+    const data = this.onSend(subject, payload);
+    const send = (): void =>
+      this.#broker.send(() => {
+        for (const one of this.#broker.listeners) {
+          if (one instanceof Link && one.isConnected) one.#receive({ subject, data, headers });
+        }
+      });
+    if (this.#broker.intercept?.(data, send) !== true) send();
   }
 
   #receive(message: Parameters<Callback>[1]): void {

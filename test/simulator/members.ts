@@ -2,6 +2,7 @@
 import { hash as digestOf } from "node:crypto";
 import { Cluster } from "../../src/identity/cluster.js";
 import { IdentityKey } from "../../src/identity/identity-key.js";
+import type { CustodianSet } from "../../src/keys/key-record.js";
 import { signMessage, type SignedMessage } from "../../src/streams/envelope.js";
 import { formatVersion } from "../../src/streams/fields.js";
 import { formatSubject, streamNames } from "../../src/streams/subjects.js";
@@ -13,14 +14,28 @@ const clients = ["alice", "bob", "mallory"];
 const identities = new Map<string, IdentityKey>();
 const clusters = new Map<string, Cluster>();
 
+/** No node has this capability. */
+export const unknownFeature = "time-travel";
+/** The honest custodians, whom `[keys]` lists. */
+export const custodians: CustodianSet = custodiansOf("ann", "ben");
+
+export function custodiansOf(...names: string[]): CustodianSet {
+  const custodians = names.map((name) => ({ name, key: digestOf("sha512", name, "base64url") }));
+  return { custodians, opening: names.length };
+}
+
 export function identityOf(name: string): IdentityKey {
   const key = identities.get(name) ?? new IdentityKey(digestOf("sha256", name, "buffer"));
   identities.set(name, key);
   return key;
 }
 
-export function clusterOf(nodes: readonly string[], members: readonly string[]): Cluster {
-  const name = [...nodes, ...members].join();
+export function clusterOf(
+  nodes: readonly string[],
+  members: readonly string[],
+  hasKeys = false,
+): Cluster {
+  const name = [...nodes, ...members, hasKeys].join();
   const cluster =
     clusters.get(name) ??
     new Cluster(
@@ -28,6 +43,7 @@ export function clusterOf(nodes: readonly string[], members: readonly string[]):
         version: 1,
         name: "simulated",
         servers: ["nats://127.0.0.1:4222"],
+        ...(hasKeys ? { keys: { custodians: custodians.custodians } } : {}),
         node: nodes.map(entryOf),
         client: clients.map(entryOf),
         token: [
@@ -76,6 +92,13 @@ export interface Body {
   readonly redeal?: string;
   readonly refresh?: string;
   readonly restores?: string;
+  readonly token: string;
+  readonly joint?: string;
+  readonly purpose?: string;
+  readonly dealers: readonly number[];
+  readonly holds: readonly string[];
+  readonly requires?: readonly string[];
+  readonly custodianKeys?: readonly string[];
 }
 
 /** Reads a message without any code of the product. */

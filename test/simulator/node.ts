@@ -56,6 +56,8 @@ export class SimulatedNode {
   link: Link | undefined;
   /** Interrupts it at the given write, counted from its next event whose type ends with `word`. */
   trap: { readonly word: string; readonly how: Interruption; readonly writes: number } | undefined;
+  /** Replaces these fields in its next event of this type, or in its next `sub-share`. */
+  falsification: { readonly type: string; readonly fields: object } | undefined;
   readonly #world: Surroundings;
   readonly #journal: SignedMessage[] = [];
   /** How many entries of the journal the broker has acknowledged. */
@@ -117,7 +119,15 @@ export class SimulatedNode {
   start(): void {
     this.stop();
     const link = new Link(this.#world.broker, this.name);
-    link.onSend = (subject, payload) => this.#world.onSent(this.name, subject, payload);
+    link.onSend = (subject, payload) => {
+      this.#world.onSent(this.name, subject, payload);
+      const fields = subject.startsWith("thsm.v1.beat.")
+        ? undefined
+        : this.#falseFields("sub-share");
+      return fields === undefined
+        ? payload
+        : Buffer.from(JSON.stringify({ ...bodyOf({ payload }), ...fields }));
+    };
     link.onRead = (message) => this.#world.onRead(this.name, message);
     this.link = link;
     this.#boot(link).catch((error: unknown) => {
@@ -255,13 +265,22 @@ export class SimulatedNode {
     const message = await this.disk.write(processNumber, "/journal", () => {
       const place = { n: this.#journal.length + 1, prev: this.#journal.at(-1)?.hash ?? chainStart };
       const key = identityOf(this.name);
-      const signed = signMessage(key, streamNames.keys, subject, { ...body, ...place });
+      const fields = this.#falseFields(body.type);
+      const signed = signMessage(key, streamNames.keys, subject, { ...body, ...fields, ...place });
       this.#journal.push(signed);
-      this.#world.onSigned(signed);
+      this.#world.onSigned(signed, fields !== undefined);
       return signed;
     });
     this.#publish(bodyOf(message).n);
     return { entry: { message } };
+  }
+
+  #falseFields(type: string): object | undefined {
+    if (this.falsification?.type !== type) return undefined;
+    const { fields } = this.falsification;
+    this.falsification = undefined;
+    this.#world.reach(`${type} falsified`);
+    return fields;
   }
 
   #publish(upTo = this.disk.isStalled ? 0 : this.#journal.length): void {

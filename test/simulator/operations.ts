@@ -71,7 +71,8 @@ export const operations: Actions = {
         record.others.findLast((one) => canRedealFromEarlier(record, one, lost)) ?? record.dealing;
       const holders = holderNames(base);
       const approvers = dice.some(holders, dice.oneIn(6) ? base.threshold - 1 : holders.length);
-      const move = { ...sharing, base, lost, approvers };
+      const options = { wantsDealer: dice.oneIn(8), hasCustodians: dice.oneIn(4) };
+      const move = { ...sharing, base, lost, approvers, ...options };
       world.command(client, () => new Dealer(world, client, record.keyId).redeal(record, move));
       const details = `from epoch ${base.epoch}, lost [${lost.join()}], approved by [${approvers.join()}]`;
       return `${client.name} redeals ${name} to ${textOf(sharing)}, ${details}`;
@@ -95,7 +96,7 @@ export const operations: Actions = {
       if (client === undefined || record === undefined) return undefined;
       world.command(client, async () => {
         const result = await destroyKey(client.bus, client.name, record, {});
-        const key = world.ledger.keys.find(({ first }) => first.hash === record.hash);
+        const key = world.ledger.keys.find(({ hash }) => hash === record.hash);
         if (key !== undefined) world.invariants.onDestroyed(key, result);
       });
       return `${client.name} destroys ${name}`;
@@ -127,12 +128,7 @@ export const operations: Actions = {
     async run(world, dice) {
       const honest = dice.pick([["alice", "bob"], ["alice"], ["bob"]]);
       world.members = dice.oneIn(2) ? [...honest, "mallory"] : honest;
-      const count = dice.oneIn(4) ? dice.below(world.nodes.length) : world.nodes.length;
-      const restarted = dice.some(world.nodes, count);
-      for (const node of restarted) world.startNode(node);
-      await world.run(1);
-      for (const name of world.clients.keys()) world.startClient(name);
-      return `the token gets [${world.members.join()}]; [${restarted.map(({ name }) => name).join()}] restart`;
+      return `the token gets [${world.members.join()}]; ${await distribute(world, dice)}`;
     },
   },
   "administrator order": {
@@ -172,6 +168,27 @@ export const operations: Actions = {
   },
 };
 
+export const jointOperations: Actions = {
+  "add or remove [keys]": {
+    weight: 1,
+    async run(world, dice) {
+      world.hasKeys = !world.hasKeys;
+      world.reach(world.hasKeys ? "[keys] added" : "[keys] removed");
+      return `cluster.toml ${world.hasKeys ? "gets" : "loses"} [keys]; ${await distribute(world, dice)}`;
+    },
+  },
+};
+
+/** Brings the newest cluster.toml to the clients, and usually to all nodes. */
+async function distribute(world: World, dice: Dice): Promise<string> {
+  const count = dice.oneIn(4) ? dice.below(world.nodes.length) : world.nodes.length;
+  const restarted = dice.some(world.nodes, count);
+  for (const node of restarted) world.startNode(node);
+  await world.run(1);
+  for (const name of world.clients.keys()) world.startClient(name);
+  return `[${restarted.map(({ name }) => name).join()}] restart`;
+}
+
 export async function wait(world: World, jumps: number): Promise<void> {
   if (jumps > 0) await world.run();
   for (let jump = 0; jump < jumps; jump++) {
@@ -192,7 +209,7 @@ export function keep(world: World, client: SimulatedClient, record: KeyRecord): 
     await reviveKey(bus, name, record, {});
     await awaitRevival(bus, record.keyId, {});
     world.reach("revived");
-    const key = world.ledger.keys.find(({ first }) => first.hash === record.hash);
+    const key = world.ledger.keys.find(({ hash }) => hash === record.hash);
     if (key !== undefined) world.invariants.onRevived(key);
   });
 }
@@ -215,14 +232,22 @@ export function generate(
     hasCustodians: dice.oneIn(2),
     bond,
   };
-  world.command(client, () => new Dealer(world, client, key).generate(wanted));
+  const spare = world.honest
+    .filter(({ name }) => wanted.parties.includes(name))
+    .slice(wanted.threshold);
+  const absent = [...spare, ...world.hostile]
+    .filter(
+      ({ name, isResponsive }) => wanted.parties.includes(name) && (!isResponsive || dice.oneIn(6)),
+    )
+    .map(({ name }) => name);
+  world.command(client, () => new Dealer(world, client, key).generate({ ...wanted, absent }));
   const verb = wanted.isImported ? "imports" : "generates";
   const traits = `${wanted.isUndestroyable ? ", undestroyable" : ""}${wanted.hasCustodians ? ", with custodians" : ""}`;
   return `${client.name} ${verb} ${bond === undefined ? "key" : "session key"} ${key.slice(0, 4)} on ${textOf(wanted)}${traits}`;
 }
 
 /** The honest parties alone are a quorum, and the hostile ones are none. */
-function pickSharing({ honest, hostile, setup }: World, dice: Dice): Sharing {
+export function pickSharing({ honest, hostile, setup }: World, dice: Dice): Sharing {
   const { threshold } = setup;
   const least = Math.min(honest.length, threshold + dice.pick([0, 0, 1, 2]));
   const count = dice.oneIn(3) ? dice.below(hostile.length + 1) : hostile.length;

@@ -1,14 +1,16 @@
 /** @module From a seed to a cluster and a list of steps. */
-import type { Actions } from "./action.js";
+import type { Action, Actions } from "./action.js";
 import { attacks } from "./attacks.js";
 import { Dice } from "./dice.js";
 import { brokerFaults, machineFaults } from "./faults.js";
-import { longActions, operations } from "./operations.js";
+import { jointAttacks } from "./joint-attacks.js";
+import { jointOperations, longActions, operations } from "./operations.js";
 import { sessionActions } from "./sessions.js";
 import type { Setup } from "./world.js";
 
 const general: Actions = { ...operations, ...machineFaults, ...brokerFaults, ...attacks };
-export const actions: Actions = { ...general, ...sessionActions, ...longActions };
+const withJoint: Actions = { ...general, ...jointOperations, ...jointAttacks };
+export const actions: Actions = { ...withJoint, ...sessionActions, ...longActions };
 
 /** Actions that bear on each other, each list in its natural order. */
 const topics: readonly (readonly string[])[] = [
@@ -24,8 +26,25 @@ const topics: readonly (readonly string[])[] = [
   ["forged restore", "restore", "keep", "hostile node report"],
 ];
 
+const jointTopics: typeof topics = [
+  ["hostile participant", "redeal", "refresh", "hostile joint report"],
+  ["hostile participant", "generate", "hostile generation", "hostile joint report"],
+  ["hostile resharing", "hostile refresh", "redeal"],
+  ["hostile refresh", "hostile resharing", "hostile joint report"],
+  ["impersonate a holder", "refresh", "redeal"],
+  ["refresh", "impersonate a holder", "redeal", "restore"],
+  ["two histories", "redeal", "refresh", "roll back"],
+  ["crash at a write", "generate", "hide the next decision", "interrupt after a report"],
+  ["refresh", "forged restore", "redeal", "add or remove [keys]"],
+];
+
+/** Lower seeds have no `[keys]`, so those that have found defects keep their plans. */
+const firstJointSeed = 1_000_000;
+
 export interface Step {
   readonly action: string;
+  /** For a step that is none of `actions`. */
+  readonly run?: Action["run"];
   /** Seeds all choices of this step. */
   readonly salt: number;
   /** How many rounds of messages are delivered before the next step. A low number makes steps overlap. */
@@ -46,22 +65,24 @@ export function planOf(seed: number): Plan {
     [4, 2],
     [5, 3],
   ]);
-  const setup = {
+  const isJoint = seed >= firstJointSeed;
+  const setup: Setup = {
     nodes,
     threshold,
     hostileNodes: dice.oneIn(nodes === 5 ? 4 : 2) ? 0 : threshold - 1,
-    isBobStolen: dice.oneIn(nodes === 5 ? 2 : 4),
+    isBobStolen: dice.oneIn(nodes === 5 || isJoint ? 2 : 4),
     destroyDelaySeconds: dice.pick([0, 80, 80]),
+    ...(isJoint ? { hasKeys: !dice.oneIn(4), areIdentitiesCopied: dice.oneIn(2) } : {}),
   };
   // Swarm testing: a run that repeats a few kinds of actions finds more than one that mixes them all.
   const chosen = dice
-    .some(topics, dice.oneIn(4) ? 2 : 1)
+    .some(isJoint ? [...topics, ...jointTopics] : topics, dice.oneIn(4) ? 2 : 1)
     .flatMap((topic) => topic.filter(() => !dice.oneIn(8)));
   const names = [
     ...chosen,
     ...dice.some(Object.keys(machineFaults), dice.below(2)),
     ...dice.some(Object.keys(brokerFaults), dice.pick([0, 1, 1, 1, 2, 2])),
-    ...dice.some(Object.keys(general), dice.below(3)),
+    ...dice.some(Object.keys(isJoint ? withJoint : general), dice.below(3)),
     "wait",
     "repair",
   ];
@@ -90,6 +111,15 @@ export function planOf(seed: number): Plan {
     for (const action of uses) {
       steps.splice(at + 2 + dice.below(steps.length - at), 0, stepOf(action, dice.oneIn(3)));
     }
+  }
+  if (setup.hasKeys === false)
+    steps.splice(1 + dice.below(4), 0, stepOf("add or remove [keys]", dice.oneIn(3)));
+  // Only a key that a client has dealt has a place for an inserted backup, so chance alone rarely gets this far.
+  if (isJoint && setup.hostileNodes > 1 && setup.isBobStolen && dice.oneIn(2)) {
+    const opening = ["generate", "add or remove [keys]", "refresh", "forged restore"].map(
+      (action) => stepOf(action, false),
+    );
+    return { setup: { ...setup, hasKeys: false }, steps: [...opening, ...steps.slice(1)] };
   }
   // Snapshots add writes, which shift the crashes. So they, too, leave out the seeds that have found defects.
   const hasSnapshots = seed % 10 === 0 || (seed % 10 === 2 && seed !== 77_082);

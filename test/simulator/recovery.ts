@@ -11,8 +11,7 @@ import { holderNames } from "../../src/keys/dealing.js";
 import type { SimulatedClient } from "./client.js";
 import { Dealer } from "./dealer.js";
 import { repair } from "./faults.js";
-import { nameOf } from "./invariants.js";
-import type { Key } from "./ledger.js";
+import { nameOf, type Key } from "./ledger.js";
 import { keep, wait } from "./operations.js";
 import { recoverStore } from "./store-recovery.js";
 import type { World } from "./world.js";
@@ -20,7 +19,7 @@ import type { World } from "./world.js";
 export async function checkRecovery(world: World): Promise<void> {
   const { broker, ledger, invariants } = world;
   for (const node of world.nodes) {
-    node.trap = undefined;
+    node.trap = node.falsification = undefined;
     node.disk.disarm();
   }
   broker.beforeStoring = world.eavesdropper = undefined;
@@ -49,7 +48,7 @@ export async function checkRecovery(world: World): Promise<void> {
 /** Restarts the nodes that run with an earlier cluster.toml. Returns a client of the token. */
 async function completeChange(world: World): Promise<SimulatedClient> {
   for (const node of world.nodes) {
-    if (node.cluster.tokens[0]?.clients.join() !== world.members.join()) world.startNode(node);
+    if (node.cluster !== world.cluster) world.startNode(node);
   }
   await world.run();
   const [name = ""] = world.members;

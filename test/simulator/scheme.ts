@@ -25,16 +25,16 @@ export function numbersOf(share: Buffer): string {
   return share.subarray(0, -1).toString("base64url");
 }
 
-function pointIn(numbers: string): Buffer {
+export function pointIn(numbers: string): Buffer {
   return Buffer.from(numbers, "base64url").subarray(0, pointLength);
 }
 
-function bytesIn({ numbers }: PublicRecord): Buffer {
+export function bytesIn({ numbers }: PublicRecord): Buffer {
   const bytes = numbers["public"];
   return Buffer.from(bytes instanceof Uint8Array ? bytes : []);
 }
 
-function refreshed(numbers: Uint8Array, pieces: readonly Uint8Array[]): Buffer {
+export function refreshed(numbers: Uint8Array, pieces: readonly Uint8Array[]): Buffer {
   const tag = digestOf("sha256", Buffer.concat([numbers, ...pieces]), "buffer");
   return Buffer.concat([numbers.subarray(0, pointLength), tag.subarray(0, tagLength)]);
 }

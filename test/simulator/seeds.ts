@@ -1,16 +1,19 @@
 /** @module The command line of the simulator. `main.ts` describes it. */
 import { hash as digestOf } from "node:crypto";
 import { parseArgs } from "node:util";
-import { planOf } from "./plan.js";
+import { injected, series } from "./directed.js";
+import { planOf, type Plan } from "./plan.js";
 import { installPlatform } from "./platform.js";
-import { shrink, simulate } from "./simulate.js";
+import { shrink, simulate, type Outcome } from "./simulate.js";
 import type { Violation } from "./world.js";
 
 export interface Summary {
   seeds: number;
-  readonly failed: number[];
+  readonly failed: string[];
   /** State → how many runs reached it. */
   readonly reached: Record<string, number>;
+  /** Purpose → how many joint dealings all their receivers have confirmed. */
+  readonly settled: Record<string, number>;
   /** Equal for equal runs. */
   digest: string;
 }
@@ -18,6 +21,7 @@ export interface Summary {
 const { values, positionals } = parseArgs({
   options: {
     also: { type: "string" },
+    directed: { type: "string" },
     trace: { type: "boolean" },
     "keep-going": { type: "boolean" },
   },
@@ -26,31 +30,52 @@ const { values, positionals } = parseArgs({
 const [first = NaN, count = 1] = positionals.map(Number);
 const also = values.also?.split(",").map(Number) ?? [];
 if (![first, count, ...also].every((one) => Number.isSafeInteger(one))) {
-  print("usage: main.js FIRST [COUNT] [--also SEED,…] [--trace] [--keep-going]");
+  print("usage: main.js FIRST [COUNT] [--also SEED,… | --directed TEXT] [--trace] [--keep-going]");
   process.exit(2);
 }
 
 installPlatform();
 // Refusals are exceptions, and their stacks would take much of the time.
 if (values.trace !== true) Error.stackTraceLimit = 0;
-const summary: Summary = { seeds: 0, failed: [], reached: {}, digest: "" };
-for (const seed of [...Array.from({ length: count }, (_, i) => first + i), ...also]) {
-  const { violation, reached, digest } = await simulate(planOf(seed));
-  summary.seeds++;
-  summary.digest = digestOf("sha256", summary.digest + digest, "hex");
-  for (const state of reached) summary.reached[state] = (summary.reached[state] ?? 0) + 1;
-  if (violation === undefined) continue;
-  summary.failed.push(seed);
-  await report(seed, violation);
-  if (values["keep-going"] !== true) break;
-}
+const summary: Summary = { seeds: 0, failed: [], reached: {}, settled: {}, digest: "" };
+if (values.directed === undefined) {
+  for (const seed of [...Array.from({ length: count }, (_, i) => first + i), ...also]) {
+    if (mayContinue()) await run(`Seed ${seed}`, planOf(seed));
+  }
+} else await runDirected(values.directed);
 process.stdout.write(`${JSON.stringify(summary)}\n`);
 process.exitCode = summary.failed.length > 0 ? 1 : 0;
 
-async function report(seed: number, found: Violation): Promise<void> {
-  const plan = await shrink(planOf(seed), found);
+function mayContinue(): boolean {
+  return summary.failed.length === 0 || values["keep-going"] === true;
+}
+
+async function runDirected(text: string): Promise<void> {
+  for (const [name, planAt] of series()) {
+    if (!name.includes(text)) continue;
+    for (let point = first; point < first + count && mayContinue(); point++) {
+      const { reached } = await run(`${name} ${point}`, planAt(point));
+      if (!reached.has(injected)) break;
+    }
+  }
+}
+
+async function run(name: string, plan: Plan): Promise<Outcome> {
+  const outcome = await simulate(plan);
+  const { violation, reached, settled, digest } = outcome;
+  summary.seeds++;
+  summary.digest = digestOf("sha256", summary.digest + digest, "hex");
+  for (const state of reached) summary.reached[state] = (summary.reached[state] ?? 0) + 1;
+  for (const purpose of settled) summary.settled[purpose] = (summary.settled[purpose] ?? 0) + 1;
+  if (violation !== undefined) await report(name, plan, violation);
+  return outcome;
+}
+
+async function report(name: string, failed: Plan, found: Violation): Promise<void> {
+  summary.failed.push(name);
+  const plan = await shrink(failed, found);
   const { violation = found, story } = await simulate(plan, values.trace ? print : undefined);
-  print(`Seed ${seed} violates "${violation.invariant}": ${violation.text}`);
+  print(`${name} violates "${violation.invariant}": ${violation.text}`);
   print(`  ${JSON.stringify(plan.setup)}`);
   for (const [index, line] of story.entries()) print(`  ${index + 1}. ${line}`);
 }

@@ -18,7 +18,7 @@ type Deed = (world: World, client: SimulatedClient, record: KeyRecord) => Promis
 const copy: Deed = async (world, { bus, name }, record) => {
   await makePermanent(bus, name, record, {}, {});
   world.reach("made permanent");
-  const key = world.ledger.keys.find(({ first }) => first.hash === record.hash);
+  const key = world.ledger.keys.find(({ hash }) => hash === record.hash);
   if (key !== undefined) key.isPermanent = true;
 };
 

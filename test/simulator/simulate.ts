@@ -11,6 +11,8 @@ export interface Outcome {
   /** What the steps did. */
   readonly story: readonly string[];
   readonly reached: ReadonlySet<string>;
+  /** The purpose of each joint dealing that all its receivers have confirmed. */
+  readonly settled: readonly string[];
   /** Of every event that was signed, in order. */
   readonly digest: string;
 }
@@ -22,12 +24,12 @@ export async function simulate(plan: Plan, trace?: (line: string) => void): Prom
   for (const node of world.nodes) world.startNode(node);
   for (const name of world.members) world.startClient(name);
   await world.run();
-  for (const { action, salt, hops } of plan.steps) {
+  for (const { action, run, salt, hops } of plan.steps) {
     if (world.violation !== undefined) break;
     trace?.(`${action}:`);
     world.entropy = new Dice(salt + 1);
     world.clock.elapsedMs++;
-    const done = await actions[action]?.run(world, new Dice(salt));
+    const done = await (run === undefined ? actions[action] : { run })?.run(world, new Dice(salt));
     if (done === undefined) continue;
     trace?.(`  ${done}`);
     story.push(hops === Infinity ? done : `${done} (then ${hops} rounds of messages)`);
@@ -41,7 +43,8 @@ export async function simulate(plan: Plan, trace?: (line: string) => void): Prom
     await checkRecovery(world);
   }
   const digest = digestOf("sha256", [...world.ledger.events.keys()].join(), "hex");
-  return { violation: world.violation, story, reached: world.reached, digest };
+  const settled = world.ledger.settled.flatMap(({ body }) => body.purpose ?? []);
+  return { violation: world.violation, story, settled, reached: world.reached, digest };
 }
 
 /** Removes steps and overlaps for as long as the same invariant is violated. */

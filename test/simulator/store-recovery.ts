@@ -8,7 +8,6 @@ import { keyLogName, readKeyLog } from "../../src/streams/key-log.js";
 import { restartAccepting } from "./administrator.js";
 import type { Store } from "./broker.js";
 import type { Dice } from "./dice.js";
-import { clusterOf } from "./members.js";
 import type { SimulatedNode } from "./node.js";
 import type { World } from "./world.js";
 
@@ -43,7 +42,7 @@ export async function recoverStore(world: World, dice: Dice): Promise<boolean> {
     break;
   }
   for (const node of world.nodes) {
-    node.cluster = clusterOf(world.nodeNames, world.members);
+    node.cluster = world.cluster;
     if (isRecovered) await restartAccepting(world, node);
     else node.start();
   }
@@ -57,7 +56,7 @@ async function logOf(world: World, { name, dataDir }: SimulatedNode): Promise<Ke
   for await (const message of readKeyLog(join(dataDir, keyLogName))) {
     if (message !== undefined) messages.push(message);
   }
-  return { name, messages: oneHistory(clusterOf(world.nodeNames, world.members), messages) };
+  return { name, messages: oneHistory(world.cluster, messages) };
 }
 
 function forged({ name, messages }: KeySource, dice: Dice): KeySource {
@@ -71,7 +70,7 @@ function forged({ name, messages }: KeySource, dice: Dice): KeySource {
 
 function unlessRefused(world: World, sources: KeySource[], store: Store): RecoveryPlan | undefined {
   try {
-    return planRecovery(clusterOf(world.nodeNames, world.members), sources, store.messages);
+    return planRecovery(world.cluster, sources, store.messages);
   } catch (error) {
     if (!(error instanceof HsmError) || error.code !== "ERR_CONFLICT") throw error;
     world.trace?.(`    thsm cluster recover: ${error.message}`);

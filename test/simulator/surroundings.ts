@@ -17,8 +17,8 @@ export interface Surroundings {
   /** The fewest events between two snapshots of a node. */
   readonly snapshotInterval: number | undefined;
   logOf(member: string): Logger;
-  /** A member has signed an event of THSM_KEY. */
-  onSigned(message: SignedMessage): void;
+  /** A member has signed an event of THSM_KEY, or the attacker has forged one. */
+  onSigned(message: SignedMessage, isForged?: boolean): void;
   onRead(node: string, message: StoredMessage): void;
   /** A node has sent a core message. */
   onSent(node: string, subject: string, payload: Uint8Array): void;

@@ -1,5 +1,6 @@
 /** @module One simulated cluster: its machines, its broker and its clock, and the scheduler that lets them run. */
 import { describeError, HsmError } from "../../src/errors.js";
+import type { Cluster } from "../../src/identity/cluster.js";
 import type { Logger } from "../../src/log.js";
 import type { SignedMessage, StoredMessage } from "../../src/streams/envelope.js";
 import { Broker } from "./broker.js";
@@ -8,6 +9,7 @@ import { Clock } from "./clock.js";
 import { Dice } from "./dice.js";
 import type { Disk } from "./disk.js";
 import { Invariants } from "./invariants.js";
+import { checkEnvelope, checkSubShare } from "./joint-invariants.js";
 import { Ledger } from "./ledger.js";
 import { bodyOf, clusterOf, type Body } from "./members.js";
 import { SimulatedNode } from "./node.js";
@@ -22,6 +24,10 @@ export interface Setup {
   readonly isBobStolen: boolean;
   readonly destroyDelaySeconds: number;
   readonly snapshotInterval?: number;
+  /** The first cluster.toml has the section `[keys]`. */
+  readonly hasKeys?: boolean;
+  /** The attacker has copies of the honest nodes' identity keys. `joint-invariants.ts` lists what it signs with them. */
+  readonly areIdentitiesCopied?: boolean;
 }
 
 export interface Violation {
@@ -47,16 +53,19 @@ export class World implements Surroundings {
   readonly reached: Set<string> = new Set<string>();
   /** The clients of the token in the newest cluster.toml. */
   members: readonly string[] = ["alice", "bob"];
+  /** Whether that file has the section `[keys]`. */
+  hasKeys: boolean;
   /** Each step has its own, so that removing a step changes little of the others. */
   entropy: Dice = new Dice(0);
   violation: Violation | undefined;
   /** The attacker, if it waits for an event. */
-  eavesdropper: ((body: Body) => void) | undefined;
+  eavesdropper: ((body: Body, hash: string) => void) | undefined;
   readonly trace: ((line: string) => void) | undefined;
 
   constructor(setup: Setup, trace?: (line: string) => void) {
     this.setup = setup;
     this.trace = trace;
+    this.hasKeys = setup.hasKeys ?? false;
     const names = Array.from({ length: setup.nodes }, (_, index) => `n${index + 1}`);
     this.nodes = names.map((name) => new SimulatedNode(this, name, clusterOf(names, this.members)));
     this.honest = this.nodes.slice(0, setup.nodes - setup.hostileNodes);
@@ -72,6 +81,11 @@ export class World implements Surroundings {
 
   get snapshotInterval(): number | undefined {
     return this.setup.snapshotInterval;
+  }
+
+  /** The newest cluster.toml. */
+  get cluster(): Cluster {
+    return clusterOf(this.nodeNames, this.members, this.hasKeys);
   }
 
   get nodeNames(): string[] {
@@ -90,7 +104,7 @@ export class World implements Surroundings {
 
   /** Starts a node with the newest cluster.toml. */
   startNode(node: SimulatedNode): void {
-    node.cluster = clusterOf(this.nodeNames, this.members);
+    node.cluster = this.cluster;
     for (const member of this.members) this.ledger.everMembers.add(member);
     node.start();
   }
@@ -98,7 +112,7 @@ export class World implements Surroundings {
   /** Starts a client with the newest cluster.toml. That ends its running commands. */
   startClient(name: string): SimulatedClient {
     this.clients.get(name)?.stop();
-    const client = new SimulatedClient(this, name, clusterOf(this.nodeNames, this.members));
+    const client = new SimulatedClient(this, name, this.cluster);
     this.clients.set(name, client);
     return client;
   }
@@ -142,14 +156,16 @@ export class World implements Surroundings {
     }
   }
 
-  onSigned(message: SignedMessage): void {
+  onSigned(message: SignedMessage, isForged = false): void {
     const body = bodyOf(message);
     const about = `${body.key.slice(0, 4)}/${(body.proposal ?? "").slice(0, 6)}`;
     this.trace?.(
       `    ${body.node ?? body.client} signs ${body.type} ${about} = ${message.hash.slice(0, 6)} ${body.reason ?? ""}`,
     );
     this.ledger.signed(message);
-    this.eavesdropper?.(body);
+    this.eavesdropper?.(body, message.hash);
+    if (isForged) return;
+    if (body.type === "joint-confirmed") this.ledger.proved(body.node ?? "", body.proposal);
     const node = this.honest.find(({ name }) => name === body.node);
     if (node !== undefined) this.invariants.onReport(node, body);
   }
@@ -160,8 +176,11 @@ export class World implements Surroundings {
 
   onSent(sender: string, subject: string, payload: Uint8Array): void {
     const node = this.honest.find(({ name }) => name === sender);
-    if (node === undefined || !subject.startsWith("thsm.v1.beat.")) return;
-    this.invariants.onRelease(node, bodyOf({ payload }));
+    if (node === undefined) return;
+    const body = bodyOf({ payload });
+    if (!subject.startsWith("thsm.v1.beat.")) checkSubShare(this, node, body);
+    else if (body.joint === undefined) this.invariants.onRelease(node, body);
+    else checkEnvelope(this, node, body);
   }
 
   reach(state: string): void {
