@@ -200,6 +200,8 @@ export class Dealer {
 
   /** Returns the hash of the activated dealing. */
   async #dealJointly(terms: AttemptTerms, attributes: readonly object[] = []): Promise<string> {
+    // A retry at the same instant would be the same message.
+    this.#world.clock.elapsedMs++;
     const attempt = new JointAttempt(this.#client, this.#key, (fields) => this.#say(fields));
     return await this.#orEnd("joint-ended", await attempt.propose(terms), async () => {
       const proposal = await attempt.record();

@@ -22,6 +22,7 @@ const { values, positionals } = parseArgs({
   options: {
     also: { type: "string" },
     directed: { type: "string" },
+    sample: { type: "boolean" },
     trace: { type: "boolean" },
     "keep-going": { type: "boolean" },
   },
@@ -30,7 +31,7 @@ const { values, positionals } = parseArgs({
 const [first = NaN, count = 1] = positionals.map(Number);
 const also = values.also?.split(",").map(Number) ?? [];
 if (![first, count, ...also].every((one) => Number.isSafeInteger(one))) {
-  print("usage: main.js FIRST [COUNT] [--also SEED,… | --directed TEXT] [--trace] [--keep-going]");
+  print("usage: main.js FIRST [COUNT] [--also SEED,… | --directed TEXT [--sample]] [--trace] [--keep-going]");
   process.exit(2);
 }
 
@@ -51,11 +52,12 @@ function mayContinue(): boolean {
 }
 
 async function runDirected(text: string): Promise<void> {
-  for (const [name, planAt] of series()) {
+  for (const [index, [name, planAt]] of [...series()].entries()) {
     if (!name.includes(text)) continue;
-    for (let point = first; point < first + count && mayContinue(); point++) {
+    const start = values.sample === true ? first + ((7 * index) % count) : first;
+    for (let point = start; point < first + count && mayContinue(); point++) {
       const { reached } = await run(`${name} ${point}`, planAt(point));
-      if (!reached.has(injected)) break;
+      if (values.sample === true || !reached.has(injected)) break;
     }
   }
 }

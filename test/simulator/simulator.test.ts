@@ -7,6 +7,8 @@ import type { Summary } from "./seeds.js";
 
 const main = fileURLToPath(new URL("main.js", import.meta.url));
 const seeds = isSlow ? 100_000 : 200;
+const jointSeeds = isSlow ? 5000 : 50;
+const purposes = ["generation", "refresh", "redeal"];
 
 /** A simulator that never gets to these states would pass without showing anything. */
 const states = [
@@ -42,6 +44,11 @@ const states = [
   "dealings forgotten",
 ];
 
+const jointStates = ["[keys] added","[keys] removed","generated without a node","dealt key refreshed jointly","reshared at a later attempt","envelope sent","restored after a joint dealing","forged restore with proofs","hostile resharing","wrong record","joint-ready forged","joint-confirmed forged","joint-dealt falsified","sub-share falsified","joint-confirmed falsified","joint-erased falsified","two histories","store recovered","erased after a handover","signs after the faults"];
+
+/** These seeds reach the rarer of those states. */
+const chosenJointSeeds = [1_000_051, 1_000_079, 1_000_100, 1_000_117, 1_000_163];
+
 /** Defect → the seeds that found it. */
 const regressions = {
   "no list showed the share of a second proposal": [321],
@@ -58,6 +65,7 @@ const regressions = {
     77082, 79761,
   ],
   "the invariant expected a node to compare an event that was not its newest": [85287],
+"nodes refused the real key after a forged restore with another public key": [1_000_349, 1_000_399],
 };
 
 /** It replaces files and clocks for good, so it needs a process of its own. A violation rejects, with its steps. */
@@ -76,8 +84,23 @@ describe("the simulator of the key life cycle", () => {
     expect(summary.reached).to.include.keys(states);
   }).timeout(seeds * 1000);
 
+  it("finds no violation with joint dealings", async () => {
+    const summary = await simulate("1000000", `${jointSeeds}`, "--also", chosenJointSeeds.join());
+    expect(summary.reached).to.include.keys(jointStates);
+    expect(summary.settled).to.have.keys(purposes);
+  }).timeout(jointSeeds * 4000);
+
+  it("finds none with a fault at a joint dealing's writes and messages, or with two histories", async () => {
+    const points = isSlow ? ["1", "999"] : ["2", "22", "--sample"];
+    const summary = await simulate(...points, "--directed", "");
+    expect(summary.reached["fault injected"]).to.be.above(summary.seeds * 0.75);
+    expect(summary.reached).to.include.keys("disk restored from a copy", "both branches activated");
+    expect(summary.settled).to.have.keys(purposes);
+  }).timeout(isSlow ? 3_600_000 : 200_000);
+
   it("makes the same run of the same seed", async () => {
-    const [one, again] = await Promise.all([simulate("1", "5"), simulate("1", "5")]);
+    const words = ["1", "5", "--also", "1000001,1000003"];
+const [one, again] = await Promise.all([simulate(...words), simulate(...words)]);
     expect(one.reached).to.include.keys("generated");
     expect(again).to.deep.equal(one);
   });
