@@ -9,7 +9,8 @@
  * deals in a resharing only if its own administrator and enough others have approved, and in a generation only if its
  * `[keys]` allows that. Its envelopes go only to the custodians in `[keys]`, or to those that all holders have approved.
  *
- * **Honest reports.** A receipt lists every later share of the key that the node has confirmed and still holds.
+ * **Honest reports.** A receipt for a first or a confirmed share lists every share after epoch 0 that the node has
+ * confirmed and still holds.
  */
 import { nameOf, type Dealing } from "./ledger.js";
 import { custodians, unknownFeature, type Body } from "./members.js";
@@ -42,7 +43,7 @@ export function checkJointReport(
         `${node} confirms ${nameOf(dealing)}, which ${late.name} has not accepted`,
       );
     }
-  } else if (type === "joint-erased") {
+  } else if (type === "joint-erased" && (base === undefined || facts.confirmed.has(dealing))) {
     for (const one of facts.shares) {
       if (one.body.key !== body.key || one.base === undefined || !facts.confirmed.has(one))
         continue;

@@ -20,8 +20,8 @@ export const unknownFeature = "time-travel";
 export const custodians: CustodianSet = custodiansOf("ann", "ben");
 
 export function custodiansOf(...names: string[]): CustodianSet {
-  const custodians = names.map((name) => ({ name, key: digestOf("sha512", name, "base64url") }));
-  return { custodians, opening: names.length };
+  const named = names.map((name) => ({ name, key: digestOf("sha512", name, "base64url") }));
+  return { custodians: named, opening: names.length };
 }
 
 export function identityOf(name: string): IdentityKey {

@@ -31,7 +31,9 @@ const { values, positionals } = parseArgs({
 const [first = NaN, count = 1] = positionals.map(Number);
 const also = values.also?.split(",").map(Number) ?? [];
 if (![first, count, ...also].every((one) => Number.isSafeInteger(one))) {
-  print("usage: main.js FIRST [COUNT] [--also SEED,… | --directed TEXT [--sample]] [--trace] [--keep-going]");
+  print(
+    "usage: main.js FIRST [COUNT] [--also SEED,… | --directed TEXT [--sample]] [--trace] [--keep-going]",
+  );
   process.exit(2);
 }
 

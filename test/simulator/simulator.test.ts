@@ -44,7 +44,28 @@ const states = [
   "dealings forgotten",
 ];
 
-const jointStates = ["[keys] added","[keys] removed","generated without a node","dealt key refreshed jointly","reshared at a later attempt","envelope sent","restored after a joint dealing","forged restore with proofs","hostile resharing","wrong record","joint-ready forged","joint-confirmed forged","joint-dealt falsified","sub-share falsified","joint-confirmed falsified","joint-erased falsified","two histories","store recovered","erased after a handover","signs after the faults"];
+const jointStates = [
+  "[keys] added",
+  "[keys] removed",
+  "generated without a node",
+  "dealt key refreshed jointly",
+  "reshared at a later attempt",
+  "envelope sent",
+  "restored after a joint dealing",
+  "forged restore with proofs",
+  "hostile resharing",
+  "wrong record",
+  "joint-ready forged",
+  "joint-confirmed forged",
+  "joint-dealt falsified",
+  "sub-share falsified",
+  "joint-confirmed falsified",
+  "joint-erased falsified",
+  "two histories",
+  "store recovered",
+  "erased after a handover",
+  "signs after the faults",
+];
 
 /** These seeds reach the rarer of those states. */
 const chosenJointSeeds = [1_000_051, 1_000_079, 1_000_100, 1_000_117, 1_000_163];
@@ -65,7 +86,9 @@ const regressions = {
     77082, 79761,
   ],
   "the invariant expected a node to compare an event that was not its newest": [85287],
-"nodes refused the real key after a forged restore with another public key": [1_000_349, 1_000_399],
+  "nodes refused the real key after a forged restore with another public key": [
+    1_000_349, 1_000_399,
+  ],
 };
 
 /** It replaces files and clocks for good, so it needs a process of its own. A violation rejects, with its steps. */
@@ -100,7 +123,7 @@ describe("the simulator of the key life cycle", () => {
 
   it("makes the same run of the same seed", async () => {
     const words = ["1", "5", "--also", "1000001,1000003"];
-const [one, again] = await Promise.all([simulate(...words), simulate(...words)]);
+    const [one, again] = await Promise.all([simulate(...words), simulate(...words)]);
     expect(one.reached).to.include.keys("generated");
     expect(again).to.deep.equal(one);
   });
