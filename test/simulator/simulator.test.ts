@@ -67,8 +67,10 @@ const jointStates = [
   "signs after the faults",
 ];
 
-/** These seeds reach the rarer of those states. */
-const chosenJointSeeds = [1_000_051, 1_000_079, 1_000_100, 1_000_117, 1_000_163];
+/** These seeds reach the rarer of those states, or fail if a rule of joint dealings is removed. */
+const chosenJointSeeds = [
+  1_000_051, 1_000_079, 1_000_100, 1_000_117, 1_000_163, 1_000_078, 1_000_137, 1_000_193,
+];
 
 /** Defect → the seeds that found it. */
 const regressions = {
