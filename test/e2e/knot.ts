@@ -33,8 +33,10 @@ export interface KnotOptions {
   readonly algorithm?: string;
   /** Delegations in the zone; every second one is signed. */
   readonly delegations: number;
-  /** Says which keys instead of the algorithm and the sizes. With it keys may roll, in seconds. Empty: Knot's default policy. */
+  /** Says which keys instead of the algorithm and the sizes. With it keys may roll, in seconds. */
   readonly policy?: string;
+  /** Keeps `policy` from shortening the timers. */
+  readonly hasDefaultTimers?: boolean;
   /** Writes another zone than examples/zone.sh. */
   readonly writeZone?: (file: string) => Promise<void>;
   /** Signs all with this key, which is on the token already, instead of generating its own. */
@@ -248,7 +250,7 @@ policy:
     keystore: hsm
     ${this.#policy}
     rrsig-pre-refresh: 5
-${(this.#options.policy ?? "") === "" ? "" : fast}${this.#options.key === undefined ? "" : "    manual: on\n    single-type-signing: on\n"}zone:
+${this.#options.policy === undefined || this.#options.hasDefaultTimers === true ? "" : fast}${this.#options.key === undefined ? "" : "    manual: on\n    single-type-signing: on\n"}zone:
   - domain: ${zone}
     file: "${this.#dir}/${zone}.zone"
     dnssec-signing: on

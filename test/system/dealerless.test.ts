@@ -33,7 +33,13 @@ describe("a zone with Knot's default policy", function () {
       env["THSM_TEST_DEALER_LOG"] = cluster.path("dealers");
     await writeFile(cluster.path("dealers"), "");
     await cluster.up();
-    knot = await Knot.create(cluster, { kskSize: 0, zskSize: 0, delegations: 4, policy: "" });
+    knot = await Knot.create(cluster, {
+      kskSize: 0,
+      zskSize: 0,
+      delegations: 4,
+      policy: "",
+      hasDefaultTimers: true,
+    });
   });
   after(async () => {
     delete process.env["THSM_TEST_DEALER_LOG"];

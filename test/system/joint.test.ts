@@ -142,6 +142,24 @@ describe("keys without a dealer", function () {
     expect(await shareCounts(key)).to.deep.equal([1, 1, 1, 1, 1]);
   });
 
+  it("needs the token's other clients for a key's first joint refresh, and no later one", async () => {
+    const open = async (name: string) => connect({ configFile: await cluster.clientConfig(name) });
+    const [alice, bob] = await Promise.all([open("alice"), open("bob")]);
+    try {
+      const options = { token: "zones", label: "shared", modulusBits: 1024 };
+      const [first, second] = [await alice.generateKey(options), await alice.generateKey(options)];
+      const refresh = async ({ keyId }: KeyInfo) =>
+        (await alice.refreshKeys({ keyIds: [keyId] }))[0];
+      expect(await refresh(first)).to.include({ epoch: 1 });
+      await bob.close();
+      const [again, refused] = await Promise.all([first, second].map(refresh));
+      expect(again).to.include({ epoch: 2 });
+      expect(refused?.failure).to.contain("no response from bob");
+    } finally {
+      await Promise.all([alice.close(), bob.close()]);
+    }
+  });
+
   it("returns one key to concurrent and repeated calls of one operation", async () => {
     const call = () => generate("ed25519", { operationId: Buffer.alloc(16, 7) });
     const keys = [...(await Promise.all([call(), call()])), await call()];

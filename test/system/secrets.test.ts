@@ -52,6 +52,7 @@ describe("secrets", function () {
 
   before(async () => {
     cluster = await TestCluster.start({
+      dealerless: false,
       parties: 3,
       threshold: 2,
       async prepare({ dir }) {

@@ -32,7 +32,7 @@ describe("a token of two name servers", function () {
       at = await addSecondClient(created, "dns");
       await writeSecondConfig(created, at);
     };
-    cluster = await TestCluster.start({ parties: 3, threshold: 2, prepare });
+    cluster = await TestCluster.start({ parties: 3, threshold: 2, prepare, dealerless: false });
     standby = await connect({ configFile: join(at, "client.toml"), log: silentLogger });
   });
   after(async () => {

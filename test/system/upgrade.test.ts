@@ -158,6 +158,9 @@ for (const commit of commits) {
         expect(code, text).to.equal(0);
       };
       await succeeds("cluster", "change", "--dir", cluster.dir, "--dealerless");
+      // The new server.conf has accounts that 0.1.0 lacked, and nats-server 2.9 links those only at its start.
+      await cluster.processes.stop("nats");
+      await cluster.up();
       const fresh = ["n6", "n7", "n8"];
       await addNodes(cluster, fresh);
       const approving = new AbortController();

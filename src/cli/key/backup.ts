@@ -145,7 +145,7 @@ export async function classify(
     const text = `${good.text}; faulty envelopes tolerated: ${margin.toleratedFaults} of ${length}`;
     return { ...good, ...margin, text };
   }
-  const text = `${guard} can also restore ${name} from this file: destroy every copy, unless you want that`;
+  const text = `${guard} can also restore ${name} from this file: destroy every copy, unless you want that, or the key has no good backup`;
   return { ...named, state, text };
 }
 

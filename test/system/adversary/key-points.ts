@@ -76,6 +76,24 @@ export function refreshPoints(parties: number, threshold: number): Point[] {
   ]);
 }
 
+/** The same without a dealer. */
+export function jointPoints(
+  phase: "redeal" | "refresh",
+  parties: number,
+  threshold: number,
+): Point[] {
+  return pointsOf([
+    ["joint-proposed", 1, phase, ["stored", "sent"]],
+    ["joint-ready", parties, phase, ["stored", "sent"]],
+    ["joint-dealt", threshold, phase, ["stored", "sent"]],
+    ["joint-recorded", 1, phase, ["stored", "sent"]],
+    ["joint-accepted", parties, phase, ["stored", "sent"]],
+    ["joint-activated", 1, phase, ["stored", "sent"]],
+    ["joint-confirmed", parties, phase, ["stored", "sent"]],
+    ["joint-erased", parties, phase, ["stored", "sent"]],
+  ]);
+}
+
 function pointsOf(kinds: readonly Kind[]): Point[] {
   return kinds.flatMap(([event, times, phase, stages]) =>
     stages.flatMap((stage) =>

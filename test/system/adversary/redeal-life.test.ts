@@ -15,7 +15,14 @@ import { auditOf } from "../history.js";
 import { approveAll } from "../new-nodes.js";
 import { until } from "../../support/until.js";
 import type { FromDealer, ToDealer } from "./dealer.js";
-import { redealPoints, refreshPoints, someCrashes, type Crash, type Point } from "./key-points.js";
+import {
+  jointPoints,
+  redealPoints,
+  refreshPoints,
+  someCrashes,
+  type Crash,
+  type Point,
+} from "./key-points.js";
 import { Stage } from "./stage.js";
 import { isSlow } from "../../support/slow.js";
 
@@ -32,12 +39,21 @@ const lanes = isSlow ? 1 : 3;
 /** Concurrent lanes slow each other down, and the dealings that must succeed have to meet this deadline. */
 const enrollmentMs = lanes > 1 ? 20_000 : 10_000;
 
-const chosen = [redealPoints, refreshPoints].flatMap((pointsOf) => {
-  const crashes = pointsOf(nodes.length, threshold).flatMap((point: Point): Crash[] =>
+function crashesAt(points: readonly Point[], count: number): Crash[] {
+  const crashes = points.flatMap((point): Crash[] =>
     ["dealer", ...nodes, "nats"].map((victim) => ({ ...point, victim })),
   );
-  return isSlow ? chance.shuffled(crashes) : someCrashes(crashes, chance).slice(0, few);
-});
+  return isSlow ? chance.shuffled(crashes) : someCrashes(crashes, chance).slice(0, count);
+}
+
+const chosen = [
+  ...[redealPoints, refreshPoints].flatMap((pointsOf) =>
+    crashesAt(pointsOf(nodes.length, threshold), few),
+  ),
+  ...(["redeal", "refresh"] as const).flatMap((phase) =>
+    crashesAt(jointPoints(phase, nodes.length, threshold), few / 2),
+  ),
+];
 /** Once each step that the stream has. */
 const stepsOf = (pointsOf: typeof redealPoints): Point[] =>
   pointsOf(nodes.length, threshold).filter(({ count, stage }) => count === 1 && stage === "stored");
@@ -124,10 +140,11 @@ describe(`other shares for a key, with a death at ${isSlow ? "each" : "some"} of
     }
   });
 
-  const places = Array.from({ length: lanes }, () =>
+  /** The last cluster has the joint dealings. */
+  const places = Array.from({ length: lanes + 1 }, (_, i) =>
     fixture(async (): Promise<Place> => {
       const stage = await clusters.start(() =>
-        Stage.set({ parties: nodes.length, threshold }, enrollmentMs),
+        Stage.set({ parties: nodes.length, threshold, dealerless: i === lanes }, enrollmentMs),
       );
       used.push(stage);
       const made = await stage.ask({ op: "deal" });
@@ -139,8 +156,9 @@ describe(`other shares for a key, with a death at ${isSlow ? "each" : "some"} of
 
   let cases = 0;
   function onNextLane(title: string, body: (place: Place) => Promise<void>): void {
-    const lane = cases++ % lanes;
-    const place = places[lane] ?? expect.fail("no such lane");
+    const index = title.includes("joint-") ? lanes : cases++ % lanes;
+    const lane = isSlow ? 0 : index;
+    const place = places[index] ?? expect.fail("no such lane");
     scenario(title, async () => await body(await place()), lane);
   }
 
