@@ -198,7 +198,8 @@ function attempt(
     const steps = new JointAttempt(reader, key, publish);
     await steps.propose(terms);
     const proposal = await steps.record(records[deviation]);
-    if (isEarly) for (const { name } of dice.some(world.honest, 1)) world.broker.cut.add(name);
+    if (isEarly && !world.haveFaultsEnded)
+      for (const { name } of dice.some(world.honest, 1)) world.broker.cut.add(name);
     if (deviation in records) world.reach("wrong record");
     await steps.awaitAcceptance(isEarly ? world.setup.threshold : undefined);
     if (deviation !== "never activates")

@@ -23,6 +23,7 @@ export async function checkRecovery(world: World): Promise<void> {
     node.disk.disarm();
   }
   broker.beforeStoring = world.eavesdropper = undefined;
+  world.haveFaultsEnded = true;
   repair(world, world.entropy);
   await world.run();
   const isRecovered = !broker.hasLostEvents || (await recoverStore(world, world.entropy));

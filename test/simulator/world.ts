@@ -58,6 +58,7 @@ export class World implements Surroundings {
   /** Each step has its own, so that removing a step changes little of the others. */
   entropy: Dice = new Dice(0);
   violation: Violation | undefined;
+  haveFaultsEnded = false;
   /** The attacker, if it waits for an event. */
   eavesdropper: ((body: Body, hash: string) => void) | undefined;
   readonly trace: ((line: string) => void) | undefined;
