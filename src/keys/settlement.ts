@@ -1,6 +1,6 @@
 /**
  * @module Verifies the confirmations of a dealing. If its public values are consistent and all its parties have proved
- * their shares, they know the key together, whoever wrote the record.
+ * their shares, they know the key together, even if an attacker wrote the record.
  */
 import { HsmError, unlessRefused } from "../errors.js";
 import type { ThresholdKey } from "../scheme/index.js";
