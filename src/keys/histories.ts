@@ -110,8 +110,8 @@ function versionsIn(cluster: Cluster, history: readonly StoredMessage[]): Map<st
 function isBetter(earlier: Version, later: Version): boolean {
   const [old, next] = [earlier.record, later.record];
   if (!wasActive(old) || !wasActive(next)) return wasActive(old);
-  // Two keys with one id.
-  if (old.hash !== next.hash) return isInUse(old) && !isInUse(next);
+  // Two keys with one id. If the nodes generated them, they may even share their blank proposal.
+  if (dealingsOf(old)[0]?.hash !== dealingsOf(next)[0]?.hash) return isInUse(old) && !isInUse(next);
   // The nodes hold the shares of the dealing that they activated last.
   if (old.dealing.hash !== next.dealing.hash) {
     return [next.dealing.hash, ...basesOfStagedRestores(next, old)].some((one) =>

@@ -11,7 +11,13 @@ import { advanceChange, requestChange } from "./change.js";
 import { afterParty, newDealing, wasActivated, type PartyKeyEvent } from "./dealing.js";
 import { destroy, later, retain, revive } from "./destruction.js";
 import { fallBack, mapDealings } from "./epochs.js";
-import { dealingWith, type KeyRecord, type Members, type Outcome } from "./key-record.js";
+import {
+  dealingWith,
+  hasJointReceipts,
+  type KeyRecord,
+  type Members,
+  type Outcome,
+} from "./key-record.js";
 import { policyFault } from "./policy.js";
 import { pruned } from "./pruning.js";
 import { conflict, isRefusal, unauthorised, unknownProposal } from "./refusal.js";
@@ -90,6 +96,10 @@ function propose(members: Members, event: KeyEvent<"proposed">, hash: string): O
 function applyPartyEvent(members: Members, before: KeyRecord, event: PartyKeyEvent): Outcome {
   const dealing = dealingWith(before, event.proposal);
   if (dealing === undefined) return unknownProposal();
+  // Earlier releases skip this event, so they would disagree on whether the party has withdrawn.
+  if (event.type === "joint-erased" && !hasJointReceipts(before, dealing)) {
+    return conflict("the key has had no joint dealing");
+  }
   // NATS has shown the node another history, in which a refresh gave it a share that is as good as the erased one.
   const holds = event.type === "joint-erased" && wasActivated(dealing.state) ? event.holds : [];
   if (holds.some((one) => (dealingWith(before, one) ?? members.forgotten?.(one)) === undefined)) {

@@ -4,7 +4,7 @@ import type { Custodian } from "../identity/custodian.js";
 import type { JointDealt, JointReady, Purpose } from "../streams/joint.js";
 import type { Proposal } from "../streams/key-event.js";
 import type { ChangeKind, StepEvent } from "../streams/keys.js";
-import type { DealingRecord } from "./dealing.js";
+import { needsResharing, wasActivated, type DealingRecord } from "./dealing.js";
 import type { KeyRefusal } from "./refusal.js";
 
 export const keyStates = ["proposed", "active", "abandoned", "destroyed"] as const;
@@ -207,6 +207,13 @@ export function jointsOf({ changes }: KeyRecord): JointRecord[] {
 /** The attempt that has produced a joint dealing. */
 export function jointBehind(record: KeyRecord, { hash }: DealingRecord): JointRecord | undefined {
   return jointsOf(record).find((one) => one.dealing === hash);
+}
+
+/** Whether the receipt for a share of this dealing is `joint-erased`. Releases up to 0.2.0 have then stopped following it. */
+export function hasJointReceipts(record: KeyRecord, { hash }: DealingRecord): boolean {
+  return dealingsOf(record).some(
+    (one) => needsResharing(one) && (one.hash === hash || wasActivated(one.state)),
+  );
 }
 
 /** The key as the parties of one of its dealings see it: with that dealing's state and public record. */

@@ -1,10 +1,24 @@
 import { expect } from "chai";
 import * as fc from "fast-check";
 import { Disputes } from "../../src/client/changes/disputes.js";
+import { envelopeWaitMs } from "../../src/client/changes/joint.js";
+import { dealingMs } from "../../src/client/changes/share-delivery.js";
 
 const nodes = ["n1", "n2", "n3", "n4", "n5"];
 
 describe("the choice of nodes after failed joint dealings", () => {
+  it("prefers dealers that are on neither side of a complaint", () => {
+    const disputes = new Disputes();
+    disputes.addComplaint("n1", ["n2"]);
+    expect(disputes.choose(nodes, 3)).to.deep.equal(["n3", "n4", "n5"]);
+  });
+
+  it("gives up on a slow node's envelope while there is time for the test signature", () => {
+    const stepMs = 20_000;
+    const waitMs = envelopeWaitMs({ time: new Date(0).toISOString() }, stepMs, stepMs);
+    expect(waitMs).to.be.within(1000, dealingMs(stepMs) - stepMs - 5000);
+  });
+
   it("leaves out one faulty node, and no other, by the third attempt", () => {
     const move = fc.record({ isComplainant: fc.boolean(), others: fc.shuffledSubarray(nodes) });
     fc.assert(

@@ -391,6 +391,38 @@ describe("the rules of joint dealings", () => {
       expect(rig.packets).to.deep.equal([]);
     }
 
+    it("a party's joint events, which release 0.2.0 skips, do not affect a dealing that it follows", async () => {
+      for (const node of nodes) await rig.restart(node, undefined);
+      await rig.deal(nodes);
+      const { hash, proposal: first } = rig.record;
+      const refresh = await rig.publish("alice", {
+        type: "refresh-proposed",
+        proposal: hash,
+        dealers: [1, 2],
+        ...validFor(60_000),
+      });
+      rig.running.clear();
+      const proposal = await rig.publish(
+        "alice",
+        Object.assign({}, first, {
+          type: "refreshed",
+          refresh,
+          epoch: 1,
+          minimum: 3,
+        }) as unknown as Body,
+      );
+      for (const fields of [
+        { type: "joint-erased", holds: [] },
+        { type: "joint-accepted" },
+        { type: "joint-rejected", code: "ERR_EXPIRED", reason: "" },
+        { type: "joint-confirmed", proof: "AAAA" },
+      ]) {
+        expect(await refusal(rig.publish("n3", { proposal, party: 3, ...fields }))).to.match(
+          /no joint dealing|does not apply/,
+        );
+      }
+    });
+
     it("a forged erasure does not make a holder a newcomer", async () => {
       await rig.deal(nodes);
       rig.running.delete("n3");
@@ -401,7 +433,9 @@ describe("the rules of joint dealings", () => {
         reason: reasonAfter("1".repeat(64), "stale"),
       });
       await rig.publish("n3", { type: "erased", proposal, party: 3 });
-      await expectNoSubShare(await rig.request(["n1", "n2"], { absent: ["n3"] }));
+      await rig.request(["n1", "n2"], { absent: ["n3"] });
+      expect(rig.bodies.map(({ type }) => type)).not.to.include("redeal-approved");
+      await expectNoSubShare(await rig.request(["n1", "n2"]));
     });
 
     it("nor does a hidden acceptance, unless the administrators have approved that", async () => {

@@ -36,9 +36,14 @@ export class Disputes {
     }
   }
 
-  /** `count` of the nodes, with as few suspects as possible. */
+  /** Both sides of all disputes, the suspects first. */
+  get involved(): string[] {
+    return [...new Set([...this.suspects, ...this.#sets.flat()])];
+  }
+
+  /** `count` of the nodes, with as few of the involved ones as possible. */
   choose(nodes: readonly string[], count: number): string[] {
-    const rank = this.suspects.toReversed();
+    const rank = this.involved.toReversed();
     return nodes.toSorted((one, other) => rank.indexOf(one) - rank.indexOf(other)).slice(0, count);
   }
 }

@@ -50,6 +50,15 @@ export function attemptMs(stepMs: number): number {
   return 2 * stepMs + dealingMs(stepMs);
 }
 
+/** Envelopes come with the acceptances. A node that delays both must not use up the time for the test signature. */
+export function envelopeWaitMs(
+  { time }: { readonly time: string },
+  stepMs: number,
+  now: number,
+): number {
+  return Math.min(stepMs / 2, Date.parse(time) + 1.1 * stepMs - now);
+}
+
 /** Returns undefined if the new shares are active. */
 export async function dealJointly(
   context: ChangeContext,
@@ -78,8 +87,8 @@ export async function dealJointly(
       ...(await sharesFromNodes(context, order, driver)),
       backup: envelopes && {
         ...backup,
-        // The wait ends before the dealing expires, so that the node at fault is named.
-        createFile: (record, custodianSet) => envelopes.file(record, custodianSet, stepMs / 2),
+        createFile: (record, custodianSet) =>
+          envelopes.file(record, custodianSet, envelopeWaitMs(record.proposal, stepMs, Date.now())),
       },
     }))
     .finally(() => envelopes?.close());

@@ -36,7 +36,7 @@ export async function reshare(
     const isFinal = driver.change?.end !== undefined || cause instanceof NoResponse;
     if (isFinal || attempt === maxJointAttempts) {
       await driver.cancel(reason);
-      const leaving = disputes.suspects.filter((node) => !redeal.nodes.includes(node));
+      const leaving = disputes.involved.filter((node) => !redeal.nodes.includes(node));
       const flags = leaving.map((node) => `--lost ${node}`).join(" ");
       return flags === ""
         ? reason

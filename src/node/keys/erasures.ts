@@ -10,11 +10,11 @@ import {
   type ErasureOrder,
   type KeptShare,
 } from "../../identity/erasure-console.js";
-import { needsResharing, wasActivated, type DealingRecord } from "../../keys/dealing.js";
+import type { DealingRecord } from "../../keys/dealing.js";
 import { cancelledDestructions } from "../../keys/destruction.js";
 import { publicNumbersOf } from "../../keys/group-key.js";
 import { publicKeyDer } from "../../keys/public-key.js";
-import { dealingsOf } from "../../keys/key-record.js";
+import { hasJointReceipts } from "../../keys/key-record.js";
 import { isProvenSuccessor, unconfirmedNodes } from "../../keys/settlement.js";
 import type { Logger } from "../../log.js";
 import { maxListedDealings } from "../../streams/joint.js";
@@ -311,9 +311,7 @@ export class Erasures {
     const isGone = entry.isWithdrawn || hasJustErased || this.#hasGivenUp(entry);
     const isOwed = entry.isDead || (entry.published.has("accept") && isGone);
     if (!isOwed || entry.published.has("erase")) return;
-    const listsShares = dealingsOf(entry.life.record).some(
-      (one) => needsResharing(one) && (one === entry.dealing || wasActivated(one.state)),
-    );
+    const listsShares = hasJointReceipts(entry.life.record, entry.dealing);
     await this.#events.publish(entry, "erase", listsShares ? { holds: this.#held(entry) } : {});
   }
 

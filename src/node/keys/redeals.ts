@@ -14,7 +14,7 @@ import {
   type ShownRedeal,
 } from "../../identity/console.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
-import { holderNames, type DealingRecord } from "../../keys/dealing.js";
+import { holderNames, neverHolders, type DealingRecord } from "../../keys/dealing.js";
 import { provingNodes } from "../../keys/joint-round.js";
 import {
   redealsOf,
@@ -216,6 +216,10 @@ export class Redeals {
       if (forbidden !== undefined) return forbidden;
     } else if (!usesResharing(cluster, record))
       return "this node's cluster.toml has no section [keys]";
+    // The console would not mark that node as a newcomer, and NATS could later hide its acceptance.
+    const { absent = [] } = request.type === "reshare-proposed" ? request : {};
+    const present = absent.find((node) => !neverHolders(baseOf(record, request)).includes(node));
+    if (present !== undefined) return `the request claims that ${present} never had a share`;
     if (Date.parse(request.expires) > now() + maxRedealLifetimeMs) {
       return `the request expires too far in the future (${request.expires})`;
     }
