@@ -40,7 +40,12 @@ describe("keys that custodians can open", function () {
   let made: readonly Listed[];
 
   before(async () => {
-    cluster = await TestCluster.start({ parties: 3, threshold: 2, daemon: false });
+    cluster = await TestCluster.start({
+      dealerless: false,
+      parties: 3,
+      threshold: 2,
+      daemon: false,
+    });
     backups = cluster.path("backups");
     await Promise.all(
       people.map(async (name) => {
