@@ -284,7 +284,10 @@ describe("keys that custodians can open", function () {
     const restore = ["key", "restore", "--rehearse", "--exchange", exchange, backups];
     const text = await answer(restore, exchange);
     expect(text.match(/can be restored; nothing was changed/g)).to.have.length(before.length);
-    expect(await listed()).to.deep.equal(before);
+    const rehearsed = await listed();
+    const exceptExposures = (key: Listed): object => ({ ...key, exposures: undefined });
+    expect(rehearsed.map(exceptExposures)).to.deep.equal(before.map(exceptExposures));
+    expect(JSON.stringify(rehearsed)).to.contain('"kind":"rehearsed"');
     const said = (await readHistory(cluster)).map(({ payload }) => Buffer.from(payload).toString());
     const tried = said.filter((one) =>
       one.includes("it was a rehearsal: the backup opens the key"),
