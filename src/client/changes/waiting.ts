@@ -3,6 +3,8 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { Bus } from "../bus.js";
 import { cancelledError } from "../deadline.js";
 
+const heartbeatPollMs = 100;
+
 /**
  * Waits until `isDone` holds or one of the `limits` fires. `isDone` is called now and after every key event.
  * @throws HsmError `ERR_ABORTED` or `ERR_DEADLINE` if `signal` fires
@@ -31,4 +33,14 @@ export async function waitFor(
 /** For conditions that no event announces. @throws HsmError `ERR_ABORTED` */
 export async function pause(ms: number, signal: AbortSignal): Promise<void> {
   await delay(ms, undefined, { signal }).catch(() => Promise.reject(cancelledError()));
+}
+
+/** Waits at most `ms` for a condition on the nodes' heartbeats. @throws as `pause` */
+export async function awaitHeartbeats(
+  isDone: () => boolean,
+  ms: number,
+  signal: AbortSignal,
+): Promise<void> {
+  const endsMs = performance.now() + ms;
+  while (!isDone() && performance.now() < endsMs) await pause(heartbeatPollMs, signal);
 }

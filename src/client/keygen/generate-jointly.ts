@@ -11,13 +11,11 @@ import { NoResponse, type ChangeContext, type Failure } from "../changes/driver.
 import { attemptMs, dealJointly } from "../changes/joint.js";
 import { withoutRepeats } from "../changes/progress.js";
 import { causesOfSilence } from "../changes/share-delivery.js";
-import { pause, waitFor } from "../changes/waiting.js";
+import { awaitHeartbeats, waitFor } from "../changes/waiting.js";
 import { publishKeyEvent, validFor } from "../keys/decisions.js";
 import { decideAll } from "../keys/key-updates.js";
 import { decisionsOf } from "./deal-new-key.js";
 import { proposalOf, schemeFor, type NewKeyOptions, type ProposalTerms } from "./key-proposal.js";
-
-const heartbeatPollMs = 100;
 
 /** Why a dealer must generate this key. Undefined if the nodes do. Whether the nodes answer plays no part. */
 export function whyDealer(
@@ -98,9 +96,8 @@ export class JointGeneration {
     const { suspects } = this.#disputes;
     const trusted = all.filter((node) => !suspects.includes(node));
     const present = (): string[] => trusted.filter((node) => !bus.health.isGone(node));
-    const endsMs = performance.now() + (trusted.length < minimum ? 0 : enrollmentMs);
-    while (present().length < minimum && performance.now() < endsMs) {
-      await pause(heartbeatPollMs, this.#signal);
+    if (trusted.length >= minimum) {
+      await awaitHeartbeats(() => present().length >= minimum, enrollmentMs, this.#signal);
     }
     const nodes = present();
     const { reason = "", cause } = this.#failure ?? {};

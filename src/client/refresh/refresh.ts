@@ -22,7 +22,7 @@ import { Disputes } from "../changes/disputes.js";
 import { dealJointly, type JointOrder } from "../changes/joint.js";
 import { namesOf, withoutRepeats } from "../changes/progress.js";
 import { awaitReceipts } from "../changes/receipts.js";
-import { pause } from "../changes/waiting.js";
+import { awaitHeartbeats } from "../changes/waiting.js";
 import { publishKeyEvent, validFor } from "../keys/decisions.js";
 import { Complaints } from "./complaints.js";
 import { nextNumbers, whyNotRefreshable, WrongCommitments } from "./plan.js";
@@ -35,7 +35,6 @@ const dealMs = 15_000;
 /** Longer than nodes wait for each other's sub-shares. */
 const acceptMs = 15_000;
 const testMs = 15_000;
-const heartbeatPollMs = 100;
 
 /** @throws HsmError as `HsmClient.refreshKeys` */
 export async function refreshKeys(
@@ -71,8 +70,7 @@ async function refreshKey(
     const { dealing: base, others } = record;
     // Failed attempts stay in THSM_KEY, so a scheduled refresh must not start one that cannot succeed.
     const gone = (): string[] => base.parties.filter((node) => bus.health.isGone(node));
-    const endsMs = performance.now() + readyMs;
-    while (gone().length > 0 && performance.now() <= endsMs) await pause(heartbeatPollMs, signal);
+    await awaitHeartbeats(() => gone().length === 0, readyMs, signal);
     if (gone().length > 0) return new NoResponse(gone()).message;
     if (attempt === 1) for (const one of others) if (one.epoch > base.epoch) complaints.add(one);
 
