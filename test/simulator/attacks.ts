@@ -18,7 +18,7 @@ import {
   wishFor,
 } from "./attacker.js";
 import type { Dice } from "./dice.js";
-import { firstProposal, nextProposal, testSignature, vouching } from "./events.js";
+import { firstProposal, nextProposal, testSignature, custodianApproval } from "./events.js";
 import { bodyOf, token } from "./members.js";
 import { dealNumbers } from "./scheme.js";
 import type { World } from "./world.js";
@@ -225,7 +225,8 @@ function forgeDealing(
       for (const node of parties) asNode(world, node, keyId, { type, proposal: redeal });
     }
   } else
-    for (const one of accomplices.custodians) asClient(world, "bob", keyId, vouching(redeal, one));
+    for (const one of accomplices.custodians)
+      asClient(world, "bob", keyId, custodianApproval(redeal, one));
   const needsProofs = needsResharing(record.dealing);
   // The attacker can prove shares only of another key.
   const numbers = dealNumbers(needsProofs && dice.oneIn(2) ? undefined : record.proposal.public);

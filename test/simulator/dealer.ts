@@ -14,7 +14,13 @@ import { createSealingKey } from "../../src/streams/sealing.js";
 import { shareMessage } from "../../src/streams/share-channel.js";
 import { approve } from "./administrator.js";
 import type { SimulatedClient } from "./client.js";
-import { blankProposal, firstProposal, nextProposal, testSignature, vouching } from "./events.js";
+import {
+  blankProposal,
+  firstProposal,
+  nextProposal,
+  testSignature,
+  custodianApproval,
+} from "./events.js";
 import { JointAttempt, type AttemptTerms } from "./joint-attempt.js";
 import { bodyOf, custodians, identityOf } from "./members.js";
 import { dealNumbers, numbersOf, refresh, shareOf } from "./scheme.js";
@@ -138,7 +144,8 @@ export class Dealer {
     await this.#orEnd("redeal-ended", redealRequest, async () => {
       if (isJoint) return await this.#reshare(redealRequest, base, approvers);
       if (approvers === undefined) {
-        for (const one of custodians.custodians) await this.#say(vouching(redealRequest, one));
+        for (const one of custodians.custodians)
+          await this.#say(custodianApproval(redealRequest, one));
       } else await this.#gather(redealRequest, sealingKey, base, approvers);
       const now = await this.#until((one) => {
         const own = redealsOf(one).find(({ hash }) => hash === redealRequest);

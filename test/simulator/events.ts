@@ -57,6 +57,6 @@ function termsOf({ parties, threshold }: Sharing): object {
   return { parties, threshold, minimum: parties.length, time, expires };
 }
 
-export function vouching(wish: string, { key }: Custodian): object {
-  return { type: "redeal-vouched", proposal: wish, custodian: key, signature: "A".repeat(86) };
+export function custodianApproval(request: string, { key }: Custodian): object {
+  return { type: "redeal-vouched", proposal: request, custodian: key, signature: "A".repeat(86) };
 }

@@ -131,15 +131,15 @@ export class Invariants {
   /** An honest node has sent its share to the process that redeals. */
   onRelease(node: SimulatedNode, { proposal, sealingKey, ciphertext }: Body): void {
     const { ledger, honest } = this.#world;
-    const wish = ledger.events.get(proposal);
+    const request = ledger.events.get(proposal);
     const dealing = ledger.dealingOfShare(Buffer.from(ciphertext, "base64url"));
     const approves = (name: string): boolean =>
       !honest.some((one) => one.name === name) || ledger.of(name).approved.has(proposal);
     const isApproved =
       dealing !== undefined &&
       dealing.body.requires?.includes("dealerless") !== true &&
-      wish?.proposal === dealing.hash &&
-      wish.sealingKey === sealingKey &&
+      request?.proposal === dealing.hash &&
+      request.sealingKey === sealingKey &&
       approves(node.name) &&
       dealing.body.parties.filter(approves).length >= dealing.body.threshold;
     if (!isApproved) {

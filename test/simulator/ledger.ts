@@ -100,11 +100,11 @@ export class Ledger {
     if (body.type === "joint-ready")
       this.attempts.set(body.sealingKey, this.events.get(body.proposal));
     if (Object.hasOwn(body, "public")) {
-      const wish = this.events.get(body.redeal ?? body.refresh ?? body.joint ?? "");
-      const base = this.dealings.get(wish?.proposal ?? "");
-      const isRestored = wish?.restores !== undefined;
+      const request = this.events.get(body.redeal ?? body.refresh ?? body.joint ?? "");
+      const base = this.dealings.get(request?.proposal ?? "");
+      const isRestored = request?.restores !== undefined;
       const receivers = body.parties.filter(
-        (_, index) => body.purpose !== "generation" || wish?.dealers.includes(index + 1),
+        (_, index) => body.purpose !== "generation" || request?.dealers.includes(index + 1),
       );
       const dealing = { hash, body, base, isRestored, receivers, wasActivated: false };
       this.dealings.set(hash, dealing);
