@@ -1,9 +1,9 @@
 /**
- * @module Parses cluster.toml, the list of members and the only source of trusted public keys. The file
+ * @module Parses cluster.toml, the list of members from which all trust in public keys starts. The file
  * contains no secrets and is the same on every machine of a cluster.
  */
 import { dirname, resolve } from "node:path";
-import { HsmError, reasonOf } from "../errors.js";
+import { HsmError } from "../errors.js";
 import { Setting } from "../validation/setting.js";
 import { maxParties } from "../util/threshold.js";
 import { validated } from "../validation/validate.js";
@@ -11,37 +11,18 @@ import {
   ArrayMinSize,
   Equals,
   IsArray,
-  IsBoolean,
   IsOptional,
   IsString,
   Matches,
-  MaxLength,
 } from "../validation/validators.js";
-import { fromBase64url, toBase64url } from "../util/encoding.js";
-import { IdentityPublicKey } from "./identity-key.js";
-import { isLoopback, memberName, nkeyBytes, userNKey } from "./names.js";
+import { at, memberOf, Membership, roles, TokenEntry } from "./membership.js";
+import { isLoopback, memberName } from "./names.js";
 import { parseToml, readSettings, settingsError } from "./settings-file.js";
-import { keySettingsOf, type KeySettings } from "./key-settings.js";
+import { forNodes, keySettingsOf, type KeySettings } from "./key-settings.js";
+import { rostersOf, type Roster } from "./roster.js";
+import { loadRosters } from "./roster-files.js";
 
-export const roles = ["node", "client", "operator", "auditor"] as const;
-export type Role = (typeof roles)[number];
-
-/** A party that logs in to NATS, and may sign messages. */
-export interface Member {
-  readonly role: Role;
-  readonly name: string;
-  readonly identity: IdentityPublicKey;
-  /** Public NKey of its NATS login. */
-  readonly login: string;
-  /** The node or client was permanently removed. Only older keys and messages may refer to it. */
-  readonly retired: boolean;
-}
-
-/** A namespace of keys, and the clients that may use it. */
-export interface Token {
-  readonly name: string;
-  readonly clients: readonly string[];
-}
+export { roles, type Member, type Role, type Token } from "./membership.js";
 
 export class ClusterFile {
   @Setting("file format version; must be 1")
@@ -95,117 +76,76 @@ export class ClusterFile {
   @Setting("with this section, the nodes generate, refresh and move keys without a dealer")
   @IsOptional()
   readonly keys?: object;
-}
 
-class MemberEntry {
-  @Setting("the member's name, unique across all roles")
-  @Matches(memberName)
-  readonly name!: string;
-
-  @Setting("public identity key, which verifies the member's messages")
-  @Matches(/^[A-Za-z0-9_-]{43}$/)
-  readonly identity!: string;
-
-  @Setting("public NKey with which the member logs in to NATS")
-  @Matches(userNKey)
-  readonly login!: string;
-}
-
-export class NodeEntry extends MemberEntry {
-  @Setting(
-    "the member is permanently removed: it gets no login, key or token, but stays listed because the audit log names it",
-    "false",
-  )
+  @Setting("with this section, members and tokens change when enough node administrators approve")
   @IsOptional()
-  @IsBoolean()
-  readonly retired?: boolean;
+  readonly roster?: object;
 }
 
-/** A separate class, because validation errors include the class name. */
-class ClientEntry extends NodeEntry {}
-
-export class TokenEntry {
-  // PKCS#11 pads labels to 32 bytes.
-  @Setting("the token's PKCS#11 label, at most 32 characters")
-  @Matches(memberName)
-  @MaxLength(32)
-  readonly name!: string;
-
-  @Setting("names of the clients that may use the token's keys")
-  @IsArray()
-  @Matches(memberName, { each: true })
-  readonly clients!: string[];
-}
-
-/** The members of a cluster, by name and by key. */
-export class Cluster {
+/** A cluster as this process knows it. With `[roster]`, its members and tokens change while the process runs. */
+export class Cluster extends Membership {
   readonly name: string;
   readonly servers: readonly string[];
   /** Absolute path of the CA file of the NATS servers, if they speak TLS. */
   readonly tlsCa: string | undefined;
-  readonly members: readonly Member[];
-  readonly tokens: readonly Token[];
-  /** The section `[keys]`. Without it, clients deal keys. */
-  readonly keys: KeySettings | undefined;
-  readonly #byKeyId = new Map<string, Member>();
+  readonly #keys: KeySettings | undefined;
+  readonly #rosters: Roster[];
+  readonly #listeners = new Set<(roster: Roster) => void>();
 
   /** @throws HsmError `ERR_INVALID_CONFIG` when a name or a key occurs twice. */
   constructor(file: ClusterFile, directory: string) {
-    this.name = file.name;
-    this.servers = file.servers;
     for (const server of file.servers) requireEncryption(server);
-    this.tlsCa = file.tlsCa === undefined ? undefined : resolve(directory, file.tlsCa);
-    this.members = roles.flatMap((role) =>
-      (file[role] ?? []).map((entry, index) =>
-        at(`${role} ${index + 1}`, () => member(role, entry)),
+    super(
+      roles.flatMap((role) =>
+        (file[role] ?? []).map((entry, index) =>
+          at(`${role} ${index + 1}`, () => memberOf(role, entry)),
+        ),
+      ),
+      file.token.map((entry, index) =>
+        at(`token ${index + 1}`, () => validated(TokenEntry, entry, "ERR_INVALID_CONFIG")),
       ),
     );
-    const parties = this.parties.length;
-    // A single node would hold the whole key.
-    if (parties < 2 || parties > maxParties) {
-      throw new HsmError(
-        "ERR_INVALID_CONFIG",
-        `expected 2 to ${maxParties} nodes that are not retired, got ${parties}`,
-      );
+    this.name = file.name;
+    this.servers = file.servers;
+    this.tlsCa = file.tlsCa === undefined ? undefined : resolve(directory, file.tlsCa);
+    const { keys, roster } = file;
+    this.#rosters =
+      roster === undefined ? [] : at("roster", () => rostersOf(file.name, this, roster));
+    this.replaceWith(this.roster ?? this);
+    // A roster that this file does not contain may have added nodes.
+    const nodes = roster === undefined ? this.parties.length : maxParties;
+    this.#keys = keys === undefined ? keys : at("keys", () => keySettingsOf(keys, nodes));
+  }
+
+  /** The section `[keys]`, which no roster changes. Without it, clients deal keys. */
+  get keys(): KeySettings | undefined {
+    return this.#keys && forNodes(this.#keys, this.parties.length);
+  }
+
+  /** The newest roster. Undefined without the section `[roster]`. */
+  get roster(): Roster | undefined {
+    return this.#rosters.at(-1);
+  }
+
+  /** From roster 1 to the newest. */
+  get rosters(): readonly Roster[] {
+    return this.#rosters;
+  }
+
+  /** Makes a successor of the newest roster take effect. The caller has checked its approvals. */
+  adopt(roster: Roster): void {
+    if (roster.change === undefined || roster.change.predecessor !== this.roster?.hash) {
+      throw new TypeError(`roster ${roster.version} does not follow the newest one`);
     }
-    this.tokens = file.token.map((entry, index) =>
-      at(`token ${index + 1}`, () => validated(TokenEntry, entry, "ERR_INVALID_CONFIG")),
-    );
-    const { keys } = file;
-    this.keys = keys === undefined ? keys : at("keys", () => keySettingsOf(keys, parties));
-    // Unique across roles, because the name also identifies the member's private NATS inbox.
-    requireDistinct(this.members.map(({ name }) => `member name ${name}`));
-    requireDistinct(this.members.map(({ login }) => `login ${login}`));
-    requireDistinct(this.tokens.map(({ name }) => `token ${name}`));
-    for (const one of this.members) {
-      if (this.#byKeyId.has(one.identity.keyId)) {
-        throw new HsmError(
-          "ERR_INVALID_CONFIG",
-          `${one.role} ${one.name}: another member has the same identity key`,
-        );
-      }
-      this.#byKeyId.set(one.identity.keyId, one);
-    }
-    const identities = new Set(this.members.map(({ identity }) => identity.text));
-    for (const { role, name, login } of this.members) {
-      // The NATS server chooses what a login key signs, so with a shared key it could forge messages.
-      if (identities.has(toBase64url(nkeyBytes(login)))) {
-        throw new HsmError(
-          "ERR_INVALID_CONFIG",
-          `${role} ${name}: the login key must not also be used as an identity key`,
-        );
-      }
-    }
-    for (const { name, clients } of this.tokens) {
-      for (const client of clients) {
-        if (this.find("client", client) === undefined) {
-          throw new HsmError("ERR_INVALID_CONFIG", `token ${name}: no client is named ${client}`);
-        }
-        if (this.find("client", client)?.retired === true) {
-          throw new HsmError("ERR_INVALID_CONFIG", `token ${name}: client ${client} is retired`);
-        }
-      }
-    }
+    this.#rosters.push(roster);
+    this.replaceWith(roster);
+    for (const listener of this.#listeners) listener(roster);
+  }
+
+  /** Calls `listener` for each later roster, before other code sees it. Returns a function that ends this. */
+  onRoster(listener: (roster: Roster) => void): () => void {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
   }
 
   /**
@@ -228,38 +168,19 @@ export class Cluster {
       "the NATS servers use TLS and require a client certificate: set tlsCa in cluster.toml, and set tlsCert and tlsKey in the file that sets loginFile",
     );
   }
-
-  find(role: Role, name: string): Member | undefined {
-    return this.members.find((one) => one.role === role && one.name === name);
-  }
-
-  byKeyId(keyId: string): Member | undefined {
-    return this.#byKeyId.get(keyId);
-  }
-
-  /** All nodes in file order, including retired ones, to which older keys refer. */
-  get nodes(): readonly Member[] {
-    return this.members.filter((one) => one.role === "node");
-  }
-
-  /** The nodes that a new key is dealt to, in the order of its shares. */
-  get parties(): readonly Member[] {
-    return this.nodes.filter(({ retired }) => !retired);
-  }
-
-  tokensOf(client: string): readonly Token[] {
-    return this.tokens.filter(({ clients }) => clients.includes(client));
-  }
-
-  /** Whether a client may use the keys of a token: the one rule for nodes, clients and auditors. */
-  mayUse(client: string, token: string): boolean {
-    return this.tokensOf(client).some(({ name }) => name === token);
-  }
 }
 
-/** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE`, naming the file and the problem */
+/**
+ * Reads cluster.toml and the later rosters that are stored beside it.
+ * @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE`, naming the file and the problem
+ */
 export async function readCluster(path: string): Promise<Cluster> {
-  return parseCluster(await readSettings(path).catch((cause) => refuse(path, cause)), path);
+  const cluster = parseCluster(
+    await readSettings(path).catch((cause) => refuse(path, cause)),
+    path,
+  );
+  await loadRosters(cluster, path);
+  return cluster;
 }
 
 /**
@@ -289,35 +210,4 @@ function requireEncryption(server: string): void {
     "ERR_INVALID_CONFIG",
     `servers: ${server} is not a loopback address, so it must use tls://`,
   );
-}
-
-/** Prefixes errors with the entry's position. */
-function at<T>(place: string, read: () => T): T {
-  try {
-    return read();
-  } catch (cause) {
-    throw new HsmError("ERR_INVALID_CONFIG", `${place}: ${reasonOf(cause)}`, { cause });
-  }
-}
-
-function member(role: Role, entry: object): Member {
-  const type = role === "node" ? NodeEntry : role === "client" ? ClientEntry : MemberEntry;
-  const {
-    name,
-    identity,
-    login,
-    retired = false,
-  }: NodeEntry = validated(type, entry, "ERR_INVALID_CONFIG");
-  return {
-    role,
-    name,
-    login,
-    retired,
-    identity: new IdentityPublicKey(fromBase64url(identity, "identity")),
-  };
-}
-
-function requireDistinct(names: readonly string[]): void {
-  const twice = names.find((name, index) => names.indexOf(name) !== index);
-  if (twice !== undefined) throw new HsmError("ERR_INVALID_CONFIG", `${twice} occurs twice`);
 }

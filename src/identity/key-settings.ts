@@ -1,6 +1,6 @@
 /** @module The section `[keys]` of cluster.toml: the terms on which a node takes part in generating a key. */
 import { HsmError } from "../errors.js";
-import { isValidThreshold, majorityOf } from "../util/threshold.js";
+import { majorityOf } from "../util/threshold.js";
 import { Setting } from "../validation/setting.js";
 import { validated } from "../validation/validate.js";
 import { IsArray, IsInt, IsOptional, Matches, Max, Min } from "../validation/validators.js";
@@ -40,14 +40,17 @@ export interface KeySettings {
 export function keySettingsOf(section: object, nodes: number): KeySettings {
   const code = "ERR_INVALID_CONFIG";
   const file = validated(KeysSection, section, code);
-  const { threshold = majorityOf(nodes), custodianThreshold } = file;
-  // Nodes may have been added since the threshold was set.
-  const least = Math.max(threshold, majorityOf(nodes));
-  if (threshold < 2 || !isValidThreshold(least, nodes)) {
+  const { threshold = 2, custodianThreshold } = file;
+  if (threshold < 2 || threshold > nodes) {
     throw new HsmError(code, `threshold must be between 2 and ${nodes}, the number of nodes`);
   }
   const custodians = (file.custodians ?? []).map((one) => validated(CustodianEntry, one, code));
-  return { threshold: least, custodians, custodianThreshold };
+  return { threshold, custodians, custodianThreshold };
+}
+
+/** A threshold is always a majority, and nodes may have been added since it was set. */
+export function forNodes(settings: KeySettings, nodes: number): KeySettings {
+  return { ...settings, threshold: Math.max(settings.threshold, majorityOf(nodes)) };
 }
 
 /** Why nodes with these settings do not generate such a key. Undefined if they do. */

@@ -9,12 +9,15 @@ import { readKeyEvent, verifySender } from "../streams/open.js";
 import { majorityOf } from "../util/threshold.js";
 import { parseJson } from "../validation/validate.js";
 import { advanceKey } from "./key-life.js";
-import { isRefusal, type KeyRefusal } from "./refusal.js";
+import { isRefusal, unauthorised, type KeyRefusal } from "./refusal.js";
 import type { DealingRecord } from "./dealing.js";
 import { dealingWith, type KeyRecord, type Sharing } from "./key-record.js";
 import { addHash, hasHash, type PackedHashes } from "./packed-hashes.js";
 import { isUsable } from "./redeal.js";
 import { TokenMembers, type AnnouncementsState } from "./token-members.js";
+import { isClusterEvent, openClusterEvent } from "../streams/cluster-events.js";
+import { RosterTracker, type RosterState } from "./roster-tracker.js";
+import type { Membership } from "../identity/membership.js";
 
 /** A legal event, and the key's record after it. */
 export interface KeyChange {
@@ -27,6 +30,8 @@ interface Applied {
   readonly event: KeyEvent;
   readonly hash: string;
   readonly position: number;
+  /** The roster in force at that position, or else cluster.toml. */
+  readonly members: Membership;
 }
 
 /** The history of a key whose nodes have not all announced their tokens yet. */
@@ -62,9 +67,11 @@ export interface TrackerState {
   readonly forgotten: Map<string, Forgotten[]>;
   readonly announcements: AnnouncementsState;
   readonly position: number;
+  readonly rosters: RosterState;
 }
 
 export class KeyTracker {
+  readonly rosters: RosterTracker;
   readonly #cluster: Cluster;
   readonly #options: KeyTrackerOptions;
   #records = new Map<string, KeyRecord>();
@@ -79,7 +86,8 @@ export class KeyTracker {
   constructor(cluster: Cluster, options: KeyTrackerOptions = {}) {
     this.#options = options;
     this.#cluster = cluster;
-    this.#members = new TokenMembers(cluster);
+    this.rosters = new RosterTracker(cluster);
+    this.#members = new TokenMembers(this.#firstMembers);
   }
 
   /** Undefined while a node's first announcement may still change how earlier events are judged. */
@@ -92,11 +100,13 @@ export class KeyTracker {
       forgotten: this.#forgotten,
       announcements,
       position: this.#position,
+      rosters: this.rosters.snapshot(),
     };
   }
 
   /** Takes over a snapshot that was made with the same cluster.toml. Call it before the first event. */
-  restore({ records, judged, forgotten, announcements, position }: TrackerState): void {
+  restore({ records, judged, forgotten, announcements, position, rosters }: TrackerState): void {
+    this.rosters.restore(rosters);
     [this.#records, this.#judged, this.#position] = [records, judged, position];
     this.#forgotten = forgotten;
     this.#members.restore(announcements);
@@ -118,7 +128,7 @@ export class KeyTracker {
 
   /** Whether a decision of this client on the key would count now. */
   mayDecide(client: string, record: KeyRecord, type?: KeyEvent["type"]): boolean {
-    return this.#counts(client, record, type, Infinity);
+    return this.#counts(client, record, type, { position: Infinity, members: this.#present });
   }
 
   /**
@@ -127,9 +137,11 @@ export class KeyTracker {
    * it leaves.
    */
   mayUse(client: string, token: string): boolean {
-    if (this.#cluster.mayUse(client, token)) return true;
-    const parties = this.#cluster.nodes.map(({ name }) => name);
-    const threshold = majorityOf(this.#cluster.parties.length);
+    const members = this.#present;
+    if (members.mayUse(client, token)) return true;
+    if (members !== this.#firstMembers) return false;
+    const parties = members.nodes.map(({ name }) => name);
+    const threshold = majorityOf(members.parties.length);
     return this.#members.includes(client, token, { parties, threshold }, Infinity);
   }
 
@@ -144,12 +156,24 @@ export class KeyTracker {
   }
 
   /**
-   * Applies the next message of the stream. Returns undefined if `open` does.
+   * Applies the next message of the stream. Returns undefined for a cluster event, and if `open` does.
    * @throws HsmError as `open` and `take` do; the message then changes nothing
    */
   apply(message: StoredMessage): KeyChange | undefined {
+    if (this.applyClusterEvent(message)) return undefined;
     const event = this.open(message);
     return event === undefined ? undefined : this.take(event, message.hash);
+  }
+
+  /**
+   * Returns false unless the message is a cluster event. A caller of `open` must call this first.
+   * @throws HsmError for an invalid event, which then changes nothing
+   */
+  applyClusterEvent(message: StoredMessage): boolean {
+    if (!isClusterEvent(message)) return false;
+    const event = openClusterEvent(this.#cluster, message, this.#options.verify);
+    if (event !== undefined) this.rosters.take(event);
+    return true;
   }
 
   /**
@@ -183,7 +207,14 @@ export class KeyTracker {
 
   /** As `take`, but returns the refusal. */
   judge(event: KeyEvent, hash: string): KeyRecord | KeyRefusal | undefined {
-    const applied = { event, hash, position: ++this.#position };
+    const members = this.#present;
+    const [role, sender] =
+      "client" in event ? (["client", event.client] as const) : (["node", event.node] as const);
+    // Members that read the stream at that time could not verify this event, so it must leave no trace in a replay either.
+    if (this.rosters.inForce !== undefined && members.find(role, sender) === undefined) {
+      return unauthorised(`${sender} is not a member of roster ${this.rosters.inForce.version}`);
+    }
+    const applied = { event, hash, position: ++this.#position, members };
     if (event.type === "node-settings") return this.#announce(event);
     const before = this.get(event.key);
     if (before !== undefined && "client" in event) {
@@ -198,12 +229,11 @@ export class KeyTracker {
   }
 
   #advance(before: KeyRecord | undefined, applied: Applied): KeyRecord | KeyRefusal {
-    const { event, hash, position } = applied;
-    const cluster = this.#cluster;
+    const { event, hash, members } = applied;
     const mayUse = (client: string, token: string): boolean => {
       // A proposal names its own parties, so they cannot authorise its sender.
-      if (before === undefined) return cluster.mayUse(client, token);
-      const check = (): boolean => this.#counts(client, before, event.type, position);
+      if (before === undefined) return members.mayUse(client, token);
+      const check = (): boolean => this.#counts(client, before, event.type, applied);
       const result = check();
       this.#provisional.get(event.key)?.checks.push(() => check() === result);
       return result;
@@ -211,7 +241,7 @@ export class KeyTracker {
     const forgotten = (dealing: string) =>
       this.#forgotten.get(event.key)?.find(({ hashes }) => hasHash(hashes, dealing))?.sharing;
     const after = advanceKey(
-      { find: (...who) => cluster.find(...who), mayUse, forgotten },
+      { find: (...who) => members.find(...who), mayUse, forgotten },
       before,
       event,
       hash,
@@ -243,9 +273,11 @@ export class KeyTracker {
     client: string,
     record: KeyRecord,
     type: KeyEvent["type"] | undefined,
-    position: number,
+    { position, members }: Pick<Applied, "position" | "members">,
   ): boolean {
     const { proposal, dealing, others } = record;
+    // Only roster 1 needs the nodes' announcements, because it also covers the time when cluster.toml was edited by hand.
+    if (members !== this.#firstMembers) return members.mayUse(client, proposal.token);
     const isListed = (by: DealingRecord): boolean =>
       this.#members.includes(client, proposal.token, by, position);
     if (isListed(dealing)) return true;
@@ -279,6 +311,14 @@ export class KeyTracker {
   }
 
   #haveAllAnnounced(): boolean {
-    return this.#cluster.parties.every(({ name }) => this.settingsOf(name) !== undefined);
+    return this.#present.parties.every(({ name }) => this.settingsOf(name) !== undefined);
+  }
+
+  get #firstMembers(): Membership {
+    return this.#cluster.rosters[0] ?? this.#cluster;
+  }
+
+  get #present(): Membership {
+    return this.rosters.inForce ?? this.#cluster;
   }
 }

@@ -2,7 +2,7 @@
  * @module Which clients belonged to a token at each position of THSM_KEY. Every node announces the tokens of its
  * cluster.toml there, so a later edit of that file changes the meaning of no earlier decision.
  */
-import type { Cluster } from "../identity/cluster.js";
+import type { Membership } from "../identity/membership.js";
 import type { NodeSettings } from "../streams/erasures.js";
 import { conflict, type KeyRefusal } from "./refusal.js";
 import type { Sharing } from "./key-record.js";
@@ -54,7 +54,7 @@ class NodeAnnouncements {
 }
 
 /** The token members in the format of `NodeSettings.members`. */
-export function membersOf({ tokens }: Pick<Cluster, "tokens">): string[] {
+export function membersOf({ tokens }: Pick<Membership, "tokens">): string[] {
   const all = tokens.flatMap(({ name, clients }) => clients.map((client) => `${name}/${client}`));
   return [...new Set(all)].toSorted();
 }
@@ -62,10 +62,10 @@ export function membersOf({ tokens }: Pick<Cluster, "tokens">): string[] {
 export type AnnouncementsState = ReadonlyMap<string, object>;
 
 export class TokenMembers {
-  readonly #cluster: Cluster;
+  readonly #cluster: Membership;
   readonly #announcements = new Map<string, NodeAnnouncements>();
 
-  constructor(cluster: Cluster) {
+  constructor(cluster: Membership) {
     this.#cluster = cluster;
   }
 

@@ -88,6 +88,8 @@ export class NodeReport {
   @IsRandomId() readonly boot!: string;
   /** `clusterDigest` of its cluster.toml. */
   @Matches(/^[0-9a-f]{32}$/) readonly cluster!: string;
+  /** Its newest roster, as `version hash`. */
+  @MayBeAbsent() @Matches(/^\d{1,9} [0-9a-f]{64}$/) readonly roster?: string;
   /** `grantsOf` its cluster.toml. Absent if they are too many. */
   @MayBeAbsent() @IsList(/^[0-9a-f]{8}$/, 0, mostGrants, 8) readonly grants?: string[];
   /** Its `maxRequestLifetimeMs`. */

@@ -9,7 +9,7 @@ import type { Cluster } from "../identity/cluster.js";
  * Covers the cluster's name, its members, its tokens and `[keys]`. Comments and layout do not count, and order counts only among
  * nodes. `servers` and `tlsCa` do not count either, because sites may reach NATS by different names.
  */
-export function clusterDigest({ name, nodes, members, tokens, keys }: Cluster): string {
+export function clusterDigest({ name, nodes, members, tokens, keys, roster }: Cluster): string {
   const meaning = [
     name,
     nodes.map((node) => node.name),
@@ -25,6 +25,8 @@ export function clusterDigest({ name, nodes, members, tokens, keys }: Cluster): 
           keys.custodianThreshold,
           keys.custodians.map((one) => `${one.name} ${one.key}`).toSorted(),
         ]),
+    // Roster 1 does not count, so that members agree while a cluster migrates.
+    ...(roster?.change === undefined ? [] : [roster.hash]),
   ];
   return hash("sha256", `thsm/v1 cluster\0${JSON.stringify(meaning)}`).slice(0, 32);
 }

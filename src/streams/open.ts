@@ -167,8 +167,13 @@ export function readHeartbeat(
 export function verifySender(
   cluster: Cluster,
   message: SignedMessage,
-  body: { readonly client?: string; readonly node?: string; readonly operator?: string },
-  role: Exclude<Role, "auditor">,
+  body: {
+    readonly client?: string;
+    readonly node?: string;
+    readonly operator?: string;
+    readonly auditor?: string;
+  },
+  role: Role,
   verify: typeof verifyMessage = verifyMessage,
 ): Member {
   const sender = verify(cluster, message);
@@ -193,7 +198,7 @@ export function subjectOf<K extends ReturnType<typeof parseSubject>["kind"]>(
 }
 
 /** An event that a recovery could not publish again must never count, even if THSM_KEY was given a higher limit. */
-function requireRecoverable({ payload }: SignedMessage): void {
+export function requireRecoverable({ payload }: SignedMessage): void {
   if (payload.length <= maxKeyPayloadBytes) return;
   const text = `expected an event of at most ${maxKeyPayloadBytes} bytes, got ${payload.length}`;
   throw new HsmError(code, text);
@@ -241,7 +246,7 @@ export function isFirstScheme(body: {
   return body.algorithm === "rsa" && body.scheme === "shoup";
 }
 
-function typeOf(plain: unknown): string {
+export function typeOf(plain: unknown): string {
   const type = typeof plain === "object" && plain !== null && "type" in plain ? plain.type : "";
   if (typeof type !== "string" || !/^[a-z-]{1,40}$/.test(type)) {
     throw new HsmError(code, "expected an event type");
@@ -249,6 +254,6 @@ function typeOf(plain: unknown): string {
   return type;
 }
 
-function isKnown<T extends object>(events: T, type: PropertyKey): type is keyof T {
+export function isKnown<T extends object>(events: T, type: PropertyKey): type is keyof T {
   return Object.hasOwn(events, type);
 }

@@ -10,20 +10,21 @@ import { softwareVersion } from "../package.js";
 import { clusterDigest } from "./cluster-digest.js";
 
 /** Increase this with every change to the saved state, or to the rules that produce it. */
-const stateVersion = 2;
+const stateVersion = 3;
 const maxBytes = 512 << 20;
 const digestBytes = 32;
 
 export class SnapshotFile<Content> {
   readonly path: string;
   /** Everything besides the stream on which the state depends. */
-  readonly #binding: string;
+  readonly #binding: () => string;
 
   /** `reader` names the kind of state and its owner. */
   constructor(path: string, cluster: Cluster, reader: string) {
     this.path = path;
     const versions = [stateVersion, softwareVersion, process.versions.v8];
-    this.#binding = JSON.stringify([versions, clusterDigest(cluster), reader]);
+    this.#binding = () =>
+      JSON.stringify([versions, clusterDigest(cluster), cluster.roster?.hash, reader]);
   }
 
   /** Undefined if the file is missing or damaged, was written under another binding, or another user can write it. */
@@ -38,22 +39,25 @@ export class SnapshotFile<Content> {
   /** Copies the content before it returns, so the caller may go on changing it. */
   write(content: Content): { bytes: number; written: Promise<void> } {
     const body = serialize(content);
-    return { bytes: body.length, written: this.#store(body) };
+    return {
+      bytes: body.length,
+      written: this.#store(Buffer.concat([this.#digestOf(body), body])),
+    };
   }
 
   async remove(): Promise<void> {
     await rm(this.path, { force: true });
   }
 
-  async #store(body: Buffer): Promise<void> {
+  async #store(bytes: Buffer): Promise<void> {
     await mkdir(dirname(this.path), { recursive: true, mode: 0o700 });
     // If another process is writing one of these drafts, that process only loses its snapshot.
     await eraseDrafts(dirname(this.path), basename(this.path));
-    await writeSecretFile(this.path, Buffer.concat([this.#digestOf(body), body]));
+    await writeSecretFile(this.path, bytes);
   }
 
   #digestOf(body: Buffer): Buffer {
-    return hash("sha256", this.#binding + hash("sha256", body), "buffer");
+    return hash("sha256", this.#binding() + hash("sha256", body), "buffer");
   }
 }
 

@@ -32,24 +32,18 @@ export interface HealthParts extends ShareGapParts {
 
 export class Health {
   readonly #parts: HealthParts;
-  readonly #settings: Pick<NodeHealthReport, "cluster" | "grants" | "lifetimeMs">;
   #logged: ReadonlySet<string> = new Set();
   #checkedMs = -Infinity;
 
   constructor(parts: HealthParts) {
     this.#parts = parts;
-    const grants = grantsOf(parts.cluster);
-    this.#settings = {
-      cluster: clusterDigest(parts.cluster),
-      ...(grants.length > mostGrants ? {} : { grants }),
-      lifetimeMs: parts.maxRequestLifetimeMs,
-    };
   }
 
   get report(): NodeHealthReport {
     const { lag } = this.#parts.path;
     return {
-      ...this.#settings,
+      ...membersReport(this.#parts.cluster),
+      lifetimeMs: this.#parts.maxRequestLifetimeMs,
       ...(lag === undefined ? {} : { lag }),
       ...shareGapsOf(this.#parts),
       faults: this.faults.slice(0, mostFaults).map(formatFault),
@@ -100,6 +94,15 @@ export class Health {
     }
     this.#logged = new Set(own.map(({ text }) => text));
   }
+}
+
+function membersReport(cluster: Cluster): Pick<NodeHealthReport, "cluster" | "roster" | "grants"> {
+  const [grants, { roster }] = [grantsOf(cluster), cluster];
+  return {
+    cluster: clusterDigest(cluster),
+    ...(roster === undefined ? {} : { roster: `${roster.version} ${roster.hash}` }),
+    ...(grants.length > mostGrants ? {} : { grants }),
+  };
 }
 
 function faultsOfLane({ stream, error, isBlocked }: LaneFailure): Fault[] {

@@ -1,0 +1,107 @@
+/** @module A proposal: the difference between a roster and its successor. Its exact text is hashed and approved. */
+import { hash, randomBytes } from "node:crypto";
+import { HsmError } from "../errors.js";
+import { maxParties } from "../util/threshold.js";
+import { parseJson, validated } from "../validation/validate.js";
+import {
+  Equals,
+  IsArray,
+  IsIn,
+  IsInt,
+  IsNumber,
+  IsObject,
+  Matches,
+  Max,
+  Min,
+  ValidateIf,
+} from "../validation/validators.js";
+import { keySettingsOf, type KeysSection } from "./key-settings.js";
+import { AuditorEntry, roles, TokenEntry, type Role, type Token } from "./membership.js";
+import { memberName } from "./names.js";
+
+/** A proposal of this length still fits a message of THSM_KEY, with its escapes and the approvals of 32 nodes. */
+export const maxProposalLength = 24_000;
+/** How long a replaced node that still works keeps its login. */
+export const handoverDays = 7;
+
+const code = "ERR_INVALID_CONFIG";
+/** Unlike `IsOptional`, this refuses null. */
+const MayBeAbsent = (): PropertyDecorator => ValidateIf((_, value) => value !== undefined);
+
+export class AddedMember extends AuditorEntry {
+  @IsIn(roles) readonly role!: Role;
+}
+
+/** The local settings with which a new node or client starts. They are approved with it, but are no part of the roster. */
+export class StartingSettings {
+  @IsNumber() @Min(0) @Max(365) readonly destroyDelayDays!: number;
+  /** The section `[keys]` of its cluster.toml. */
+  @MayBeAbsent() @IsObject() readonly keys?: Partial<KeysSection>;
+}
+
+export class RosterChange {
+  /** The version of the roster that results. */
+  @IsInt() @Min(2) @Max(999_999_999) readonly version!: number;
+  @Matches(/^[0-9a-f]{64}$/) readonly predecessor!: string;
+  @Matches(/^[0-9a-f]{32}$/) readonly nonce!: string;
+  /** The change needs no approvals, and a member accepts it only from its own files. */
+  @MayBeAbsent() @Equals(true) readonly byHand?: true;
+  /** At most one member unless `byHand` is set, because only its own administrator can vouch for a member's keys. */
+  @IsArray() readonly add: readonly AddedMember[] = [];
+  /** Required if a node or client is added. */
+  @MayBeAbsent() @IsObject() readonly settings?: StartingSettings;
+  /** A retired client leaves all tokens, and a retired auditor stops archiving. */
+  @IsArray() @Matches(memberName, { each: true }) readonly retire: readonly string[] = [];
+  /** The node whose place the added node takes in all keys. It is retired, unless it was before. */
+  @MayBeAbsent() @Matches(memberName) readonly replaces?: string;
+  /** Until when the replaced node may log in. Absent if it is lost. */
+  @MayBeAbsent() @Matches(/^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$/) readonly loginUntil?: string;
+  /** New and changed tokens, each with all its clients. */
+  @IsArray() readonly tokens: readonly Token[] = [];
+  @MayBeAbsent() @IsInt() readonly quorum?: number;
+  /** All archiving auditors, if they change. */
+  @MayBeAbsent()
+  @IsArray()
+  @Matches(memberName, { each: true })
+  readonly archiving?: readonly string[];
+}
+
+/** The text of a new proposal. */
+export function proposalFor(
+  predecessor: { readonly version: number; readonly hash: string },
+  change: Partial<Omit<RosterChange, "predecessor">>,
+): string {
+  const nonce = randomBytes(16).toString("hex");
+  return JSON.stringify({
+    version: predecessor.version + 1,
+    predecessor: predecessor.hash,
+    nonce,
+    ...change,
+  });
+}
+
+/** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_INVALID_MESSAGE` */
+export function parseProposal(proposal: string): RosterChange {
+  if (proposal.length > maxProposalLength || !/^[ -~]*$/.test(proposal)) {
+    throw new HsmError(
+      code,
+      `a proposal has at most ${maxProposalLength} printable ASCII characters: split the change`,
+    );
+  }
+  const change = validated(RosterChange, parseJson(Buffer.from(proposal)), code);
+  for (const member of change.add) validated(AddedMember, member, code);
+  for (const token of change.tokens) validated(TokenEntry, token, code);
+  const { keys } = (change.settings && validated(StartingSettings, change.settings, code)) ?? {};
+  if (keys !== undefined) keySettingsOf(keys, maxParties);
+  return change;
+}
+
+/** Also the hash of the roster that results. It covers all earlier rosters. */
+export function proposalHash(proposal: string): string {
+  return hash("sha256", `thsm/v1 roster\0${proposal}`);
+}
+
+/** What administrators read to each other. It has 160 bits, because a proposer can search for two proposals with one code. */
+export function codeOfHash(hex: string): string {
+  return (hex.slice(0, 40).match(/.{4}/g) ?? []).join(" ");
+}

@@ -1,0 +1,91 @@
+/** @module Describes the difference between two rosters to the people who propose, approve, install or audit it. */
+import { identityFingerprint } from "./console.js";
+import { custodianText } from "./custodian.js";
+import { keySettingsOf } from "./key-settings.js";
+import type { Member } from "./membership.js";
+import type { Roster } from "./roster.js";
+import type { StartingSettings } from "./roster-change.js";
+import { maxParties } from "../util/threshold.js";
+
+/** One line per difference. It compares the results, so no field of a proposal can have an effect that is not shown. */
+export function describeChange(before: Roster, after: Roster): string[] {
+  const lines = after.members.flatMap((one) => memberLines(before.find(one.role, one.name), one));
+  for (const { role, name } of before.members) {
+    if (after.find(role, name) === undefined)
+      lines.push(row("DROPS", `${role} ${name}, so its messages and shares no longer count`));
+  }
+  for (const name of new Set([...before.tokens, ...after.tokens].map((one) => one.name))) {
+    if (before.tokens.every((one) => one.name !== name))
+      lines.push(row("creates", `token ${name}`));
+    for (const { name: client } of after.members) {
+      const [had, has] = [before.mayUse(client, name), after.mayUse(client, name)];
+      if (has && !had)
+        lines.push(row("GRANTS", `client ${client} may use and destroy all keys of token ${name}`));
+      if (had && !has)
+        lines.push(row("revokes", `client ${client} may no longer use token ${name}`));
+    }
+  }
+  const [was, is] = [before, after].map(({ quorum, parties }) => `${quorum} of ${parties.length}`);
+  if (was !== is) lines.push(row("quorum", `${is} nodes approve later changes, instead of ${was}`));
+  const [had, has] = [before, after].map(
+    ({ archiving }) => archiving.toSorted().join(", ") || "no auditor",
+  );
+  if (had !== has)
+    lines.push(
+      row("ARCHIVING", `by ${has}, instead of ${had}; NATS deletes what they have archived`),
+    );
+  const { settings } = after.change ?? {};
+  return [...lines, ...(settings === undefined ? [] : describeSettings(settings))];
+}
+
+export function describeSettings({ destroyDelayDays, keys }: StartingSettings): string[] {
+  const delay = `deletion delay of ${destroyDelayDays} days`;
+  if (keys === undefined) return [row("settings", `${delay}; a client deals new keys`)];
+  const { custodians, custodianThreshold } = keySettingsOf(keys, maxParties);
+  return [
+    row(
+      "settings",
+      `${delay}; the nodes generate keys, with a threshold of at least ${keys.threshold ?? "a majority"}`,
+    ),
+    ...(custodians.length === 0
+      ? []
+      : [
+          row(
+            "custodians",
+            `at least ${custodianThreshold} of ${custodians.map(custodianText).join(", ")}`,
+          ),
+        ]),
+  ];
+}
+
+function memberLines(before: Member | undefined, after: Member): string[] {
+  const { role, name, identity, login, retired, replacedBy, loginUntil } = after;
+  const isSame =
+    before?.identity.text === identity.text &&
+    before.login === login &&
+    before.archiver === after.archiver;
+  const lines: string[] = [];
+  if (!isSame || (before.retired && !retired))
+    lines.push(row("ADDS", `${role} ${name}, identity ${identityFingerprint(identity.text)}`));
+  if (retired && (before?.retired !== true || before.loginUntil !== loginUntil)) {
+    lines.push(
+      row(
+        "retires",
+        `${role} ${name}, whose login ends ${loginUntil === undefined ? "at once" : `at ${loginUntil}`}`,
+      ),
+    );
+  }
+  if (replacedBy !== undefined && replacedBy !== before?.replacedBy) {
+    lines.push(
+      row(
+        "RESHARES",
+        `${replacedBy} receives a share of each key of ${name}, without a further approval`,
+      ),
+    );
+  }
+  return lines;
+}
+
+function row(label: string, text: string): string {
+  return `${label.padEnd(10)} ${text}`;
+}

@@ -1,0 +1,131 @@
+/**
+ * @module Which roster is in force at a position of THSM_KEY, and which successors are proposed. The cluster itself
+ * always has the newest roster, which may be a later one.
+ */
+import { HsmError, unlessRefused } from "../errors.js";
+import type { Cluster } from "../identity/cluster.js";
+import type { Roster, RosterStep } from "../identity/roster.js";
+import { parseProposal, proposalHash } from "../identity/roster-change.js";
+import { TopicReader, type ClusterEvent } from "../streams/cluster-events.js";
+import type { StreamReader } from "../streams/read.js";
+
+/** An operator's further proposals displace its own oldest ones, and never those of another operator. */
+const maxProposals = 16;
+
+export interface OpenProposal {
+  readonly operator: string;
+  readonly proposal: string;
+  /** By node. */
+  readonly approvals: Map<string, string>;
+}
+
+export interface RosterState {
+  /** Into `Cluster.rosters`. */
+  index: number;
+  /** By hash, the oldest first. */
+  readonly proposals: Map<string, OpenProposal>;
+}
+
+export class RosterTracker {
+  readonly #cluster: Cluster;
+  #state: RosterState = { index: 0, proposals: new Map() };
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+  }
+
+  /** Undefined without the section `[roster]`. */
+  get inForce(): Roster | undefined {
+    return this.#cluster.rosters[this.#state.index];
+  }
+
+  /** The next roster that this member has accepted, but that the stream has not shown so far. */
+  get unrecorded(): Roster | undefined {
+    return this.#cluster.rosters[this.#state.index + 1];
+  }
+
+  get proposals(): ReadonlyMap<string, OpenProposal> {
+    return this.#state.proposals;
+  }
+
+  snapshot(): RosterState {
+    return this.#state;
+  }
+
+  restore(state: RosterState): void {
+    this.#state = state;
+  }
+
+  /**
+   * Applies an event whose sender is verified. Repeated and late events change nothing.
+   * @throws HsmError for an invalid event; `ERR_CONFLICT` if this member has accepted another roster in its place
+   */
+  take(event: ClusterEvent): void {
+    const { inForce } = this;
+    if (inForce === undefined) return;
+    if (event.type === "roster-proposed") this.#propose(inForce, event);
+    else if (event.type === "roster-adopted") this.#adopt(inForce, event);
+    else if (event.type === "roster-approved") {
+      const { roster, approval } = event;
+      this.#state.proposals
+        .get(roster)
+        ?.approvals.set(inForce.approverOf(roster, approval), approval);
+    }
+  }
+
+  #propose(inForce: Roster, { operator, proposal }: ClusterEvent<"roster-proposed">): void {
+    const { proposals } = this.#state;
+    if (parseProposal(proposal).predecessor !== inForce.hash) return;
+    if (inForce.find("operator", operator)?.retired !== false) {
+      throw new HsmError(
+        "ERR_UNKNOWN_SENDER",
+        `${operator} is not an operator of roster ${inForce.version}`,
+      );
+    }
+    const { hash, change } = inForce.preview(proposal);
+    if (change?.byHand === true)
+      throw new HsmError("ERR_INVALID_MESSAGE", "a change by hand cannot be proposed");
+    if (proposals.has(hash)) return;
+    const own = [...proposals].filter(([, one]) => one.operator === operator);
+    for (const [oldest] of own.slice(0, 1 - maxProposals)) proposals.delete(oldest);
+    proposals.set(hash, { operator, proposal, approvals: new Map() });
+  }
+
+  #adopt(inForce: Roster, step: RosterStep): void {
+    if (parseProposal(step.proposal).predecessor !== inForce.hash) return;
+    const known = this.unrecorded;
+    // Approvals are verified even for a known roster, so that a replay puts it in force at the same position.
+    const next = inForce.successor(
+      step,
+      known?.hash === proposalHash(step.proposal) ? "own-file" : "untrusted",
+    );
+    if (known === undefined) this.#cluster.adopt(next);
+    else if (known.hash !== next.hash) {
+      throw new HsmError(
+        "ERR_CONFLICT",
+        `THSM_KEY has a roster ${next.version} that differs from the one that this machine has accepted`,
+      );
+    }
+    this.#state = { index: this.#state.index + 1, proposals: new Map() };
+  }
+}
+
+/** Adopts the event's roster if it is an approved successor of the newest one. For readers that track no keys. */
+export function adoptIfNext(cluster: Cluster, event: ClusterEvent | undefined): void {
+  if (event?.type !== "roster-adopted") return;
+  const next = unlessRefused(() => cluster.roster?.successor(event, "untrusted"));
+  if (next !== undefined) cluster.adopt(next);
+}
+
+/**
+ * Brings the cluster to the newest roster on THSM_KEY. To poll, pass the same `TopicReader` of "roster" each time.
+ * @throws HsmError `ERR_BROKER`, `ERR_BROKER_UNREACHABLE`
+ */
+export async function syncRosters(
+  cluster: Cluster,
+  reader: StreamReader | TopicReader,
+): Promise<void> {
+  if (cluster.roster === undefined) return;
+  const topic = reader instanceof TopicReader ? reader : new TopicReader(cluster, reader, "roster");
+  for await (const { event } of topic.read()) adoptIfNext(cluster, event);
+}

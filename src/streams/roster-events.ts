@@ -1,0 +1,32 @@
+/** @module THSM_KEY: the events by which a roster is proposed, approved and put in force. */
+import { approvalForm, RosterStep } from "../identity/roster.js";
+import { Equals, IsString, Matches } from "../validation/validators.js";
+import { formatVersion, IsMessageHash, IsName, IsTime, IsVersion } from "./fields.js";
+
+export class RosterProposed {
+  @IsVersion() readonly version: number = formatVersion;
+  @Equals("roster-proposed") readonly type = "roster-proposed";
+  @IsName() readonly operator!: string;
+  /** A `RosterChange`, as JSON. */
+  @IsString() readonly proposal!: string;
+  @IsTime() readonly time!: string;
+}
+
+/** The node's administrator has approved a proposal on the node's console. */
+export class RosterApproved {
+  @IsVersion() readonly version: number = formatVersion;
+  @Equals("roster-approved") readonly type = "roster-approved";
+  @IsName() readonly node!: string;
+  /** The `proposalHash`. */
+  @IsMessageHash() readonly roster!: string;
+  @Matches(approvalForm) readonly approval!: string;
+  @IsTime() readonly time!: string;
+}
+
+/** A proposal with enough approvals. The roster is in force from the first such event, whichever node publishes it. */
+export class RosterAdopted extends RosterStep {
+  @IsVersion() readonly version: number = formatVersion;
+  @Equals("roster-adopted") readonly type = "roster-adopted";
+  @IsName() readonly node!: string;
+  @IsTime() readonly time!: string;
+}
